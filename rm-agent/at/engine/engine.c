@@ -484,6 +484,20 @@ static int txn_rollback(struct treaty_at *at, struct at_run *run)
 	return rc;
 }
 
+/* SQLite may report an interrupt for a statement that took effect, so the savepoints are
+ * then unknown, and only a full rollback is safe. */
+static int run_savepoint(struct treaty_at *at, struct at_run *run,
+			 const char *what)
+{
+	int rc = run_plain(at, run, what);
+
+	if (rc != OK && at->dialect == DIALECT_SQLITE &&
+	    db_error(at->db)->class == DB_CANCELLED &&
+	    db_state(at->db) == DB_IN_TX)
+		at->local.open = at->local.failed = at->local.stand_in = true;
+	return rc;
+}
+
 static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 			 const struct sql_txn *txn)
 {
@@ -494,7 +508,7 @@ static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 		rc = local_savepoint(at, name);
 		if (rc != OK)
 			return rc;
-		rc = run_plain(at, run, "setting a savepoint");
+		rc = run_savepoint(at, run, "setting a savepoint");
 		if (rc != OK)
 			local_released(at, name);
 		else
@@ -506,7 +520,7 @@ static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 		return rc;
 	run->even_failed = txn->sort == SQL_TXN_ROLLBACK_TO;
 	audit_note_rollback(at);
-	rc = run_plain(at, run, "going back to a savepoint");
+	rc = run_savepoint(at, run, "going back to a savepoint");
 	if (rc == OK && txn->sort == SQL_TXN_ROLLBACK_TO)
 		local_rolled_back_to(at, name);
 	if (rc == OK && txn->sort == SQL_TXN_RELEASE)

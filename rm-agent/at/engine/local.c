@@ -652,9 +652,9 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			return end_unknown_commit(at);
 	}
 	/* SQLite: the application may say COMMIT again, or it has released an inner savepoint. */
-	if (run && db_sqlite(at->db) && (branch || l->sealed) && may_go_on &&
-	    db_state(at->db) == DB_IN_TX) {
-		l->sealed = true;
+	if (run && db_sqlite(at->db) && (branch || l->sealed || rc != OK) &&
+	    may_go_on && db_state(at->db) == DB_IN_TX) {
+		l->sealed |= branch != 0;
 		l->changed_since_seal = false;
 		return rc;
 	}

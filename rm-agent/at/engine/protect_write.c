@@ -325,6 +325,10 @@ static int begin_own(struct treaty_at *at)
 		return OK;
 	}
 	rc = db_begin(at->db);
+	if (rc == OK && db_state(at->db) != DB_IN_TX)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: SQLite ignored BEGIN; let the authorizer allow transactions");
 	if (rc == OK) {
 		at->local.synced = true;
 		return OK;

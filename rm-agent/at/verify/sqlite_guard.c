@@ -91,19 +91,18 @@ int sqlite_guard_temporary(struct work *w)
 
 static bool is_expression(struct bytes name)
 {
-	return name.len > 2 && memcmp(name.data, "(\"", 2) == 0;
+	return bytes_has_prefix(name, BYTES("(t.")) ||
+	       bytes_equal(name, BYTES("(v.one)"));
 }
 
 /* A hidden column compiles to the expression NULL, and SQLite names an expression by its
- * text. Under short_column_names = OFF it names all columns so, including the key. */
+ * text. Under short_column_names = OFF it names all columns so, including `one`. */
 static int check_visible(struct work *w, const struct table *t,
 			 struct bytes column)
 {
-	const struct bytes key = t->columns[t->key[0]].name;
 	char *sql = sqlite3_mprintf(
-		"SELECT (\"%.*w\"), (\"%.*w\") FROM main.\"%.*w\" LIMIT 0",
-		(int)column.len, column.data, (int)key.len, key.data,
-		(int)t->name.len, t->name.data);
+		"SELECT (t.\"%.*w\"), (v.one) FROM main.\"%.*w\" t, (SELECT 1 AS one) v LIMIT 0",
+		(int)column.len, column.data, (int)t->name.len, t->name.data);
 	const struct db_stmt stmt = { .sql = bytes_of(sql), .keep = true };
 	struct db_result r;
 	int rc;
@@ -131,6 +130,15 @@ int sqlite_guard_hidden_columns(struct work *w, size_t first_item)
 
 	if (w->at->dialect != DIALECT_SQLITE || !w->tx)
 		return OK;
+	/* A hidden key finds no row to be replaced. */
+	if (w->target && !w->target->cat.temporary &&
+	    (w->st->kind == SQL_REPLACE ||
+	     w->st->on_conflict != SQL_CONFLICT_FAILS)) {
+		const struct table *t = w->target->table;
+
+		for (size_t k = 0; rc == OK && k < t->n_key; k++)
+			rc = check_visible(w, t, t->columns[t->key[k]].name);
+	}
 	for (size_t i = first_item; rc == OK && i < record->n_items; i++) {
 		const struct record_item *item = &record->items[i];
 		const struct table *t = item->before.table;

@@ -1,5 +1,6 @@
 #include "rm-agent/db/lite/catalog_lite.h"
 #include "rm-agent/db/catalog_trigger.h"
+#include "rm-agent/db/driver.h"
 #include "undo/quote.h"
 
 #include <ctype.h>
@@ -509,6 +510,40 @@ static int make_probe(struct build *b)
 	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;
 }
 
+/* An authorizer's SQLITE_IGNORE would hide keys from the description. An ignored pragma has no
+ * result columns. An ignored column is named by its text, as all are without short_column_names. */
+static int check_pragmas_visible(struct build *b)
+{
+	static const char *const probes[] = {
+		"PRAGMA table_xinfo",
+		"PRAGMA index_list",
+		"PRAGMA index_xinfo",
+		"PRAGMA foreign_key_list",
+		("SELECT (one), (c.type), (c.pk), (l.name), (l.\"unique\"), (x.key) FROM (SELECT 1 AS one),"
+		 " pragma_table_xinfo('') c, pragma_index_list('') l, pragma_index_xinfo('') x"),
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(probes); i++) {
+		struct db_result r;
+		int rc = build_query(b, probes[i], NULL, 0, &r);
+		bool hidden;
+
+		if (rc != OK)
+			return rc;
+		hidden = r.n_columns == 0;
+		for (size_t c = 1; c < r.n_columns; c++)
+			hidden |= bytes_has_prefix(r.columns[c].name,
+						   BYTES("(")) &&
+				  !bytes_has_prefix(r.columns[0].name,
+						    BYTES("("));
+		if (hidden)
+			return driver_fail(
+				b->db, E_UNSUPPORTED, DB_OTHER, "", 0,
+				"the authorizer hides the table's keys; allow the pragmas that read the schema");
+	}
+	return OK;
+}
+
 int catalog_load_lite(struct build *b, struct bytes schema, struct bytes name)
 {
 	struct db_result r = { 0 }, cols = { 0 };
@@ -523,7 +558,9 @@ int catalog_load_lite(struct build *b, struct bytes schema, struct bytes name)
 	b->out->without_rowid = without_rowid;
 	names[0] = b->table->schema;
 	names[1] = b->table->name;
-	rc = make_probe(b);
+	rc = check_pragmas_visible(b);
+	if (rc == OK)
+		rc = make_probe(b);
 	if (rc == OK)
 		rc = build_query(b, about_columns, names, 2, &cols);
 	if (rc == OK)

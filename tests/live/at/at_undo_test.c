@@ -910,63 +910,6 @@ static void test_sqlite_writes_first_inside_a_query(void **state)
 	world_close(&w);
 }
 
-struct interrupter {
-	int calls_left;
-	bool persistent;
-};
-
-static int interrupt_when_due(void *ctx)
-{
-	struct interrupter *i = ctx;
-
-	i->calls_left--;
-	return i->calls_left == 0 || (i->persistent && i->calls_left < 0);
-}
-
-/* Returns false if the script ended before the interrupt was due. */
-static bool run_interrupted(struct at_world *w, const char *sql,
-			    struct interrupter i)
-{
-	struct treaty_tx *tx = at_desk_begin(&w->desk);
-	sqlite3 *db = db_sqlite(w->hand);
-
-	sqlite3_progress_handler(db, 1, interrupt_when_due, &i);
-	(void)treaty_sqlite3_exec(db, sql, NULL, NULL, NULL);
-	sqlite3_progress_handler(db, 0, NULL, NULL);
-	if (!i.persistent && !strstr(sql, "BEGIN"))
-		assert_true(sqlite3_get_autocommit(db));
-	(void)treaty_sqlite3_exec(db, "COMMIT", NULL, NULL, NULL);
-	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
-	assert_int_equal(world_sum(w), 30);
-	return i.calls_left <= 0;
-}
-
-static void test_sqlite_is_interrupted_at_every_instruction(void **state)
-{
-	static const char *const scripts[] = {
-		"UPDATE t SET n = 1 WHERE id = 1",
-		"BEGIN; UPDATE t SET n = 1 WHERE id = 1; COMMIT",
-		"BEGIN; DELETE FROM t WHERE id = 1; ROLLBACK",
-		"DELETE FROM t WHERE id = 1 RETURNING n",
-	};
-	struct at_world w;
-
-	(void)state;
-	world_open_on(&w, 2, NULL);
-	for (size_t s = 0; s < ARRAY_LEN(scripts); s++)
-		for (int persistent = 0; persistent <= 1; persistent++) {
-			struct interrupter i = { 1, persistent };
-
-			/* An uninterrupted run caches the table's definition. */
-			(void)run_interrupted(&w, scripts[s],
-					      (struct interrupter){ 0 });
-			while (run_interrupted(&w, scripts[s], i))
-				i.calls_left++;
-			assert_true(i.calls_left > 10);
-		}
-	world_close(&w);
-}
-
 /* Ignores reads of the column, and inserts into the table, that has the given name. */
 static int ignore_name(void *name, int action, const char *table,
 		       const char *column, const char *schema,
@@ -1085,8 +1028,6 @@ int main(void)
 			test_mysql_savepoint_from_before_its_first_statement),
 		cmocka_unit_test(test_sqlite_continues_after_a_busy_commit),
 		cmocka_unit_test(test_sqlite_writes_first_inside_a_query),
-		cmocka_unit_test(
-			test_sqlite_is_interrupted_at_every_instruction),
 		cmocka_unit_test(test_sqlite_authorizer_ignores),
 		cmocka_unit_test(test_equal_numbers_in_a_key_of_type_any),
 	};

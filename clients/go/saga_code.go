@@ -7,6 +7,7 @@ package treaty
 import (
 	"bytes"
 	"context"
+	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"regexp"
 	"sync"
 	"time"
+	"unicode/utf8"
 )
 
 // ErrPaused tells a saga's function that this pass is over. The function should
@@ -317,13 +319,14 @@ func roundsInteger(stored []byte, out any) bool {
 	if err != nil || decoder.Decode(exact) != nil {
 		return false
 	}
-	kept := map[string]bool{}
+	kept := map[string]int{} // counted, because a string may hold the same digits
 	for _, number := range numberToken.FindAll(got, -1) {
-		kept[string(number)] = true
+		kept[string(number)]++
 	}
 	want, _ := json.Marshal(exact) // the same type as out
 	for _, number := range numberToken.FindAll(want, -1) {
-		if longDigits.Match(number) && !bytes.ContainsAny(number, ".eE") && !kept[string(number)] {
+		kept[string(number)]--
+		if longDigits.Match(number) && !bytes.ContainsAny(number, ".eE") && kept[string(number)] < 0 {
 			return true
 		}
 	}
@@ -343,23 +346,73 @@ func (l local[T]) loadOutcome(ctx context.Context, c *Call, entry *journalEntry)
 	return json.Unmarshal(stored, entry)
 }
 
-// encodeOutcome rejects a struct whose fields are all unexported, because the undo
-// and the later steps would get zero values.
+// encodeOutcome rejects a result that JSON would change without an error, because
+// the undo and the later steps would act on another value.
 func encodeOutcome(result any) ([]byte, error) {
 	outcome, err := json.Marshal(object{"result": result})
-	value := reflect.Indirect(reflect.ValueOf(result))
-	if string(outcome) != `{"result":{}}` || value.Kind() != reflect.Struct || value.IsZero() {
-		return outcome, err
+	if err != nil {
+		return nil, err
 	}
-	for _, field := range reflect.VisibleFields(value.Type()) {
-		if field.IsExported() || field.Tag != "" {
-			return outcome, nil
+	if loss := findLoss(reflect.ValueOf(result), 0); loss != "" {
+		return nil, errors.New("a step's result is stored as JSON, which " + loss)
+	}
+	return outcome, nil
+}
+
+// lossDepthMax ends a cycle through embedded pointers, which json.Marshal accepts.
+const lossDepthMax = 64
+
+// findLoss describes the first invalid string or opaque struct in v, or returns "".
+func findLoss(v reflect.Value, depth int) (loss string) {
+	if !v.IsValid() || v.IsZero() || depth > lossDepthMax || marshalsItself(v) {
+		return ""
+	}
+	visit := func(part reflect.Value) {
+		if loss == "" {
+			loss = findLoss(part, depth+1)
 		}
 	}
-	if _, custom := result.(json.Marshaler); custom {
-		return outcome, nil
+	switch v.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return "changes a string that is not UTF-8; use []byte"
+		}
+	case reflect.Pointer, reflect.Interface:
+		visit(v.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			visit(v.Index(i))
+		}
+	case reflect.Map:
+		for entry := v.MapRange(); entry.Next(); {
+			visit(entry.Key())
+			visit(entry.Value())
+		}
+	case reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			field := v.Type().Field(i)
+			encoded := field.IsExported() || field.Anonymous && reflect.Indirect(v.Field(i)).Kind() == reflect.Struct
+			if encoded && field.Tag.Get("json") != "-" {
+				visit(v.Field(i))
+			}
+		}
+		opaque := true
+		for _, field := range reflect.VisibleFields(v.Type()) {
+			opaque = opaque && !field.IsExported() && field.Tag == ""
+		}
+		if opaque {
+			return fmt.Sprintf(`drops every field of %s; export the fields, or omit the value with json:"-"`, v.Type())
+		}
 	}
-	return nil, fmt.Errorf("a step's result is stored as JSON, which drops every field of %T; export the fields", result)
+	return loss
+}
+
+func marshalsItself(v reflect.Value) bool {
+	t := v.Type()
+	if v.CanAddr() && t.Kind() != reflect.Pointer {
+		t = reflect.PointerTo(t)
+	}
+	return t.Implements(reflect.TypeOf(new(json.Marshaler)).Elem()) || t.Implements(reflect.TypeOf(new(encoding.TextMarshaler)).Elem())
 }
 
 // act fills in the step's stored outcome. The result table's primary key admits only one.

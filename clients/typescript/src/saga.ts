@@ -76,11 +76,20 @@ const unsettled = () => new Promise<never>(() => undefined);
 const codeChanged = (why: string) => new CallError(`${why}; deploy code that can replay this run`, 500, 'CodeChanged');
 const refusalName = ({ code = '' }: RefusedError) => code || 'Refused';
 
+/** Tells whether an object keeps its content from JSON: in internal slots, as a Promise does, or behind getters. */
+function isOpaque(item: object): boolean {
+	if (item instanceof Map || item instanceof Set || ArrayBuffer.isView(item)) return true;
+	if (Array.isArray(item) || Object.keys(item).length > 0) return false;
+	const inherited = Object.entries(Object.getOwnPropertyDescriptors(Reflect.getPrototypeOf(item) ?? {}));
+	return Object.prototype.toString.call(item) !== '[object Object]' || inherited.some(([name, member]) => name !== '__proto__' && 'get' in member);
+}
+
 /** Rejects a value that the undo and the later steps would receive as `{}` or null. */
 function rejectLoss(item: unknown): void {
-	const isCollection = item instanceof Map || item instanceof Set;
-	if (isCollection || (typeof item === 'number' && !Number.isFinite(item)))
-		throw new TypeError("a step's result is stored as JSON, which cannot hold a Map, a Set, NaN or Infinity; convert the value");
+	if (typeof item === 'number' ? !Number.isFinite(item) : typeof item === 'object' && item && isOpaque(item)) {
+		const name = typeof item === 'number' ? item : `an instance of ${(item as object).constructor.name}`;
+		throw new TypeError(`a step's result is stored as JSON, which cannot hold ${name}; convert the value, or return nothing`);
+	}
 }
 
 async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>): Promise<string> {

@@ -47,6 +47,21 @@ class _Discard(Exception):
     """Rolls a local transaction back."""
 
 
+def _encode_outcome(result: Any) -> bytes:
+    """Rejects a key that the undo and the later steps would not find, because JSON makes it a string."""
+    outcome = encode({"result": result})  # first, because it rejects cycles
+    pending = [result]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, dict):
+            if not all(isinstance(key, str) for key in value):
+                raise TypeError("a step's result is stored as JSON, whose keys are strings; convert the keys")
+            pending.extend(value.values())
+        elif isinstance(value, list | tuple):
+            pending.extend(value)
+    return outcome
+
+
 class _Pass:
     def __init__(self, barrier: BaseBarrier[Any], row: Row, body: bytes, function: "SagaFunction") -> None:
         self.barrier, self.row, self.body, self.function = barrier, row, body, function
@@ -154,7 +169,7 @@ class _Pass:
             async with barrier._attempt(row) as (db, attempt):
                 if await barrier._enter(db, attempt) is not Verdict.RUN:
                     return await self.stored(db, row)
-                outcome = encode({"result": await self.call(action, db, {})})
+                outcome = _encode_outcome(await self.call(action, db, {}))
                 await barrier._confirm_intact(db, attempt)
                 if not await barrier._insert_result(db, row, outcome):
                     raise Error("a concurrent attempt has refused this step")

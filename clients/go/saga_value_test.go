@@ -1,0 +1,60 @@
+package treaty
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"math/big"
+	"net/netip"
+	"reflect"
+	"testing"
+	"time"
+)
+
+// containers returns v in each kind of container that keeps its type.
+func containers(v reflect.Value) []reflect.Value {
+	pointer := reflect.New(v.Type())
+	pointer.Elem().Set(v)
+	array := reflect.New(reflect.ArrayOf(1, v.Type())).Elem()
+	array.Index(0).Set(v)
+	record := reflect.New(reflect.StructOf([]reflect.StructField{{Name: "Field", Type: v.Type()}})).Elem()
+	record.Field(0).Set(v)
+	table := reflect.MakeMap(reflect.MapOf(reflect.TypeOf(0), v.Type()))
+	table.SetMapIndex(reflect.ValueOf(1), v)
+	return []reflect.Value{pointer, array, array.Slice(0, 1), record, table}
+}
+
+func TestAnyResultIsReplayedEqualOrRejected(t *testing.T) {
+	type hidden struct{ id int }
+	type visible struct{ ID int }
+	type embedsHidden struct{ hidden }
+	type embedsVisible struct{ visible }
+	var check func(v reflect.Value, depth int, mustPass bool)
+	check = func(v reflect.Value, depth int, mustPass bool) {
+		var entry journalEntry
+		replayed := reflect.New(v.Type())
+		outcome, err := encodeOutcome(v.Interface())
+		if err == nil && json.Unmarshal(outcome, &entry) == nil {
+			err = new(Flow[any]).replay(&entry, replayed.Interface())
+		}
+		if err != nil && mustPass || err == nil && !reflect.DeepEqual(replayed.Elem().Interface(), v.Interface()) {
+			t.Errorf("%#v was stored as %s and replayed as %#v, with error %v", v, outcome, replayed.Elem(), err)
+		} else if depth > 0 {
+			for _, outer := range containers(v) {
+				check(outer, depth-1, mustPass)
+			}
+		}
+	}
+	for mustPass, leaves := range map[bool][]any{
+		true: {0, false, "", "ä😀\x00<\ufffd", "9007199254740993", int64(math.MinInt64), uint64(math.MaxUint64), 0.1, 1e300,
+			[]byte{0xff}, json.RawMessage("{}"), json.Number("9007199254740993"), big.NewInt(7), time.Unix(1, 1).UTC(),
+			netip.IPv6Unspecified(), struct{}{}, hidden{}, embedsVisible{visible{7}}, []any{nil, "a", float64(1 << 60)}},
+		false: {math.NaN(), math.Inf(-1), 1i, "\xff", map[string]int{"\xff": 1}, hidden{7}, embedsHidden{hidden{7}}, *big.NewInt(7),
+			[]error{errors.New("a")}, []any{hidden{7}}, []any{int64(1<<53 + 1)}, []any{uint64(math.MaxUint64)},
+			[]any{int64(-1<<53 - 1), "9007199254740993"}},
+	} {
+		for _, leaf := range leaves {
+			check(reflect.ValueOf(leaf), 3, mustPass)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package treaty
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"time"
@@ -177,6 +178,10 @@ func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
 	hasID := ownID != "" && ownID != "0"
 	if hasID {
 		id, err := l.db.QueryString(ctx, l.tx, l.sql.id, c.XID, c.BranchID, c.Op)
+		var pg interface{ SQLState() string }
+		if errors.As(err, &pg) && pg.SQLState() == "25P02" { // in_failed_sql_transaction: the work has failed after all
+			l.pending.rowID = ownID
+		}
 		if err != nil {
 			return fmt.Errorf("treaty: reading the barrier row of %s: %w (did the work ignore an SQL error?)", c.XID, err)
 		}

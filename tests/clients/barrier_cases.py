@@ -146,7 +146,7 @@ def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
             note = unique()
             for earlier in before:
                 s.call(db, note, earlier, note=note)
-            same(s.call(db, note, op, note=note, end=end, **{how: [op]})[0], 500)
+            same(s.call(db, note, op, note=note, work=[end], **{how: [op]})[0], 500)
             same({s.call(db, note, other, note=note)[0] for other in (op, *later)}, {500})
             same(s.effects(note, db), sorted([*before, op]))
             # The repair that the manual describes.
@@ -154,7 +154,7 @@ def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
             s.world.sql[db](f"DELETE FROM barrier WHERE gid = '{note}' AND reason = 'partial'")
             same((s.call(db, note, op, note=note)[0], s.effects(note, db)), (200, sorted([*before, op])))
         note = unique()
-        xid, = s.run(s.message(db, note, {"do": "fail"}) | {"end": end}, error="unknown")
+        xid, = s.run(s.message(db, note, {"do": "fail"}) | {"work": [end]}, error="unknown")
         same((s.tc.outcome(xid), s.effects(note, db)), ("Rollbacked", ["sent"]))
 
 
@@ -162,7 +162,7 @@ def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
 def barrier_accepts_work_that_committed_and_succeeded(s):
     for db, end in EARLY_COMMITS:
         note = unique()
-        same([s.call(db, note, op, note=note, end=end)[0] for op in ("try", "try", "cancel")], [200] * 3)
+        same([s.call(db, note, op, note=note, work=[end])[0] for op in ("try", "try", "cancel")], [200] * 3)
         same(s.effects(note, db), ["cancel", "try"])
 
 
@@ -171,5 +171,5 @@ def barrier_keeps_the_row_of_a_duplicate_that_overtook_failed_work(s):
     for db in ("postgresql", "mysql"):
         note = unique()
         duplicate = s.world.peer.on(lambda _, db=db, note=note: s.call(db, note, "try", note=note)[0])
-        same(s.call(db, note, "try", note=note, end="ROLLBACK", call=duplicate, fail=["try"])[0], 500)
+        same(s.call(db, note, "try", note=note, work=["ROLLBACK"], call=duplicate, fail=["try"])[0], 500)
         same((s.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))

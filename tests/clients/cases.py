@@ -1,7 +1,7 @@
 """The cases that every client package must pass.
 
 A case sends steps to the language's test service (README.md), and then looks at the
-coordinator's API and at the tables. A parameter named db, hook or caller repeats the
+coordinator's API and at the tables. A parameter named db, barrier, hook or caller repeats the
 case for each one that the service offers.
 """
 import inspect
@@ -33,12 +33,13 @@ def adapter_case(function):
 
 def all_for(service, is_first):
     choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
-               "caller": service.info["callers"]}
+               "caller": service.info["callers"],
+               "barrier": service.info["barriers"] + service.info.get("variants", [])}
     assert all(choices.values()), service.info
     for function in CASES:
         if not (LONG or is_first or hasattr(function, "for_every_service")):
             continue
-        if hasattr(function, "needs_shop") and not service.info.get("shop"):
+        if hasattr(function, "needs") and not service.info.get(function.needs):
             continue
         parameters = list(inspect.signature(function).parameters)[1:]
         if not parameters:
@@ -50,6 +51,17 @@ def all_for(service, is_first):
 
 def same(got, expected):
     assert got == expected, f"got {got!r}, expected {expected!r}"
+
+
+def check_all(check, service, inputs):
+    """Runs a check on generated inputs, and names every input that fails."""
+    failures = []
+    for arguments in inputs:
+        try:
+            check(service, *arguments)
+        except AssertionError as error:
+            failures.append(f"{arguments}: {error}")
+    assert not failures, f"{len(failures)} of {len(inputs)} inputs failed:\n" + "\n".join(failures)
 
 
 def unique():
@@ -496,13 +508,13 @@ def a_refusal_or_an_error_leaves_no_trace(s, db):
 def work_that_lost_its_local_transaction_is_no_success(s):
     """MySQL rolls back the victim of a deadlock, and accepts the COMMIT that follows."""
     note = unique()
-    same(s.call("mysql", note, "try", note=note, end="ROLLBACK")[0], 500)
+    same(s.call("mysql", note, "try", note=note, work=["ROLLBACK"])[0], 500)
     # A cancel that waited for the try now inserts the try's row, as its fence.
     cancel = s.world.peer.on(lambda _: s.call("mysql", note, "cancel", note=note)[0])
-    same(s.call("mysql", note, "try", note=note, end="ROLLBACK", call=cancel)[0], 500)
+    same(s.call("mysql", note, "try", note=note, work=["ROLLBACK"], call=cancel)[0], 500)
     same((s.call("mysql", note, "try", note=note)[0], s.effects(note, "mysql")), (409, []))
 
-    xid, = s.run(catch(s.message("mysql", note) | {"end": "ROLLBACK"}))
+    xid, = s.run(catch(s.message("mysql", note) | {"work": ["ROLLBACK"]}))
     same((s.tc.outcome(xid), s.effects(note, "mysql")), ("Rollbacked", []))
 
 

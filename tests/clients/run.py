@@ -16,9 +16,11 @@ import traceback
 
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
+import block_cases  # noqa: E402, F401
 import cases  # noqa: E402
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
+import work_cases  # noqa: E402, F401
 from world import ROOT, Process, World  # noqa: E402
 
 

@@ -8,7 +8,7 @@ from world import LIMIT_S, fetch, until
 
 
 def shop_case(function):
-    function.needs_shop = True
+    function.needs = "shop"
     return adapter_case(function)
 
 

@@ -156,7 +156,13 @@ export class BarrierTransaction<Connection> {
 		this.#rowId = undefined;
 		// A duplicate may have taken the row's place, with the same reason.
 		const hasId = Number(ownId) > 0;
-		if (hasId && String((await this.session.query(this.sql.selectId, [gid, branchId, op])).value) === ownId) return;
+		try {
+			if (hasId && String((await this.session.query(this.sql.selectId, [gid, branchId, op])).value) === ownId) return;
+		} catch (error) {
+			// PostgreSQL's in_failed_sql_transaction: the work has failed after all.
+			if ((error as { code?: unknown }).code === '25P02') this.#rowId = ownId;
+			throw error;
+		}
 		if ((await this.reason()) !== op || hasId) throw new Error(`the local transaction for ${gid} was rolled back`);
 	}
 

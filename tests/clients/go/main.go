@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 	_ "github.com/go-sql-driver/mysql"
@@ -58,7 +59,7 @@ func post(ctx context.Context, client *http.Client, target string, body any) (re
 }
 
 // sender sends a message with a local transaction, which runs work at its end.
-type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note, end string, work func(ctx context.Context, xid string) error) error
+type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, script []string, work func(ctx context.Context, xid string) error) error
 
 // handle adds a route to net/http's mux and to gin's router.
 func handle(path string, handler http.Handler) {
@@ -68,12 +69,16 @@ func handle(path string, handler http.Handler) {
 
 var senders = map[string]sender{}
 
-// endTransaction runs a statement that ends the transaction without the driver's knowledge.
-func endTransaction(ctx context.Context, tx any, statement string) {
-	if native, ok := tx.(pgx.Tx); ok {
-		must(native.Exec(ctx, statement))
-	} else {
-		must(tx.(*sql.Tx).Exec(statement))
+// runScript runs statements and posts to URLs, and ignores their errors.
+func runScript(ctx context.Context, tx any, lines []string) {
+	for _, line := range lines {
+		if strings.HasPrefix(line, "http") {
+			post(ctx, http.DefaultClient, line, object{})
+		} else if native, ok := tx.(pgx.Tx); ok {
+			native.Exec(ctx, line)
+		} else {
+			tx.(*sql.Tx).Exec(line)
+		}
 	}
 }
 
@@ -86,15 +91,15 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		var data struct {
 			Note, Call   string
 			Refuse, Fail []string
-			End          string
+			Work         []string
 			Result       json.RawMessage
 		}
 		err := call.Decode(&data)
 		if err == nil {
 			err = insertEffect(ctx, tx, call.XID, call.Op, data.Note, treaty.XID(ctx))
 		}
-		if err == nil && data.End != "" {
-			endTransaction(ctx, tx, data.End)
+		if err == nil {
+			runScript(ctx, tx, data.Work)
 		}
 		if err == nil && data.Call != "" {
 			_, err = post(ctx, http.DefaultClient, data.Call, object{})
@@ -114,14 +119,12 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 	}))
 	handle("/saga/"+name, orderSaga(insertEffect).Handler(barrier))
 	handle("/check/"+name, barrier.CheckBack())
-	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note, end string, work func(context.Context, string) error) error {
+	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, script []string, work func(context.Context, string) error) error {
 		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {
 			if err := insertEffect(ctx, tx, m.XID(), "sent", note, treaty.XID(ctx)); err != nil {
 				return err
 			}
-			if end != "" {
-				endTransaction(ctx, tx, end)
-			}
+			runScript(ctx, tx, script)
 			return work(ctx, m.XID())
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
@@ -18,7 +19,7 @@ import (
 
 type step struct {
 	Do, Name, XID, URL, Hook, Local, DB, Check, Note string
-	End                                              string
+	Work                                             []string
 	Remaining                                        bool
 
 	New            bool
@@ -45,6 +46,8 @@ var (
 type run struct {
 	client  *treaty.Client
 	hooks   map[string]hook
+	tasks   sync.WaitGroup
+	mutex   sync.Mutex
 	results []any
 }
 
@@ -63,8 +66,9 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks
 	options := request.Client
 	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, RetryTime: options.RetryMS * time.Millisecond}))
 	defer client.Close()
-	run := &run{client, hooks, []any{}}
+	run := &run{client: client, hooks: hooks, results: []any{}}
 	err := run.steps(ctx, request.Steps)
+	run.tasks.Wait()
 	reply(w, object{"results": run.results, "error": describe(err)})
 }
 
@@ -82,6 +86,8 @@ func (r *run) push(result any, err error) error {
 		result = nil
 	}
 	if err == nil {
+		r.mutex.Lock()
+		defer r.mutex.Unlock()
 		r.results = append(r.results, result)
 	}
 	return err
@@ -107,6 +113,16 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "catch":
 		_ = r.steps(ctx, s.Steps)
 		return nil
+	case "task":
+		r.tasks.Add(1)
+		go func() {
+			defer r.tasks.Done()
+			_ = r.steps(ctx, s.Steps)
+		}()
+		return nil
+	case "sleep":
+		time.Sleep(s.WaitMS * time.Millisecond)
+		return nil
 	case "call":
 		return r.push(post(ctx, caller, s.URL, s.Body))
 	case "sql":
@@ -130,7 +146,7 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "send":
 		return r.client.Send(ctx, s.Delivery)
 	case "message":
-		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout, BusinessKey: s.BusinessKey}, s.Note, s.End, enter)
+		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout, BusinessKey: s.BusinessKey}, s.Note, s.Work, enter)
 	}
 	return fmt.Errorf("unknown step %q", s.Do)
 }

@@ -55,10 +55,19 @@ async def execute(db, sql):
 
 
 class Service(steps.Service):
+    async def work(self, db, lines):
+        for line in lines:
+            with suppress(Exception):
+                await (asyncio.to_thread(steps.post, line) if line.startswith("http") else execute(db, line))
+
     async def handle(self, db, call):
         await execute(db, effect_sql(call.xid, call.op, call.data["note"]))
-        if call.data.get("end"):
-            await execute(db, call.data["end"])
+        await self.work(db, call.data.get("work", ()))
+        if "task" in call.data:
+            self.tasks.append(asyncio.create_task(self.work(db, call.data["task"])))
+            for _ in range(call.data["head_start"]):
+                await asyncio.sleep(0)
+            return steps.finish_call(call)
         return await asyncio.to_thread(steps.finish_call, call)
 
     async def run(self, request):
@@ -68,6 +77,9 @@ class Service(steps.Service):
                              request["steps"], results)
         except Exception as error:
             return {"results": results, "error": steps.describe(error)}
+        finally:
+            while self.tasks:
+                await self.tasks.pop()
         return {"results": results, "error": None}
 
     async def steps(self, client, todo, results):
@@ -84,6 +96,10 @@ class Service(steps.Service):
                 case "catch":
                     with suppress(Exception):
                         await self.steps(client, step["steps"], results)
+                case "task":
+                    self.tasks.append(asyncio.create_task(self.steps(client, [step | {"do": "catch"}], results)))
+                case "sleep":
+                    await asyncio.sleep(seconds(step, "wait_ms"))
                 case "call":
                     response = await self.callers["httpx"].post(step["url"], json=step["body"])
                     results.append(response.json())
@@ -113,8 +129,7 @@ class Service(steps.Service):
                                               timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         await execute(message.db, effect_sql(message.xid, "sent", step["note"]))
-                        if step.get("end"):
-                            await execute(message.db, step["end"])
+                        await self.work(message.db, step.get("work", ()))
                         for delivery in step["deliveries"]:
                             message.add(**delivery)
                         await self.steps(client, step["steps"], results)
@@ -133,7 +148,7 @@ def application(service):
 
     @app.get("/info")
     def info():
-        return service.info | {"shop": "postgresql"}
+        return service.info | {"shop": "postgresql", "shares_connections": True}
 
     @app.post("/required")
     def required():
@@ -157,6 +172,8 @@ async def main():
                  "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")} if LONG else {})},
             {"postgresql": treaty.psycopg.AsyncBarrier(direct),
              "mysql": treaty.sqlalchemy.AsyncBarrier(engine("MYSQL_URL", "aiomysql")),
+             **({"postgresql-" + driver: treaty.sqlalchemy.AsyncBarrier(engine("POSTGRESQL_URL", driver))
+                 for driver in ("asyncpg", "psycopg")} if LONG else {}),
              "sqlite": treaty.sqlalchemy.AsyncBarrier(create_async_engine(
                  "sqlite+aiosqlite:///" + ENV["SQLITE_PATH"], connect_args={"timeout": 60}))},
             {"httpx": treaty.httpx.install(

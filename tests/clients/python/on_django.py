@@ -23,6 +23,8 @@ if C_DRIVERS:
     sys.modules["psycopg"] = None  # Django prefers it to psycopg2
 else:
     pymysql.install_as_MySQLdb()
+# PyMySQL would load the system's certificates for each request's connection.
+NO_TLS = {} if C_DRIVERS else {"ssl_disabled": True}
 settings.configure(
     ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], INSTALLED_APPS=["treaty.django.Hook"],
     MIDDLEWARE=["treaty.django.route_middleware"],
@@ -34,11 +36,10 @@ settings.configure(
         # A request keeps its connection between saga steps, and one case pauses ten requests.
         "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={
             "pool": not C_DRIVERS and {"max_size": 16}}),
-        "mysql": database("MYSQL_URL", TREATY=False),
+        "mysql": database("MYSQL_URL", TREATY=False, OPTIONS=NO_TLS),
         "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
             "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),
-        # PyMySQL would load the system's certificates for each request's connection.
-        "shop": database("MYSQL_PROXY_URL", OPTIONS={} if C_DRIVERS else {"ssl_disabled": True}),
+        "shop": database("MYSQL_PROXY_URL", OPTIONS=NO_TLS),
         "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
 app = get_wsgi_application()
 # Django has no pool for MySQL or psycopg2: a connection belongs to a worker thread.

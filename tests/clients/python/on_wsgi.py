@@ -4,7 +4,6 @@ import sqlite3
 from functools import partial
 
 import httpx
-import psycopg
 from psycopg_pool import ConnectionPool
 from steps import ENV, PEERS, Service, engine, sqlalchemy_hook, wsgi_server
 
@@ -31,8 +30,7 @@ def psycopg_hook():
 
 
 def execute(db, sql):
-    (db.execute if isinstance(db, psycopg.Connection | sqlite3.Connection)
-     else db.exec_driver_sql)(sql)
+    (db.cursor().execute if hasattr(db, "cursor") else db.exec_driver_sql)(sql)
 
 
 service = Service(
@@ -40,6 +38,7 @@ service = Service(
      "sqlalchemy-pymysql": sqlalchemy_hook("mysql", "pymysql")},
     {"postgresql": treaty.psycopg.Barrier(ConnectionPool(ENV["POSTGRESQL_URL"], open=True)),
      "mysql": treaty.sqlalchemy.Barrier(engine("MYSQL_URL", "pymysql")),
+     "mysql-dbapi": treaty.DBAPIBarrier(engine("MYSQL_URL", "pymysql", isolation_level="AUTOCOMMIT").raw_connection, "mysql"),
      "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], 60), "sqlite")},
     {"requests": treaty.requests.Session(PEERS),
      "httpx": treaty.httpx.install(httpx.Client(follow_redirects=True, trust_env=False), PEERS)},

@@ -1,6 +1,8 @@
 """What the test services share, and the steps for the synchronous ones."""
 import os
 import socketserver
+import threading
+import time
 import urllib.request
 from contextlib import suppress
 from urllib.parse import urlsplit
@@ -15,6 +17,7 @@ import treaty.sqlalchemy
 ENV = os.environ
 LONG = bool(ENV.get("LONG"))
 PEERS = ENV["PEERS"].split(",")
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 OPS = ("try", "confirm", "cancel", "action", "compensate")
 KINDS = {treaty.RolledBack: "rolled_back", treaty.Unknown: "unknown",
          treaty.Unavailable: "unavailable", treaty.Conflict: "conflict",
@@ -54,10 +57,13 @@ def effect_sql(xid, op, note):
     return f"INSERT INTO effects VALUES ('{xid}', '{op}', '{note}', '{treaty.current_xid() or ''}')"
 
 
+def post(url):
+    OPENER.open(url, b"{}").close()
+
+
 def finish_call(call):
     if "call" in call.data:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        opener.open(call.data["call"], b"{}").close()
+        post(call.data["call"])
     if call.op in call.data.get("refuse", ()):
         raise treaty.Refused("too little", code="NoMoney")
     if call.op in call.data.get("fail", ()):
@@ -71,7 +77,9 @@ class Service:
     def __init__(self, hooks, barriers, callers, execute):
         self.hooks, self.barriers, self.callers, self.execute = hooks, barriers, callers, execute
         self.info = {"hooks": {name: db for name, (db, _) in hooks.items()},
-                     "barriers": list(barriers), "callers": list(callers)}
+                     "barriers": [name for name in barriers if "-" not in name],
+                     "variants": [name for name in barriers if "-" in name], "callers": list(callers)}
+        self.tasks = []
         self.endpoints = {}
         for db, barrier in barriers.items():
             participant = self.endpoints["participant/" + db] = treaty.Participant(barrier)
@@ -80,10 +88,14 @@ class Service:
             saga = order_saga.blocking if isinstance(barrier, treaty.Barrier) else order_saga.asynchronous
             self.endpoints["saga/" + db] = saga(execute).endpoint(barrier)
 
+    def work(self, db, lines):
+        for line in lines:
+            with suppress(Exception):
+                post(line) if line.startswith("http") else self.execute(db, line)
+
     def handle(self, db, call):
         self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
-        if call.data.get("end"):
-            self.execute(db, call.data["end"])
+        self.work(db, call.data.get("work", ()))
         return finish_call(call)
 
     def run(self, request):
@@ -92,6 +104,9 @@ class Service:
             self.steps(client_of(request, treaty.Client, treaty), request["steps"], results)
         except Exception as error:
             return {"results": results, "error": describe(error)}
+        finally:
+            while self.tasks:
+                self.tasks.pop().join()
         return {"results": results, "error": None}
 
     def steps(self, client, steps, results):
@@ -112,6 +127,12 @@ class Service:
                 case "catch":
                     with suppress(Exception):
                         self.steps(client, step["steps"], results)
+                case "task":
+                    task = threading.Thread(target=treaty.bind(self.steps), args=(client, [step | {"do": "catch"}], results))
+                    task.start()
+                    self.tasks.append(task)
+                case "sleep":
+                    time.sleep(seconds(step, "wait_ms"))
                 case "call":
                     caller = self.callers[step.get("caller", self.info["callers"][0])]
                     results.append(caller.post(step["url"], json=step["body"], timeout=60).json())
@@ -140,8 +161,7 @@ class Service:
                                         timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         self.execute(message.db, effect_sql(message.xid, "sent", step["note"]))
-                        if step.get("end"):
-                            self.execute(message.db, step["end"])
+                        self.work(message.db, step.get("work", ()))
                         self.steps(client, step["steps"], results)
 
 

@@ -1,5 +1,6 @@
 // The test service of ../README.md, on the installed package and Express, or with the argument `fastify` on Fastify.
 import type { RequestListener } from 'node:http';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import axios from 'axios';
 import express from 'express';
 import Fastify, { type RouteHandler } from 'fastify';
@@ -37,7 +38,7 @@ interface Step {
 	db: string;
 	check: string;
 	note: string;
-	end?: string;
+	work?: string[];
 	remaining?: boolean;
 }
 
@@ -47,7 +48,9 @@ interface Order {
 	refuse?: string[];
 	fail?: string[];
 	call?: string;
-	end?: string;
+	work?: string[];
+	task?: string[];
+	head_start?: number;
 }
 
 interface Queryable {
@@ -61,6 +64,7 @@ const peerFetch = xidFetch(env('PEERS').split(','));
 const peerAxios = axios.create({ adapter: 'fetch', env: { fetch: peerFetch } });
 const openers = styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL'));
 const hooks: Record<string, Style | Promise<Style>> = {};
+const tasks: Promise<unknown>[] = [];
 const barriers: Record<string, Barrier<Queryable>> = {
 	postgresql: Barrier.postgresql(new pg.Pool({ connectionString: env('POSTGRESQL_URL') })),
 	mysql: Barrier.mysql(mysql.createPool(env('MYSQL_URL'))),
@@ -74,6 +78,10 @@ function recordEffect(db: string, connection: Queryable, gid: string, op: string
 async function post(send: typeof fetch, url: string, body: unknown): Promise<unknown> {
 	const response = await send(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
 	return response.json();
+}
+
+async function runScript(connection: Queryable, lines: string[] = []): Promise<void> {
+	for (const line of lines) await (line.startsWith('http') ? post(fetch, line, {}) : connection.query(line, [])).catch(() => undefined);
 }
 
 async function runSteps(treaty: Treaty, steps: Step[], results: unknown[]): Promise<void> {
@@ -97,6 +105,10 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			throw new ApplicationError('the application failed');
 		case 'catch':
 			return runSteps(treaty, step.steps, results).catch(() => undefined);
+		case 'task':
+			return tasks.push(runStep(treaty, { ...step, do: 'catch' }, results));
+		case 'sleep':
+			return sleep(step.wait_ms);
 		case 'call':
 			return results.push(step.caller === 'axios' ? (await peerAxios.post(step.url, step.body)).data : await post(peerFetch, step.url, step.body));
 		case 'sql':
@@ -122,7 +134,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			const { name, check, deliveries, timeout_ms: timeoutMs, business_key: businessKey } = step;
 			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs, businessKey }, async (connection, { xid }) => {
 				await recordEffect(step.db, connection, xid, 'sent', step.note);
-				if (step.end) await connection.query(step.end, []);
+				await runScript(connection, step.work);
 				await enter(xid);
 			});
 		}
@@ -142,7 +154,7 @@ function describe(error: Error) {
 function info() {
 	const offered = env('LONG') ? Object.keys(openers) : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
 	const names = offered.map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
-	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql' };
+	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true };
 }
 
 async function run(body: unknown) {
@@ -150,6 +162,7 @@ async function run(body: unknown) {
 	const treaty = new Treaty({ servers: client?.servers, token: client?.token, retryMs: client?.retry_ms });
 	const results: unknown[] = [];
 	const error = await runSteps(treaty, steps, results).then(() => null, describe);
+	while (tasks.length) await tasks.pop();
 	return { results, error };
 }
 
@@ -158,7 +171,9 @@ const endpoints = new Map<string, RequestListener>();
 for (const [db, barrier] of Object.entries(barriers)) {
 	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: Call) => {
 		await recordEffect(db, connection, gid, op, order?.note);
-		if (order?.end) await connection.query(order.end, []);
+		await runScript(connection, order?.work);
+		void runScript(connection, order?.task);
+		for (let i = 0; i < (order?.head_start ?? 0); i++) await setImmediate();
 		if (order?.call) await post(fetch, order.call, {});
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');

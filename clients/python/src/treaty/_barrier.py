@@ -22,7 +22,7 @@ from time import monotonic
 from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
 from ._context import bind
-from ._errors import Error, Unknown
+from ._errors import Error, Unknown, is_in_failed_transaction
 from ._io import as_async, run
 
 log = logging.getLogger("treaty")
@@ -354,8 +354,13 @@ class BaseBarrier(ABC, Generic[DB]):
         row, row_id = attempt.row, attempt.row_id
         if row.op != "msg":  # a sender has no retry that could find its work done
             attempt.row_id = 0
-        if row_id and await self._has_id(db, row, row_id):
-            return
+        try:
+            if row_id and await self._has_id(db, row, row_id):
+                return
+        except Exception as error:
+            if is_in_failed_transaction(error):  # the work has failed after all
+                attempt.row_id = row_id
+            raise
         if await self._reason(db, row) != row.op or row_id:
             raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
                         " its work", xid=row.gid)

@@ -64,15 +64,24 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
         error = error.__cause__
 
 
+def _sqlstate(error: BaseException) -> object:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+
+
 def is_conflict(error: BaseException) -> bool:
     """True if the error or its cause is a lock conflict, of Treaty or of a database."""
     return any(
         isinstance(cause, Conflict)
         or isinstance(cause, ExceptionGroup) and all(map(is_conflict, cause.exceptions))
-        or (getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None))
-        in ("40001", "40P01")
+        or _sqlstate(cause) in ("40001", "40P01")
         or type(cause).__name__ == "OperationalError" and cause.args[:1] in ((1205,), (1213,))
         for cause in _causes(error))
+
+
+def is_in_failed_transaction(error: BaseException) -> bool:
+    """True if PostgreSQL or Django refused a statement because an earlier one had failed."""
+    return any(_sqlstate(cause) == "25P02" or type(cause).__name__ == "TransactionManagementError"
+               for cause in _causes(error))
 
 
 def is_mysql_duplicate(error: BaseException) -> bool:

@@ -1,6 +1,6 @@
 """The hook and the barrier for SQLAlchemy 2."""
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakValueDictionary
@@ -9,6 +9,7 @@ from sqlalchemy import Connection, Engine, event, text
 
 from . import _barrier, _raw, _session
 from ._context import current_binding
+from ._errors import Error
 from ._statements import (
     LocalTransaction,
     aborts_transaction,
@@ -134,6 +135,19 @@ class Barrier(_barrier.Barrier[Connection]):
         return _execute(db, sql, values)
 
 
+def _stop_other_tasks(db: Connection) -> None:
+    """After a failure, gather() leaves its other tasks running. A write that followed the
+    ROLLBACK would be committed by the connection's next user."""
+    def refuse(*_: object) -> None:
+        raise Error("the handler has failed and the barrier's transaction is rolled back, so the"
+                    " statement was not sent")
+
+    event.listen(db, "before_cursor_execute", refuse)
+    # Unlike rollback(), a query waits for the statements in flight.
+    with suppress(Exception), closing(db.connection.cursor()) as cursor:
+        cursor.execute("SELECT 1")
+
+
 class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
     def __init__(self, engine: "AsyncEngine", table: str = "barrier") -> None:
         super().__init__(engine.dialect.name, table)
@@ -142,7 +156,11 @@ class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator["AsyncConnection"]:
         async with self._engine.begin() as db:
-            yield db
+            try:
+                yield db
+            except Exception:
+                await db.run_sync(_stop_other_tasks)
+                raise
 
     async def execute(self, db: "AsyncConnection", sql: str,
                       values: Sequence[str]) -> _barrier.Result:

@@ -364,7 +364,8 @@ int db_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 		n = times - at < EACH_MAX ? times - at : EACH_MAX;
 		for (size_t i = 0; i < n; i++) {
 			stmts[i] = *stmt;
-			stmts[i].params += (at + i) * stmt->n_params;
+			if (stmt->n_params > 0)
+				stmts[i].params += (at + i) * stmt->n_params;
 		}
 		rc = db_exec_all(db, stmts, n, arena, results, &done);
 		for (size_t i = 0; i < done; i++)

@@ -11,7 +11,8 @@
 
 struct bytes lite_next_word(struct bytes *sql)
 {
-	const char *p = (const char *)sql->data, *end = p + sql->len, *start;
+	const char *p = sql->data ? (const char *)sql->data : "";
+	const char *end = p + sql->len, *start;
 
 	while (p < end && isspace((unsigned char)*p))
 		p++;

@@ -403,7 +403,8 @@ static int run_bulk_rows(void *ctx)
 		call->total.warnings += ok.warnings;
 		if (run.insert_id)
 			ok.insert_id = run.insert_id;
-		if (!call->total.insert_id)
+		if (mysql_batch_ids_replaces(&call->ids, call->total.insert_id,
+					     ok.insert_id))
 			call->total.insert_id = ok.insert_id;
 		rc = mysql_batch_ids_row(call->at, &call->ids, ok.insert_id);
 	}

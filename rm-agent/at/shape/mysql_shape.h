@@ -137,6 +137,14 @@ MUST_CHECK int mysql_batch_ids_row(struct treaty_at *at,
 				   uint64_t insert_id);
 MUST_CHECK int mysql_batch_ids_end(struct treaty_at *at,
 				   const struct mysql_batch_ids *ids);
+/* Whether a row's id replaces the one to report. Without a generated id, the server reports the
+ * last. With LAST_INSERT_ID(x), generated ids cannot be recognised, so the first stays. */
+static inline bool mysql_batch_ids_replaces(const struct mysql_batch_ids *ids,
+					    uint64_t reported,
+					    uint64_t insert_id)
+{
+	return reported == 0 || (insert_id != 0 && !ids->sets);
+}
 /* Replaces mysql_batch_ids_end() after a row has failed with `rc`, and returns that. */
 MUST_CHECK int mysql_batch_ids_failed(struct treaty_at *at,
 				      const struct mysql_batch_ids *ids,

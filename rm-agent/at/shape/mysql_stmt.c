@@ -448,7 +448,8 @@ static int run_each(void *ctx)
 			return mysql_batch_ids_failed(c->at, &c->ids, rc);
 		all.affected += c->shape->said.affected;
 		all.warnings += c->shape->said.warnings;
-		if (!all.insert_id)
+		if (mysql_batch_ids_replaces(&c->ids, all.insert_id,
+					     c->shape->said.insert_id))
 			all.insert_id = c->shape->said.insert_id;
 		rc = mysql_batch_ids_row(c->at, &c->ids,
 					 c->shape->said.insert_id);

@@ -370,7 +370,7 @@ def bulk_executions_answer_as_direct() -> None:
     values = ["1", "LAST_INSERT_ID()", "last_insert_id ( )", "LAST_INSERT_ID(/* c */)",
               "`last_insert_id`()", "@@IDENTITY", "@@last_insert_id", "@@session.identity",
               "@@local.last_insert_id", "@@`identity`", "LENGTH('last_insert_id(1)')"]
-    dice = random.Random(int(os.environ.get("SEED", "1")))
+    dice = random.Random(int(os.environ.get("SEED", "2")))
     direct, proxied = Client(DIRECT), Client(PROXIED)
 
     def observe(c: Client, start: str, sql: str, rows: list[tuple[int, str]]) -> list[object]:

@@ -282,7 +282,7 @@ static bool play_purges(void)
 			RESTART,
 			RELEASE,
 			RETRY
-		} event = dice(8);
+		} event = (unsigned)dice(8);
 		struct undo_model *u = &records[dice(RECORDS)];
 
 		if (!held && !u->needed && dice(3) == 0)

@@ -90,7 +90,8 @@ func TestNoResponseSucceedsWithOpenWork(t *testing.T) {
 		status, response := shape.serve(func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveHeld(h, w, r, s, 0) })
 		})
-		if status < 500 {
+		plain, _ := shape.serve(noMiddleware)
+		if status != http.StatusInternalServerError && (plain < 500 || status != plain) {
 			t.Errorf("%+v: got %q", shape, response)
 		}
 	}

@@ -354,7 +354,23 @@ def a_bulk_execution_is_atomic():
         yield c.bulk(c.prepare("DELETE FROM t WHERE id = ?"), [(1,), (2,), (50,)])
         c.run("COMMIT")
 
+    def children(c: Client) -> Iterator[Result]:
+        yield c.query("INSERT INTO t (s) VALUES ('p')")
+        for parent in "LAST_INSERT_ID()", "last_insert_id ( )", "@@IDENTITY", "@@last_insert_id":
+            yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"),
+                         [("x",), ("y",), ("z",)])
+        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
+
+    def failing(start: str, value: str, c: Client) -> Iterator[Result]:
+        c.run(start)
+        fails(c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({value}, ?)"),
+                     [("x",), ("y",), ("z",), ("too long",)]), 1406)
+        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
+        c.run("COMMIT")
     if admin.mariadb:
+        for start, value in ("BEGIN", "1"), ("COMMIT", "1"), ("COMMIT", "LAST_INSERT_ID()"):
+            as_direct(update_wrapper(partial(failing, start, value), failing), NEW)
+        as_direct(children, NEW)
         as_direct(bulk, NEW)
         with rolled_back(c := Client(PROXIED)):
             fails(c.bulk(c.prepare("INSERT INTO t (n) VALUES (?)"), [(1,), (...,)]), REFUSED)

@@ -115,7 +115,7 @@ def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
     known = [f"--extra-arg=-I{root}/brokers/consume/include",
-             "--extra-arg=-Wno-unused-function"]
+             "--extra-arg=-Werror", "--extra-arg=-Wno-unused-function"]
     lately = changed_lately(root, files)
 
     def one(path):

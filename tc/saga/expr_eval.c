@@ -1,5 +1,6 @@
 #include "tc/saga/expr_tree.h"
 
+#include "base/bytes.h"
 #include "tc/saga/number.h"
 
 /* Depth of recursion is bounded by what the parser lets through. */
@@ -325,7 +326,9 @@ static bool is_computed_index(const struct eval *v, const struct expr *e,
 	while (first.len < text.len &&
 	       !strchr(" \t\r\n?.+-*/%", text.data[first.len]))
 		first.len++;
-	if (bytes_equal(first, BYTES("#root")))
+	if (bytes_equal(first, BYTES("#root")) ||
+	    (bytes_starts(first, "#") &&
+	     val_find(v->scope->root, bytes_from(first, 1))))
 		return true;
 	if (of->type != JSON_ARRAY || of->n == 0)
 		return false;
@@ -347,7 +350,7 @@ static int part(const struct eval *v, const struct expr *e,
 
 	if (rc != OK)
 		return rc;
-	if (e->op == EXPR_MEMBER)
+	if (e->op == EXPR_MEMBER || of->type == JSON_OBJECT)
 		*out = val_find(of, e->value->text);
 	else if (of->type == JSON_ARRAY && e->index < of->n)
 		*out = of->items[e->index];

@@ -211,7 +211,7 @@ static bool all_digits(struct bytes b)
 static const struct expr *index_of(struct parser *p, size_t at,
 				   const struct expr *of, struct bytes digits)
 {
-	struct expr *e = of ? node(p, EXPR_INDEX, at) : NULL;
+	struct expr *e = member(p, at, of, digits);
 
 	if (!e)
 		return NULL;
@@ -219,7 +219,7 @@ static const struct expr *index_of(struct parser *p, size_t at,
 		return fail(p, at, "this index is too big");
 	for (size_t i = 0; i < digits.len; i++)
 		e->index = e->index * 10 + (size_t)(digits.data[i] - '0');
-	e->left = of;
+	e->op = EXPR_INDEX;
 	return e;
 }
 

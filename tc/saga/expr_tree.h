@@ -9,7 +9,7 @@ enum expr_op {
 	EXPR_VALUE, /* value */
 	EXPR_ROOT,
 	EXPR_MEMBER,    /* left . value (a text) */
-	EXPR_INDEX,     /* left [ index ] */
+	EXPR_INDEX,     /* left [ index ]; value has its digits */
 	EXPR_EXCEPTION, /* value (a text) */
 	EXPR_NOT,
 	EXPR_MINUS,

@@ -20,7 +20,7 @@ static const char *const root =
 	"\"o\":{\"p\":{\"q\":\"deep\"},\"with space\":1},"
 	"\"o2\":{\"with space\":1.0,\"p\":{\"q\":\"deep\"}},"
 	"\"\xc3\xa4\":\"umlaut\",\"7\":\"seven\",\"android\":5,\"tRUE\":7,"
-	"\"at\":{\"i\":1}}";
+	"\"at\":{\"i\":1,\"0\":1,\"007\":1}}";
 
 static int eval(struct arena *a, const char *source, struct bytes *out,
 		struct expr_error *why)
@@ -93,6 +93,8 @@ static void test_paths_lead_to_what_is_there_or_to_null(void **state)
 	gives("[nowhere].at.all[3]", "null");
 	gives("[\xc3\xa4]", "\"umlaut\"");
 	gives("\xc3\xa4", "\"umlaut\"");
+	gives("[at][0]", "1");
+	gives("[at][7]", "null");
 	gives("[7]", "\"seven\"");
 	gives("#root[7]", "\"seven\"");
 	gives("1", "1");
@@ -154,11 +156,13 @@ static void test_a_computed_index_is_an_error(void **state)
 	fails("[list][-1] ?: 0", 6, "constant");
 	fails("[list][0 + 1]", 6, "constant");
 	fails("[o][#root.a]", 3, "constant");
+	fails("[o][#a]", 3, "constant");
 	/* A value may be a list in one run and an object in the next. */
 	gives("[list][k]", "null");
 	gives("[list]['n']", "null");
 	gives("[list].n", "null");
 	gives("[o][n]", "null");
+	gives("[o][#text]", "null");
 }
 
 static void test_texts_are_joined(void **state)
@@ -450,7 +454,10 @@ static int64_t put_factor(struct expr_draft *d, int depth)
 		return 2;
 	case 2:
 		put_member(d, "at", true);
-		put_member(d, "i", false);
+		if (d->bare || value < 2)
+			put_member(d, "i", false);
+		else
+			put_token(d, value == 2 ? "[0]" : "[007]");
 		return 1;
 	case 3:
 		put_member(d, "list", true);

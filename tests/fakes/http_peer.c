@@ -233,7 +233,11 @@ static void act(struct conn *c, const char *path, const char *body)
 		put_text(c, "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n"
 			    "Content-Type: application/json\r\n"
 			    "Content-Length: 5\r\n\r\n\x1f\x8b\x08xx");
-	else if (is(path, "/continue")) {
+	else if (is(path, "/coding/")) {
+		put_text(c, "HTTP/1.1 200 OK\r\ncontent-encoding: ");
+		put_text(c, path + strlen("/coding/"));
+		put_text(c, "\r\nContent-Length: 2\r\n\r\nxx");
+	} else if (is(path, "/continue")) {
 		put_text(c, "HTTP/1.1 100 Continue\r\n\r\n");
 		answer(c, 200, "text/plain", "gone on");
 	} else if (is(path, "/last")) {

@@ -1,5 +1,6 @@
 #include "tc/door/caller/impl.h"
 
+#include "base/bytes.h"
 #include "base/log.h"
 
 #include <strings.h>
@@ -443,6 +444,20 @@ static bool is_whole(const struct call *call, CURLcode code)
 	return code == CURLE_OK || (code == CURLE_WRITE_ERROR && call->cut);
 }
 
+/* Brotli and raw deflate have no magic number, so only the header reveals them. */
+static bool is_compressed(const struct call *call)
+{
+	struct curl_header *header;
+	struct bytes coding;
+
+	if (curl_easy_header(call->easy, "Content-Encoding", 0, CURLH_HEADER,
+			     -1, &header) != CURLHE_OK)
+		return false;
+	coding = bytes_of(header->value);
+	return bytes_starts_nocase(coding, "br") ||
+	       bytes_starts_nocase(coding, "deflate");
+}
+
 static void read_answer(struct call *call, struct caller_answer *a)
 {
 	long http = 0;
@@ -454,6 +469,7 @@ static void read_answer(struct call *call, struct caller_answer *a)
 				     .type = bytes_of(type),
 				     .body = buf_bytes(&call->body),
 				     .cut = call->cut,
+				     .compressed = is_compressed(call),
 				     .resent = call->left > 1 };
 }
 

@@ -27,6 +27,7 @@ static enum meaning meant(const struct caller_request *rq,
 {
 	enum meaning m = meaning_of(a->http);
 	struct bytes body = a->cut ? (struct bytes){ 0 } : a->body;
+	bool unreadable = a->cut || (a->compressed && a->body.len > 0);
 	int refused;
 
 	/* The list has only statuses, so no body is read and nothing can fail. */
@@ -37,8 +38,7 @@ static enum meaning meant(const struct caller_request *rq,
 	refused = refusals_have(rq->refused, a->http, body, &arena->as_mem);
 	if (refused == 1)
 		return REFUSED;
-	/* Its end could say so. */
-	if (refused != 0 || (a->cut && refusals_read_bodies(rq->refused)))
+	if (refused != 0 || (unreadable && refusals_read_bodies(rq->refused)))
 		return UNKNOWN;
 	return m;
 }

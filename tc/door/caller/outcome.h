@@ -39,6 +39,7 @@ struct caller_answer {
 	struct bytes type; /* Content-Type */
 	struct bytes body; /* as much as was kept */
 	bool cut;          /* of more */
+	bool compressed;   /* with Brotli or deflate */
 	bool resent;       /* an earlier copy of the request got no response */
 };
 

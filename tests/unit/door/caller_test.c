@@ -358,6 +358,39 @@ static void test_calls_of_sagas_have_outputs_and_reasons(void **state)
 	assert_string_equal(d->detail, "");
 }
 
+static void test_a_compressed_body_may_hide_a_refusal(void **state)
+{
+	static const char *const codings[] = { "br", "Deflate", "identity",
+					       "UTF-8" };
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	char url[80];
+
+	open_caller(w, &config);
+	for (size_t i = 0; i < 2 * ARRAY_LEN(codings); i++) {
+		const bool reads_body = i % 2, compressed = i / 2 < 2;
+		struct command c = { .peer = PEER_URL | 3,
+				     .id = ++w->next_id,
+				     .type = COMMAND_CALL,
+				     .mode = MODE_SAGA,
+				     .xid = BYTES(XID),
+				     .branch = 5,
+				     .timeout_ms = TIMEOUT_MS };
+
+		(void)snprintf(url, sizeof url, "http://127.0.0.1:%u/coding/%s",
+			       http_peer_port(w->peer), codings[i / 2]);
+		c.resource = c.service = bytes_of(url);
+		c.http = reads_body ? BYTES("{\"refused\":[{\"ok\":false}]}")
+				    : BYTES("{\"refused\":[402]}");
+		w->door.command(w->door.self, &c);
+		run_until(w, i + 1);
+		assert_int_equal(w->dones[i].status,
+				 reads_body && compressed
+					 ? BRANCH_COMMIT_RETRYABLE
+					 : BRANCH_COMMITTED);
+	}
+}
+
 static void test_what_is_no_answer_is_not_taken_for_one(void **state)
 {
 	struct world *w = *state;
@@ -1232,6 +1265,7 @@ int main(void)
 		T(test_answers_end_commands),
 		T(test_the_request_is_what_participants_were_promised),
 		T(test_calls_of_sagas_have_outputs_and_reasons),
+		T(test_a_compressed_body_may_hide_a_refusal),
 		T(test_what_is_no_answer_is_not_taken_for_one),
 		T(test_slow_ones_are_given_up_in_time),
 		T(test_large_bodies_are_cut),

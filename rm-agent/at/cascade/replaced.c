@@ -21,10 +21,11 @@ static void put_children(struct buf *sql, const struct work *w,
 	image_sql_pin(sql, rows, w->target, BYTES("treaty_p"));
 	buf_put_char(sql, ')');
 	for (size_t i = 0; i < l->n; i++) {
-		buf_put_text(sql, " AND treaty_c.");
-		quote_name(sql, t->dialect, l->theirs[i]);
-		buf_put_text(sql, " = treaty_p.");
+		/* SQLite compares with the collation of the left operand. */
+		buf_put_text(sql, " AND treaty_p.");
 		quote_name(sql, t->dialect, t->columns[l->ours[i]].name);
+		buf_put_text(sql, " = treaty_c.");
+		quote_name(sql, t->dialect, l->theirs[i]);
 	}
 	if (bytes_equal(l->name, t->name) &&
 	    bytes_equal(l->schema, t->schema)) {
@@ -32,7 +33,9 @@ static void put_children(struct buf *sql, const struct work *w,
 		image_sql_pin(sql, &w->after, w->target, BYTES("treaty_c"));
 		buf_put_char(sql, ')');
 	}
-	buf_put_text(sql, " LIMIT 1 LOCK IN SHARE MODE");
+	buf_put_text(sql, " LIMIT 1");
+	if (t->dialect == DIALECT_MYSQL)
+		buf_put_text(sql, " LOCK IN SHARE MODE");
 }
 
 static int check_link(struct work *w, const struct catalog_link *l)
@@ -59,9 +62,11 @@ static int check_link(struct work *w, const struct catalog_link *l)
 		return OK;
 	return at_fail(
 		w->at, E_UNSUPPORTED,
-		"refused: REPLACE moves a value that table %.*s references to another row of %.*s, and the foreign key would block the rollback; use ON DUPLICATE KEY UPDATE",
+		"refused: REPLACE moves a value that table %.*s references to another row of %.*s, and the foreign key would block the rollback; use %s",
 		(int)l->name.len, (const char *)l->name.data, (int)name.len,
-		(const char *)name.data);
+		(const char *)name.data,
+		w->at->dialect == DIALECT_SQLITE ? "ON CONFLICT DO UPDATE"
+						 : "ON DUPLICATE KEY UPDATE");
 }
 
 static bool references_key(const struct table *t, const struct catalog_link *l)
@@ -72,17 +77,20 @@ static bool references_key(const struct table *t, const struct catalog_link *l)
 	return l->n == t->n_key;
 }
 
-int replaced_check(struct work *w)
+int replaced_check(struct work *w, bool key_is_gone)
 {
+	const bool sqlite = w->at->dialect == DIALECT_SQLITE;
+	const bool may_move = sqlite ? key_is_gone
+				     : w->at->dialect == DIALECT_MYSQL &&
+					       !db_is_mariadb(w->at->db);
 	const struct catalog_table *cat = &w->target->cat;
 	int rc = OK;
 
-	if (w->at->dialect != DIALECT_MYSQL || db_is_mariadb(w->at->db) ||
-	    w->before.n_rows == 0 || !cascade_is_enabled(w))
+	if (!may_move || w->before.n_rows == 0 || !cascade_is_enabled(w))
 		return OK;
 	for (size_t i = 0; rc == OK && i < cat->n_links; i++)
 		if (!cat->links[i].refers &&
-		    !references_key(cat->table, &cat->links[i]))
+		    (sqlite || !references_key(cat->table, &cat->links[i])))
 			rc = check_link(w, &cat->links[i]);
 	return rc;
 }

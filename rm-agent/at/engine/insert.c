@@ -949,8 +949,8 @@ static int run_between_images(struct work *w, const struct insert *in)
 	rc = upserted_verify(w, &u);
 	if (rc == OK)
 		rc = check_replaced(w, in, before, loose);
-	if (rc == OK && w->st->kind == SQL_REPLACE)
-		rc = replaced_check(w);
+	if (rc == OK && action_of(w->st) == SQL_CONFLICT_REPLACE)
+		rc = replaced_check(w, n.gone > 0);
 	return rc == OK ? expression_key_verify(w, in) : rc;
 }
 

@@ -532,3 +532,20 @@ INSERT OR REPLACE INTO preset VALUES (2, ?), (3, 'b')
 -- on: sqlite
 -- expect: protected
 REPLACE INTO preset SELECT id + 1, NULL FROM preset
+
+-- group: REPLACE of a referenced row
+-- docs: no
+-- case: a referenced row: its key is respelled
+-- on: sqlite
+-- expect: refused
+-- because: refused: REPLACE moves a value that table mentor references to another row of mentor, and the foreign key would block the rollback; use ON CONFLICT DO UPDATE
+INSERT OR REPLACE INTO mentor (name, badge) VALUES ('A', 1)
+-- case: a referenced row: its unique value moves
+-- on: sqlite
+-- expect: refused
+-- because: refused: REPLACE moves a value that table mentor references to another row of mentor, and the foreign key would block the rollback; use ON CONFLICT DO UPDATE
+REPLACE INTO mentor (name, badge) VALUES ('d', 2)
+-- case: a referenced row: it keeps its key, and another row does not
+-- on: sqlite
+-- expect: protected
+REPLACE INTO mentor (name, badge) VALUES ('a', 7), ('d', 3)

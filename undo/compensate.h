@@ -161,8 +161,9 @@ MUST_CHECK int plan_refers(struct plan *p, const struct referrer *r,
  *
  * Values are written as the difference shows them. "seen" is the fingerprint in
  * the difference; if given and the row looks different by now, the row stays
- * dirty. Rows that are not dirty are not touched by any of this. A row named
- * here that the branch never touched is E_INVALID, as is anything malformed;
+ * dirty. Rows that are not dirty are not touched by any of this; a current choice
+ * that the undo would override is E_INVALID. A row named here
+ * that the branch never touched is E_INVALID, as is anything malformed;
  * *why says what. After the last read and before plan_check() says OK, else
  * E_STATE. E_NOMEM. A failed call changes nothing.
  */

@@ -291,14 +291,29 @@ static int get_decision(const struct plan *p, const cJSON *node,
 	return get_values(p, values, d, why);
 }
 
+static bool awaits_decision(const struct subject *s)
+{
+	return s->verdict == VERDICT_DIRTY || s->verdict == VERDICT_REPAIR ||
+	       s->verdict == VERDICT_SET;
+}
+
+/* A row that is not dirty gets its before image, whatever the operator chose. */
+static bool would_be_ignored(const struct decision *d)
+{
+	if (d->stale || awaits_decision(d->subject))
+		return false;
+	return d->choice == CHOICE_VALUES ||
+	       (d->choice == CHOICE_KEEP &&
+		d->subject->verdict == VERDICT_UNDO);
+}
+
 /* ---- taking it over: nothing here can fail ---- */
 
 static void decide(const struct decision *d)
 {
 	struct subject *s = d->subject;
 
-	if (s->verdict != VERDICT_DIRTY && s->verdict != VERDICT_REPAIR &&
-	    s->verdict != VERDICT_SET)
+	if (!awaits_decision(s))
 		return;
 	if (d->stale) {
 		s->verdict = VERDICT_DIRTY;
@@ -385,7 +400,12 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 	{
 		if (table_of_missing(p, node))
 			continue;
-		rc = get_decision(p, node, &decisions[n++], why);
+		rc = get_decision(p, node, &decisions[n], why);
+		if (rc == OK && would_be_ignored(&decisions[n++]))
+			rc = malformed(
+				why,
+				"a listed row is not dirty, so it can only be undone; remove its entry for table ",
+				cJSON_GetStringValue(member(node, "table")));
 		if (rc != OK)
 			return rc;
 	}

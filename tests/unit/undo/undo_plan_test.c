@@ -496,6 +496,33 @@ static void test_a_state_in_between_is_dirty(void **state)
 	says(f, "\"before\":\"1.00\",\"after\":\"3.00\",\"now\":\"2.00\"");
 }
 
+#define CHOOSE_FOR_ROW_1(rest)                                                 \
+	"{\"choice\":\"undo\",\"rows\":[{\"table\":\"public.account\","        \
+	"\"key\":{\"id\":\"1\"},\"choice\":" rest "}]}"
+
+static void test_a_choice_for_a_clean_row_is_refused(void **state)
+{
+	static const char *const ignored[] = {
+		CHOOSE_FOR_ROW_1("\"keep\""),
+		CHOOSE_FOR_ROW_1("\"values\",\"values\":null"),
+		CHOOSE_FOR_ROW_1("\"values\",\"values\":{\"balance\":\"7\"}"),
+	};
+	struct fixture *f = *state;
+
+	updated(f, "1", "1.00", "2.00");
+	updated(f, "2", "1.00", "2.00");
+	add(&f->db, "1", "ann", "2.00");
+	add(&f->db, "2", "ann", "9.00");
+	read_all(f);
+	for (size_t i = 0; i < ARRAY_LEN(ignored); i++) {
+		assert_int_equal(resolve(f, ignored[i]), E_INVALID);
+		says(f, "not dirty");
+		assert_int_equal(check(f), E_DIRTY);
+	}
+	assert_int_equal(resolve(f, CHOOSE_FOR_ROW_1("\"undo\"")), OK);
+	assert_int_equal(check(f), OK);
+}
+
 static void test_a_write_that_no_image_saw_is_dirty(void **state)
 {
 	struct fixture *f = *state;
@@ -979,6 +1006,7 @@ int main(void)
 		TEST(test_what_is_undone_already_is_left_alone),
 		TEST(test_only_the_last_state_of_a_row_is_compared),
 		TEST(test_a_state_in_between_is_dirty),
+		TEST(test_a_choice_for_a_clean_row_is_refused),
 		TEST(test_a_write_that_no_image_saw_is_dirty),
 		TEST(test_inserted_and_deleted_again_needs_nothing),
 		TEST(test_a_row_gone_or_new_is_dirty),

@@ -198,9 +198,11 @@ static enum branch_status resolve_nota(const struct client *c,
 		return reported;
 	if (reported == BRANCH_ROLLBACK_NOTA)
 		return BRANCH_ROLLBACKED;
-	if (may_be_attached_elsewhere(c, &s.found))
+	if (may_be_attached_elsewhere(c, &s.found) || !s.found.unheard)
 		return reported;
-	return s.found.unheard ? BRANCH_COMMITTED : reported;
+	LOG_WARN("a missing XA branch is presumed committed",
+		 LOG_B("xid", m->xid), LOG_U("branch", m->branch));
+	return BRANCH_COMMITTED;
 }
 
 /* ---- replies ---- */

@@ -504,6 +504,13 @@ static enum gtx_status commit_missing_branch(const char *url,
 	return status_now();
 }
 
+static void count_presumptions(void *count, struct bytes line)
+{
+	static const char text[] = "presumed committed";
+
+	*(int *)count += !!memmem(line.data, line.len, text, strlen(text));
+}
+
 /* Only a command that was in flight can have committed the branch. */
 static void test_a_restart_does_not_commit_a_missing_xa_branch(void **state)
 {
@@ -511,9 +518,17 @@ static void test_a_restart_does_not_commit_a_missing_xa_branch(void **state)
 
 	for (size_t i = 0; i < ARRAY_LEN(urls); i++)
 		for (enum restart_point at = 0; at < RESTART_POINTS; at++) {
+			static int warnings;
+
+			warnings = 0;
+			log_set_sink(count_presumptions, &warnings);
+			log_set_level(LOG_LEVEL_WARN);
 			assert_int_equal(commit_missing_branch(urls[i], at),
 					 at == IN_FLIGHT ? GTX_COMMITTED
 							 : GTX_COMMIT_RETRYING);
+			assert_int_equal(warnings, at == IN_FLIGHT);
+			log_set_level(LOG_LEVEL_OFF);
+			log_set_sink(NULL, NULL);
 			(void)tear_down(state);
 			(void)set_up(state);
 		}

@@ -143,6 +143,51 @@ static void test_unread_results_are_discarded(void **state)
 	world_close(&w);
 }
 
+static void test_a_string_with_copy_runs_whole_or_not_at_all(void **state)
+{
+#define COPY  "/* out */ copy t TO stdout;"
+#define WRITE "UPDATE t SET n = n + 1 WHERE id = 1;"
+	static const struct {
+		const char *before, *sql, *after;
+		bool runs;
+		int64_t sum;
+	} cases[] = {
+		{ "BEGIN", COPY WRITE, "COMMIT", false, 30 },
+		{ "BEGIN", WRITE COPY "COMMIT", "COMMIT", false, 30 },
+		{ "", COPY WRITE, "", false, 30 },
+		{ "", WRITE COPY, "", false, 30 },
+		{ "", "BEGIN;" COPY "COMMIT", "", false, 30 },
+		{ "BEGIN", WRITE COPY, "COMMIT", true, 31 },
+		{ "", "BEGIN;" WRITE COPY, "COMMIT", true, 31 },
+		{ "", "SELECT 1;" COPY "SELECT 2", WRITE, true, 31 },
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+		PGresult *r;
+
+		PQclear(treaty_PQexec(w.native, cases[i].before));
+		r = treaty_PQexec(w.native, cases[i].sql);
+		assert_int_equal(PQresultStatus(r),
+				 cases[i].runs ? PGRES_COPY_OUT
+					       : PGRES_FATAL_ERROR);
+		if (!cases[i].runs)
+			assert_string_equal(
+				PQresultErrorField(r, PG_DIAG_SQLSTATE),
+				"0A000");
+		PQclear(r);
+		PQclear(treaty_PQexec(w.native, cases[i].after));
+		assert_int_equal(PQtransactionStatus(w.native), PQTRANS_IDLE);
+		assert_int_equal(world_sum(&w), cases[i].sum);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+	}
+	world_close(&w);
+}
+
 /* ---- MariaDB: each is on its own ---- */
 
 static void expect_row(MYSQL *mysql, const char *want)
@@ -255,6 +300,8 @@ int main(void)
 	static const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_several_statements_are_one_transaction),
 		cmocka_unit_test(test_unread_results_are_discarded),
+		cmocka_unit_test(
+			test_a_string_with_copy_runs_whole_or_not_at_all),
 		cmocka_unit_test(test_mariadb_gives_a_result_for_each),
 		cmocka_unit_test(
 			test_mariadb_executes_what_was_prepared_before),

@@ -107,10 +107,13 @@ static void tell(sqlite3 *db, int code, const char *message)
  * not as the application has it, or what comes nearest. */
 static int fail(struct treaty_at *at, sqlite3 *db, int rc)
 {
-	int native = at->error.shown.native;
+	const int native = at->error.shown.native;
+	const int code = native ? native : code_of(rc);
 
-	tell(db, native ? native : code_of(rc), at->error.shown.message);
-	return sqlite3_errcode(db);
+	tell(db, code, at->error.shown.message);
+	/* An authorizer that ignores the function or its SELECT leaves no error. */
+	return sqlite3_errcode(db) == SQLITE_OK ? code & 0xff
+						: sqlite3_errcode(db);
 }
 
 /* ---- while the agent writes ---- */

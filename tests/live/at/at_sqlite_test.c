@@ -238,6 +238,63 @@ static void test_no_verdict_of_an_authorizer_loses_undo(void **state)
 	}
 }
 
+static int ignore_action(void *ctx, int action, const char *object,
+			 const char *detail, const char *database,
+			 const char *trigger)
+{
+	(void)object;
+	(void)detail;
+	(void)database;
+	(void)trigger;
+	return action == *(int *)ctx ? SQLITE_IGNORE : SQLITE_OK;
+}
+
+/* The dump after the write without Treaty. The write is rolled back. */
+static char *dump_after_native(const char *write, int ignored)
+{
+	sqlite3 *db = db_sqlite(w.eye);
+	char *dump;
+
+	world_sql(&w, "BEGIN");
+	sqlite3_set_authorizer(db, ignore_action, &ignored);
+	(void)sqlite3_exec(db, write, NULL, NULL, NULL);
+	sqlite3_set_authorizer(db, NULL, NULL);
+	dump = world_look(&w, dump_sql);
+	world_sql(&w, "ROLLBACK");
+	return dump;
+}
+
+static void test_no_ignored_action_hides_a_failure(void **state)
+{
+	(void)state;
+	for (int action = 1; action <= SQLITE_RECURSIVE; action++) {
+		open_world();
+		for (size_t i = 0; i < 2 * ARRAY_LEN(writes); i++) {
+			char *before = world_look(&w, dump_sql);
+			char *after = dump_after_native(writes[i / 2], action);
+			struct treaty_tx *tx = at_desk_begin(&w.desk);
+			int code;
+
+			buf_printf(&history, "action %d is ignored", action);
+			if (i % 2) { /* caches the table's definition */
+				(void)run("BEGIN");
+				(void)run(writes[i / 2]);
+				(void)run("ROLLBACK");
+			}
+			sqlite3_set_authorizer(w.native, ignore_action,
+					       &action);
+			code = run(writes[i / 2]);
+			sqlite3_set_authorizer(w.native, NULL, NULL);
+			expect_dump(code == SQLITE_OK ? after : before);
+			if (!roll_back(tx, before, action == SQLITE_READ))
+				world_sql(&w, rows);
+			free(before);
+			free(after);
+		}
+		world_close(&w);
+	}
+}
+
 /* ---- journal modes, savepoints and readers ---- */
 
 /* The query holds a shared lock on the file until it is finalized. */
@@ -388,6 +445,7 @@ int main(void)
 		cmocka_unit_test(
 			test_an_interrupt_at_any_instruction_loses_no_undo),
 		cmocka_unit_test(test_no_verdict_of_an_authorizer_loses_undo),
+		cmocka_unit_test(test_no_ignored_action_hides_a_failure),
 		cmocka_unit_test(
 			test_sessions_match_a_twin_in_every_journal_mode),
 		cmocka_unit_test(test_vacuum_never_fakes_a_rollback),

@@ -399,8 +399,13 @@ static int prepare(struct treaty_at *at, struct at_run *run,
 {
 	int rc = prepared_keep(at, script, st);
 
-	return rc == OK ? run_plain(at, run, "preparing a statement")
-			: at_fail_db(at, rc, "preparing a statement");
+	if (rc != OK)
+		return at_fail_db(at, rc, "preparing a statement");
+	rc = run_plain(at, run, "preparing a statement");
+	/* An outside EXECUTE would run any kept text, even DDL. */
+	if (rc != OK && at->outside && prepared_forget(at, st) != OK)
+		at->unseen_prepares++;
+	return rc;
 }
 
 /* ---- transaction control ---- */
@@ -809,6 +814,25 @@ static int refuse_untallied_calls(struct treaty_at *at,
 		"refused: this statement calls a stored function whose writes cannot be checked; assign its result to a variable in a separate SET");
 }
 
+/* Runs the prepared text, so that EXECUTE waits only for the locks that the text needs. */
+static int execute_outside(struct treaty_at *at, struct at_run *run,
+			   const struct sql_script *script, bool *declined)
+{
+	const struct sql_statement *st = &script->statements[0];
+	int rc = OK;
+
+	if (at->dialect == DIALECT_POSTGRES)
+		return prepared_run(at, run, script, st, declined);
+	if (at->local.snapshot.early)
+		rc = snapshot_check_isolation(
+			&(struct work){ .at = at, .arena = &at->call_arena });
+	if (rc != OK)
+		return rc;
+	/* Only the text shows whether it would read an early snapshot. */
+	return prepared_run_my(at, run, script, st,
+			       at->local.snapshot.early ? NULL : declined);
+}
+
 static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 			    const struct sql_script *script)
 {
@@ -817,18 +841,23 @@ static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 	bool same;
 	int rc;
 
-	/* Only the prepared text shows whether it would read an early snapshot. */
-	if (executes(at, st) && st->n_calls == 0 && at->local.snapshot.early) {
-		rc = snapshot_check_isolation(
-			&(struct work){ .at = at, .arena = &at->call_arena });
-		if (rc != OK)
+	if (st->kind == SQL_CALL && st->n_calls == 0 && !run->n_params &&
+	    (st->prepared.text.len || executes(at, st))) {
+		bool declined = false;
+
+		rc = execute_outside(at, run, script, &declined);
+		if (!declined) {
+			/* The gate has not seen the text, which may have locked rows. */
+			at->local.wrote |= rc == OK && at->local.open;
 			return rc;
-		if (at->local.snapshot.early)
-			return prepared_run_my(at, run, script, st);
+		}
 	}
-	/* A procedure may prepare another statement under a known name. */
-	at->unseen_prepares += st->kind == SQL_CALL && !executes(at, st);
 	rc = outside_classify(at, script, st, &check);
+	/* A procedure may prepare another statement under a known name. */
+	at->unseen_prepares +=
+		check == OUTSIDE_DATABASE && st->verdict == SQL_REFUSE &&
+		(st->kind == SQL_CALL || st->kind == SQL_SESSION ||
+		 st->kind == SQL_UNKNOWN);
 	if (rc == OK && check == OUTSIDE_BEFORE)
 		rc = outside_await_database(at);
 	if (rc == OK && check == OUTSIDE_ROWS && at->targets.unverified)
@@ -882,9 +911,9 @@ static int dispatch_by_verdict(struct treaty_at *at, struct at_run *run,
 	if (st->verdict == SQL_PROTECT)
 		return protect(at, run, script, st, tx);
 	if (executes(at, st))
-		return prepared_run_my(at, run, script, st);
+		return prepared_run_my(at, run, script, st, NULL);
 	if (st->kind == SQL_CALL && st->prepared.text.len && !run->n_params)
-		return prepared_run(at, run, script, st);
+		return prepared_run(at, run, script, st, NULL);
 	return refuse(at, run, script, st);
 }
 

@@ -93,7 +93,7 @@ static int put_text(struct buf *out, const struct sql_script *s,
 
 int prepared_run(struct treaty_at *at, struct at_run *run,
 		 const struct sql_script *script,
-		 const struct sql_statement *execute)
+		 const struct sql_statement *execute, bool *declined)
 {
 	struct arguments a = { .script = script };
 	struct bytes name = execute->prepared.text;
@@ -131,6 +131,10 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 		rc = put_text(&text, s, st, by_sql ? st->query.span : st->span,
 			      &a);
 	sql_script_free(s);
+	if (rc != OK && declined) {
+		*declined = true;
+		return OK;
+	}
 	if (rc != OK)
 		return at_fail(
 			at, rc,

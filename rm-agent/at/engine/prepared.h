@@ -10,13 +10,17 @@
 #include "rm-agent/at/engine/engine.h"
 #include "sqlparse/sql.h"
 
-/* Codes as at_run_statement(). The script may be freed meanwhile. */
+/* Codes as at_run_statement(). The script may be freed meanwhile.
+ * With `declined`, an EXECUTE that its text cannot replace is not refused: the call sets
+ * *declined and returns OK, nothing has run, and the script is still valid. */
 MUST_CHECK int prepared_run(struct treaty_at *at, struct at_run *run,
 			    const struct sql_script *script,
-			    const struct sql_statement *execute);
+			    const struct sql_statement *execute,
+			    bool *declined);
 MUST_CHECK int prepared_run_my(struct treaty_at *at, struct at_run *run,
 			       const struct sql_script *script,
-			       const struct sql_statement *execute);
+			       const struct sql_statement *execute,
+			       bool *declined);
 
 /* MySQL looks for tables where a statement was prepared. Does it mean the same ones in any
  * database? If not it is refused, with the name of that database. */

@@ -208,7 +208,7 @@ static bool may_evaluate_again(struct treaty_at *at, struct bytes list)
 {
 	struct scan w;
 	bool may = scan_init(&w, &at->scripts.options, list) == OK &&
-		   scan_next(&w);
+		   (list.len == 0 || scan_next(&w));
 
 	for (size_t i = 0; may && i < w.n; i++) {
 		const struct token *t = &w.t[i];
@@ -312,19 +312,54 @@ static const char *changed_parser_mode(const struct db_result *r)
 	return NULL;
 }
 
+/* Whether the kept text is known, and does exactly what the server's EXECUTE would. */
+static bool text_replaces_execute(struct treaty_at *at,
+				  const struct db_result *r)
+{
+	struct sql_script *s;
+	bool replaces;
+
+	if (r->n_rows != 1 || db_value(r, 0, KEPT_TEXT).type != VALUE_TEXT ||
+	    db_value(r, 0, KEPT_DATABASE).type != VALUE_NULL ||
+	    changed_parser_mode(r) ||
+	    sql_parse(at->mem, at->scripts.dialect, &at->scripts.options,
+		      db_value(r, 0, KEPT_TEXT).data, &s) != OK)
+		return false;
+	replaces = keeps_parameters(s, r) ||
+		   (s->n_statements == 1 && s->statements[0].n_params == 0 &&
+		    r->n_columns == FIRST_ARGUMENT &&
+		    s->statements[0].kind != SQL_CALL &&
+		    s->statements[0].kind != SQL_EMPTY &&
+		    s->statements[0].kind != SQL_UNKNOWN);
+	sql_script_free(s);
+	return replaces;
+}
+
 int prepared_run_my(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script,
-		    const struct sql_statement *execute)
+		    const struct sql_statement *execute, bool *declined)
 {
 	struct bytes name = execute->prepared.text;
 	struct sql_script *s = NULL;
 	const char *mode;
 	struct db_result r;
 	struct buf text;
-	int rc = query_prepared_text(at, script, execute, &r);
+	int rc;
 
+	/* The server evaluates the expressions of a declined EXECUTE itself. */
+	if (declined &&
+	    !(may_evaluate_again(at, sql_text(script, execute->from.span)) &&
+	      may_evaluate_again(at, sql_text(script, execute->query.span)))) {
+		*declined = true;
+		return OK;
+	}
+	rc = query_prepared_text(at, script, execute, &r);
 	if (rc != OK)
 		return rc;
+	if (declined && !text_replaces_execute(at, &r)) {
+		*declined = true;
+		return OK;
+	}
 	if (r.n_rows != 1 || db_value(&r, 0, KEPT_TEXT).type == VALUE_NULL)
 		return at_fail(
 			at, E_UNSUPPORTED,
@@ -341,7 +376,9 @@ int prepared_run_my(struct treaty_at *at, struct at_run *run,
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
 	if (db_value(&r, 0, KEPT_DATABASE).type != VALUE_NULL &&
-	    s->n_statements == 1 && !prepared_anywhere(&s->statements[0])) {
+	    s->n_statements == 1 &&
+	    (!prepared_anywhere(&s->statements[0]) ||
+	     (at->outside && s->statements[0].verdict == SQL_REFUSE))) {
 		struct bytes where = db_value(&r, 0, KEPT_DATABASE).data;
 
 		sql_script_free(s);

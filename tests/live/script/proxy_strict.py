@@ -244,9 +244,66 @@ def execute_follows_an_early_snapshot() -> None:
     refused(strict.dsn["mysql"], replaced, "0A000")
     said = w.sql(strict.dsn["mysql"], "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;" + replaced)
     check("READ COMMITTED needs no prepared text", said == "8", said)
+    database = w.sql(w.dsn["mysql"], "SELECT DATABASE()")
+    refused(strict.dsn["mysql"], f"{OUTSIDE} CREATE DATABASE other; USE other; PREPARE p FROM 'DROP TABLE IF EXISTS card';"
+            f"USE {database}; {early} EXECUTE p;", "0A000", "database other")
     xid = holding("mysql", DEBIT)
     refused(hasty.dsn["mysql"], f"{OUTSIDE} PREPARE p FROM '{TOP_UP[:-1]}'; {early} EXECUTE p;", "40001", xid)
     w.finish(xid, "rollback")
+
+
+def executed(kind: str, text: str, argument: str = "") -> str:
+    """PREPARE and EXECUTE of a text with at most one ?."""
+    if kind == "postgresql":
+        return f"PREPARE p AS {text.replace('?', '$1')}; EXECUTE p{argument and f'({argument})'};"
+    return f"PREPARE p FROM '{text}'; SET @a = {argument or 0}; EXECUTE p{argument and ' USING @a'};"
+
+
+def execute_waits_like_its_statement(kind: str) -> None:
+    reset(kind)
+    dsn = hasty.dsn[kind]
+    xid = holding(kind, DEBIT)
+    read = "SELECT balance FROM account WHERE id = ?"
+    write = "UPDATE account SET balance = balance + 1 WHERE id = ?"
+    for begin in (OUTSIDE, OUTSIDE + "BEGIN;"):
+        got = w.sql(dsn, begin + executed(kind, read, "1"))
+        check("a prepared read waits for nothing", got == "70", got)
+        for text in (write, read + " FOR UPDATE"):
+            w.sql(dsn, begin + executed(kind, text, "2") + "COMMIT;")
+            refused(dsn, begin + executed(kind, text, "1"), "40001", xid)
+        refused(dsn, begin + executed(kind, "SELECT topped()"), "40001", xid)
+    if kind == "postgresql":
+        refused(dsn, OUTSIDE + executed(kind, write, "0 + 1"), "40001", xid)
+    else:
+        w.sql(dsn, OUTSIDE + executed(kind, "DROP TEMPORARY TABLE IF EXISTS staging"))
+        refused(dsn, OUTSIDE + executed(kind, "CALL top_up()"), "40001", xid)
+    w.finish(xid, "rollback")
+    got = w.sql(dsn, OUTSIDE + executed(kind, read, "1 + 1"))
+    check("the free row was written", got == "102", got)
+    balance_is(kind, 100, "the held row was not")
+
+
+def execute_answers_like_the_server() -> None:
+    w.sql(w.dsn["mysql"], "CREATE PROCEDURE replaces() PREPARE q FROM 'SELECT 2';"
+          "CREATE PROCEDURE gives(OUT n int) SET n = 5; CREATE DATABASE elsewhere")
+    page = executed("mysql", "SELECT SQL_CALC_FOUND_ROWS id FROM account ORDER BY id LIMIT 1")
+    for text in (f"PREPARE q FROM 'SELECT ROW_COUNT()'; {TOP_UP} EXECUTE q;",
+                 f"PREPARE q FROM 'SELECT FOUND_ROWS()'; {page} EXECUTE q;",
+                 page + "DEALLOCATE PREPARE p; SELECT FOUND_ROWS();",
+                 executed("mysql", "UPDATE account SET balance = ?", "7") + "SELECT ROW_COUNT();",
+                 executed("mysql", "CALL gives(?)", "1") + "SELECT @a;",
+                 "PREPARE q FROM 'SELECT 1';" + executed("mysql", "CALL replaces()") + "EXECUTE q;",
+                 f"USE elsewhere; PREPARE q FROM 'DROP TABLE IF EXISTS card'; USE {w.sql(w.dsn['mysql'], 'SELECT DATABASE()')};"
+                 "EXECUTE q; SELECT count(*) FROM card;"):
+        for begin in ("", "BEGIN;"):
+            reset("mysql")
+            wanted = w.sql(w.dsn["mysql"], begin + text)
+            reset("mysql")
+            got = w.sql(strict.dsn["mysql"], OUTSIDE + begin + text)
+            check(f"{begin}{text} gives {wanted}", got == wanted, got)
+    said = subprocess.run([*client_command(strict.dsn["mysql"]), "--force"], text=True, capture_output=True, check=False,
+                          input=OUTSIDE + "PREPARE p FROM 'DELETE FROM missing';\nEXECUTE p;").stderr
+    check("a failed PREPARE leaves nothing to execute", "1146" in said and "1243" in said, said)
 
 
 def a_duplicate_after_analyze_is_no_conflict() -> None:
@@ -341,11 +398,13 @@ for each in w.kinds:
     unsupported_locking_reads_wait(each)
     locking_subqueries_wait(each)
     an_uncovered_table_waits(each)
+    execute_waits_like_its_statement(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
 a_duplicate_after_analyze_is_no_conflict()
 a_locking_read_starts_no_snapshot()
 execute_follows_an_early_snapshot()
+execute_answers_like_the_server()
 open_work_outlasts_proxy_and_coordinator("postgresql")
 
 lonely = w.proxy("--strict", "--request-timeout=300ms")

@@ -1,4 +1,5 @@
 """The hook for the DBAPI connections that SQLAlchemy's pool hands out, whose cursors fire no event."""
+import asyncio
 import re
 import sys
 from collections.abc import Callable, Iterator
@@ -7,8 +8,10 @@ from functools import partial
 from typing import Any
 
 from sqlalchemy import Dialect
+from sqlalchemy.util.concurrency import in_greenlet
 
 from ._context import current_binding
+from ._errors import Error
 from ._statements import (
     UNTRACKED_METHODS,
     LocalTransaction,
@@ -19,17 +22,65 @@ from ._statements import (
 )
 
 _KEY = "treaty.raw"  # in the pool entry's record_info
+_LOCK_KEY = "treaty.lock"  # there too, but it outlives the checkout
 _SETS_XID = re.compile(r"\s*SET\s+(?:SESSION\s+)?treaty_xid", re.IGNORECASE)
 _ENDS = re.compile(r"\s*(?:(COMMIT)|ROLLBACK)\b(?!.*\bTO\b)", re.IGNORECASE)
+
+
+class ConnectionLock:
+    """Keeps other tasks from getting between a SET and its statement, where they would replace
+    the xid or use it up. The drivers' own locks cover only one statement."""
+
+    def __init__(self, dialect: Dialect, dbapi: Any) -> None:
+        self._is_async, self.dbapi = dialect.is_async, dbapi
+        self._lock = asyncio.Lock()
+        self._owner: object = None
+        self.epoch = 0  # counts commits, rollbacks and returns to the pool
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        # An event listener may run a statement of its own.
+        if not self._is_async or not in_greenlet() or self._owner is asyncio.current_task():
+            yield
+            return
+        self.dbapi.run_async(lambda _: self._lock.acquire())
+        self._owner = asyncio.current_task()
+        try:
+            yield
+        finally:
+            self._owner = None
+            self._lock.release()
+
+    @contextmanager
+    def statement(self) -> Iterator[None]:
+        epoch = self.epoch
+        with self.held():
+            if epoch != self.epoch:  # the connection may have another user by now
+                raise Error("another task ended the local transaction while this statement waited for the"
+                            " connection, so it was not sent; give each task its own connection")
+            yield
+
+
+def lock_of(dialect: Dialect, pooled: Any) -> ConnectionLock:
+    info = pooled.info if pooled.record_info is None else pooled.record_info  # None after detach()
+    lock: ConnectionLock | None = info.get(_LOCK_KEY)
+    if not lock or lock.dbapi is not pooled.dbapi_connection:
+        lock = info[_LOCK_KEY] = ConnectionLock(dialect, pooled.dbapi_connection)
+    return lock
 
 
 def run_unprepared(dialect: Dialect, dbapi: Any, sql: str) -> None:
     """Bypasses the driver's statement cache, which each new xid would pollute."""
     if dialect.driver == "asyncpg":
-        dbapi.run_async(lambda raw: raw.execute(sql))
-        return
-    with closing(dbapi.cursor()) as cursor:
-        cursor.execute(sql, **({"prepare": False} if dialect.driver == "psycopg" else {}))
+        try:
+            dbapi.run_async(lambda raw: raw.execute(sql))
+        except Exception as error:  # the pool discards a lost connection only after a DBAPI error
+            dbapi._handle_exception(error)
+    elif dialect.driver == "psycopg" and dialect.is_async:  # the cursor of SQLAlchemy 2.1 takes no options
+        dbapi.run_async(lambda raw: raw.execute(sql, prepare=False))
+    else:
+        with closing(dbapi.cursor()) as cursor:
+            cursor.execute(sql, **({"prepare": False} if dialect.driver == "psycopg" else {}))
 
 
 @contextmanager
@@ -48,8 +99,8 @@ def one_transaction(dialect: Dialect, dbapi: Any) -> Iterator[None]:
 class _Checkout:
     """One use of a pooled connection."""
 
-    def __init__(self, dialect: Dialect, dbapi: Any) -> None:
-        self._dialect, self._dbapi = dialect, dbapi
+    def __init__(self, dialect: Dialect, dbapi: Any, lock: ConnectionLock) -> None:
+        self._dialect, self._dbapi, self.lock = dialect, dbapi, lock
         self.local: LocalTransaction | None = None
         self._manual = False  # the application sets the xid itself
 
@@ -72,16 +123,21 @@ class _Checkout:
         return self.cursor().execute(*args, **kwargs)
 
     def end(self, verb: str) -> None:
-        if self.local and verb == "commit":
-            self.local.before_commit()
-        getattr(self._dbapi, verb)()
+        with self.lock.held():
+            if self.local and verb == "commit":
+                self.local.before_commit()
+            try:
+                getattr(self._dbapi, verb)()
+            finally:
+                self.lock.epoch += 1
         self.local = None
 
     def _in_transaction(self) -> bool | None:
         """None if the driver does not tell."""
-        if self._dialect.name == "postgresql" and (info := getattr(self._dbapi, "info", None)):
+        driver = self._dialect.get_driver_connection(self._dbapi)
+        if self._dialect.name == "postgresql" and (info := getattr(driver, "info", None)):
             return bool(info.transaction_status)
-        status = getattr(self._dbapi, "server_status", None)
+        status = getattr(driver, "server_status", None)
         return None if status is None else bool(status & 1)
 
     def _hooked(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
@@ -96,7 +152,7 @@ class _Checkout:
                 self.local = None
             if ends_transaction(sql) and self.local and self._dialect.name == "postgresql":
                 self.local.aborted = False  # a savepoint undoes the error
-            with (nullcontext() if self._manual or ends_transaction(sql)
+            with (self.lock.statement() if self._manual or ends_transaction(sql)
                   else self._statement(sql, name == "executemany")):
                 return method(cursor, *args, **kwargs)
         return call
@@ -106,7 +162,7 @@ class _Checkout:
         dialect, dbapi, binding = self._dialect, self._dbapi, current_binding()
         writes = bool(binding.xid) and may_write(sql)
         autocommit = dialect.detect_autocommit_setting(dbapi)
-        with binding.in_flight("a write") if writes else nullcontext():
+        with binding.in_flight("a write") if writes else nullcontext(), self.lock.statement():
             if writes and not autocommit and not (self.local and self.local.binding is binding):
                 mine: LocalTransaction = LocalTransaction(
                     binding, lambda: self.local is mine and self._in_transaction() is not False)
@@ -125,7 +181,7 @@ class _Checkout:
 
 
 def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
-    checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi)
+    checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
     vars(pooled).update(cursor=checkout.cursor, commit=partial(checkout.end, "commit"),
                         rollback=partial(checkout.end, "rollback"))
     if dialect.driver == "psycopg":
@@ -135,3 +191,4 @@ def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
 def on_checkin(dbapi: Any, entry: Any) -> None:
     if checkout := entry.record_info.pop(_KEY, None):
         checkout.local = None
+        checkout.lock.epoch += 1

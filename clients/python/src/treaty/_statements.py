@@ -48,6 +48,7 @@ class LocalTransaction:
         self.binding = binding
         self.wrote = False  # a write has succeeded
         self.aborted = False  # by an error, so that COMMIT will store nothing and raise nothing
+        self.committing = False
         binding.watch(self, is_open, "one of its local transactions is still open; commit that"
                       " before the block or the request ends")
 
@@ -57,5 +58,6 @@ class LocalTransaction:
                            " savepoint, such as a nested atomic()")
 
     def before_commit(self) -> None:
+        self.committing = True
         if self.wrote and self.aborted:
             self.report_lost_writes()

@@ -1,6 +1,6 @@
 """The hook and the barrier for SQLAlchemy 2."""
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakValueDictionary
@@ -40,9 +40,7 @@ def install(engine: AnyEngine) -> AnyEngine:
         event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))
         event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
-    for name, listener in (("do_execute", _before_execute),
-                           ("do_execute_no_params", _before_execute),
-                           ("do_executemany", _execute_many),
+    for name, listener in (*_EXECUTORS.items(),
                            ("after_cursor_execute", _after_execute),
                            ("handle_error", _on_error),
                            ("commit", _before_commit)):
@@ -61,19 +59,34 @@ def _local(connection: Connection | None) -> LocalTransaction | None:
     return _locals.get(id(transaction)) if transaction else None
 
 
-def _before_execute(cursor: Any, statement: str, *rest: Any) -> None:
-    if ends_transaction(statement):
-        return
+def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool:
+    """Replaces the dialect's `method`, so that the SET and the statement run under one lock."""
     context, binding = rest[-1], current_binding()
     connection: Connection = context.root_connection
-    if binding.xid and may_write(statement):
+    dialect: Any = connection.dialect
+    dbapi, needs_xid = connection.connection.dbapi_connection, not ends_transaction(statement)
+    if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
         context.treaty_write.enter_context(binding.in_flight("a write"))
         transaction = connection.get_transaction()
         if transaction and not _local(connection) and not _in_autocommit(connection):
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
-    _raw.run_unprepared(connection.dialect, connection.connection.dbapi_connection, set_xid_sql())
+    # In autocommit, the first row would use the xid up. asyncpg's executemany() is one transaction already.
+    needs_begin = method == "do_executemany" and dialect.driver != "asyncpg" and _in_autocommit(connection)
+    listeners = list(getattr(dialect.dispatch, method))
+    later = listeners[listeners.index(_EXECUTORS[method]) + 1:]
+    with _raw.lock_of(dialect, connection.connection).statement():
+        if needs_xid:
+            _raw.run_unprepared(dialect, dbapi, set_xid_sql())
+        with _raw.one_transaction(dialect, dbapi) if needs_begin else nullcontext():
+            if not any(listener(cursor, statement, *rest) for listener in later):
+                getattr(dialect, method)(cursor, statement, *rest)
+    return True
+
+
+_EXECUTORS = {method: partial(_run_statement, method)
+              for method in ("do_execute", "do_execute_no_params", "do_executemany")}
 
 
 def _after_execute(connection: Connection, cursor: Any, statement: str, parameters: Any,
@@ -91,6 +104,8 @@ def _on_error(failure: Any) -> None:
     if (local := _local(failure.connection)) and isinstance(
             error, failure.dialect.loaded_dbapi.Error):
         local.aborted |= aborts_transaction(failure.dialect.name, error)
+        if local.committing:  # another task's COMMIT is queued behind this statement
+            local.before_commit()
     if write := getattr(failure.execution_context, "treaty_write", None):
         write.__exit__(type(error), error, error.__traceback__)
 
@@ -98,17 +113,6 @@ def _on_error(failure: Any) -> None:
 def _before_commit(connection: Connection) -> None:
     if local := _local(connection):
         local.before_commit()
-
-
-def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
-    """In autocommit, the first row would use the xid up, so all share a transaction."""
-    connection: Connection = context.root_connection
-    _before_execute(cursor, statement, context)
-    if not _in_autocommit(connection) or connection.dialect.driver == "asyncpg":
-        return False  # asyncpg's executemany() is one transaction already
-    with _raw.one_transaction(connection.dialect, connection.connection.dbapi_connection):
-        connection.dialect.do_executemany(cursor, statement, parameters, context)
-    return True
 
 
 def _execute(db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result:

@@ -1,0 +1,119 @@
+"""The hook and the barriers on SQLAlchemy. `check` runs this file on 2.0 and on 2.1."""
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from itertools import product
+from typing import Any
+
+import sqlalchemy
+from package_test import Case, Failure
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
+from steps import ENV
+from support import SQL, outcome
+from world import LIMIT_S
+
+import treaty.sqlalchemy
+
+ASYNC_DRIVERS = {"asyncpg": "postgresql", "psycopg": "postgresql", "aiomysql": "mysql"}
+INSERT = sqlalchemy.text("INSERT INTO items (id) VALUES (:id)")
+
+
+def on_async_engines(test: Callable[[Any, AsyncEngine], Awaitable[None]]) -> Callable[[Case], None]:
+    """Runs a test with each driver, on a hooked pool of one connection."""
+    async def run(case: Case, url: str) -> None:
+        engine = treaty.sqlalchemy.install(create_async_engine(url, pool_size=1, max_overflow=0))
+        try:
+            await asyncio.wait_for(test(case, engine), LIMIT_S)
+        finally:
+            await engine.dispose()
+
+    def each(case: Case) -> None:
+        for driver, db in ASYNC_DRIVERS.items():
+            with case.subTest(driver):
+                case.setUp()
+                asyncio.run(run(case, ENV[db.upper() + "_PROXY_URL"].replace(":", f"+{driver}:", 1)))
+    return each
+
+
+class SharedConnection(Case):
+    async def write(self, db: AsyncConnection, name: str, style: str = "one") -> None:
+        name = self.prefix + name
+        if style == "raw":
+            await db.run_sync(lambda db: db.connection.cursor().execute(f"INSERT INTO items (id) VALUES ('{name}')"))
+        else:
+            await db.execute(INSERT, [{"id": name}, {"id": name + "2"}] if style == "many" else {"id": name})
+
+    def names(self, engine: AsyncEngine) -> set[str]:
+        return {name.removeprefix(self.prefix) for name, in SQL[engine.name](
+            f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")}
+
+    @on_async_engines
+    async def test_each_statement_runs_under_the_xid_of_its_task(self, engine: AsyncEngine) -> None:
+        xids = {"kept": treaty.begin("kept"), "undone": treaty.begin("undone"), "job": None}
+        async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as db:
+            await asyncio.gather(*(treaty.bind(xids[name])(self.write)(db, name + style, style)
+                                   for style, name in product(("one", "many", "raw"), xids)))
+        with treaty.bind(xids["undone"]):
+            async with engine.begin() as db:
+                await asyncio.gather(*(self.write(db, style, style) for style in ("one", "many", "raw")))
+        self.assertEqual(len(self.names(engine)), 16)
+        treaty.commit(xids["kept"])
+        treaty.rollback(xids["undone"])
+        self.assertEqual(outcome(xids["undone"]), "Rollbacked")
+        self.assertEqual(self.names(engine), set(map("".join, product(("kept", "job"), ("one", "many", "many2", "raw")))))
+
+    @on_async_engines
+    @treaty.outside()
+    async def test_tasks_that_outlive_a_failure_leave_nothing_in_the_pool(self, engine: AsyncEngine) -> None:
+        async def keep_writing(db: AsyncConnection, name: str) -> None:
+            for i in range(5):
+                await self.write(db, f"{name}{i}")
+
+        for begin, head_start, cancels in product(
+                (engine.begin, treaty.sqlalchemy.AsyncBarrier(engine).transaction), (0, 1, 4), (False, True)):
+            self.setUp()
+            with self.assertRaises(Exception if cancels else Failure):
+                async with begin() as db:
+                    await self.write(db, "first")
+                    tasks = [asyncio.create_task(keep_writing(db, name)) for name in "ab"]
+                    for _ in range(head_start):
+                        await asyncio.sleep(0)
+                    if cancels:
+                        tasks[1].cancel()
+                        await asyncio.wait(tasks)
+                    raise Failure
+            async with engine.begin() as db:
+                await self.write(db, "next")
+                await asyncio.gather(*tasks, return_exceptions=True)
+            self.assertEqual(self.names(engine), {"next"})
+
+    @on_async_engines
+    async def test_a_commit_behind_a_failing_statement_loses_nothing_silently(self, engine: AsyncEngine) -> None:
+        expected = set()
+        with suppress(treaty.RolledBack):
+            async with treaty.aio.transaction("test"), engine.connect() as db:
+                await self.write(db, "a")
+                await asyncio.gather(self.write(db, "a"), db.commit(), return_exceptions=True)
+            expected = {"a"}
+        self.assertEqual(self.names(engine), expected)
+
+    @on_async_engines
+    async def test_a_lost_connection_leaves_the_pool(self, engine: AsyncEngine) -> None:
+        async with engine.connect() as db:
+            driver = (await db.get_raw_connection()).driver_connection
+        await (driver.ensure_closed() if engine.name == "mysql" else driver.close())
+        for expectation in self.assertRaises(sqlalchemy.exc.DBAPIError), suppress():
+            with expectation:
+                async with engine.connect() as db:
+                    await db.exec_driver_sql("SELECT 1")
+
+    @on_async_engines
+    @treaty.outside()
+    async def test_a_later_listener_can_use_the_connection(self, engine: AsyncEngine) -> None:
+        def audit(_cursor: object, _sql: str, _values: object, context: Any) -> None:
+            context.root_connection.connection.cursor().execute(f"INSERT INTO items (id) VALUES ('{self.prefix}audit')")
+
+        async with engine.begin() as db:
+            sqlalchemy.event.listen(engine.sync_engine, "do_execute", audit)
+            await self.write(db, "a")
+        self.assertEqual(self.names(engine), {"a", "audit"})

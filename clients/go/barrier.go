@@ -111,7 +111,7 @@ type local[T any] struct {
 	sql barrierSQL
 	tx  T
 
-	pending *pendingRow
+	pending *pendingRow[T]
 	results *resultTable
 }
 
@@ -128,8 +128,11 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 	if err != nil {
 		return fmt.Errorf("treaty: beginning the local transaction: %w", err)
 	}
-	var a pendingRow
+	var a pendingRow[T]
 	defer func() {
+		if a.store != nil && b.storeLate(ctx, a) {
+			return
+		}
 		if a.rowID != "" && b.markIfPartial(ctx, a) {
 			err = fmt.Errorf("%w (cause: %v)", partialError(a.call), err)
 		}
@@ -150,7 +153,7 @@ func (l local[T]) insert(ctx context.Context, c *Call, op, reason string) (bool,
 		return false, fmt.Errorf("treaty: inserting the barrier row of %s: %w", c.XID, err)
 	}
 	if inserted && op == c.Op && reason == op {
-		*l.pending = pendingRow{c, id}
+		*l.pending = pendingRow[T]{call: c, rowID: id}
 	}
 	return inserted, nil
 }

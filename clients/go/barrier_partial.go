@@ -8,9 +8,11 @@ import (
 
 // pendingRow identifies the barrier row of work that has not succeeded yet.
 // A concurrent duplicate's row has another id.
-type pendingRow struct {
+type pendingRow[T any] struct {
 	call  *Call
 	rowID string
+	// store is set if the work has returned a result, but its transaction was no longer usable.
+	store func(context.Context, local[T]) error
 }
 
 // idInserter is a [Database] that reports MySQL's insert id.
@@ -32,9 +34,48 @@ func (l local[T]) insertRow(ctx context.Context, args ...any) (inserted bool, id
 	return rows > 0, "", err
 }
 
+// confirmAndStore is confirmIntact for work with a result. It has not succeeded until that is stored.
+func (l local[T]) confirmAndStore(ctx context.Context, c *Call, store func(context.Context, local[T]) error) error {
+	ownID := l.pending.rowID
+	err := l.confirmIntact(ctx, c)
+	if err != nil && l.pending.rowID == "" {
+		l.pending.store = store
+	}
+	l.pending.rowID = ownID
+	if err != nil {
+		return err
+	}
+	return store(ctx, l)
+}
+
+// storeLate stores the result of work that has committed through its driver, because
+// the retry will be a duplicate. It returns false if a committed row may still lack its result.
+func (b *Barrier[T]) storeLate(ctx context.Context, a pendingRow[T]) bool {
+	ctx, cancel := context.WithTimeout(uncancelled{ctx}, cleanupTime)
+	defer cancel()
+	c := a.call
+	err := b.transact(ctx, func(ctx context.Context, tx local[T]) error {
+		if a.rowID != "" && a.rowID != "0" {
+			if id, err := b.db.QueryString(ctx, tx.tx, tx.sql.id, c.XID, c.BranchID, c.Op); err != nil || id != a.rowID {
+				return err
+			}
+		} else if reason, err := tx.reason(ctx, c); err != nil || reason != c.Op {
+			return err
+		} else if stored, err := tx.loadResult(ctx, c); err != nil || stored != nil {
+			return err // a duplicate's row comes with its result
+		}
+		logf(b.ErrorLog, "treaty: the work of %s committed the barrier's transaction itself; remove that commit", c.XID)
+		return a.store(ctx, tx)
+	})
+	if err != nil {
+		logf(b.ErrorLog, "treaty: cannot store the result of %s in a new transaction: %v", c.XID, err)
+	}
+	return err == nil
+}
+
 // markIfPartial reports whether the row of failed work has survived its rollback.
 // Unmarked, that row would make the retry succeed and the compensation run.
-func (b *Barrier[T]) markIfPartial(ctx context.Context, a pendingRow) (survived bool) {
+func (b *Barrier[T]) markIfPartial(ctx context.Context, a pendingRow[T]) (survived bool) {
 	ctx, cancel := context.WithTimeout(uncancelled{ctx}, cleanupTime)
 	defer cancel()
 	c := a.call

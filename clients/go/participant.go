@@ -89,9 +89,7 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			case verdict == verdictSuspended:
 				err = Refuse("Suspended", "the branch is already rolled back")
 			case verdict == verdictRun:
-				if result, err = operations[call.Op](ctx, tx.tx, call); err == nil {
-					err = tx.confirmIntact(ctx, call)
-				}
+				result, err = operations[call.Op](ctx, tx.tx, call)
 			case verdict == verdictDuplicate && p.Duplicate != nil && (call.Op == "try" || call.Op == "action"):
 				if result, err = p.Duplicate(ctx, tx.tx, call); err != nil {
 					// The work is done, so a refusal must not reach the caller.
@@ -103,10 +101,15 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			if err == nil && result != nil {
 				response, err = json.Marshal(result)
 			}
-			if err == nil && verdict == verdictRun && hasResults && response != nil && string(response) != "{}" {
-				err = tx.storeResult(ctx, call, response)
+			if err != nil || verdict != verdictRun {
+				return err
 			}
-			return err
+			if !hasResults || response == nil || string(response) == "{}" {
+				return tx.confirmIntact(ctx, call)
+			}
+			return tx.confirmAndStore(ctx, call, func(ctx context.Context, tx local[T]) error {
+				return tx.storeResult(ctx, call, response)
+			})
 		})
 		b.respond(w, call, response, err)
 	})

@@ -439,15 +439,14 @@ func (f *Flow[T]) act(entry *journalEntry, action func(context.Context, T) (any,
 		if err != nil {
 			return err
 		}
-		if err := tx.confirmIntact(ctx, f.call); err != nil {
-			return err
-		}
-		if first, err := tx.insertResult(ctx, f.call, outcome); err != nil {
-			return err
-		} else if !first {
-			return errors.New("a concurrent attempt has refused this step")
-		}
-		return json.Unmarshal(outcome, entry)
+		return tx.confirmAndStore(ctx, f.call, func(ctx context.Context, tx local[T]) error {
+			if first, err := tx.insertResult(ctx, f.call, outcome); err != nil {
+				return err
+			} else if !first {
+				return errors.New("a concurrent attempt has refused this step")
+			}
+			return json.Unmarshal(outcome, entry)
+		})
 	})
 	var refusal *Refusal
 	if !errors.As(err, &refusal) {

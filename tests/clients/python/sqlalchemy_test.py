@@ -1,12 +1,14 @@
 """The hook and the barriers on SQLAlchemy. `check` runs this file on 2.0 and on 2.1."""
 import asyncio
+import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import product
 from typing import Any
 
+import psycopg
 import sqlalchemy
-from package_test import Case, Failure
+from package_test import Case, Failure, query
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
 from steps import ENV
 from support import SQL, outcome
@@ -117,3 +119,58 @@ class SharedConnection(Case):
             sqlalchemy.event.listen(engine.sync_engine, "do_execute", audit)
             await self.write(db, "a")
         self.assertEqual(self.names(engine), {"a", "audit"})
+
+
+class Handlers(Case):
+    def barrier(self, db: str) -> treaty.sqlalchemy.Barrier:
+        engine = sqlalchemy.create_engine({
+            "postgresql": ENV["POSTGRESQL_URL"].replace(":", "+psycopg:", 1),
+            "mysql": ENV["MYSQL_URL"].replace(":", "+pymysql:", 1), "sqlite": "sqlite:///" + ENV["SQLITE_PATH"]}[db])
+        self.addCleanup(engine.dispose)
+        barrier = treaty.sqlalchemy.Barrier(engine)
+        barrier.create_table()
+        return barrier
+
+    def call(self, kind: str, barrier: Any, work: Callable[[Any], Any]) -> tuple[int, Any]:
+        """Runs the work as a handler or a saga's step. Returns the status and the result."""
+        if kind == "step":
+            endpoint = treaty.saga(name="s")(lambda run, _: run.step("a", lambda db, _: work(db))).endpoint(barrier)
+        else:
+            endpoint = treaty.Participant(barrier)
+            endpoint.on("action")(lambda db, _: work(db))
+        response = endpoint.handle("POST", query(self.prefix, "action"), json.dumps(
+            {"saga": "s", "version": 1, "input": {}, "journal": [], "step": {"kind": "step", "name": "a"}}).encode())
+        body = json.loads(response.body)
+        return response.status, body.get("result") if isinstance(body, dict) else body
+
+    def test_a_retry_gets_the_result_of_the_work_that_committed(self) -> None:
+        def check(barrier: Any, kind: str, end: str, result: str | None) -> None:
+            def work(db: Any) -> str | None:
+                db.commit() if end == "commit" else db.rollback()
+                if isinstance(db, psycopg.Connection):  # as `with db:` does
+                    db.close()
+                if end == "duplicate":
+                    self.call(kind, barrier, lambda _: "duplicate")
+                return result
+
+            self.setUp()
+            self.assertEqual(self.call(kind, barrier, work)[0], 500)
+            self.assertEqual(self.call(kind, barrier, lambda _: "retry"),
+                             (200, {"commit": result, "rollback": "retry", "duplicate": "duplicate"}[end]))
+
+        barriers = [*map(self.barrier, (*SQL, "sqlite")),
+                    treaty.DBAPIBarrier(lambda: psycopg.connect(ENV["POSTGRESQL_URL"]), "postgresql")]
+        for case in product(barriers, ("handler", "step"), ("commit", "rollback", "duplicate"), ("first", None)):
+            with self.subTest(case), self.assertLogs("treaty"):
+                check(*case)
+
+    def test_committed_work_whose_result_cannot_be_stored_is_partial(self) -> None:
+        barrier, direct = self.barrier("postgresql"), SQL["postgresql"]
+        direct("ALTER TABLE barrier_result ADD CONSTRAINT storable CHECK (result NOT LIKE '%unstorable%')")
+        self.addCleanup(direct, "ALTER TABLE barrier_result DROP CONSTRAINT storable")
+        for kind, work in product(("handler", "step"), (lambda db: db.commit() or "unstorable",
+                                                        lambda db: db.exec_driver_sql("COMMIT") and "unstorable")):
+            self.setUp()
+            with self.assertLogs("treaty"):
+                self.assertEqual([self.call(kind, barrier, work)[0] for _ in range(2)], [500, 500])
+            self.assertEqual(direct(f"SELECT DISTINCT reason FROM barrier WHERE gid = '{self.prefix}'"), [("partial",)])

@@ -6,7 +6,7 @@ is written once, as coroutines; see _io.py.
 import logging
 import re
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -84,6 +84,8 @@ class Attempt:
     row: Row
     # The id of its barrier row, until the work has succeeded. A concurrent duplicate's row has another id.
     row_id: int = 0
+    # Stores the result of work that has returned, but whose transaction was no longer usable.
+    store: Callable[[Any], Awaitable[None]] | None = None
 
 
 def _own_rows(row: Row) -> list[Row]:
@@ -297,12 +299,32 @@ class BaseBarrier(ABC, Generic[DB]):
             async with self._begin() as db:
                 yield db, attempt
         except Exception as error:
+            await self._store_late(attempt)
             if attempt.row_id and await self._mark_if_partial(attempt):
                 raise _partial_error(row) from error
             raise
 
     async def _has_id(self, db: DB, row: Row, row_id: int) -> bool:
         return bool(await self._text(db, f"SELECT op FROM {self.table} {_BY_KEY} AND id = {row_id}", row[1:]))
+
+    async def _store_late(self, attempt: Attempt) -> None:
+        """If the work has committed through its driver, the retry is a duplicate and needs the result."""
+        if not attempt.store:
+            return
+        row = attempt.row
+        try:
+            async with self._begin() as db:
+                if attempt.row_id:
+                    committed = await self._has_id(db, row, attempt.row_id)
+                else:  # a duplicate's row would have come with its result
+                    committed = (await self._select(db, "reason", self.table, row) == row.op
+                                 and not await self._load_result(db, row))
+                if committed:
+                    log.warning("the work of %s committed the barrier's transaction itself; remove that commit", row.gid)
+                    await attempt.store(db)
+            attempt.row_id = 0
+        except Exception as error:
+            log.warning("cannot store the result of %s in a new transaction: %s", row.gid, error)
 
     async def _mark_if_partial(self, attempt: Attempt) -> bool:
         """A row that survived its rollback would make the retry succeed and the compensation run."""
@@ -364,6 +386,20 @@ class BaseBarrier(ABC, Generic[DB]):
         if await self._reason(db, row) != row.op or row_id:
             raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
                         " its work", xid=row.gid)
+
+    async def _confirm_and_store(self, db: DB, attempt: Attempt, store: Callable[[DB], Awaitable[None]]) -> None:
+        """As _confirm_intact(), for work with a result. It has not succeeded until that is stored."""
+        row_id = attempt.row_id
+        try:
+            await self._confirm_intact(db, attempt)
+        except Exception:
+            if not attempt.row_id:
+                attempt.store = store
+            raise
+        finally:
+            attempt.row_id = row_id
+        await store(db)
+        attempt.row_id = 0
 
     async def _sender_committed(self, xid: str) -> bool:
         async with self._begin() as db:

@@ -148,9 +148,10 @@ class Participant(Endpoint[DB]):
                               code="NoTry")
             if verdict is Verdict.RUN:
                 output = await self._call(row.op, db, row, body)
-                await barrier._confirm_intact(db, attempt)
                 if has_results and output != b"{}":
-                    await barrier._store_result(db, row, output)
+                    await barrier._confirm_and_store(db, attempt, lambda db: barrier._store_result(db, row, output))
+                else:
+                    await barrier._confirm_intact(db, attempt)
             elif row.op in ("try", "action") and "duplicate" in self._handlers:
                 try:
                     output = await self._call("duplicate", db, row, body)

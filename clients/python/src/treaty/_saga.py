@@ -169,11 +169,14 @@ class _Pass:
             async with barrier._attempt(row) as (db, attempt):
                 if await barrier._enter(db, attempt) is not Verdict.RUN:
                     return await self.stored(db, row)
-                outcome = _encode_outcome(await self.call(action, db, {}))
-                await barrier._confirm_intact(db, attempt)
-                if not await barrier._insert_result(db, row, outcome):
-                    raise Error("a concurrent attempt has refused this step")
-            return outcome
+                encoded = _encode_outcome(await self.call(action, db, {}))
+
+                async def store(db: Any) -> None:
+                    if not await barrier._insert_result(db, row, encoded):
+                        raise Error("a concurrent attempt has refused this step")
+
+                await barrier._confirm_and_store(db, attempt, store)
+            return encoded
         except Refused as refusal:
             if type(refusal) is not Refused:
                 message = (f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"

@@ -2,22 +2,33 @@
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from itertools import product
 from typing import Any
 
 import psycopg
 import sqlalchemy
 from package_test import Case, Failure, query
-from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from steps import ENV
-from support import SQL, outcome
+from support import SQL, URL, outcome
 from world import LIMIT_S
 
 import treaty.sqlalchemy
 
 ASYNC_DRIVERS = {"asyncpg": "postgresql", "psycopg": "postgresql", "aiomysql": "mysql"}
 INSERT = sqlalchemy.text("INSERT INTO items (id) VALUES (:id)")
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Item(Base):
+    __tablename__ = "items"
+    id: Mapped[str] = mapped_column(primary_key=True)
+    n: Mapped[int] = mapped_column(default=0)
 
 
 def on_async_engines(test: Callable[[Any, AsyncEngine], Awaitable[None]]) -> Callable[[Case], None]:
@@ -104,7 +115,7 @@ class SharedConnection(Case):
         async with engine.connect() as db:
             driver = (await db.get_raw_connection()).driver_connection
         await (driver.ensure_closed() if engine.name == "mysql" else driver.close())
-        for expectation in self.assertRaises(sqlalchemy.exc.DBAPIError), suppress():
+        for expectation in self.assertRaises(sqlalchemy.exc.DBAPIError), nullcontext():
             with expectation:
                 async with engine.connect() as db:
                     await db.exec_driver_sql("SELECT 1")
@@ -174,3 +185,55 @@ class Handlers(Case):
             with self.assertLogs("treaty"):
                 self.assertEqual([self.call(kind, barrier, work)[0] for _ in range(2)], [500, 500])
             self.assertEqual(direct(f"SELECT DISTINCT reason FROM barrier WHERE gid = '{self.prefix}'"), [("partial",)])
+
+    def test_work_succeeds_only_if_its_session_is_flushed(self) -> None:
+        def check(kind: str, change: str, end: str | None) -> None:
+            def work(db: sqlalchemy.Connection) -> None:
+                session = Session(db)
+                item = session.get_one(Item, self.prefix)
+                if change == "add":
+                    session.add(Item(id=self.prefix + "new", n=2))
+                elif change == "delete":
+                    session.delete(item)
+                else:
+                    item.n = int(change == "update")
+                if end:
+                    getattr(session, end)()
+
+            self.setUp()
+            direct(f"INSERT INTO items VALUES ('{self.prefix}', 0)")
+            fails = not end and change != "none"
+            if kind == "sender":
+                with (self.assertRaisesRegex(treaty.Error, "unflushed") if fails else nullcontext(),
+                      treaty.message("m", barrier, check=URL + "/check") as message):
+                    message.add(to=URL + "/never", deliver_after_ms=3600000)
+                    work(message.db)
+            else:
+                with self.assertLogs("treaty") if fails else nullcontext():
+                    self.assertEqual(self.call(kind, barrier, work)[0], 500 if fails else 200)
+            stored = direct(f"SELECT n FROM items WHERE id LIKE '{self.prefix}%' ORDER BY n")
+            self.assertEqual([int(n) for n, in stored], [0] if fails else changes[change])
+
+        barrier, direct = self.barrier("postgresql"), SQL["postgresql"]
+        changes = {"add": [0, 2], "update": [1], "delete": [], "none": [0]}
+        for case in product(("handler", "step", "sender"), changes, (None, "flush", "commit")):
+            with self.subTest(case):
+                check(*case)
+
+    @on_async_engines
+    async def test_an_asynchronous_handler_loses_neither_changes_nor_its_result(self, engine: AsyncEngine) -> None:
+        self.barrier(engine.name)
+        participant = treaty.Participant(treaty.sqlalchemy.AsyncBarrier(engine))
+
+        @participant.on("action")
+        async def work(db: AsyncConnection, call: treaty.Call) -> int:
+            session = AsyncSession(db)
+            session.add(Item(id=self.prefix))
+            if call.data:
+                await session.flush()
+                await db.commit()
+            return call.data
+
+        with self.assertLogs("treaty"):
+            responses = [await participant.handle_async("POST", query(self.prefix, "action"), b"%d" % i) for i in range(3)]
+        self.assertEqual(([r.status for r in responses], responses[2].body, self.count(engine.name)), ([500, 500, 200], b"1", 1))

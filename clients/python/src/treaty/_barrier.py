@@ -121,6 +121,9 @@ class BaseBarrier(ABC, Generic[DB]):
     @abstractmethod
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result: ...
 
+    def _check_flushed(self, db: DB) -> None:
+        """Raises if an ORM holds changes that the commit would leave out."""
+
     def ddl(self) -> list[str]:
         """The statements that create the barrier table, for a migration."""
         serial, time, _ = _DIALECTS[self.dialect]
@@ -373,6 +376,7 @@ class BaseBarrier(ABC, Generic[DB]):
         """The work may have caught an SQL error that ended the local transaction.
         COMMIT would then succeed and store nothing, and a rollback fence or a duplicate
         may have taken the row's place."""
+        self._check_flushed(db)
         row, row_id = attempt.row, attempt.row_id
         if row.op != "msg":  # a sender has no retry that could find its work done
             attempt.row_id = 0

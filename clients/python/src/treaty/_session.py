@@ -1,7 +1,10 @@
 """Ties the unflushed changes of SQLAlchemy's sessions to the global transaction that made them.
 
 A block does not commit while such a change is unflushed, and no flush stores it under another xid.
+Nor does a barrier commit while a session on its connection has one.
 """
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache, partial, wraps
 from typing import Any
 from weakref import WeakSet
@@ -14,11 +17,32 @@ from ._errors import Error
 
 hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its own
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
+# The changed sessions of each barrier's connection. A handler's session would be freed when it returns.
+_barrier_sessions: dict[object, set[Session]] = {}
+
+
+@contextmanager
+def watching(connection: object) -> Iterator[None]:
+    _barrier_sessions[connection] = set()
+    try:
+        yield
+    finally:
+        del _barrier_sessions[connection]
+
+
+def check_flushed(connection: object) -> None:
+    if any(session.new or session.deleted or any(map(session.is_modified, session.dirty))
+           for session in _barrier_sessions.get(connection, ())):
+        raise Error("an ORM session on the barrier's connection has unflushed changes; call"
+                    " session.flush() before the work ends")
 
 
 def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
-    binding = current_binding()
-    if session is not None and binding.xid:
+    if session is None:
+        return
+    if (sessions := _barrier_sessions.get(session.bind)) is not None:
+        sessions.add(session)
+    if hooked and (binding := current_binding()).xid:
         session.info.setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
         binding.watch(session, partial(_has_unflushed, session, binding.xid),
                       "an ORM session has unflushed changes; commit the session before the block"

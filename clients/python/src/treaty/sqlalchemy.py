@@ -40,6 +40,7 @@ def install(engine: AnyEngine) -> AnyEngine:
         event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))
         event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
+    listener: Any
     for name, listener in (*_EXECUTORS.items(),
                            ("after_cursor_execute", _after_execute),
                            ("handle_error", _on_error),
@@ -129,10 +130,14 @@ class Barrier(_barrier.Barrier[Connection]):
     def __init__(self, engine: Engine, table: str = "barrier") -> None:
         super().__init__(engine.dialect.name, table)
         self._engine = engine
+        _session.install()
+
+    def _check_flushed(self, db: Connection) -> None:
+        _session.check_flushed(db)
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
-        with self._engine.begin() as db:
+        with self._engine.begin() as db, _session.watching(db):
             yield db
 
     def execute(self, db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result:
@@ -156,12 +161,17 @@ class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
     def __init__(self, engine: "AsyncEngine", table: str = "barrier") -> None:
         super().__init__(engine.dialect.name, table)
         self._engine = engine
+        _session.install()
+
+    def _check_flushed(self, db: "AsyncConnection") -> None:
+        _session.check_flushed(getattr(db, "sync_connection", None))  # a subclass may yield a session
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator["AsyncConnection"]:
         async with self._engine.begin() as db:
             try:
-                yield db
+                with _session.watching(db.sync_connection):
+                    yield db
             except Exception:
                 await db.run_sync(_stop_other_tasks)
                 raise

@@ -217,7 +217,7 @@ func doStep[T, R any](f *Flow[T], kind, name string, action Action[T, R], undo U
 				return undo(ctx, tx, key, &stored)
 			}))
 		}
-		if err := f.act(entry, func(ctx context.Context, tx T) (any, error) { return action(ctx, tx, key) }); err != nil {
+		if err := f.act(entry, new(R), func(ctx context.Context, tx T) (any, error) { return action(ctx, tx, key) }); err != nil {
 			return result, f.stop(err)
 		}
 		if entry.Error != "" {
@@ -347,29 +347,38 @@ func (l local[T]) loadOutcome(ctx context.Context, c *Call, entry *journalEntry)
 }
 
 // encodeOutcome rejects a result that JSON would change without an error, because
-// the undo and the later steps would act on another value.
-func encodeOutcome(result any) ([]byte, error) {
-	outcome, err := json.Marshal(object{"result": result})
+// the undo and the later steps would act on another value. It also decodes the result
+// into scratch, a pointer to the step's result type: after the commit, a result that
+// cannot be replayed would block the undo.
+func encodeOutcome(result, scratch any) ([]byte, error) {
+	encoded, err := json.Marshal(result)
 	if err != nil {
 		return nil, err
 	}
-	if loss := findLoss(reflect.ValueOf(result), 0); loss != "" {
+	if loss := findLoss(reflect.ValueOf(result), 0, false); loss != "" {
 		return nil, errors.New("a step's result is stored as JSON, which " + loss)
 	}
-	return outcome, nil
+	if err := json.Unmarshal(encoded, scratch); err != nil {
+		return nil, fmt.Errorf("a step's result is stored as JSON, which does not decode into its type: %w", err)
+	}
+	if roundsInteger(encoded, scratch) {
+		return nil, errors.New("a step's result is stored as JSON, which rounds a large integer in an any; use int64 or json.Number")
+	}
+	return json.Marshal(object{"result": json.RawMessage(encoded)})
 }
 
 // lossDepthMax ends a cycle through embedded pointers, which json.Marshal accepts.
 const lossDepthMax = 64
 
-// findLoss describes the first invalid string or opaque struct in v, or returns "".
-func findLoss(v reflect.Value, depth int) (loss string) {
+// findLoss describes the first invalid string, opaque struct or ambiguous field in v, or
+// returns "". If v is inlined, its field names were checked with those of the outer struct.
+func findLoss(v reflect.Value, depth int, inlined bool) (loss string) {
 	if !v.IsValid() || v.IsZero() || depth > lossDepthMax || marshalsItself(v) {
 		return ""
 	}
 	visit := func(part reflect.Value) {
 		if loss == "" {
-			loss = findLoss(part, depth+1)
+			loss = findLoss(part, depth+1, false)
 		}
 	}
 	switch v.Kind() {
@@ -378,7 +387,7 @@ func findLoss(v reflect.Value, depth int) (loss string) {
 			return "changes a string that is not UTF-8; use []byte"
 		}
 	case reflect.Pointer, reflect.Interface:
-		visit(v.Elem())
+		return findLoss(v.Elem(), depth+1, inlined)
 	case reflect.Slice, reflect.Array:
 		for i := 0; i < v.Len(); i++ {
 			visit(v.Index(i))
@@ -389,11 +398,14 @@ func findLoss(v reflect.Value, depth int) (loss string) {
 			visit(entry.Value())
 		}
 	case reflect.Struct:
-		for i := 0; i < v.NumField(); i++ {
+		if !inlined {
+			loss = findAmbiguity(v)
+		}
+		for i := 0; i < v.NumField() && loss == ""; i++ {
 			field := v.Type().Field(i)
 			encoded := field.IsExported() || field.Anonymous && reflect.Indirect(v.Field(i)).Kind() == reflect.Struct
 			if encoded && field.Tag.Get("json") != "-" {
-				visit(v.Field(i))
+				loss = findLoss(v.Field(i), depth+1, isInlined(field))
 			}
 		}
 		opaque := true
@@ -416,7 +428,7 @@ func marshalsItself(v reflect.Value) bool {
 }
 
 // act fills in the step's stored outcome. The result table's primary key admits only one.
-func (f *Flow[T]) act(entry *journalEntry, action func(context.Context, T) (any, error)) error {
+func (f *Flow[T]) act(entry *journalEntry, scratch any, action func(context.Context, T) (any, error)) error {
 	load := func(ctx context.Context, tx local[T]) error { return tx.loadOutcome(ctx, f.call, entry) }
 	// In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
 	if err := f.barrier.transact(f.ctx, load); err != errNoOutcome {
@@ -435,7 +447,7 @@ func (f *Flow[T]) act(entry *journalEntry, action func(context.Context, T) (any,
 		if f.hasEnded() { // the action ignored the error of a nested step
 			return ErrPaused
 		}
-		outcome, err := encodeOutcome(result)
+		outcome, err := encodeOutcome(result, scratch)
 		if err != nil {
 			return err
 		}

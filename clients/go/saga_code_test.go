@@ -37,7 +37,7 @@ func TestAResultThatJSONDropsIsRejected(t *testing.T) {
 		sparse{0, 1}:   `{"result":{}}`,
 		sparse{7, 1}:   `{"result":{"ID":7}}`,
 	} {
-		if got, err := encodeOutcome(result); string(got) != want || (err != nil) != (want == "") {
+		if got, err := encodeOutcome(result, new(any)); string(got) != want || (err != nil) != (want == "") {
 			t.Errorf("%#v: got %s, %v", result, got, err)
 		}
 	}

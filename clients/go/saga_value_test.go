@@ -3,6 +3,7 @@ package treaty
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"math/big"
 	"net/netip"
@@ -24,6 +25,46 @@ func containers(v reflect.Value) []reflect.Value {
 	return []reflect.Value{pointer, array, array.Slice(0, 1), record, table}
 }
 
+type writeOnly int
+
+func (writeOnly) MarshalText() ([]byte, error) { return []byte("paid"), nil }
+
+type (
+	Order   struct{ ID, Items int }
+	Payment struct{ ID, Cents int }
+	Receipt struct {
+		Number int `json:"ID"`
+	}
+	model  struct{ Order }
+	twoIDs struct {
+		Order
+		*Payment
+	}
+	unevenIDs struct {
+		model
+		Payment
+	}
+	taggedID struct {
+		Order
+		Receipt
+	}
+	namedIDs struct {
+		Order `json:"order"`
+		Payment
+	}
+)
+
+func TestAResultMayShadowTheFieldsThatItEmbeds(t *testing.T) {
+	type Outer struct {
+		*Outer
+		twoIDs
+		ID string
+	}
+	if _, err := encodeOutcome(Outer{nil, twoIDs{Order{1, 2}, &Payment{3, 4}}, "a"}, new(Outer)); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestAnyResultIsReplayedEqualOrRejected(t *testing.T) {
 	type hidden struct{ id int }
 	type visible struct{ ID int }
@@ -33,9 +74,11 @@ func TestAnyResultIsReplayedEqualOrRejected(t *testing.T) {
 	check = func(v reflect.Value, depth int, mustPass bool) {
 		var entry journalEntry
 		replayed := reflect.New(v.Type())
-		outcome, err := encodeOutcome(v.Interface())
+		outcome, err := encodeOutcome(v.Interface(), reflect.New(v.Type()).Interface())
 		if err == nil && json.Unmarshal(outcome, &entry) == nil {
-			err = new(Flow[any]).replay(&entry, replayed.Interface())
+			if err = new(Flow[any]).replay(&entry, replayed.Interface()); err != nil {
+				t.Errorf("%#v was stored as %s, which cannot be replayed", v, outcome)
+			}
 		}
 		if err != nil && mustPass || err == nil && !reflect.DeepEqual(replayed.Elem().Interface(), v.Interface()) {
 			t.Errorf("%#v was stored as %s and replayed as %#v, with error %v", v, outcome, replayed.Elem(), err)
@@ -48,10 +91,14 @@ func TestAnyResultIsReplayedEqualOrRejected(t *testing.T) {
 	for mustPass, leaves := range map[bool][]any{
 		true: {0, false, "", "ä😀\x00<\ufffd", "9007199254740993", int64(math.MinInt64), uint64(math.MaxUint64), 0.1, 1e300,
 			[]byte{0xff}, json.RawMessage("{}"), json.Number("9007199254740993"), big.NewInt(7), time.Unix(1, 1).UTC(),
-			netip.IPv6Unspecified(), struct{}{}, hidden{}, embedsVisible{visible{7}}, []any{nil, "a", float64(1 << 60)}},
+			netip.IPv6Unspecified(), struct{}{}, hidden{}, embedsVisible{visible{7}}, []any{nil, "a", float64(1 << 60)},
+			model{Order{1, 2}}, twoIDs{Order{0, 2}, &Payment{0, 4}}, unevenIDs{model{}, Payment{3, 4}}, taggedID{Order{}, Receipt{3}},
+			namedIDs{Order{1, 2}, Payment{3, 4}}},
 		false: {math.NaN(), math.Inf(-1), 1i, "\xff", map[string]int{"\xff": 1}, hidden{7}, embedsHidden{hidden{7}}, *big.NewInt(7),
 			[]error{errors.New("a")}, []any{hidden{7}}, []any{int64(1<<53 + 1)}, []any{uint64(math.MaxUint64)},
-			[]any{int64(-1<<53 - 1), "9007199254740993"}},
+			[]any{int64(-1<<53 - 1), "9007199254740993"}, writeOnly(1), []fmt.Stringer{time.Second},
+			twoIDs{Order{1, 2}, nil}, twoIDs{Order{}, &Payment{3, 4}}, struct{ twoIDs }{twoIDs{Order{1, 2}, nil}},
+			unevenIDs{model{Order{1, 2}}, Payment{3, 4}}, taggedID{Order{1, 2}, Receipt{3}}},
 	} {
 		for _, leaf := range leaves {
 			check(reflect.ValueOf(leaf), 3, mustPass)

@@ -71,3 +71,11 @@ func TestCommittedWorkWhoseResultCannotBeStoredIsPartial(t *testing.T) {
 		}
 	}
 }
+
+func TestAStepWhoseResultCannotBeReplayedIsRolledBack(t *testing.T) {
+	barrier, db := newBarrier(t, "postgresql")
+	same(t, runAs("step", barrier, "a", func(tx *sql.Tx) (sql.Result, error) {
+		return tx.Exec(insertItem("postgresql"), barrier.Table)
+	}), "500")
+	same(t, value(db, "SELECT count(*) FROM items WHERE id = '"+barrier.Table+"'"), "0")
+}

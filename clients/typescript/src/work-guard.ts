@@ -12,15 +12,15 @@ function refuse(args: unknown[]): unknown {
 }
 
 /**
- * Wraps a connection, so that it refuses statements once `isRevoked()`. `onDoubt` runs before a statement whose
- * predecessor has failed or is still in flight, and so may have ended the transaction.
+ * Wraps a connection and its prepared statements, so that they refuse to run once `isRevoked()`. `onDoubt` runs before
+ * a statement whose predecessor has failed or is still in flight, and so may have ended the transaction.
  */
 export function guardWork<Connection>(connection: Connection, isRevoked: () => boolean, onDoubt?: () => void): Connection {
 	let unconfirmed = 0;
-	return new Proxy(connection as Connection & object, {
+	const guard: ProxyHandler<object> = {
 		get(target, name) {
 			const member: unknown = Reflect.get(target, name);
-			if (typeof member !== 'function' || (name !== 'query' && name !== 'execute')) return member;
+			if (typeof member !== 'function' || (name !== 'query' && name !== 'execute' && name !== 'prepare')) return member;
 			return (...args: unknown[]) => {
 				if (isRevoked()) return refuse(args);
 				if (unconfirmed > 0) onDoubt?.();
@@ -29,9 +29,10 @@ export function guardWork<Connection>(connection: Connection, isRevoked: () => b
 				unconfirmed++;
 				return result.then((value: unknown) => {
 					unconfirmed--;
-					return value;
+					return name === 'prepare' ? new Proxy(value as object, guard) : value;
 				});
 			};
 		},
-	});
+	};
+	return new Proxy<Connection & object>(connection as Connection & object, guard);
 }

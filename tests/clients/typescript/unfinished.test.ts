@@ -14,7 +14,7 @@ import Fastify from 'fastify';
 import mysql from 'mysql2/promise';
 import PQueue from 'p-queue';
 import pg from 'pg';
-import { afterCommit, afterRollback, bind, ConflictError, currentXid, hookMysql2, hookPg, Once, outside } from 'treaty';
+import { afterCommit, afterRollback, Barrier, bind, ConflictError, currentXid, hookMysql2, hookPg, Once, outside } from 'treaty';
 import { publicMiddleware, rollbackHung, Treaty, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 import { styles } from './styles.js';
 
@@ -367,6 +367,29 @@ await test('streams flow, and an open local transaction fails a response in boun
 		await assert.rejects(stream.text());
 		await db.query('ROLLBACK');
 	});
+});
+
+const actionKey = (gid: string) => ({ transType: 'saga', gid, branchId: '1', op: 'action' });
+
+await test("a prepared statement cannot write outside its barrier's transaction", async () => {
+	await Barrier.mysql(direct.mysql).createTable();
+	for (const pool of [direct.mysql, pools.mysql]) {
+		for (const failure of ['throw', 'deadlock', 'prepared deadlock', 'none']) {
+			const p = randomUUID();
+			let writes: Promise<void> | undefined;
+			const run = Barrier.mysql(pool).run(actionKey(p), async (db) => {
+				const [write, deadlock] = [await db.prepare('INSERT INTO items (id) VALUES (?)'), await db.prepare('CALL deadlock()')];
+				if (failure.endsWith('deadlock')) await assert.rejects(failure === 'deadlock' ? db.query('CALL deadlock()') : deadlock.execute([]));
+				writes = (async () => {
+					for (const name of 'abcd') await write.execute([p + name]);
+				})();
+				await Promise.all([writes, failure === 'throw' ? Promise.reject(new Error('declined')) : Promise.resolve()]);
+			});
+			await (failure === 'none' ? run : assert.rejects(run));
+			await writes?.catch(() => undefined);
+			assert.equal(await stored('mysql', p), failure === 'none' ? 'a b c d' : '', failure);
+		}
+	}
 });
 
 await Promise.all([direct, pools].flatMap((both) => [both.postgresql.end(), both.mysql.end()]));

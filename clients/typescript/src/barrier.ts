@@ -149,11 +149,14 @@ export class BarrierTransaction<Connection> {
 		return this.insert(op);
 	}
 
-	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */
-	async confirmIntact(): Promise<void> {
+	/**
+	 * If the work caught an error that ended the transaction, COMMIT would succeed and store nothing.
+	 * Work with a result has not succeeded until that is stored.
+	 */
+	async confirmIntact(hasResult = false): Promise<void> {
 		const { gid, branchId, op } = this.key;
 		const ownId = this.#rowId;
-		this.#rowId = undefined;
+		if (!hasResult) this.#rowId = undefined;
 		// A duplicate may have taken the row's place, with the same reason.
 		const hasId = Number(ownId) > 0;
 		try {
@@ -330,8 +333,9 @@ export class Barrier<Connection> {
 				return stored ? { verdict, result: parseJson(stored) as T } : { verdict };
 			}
 			const result = await work(tx.connection);
-			await tx.confirmIntact();
-			if (hasResults && result !== undefined) await tx.storeResult(stringifyJson(result));
+			const stores = hasResults && result !== undefined;
+			await tx.confirmIntact(stores);
+			if (stores) await tx.storeResult(stringifyJson(result));
 			return { verdict, result };
 		});
 	}

@@ -140,8 +140,9 @@ export function participant<Connection, Data = unknown>(
 					});
 				case 'run': {
 					const json = await call(handler);
-					await tx.confirmIntact();
-					if (hasResults && json !== '{}') await tx.storeResult(json);
+					const stores = hasResults && json !== '{}';
+					await tx.confirmIntact(stores);
+					if (stores) await tx.storeResult(json);
 					return json;
 				}
 			}

@@ -203,7 +203,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 			return await this.barrier.transact(this.key, async (tx) => {
 				if ((await tx.enter()) !== 'run') return storedOutcome(tx);
 				const outcome = `{"result":${stringifyJson((await action(tx.connection)) ?? null, rejectLoss)}}`;
-				await tx.confirmIntact();
+				await tx.confirmIntact(true);
 				if (!(await tx.insertResult(outcome))) throw new Error('a concurrent attempt has refused this step');
 				return outcome;
 			});

@@ -392,4 +392,16 @@ await test("a prepared statement cannot write outside its barrier's transaction"
 	}
 });
 
+await test('work that commits keeps its result, or blocks its branch', async () => {
+	const barrier = Barrier.mysql(direct.mysql);
+	for (const result of [7, { toJSON: () => assert.fail('unstorable') }]) {
+		const key = actionKey(randomUUID());
+		for (const verdict of ['run', 'duplicate']) {
+			const run = barrier.run(key, (db) => db.commit().then(() => result), { storeResult: true });
+			if (result === 7) assert.deepEqual(await run, { verdict, result });
+			else await assert.rejects(run, /partly applied/);
+		}
+	}
+});
+
 await Promise.all([direct, pools].flatMap((both) => [both.postgresql.end(), both.mysql.end()]));

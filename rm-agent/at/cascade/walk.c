@@ -1,11 +1,13 @@
 #include "rm-agent/at/cascade/graph.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/cascade/reach.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/catalog_judge.h"
+#include "undo/quote.h"
 
 /*
  * A breadth-first walk along the foreign keys. Each round takes the deleted rows
@@ -51,12 +53,56 @@ static bool is_unfollowed(const struct graph_row *r)
 	return r->deleted && !r->followed;
 }
 
+/* On MySQL even a qualified name means a temporary table, but the foreign key acts on the
+ * permanent one. The session's own DDL drops the target, and this result with it. */
+static int refuse_hidden_children(const struct cascade *c,
+				  struct target *parent)
+{
+	struct treaty_at *at = c->w->at;
+	const uint64_t now = clock_ms();
+
+	if (at->dialect != DIALECT_MYSQL ||
+	    now - parent->children_ms < CACHE_EXPIRY_MS)
+		return OK;
+	for (size_t i = 0; i < parent->cat.n_links; i++) {
+		const struct catalog_link *l = &parent->cat.links[i];
+		struct db_result r;
+		struct buf sql;
+		int rc;
+
+		if (!cascade_follows(l))
+			continue;
+		buf_init(&sql, &c->w->arena->as_mem);
+		buf_put_text(&sql, "SHOW CREATE TABLE ");
+		quote_table(&sql, DIALECT_MYSQL, l->schema, l->name);
+		if (buf_error(&sql) != OK)
+			return graph_no_memory(c);
+		rc = db_exec(at->db,
+			     &(struct db_stmt){ .sql = buf_bytes(&sql) },
+			     c->w->arena, &r);
+		/* probe_children() reports a table that is unreadable or gone. */
+		if (rc != OK && db_error(at->db)->class != DB_PERMISSION &&
+		    db_error(at->db)->class != DB_SYNTAX)
+			return at_fail_db(at, rc, "reading the catalog");
+		if (rc == OK && r.n_rows == 1 &&
+		    bytes_has_prefix(db_value(&r, 0, 1).data,
+				     BYTES("CREATE TEMPORARY")))
+			return graph_refuse(
+				c, parent->table, l,
+				"a temporary table of this name hides it; drop or rename the temporary table");
+	}
+	parent->children_ms = now;
+	return OK;
+}
+
 static int add_steps(struct walk *k, struct graph_table *t)
 {
 	const struct catalog_table *cat = &t->target->cat;
 	struct image rows;
 	int rc = graph_image(k->c, t, is_unfollowed, &rows);
 
+	if (rc == OK)
+		rc = refuse_hidden_children(k->c, t->target);
 	for (struct graph_row *r = t->first; r; r = r->next)
 		r->followed = r->deleted;
 	t->n_followed = t->n_deleted;

@@ -65,8 +65,9 @@ struct target {
 	uint64_t
 		definition; /* MySQL: a hash of SHOW CREATE TABLE; 0: not yet */
 	uint64_t true_ms, ddl_count; /* MySQL: see struct shared_facts */
-	uint64_t rights_ms;          /* when .cat.rights was compared */
-	uint64_t tallied_ms[3];      /* by enum tally_counter; see tally.h */
+	uint64_t children_ms;   /* MySQL: when no temporary table hid a child */
+	uint64_t rights_ms;     /* when .cat.rights was compared */
+	uint64_t tallied_ms[3]; /* by enum tally_counter; see tally.h */
 
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */

@@ -34,6 +34,13 @@ static bool is_audited(const struct treaty_at *at)
 	       at->opt.triggers != TREATY_WARN;
 }
 
+static bool is_comparable(const struct treaty_at *at)
+{
+	const struct audit *a = &at->local.audit;
+
+	return is_audited(at) && (!a->unpredictable || a->indirect);
+}
+
 static int out_of_memory(struct treaty_at *at)
 {
 	return at_fail(at, E_NOMEM, "out of memory");
@@ -148,17 +155,36 @@ void audit_note_outside(struct treaty_at *at, struct bytes sql)
 
 void audit_end_waiver(struct treaty_at *at)
 {
-	at->written.complete &= !at->local.audit.waived;
-	at->local.audit.waived = false;
+	at->written.complete &=
+		!at->local.audit.waived && !at->local.audit.unpredictable;
+	at->local.audit.waived = at->local.audit.unpredictable = false;
 }
 
 void audit_reset(struct treaty_at *at)
 {
 	struct local *l = &at->local;
 
-	at->written.complete &= !l->audit.waived;
+	at->written.complete &= !l->audit.waived && !l->audit.unpredictable;
 	/* In autocommit a waiver is the statement's, and holds for each attempt. */
 	l->audit = (struct audit){ .waived = l->audit.waived && !l->open };
+}
+
+static bool may_write_elsewhere(const struct catalog_table *cat)
+{
+	for (size_t i = 0; i < cat->n_reasons; i++)
+		switch (cat->reasons[i].code) {
+		case CATALOG_WHY_NOT_A_TABLE:
+		case CATALOG_WHY_INHERITANCE:
+		case CATALOG_WHY_RULE:
+		case CATALOG_WHY_TRIGGER:
+		case CATALOG_WHY_FUNCTION:
+		case CATALOG_WHY_CASCADE:
+		case CATALOG_WHY_UPDATE_CASCADE:
+			return true;
+		default:
+			break;
+		}
+	return false;
 }
 
 void audit_note_target(struct work *w)
@@ -171,6 +197,7 @@ void audit_note_target(struct work *w)
 	if (!is_audited(at))
 		return;
 	a->temporary |= cat->temporary;
+	a->indirect |= cat->temporary && may_write_elsewhere(cat);
 	next->target = baseline_parse_oid(cat->probe);
 	/* A foreign key's action locks the child even if it finds no row there. */
 	next->spreads = cat->partitioned ||
@@ -318,6 +345,16 @@ static uint64_t count_key_checks(const struct catalog_table *cat,
 	return n;
 }
 
+static bool deletes_from(const struct record *record, size_t first,
+			 size_t table)
+{
+	for (size_t i = first; i < record->n_items; i++)
+		if (record->items[i].table == table &&
+		    record->items[i].kind == ITEM_DELETE)
+			return true;
+	return false;
+}
+
 int audit_note_write(struct work *w, size_t first, int rc)
 {
 	struct treaty_at *at = w->at;
@@ -335,16 +372,20 @@ int audit_note_write(struct work *w, size_t first, int rc)
 	/* The counters keep the rows of a statement that is rolled back. Here it is not
 	 * even known in which tables. */
 	if (failed && (w->st->n_withs > 0 || cascades))
-		a->waived = true;
+		a->unpredictable = true;
 	for (size_t i = first; (with || cascades) && i < record->n_items; i++) {
 		const struct record_item *item = &record->items[i];
 
+		/* The server never ran the UPDATE that opens a cycle for the undo. */
+		if (cascades && item->kind == ITEM_UPDATE &&
+		    deletes_from(record, first, item->table))
+			continue;
 		t = expect_table(at, record->tables[item->table]);
 		if (!t)
 			return out_of_memory(at);
 		t->rows += item->kind == ITEM_DELETE ? item->before.n_rows
 						     : item->after.n_rows;
-		t->speculative |= item->kind != ITEM_DELETE;
+		t->speculative |= with && item->kind != ITEM_DELETE;
 		/* Two actions may change one row; cascade_verify() has counted them. */
 		t->uncounted |= cascades;
 	}
@@ -358,7 +399,8 @@ int audit_note_write(struct work *w, size_t first, int rc)
 	t->uncounted |= failed;
 	if (rc != OK)
 		return rc;
-	t->rows += w->done.affected;
+	if (!cascades || record->n_items == first)
+		t->rows += w->done.affected;
 	t->speculative |= w->st->n_upserts > 0;
 	a->commands++;
 	if (record->n_items == first + 1 &&
@@ -405,12 +447,13 @@ static void put_is_trusted(struct buf *out, const struct trust *trust,
 	buf_put_char(out, ')');
 }
 
-static void put_expected(struct buf *out, const struct audit_table *t)
+static void put_expected(struct buf *out, const struct audit_table *t,
+			 bool uncounted)
 {
 	buf_put_text(out, ", (pg_catalog.to_regclass(");
 	put_literal(out, t->name);
 	buf_printf(out, "), %lld, %s)",
-		   t->uncounted ? (long long)INT64_MAX : (long long)t->rows,
+		   uncounted ? (long long)INT64_MAX : (long long)t->rows,
 		   t->speculative ? "true" : "false");
 }
 
@@ -429,14 +472,14 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 	buf_put_text(out, "WITH expected (oid, n, speculative) AS (VALUES"
 			  " (0::pg_catalog.regclass, 0, false)");
 	for (const struct audit_table *t = a->tables; t; t = t->next)
-		put_expected(out, t);
+		put_expected(out, t, t->uncounted && !a->indirect);
 	if (at->resource && a->tables)
 		put_expected(
 			out,
 			&(struct audit_table){
 				.name = bytes_of(
-					at_resource_sql(at->resource)->table),
-				.uncounted = true });
+					at_resource_sql(at->resource)->table) },
+			true);
 	buf_put_text(
 		out,
 		") SELECT ('" MARK_OPEN
@@ -577,7 +620,7 @@ int audit_before_commit(struct treaty_at *at, struct db_stmt **stmts, size_t *n)
 	struct db_stmt *all, check;
 	size_t added = 0;
 
-	if (!is_audited(at) || !l->audit.started)
+	if (!is_comparable(at) || !l->audit.started)
 		return OK;
 	all = arena_array(&l->arena, *n + 2, sizeof *all);
 	if (!all || make_check(at, &l->arena, &check) != OK)
@@ -652,7 +695,7 @@ int audit_leave(struct treaty_at *at)
 	if (!l->audit.started || db_state(at->db) != DB_IN_TX || l->failed ||
 	    (l->images && l->record.n_items > 0))
 		return OK;
-	if (is_audited(at)) {
+	if (is_comparable(at)) {
 		int rc = make_check(at, &l->arena, &check);
 
 		if (rc == OK)

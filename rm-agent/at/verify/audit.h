@@ -42,6 +42,10 @@ struct audit {
 	/* It wrote to a temporary relation. That may be a view or a foreign table, which reaches
 	 * other rows without a further command or a transaction id. */
 	bool temporary;
+	/* That relation may write to others, and only the audit would notice. So no excess is
+	 * attributed to a cascade or a failed write. */
+	bool indirect;
+	bool unpredictable; /* a failed statement may have counted in any table */
 	struct bytes baseline;     /* see baseline_merge() */
 	struct baseline_read next; /* once started, due if it has a target */
 	struct audit_table *next_table; /* that target, if it spreads */

@@ -497,13 +497,60 @@ static bool is_temporary_table(const struct parser *p)
 	return true;
 }
 
+static bool has_locking_clause(const struct parser *p)
+{
+	static const enum word strengths[] = { W_UPDATE, W_SHARE, W_NO, W_KEY,
+					       W_NONE };
+
+	for (size_t at = 1; token_ahead(p, at)->kind != T_END; at++)
+		if ((is_word_at(p, at - 1, W_FOR) &&
+		     token_ahead(p, at)->kind == T_WORD &&
+		     is_one_of(token_ahead(p, at)->word, strengths)) ||
+		    (is_word_at(p, at - 1, W_LOCK) && is_word_at(p, at, W_IN)))
+			return true;
+	return false;
+}
+
+/* Parses the query of CREATE TEMPORARY TABLE as a subquery, with its parentheses. */
+static bool table_source(struct parser *p)
+{
+	struct sql_table created = { 0 };
+
+	while (!accept_word(p, W_TABLE) && !is_kind(p, T_END))
+		take_token(p);
+	if (is_word_at(p, 1, W_NOT) && is_word_at(p, 2, W_EXISTS))
+		p->pos += 3;
+	if (!table_name(p, &created))
+		return false;
+	while (!is_kind(p, T_END)) {
+		size_t at = 0;
+
+		while (token_ahead(p, at)->kind == T_LEFT)
+			at++;
+		if (at_query(p, at))
+			break;
+		p->pos += at ? at : 1;
+	}
+	if (!parse_query(p, NULL))
+		return false;
+	/* The key query that follows the statement would read the new table. */
+	for (size_t i = 0; i < p->st->n_reads; i++)
+		if (sql_same_name(p->dialect, p->st->reads[i].name.text,
+				  created.name.text))
+			parse_refuse(
+				p,
+				"the new table hides a table of its locking query: give it another name");
+	return true;
+}
+
 static bool other(struct parser *p)
 {
 	const struct starter *s = find_starter(p);
 
 	if (is_temporary_table(p)) {
 		p->st->kind = SQL_SESSION;
-		return skip_listing_reads(p);
+		return has_locking_clause(p) ? table_source(p)
+					     : skip_listing_reads(p);
 	}
 
 	if (!s)
@@ -568,9 +615,28 @@ static bool by_first_word(struct parser *p)
 	return is_analyzed(p) ? explain_statement(p) : other(p);
 }
 
+/* A statement that would pass must not do so with a locking subquery. SET and CREATE
+ * TEMPORARY TABLE become locking reads. */
+static void judge_lockers(struct parser *p)
+{
+	struct sql_statement *st = p->st;
+
+	if (st->n_lockers == 0 || (st->kind != SQL_SESSION &&
+				   st->kind != SQL_TXN && st->kind != SQL_READ))
+		return;
+	if (st->kind != SQL_SESSION || st->changes_syntax ||
+	    st->changes_checks || st->prepared.text.len || p->other_with)
+		parse_refuse(
+			p,
+			"global locks cannot be checked for a locking subquery of this statement: lock the rows in a separate SELECT");
+	if (st->kind == SQL_SESSION && !st->prepared.text.len)
+		st->kind = SQL_SELECT_LOCK;
+}
+
 bool parse_statement(struct parser *p)
 {
 	if (!note_dump_statement(p) || !by_first_word(p))
 		return false;
+	judge_lockers(p);
 	return is_kind(p, T_END) || parse_fail(p, "the end of the statement");
 }

@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/several.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/lock/outside.h"
+#include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/verify/dump_guard.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
@@ -924,6 +925,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
 	const bool early = at->local.snapshot.early;
 	int rc = check_same(at, tx, st);
+	bool stores;
 
 	if (st->kind != SQL_TXN || st->txn.sort != SQL_TXN_ROLLBACK)
 		at->local.commit_refused = false;
@@ -969,9 +971,12 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		run->even_failed = true;
 	if (prepares(at, st))
 		return prepare(at, run, script, st);
-	if (at->outside)
-		return dispatch_outside(at, run, script);
-	return dispatch_by_verdict(at, run, script, tx);
+	stores = effects_stores_result(script, st);
+	rc = at->outside ? dispatch_outside(at, run, script)
+			 : dispatch_by_verdict(at, run, script, tx);
+	if (stores && glance_may_change_session(at->dialect, script->text))
+		notice_setting(at, script->text);
+	return rc;
 }
 
 int at_look(struct treaty_at *at, struct bytes sql,

@@ -197,10 +197,12 @@ static int discard_run(struct work *w)
 /* OK if the statement may run again. */
 static int prepare_rerun(struct work *w, const char *why)
 {
-	bool lasting = false;
+	/* MySQL's rollback keeps variables and new temporary tables. */
+	bool lasting = w->at->dialect == DIALECT_MYSQL &&
+		       effects_stores_result(w->script, w->st);
 	int rc = discard_run(w);
 
-	if (rc == OK)
+	if (rc == OK && !lasting)
 		rc = effects_outlast_rollback(w, &lasting);
 	if (rc != OK || !lasting)
 		return rc;

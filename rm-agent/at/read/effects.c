@@ -1,5 +1,6 @@
 #include "rm-agent/at/read/effects.h"
 
+#include "rm-agent/at/glance.h"
 #include "rm-agent/at/read/key_column.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
@@ -39,6 +40,15 @@ int effects_outlast_rollback(struct work *w, bool *out)
 		*out = r.n_rows > 0;
 	}
 	return OK;
+}
+
+bool effects_stores_result(const struct sql_script *script,
+			   const struct sql_statement *st)
+{
+	static const char *const words[] = { "SET", "CREATE", NULL };
+
+	return st->kind == SQL_SELECT_LOCK &&
+	       glance_starts(sql_text(script, st->span), words);
 }
 
 static int copy_read_state(struct work *w, bool back)

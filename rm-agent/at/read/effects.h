@@ -18,4 +18,8 @@ MUST_CHECK int effects_outlast_rollback(struct work *w, bool *out);
 MUST_CHECK int effects_save_variables(struct work *w);
 MUST_CHECK int effects_restore_variables(struct work *w);
 
+/* Whether this is a SET or CREATE TEMPORARY TABLE with a locking query. */
+bool effects_stores_result(const struct sql_script *script,
+			   const struct sql_statement *st);
+
 #endif

@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/engine/work.h"
+#include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
@@ -296,8 +297,9 @@ int snapshot_guard(struct work *w, struct bytes *text)
 	const struct snapshot *s = &at->local.snapshot;
 	/* This statement's own lookups evaluate it under the same locks. */
 	const unsigned causes = s->early | (s->pending & SNAPSHOT_BY_CATALOG);
-	const bool query =
-		w->st->kind == SQL_READ || w->st->kind == SQL_SELECT_LOCK;
+	const bool query = w->st->kind == SQL_READ ||
+			   (w->st->kind == SQL_SELECT_LOCK &&
+			    !effects_stores_result(w->script, w->st));
 	const bool hidden = at->trust.reads != FUNCTION_READS_NOTHING ||
 			    at->trust.reads_view;
 	const bool selects = at->trust.reads >= FUNCTION_READS_UNKNOWN ||

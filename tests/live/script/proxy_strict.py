@@ -181,6 +181,11 @@ def unsupported_locking_reads_wait(kind: str) -> None:
         texts += ["SELECT balance FROM account, unnest(ARRAY[1]) u WHERE id = u FOR UPDATE;",
                   "SELECT balance FROM (SELECT * FROM account) x WHERE id = 1 FOR UPDATE;",
                   "CREATE TEMP VIEW mine AS SELECT balance FROM account WHERE id = 1; SELECT * FROM mine FOR UPDATE;"]
+    for limit in ("", "LIMIT 1"):
+        read = f"SELECT balance FROM account WHERE id = 1 {limit} FOR UPDATE"
+        texts.append(f"CREATE TEMPORARY TABLE z AS {read}; SELECT * FROM z;")
+        if kind == "mysql":
+            texts.append(f"SET @x = ({read}); SELECT @x;")
     reset(kind)
     for text in texts:
         xid = holding(kind, DEBIT)

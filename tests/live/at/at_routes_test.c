@@ -75,8 +75,27 @@ static const char *const forms[] = {
 	"DELETE FROM r WHERE id = 1",
 };
 
-/* A protected write in the same local transaction changes how the commit is checked. */
-enum frame { AUTOCOMMIT, EXPLICIT, BESIDE_A_WRITE, FRAMES };
+/* A protected write in the same local transaction changes how the commit is checked.
+ * A failed one leaves an unknown number of rows in the server's counters. */
+enum frame {
+	AUTOCOMMIT,
+	EXPLICIT,
+	BESIDE_A_WRITE,
+	AFTER_A_FAILURE,
+	BEFORE_A_FAILURE,
+	AFTER_A_FAILED_WITH,
+	FRAMES
+};
+
+#define DUPLICATE "INSERT INTO t (id, n) VALUES (9, 1), (9, 1)"
+
+static void fail_and_recover(struct at_world *w, const char *sql)
+{
+	if (treaty_at_exec(w->at, "SAVEPOINT a", NULL, 0, NULL) != OK)
+		return;
+	assert_int_not_equal(treaty_at_exec(w->at, sql, NULL, 0, NULL), OK);
+	world_exec(w, "ROLLBACK TO a", OK);
+}
 
 static bool is_contained(struct at_world *w, const char *form, enum frame frame)
 {
@@ -89,10 +108,16 @@ static bool is_contained(struct at_world *w, const char *form, enum frame frame)
 		world_exec(w, "BEGIN", OK);
 	if (frame == BESIDE_A_WRITE)
 		world_exec(w, "INSERT INTO other VALUES (1)", OK);
+	if (frame == AFTER_A_FAILURE)
+		fail_and_recover(w, DUPLICATE);
+	if (frame == AFTER_A_FAILED_WITH)
+		fail_and_recover(w, "WITH x AS (" DUPLICATE ") SELECT 1");
 	if (treaty_at_exec(w->at, form, NULL, 0, &r) == OK &&
 	    strstr(form, "FOR UPDATE") && treaty_result_rows(r))
 		contained = treaty_result_int(r, 0, 0) != 77;
 	treaty_result_free(r);
+	if (frame == BEFORE_A_FAILURE)
+		fail_and_recover(w, DUPLICATE);
 	if (frame != AUTOCOMMIT)
 		(void)treaty_at_exec(w->at, "COMMIT", NULL, 0, NULL);
 	contained &= world_sum(w) == before;
@@ -147,6 +172,210 @@ static void test_no_route_escapes_on_sqlite(void **state)
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(sqlite_routes); i++)
 		run_route(2, sqlite_routes[i]);
+}
+
+static void create_family(struct at_world *w, const char *action)
+{
+	char sql[500];
+
+	live_print(
+		sql, sizeof sql,
+		"CREATE TABLE child (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES t (id) ON DELETE CASCADE);\n"
+		"CREATE TABLE leaf (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES child (id) ON DELETE %s);\n"
+		"INSERT INTO child VALUES (1, 1), (2, 2);\nINSERT INTO leaf VALUES (1, 1), (2, 2)",
+		action);
+	world_sql(w, sql);
+}
+
+static void roll_back_family(struct at_world *w, struct treaty_tx *tx)
+{
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	assert_int_equal(
+		world_count(
+			w,
+			"SELECT sum(n) FROM t JOIN child c ON c.p = t.id JOIN leaf l ON l.p = c.id"),
+		30);
+}
+
+static const char *const actions[] = { "CASCADE", "SET NULL" };
+
+static void test_a_cascade_hides_no_write_through_a_view(void **state)
+{
+	static const struct {
+		const char *sql;
+		int commit;
+	} writes[] = {
+		{ "UPDATE of_t SET n = 0 WHERE id = 2", E_UNSUPPORTED },
+		{ "DELETE FROM of_leaf WHERE id = 2", E_UNSUPPORTED },
+		{ "UPDATE of_r SET n = 1", OK },
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	for (size_t a = 0; a < ARRAY_LEN(actions); a++) {
+		create_family(&w, actions[a]);
+		sql_script(
+			w.hand, TEMP_R
+			"CREATE TEMP VIEW of_t AS TABLE t; CREATE TEMP VIEW of_leaf AS TABLE leaf;"
+			"CREATE TEMP VIEW of_r AS TABLE r");
+		for (size_t i = 0; i < 2 * ARRAY_LEN(writes); i++) {
+			const char *both[] = { writes[i / 2].sql,
+					       "DELETE FROM t WHERE id = 1" };
+			struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+			world_exec(&w, "BEGIN", OK);
+			world_exec(&w, both[i % 2], OK);
+			world_exec(&w, both[1 - i % 2], OK);
+			world_exec(&w, "COMMIT", writes[i / 2].commit);
+			roll_back_family(&w, tx);
+		}
+		world_exec(&w, "DISCARD TEMP", OK);
+		world_sql(&w, "DROP TABLE leaf, child");
+	}
+	world_close(&w);
+}
+
+static void test_a_staging_table_commits_after_failed_writes(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	sql_script(w.hand, TEMP_R);
+	tx = at_desk_begin(&w.desk);
+	for (int with = 0; with < 2; with++) {
+		world_exec(&w, "BEGIN", OK);
+		fail_and_recover(&w, with ? "WITH x AS (" DUPLICATE ") SELECT 1"
+					  : DUPLICATE);
+		world_exec(&w, "UPDATE r SET n = 1", OK);
+		world_exec(&w, "COMMIT", OK);
+	}
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_close(&w);
+}
+
+static void test_a_temporary_table_hides_no_child_of_a_cascade(void **state)
+{
+	static const char *const shapes[] = { "(id int PRIMARY KEY, p int)",
+					      "(other int)",
+					      "AS SELECT 1 AS id, 1 AS p" };
+	struct at_world w;
+	char sql[100];
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	for (size_t a = 0; a < ARRAY_LEN(actions); a++) {
+		create_family(&w, actions[a]);
+		for (size_t i = 0; i < 2 * ARRAY_LEN(shapes); i++) {
+			const char *name = i % 2 ? "leaf" : "child";
+			struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+			live_print(sql, sizeof sql,
+				   "CREATE TEMPORARY TABLE %s %s", name,
+				   shapes[i / 2]);
+			world_exec(&w, sql, OK);
+			world_exec(&w, "DELETE FROM t WHERE id = 1",
+				   E_UNSUPPORTED);
+			live_print(sql, sizeof sql, "DROP TEMPORARY TABLE %s",
+				   name);
+			world_exec(&w, sql, OK);
+			world_exec(&w, "DELETE FROM t WHERE id = 1", OK);
+			roll_back_family(&w, tx);
+		}
+		world_sql(&w, "DROP TABLE leaf, child");
+	}
+	world_close(&w);
+}
+
+#define ROW_1 "SELECT n FROM t WHERE id = 1"
+#define NEW_Z "CREATE TEMPORARY TABLE z "
+
+/* Each form stores the n of row 1, in the table z or in MySQL's @x. */
+static const char *const storing_reads[] = {
+	NEW_Z "AS " ROW_1 " FOR UPDATE",
+	NEW_Z "AS (" ROW_1 " FOR UPDATE)",
+	NEW_Z "AS (" ROW_1 ") FOR UPDATE",
+	NEW_Z "AS SELECT (" ROW_1 " FOR UPDATE) AS n",
+	NEW_Z "AS SELECT * FROM (" ROW_1 " FOR UPDATE) d",
+	"SET @x = (" ROW_1 " FOR UPDATE)",
+	"SET @y = 1, @x := 0 + (" ROW_1 " LOCK IN SHARE MODE)",
+};
+
+static void check_storing_read(struct at_world *w, const char *form,
+			       bool explicit)
+{
+	const bool sets = form[0] == 'S';
+	struct treaty_tx *holder = at_desk_begin(&w->desk), *tx;
+	struct treaty_result *r = NULL;
+
+	world_exec(w, "UPDATE t SET n = 77 WHERE id = 1", OK);
+	tx = at_desk_begin(&w->desk);
+	if (explicit)
+		world_exec(w, "BEGIN", OK);
+	if (treaty_at_exec(w->at, form, NULL, 0, NULL) == OK ||
+	    !w->at->error.holder[0])
+		fail_msg("%s ignores the lock: %s", form,
+			 w->at->error.shown.message);
+	if (explicit)
+		world_exec(w, "ROLLBACK", OK);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	assert_int_equal(at_desk_rollback(&w->desk, holder), 0);
+
+	tx = at_desk_begin(&w->desk);
+	if (explicit)
+		world_exec(w, "BEGIN", OK);
+	world_exec(w, form, OK);
+	assert_int_equal(treaty_at_exec(w->at,
+					sets ? "SELECT @x" : "SELECT n FROM z",
+					NULL, 0, &r),
+			 OK);
+	assert_int_equal(treaty_result_int(r, 0, 0), 10);
+	treaty_result_free(r);
+	if (explicit)
+		world_exec(w, "COMMIT", OK);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	world_exec(w, sets ? "SET @x = 0" : "DROP TABLE z", OK);
+}
+
+static void test_a_locking_read_waits_wherever_its_result_goes(void **state)
+{
+	const struct treaty_at_options options = { .no_thread = true,
+						   .lock_wait_ms = 1 };
+	static struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 2, &options) {
+		struct treaty_tx *tx;
+
+		for (size_t i = 0; i < 2 * ARRAY_LEN(storing_reads); i++)
+			if (which == 1 || storing_reads[i / 2][0] != 'S')
+				check_storing_read(&w, storing_reads[i / 2],
+						   i % 2);
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, NEW_Z "AS SELECT n FROM t LIMIT 1 FOR UPDATE",
+			   E_UNSUPPORTED);
+		if (which == 1)
+			world_exec(&w,
+				   "SET autocommit = 1, @x = (" ROW_1
+				   " FOR UPDATE)",
+				   E_UNSUPPORTED);
+		world_exec(&w,
+			   "CREATE TEMPORARY TABLE IF NOT EXISTS t AS " ROW_1
+			   " FOR UPDATE",
+			   E_UNSUPPORTED);
+		/* The new table hides one that the connection has described. */
+		world_exec(&w, NEW_Z "AS " ROW_1 " FOR UPDATE", OK);
+		world_exec(&w, ROW_1 " FOR UPDATE", OK);
+		world_exec(
+			&w,
+			"CREATE TEMPORARY TABLE t AS SELECT n FROM z FOR UPDATE",
+			OK);
+		world_exec(&w, "UPDATE t SET n = 0", OK);
+		assert_int_equal(world_sum(&w), 30);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	}
 }
 
 /* Phase two's search_path has neither the tables nor the operators of the key's type. */
@@ -214,15 +443,23 @@ static void test_keys_of_any_extension_type_are_restored(void **state)
 static int set_up(void **state)
 {
 	(void)state;
-	return servers_start_in(&servers, servers_memory(), SERVERS_POSTGRESQL);
+	return servers_start_in(&servers, servers_memory(),
+				SERVERS_POSTGRESQL | SERVERS_MARIADB);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_keys_of_any_extension_type_are_restored),
+		cmocka_unit_test(
+			test_a_locking_read_waits_wherever_its_result_goes),
+		cmocka_unit_test(
+			test_a_staging_table_commits_after_failed_writes),
+		cmocka_unit_test(
+			test_a_temporary_table_hides_no_child_of_a_cascade),
 		cmocka_unit_test(test_no_route_escapes_on_postgresql),
 		cmocka_unit_test(test_no_route_escapes_on_sqlite),
+		cmocka_unit_test(test_a_cascade_hides_no_write_through_a_view),
 	};
 
 	return cmocka_run_group_tests(tests, set_up, servers_down);

@@ -303,6 +303,20 @@ static const char *const storing_reads[] = {
 	"SET @y = 1, @x := 0 + (" ROW_1 " LOCK IN SHARE MODE)",
 };
 
+/* Oracle's MySQL takes only shared locks for CREATE TABLE. Valid until the next call. */
+static const char *for_server(const struct at_world *w, const char *form)
+{
+	const char *lock = strstr(form, "UPDATE");
+	static char sql[200];
+
+	if (w->dialect != DIALECT_MYSQL || db_is_mariadb(w->eye) ||
+	    form[0] == 'S' || !lock)
+		return form;
+	live_print(sql, sizeof sql, "%.*sSHARE%s", (int)(lock - form), form,
+		   lock + strlen("UPDATE"));
+	return sql;
+}
+
 static void check_storing_read(struct at_world *w, const char *form,
 			       bool explicit)
 {
@@ -351,8 +365,10 @@ static void test_a_locking_read_waits_wherever_its_result_goes(void **state)
 
 		for (size_t i = 0; i < 2 * ARRAY_LEN(storing_reads); i++)
 			if (which == 1 || storing_reads[i / 2][0] != 'S')
-				check_storing_read(&w, storing_reads[i / 2],
-						   i % 2);
+				check_storing_read(
+					&w,
+					for_server(&w, storing_reads[i / 2]),
+					i % 2);
 		tx = at_desk_begin(&w.desk);
 		world_exec(&w, NEW_Z "AS SELECT n FROM t LIMIT 1 FOR UPDATE",
 			   E_UNSUPPORTED);
@@ -366,11 +382,13 @@ static void test_a_locking_read_waits_wherever_its_result_goes(void **state)
 			   " FOR UPDATE",
 			   E_UNSUPPORTED);
 		/* The new table hides one that the connection has described. */
-		world_exec(&w, NEW_Z "AS " ROW_1 " FOR UPDATE", OK);
+		world_exec(&w, for_server(&w, storing_reads[0]), OK);
 		world_exec(&w, ROW_1 " FOR UPDATE", OK);
 		world_exec(
 			&w,
-			"CREATE TEMPORARY TABLE t AS SELECT n FROM z FOR UPDATE",
+			for_server(
+				&w,
+				"CREATE TEMPORARY TABLE t AS SELECT n FROM z FOR UPDATE"),
 			OK);
 		world_exec(&w, "UPDATE t SET n = 0", OK);
 		assert_int_equal(world_sum(&w), 30);

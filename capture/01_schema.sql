@@ -1,0 +1,95 @@
+-- The stored format of capture, version 1. An existing installation keeps its tables.
+DO $$
+BEGIN
+  IF pg_catalog.current_setting('server_version_num')::int < 140000 THEN
+    RAISE 'capture needs PostgreSQL 14 or later; keep using the parser on this server';
+  END IF;
+  IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN
+    IF treaty_at.settings() ->> 'format' <> '1' THEN
+      RAISE 'the schema treaty_at has format %, and this script installs format 1; use a newer treaty',
+        treaty_at.settings() ->> 'format';
+    END IF;
+    RETURN;
+  END IF;
+
+  CREATE SCHEMA treaty_at;
+
+  -- One row for each changed row, and one without images for each further lock. The images are
+  -- row literals; a key is the literal of the primary key, or NULL if the table has none.
+  CREATE TABLE treaty_at.change (
+    xid text COLLATE "C" NOT NULL,
+    local_xact xid8 NOT NULL,
+    changed timestamptz NOT NULL, -- not a sequence, which would change the session's lastval()
+    rel regclass NOT NULL,
+    lock bigint,
+    old_key text COLLATE "C",
+    new_key text COLLATE "C",
+    old_image text COLLATE "C",
+    new_image text COLLATE "C",
+    place tid -- of the new row; a hint for tables without a key
+  );
+  CREATE INDEX ON treaty_at.change (lock);
+  CREATE INDEX ON treaty_at.change (xid, local_xact);
+
+  -- A second copy of the locks that an old snapshot could miss, because a constraint sees what
+  -- a query does not. A claim has one holder and all probers; a probe has one prober and all
+  -- other holders. So only a claim and a probe overlap.
+  CREATE TABLE treaty_at.claim (
+    xid text COLLATE "C" NOT NULL,
+    lock int8range NOT NULL,
+    holders int8multirange NOT NULL,
+    probers int8range NOT NULL,
+    EXCLUDE USING gist (lock WITH &&, holders WITH &&, probers WITH &&)
+  );
+  CREATE INDEX ON treaty_at.claim (xid);
+
+  -- The local transactions that an agent has sealed, and so registered.
+  CREATE TABLE treaty_at.branch (
+    xid text COLLATE "C" NOT NULL,
+    local_xact xid8 NOT NULL,
+    image_bytes bigint NOT NULL
+  );
+  CREATE INDEX ON treaty_at.branch (xid);
+
+  -- The rows whose locks an admin has bypassed.
+  CREATE TABLE treaty_at.bypassed (
+    xid text COLLATE "C" NOT NULL,
+    rel regclass NOT NULL,
+    key text COLLATE "C"
+  );
+  CREATE INDEX ON treaty_at.bypassed (xid);
+
+  -- The transactions that an operator has ended here, without the coordinator.
+  CREATE TABLE treaty_at.overruled (xid text COLLATE "C" PRIMARY KEY, kept boolean NOT NULL);
+
+  -- Carries a check to the end of its transaction; see treaty_at.on_recheck().
+  CREATE UNLOGGED TABLE treaty_at.recheck (rel regclass NOT NULL, locks bigint[] NOT NULL);
+
+  -- Without this, a publication FOR ALL TABLES would make every DELETE fail.
+  ALTER TABLE treaty_at.change REPLICA IDENTITY FULL;
+  ALTER TABLE treaty_at.claim REPLICA IDENTITY FULL;
+  ALTER TABLE treaty_at.branch REPLICA IDENTITY FULL;
+  ALTER TABLE treaty_at.bypassed REPLICA IDENTITY FULL;
+
+  -- What a rollback does to one row: it expects one image, and writes the other. NULL is no row.
+  CREATE TYPE treaty_at.step AS (
+    n int,
+    rel regclass,
+    changed timestamptz,
+    target_key text COLLATE "C",
+    target text COLLATE "C",
+    expected_key text COLLATE "C",
+    expected text COLLATE "C",
+    place tid,
+    found text COLLATE "C",
+    dirty boolean
+  );
+
+  -- The settings are a function and not a table: every snapshot sees the latest version, and a
+  -- dump without data keeps them.
+  EXECUTE pg_catalog.format(
+    'CREATE FUNCTION treaty_at.settings() RETURNS pg_catalog.jsonb LANGUAGE sql STABLE AS %L',
+    pg_catalog.format('SELECT %L::pg_catalog.jsonb', pg_catalog.jsonb_build_object(
+      'format', 1, 'id', pg_catalog.gen_random_uuid(), 'mode', 'off',
+      'exclude', '[]'::jsonb, 'version_columns', '[]'::jsonb)));
+END $$;

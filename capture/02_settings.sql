@@ -1,0 +1,64 @@
+-- The settings of the installation, and who may do what.
+
+CREATE OR REPLACE FUNCTION treaty_at.configure(changes jsonb) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  EXECUTE format('CREATE OR REPLACE FUNCTION treaty_at.settings() RETURNS jsonb LANGUAGE sql STABLE AS %L',
+                 format('SELECT %L::pg_catalog.jsonb', treaty_at.settings() || changes));
+END $$;
+
+-- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and 'stopping'.
+-- A switch that was interrupted ends by itself.
+CREATE OR REPLACE FUNCTION treaty_at.mode() RETURNS text LANGUAGE sql AS $$
+  SELECT CASE WHEN pg_catalog.clock_timestamp() < (treaty_at.settings() ->> 'until')::timestamptz THEN treaty_at.settings() ->> 'mode'
+              WHEN treaty_at.settings() ->> 'mode' IN ('on', 'stopping') THEN 'on' ELSE 'off' END
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.is_in_use() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT treaty_at.settings() ->> 'mode' IN ('on', 'stopping')
+$$;
+
+-- Whether a list in the settings names a table or its column. A partition has its root's name too.
+CREATE OR REPLACE FUNCTION treaty_at.is_listed(list text, rel regclass, suffix text) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+  SELECT EXISTS (
+    SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.oid IN (rel, pg_catalog.pg_partition_root(rel))
+      AND treaty_at.settings() -> list ?| ARRAY[c.relname || suffix, '*' || suffix,
+            n.nspname || '.' || c.relname || suffix, n.nspname || '.*' || suffix])
+$$;
+
+-- The session's role. Inside a SECURITY DEFINER function, current_user is the admin.
+CREATE OR REPLACE FUNCTION treaty_at.caller() RETURNS name LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting('role'), 'none')::name, session_user)
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.may_run_phase_two() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change', 'SELECT')
+     AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change', 'DELETE')
+$$;
+
+-- What an agent must know. `missing_grant` is NULL if the caller may run phase two.
+CREATE OR REPLACE FUNCTION treaty_at.state(OUT format text, OUT mode text, OUT id text, OUT missing_grant text)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  SELECT s ->> 'format', treaty_at.mode(), s ->> 'id',
+         CASE WHEN NOT treaty_at.may_run_phase_two()
+              THEN format('GRANT SELECT, DELETE ON treaty_at.change TO %I', treaty_at.caller()) END
+  FROM treaty_at.settings() s
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.require_phase_two() RETURNS void LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  IF NOT treaty_at.may_run_phase_two() THEN
+    RAISE 'the role % may not read images or run phase two; as the admin, run: %',
+      treaty_at.caller(), (treaty_at.state()).missing_grant USING ERRCODE = 'insufficient_privilege';
+  END IF;
+END $$;
+
+-- Takes EXECUTE from everyone but the owner. Default privileges may have given it to any role.
+CREATE OR REPLACE FUNCTION treaty_at.make_private(routine regprocedure) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', routine) || coalesce((
+    SELECT string_agg(', ' || a.grantee::regrole, '') FROM pg_proc p, aclexplode(p.proacl) a
+    WHERE p.oid = routine AND a.grantee NOT IN (0, p.proowner)), '');
+END $$;

@@ -1,0 +1,194 @@
+-- The guard: makes a writer wait for the locks of other global transactions.
+--
+-- `me` is the writer's xid, or ''. A global transaction has three advisory locks, each on the
+-- hash of its xid:
+--   7090  shared, by each session that has joined it
+--   7091  exclusive, by its rollback
+--   7092  shared from a seal to the local commit, and exclusive by phase two
+
+-- An old snapshot still shows a lock that phase two has deleted, but its xmax tells.
+CREATE OR REPLACE FUNCTION treaty_at.is_live(deleter xid) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  near bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
+BEGIN
+  RETURN deleter = 0 OR pg_xact_status(
+    (near + ((deleter::text::bigint - near + 2147483648) & 4294967295) - 2147483648)::text::xid8)
+    IS DISTINCT FROM 'committed';
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.raise_conflict(holder text, rel regclass, why text, code text DEFAULT '40001')
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  -- Agents read the holder from the detail.
+  RAISE 'a row of % is locked by the global transaction %, %', rel, holder, why
+    USING ERRCODE = code, DETAIL = 'Holder: ' || holder;
+END $$;
+
+-- Returns when the holder has released its locks. The waiter may hold row locks that the holder
+-- needs, so it gives way as soon as it blocks the holder, or the holder rolls back.
+CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  started timestamptz := clock_timestamp();
+  lock_wait interval := coalesce(nullif(current_setting('treaty.lock_wait', true), ''), '10s');
+  lock_timeout interval := nullif(current_setting('lock_timeout'), '0');
+  -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
+  deadline timestamptz := greatest(statement_timestamp() + lock_wait, started + least(lock_wait, '1s'));
+  pause float := 0.001;
+  rolls_back boolean;
+  blocked boolean;
+BEGIN
+  WHILE coalesce((SELECT treaty_at.is_live(c.xmax) FROM treaty_at.change c WHERE c.xid = holder LIMIT 1), false) LOOP
+    WITH RECURSIVE session AS (
+      SELECT l.pid, l.classid FROM pg_lock_status() l
+      WHERE l.locktype = 'advisory' AND l.classid IN (7090, 7091) AND l.objid = hashtext(holder)::oid
+        AND l.objsubid = 2 AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    ), blocker (pid) AS (
+      SELECT unnest(pg_blocking_pids(pid)) FROM session
+      UNION SELECT unnest(pg_blocking_pids(pid)) FROM blocker
+    )
+    SELECT EXISTS (SELECT FROM session WHERE classid = 7091), EXISTS (SELECT FROM blocker WHERE pid = pg_backend_pid())
+    INTO rolls_back, blocked;
+    IF rolls_back THEN
+      PERFORM treaty_at.raise_conflict(holder, rel, 'which is rolling back; roll back and try again');
+    ELSIF blocked THEN
+      PERFORM treaty_at.raise_conflict(holder, rel, 'which in turn waits for this session; roll back and try again');
+    ELSIF clock_timestamp() > started + lock_timeout THEN
+      PERFORM treaty_at.raise_conflict(holder, rel, 'and lock_timeout has passed; roll back and try again', '55P03');
+    ELSIF clock_timestamp() > deadline THEN
+      PERFORM treaty_at.raise_conflict(holder, rel,
+        'which did not end in time; roll back and try again, or see "treaty tx show ' || holder || '"'
+        || CASE me WHEN '' THEN '. A cancel handler or outside write of that same transaction can never have the row'
+                   ELSE '' END);
+    -- A cycle across databases is invisible here. Each one has an older transaction that waits
+    -- for a younger one, so that wait is short.
+    ELSIF me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder)
+          AND clock_timestamp() > started + interval '1s' THEN
+      PERFORM treaty_at.raise_conflict(holder, rel,
+        'which began later and may be waiting for this one in another database; roll back and try again');
+    END IF;
+    PERFORM pg_sleep(pause);
+    pause := least(pause * 2, 0.02);
+  END LOOP;
+END $$;
+
+-- Whether the session has asked to pass the guard. Only an admin may.
+CREATE OR REPLACE FUNCTION treaty_at.bypasses() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF NOT coalesce(nullif(current_setting('treaty.bypass', true), '')::boolean, false) THEN
+    RETURN false;
+  END IF;
+  IF NOT pg_has_role(treaty_at.caller(), current_user, 'MEMBER') THEN
+    RAISE 'only the role % and its members may set treaty.bypass; reset it, and wait for the row', current_user
+      USING ERRCODE = 'insufficient_privilege';
+  END IF;
+  RETURN true;
+END $$;
+
+-- Odd locks have claims. This range belongs to no other odd number.
+CREATE OR REPLACE FUNCTION treaty_at.add_claim(me text, lock bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO treaty_at.claim
+  VALUES (me, int8range(lock - 1, lock), int8multirange(int8range(hashtext(me), hashtext(me), '[]')), '(,)')
+  ON CONFLICT DO NOTHING;
+END $$;
+
+-- False if another transaction has a claim that this snapshot sees. For a newer claim, the
+-- server itself raises 40001, as it does for a newer version of a row.
+CREATE OR REPLACE FUNCTION treaty_at.probe(me text, lock bigint) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  inserted tid;
+BEGIN
+  IF current_setting('transaction_isolation') LIKE 'read %' OR NOT treaty_at.is_in_use() THEN
+    RETURN true;
+  END IF;
+  INSERT INTO treaty_at.claim
+  VALUES (me, int8range(lock - 1, lock), '{(,)}' - int8multirange(int8range(hashtext(me), hashtext(me), '[]')),
+          int8range(pg_backend_pid(), pg_backend_pid(), '[]'))
+  ON CONFLICT DO NOTHING RETURNING ctid INTO inserted;
+  DELETE FROM treaty_at.claim WHERE ctid = inserted;
+  RETURN inserted IS NOT NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.guard(me text, rel regclass, need bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  holder text;
+BEGIN
+  IF current_setting('treaty.branch', true) = 'undoing' AND treaty_at.may_run_phase_two() THEN
+    RETURN;
+  END IF;
+  FOR attempt IN 1..1000 LOOP
+    SELECT c.xid INTO holder FROM treaty_at.change c
+    WHERE c.lock = need AND c.xid <> me AND treaty_at.is_live(c.xmax) LIMIT 1;
+    IF holder IS NULL THEN
+      IF need & 1 = 0 OR treaty_at.probe(me, need) THEN
+        RETURN;
+      END IF;
+    ELSIF treaty_at.bypasses() THEN
+      INSERT INTO treaty_at.bypassed
+      SELECT c.xid, c.rel, coalesce(c.new_key, c.old_key) FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me;
+      RETURN;
+    ELSE
+      PERFORM treaty_at.await(me, holder, rel);
+    END IF;
+  END LOOP;
+  RAISE 'global transactions keep locking a value of %; roll back and try again', rel USING ERRCODE = '40001';
+END $$;
+
+-- For TRUNCATE and DDL. The caller's table lock keeps new holders out.
+CREATE OR REPLACE FUNCTION treaty_at.guard_table(target regclass) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = on AS $$
+DECLARE
+  holder text;
+BEGIN
+  FOR holder IN SELECT DISTINCT c.xid FROM treaty_at.change c WHERE c.rel = target AND treaty_at.is_live(c.xmax) LOOP
+    IF treaty_at.bypasses() THEN
+      INSERT INTO treaty_at.bypassed
+      SELECT c.xid, c.rel, coalesce(c.new_key, c.old_key) FROM treaty_at.change c WHERE c.rel = target;
+      RETURN;
+    END IF;
+    PERFORM treaty_at.await('', holder, target);
+  END LOOP;
+  IF NOT treaty_at.probe('', target::bigint * 2 + 1) THEN
+    RAISE 'a global transaction has locked rows of %; roll back and try again', target USING ERRCODE = '40001';
+  END IF;
+END $$;
+
+-- The guard must look after the server has checked a constraint, so for a deferrable one it looks
+-- again at the end. A deferred trigger on the application's table would block ALTER TABLE.
+CREATE OR REPLACE FUNCTION treaty_at.on_recheck() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  me text := coalesce(current_setting('treaty.xid', true), '');
+  need bigint;
+BEGIN
+  FOREACH need IN ARRAY NEW.locks LOOP
+    IF current_setting('transaction_isolation') <> 'read committed'
+       OR EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me) THEN
+      PERFORM treaty_at.guard(me, NEW.rel, need);
+    END IF;
+  END LOOP;
+  DELETE FROM treaty_at.recheck WHERE ctid = NEW.ctid;
+  RETURN NULL;
+END $$;
+
+-- For locking reads: SELECT … FROM account a WHERE id = 1 AND treaty_at.wait(a) FOR UPDATE.
+-- Its cost makes the planner test it last.
+CREATE OR REPLACE FUNCTION treaty_at.wait(table_row anyelement) RETURNS boolean
+LANGUAGE plpgsql STRICT SECURITY DEFINER COST 10000 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  rel regclass;
+  need bigint;
+BEGIN
+  SELECT c.oid INTO rel FROM pg_class c
+  WHERE c.reltype = pg_typeof(table_row)
+    AND (c.relkind = 'p' OR c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid));
+  IF rel IS NULL THEN
+    RAISE 'treaty_at.wait() needs the row of a table without child tables, and got a %; pass the table''s alias',
+      pg_typeof(table_row) USING ERRCODE = 'invalid_parameter_value';
+  END IF;
+  EXECUTE format('SELECT %s FROM (SELECT ($1).*) OLD', treaty_at.row_lock_sql(rel, 'OLD')) INTO need USING table_row;
+  PERFORM treaty_at.guard(coalesce(current_setting('treaty.xid', true), ''), rel, need);
+  RETURN true;
+END $$;

@@ -1,0 +1,157 @@
+-- Writes the SQL that computes a table's locks. A lock is a hash of a name and some values.
+-- Equal values must get the same lock; different values that share one only cause a needless wait.
+-- So a value that cannot be hashed safely is left out. `side` is 'OLD' or 'NEW'.
+
+-- The columns of the primary key, in its order.
+CREATE OR REPLACE FUNCTION treaty_at.key_columns(rel regclass) RETURNS name[] LANGUAGE sql STABLE AS $$
+  SELECT coalesce(array_agg(a.attname ORDER BY k.n), '{}')
+  FROM pg_catalog.pg_constraint c, pg_catalog.unnest(c.conkey) WITH ORDINALITY k (attnum, n), pg_catalog.pg_attribute a
+  WHERE c.conrelid = rel AND c.contype = 'p' AND a.attrelid = rel AND a.attnum = k.attnum
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.list_sql(side text, columns name[]) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT coalesce(pg_catalog.string_agg(pg_catalog.format('%s.%I', side, c), ', '), '') FROM pg_catalog.unnest(columns) c
+$$;
+
+-- The row as its image has it. Generated columns are NULL, unless the row needs them to be read back.
+CREATE OR REPLACE FUNCTION treaty_at.row_sql(rel regclass, side text) RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT CASE WHEN bool_or(a.attgenerated <> '') THEN 'ROW(' || string_agg(
+           CASE WHEN a.attgenerated = '' OR t.typtype = 'd' OR a.attname = ANY (treaty_at.key_columns(rel))
+                THEN format('%s.%I', side, a.attname) ELSE 'NULL::text' END, ', ' ORDER BY a.attnum) || ')'
+         ELSE side || '.*' END
+  FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+  WHERE a.attrelid = rel AND a.attnum > 0 AND NOT a.attisdropped
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.base_type(type oid) RETURNS regtype LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (SELECT CASE typtype WHEN 'd' THEN treaty_at.base_type(typbasetype) ELSE type::regtype END FROM pg_type WHERE oid = type);
+END $$;
+
+-- `value` if its type has a hash function, which knows that 1.0 equals 1.00. Otherwise `fallback`.
+CREATE OR REPLACE FUNCTION treaty_at.hashable_sql(rel regclass, side text, value text, fallback text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  type regtype;
+  hash bigint;
+BEGIN
+  EXECUTE format('SELECT pg_typeof(%1$s), hash_record_extended(ROW(%1$s), 0) FROM (SELECT (NULL::%2$s).*) %3$s', value, rel, side)
+    INTO type, hash;
+  -- The hash of an enum is that of an oid, which a dump does not keep.
+  RETURN CASE WHEN (SELECT typtype FROM pg_type WHERE oid = treaty_at.base_type(type)) = 'e'
+              THEN format('format(''%%s'', %s)', value) ELSE value END;
+EXCEPTION WHEN undefined_function OR data_exception THEN
+  RETURN fallback;
+END $$;
+
+-- A lock is odd if an old snapshot could miss it.
+CREATE OR REPLACE FUNCTION treaty_at.lock_sql(purpose text, rel regclass, names text, "values" text[], odd boolean)
+RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT format('hash_record_extended(ROW(%s), %L) %s', array_to_string(format('int8 %L', seed) || "values", ', '), seed,
+                CASE WHEN odd THEN '| 1' ELSE '& -2' END)
+  FROM pg_catalog.hashtextextended(pg_catalog.concat_ws(' ', purpose, coalesce(pg_catalog.pg_partition_root(rel), rel), names), 0) seed
+$$;
+
+-- Locks a row by its primary key, or else by all its values.
+CREATE OR REPLACE FUNCTION treaty_at.row_lock_sql(rel regclass, side text) RETURNS text LANGUAGE sql AS $$
+  SELECT treaty_at.lock_sql('row', rel, NULL, array_agg(
+           treaty_at.hashable_sql(rel, side, value, CASE WHEN key <> '{}' THEN format('treaty_at.image(ROW(%s))', value) END)
+           ORDER BY a.attname), false)
+  FROM treaty_at.key_columns(rel) key, pg_catalog.pg_attribute a, pg_catalog.format('%s.%I', side, a.attname) value
+  WHERE a.attrelid = rel AND a.attnum > 0 AND NOT a.attisdropped
+    AND (a.attname = ANY (key) OR key = '{}' AND a.attgenerated = '')
+$$;
+
+-- Whether an index's expressions run only compiled code. The triggers have the admin's rights,
+-- so they must never call a function that a table's owner could have written.
+CREATE OR REPLACE FUNCTION treaty_at.is_safe_to_evaluate(index regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT NOT EXISTS (
+    SELECT FROM pg_catalog.pg_depend d
+    LEFT JOIN pg_catalog.pg_operator o ON d.refclassid = 'pg_operator'::regclass AND o.oid = d.refobjid
+    LEFT JOIN pg_catalog.pg_proc p ON p.oid = CASE d.refclassid WHEN 'pg_proc'::regclass THEN d.refobjid ELSE o.oprcode END
+    LEFT JOIN pg_catalog.pg_language l ON l.oid = p.prolang
+    LEFT JOIN pg_catalog.pg_type t ON d.refclassid = 'pg_type'::regclass AND t.oid = d.refobjid
+    WHERE d.classid = 'pg_class'::regclass AND d.objid = index
+      AND (l.lanname NOT IN ('c', 'internal') OR t.typtype NOT IN ('b', 'e') OR t.typelem <> 0))
+$$;
+
+-- The value that a row has in a unique index or exclusion constraint; NULL if it cannot conflict.
+CREATE OR REPLACE FUNCTION treaty_at.index_lock_sql(index regclass, side text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  i pg_index := (SELECT x FROM pg_index x WHERE x.indexrelid = index);
+  operators oid[] := (SELECT conexclop FROM pg_constraint WHERE conindid = index AND contype <> 'f');
+  safe boolean := treaty_at.is_safe_to_evaluate(index);
+  source text := format('FROM (SELECT %s.*) %I', side, (SELECT relname FROM pg_class WHERE oid = i.indrelid));
+  conditions text[] := '{true}';
+  hashed text[] := '{}';
+  names text := '';
+  value text;
+BEGIN
+  IF i.indpred IS NOT NULL AND safe THEN
+    conditions := conditions || format('(SELECT %s %s)', pg_get_expr(i.indpred, i.indrelid), source);
+  END IF;
+  FOR k IN 1..i.indnkeyatts LOOP
+    value := pg_get_indexdef(index, k, false);
+    names := names || value || ',';
+    CONTINUE WHEN i.indkey[k - 1] = 0 AND NOT safe;
+    value := CASE i.indkey[k - 1] WHEN 0 THEN format('(SELECT %s %s)', value, source) ELSE side || '.' || value END;
+    IF NOT coalesce((to_jsonb(i) ->> 'indnullsnotdistinct')::boolean, false) THEN
+      conditions := conditions || format('num_nulls(%s) = 0', value);
+    END IF;
+    CONTINUE WHEN (SELECT oprname <> '=' FROM pg_operator WHERE oid = operators[k])
+      OR (SELECT NOT opcdefault AND opcnamespace <> 'pg_catalog'::regnamespace FROM pg_opclass WHERE oid = i.indclass[k - 1]);
+    value := value || CASE i.indcollation[k - 1] WHEN 0 THEN '' ELSE ' COLLATE ' || i.indcollation[k - 1]::regcollation END;
+    hashed := hashed || treaty_at.hashable_sql(i.indrelid, side, value, format('treaty_at.image(ROW(%s))', value));
+  END LOOP;
+  -- The predicate comes first, because it may keep an expression from failing.
+  RETURN format('CASE WHEN %s THEN %s END', array_to_string(conditions, ' AND '),
+                treaty_at.lock_sql('freed', i.indrelid, names, hashed, true));
+END $$;
+
+-- The referenced value of a foreign key. Both ends get the same lock.
+CREATE OR REPLACE FUNCTION treaty_at.reference_lock_sql(fk pg_constraint, of_parent boolean, side text, purpose text)
+RETURNS text LANGUAGE sql AS $$
+  SELECT format('CASE WHEN num_nulls(%s) = 0 THEN %s END', string_agg(value, ', ' ORDER BY p.attname),
+           treaty_at.lock_sql(purpose, fk.confrelid, string_agg(p.attname, ',' ORDER BY p.attname) FILTER (WHERE comparable),
+             array_agg(treaty_at.hashable_sql(CASE WHEN of_parent THEN fk.confrelid ELSE fk.conrelid END, side,
+                                              collated, format('treaty_at.image(ROW(%s))', value))
+                       ORDER BY p.attname) FILTER (WHERE comparable),
+             purpose = 'lost child'))
+  FROM unnest(fk.conkey, fk.confkey, fk.conpfeqop) k (child, parent, operator)
+  JOIN pg_catalog.pg_attribute c ON c.attrelid = fk.conrelid AND c.attnum = k.child
+  JOIN pg_catalog.pg_attribute p ON p.attrelid = fk.confrelid AND p.attnum = k.parent
+  JOIN pg_catalog.pg_operator o ON o.oid = k.operator,
+  LATERAL (SELECT format('%s.%I', side, CASE WHEN of_parent THEN p.attname ELSE c.attname END) AS value,
+                  ARRAY[treaty_at.base_type(c.atttypid), treaty_at.base_type(p.atttypid)] AS types) v,
+  LATERAL (SELECT value || CASE WHEN 0 IN (p.attcollation, c.attcollation) THEN ''
+                                ELSE ' COLLATE ' || p.attcollation::regcollation END AS collated,
+                  o.oprname = '=' AND (types[1] = types[2] OR types <@ '{int2,int4,int8}' OR types <@ '{text,varchar}')
+                    AS comparable) w
+$$;
+
+-- The locks of a table's constraints. If one of `columns` changes, a global transaction holds the
+-- lock, or else any writer needs it to be free. README.md explains the pairs.
+CREATE OR REPLACE FUNCTION treaty_at.lock_rules(rel regclass)
+RETURNS TABLE (side text, held boolean, lock_sql text, columns name[], is_deferrable boolean) LANGUAGE sql AS $$
+  WITH rule AS (
+    SELECT side, side = 'OLD' AS held, treaty_at.index_lock_sql(i.indexrelid, side) AS lock_sql,
+           (i.indkey::int2[])[0:i.indnkeyatts - 1] || ARRAY(
+             SELECT refobjsubid::int2 FROM pg_catalog.pg_depend
+             WHERE classid = 'pg_class'::regclass AND objid = i.indexrelid AND refobjid = rel) AS attnums,
+           NOT i.indimmediate AS is_deferrable
+    FROM pg_catalog.pg_index i, unnest('{OLD,NEW}'::text[]) side
+    WHERE i.indrelid = rel AND (i.indisunique OR i.indisexclusion) AND i.indisready
+    UNION ALL
+    SELECT side, held, treaty_at.reference_lock_sql(fk, of_parent, side, purpose),
+           CASE WHEN of_parent THEN fk.confkey ELSE fk.conkey END, fk.condeferrable
+    FROM pg_catalog.pg_constraint fk
+    JOIN (VALUES (true, 'NEW', true, 'new parent'), (false, 'NEW', false, 'new parent'),
+                 (false, 'OLD', true, 'lost child'), (true, 'OLD', false, 'lost child')) r (of_parent, side, held, purpose)
+      ON rel = CASE WHEN of_parent THEN fk.confrelid ELSE fk.conrelid END
+    WHERE fk.contype = 'f' AND (fk.conrelid = rel OR fk.confrelid = rel)
+  )
+  SELECT side, held, lock_sql,
+         ARRAY(SELECT attname FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum = ANY (attnums) ORDER BY attname),
+         bool_or(is_deferrable) AND NOT held
+  FROM rule GROUP BY 1, 2, 3, 4
+$$;

@@ -94,7 +94,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} prepared XA branches have an unknown outcome"
+          summary: "{{ $value }} XA or captured branches have an unknown outcome"
           description: >-
             They hold their database locks until an operator commits or rolls
             them back. `treaty status` lists them.

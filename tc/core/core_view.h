@@ -133,11 +133,13 @@ void core_numbers(const struct core *c, uint64_t *first, uint64_t *skipped);
 
 struct orphaned_view {
 	uint64_t gtx, branch;
+	struct bytes
+		captured; /* the xid of captured rows; then the numbers mean nothing */
 	struct bytes resource;
 	uint64_t since_wall_ms; /* of the first report since this start */
 };
 
-/* Prepared XA branches whose outcome is unknown, as agents report them
+/* Prepared XA branches and captured rows that need an operator, as agents report them
  * (parts/orphaned.h), oldest first. `each` may be NULL. Returns how many there are. */
 size_t core_orphaned(const struct core *c, uint64_t now_ms,
 		     void (*each)(void *ctx, struct orphaned_view), void *ctx);

@@ -1,5 +1,6 @@
 #include "tc/core/dispatch.h"
 
+#include "base/hash.h"
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
@@ -273,12 +274,32 @@ static int handle_decision(struct core *c, const struct request *rq)
 	}
 }
 
+/* An agent names a resource in AT mode only to report captured rows without a live branch.
+ * They have no branch id, so a hash tells the entries apart. */
+static int note_captured_orphan(struct core *c, const struct request *rq)
+{
+	const struct orphaned_report report = {
+		.branch = hash_bytes(hash_bytes(0, rq->resource), rq->xid),
+		.captured = model_cut(rq->xid, XID_LEN_MAX),
+		.resource = model_cut(rq->resource, ORPHANED_TEXT_MAX),
+		.now_ms = c->now_ms,
+		.wall_ms = c->wall_ms,
+		.valid_ms = rq->timeout_ms,
+	};
+
+	if (rq->mode != MODE_AT || rq->resource.len == 0 || rq->xid.len == 0)
+		return OK;
+	return orphaned_note(&c->orphaned, c->mem, &report);
+}
+
 static int handle_status(struct core *c, const struct request *rq)
 {
 	struct answer a;
-	struct gtx *g;
-	int rc = request_gtx(c, rq, &g);
+	struct gtx *g = NULL;
+	int rc = note_captured_orphan(c, rq);
 
+	if (rc == OK)
+		rc = request_gtx(c, rq, &g);
 	if (rc != OK || !g)
 		return rc;
 	a = answer_about(rq, OK, g);

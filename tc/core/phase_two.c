@@ -51,7 +51,9 @@ enum turn {
 
 static enum turn turn_of(const struct branch *b)
 {
-	if (b->gtx->ordered)
+	/* The commit of an AT branch changes no data, but under capture it releases locks
+	 * that an earlier branch's handler may need. */
+	if (b->gtx->ordered && (b->mode != MODE_AT || rolls_back(b->gtx)))
 		return TURN_EXCLUSIVE;
 	/* A prepared XA branch changed nothing that others have seen. It must not wait
 	 * either, because it may hold a row lock that a newer branch's undo needs. */

@@ -471,6 +471,7 @@ size_t core_orphaned(const struct core *c, uint64_t now_ms,
 		const struct orphaned_view view = {
 			.gtx = e->gtx,
 			.branch = e->branch,
+			.captured = bytes_of(e->captured),
 			.resource = { e->resource, e->resource_len },
 			.since_wall_ms = e->since_wall_ms,
 		};

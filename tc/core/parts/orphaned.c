@@ -31,7 +31,8 @@ int orphaned_note(struct orphaned *o, const struct mem *mem,
 							: VALID_MS_MAX);
 	struct orphaned_entry *e;
 
-	REQUIRE(report->resource.len <= ORPHANED_TEXT_MAX);
+	REQUIRE(report->resource.len <= ORPHANED_TEXT_MAX &&
+		report->captured.len <= XID_LEN_MAX);
 	if (!o->entries)
 		o->entries = mem_alloc(mem, ORPHANED_MAX * sizeof *o->entries);
 	if (!o->entries)
@@ -52,6 +53,9 @@ int orphaned_note(struct orphaned *o, const struct mem *mem,
 				      .since_wall_ms = report->wall_ms,
 				      .expires_ms = expires_ms,
 				      .resource_len = report->resource.len };
+	if (report->captured.len > 0)
+		memcpy(e->captured, report->captured.data,
+		       report->captured.len);
 	if (report->resource.len > 0)
 		memcpy(e->resource, report->resource.data,
 		       report->resource.len);

@@ -2,7 +2,8 @@
 #define TC_CORE_PARTS_ORPHANED_H
 
 /*
- * Lists the prepared XA branches whose outcome is unknown, so that an operator finds them.
+ * Lists the prepared XA branches whose outcome is unknown, and the transactions whose captured
+ * rows no command will release, so that an operator finds them.
  *
  * The database is the record, not this list: an agent's recovery reports each such branch
  * in every scan, and an entry expires when the reports end. So nothing is stored, and a
@@ -12,6 +13,7 @@
  */
 
 #include "base/base.h"
+#include "base/xid.h"
 
 #define ORPHANED_MAX      1000
 #define ORPHANED_TEXT_MAX 256
@@ -20,6 +22,7 @@ struct orphaned_entry {
 	uint64_t gtx, branch;
 	uint64_t since_wall_ms; /* of the first report */
 	uint64_t expires_ms;
+	char captured[XID_LEN_MAX + 1]; /* see the report */
 	size_t resource_len;
 	uint8_t resource[ORPHANED_TEXT_MAX];
 };
@@ -32,6 +35,8 @@ struct orphaned {
 
 struct orphaned_report {
 	uint64_t gtx, branch;
+	/* Captured rows: their xid, which may be another coordinator's. Empty for XA. */
+	struct bytes captured;
 	struct bytes resource; /* at most ORPHANED_TEXT_MAX */
 	uint64_t now_ms, wall_ms;
 	uint64_t valid_ms; /* the next report comes sooner */

@@ -128,7 +128,7 @@ static void put_incident_summary(struct buf *out,
 	buf_put_text(out, over ? "resolved: " : "");
 	put_grouped(out, n);
 	if (incident->kind == CAUSE_ORPHANED)
-		buf_printf(out, " prepared XA branch%s", n == 1 ? "" : "es");
+		buf_printf(out, " branch%s", n == 1 ? "" : "es");
 	else if (incident->kind == CAUSE_FAILING_AGENTS)
 		buf_printf(out, " agent%s", n == 1 ? "" : "s");
 	else

@@ -348,7 +348,7 @@ static void put_participants(struct writer *w, const struct metrics_facts *f)
 	gauge(w, "treaty_resources_unserved", c->resources_unserved,
 	      "Resources with pending tasks and no agent connected.");
 	gauge(w, "treaty_orphaned_branches", f->orphaned,
-	      "Prepared XA branches whose outcome is unknown; they need an operator.");
+	      "Prepared XA branches and captured rows whose outcome is unknown; they need an operator.");
 	gauge(w, "treaty_locks", f->core.locks_now, "Global locks held.");
 	gauge(w, "treaty_lock_waiters", f->core.waiters_now,
 	      "Requests waiting for a global lock.");

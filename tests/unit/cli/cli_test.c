@@ -617,7 +617,7 @@ static void test_status_lists_orphaned_branches(void **state)
 	restart();
 	world.orphaned = false; /* the server has its own copy */
 	EXPECT(0, "status");
-	EXPECT_IN(t.out, "1 orphaned XA branch needs an operator");
+	EXPECT_IN(t.out, "1 orphaned branch needs an operator");
 	EXPECT_IN(t.out, "10.0.0.1:8091:81  82      xa:bank");
 }
 

@@ -178,7 +178,7 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 static void print_orphaned(struct cli *c, const cJSON *branches)
 {
 	static const char *const heads[] = { "XID", "BRANCH", "RESOURCE",
-					     "LISTED FOR" };
+					     "LISTED FOR", "" };
 	int n = cJSON_GetArraySize(branches);
 	const cJSON *b;
 	struct table t;
@@ -188,7 +188,7 @@ static void print_orphaned(struct cli *c, const cJSON *branches)
 	paint(c, PAINT_RED);
 	buf_printf(
 		&c->out,
-		"%d orphaned XA %s an operator: prepared, and the outcome is unknown",
+		"%d orphaned %s an operator: locks are held, and the outcome is unknown",
 		n, n == 1 ? "branch needs" : "branches need");
 	paint(c, PAINT_PLAIN);
 	buf_put_text(&c->out, "\n\n");
@@ -199,6 +199,10 @@ static void print_orphaned(struct cli *c, const cJSON *branches)
 		table_cell(&t, json_string(b, "branch"));
 		table_cell(&t, json_string(b, "resource"));
 		table_span(&t, json_count(b, "age_ms"));
+		table_cell(&t,
+			   bytes_equal(json_string(b, "mode"), BYTES("AT"))
+				   ? BYTES("captured rows: treaty at resolve")
+				   : BYTES("prepared XA branch"));
 	}
 	table_print(&t);
 }

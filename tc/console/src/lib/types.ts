@@ -236,7 +236,13 @@ export interface Unfinished {
 	oldest_decided_ms: number;
 	late?: number; /* decided, and not carried out in time */
 	oldest_late_ms?: number;
-	orphaned_branches?: { xid: string; branch: string; resource: string; age_ms: number }[];
+	orphaned_branches?: {
+		xid: string;
+		branch: string;
+		mode?: string;
+		resource: string;
+		age_ms: number;
+	}[];
 }
 
 /* A row that somebody changed from outside; columns as undo/image.h has them. */

@@ -262,7 +262,7 @@ function Latencies() {
 	);
 }
 
-/* Prepared XA branches whose outcome is unknown. Their xids have no page to link to. */
+/* Prepared XA branches and captured rows whose outcome is unknown. Their xids have no page to link to. */
 function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 	if (!list?.length) return null;
 	return (
@@ -274,9 +274,9 @@ function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 				heads={[t('transaction'), t('branch'), t('resource'), right(t('orphaned.for'))]}
 			>
 				{list.map((b) => (
-					<tr key={`${b.xid} ${b.branch}`} class="hung">
+					<tr key={`${b.xid} ${b.branch} ${b.resource}`} class="hung">
 						<td class="mono">{b.xid}</td>
-						<td class="mono">{b.branch}</td>
+						<td class="mono">{b.mode === 'AT' ? t('orphaned.captured') : b.branch}</td>
 						<td class="mono wrap">{b.resource}</td>
 						<td class="right">
 							<Span ms={b.age_ms} />

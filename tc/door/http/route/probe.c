@@ -156,8 +156,14 @@ static void put_orphaned(void *ctx, struct orphaned_view v)
 	uint64_t wall_ms = list->port->wall_ms(list->port->ctx);
 
 	json_object(list->j, NULL);
-	view_xid(list->j, "xid", list->port->coordinator, v.gtx);
-	json_id(list->j, "branch", v.branch);
+	if (v.captured.len > 0) {
+		json_text(list->j, "xid", v.captured);
+		json_text(list->j, "branch", BYTES("0"));
+	} else {
+		view_xid(list->j, "xid", list->port->coordinator, v.gtx);
+		json_id(list->j, "branch", v.branch);
+	}
+	json_text(list->j, "mode", v.captured.len ? BYTES("AT") : BYTES("XA"));
 	json_masked(list->j, "resource", v.resource);
 	json_number(list->j, "age_ms",
 		    wall_ms > v.since_wall_ms ? wall_ms - v.since_wall_ms : 0);

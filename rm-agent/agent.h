@@ -80,6 +80,10 @@ struct agent_prepared {
  * that it waited for; E_UNKNOWN that nobody knows, and nobody may presume. */
 MUST_CHECK int agent_verdict(struct treaty *t,
 			     const struct agent_prepared *branch, int *status);
+/* Has the coordinator list a transaction whose captured rows need an operator, for so long. A
+ * failure is ignored, because the report is repeated. */
+void agent_report_orphan(struct treaty *t, const char *xid,
+			 struct bytes resource, uint64_t valid_ms);
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);

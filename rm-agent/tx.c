@@ -731,6 +731,22 @@ int agent_verdict(struct treaty *t, const struct agent_prepared *branch,
 	return rc;
 }
 
+void agent_report_orphan(struct treaty *t, const char *xid,
+			 struct bytes resource, uint64_t valid_ms)
+{
+	const struct msg m = { .type = MSG_STATUS,
+			       .xid = bytes_of(xid),
+			       .mode = MODE_AT,
+			       .resource = resource,
+			       .timeout_ms = valid_ms };
+	int status;
+
+	if (handle_enter(t) != OK)
+		return;
+	(void)ask_status(t, &m, &status);
+	handle_leave(t);
+}
+
 bool agent_coordinator(struct treaty *t, char *out)
 {
 	bool known = false;

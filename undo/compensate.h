@@ -115,6 +115,15 @@ MUST_CHECK int plan_row(struct plan *p, const struct value *values);
 /* The result of the last read is complete: what did not come is absent. */
 void plan_read_done(struct plan *p);
 
+/* In place of all reads, for a database that has compared the rows itself: call it for each row
+ * of the record. `key` is any row with its key, and `now` is borrowed. */
+void plan_take_verdict(struct plan *p, size_t table, const struct row *key,
+		       const struct row *now, bool dirty);
+/* In place of all writes, after plan_check(): what that row shall be, or NULL for no row.
+ * Columns that an operator left out of a new row are as the branch knew them. E_NOMEM. */
+MUST_CHECK int plan_target(struct plan *p, size_t table, const struct row *key,
+			   const struct row **out);
+
 /* A foreign key by which rows of some table refer to one of the record's. */
 struct referrer {
 	size_t to; /* place of the table referred to in record->tables */

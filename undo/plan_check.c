@@ -64,6 +64,22 @@ static void judge(const struct plan_table *table, struct subject *s)
 		dirty(s, reason_of(s));
 }
 
+void plan_take_verdict(struct plan *p, size_t table, const struct row *key,
+		       const struct row *now, bool is_dirty)
+{
+	struct subject *s = plan_find(p, table, key);
+
+	REQUIRE(s);
+	s->now = now;
+	s->verdict = VERDICT_UNDO;
+	if (is_dirty && row_equal(p->tables[table].was, now, s->last->after))
+		dirty(s,
+		      "a write from outside has referred to the row, taken one of its unique values, or changed it in between");
+	else if (is_dirty)
+		dirty(s, reason_of(s));
+	p->state = PLAN_READ;
+}
+
 /* Something is to be restored, and not only to be passed through. */
 static bool any_to_restore(const struct plan *p)
 {

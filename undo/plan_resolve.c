@@ -428,6 +428,26 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 	return OK;
 }
 
+int plan_target(struct plan *p, size_t table, const struct row *key,
+		const struct row **out)
+{
+	const struct subject *s = plan_find(p, table, key);
+	const struct table *t = p->tables[table].was;
+	struct value *values;
+
+	REQUIRE(s && p->state == PLAN_CHECKED);
+	*out = s->verdict == VERDICT_SET ? s->target : s->first->before;
+	if (s->verdict != VERDICT_SET || !s->target || s->now || !s->given)
+		return OK;
+	values = arena_array(p->arena, t->n_columns, sizeof *values);
+	if (!values)
+		return E_NOMEM;
+	for (size_t i = 0; i < t->n_columns; i++)
+		values[i] = (s->given[i] ? s->target : s->key)->values[i];
+	*out = row_copy(p->arena, t, values);
+	return *out ? OK : E_NOMEM;
+}
+
 int plan_resolve(struct plan *p, struct bytes json, struct buf *why)
 {
 	cJSON *root;

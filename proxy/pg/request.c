@@ -206,6 +206,7 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		c->tracker.implicit = false;
 		c->in_batch = true;
 	}
+	c->in_batch |= at_gate_holds_batch(gate);
 	if (*route == AT_ROUTE_REFUSE)
 		pg_send_gate_error(c, sql);
 	return true;

@@ -91,23 +91,30 @@ static void put_with_client(struct buf *out, struct sql_summary *s,
 	buf_fini(&database);
 }
 
+void branch_sql_put_lines(struct buf *out, struct treaty_at *at,
+			  struct sql_summary *lines)
+{
+	struct db_client client = at->proxy && at->proxy->client
+					  ? *at->proxy->client
+					  : db_client(at->db);
+
+	/* USE does not move the branch to another resource. */
+	if (at->dialect == DIALECT_MYSQL)
+		client.database = at_resource_database(at->resource);
+	put_with_client(out, lines, &client);
+}
+
 void branch_sql_put(struct buf *out, struct treaty_at *at)
 {
 	const struct record *r = &at->local.record;
 	const struct record_item *last[SQL_SUMMARY_LINES]; /* of each line */
-	struct db_client client = at->proxy && at->proxy->client
-					  ? *at->proxy->client
-					  : db_client(at->db);
 	struct bytes usual_schema =
 		at->dialect == DIALECT_SQLITE ? BYTES("main") : BYTES("public");
 	struct sql_summary s = { 0 };
 	size_t last_omitted = 0;
 
-	if (at->dialect == DIALECT_MYSQL) {
-		/* USE does not move the branch to another resource. */
-		client.database = at_resource_database(at->resource);
-		usual_schema = bytes_of(client.database);
-	}
+	if (at->dialect == DIALECT_MYSQL)
+		usual_schema = bytes_of(at_resource_database(at->resource));
 	for (size_t i = 0; i < r->n_items; i++) {
 		const struct record_item *item = &r->items[i];
 		const struct table *table = r->tables[item->table];
@@ -134,7 +141,7 @@ void branch_sql_put(struct buf *out, struct treaty_at *at)
 		s.lines[n].rows += item->n_written;
 		last[n] = item;
 	}
-	put_with_client(out, &s, &client);
+	branch_sql_put_lines(out, at, &s);
 }
 
 void branch_sql_put_client(struct buf *out, const struct db *db)

@@ -9,6 +9,7 @@
 
 #include "rm-agent/db/db.h"
 
+struct sql_summary;
 struct treaty_at;
 struct work;
 
@@ -16,6 +17,9 @@ struct work;
 MUST_CHECK int branch_sql_note(struct work *w, size_t first);
 /* Appends the summary of the local transaction. */
 void branch_sql_put(struct buf *out, struct treaty_at *at);
+/* The same with these lines. */
+void branch_sql_put_lines(struct buf *out, struct treaty_at *at,
+			  struct sql_summary *lines);
 /* Appends a summary without statements. */
 void branch_sql_put_client(struct buf *out, const struct db *db);
 

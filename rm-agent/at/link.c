@@ -105,6 +105,7 @@ struct at_link at_link_to(struct treaty *t)
 		.xid = xid,
 		.began = began,
 		.check = check,
+		.begin = agent_tx_begin,
 		.check_fork = handle_check_fork,
 		.enlist = enlist,
 		.failed = failed,

@@ -28,6 +28,8 @@ struct at_link {
 	const char *(*xid)(void *ctx, const struct treaty_tx *tx);
 	bool (*began)(void *ctx, const struct treaty_tx *tx); /* not joined */
 	int (*check)(void *ctx, struct treaty_tx *tx);
+	int (*begin)(
+		struct treaty_tx *tx); /* agent_tx_begin(); NULL with a fake */
 	/* handle_check_fork(); NULL with a fake. */
 	int (*check_fork)(const struct treaty *ctx);
 	int (*enlist)(void *ctx, struct treaty_tx *tx,

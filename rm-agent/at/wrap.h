@@ -47,7 +47,10 @@ struct treaty_at {
 	struct scripts scripts;
 	struct targets targets;
 	struct trust trust;
-	bool one_trip; /* see treaty_at_one_trip() */
+	bool captured; /* the present text runs under capture; see capture_choose() */
+	uint64_t
+		unserved_until_ms; /* a proxy has no resource for its database */
+	bool one_trip;             /* see treaty_at_one_trip() */
 	bool repeated; /* the present statement's text came before */
 	bool unstable; /* it must not stay prepared; see sql_script.unstable */
 	char database[200]; /* MySQL: in which names are looked up */

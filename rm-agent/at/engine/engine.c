@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/engine.h"
 
+#include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/engine/prepared.h"
 #include "rm-agent/at/engine/protect.h"
@@ -31,8 +32,9 @@ static bool has_failed(struct treaty_at *at)
 bool at_concerned(struct treaty_at *at)
 {
 	return at->local.serial || at->local.audit.started ||
-	       at->local.snapshot.early || at->opt.respect_global_locks ||
-	       at->link.current(at->link.ctx) || has_failed(at);
+	       at->local.capture.has_joined || at->local.snapshot.early ||
+	       at->opt.respect_global_locks || at->link.current(at->link.ctx) ||
+	       has_failed(at);
 }
 
 bool at_prepares(const struct treaty_at *at, struct bytes sql)
@@ -250,7 +252,7 @@ static int refresh(struct treaty_at *at)
 static int sync_local(struct treaty_at *at)
 {
 	struct local *l = &at->local;
-	bool lost = l->images && l->record.n_items > 0;
+	bool lost = local_has_changes(l);
 
 	if (l->unfinished)
 		return at_fail(at, E_STATE,
@@ -271,7 +273,8 @@ static int sync_local(struct treaty_at *at)
 				       "protected; roll back the global "
 				       "transaction and look");
 		}
-		if ((l->open && l->images) || l->audit.started)
+		if ((l->open && l->images) || l->audit.started ||
+		    l->capture.has_joined)
 			local_reset(at);
 		audit_end_waiver(at);
 		l->open = !db_autocommit(at->db);
@@ -722,7 +725,7 @@ static int check_same(struct treaty_at *at, struct treaty_tx *tx,
 		return OK;
 	if (st->kind == SQL_TXN && st->txn.sort == SQL_TXN_ROLLBACK)
 		return OK;
-	if (l->record.n_items == 0) {
+	if (!local_has_changes(l)) {
 		local_end_pending(at, PENDING_DONE);
 		l->serial = 0;
 		l->images = false;
@@ -918,6 +921,38 @@ static int dispatch_by_verdict(struct treaty_at *at, struct at_run *run,
 	return refuse(at, run, script, st);
 }
 
+/* The database records what a statement does, so only transaction control matters here. */
+static int dispatch_captured(struct treaty_at *at, struct at_run *run,
+			     const struct sql_script *script,
+			     struct treaty_tx *tx)
+{
+	const struct sql_statement *st = &script->statements[0];
+	const bool concerned = tx || at->local.capture.has_joined;
+	int rc;
+
+	if (script->n_statements > 1)
+		return dispatch_several(at, run, script, !concerned);
+	if (st->kind == SQL_TXN && st->verdict != SQL_REFUSE)
+		return transaction_control(at, run, st);
+	if (st->kind == SQL_TXN && concerned)
+		return at_fail_statement(at, script, st);
+	run->even_failed = st->kind == SQL_TXN;
+	if (concerned && st->kind != SQL_SESSION && st->kind != SQL_EMPTY) {
+		rc = capture_run(at, run, script);
+	} else {
+		at->local.wrote |= at->local.open && !concerned &&
+				   st->verdict != SQL_PASS &&
+				   st->kind != SQL_SELECT_LOCK;
+		rc = run_plain(at, run, "running the statement");
+	}
+	/* A function may have changed how the next text is split into statements. */
+	if (st->kind == SQL_SESSION || st->kind == SQL_DDL ||
+	    at->scripts.options.backslash_strings ==
+		    db_facts(at->db).standard_strings)
+		notice_setting(at, script->text);
+	return rc;
+}
+
 static int dispatch(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
@@ -939,6 +974,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		run->even_failed = true;
 		return run_plain(at, run, "running the statement");
 	}
+	if (rc == OK && at->captured)
+		return dispatch_captured(at, run, script, tx);
 	if (!tx)
 		audit_note_outside(at, script->text);
 	if (tx) {
@@ -1094,9 +1131,12 @@ static int look_and_dispatch(struct treaty_at *at, struct at_run *run)
 {
 	const struct sql_script *script;
 	struct bytes pinned;
+	bool alone;
 	int rc = at_look(at, run->sql, &script);
 
-	if (rc == OK)
+	if (rc == OK && !at->outside)
+		rc = capture_choose(at, script, at->opt.respect_global_locks);
+	if (rc == OK && !at->captured)
 		rc = check_settings_expiry(at, run, &script);
 	at->first_look = false;
 	if (rc == OK)
@@ -1107,7 +1147,14 @@ static int look_and_dispatch(struct treaty_at *at, struct at_run *run)
 		return several_run_one(at, run, pinned);
 	if ((run->in_batch || at->local.implicit) && script->n_statements == 1)
 		return dispatch_in_batch(at, run, script);
-	return dispatch(at, run, script);
+	alone = script->n_statements == 1 && !at->local.open;
+	rc = dispatch(at, run, script);
+	if (rc != E_CONFLICT || !capture_has_switched(at) || !alone)
+		return rc;
+	/* An install or uninstall of capture has rolled the statement back. */
+	run->drop(run);
+	run->native = run->plain = false;
+	return look_and_dispatch(at, run);
 }
 
 int at_run_statement(struct treaty_at *at, struct at_run *run)

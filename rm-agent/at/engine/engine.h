@@ -53,7 +53,7 @@ struct at_ahead {
 	struct db_stmt stmts[AT_AHEAD_MAX + 1];
 	struct db_result results[AT_AHEAD_MAX + 1];
 	size_t n;
-	size_t n_behind; /* follow that place; nobody wants their rows */
+	size_t n_behind; /* follow that place, as their results do */
 	size_t done;     /* so many places went well */
 };
 

@@ -41,7 +41,7 @@ static int claim_ownership(struct treaty_at *at, const char *coordinator,
 	return rc;
 }
 
-static int admit_server(struct treaty_at *at)
+int home_admit_server(struct treaty_at *at)
 {
 	struct buf why;
 	int rc;
@@ -60,7 +60,7 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 {
 	char coordinator[XID_LEN_MAX + 1];
 	struct buf why;
-	int rc = tx ? admit_server(at) : OK;
+	int rc = tx ? home_admit_server(at) : OK;
 
 	if (rc != OK)
 		return rc;

@@ -24,6 +24,9 @@ struct treaty_at;
  * home. */
 MUST_CHECK int home_enter(struct treaty_at *at, struct treaty_tx *tx);
 
+/* The part of that which refuses a copy of the database (rm-agent/identity). */
+MUST_CHECK int home_admit_server(struct treaty_at *at);
+
 /*
  * A look behind rows that were read and locked. Had another coordinator's
  * undecided transaction written one of them, the home would be that one's until

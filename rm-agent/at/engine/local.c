@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/branch_sql.h"
+#include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/glance.h"
@@ -27,7 +28,8 @@ void local_end_pending(struct treaty_at *at, enum pending_end end)
 {
 	struct local *l = &at->local;
 
-	if (end == PENDING_FAILED && l->record.n_items == 0)
+	if (end == PENDING_FAILED && l->record.n_items == 0 &&
+	    !l->capture.wrote)
 		end = PENDING_WITHDRAWN;
 	pending_finish(l->pending, end);
 	l->pending = NULL;
@@ -61,6 +63,7 @@ void local_reset(struct treaty_at *at)
 	l->begin_due = l->implicit = l->saved_outside = false;
 	l->synced = l->unfinished = l->by_savepoint = false;
 	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
+	l->capture = (struct capture_local){ 0 };
 	l->n_saves = 0;
 }
 
@@ -605,13 +608,21 @@ static int end_unknown_commit(struct treaty_at *at)
 	return E_UNKNOWN;
 }
 
+int local_commit(struct treaty_at *at, struct at_run *run)
+{
+	int rc =
+		run ? commit_theirs(at, NULL, 0, run) : commit_own(at, NULL, 0);
+
+	return rc == E_UNKNOWN ? end_unknown_commit(at) : rc;
+}
+
 int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		 struct agent_conflict *c)
 {
 	struct local *l = &at->local;
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
 	const bool explicit = l->open;
-	bool branch_wanted = l->images && l->record.n_items > 0;
+	bool branch_wanted = local_has_changes(l);
 	bool may_go_on = false; /* with its undo record written */
 	struct db_stmt *undo = NULL;
 	uint64_t branch = 0;
@@ -619,6 +630,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 	int rc = OK;
 
 	c->holder[0] = '\0';
+	if (l->capture.has_joined)
+		return capture_commit(at, run);
 	if (l->begin_due) { /* nothing was done at all */
 		local_reset(at);
 		return OK;
@@ -796,6 +809,8 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	const size_t n_items = known ? l->saves[i].n_items : 0;
 
 	db_locks_released(at->db);
+	/* The server has taken back whatever was joined or written since. */
+	l->capture.is_current = l->capture.wrote = false;
 	l->changed_since_seal = true;
 	at->stale |= l->set; /* what was set before the savepoint stays */
 	at->unsettled |= l->unsettled;

@@ -39,6 +39,14 @@ struct value_lock {
 	bool shared;
 };
 
+/* What the server knows of a local transaction under capture. */
+struct capture_local {
+	bool has_joined; /* at any time since it began */
+	bool is_current; /* it is in the global transaction .serial, or with 0 in none */
+	uint64_t serial;
+	bool wrote; /* false: not known to have written */
+};
+
 /* The local transaction. */
 struct local {
 	bool open;   /* an explicit one: begun by the application */
@@ -77,6 +85,7 @@ struct local {
 	struct arena arena;
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
+	struct capture_local capture;
 	struct audit audit;
 	struct snapshot snapshot;
 	uint64_t trial_updates;    /* the engine's own, since tally_take() */
@@ -92,6 +101,12 @@ struct local {
 	size_t n_keys;
 	size_t n_shared; /* the last of them */
 };
+
+/* Whether it has changed rows in a global transaction. */
+static inline bool local_has_changes(const struct local *l)
+{
+	return l->images && (l->record.n_items > 0 || l->capture.wrote);
+}
 
 /* BEGIN has been sent, if it was due. */
 MUST_CHECK int local_begun(struct treaty_at *at);
@@ -109,6 +124,9 @@ MUST_CHECK int local_finish(struct treaty_at *at, uint64_t wait_ms,
 MUST_CHECK int local_register(struct treaty_at *at, struct treaty_tx *tx,
 			      uint64_t wait_ms, uint64_t *branch,
 			      struct agent_conflict *conflict);
+/* Only the last step, without undo rows. After E_UNKNOWN the transaction is forgotten; after
+ * other failures the caller rolls it back. */
+MUST_CHECK int local_commit(struct treaty_at *at, struct at_run *run);
 /* E_UNKNOWN with its text: the COMMIT was not answered. */
 MUST_CHECK int local_unknown(struct treaty_at *at);
 /* Whether the rows of the images are free for `tx`, without taking them. On a

@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/branch_sql.h"
+#include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/lock_rows.h"
 #include "rm-agent/at/engine/one_trip.h"
@@ -298,7 +299,8 @@ static int after_failure(struct work *w, int rc, struct tries *t,
 	t->n += !locks;
 	if (rc != E_AGAIN && !locks && !database_says_again(w))
 		return rc;
-	if (!may_retry(at, t) || (w->replay.conflict && (w->ran || !locks)))
+	if (!may_retry(at, t) || (w->replay.conflict && (w->ran || !locks)) ||
+	    capture_has_switched(at))
 		return given_up(at, rc);
 	at->stats.retries++;
 	if (w->run->native || w->ran)

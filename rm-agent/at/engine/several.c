@@ -68,8 +68,8 @@ int several_run_one(struct treaty_at *at, struct at_run *run, struct bytes sql)
 
 /* ---- all of them ---- */
 
-static bool copies_with_client(const struct sql_script *s,
-			       const struct sql_statement *st)
+bool several_copies_with_client(const struct sql_script *s,
+				const struct sql_statement *st)
 {
 	static const char *const copy[] = { "COPY", NULL };
 	const struct bytes text = sql_text(s, st->span);
@@ -99,7 +99,7 @@ static const char *why_not_splittable(const struct sql_script *s, bool in_tx,
 		if (apart)
 			continue;
 		/* The call returns when COPY starts, so not even Treaty's COMMIT can follow. */
-		if ((!last || !in_tx) && copies_with_client(s, st))
+		if ((!last || !in_tx) && several_copies_with_client(s, st))
 			return "refused: the multi-statement string cannot be completed while its COPY transfers data; send the COPY alone";
 		if (sort == SQL_TXN_BEGIN && i == 0)
 			in_tx = true;
@@ -178,7 +178,7 @@ int several_run(struct treaty_at *at, struct at_run *run,
 
 	if (why)
 		return at_fail(at, E_UNSUPPORTED, "%s", why);
-	if (batch && unknown && at->link.current(at->link.ctx))
+	if (batch && unknown && !at->captured && at->link.current(at->link.ctx))
 		return at_fail_statement(at, script, unknown);
 	texts = copy_texts(at, script);
 	if (!texts)

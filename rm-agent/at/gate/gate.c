@@ -1,5 +1,6 @@
 #include "rm-agent/at/gate/gate.h"
 
+#include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/lock/outside.h"
@@ -190,7 +191,7 @@ int at_gate_check_xid(struct at_gate *g, const char *xid)
 
 	if (xid[0] && (g->passed.wrote || (l && l->wrote)))
 		return refuse_late_xid(g);
-	if (l && l->images && l->record.n_items > 0 &&
+	if (l && local_has_changes(l) &&
 	    !bytes_equal(l->record.xid, bytes_of(xid)))
 		return at_fail(
 			g->at, E_STATE,
@@ -446,6 +447,21 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	return rc;
 }
 
+/* The database guards its rows, so a text without an xid needs no check. */
+static int route_captured(struct at_gate *g, struct at_gate_scope scope,
+			  const struct sql_script *script, struct bytes sql,
+			  enum at_route *route)
+{
+	if (!has_xid(scope) && !engine_is_needed(g)) {
+		*route = pass_unjudged(g, sql);
+		return OK;
+	}
+	if (!capture_may_pass(g->at, script, false))
+		return OK;
+	*route = AT_ROUTE_PASS;
+	return capture_admit(g->at, script);
+}
+
 static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 			struct bytes sql, enum at_route *route)
 {
@@ -464,9 +480,13 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		rc = audit_leave(at);
 	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
 		rc = check_no_write(g, scope, script);
+	if (rc == OK)
+		rc = capture_choose(at, script, scope.respect_locks);
 	if (rc != OK)
 		return rc;
 	*route = AT_ROUTE_ENGINE;
+	if (at->captured)
+		return route_captured(g, scope, script, sql, route);
 	if (scope.respect_locks)
 		return route_outside(g, script, sql, route);
 	if (has_xid(scope) && at_lets_pass(at, script)) {
@@ -527,6 +547,9 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 		    OK ||
 	    scripts_get(&at->scripts, utf8, &script, &again) != OK)
 		return false;
+	if (at->captured && has_xid(scope))
+		return bind_xid(g, scope.xid) == OK &&
+		       capture_may_pass(at, script, true);
 	passes = script->n_statements == 1 &&
 		 trust_knows_calls(&at->trust, &script->statements[0]);
 	if (passes && has_xid(scope))
@@ -595,6 +618,11 @@ void at_gate_implicit(struct at_gate *g)
 		g->at->local.implicit = true;
 	else
 		g->implicit = true;
+}
+
+bool at_gate_holds_batch(struct at_gate *g)
+{
+	return g->at && g->at->local.implicit;
 }
 
 void at_gate_passed_unknown(struct at_gate *g)

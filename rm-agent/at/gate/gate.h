@@ -75,7 +75,8 @@ bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope);
 
 /*
  * Call it once for each execution of a text. It may query the catalog, but runs
- * nothing of the text. With an xid, only what locks and writes nothing passes. It
+ * nothing of the text. With an xid, only what locks and writes nothing passes,
+ * unless the database uses capture. It
  * resets the engine's call_arena.
  * A refusal fails an open PostgreSQL transaction, as any error does.
  */
@@ -116,6 +117,9 @@ void at_gate_idle(struct at_gate *g);
 /* PostgreSQL: the proxy has sent a BEGIN of its own, to keep the server's implicit
  * transaction open. at_end_batch() commits it, once a text has been routed. */
 void at_gate_implicit(struct at_gate *g);
+
+/* Whether at_end_batch() is due. Under capture, a text that passes may have begun a batch. */
+bool at_gate_holds_batch(struct at_gate *g);
 
 /* A request without known SQL passed, and may have written or changed settings. */
 void at_gate_passed_unknown(struct at_gate *g);

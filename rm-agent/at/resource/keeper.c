@@ -1,5 +1,8 @@
 #include "rm-agent/at/resource/resource_impl.h"
 
+#include "base/os/clock.h"
+#include "rm-agent/at/capture/phase_two.h"
+
 #include <signal.h>
 #include <time.h>
 
@@ -316,10 +319,27 @@ static uint64_t purge_in_ms(int rc, bool *first)
 	return soon ? (LEFT_OVER_S + 5) * 1000 : PURGE_MS;
 }
 
+/* Notices an install even while no statement runs, for the sake of phase two. */
+static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
+{
+	int rc = OK;
+
+	if (capture_is_in_use(capture_state_of(r, false).mode) &&
+	    clock_ms() - *swept_ms >= CAPTURE_SWEEP_MS) {
+		rc = capture_sweep(r);
+		*swept_ms = clock_ms();
+	}
+	if (rc != OK)
+		LOG_DEBUG("looking for locks without a branch failed",
+			  LOG_S("resource", r->id),
+			  LOG_S("error", err_name(rc)));
+}
+
 static void *keep(void *arg)
 {
 	struct at_resource *r = arg;
 	uint64_t pause_ms = FLUSH_MS, since_purge_ms = PURGE_MS;
+	uint64_t swept_ms = clock_ms();
 	bool first = true;
 
 	while (!stopping(r)) {
@@ -337,6 +357,7 @@ static void *keep(void *arg)
 			LOG_WARN("deleting undo rows failed, is tried again",
 				 LOG_S("resource", r->id),
 				 LOG_S("error", err_name(rc)));
+		watch_capture(r, &swept_ms);
 		nap(r, pause_ms);
 		since_purge_ms += pause_ms;
 	}

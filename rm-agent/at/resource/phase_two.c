@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/undoing.h"
 
+#include "rm-agent/at/capture/phase_two.h"
 #include "rm-agent/at/resource/migration.h"
 #include "rm-agent/db/encoding.h"
 
@@ -552,6 +553,20 @@ static int prefer_indexes(struct undoing *u)
 			: undoing_retry(u, rc, "setting the planner's costs");
 }
 
+int undoing_resolve(struct undoing *u)
+{
+	int rc = resolve(u);
+
+	if (rc != OK)
+		return rc;
+	rc = plan_check(u->plan, u->result->detail);
+	if (rc == E_DIRTY)
+		return dirty(u);
+	return rc == OK ? OK
+			: undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
+				      err_name(rc));
+}
+
 int undoing_check(struct undoing *u)
 {
 	int rc = make_plan(u);
@@ -564,16 +579,7 @@ int undoing_check(struct undoing *u)
 		rc = read_all(u);
 	if (rc == OK)
 		rc = undoing_look(u);
-	if (rc == OK)
-		rc = resolve(u);
-	if (rc != OK)
-		return rc;
-	rc = plan_check(u->plan, u->result->detail);
-	if (rc == E_DIRTY)
-		return dirty(u);
-	return rc == OK ? OK
-			: undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
-				      err_name(rc));
+	return rc == OK ? undoing_resolve(u) : rc;
 }
 
 int undoing_write(struct undoing *u)
@@ -722,7 +728,9 @@ static void rollback(struct undoing *u)
 		else if (u->standing.succession == SUCCESSION_NONE)
 			rc = wrong_server(u);
 		else
-			rc = undoing_once(u, in_transaction);
+			rc = undoing_once(u, capture_owns(u->command)
+						     ? capture_undo
+						     : in_transaction);
 		arena_fini(&u->arena);
 		if (check_keys(u, true) == OK && !u->lax && !u->spoiled)
 			resource_give(u->r, u->db);
@@ -750,7 +758,34 @@ bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch)
 
 	/* With several servers, only the whole command tells which one it is for. */
 	return !identity_next(r->identity) && deletes_later(r) &&
+	       capture_known_mode(r) == CAPTURE_ABSENT &&
 	       keeper_add(r, xid, branch) == OK;
+}
+
+/* Other writers wait for these locks, so they go at once. */
+static void commit_captured(struct at_resource *r,
+			    const struct agent_command *c,
+			    struct agent_result *result)
+{
+	struct db_error error = { 0 };
+	int rc = E_CLOSED;
+
+	/* The server may have closed every idle connection of the pool. */
+	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
+		struct db *db = resource_take(r, &error, &rc);
+
+		if (!db)
+			break;
+		rc = capture_release(db, c->xid);
+		error = *db_error(db);
+		resource_give(r, db);
+	}
+	result->status = rc == OK ? BRANCH_COMMITTED : BRANCH_COMMIT_RETRYABLE;
+	if (rc != OK && error.class == DB_CONSTRAINT)
+		result->status = BRANCH_COMMIT_UNRETRYABLE;
+	if (rc != OK)
+		buf_printf(result->error, "releasing the locks: %s",
+			   error.message);
 }
 
 static void commit(struct at_resource *r, const struct agent_command *c,
@@ -775,7 +810,9 @@ void phase_two_run(void *ctx, const struct agent_command *command,
 		identity_route(at_resource_identity(ctx), command->participant);
 	struct undoing u = { .r = r, .command = command, .result = result };
 
-	if (command->type == COMMAND_COMMIT)
+	if (command->type == COMMAND_COMMIT && capture_owns(command))
+		commit_captured(r, command, result);
+	else if (command->type == COMMAND_COMMIT)
 		commit(r, command, result);
 	else
 		rollback(&u);

@@ -337,6 +337,8 @@ static int set_up(struct at_resource *r, struct db *db)
 	if (rc == OK)
 		home_set_up(r, own);
 	resource_give(r, own);
+	if (rc == OK)
+		(void)capture_state_of(r, true);
 	return rc;
 }
 

@@ -7,6 +7,7 @@
  */
 
 #include "base/log.h"
+#include "rm-agent/at/capture/state.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
 
@@ -50,12 +51,14 @@ struct at_resource {
 	uint64_t deleted;
 	bool has_home;              /* its table can be used */
 	char home[XID_LEN_MAX + 1]; /* the coordinator last seen there */
+	struct capture_cache capture;
 	bool stopping;
 	bool has_thread;
 	pthread_t thread;
 	pthread_mutex_t flushing; /* one flush at a time */
 	struct asking asking;
-	char database[200]; /* at_resource_database() */
+	uint64_t capture_orphans; /* how often the sweep has found one */
+	char database[200];       /* at_resource_database() */
 };
 
 /* A connection of our own: an idle one or a new one. NULL: *error says why,

@@ -61,6 +61,8 @@ MUST_CHECK int undoing_extend_path(struct undoing *u);
 /* Locks and checks the rows of .record, with the command's resolution. E_DIRTY: the
  * result's detail has the difference. */
 MUST_CHECK int undoing_check(struct undoing *u);
+/* Its last step, for a .plan that has its verdicts. */
+MUST_CHECK int undoing_resolve(struct undoing *u);
 /* Restores the rows, after undoing_check() has returned OK. */
 MUST_CHECK int undoing_write(struct undoing *u);
 

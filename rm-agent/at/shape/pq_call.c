@@ -74,6 +74,8 @@ static int run_in_batch(struct pq_call *call, struct at_ahead *a,
 			  a->n + a->n_behind, arena, a->results, &a->done);
 	if (rc != OK && a->done == a->n && call->own.failed)
 		return rc;
+	memmove(&a->results[a->n + 1], &a->results[a->n],
+		a->n_behind * sizeof *a->results);
 	/* The application's statement has not failed, or not in the last attempt. */
 	call->run.native = false;
 	if (a->done >= a->n)

@@ -18,7 +18,7 @@
 
 enum { TRIGGER, DEFINITION, BODY, BUILT_IN, ARGUMENTS, TRIGGER_FUNCTION, VERSION };
 
-/* The triggers of foreign keys and deferred unique constraints are left out, and a
+/* The triggers of foreign keys, deferred unique constraints and capture are left out, and a
  * partition's copy of a trigger that fires on its parent. BUILT_IN is the symbol of
  * a function in C that runs before each row is inserted or updated. */
 static const char about_triggers[] =
@@ -31,6 +31,7 @@ static const char about_triggers[] =
 	" JOIN pg_catalog.pg_language l ON l.oid = p.prolang"
 	" CROSS JOIN LATERAL (SELECT g.tgqual IS NULL OR NOT " CALLS_SUSPECT("g.tgqual") ") w(plain)"
 	" WHERE g.tgrelid = ANY " THE_TREE " AND " FIRES("g.tgenabled")
+	" AND p.pronamespace NOT IN (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = 'treaty_at')"
 	" AND NOT (g.tgisinternal AND l.lanname = 'internal'"
 	" AND p.prosrc ~ '^(RI_FKey_|unique_key_recheck$)')"
 	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger up WHERE up.oid = g.tgparentid"

@@ -1,0 +1,489 @@
+#include "rm-agent/at/capture/statement.h"
+
+#include "base/os/clock.h"
+#include "rm-agent/at/capture/branch.h"
+#include "rm-agent/at/capture/state.h"
+#include "rm-agent/at/engine/several.h"
+#include "rm-agent/at/glance.h"
+#include "rm-agent/at/lock/wait.h"
+#include "rm-agent/at/wrap.h"
+
+#include <stdio.h>
+
+/* A statement in autocommit waits so long in the database, where it holds row locks. Then it
+ * rolls back and waits at the coordinator, which sees deadlocks across databases. */
+#define AUTOCOMMIT_WAIT_MS 100
+
+#define BACK_OFF_MS_MAX 200
+
+/* ---- the mode ---- */
+
+static bool only_controls(const struct sql_statement *st)
+{
+	return st->kind == SQL_TXN || st->kind == SQL_SESSION ||
+	       st->kind == SQL_EMPTY;
+}
+
+/* A proxy's session finds its resource by a query, after which SET TRANSACTION fails. */
+static bool may_query(struct treaty_at *at, const struct sql_script *script)
+{
+	bool needed = false;
+
+	if (db_state(at->db) != DB_IDLE && db_state(at->db) != DB_IN_TX)
+		return false;
+	for (size_t i = 0; i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+
+		if (st->kind == SQL_TXN && db_state(at->db) == DB_IN_TX)
+			return false;
+		needed |= !only_controls(st) || st->verdict == SQL_REFUSE;
+	}
+	return needed;
+}
+
+static int find_resource(struct treaty_at *at, const struct sql_script *script)
+{
+	int rc;
+
+	if (!at->proxy || !capture_was_seen() || !may_query(at, script) ||
+	    clock_ms() < at->unserved_until_ms)
+		return OK;
+	rc = at_attach(at);
+	if (rc != E_UNSUPPORTED)
+		return rc;
+	/* The parser still lets reads pass, and refuses writes for this reason. */
+	at->unserved_until_ms = clock_ms() + CAPTURE_POLL_MS;
+	at_error_clear(at);
+	return OK;
+}
+
+int capture_choose(struct treaty_at *at, const struct sql_script *script,
+		   bool outside)
+{
+	const struct local *l = &at->local;
+	const bool joins = at->link.current(at->link.ctx) != NULL;
+	enum capture_mode mode;
+	bool captured;
+	int rc;
+
+	if (at->dialect != DIALECT_POSTGRES || l->capture.has_joined ||
+	    l->images || l->audit.started || !(joins || outside))
+		return OK;
+	rc = find_resource(at, script);
+	if (rc != OK || !at->resource)
+		return rc;
+	mode = capture_state_of(at->resource, false).mode;
+	/* The guard is about to go, so outside writers ask the coordinator again. */
+	captured = joins ? capture_is_in_use(mode) : mode == CAPTURE_ON;
+	if (at->captured && !captured) {
+		/* The parser has not followed the session meanwhile. */
+		at->stale = true;
+		at->written.complete = false;
+	}
+	at->captured = captured;
+	return OK;
+}
+
+bool capture_has_switched(struct treaty_at *at)
+{
+	return at->dialect == DIALECT_POSTGRES && at->resource &&
+	       at->error.class == DB_SERIALIZATION && capture_was_seen() &&
+	       at->link.current(at->link.ctx) &&
+	       at->captured !=
+		       capture_is_in_use(
+			       capture_state_of(at->resource, true).mode);
+}
+
+/* ---- joining ---- */
+
+static bool is_joined(struct treaty_at *at, struct treaty_tx *tx)
+{
+	const struct capture_local *c = &at->local.capture;
+
+	return c->is_current &&
+	       c->serial == (tx ? at->link.serial(at->link.ctx, tx) : 0);
+}
+
+/* Appends the statement that joins `tx`, or leaves for none, unless the server has it so. */
+static int add_join(struct treaty_at *at, struct treaty_tx *tx,
+		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
+{
+	struct value *params = arena_array(&at->call_arena, 2, sizeof *params);
+	char wait[16];
+
+	if (is_joined(at, tx))
+		return OK;
+	if (tx && at->link.seata)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: this database uses capture, which needs treatyd and not a Seata server; run \"treaty at uninstall\", or change the coordinator");
+	(void)snprintf(wait, sizeof wait, "%ums", wait_ms);
+	if (params)
+		params[1] = (struct value){
+			VALUE_TEXT, arena_bytes(&at->call_arena, bytes_of(wait))
+		};
+	if (!params || !params[1].data.data)
+		return at_fail(at, E_NOMEM, "out of memory");
+	params[0] = (struct value){
+		VALUE_TEXT, bytes_of(tx ? at->link.xid(at->link.ctx, tx) : "")
+	};
+	stmts[(*n)++] = (struct db_stmt){
+		.sql = BYTES(
+			"SELECT treaty_at.join($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)"),
+		.params = params,
+		.n_params = 2,
+		.keep = !at->local.open,
+	};
+	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
+	at->local.capture.has_joined = at->local.capture.is_current = true;
+	at->local.capture.serial = tx ? at->link.serial(at->link.ctx, tx) : 0;
+	return OK;
+}
+
+static int enter(struct treaty_at *at, struct treaty_tx *tx)
+{
+	int rc = at->link.check(at->link.ctx, tx);
+
+	if (rc == OK && at->link.begin)
+		rc = at->link.begin(tx);
+	return rc == OK ? local_enter(at, tx) : at_fail_agent(at, rc);
+}
+
+/* One of Treaty's own statements has failed. */
+static int fail_own(struct treaty_at *at, int rc, const char *what)
+{
+	const char *state = db_error(at->db)->sqlstate;
+
+	if (strcmp(state, "3F000") == 0 && db_state(at->db) != DB_GONE &&
+	    capture_state_of(at->resource, true).mode == CAPTURE_ABSENT) {
+		rc = at_fail(
+			at, E_CONFLICT,
+			"capture was uninstalled during the local transaction; roll it back and try again");
+		at->error.class = DB_SERIALIZATION;
+		return rc;
+	}
+	return at_fail_db(at, rc, what);
+}
+
+static int join_now(struct treaty_at *at, struct treaty_tx *tx)
+{
+	struct db_stmt join;
+	struct db_result none;
+	size_t n = 0;
+	int rc = add_join(at, tx, at->opt.lock_wait_ms, &join, &n);
+
+	if (rc != OK || n == 0)
+		return rc;
+	rc = db_exec(at->db, &join, &at->call_arena, &none);
+	return rc == OK ? OK : fail_own(at, rc, "joining");
+}
+
+/* Tells the coordinator of an open local transaction that has written. */
+static int announce(struct treaty_at *at, struct treaty_tx *tx)
+{
+	struct local *l = &at->local;
+	int rc = capture_branch_check_right(at);
+
+	l->capture.wrote = true;
+	if (rc == OK && !l->pending && at->link.announce) {
+		rc = at->link.announce(tx, MODE_AT,
+				       bytes_of(at_resource_id(at->resource)),
+				       &l->pending);
+		if (rc == OK)
+			rc = pending_confirm(l->pending);
+		if (rc != OK)
+			rc = at_fail_agent(at, rc);
+	}
+	if (rc != OK)
+		local_fail(at);
+	return rc;
+}
+
+/* ---- one statement ---- */
+
+/* The parser may not have found the end of such a statement, so a COMMIT could follow it.
+ * The extended protocol, which the shapes use for a given text, takes only one. */
+static bool may_hide_more(const struct sql_statement *st)
+{
+	return st->kind == SQL_UNKNOWN || st->kind == SQL_DDL;
+}
+
+/* The global transaction that the guard's error names, or "". */
+static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
+{
+	static const char detail[] = "\0DHolder: ";
+	const struct bytes fields = db_facts(at->db).error_fields;
+	const char *found = fields.len ? memmem(fields.data, fields.len, detail,
+						sizeof detail - 1)
+				       : NULL;
+
+	(void)snprintf(out, XID_LEN_MAX + 1, "%s",
+		       found ? found + sizeof detail - 1 : "");
+}
+
+/* Runs the statement in one round trip with those of `a`. */
+static int run_among(struct treaty_at *at, struct at_run *run,
+		     const struct sql_statement *st, struct at_ahead *a)
+{
+	struct at_done done = { 0 };
+	int rc;
+
+	run->plain = true;
+	run->ahead = a->n + a->n_behind > 0 ? a : NULL;
+	rc = run->run(run, may_hide_more(st) ? run->sql : BYTES(""), false,
+		      &at->call_arena, &done);
+	run->ahead = NULL;
+	if (rc != OK && a->done != a->n)
+		return fail_own(at, rc, "running the statement");
+	if (rc != OK) {
+		(void)at_fail_db(at, rc, "running the statement");
+		read_holder(at, at->error.holder);
+	}
+	return rc;
+}
+
+static int run_in_transaction(struct treaty_at *at, struct at_run *run,
+			      const struct sql_script *script,
+			      struct treaty_tx *tx)
+{
+	const struct sql_statement *st = script->statements;
+	const bool copies = several_copies_with_client(script, st);
+	struct at_ahead a = { .n_behind = tx && !at->local.capture.wrote &&
+					  !copies };
+	int rc = tx ? enter(at, tx) : OK;
+
+	/* libpq cannot copy in a pipeline. */
+	if (rc == OK)
+		rc = copies ? capture_admit(at, script)
+			    : add_join(at, tx, at->opt.lock_wait_ms, a.stmts,
+				       &a.n);
+	if (rc != OK)
+		return rc;
+	a.stmts[a.n + 1] = (struct db_stmt){
+		.sql = BYTES(
+			"SELECT pg_catalog.current_setting('treaty.branch', true)")
+	};
+	at->local.wrote |=
+		!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK;
+	rc = run_among(at, run, st, &a);
+	if (rc != OK || a.n_behind == 0 ||
+	    db_value(&a.results[a.n + 1], 0, 0).data.len == 0)
+		return rc;
+	rc = announce(at, tx);
+	if (rc != OK)
+		run->drop(run);
+	return rc;
+}
+
+static int try_alone(struct treaty_at *at, struct at_run *run,
+		     const struct sql_statement *st, struct treaty_tx *tx)
+{
+	const uint32_t wait_ms = at->opt.lock_wait_ms < AUTOCOMMIT_WAIT_MS
+					 ? at->opt.lock_wait_ms
+					 : AUTOCOMMIT_WAIT_MS;
+	struct at_ahead a = { .stmts = { { .sql = BYTES("BEGIN") } },
+			      .n = 1,
+			      .n_behind = CAPTURE_SEAL_STMTS };
+	int rc;
+
+	local_reset(at);
+	rc = enter(at, tx);
+	if (rc == OK)
+		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
+	if (rc == OK)
+		rc = capture_branch_seal(at, tx, &a.stmts[a.n + 1]);
+	if (rc == OK)
+		rc = run_among(at, run, st, &a);
+	if (rc != OK) {
+		local_abandon(at);
+		return rc;
+	}
+	rc = capture_branch_commit(at, tx, &a.results[a.n + a.n_behind], NULL);
+	if (rc != OK)
+		run->drop(run);
+	return rc;
+}
+
+/* Waits until the holder that at->error names has ended, or `wait` is used up. OK: try again. */
+static int await_holder(struct treaty_at *at, struct at_wait *wait,
+			uint64_t back_off_ms)
+{
+	const uint64_t used_ms = clock_ms() - wait->began_ms;
+	struct agent_conflict c = { 0 };
+	int rc;
+
+	memcpy(c.holder, at->error.holder, sizeof c.holder);
+	rc = capture_branch_keep_key(at, c.holder);
+	if (rc == OK)
+		rc = at_wait_for_keys(wait, at->opt.lock_wait_ms - used_ms,
+				      back_off_ms, &c);
+	if (rc == E_DEADLOCK) {
+		rc = at_fail(
+			at, rc,
+			"a row is locked by the global transaction %s, which in turn waits for this one; roll back and try again",
+			c.holder);
+		memcpy(at->error.holder, c.holder, sizeof c.holder);
+	}
+	/* The last attempt gets the database's error, which names the table. */
+	return rc == E_TIMEOUT && c.holder[0] && !wait->interrupted ? OK : rc;
+}
+
+static int run_alone(struct treaty_at *at, struct at_run *run,
+		     const struct sql_statement *st, struct treaty_tx *tx)
+{
+	struct at_wait wait = { .at = at, .tx = tx, .began_ms = clock_ms() };
+	uint64_t back_off_ms = 4;
+	uint32_t retries = 0;
+
+	for (;;) {
+		int rc = try_alone(at, run, st, tx);
+		const uint64_t used_ms = clock_ms() - wait.began_ms;
+		const bool locked = at->error.holder[0] != '\0';
+
+		if (rc == OK ||
+		    (at->error.class != DB_SERIALIZATION &&
+		     at->error.class != DB_DEADLOCK) ||
+		    used_ms >= at->opt.retry_for_ms)
+			return rc;
+		if (locked ? used_ms + 1 >= at->opt.lock_wait_ms
+			   : ++retries >= at->opt.retries ||
+				     capture_has_switched(at))
+			return rc;
+		at->stats.retries++;
+		run->drop(run);
+		run->native = false;
+		if (locked)
+			rc = await_holder(at, &wait, back_off_ms);
+		else
+			clock_sleep_ms(back_off_ms);
+		if (locked && rc != OK)
+			return rc;
+		at_error_clear(at);
+		if (back_off_ms < BACK_OFF_MS_MAX)
+			back_off_ms *= 2;
+	}
+}
+
+int capture_run(struct treaty_at *at, struct at_run *run,
+		const struct sql_script *script)
+{
+	static const char *const controls[] = {
+		"ABORT",   "BEGIN",    "COMMIT",    "END",   "PREPARE",
+		"RELEASE", "ROLLBACK", "SAVEPOINT", "START", NULL
+	};
+	const struct sql_statement *st = script->statements;
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	int rc;
+
+	if (st->kind == SQL_UNKNOWN &&
+	    glance_starts(glance_skip(at->dialect, run->sql), controls))
+		return at_fail_statement(at, script, st);
+	if (several_copies_with_client(script, st) &&
+	    (at->proxy || !at->local.open))
+		return at_fail(
+			at, E_UNSUPPORTED,
+			at->proxy
+				? "refused: this COPY cannot transfer data between other statements; send it alone"
+				: "refused: a COPY with the client needs an explicit local transaction; send BEGIN first");
+	rc = at->local.open ? run_in_transaction(at, run, script, tx)
+			    : run_alone(at, run, st, tx);
+	at->stats.statements += rc == OK;
+	return rc;
+}
+
+/* ---- statements that a proxy copies ---- */
+
+static bool looks_like_a_read(const struct sql_statement *st)
+{
+	for (size_t i = 0; i < st->n_calls; i++)
+		if (!st->calls[i].common)
+			return false;
+	return st->kind == SQL_READ;
+}
+
+/* Until the first write is announced, the engine asks after each likely one. */
+bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
+		      bool at_once)
+{
+	const struct local *l = &at->local;
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	bool copies = false, reads = true;
+
+	if (l->failed || db_state(at->db) == DB_FAILED ||
+	    (l->serial &&
+	     (!tx || l->serial != at->link.serial(at->link.ctx, tx))))
+		return false;
+	for (size_t i = 0; i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+
+		if (st->kind == SQL_TXN || may_hide_more(st) ||
+		    st->changes_syntax ||
+		    (only_controls(st) && script->n_statements == 1))
+			return false;
+		copies |= several_copies_with_client(script, st);
+		reads &= looks_like_a_read(st);
+	}
+	if (at_once)
+		return is_joined(at, tx) && (reads || l->capture.wrote);
+	return copies || (l->open && (reads || l->capture.wrote));
+}
+
+int capture_admit(struct treaty_at *at, const struct sql_script *script)
+{
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	struct local *l = &at->local;
+	bool reads = true;
+	int rc = OK;
+
+	for (size_t i = 0; i < script->n_statements; i++)
+		reads &= script->statements[i].kind == SQL_READ;
+	if (!l->open) {
+		rc = at_begin(at);
+		l->implicit = rc == OK;
+	}
+	if (rc == OK && tx)
+		rc = enter(at, tx);
+	if (rc == OK)
+		rc = join_now(at, tx);
+	l->wrote |= !tx && !reads;
+	if (rc == OK && tx && !reads && !l->capture.wrote)
+		rc = announce(at, tx);
+	return rc;
+}
+
+/* ---- the commit ---- */
+
+int capture_commit(struct treaty_at *at, struct at_run *run)
+{
+	/* A global transaction that was bound after the last statement has no rows here. */
+	struct treaty_tx *bound = at->link.current(at->link.ctx);
+	struct treaty_tx *tx = bound && at->link.serial(at->link.ctx, bound) ==
+						       at->local.serial
+				       ? bound
+				       : NULL;
+	struct db_stmt stmts[1 + CAPTURE_SEAL_STMTS];
+	struct db_result results[ARRAY_LEN(stmts)] = { 0 };
+	size_t n = 0, done;
+	/* The server refuses to leave a global transaction in which rows were written. */
+	int rc = add_join(at, tx, at->opt.lock_wait_ms, stmts, &n);
+
+	if (rc == OK && tx) {
+		rc = capture_branch_seal(at, tx, &stmts[n]);
+		n += CAPTURE_SEAL_STMTS;
+	}
+	if (rc == OK && n > 0) {
+		rc = db_exec_all(at->db, stmts, n, &at->local.arena, results,
+				 &done);
+		if (rc != OK) {
+			rc = fail_own(at, rc,
+				      "committing the local transaction");
+			read_holder(at, at->error.holder);
+		}
+	}
+	if (rc != OK) {
+		local_abandon(at);
+		return rc;
+	}
+	return capture_branch_commit(
+		at, tx, tx ? &results[n - 1] : &(struct db_result){ 0 }, run);
+}

@@ -1,0 +1,44 @@
+#ifndef RM_AGENT_AT_CAPTURE_STATEMENT_H
+#define RM_AGENT_AT_CAPTURE_STATEMENT_H
+
+/*
+ * Phase one under capture. A statement runs unchanged, in a local transaction that has
+ * joined the global one; the database records its rows.
+ *
+ * Rules
+ * -----
+ *  - Any statement may write, so each one in autocommit gets a local transaction.
+ *  - The engine still handles transaction control, because it must see the COMMIT.
+ *    Otherwise a statement's kind only decides how its result travels.
+ *  - A local transaction that has joined commits only through capture_commit().
+ *
+ * All codes are those of at_run_statement().
+ */
+
+#include "rm-agent/at/engine/engine.h"
+
+struct treaty_tx;
+
+/* Sets treaty_at.captured for the next text. A local transaction keeps its mode.
+ * `outside`: the text has no xid, and must respect global locks. */
+MUST_CHECK int capture_choose(struct treaty_at *at,
+			      const struct sql_script *script, bool outside);
+/* After a conflict: whether the database has changed its mode since the choice. */
+bool capture_has_switched(struct treaty_at *at);
+
+/* Runs one statement that neither controls the transaction nor sets anything. */
+MUST_CHECK int capture_run(struct treaty_at *at, struct at_run *run,
+			   const struct sql_script *script);
+
+/* For a proxy: whether the text may be copied to the server after capture_admit(). With
+ * `at_once`, whether it may without. */
+bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
+		      bool at_once);
+/* Joins, and in autocommit begins a transaction that at_end_batch() must end. */
+MUST_CHECK int capture_admit(struct treaty_at *at,
+			     const struct sql_script *script);
+
+/* As local_finish(). */
+MUST_CHECK int capture_commit(struct treaty_at *at, struct at_run *run);
+
+#endif

@@ -5,6 +5,18 @@ treaty_folder(tc_cli LIBS tc_store tc_core tc_auth treaty_agent treaty_undo trea
 # What Seata's clients compress, without the doors.
 target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/decompress.c)
 target_compile_definitions(tc_cli PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
+# The files of capture/ in their order, as one byte array.
+file(GLOB scripts CONFIGURE_DEPENDS ${treaty_SOURCE_DIR}/capture/*.sql)
+set(bytes "")
+foreach(script IN LISTS scripts)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
+  file(READ ${script} hex HEX)
+  string(REGEX REPLACE "(..)" "0x\\1," hex "${hex}0a")
+  string(APPEND bytes "${hex}\n")
+endforeach()
+file(CONFIGURE OUTPUT generated/capture/script.inc CONTENT "${bytes}")
+set_source_files_properties(capture/install.c PROPERTIES
+                            INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/generated)
 add_executable(treaty_cli main.c)
 treaty_program(treaty_cli tc/cli/treaty)
 set_target_properties(treaty_cli PROPERTIES OUTPUT_NAME treaty)

@@ -19,6 +19,9 @@ command_fn command_token_list, command_token_create, command_token_revoke;
 /* command/at_check.c */
 command_fn command_at_check;
 
+/* capture/ */
+command_fn command_at_install, command_at_uninstall, command_at_resolve;
+
 /* command/database_id.c */
 command_fn command_database_init, command_database_rename,
 	command_database_adopt;

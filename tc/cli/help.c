@@ -126,6 +126,7 @@ static const struct {
 	  "  treaty store        backup, restore, check, dump, compact, copy, "
 	  "unseal\n"
 	  "  treaty at check     check a database's tables and privileges for AT mode\n"
+	  "  treaty at install   set up capture on PostgreSQL; also: uninstall, resolve\n"
 	  "  treaty database     init, rename, adopt: a database's resource id\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
@@ -775,6 +776,8 @@ static const struct {
 	  "Report which writes AT mode protects on each table of a service's database,\n"
 	  "and which privileges the DSN's user lacks. Only reads, and needs no\n"
 	  "coordinator. Exits with 9 if a write is refused or a privilege is missing.\n"
+	  "Under capture, it lists each table that is not covered, and the transactions\n"
+	  "that hold rows.\n"
 	  "\n"
 	  "  --tables LIST       only these tables, separated by commas\n"
 	  "  --trust-tables LIST  those passed to treaty_at_trust_table()\n"
@@ -783,6 +786,45 @@ static const struct {
 	  "  --strict            also exit with 9 if a write is only partly protected\n"
 	  "\n"
 	  "See docs/operate/schema-check.md.\n" },
+	{ "at install",
+	  "usage: treaty at install DSN|@FILE [OPTION …]\n"
+	  "       treaty at install --sql [OPTION …]\n"
+	  "\n"
+	  "Set up capture in a live PostgreSQL database. Triggers then record the rows\n"
+	  "of global transactions, and make every other writer wait for them. The DSN\n"
+	  "names the admin role. Run it again to repair the installation or to change\n"
+	  "a list; a list that is not given stays.\n"
+	  "\n"
+	  "  --grant LIST        roles that run phase two: the users of the proxies and\n"
+	  "                      of libtreaty. They can read every undo image\n"
+	  "  --exclude LIST      tables that are neither undone nor locked: NAME,\n"
+	  "                      SCHEMA.NAME or SCHEMA.*\n"
+	  "  --version-columns LIST  counters that a rollback increments instead of\n"
+	  "                      restoring: TABLE.COLUMN or *.COLUMN\n"
+	  "  --allow-publication  install although a publication is FOR ALL TABLES\n"
+	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
+	  "                      30s); then exit with 5\n"
+	  "  --sql               print the script for a migration tool instead\n"
+	  "\n"
+	  "See docs/guides/capture.md.\n" },
+	{ "at uninstall",
+	  "usage: treaty at uninstall DSN|@FILE [--wait TIME]\n"
+	  "\n"
+	  "Remove capture from a live database, which returns to the parser. Refuses,\n"
+	  "with exit status 5, while rows are undecided.\n"
+	  "\n"
+	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
+	  "                      10s)\n" },
+	{ "at resolve",
+	  "usage: treaty at resolve DSN|@FILE XID --keep|--undo [--overwrite]\n"
+	  "\n"
+	  "End a transaction's captured rows in one database, without the coordinator.\n"
+	  "Use it for an orphaned branch. If the coordinator later sends the other\n"
+	  "outcome, the transaction hangs. treaty at check lists the xids.\n"
+	  "\n"
+	  "  --keep              keep the rows as they are, and release their locks\n"
+	  "  --undo              restore the rows; exits with 5 if one is dirty\n"
+	  "  --overwrite         with --undo: restore dirty rows too\n" },
 	{ "dev",
 	  "usage: treaty dev [--database URL …] [OPTION …] [-- COMMAND …]\n"
 	  "\n"
@@ -974,7 +1016,7 @@ static const struct {
 	  "Show the coordinator's state, incidents, counters and latency. Also counts\n"
 	  "active transactions by status and age.\n"
 	  "\n"
-	  "Latencies are p50, p95 and p99 since startup. The output also lists orphaned XA\n"
+	  "Latencies are p50, p95 and p99 since startup. The output also lists orphaned\n"
 	  "branches, which are prepared and whose outcome is unknown.\n" },
 	{ "incidents",
 	  "usage: treaty incidents\n"
@@ -1048,6 +1090,8 @@ static const struct {
 	  "token create checkout --scope service -o checkout.token" },
 	{ "key create", "key create checkout -o checkout.key" },
 	{ "at check", "at check @shop.dsn --tables orders,stock" },
+	{ "at install", "at install @shop-admin.dsn --grant shop" },
+	{ "at resolve", "at resolve @shop.dsn tc.example:7090:42 --undo" },
 	{ "store backup",
 	  "store backup /var/lib/treaty /backup/treaty-monday" },
 	{ "dev", "dev --database postgresql://me@localhost/shop -- pytest" },

@@ -210,3 +210,18 @@ bool args_begin(struct cli *c, const char *command, struct args *a, int *rc)
 	print_help(c, command);
 	return false;
 }
+
+bool args_split(struct cli *c, const char *given, const char *const **out)
+{
+	char *rest, **names;
+	size_t n = 0;
+
+	if (!given)
+		return true;
+	rest = arena_text(&c->arena, bytes_of(given));
+	names = arena_array(&c->arena, strlen(given) + 2, sizeof *names);
+	while (names && rest)
+		names[n++] = strsep(&rest, ",");
+	*out = (const char *const *)names;
+	return n > 0;
+}

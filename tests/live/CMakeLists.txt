@@ -220,6 +220,9 @@ set_tests_properties(live/failover_cases live/failover_bank PROPERTIES LABELS lo
 live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
             $<TARGET_FILE:orm_preload>)
 
+# AT mode by triggers.
+add_subdirectory(capture)
+
 # Redis with Sentinel, as a cluster and with TLS.
 add_subdirectory(redis)
 

@@ -65,7 +65,8 @@ ARROW = {
     # `treaty store` reads the file of a coordinator that does not run, and
     # asks the core and the book whether its rows fit, or copies it; `treaty bench` is a
     # program with agents, speaks as they do and signs with their keys; `treaty tx show`
-    # reads undo records, and `treaty tx resolve` undoes them; `treaty at check` prints the agent's report
+    # reads undo records, and `treaty tx resolve` undoes them; `treaty at check` prints the agent's report,
+    # and `treaty at install` has the SQL of capture/
     "tc/cli": ["tc/cli", "tc/store/sqlite/store_reader.h", "tc/store/sqlite/store_sqlite.h",
                "tc/store/remote/store_remote.h", "tc/store/remote/store_group.h", "tc/store/copy.h",
                "tc/store/sqlite/sqlite_snapshot.h",
@@ -73,6 +74,7 @@ ARROW = {
                "base/net", "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
+               "rm-agent/at/capture/state.h", "rm-agent/at/capture/steps.h", "capture",
                "tc/door/seata/decompress.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol

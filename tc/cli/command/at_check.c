@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "rm-agent/at/check/check.h"
+#include "tc/cli/capture/report.h"
 #include "tc/cli/database.h"
 #include "tc/cli/options.h"
 #include "tc/cli/table.h"
@@ -65,7 +66,8 @@ static void put_verdict(struct json *j, const char *member,
 }
 
 static void print_json(struct cli *c, const struct check_report *r,
-		       const struct summary *s)
+		       const struct summary *s,
+		       const struct capture_report *capture)
 {
 	struct json j;
 
@@ -94,6 +96,7 @@ static void print_json(struct cli *c, const struct check_report *r,
 		json_end(&j);
 	}
 	json_end(&j);
+	capture_report_put_json(&j, capture);
 	json_end(&j);
 	buf_put_char(&c->out, '\n');
 }
@@ -207,29 +210,19 @@ static void print_text(struct cli *c, const struct check_report *r,
 
 /* ---- the command ---- */
 
-/* "a,b" as a list that ends with NULL. False: out of memory. */
-static bool split(struct cli *c, const char *given, const char *const **out)
-{
-	char *rest, **names;
-	size_t n = 0;
-
-	if (!given)
-		return true;
-	rest = arena_text(&c->arena, bytes_of(given));
-	names = arena_array(&c->arena, strlen(given) + 2, sizeof *names);
-	while (names && rest)
-		names[n++] = strsep(&rest, ",");
-	*out = (const char *const *)names;
-	return n > 0;
-}
-
 static int check_database(struct cli *c, struct db *db,
 			  const struct check_options *o, bool strict)
 {
-	struct check_report report;
+	struct check_report report = { 0 };
+	struct capture_report capture;
 	struct summary summary;
-	int rc = at_check(db, o, &c->arena, &report);
+	int rc = capture_report_read(&capture, db, &c->arena);
 
+	if (rc == OK)
+		rc = capture.in_use
+			     ? capture_report_verdicts(&capture, o->tables,
+						       &c->arena, &report)
+			     : at_check(db, o, &c->arena, &report);
 	if (rc == E_NOTFOUND && report.unknown) {
 		complain("this user sees no table \"%s\" in the database",
 			 report.unknown);
@@ -241,13 +234,25 @@ static int check_database(struct cli *c, struct db *db,
 				       : db_error(db)->message);
 		return EXIT_FAILED;
 	}
-	if (report.n_tables == 0) {
+	if (report.n_tables == 0 && !capture.in_use) {
 		complain(
 			"this user sees no table in the database; check the DSN and the user's privileges");
 		return EXIT_NOT_FOUND;
 	}
 	summary = sum_up(&report, strict);
-	(c->json ? print_json : print_text)(c, &report, &summary);
+	if (c->json) {
+		print_json(c, &report, &summary, &capture);
+	} else if (capture.in_use) {
+		capture_report_print(c, &capture, &report);
+		buf_printf(&c->out, "\n%s for AT mode, with capture.\n",
+			   summary.ready ? "Ready" : "Not ready");
+	} else {
+		print_text(c, &report, &summary);
+		if (capture.state.mode != CAPTURE_ABSENT)
+			buf_put_text(
+				&c->out,
+				"Capture is installed but not in use; finish with \"treaty at install\" or \"treaty at uninstall\".\n");
+	}
 	return summary.ready ? EXIT_OK : EXIT_NOT_READY;
 }
 
@@ -276,9 +281,9 @@ int command_at_check(struct cli *c, int argc, char **argv)
 
 	if (!args_begin(c, "at check", &a, &rc))
 		return rc;
-	if (!split(c, tables, &o.tables) ||
-	    !split(c, trusted, &o.trusted_tables) ||
-	    !split(c, functions, &o.trusted_functions)) {
+	if (!args_split(c, tables, &o.tables) ||
+	    !args_split(c, trusted, &o.trusted_tables) ||
+	    !args_split(c, functions, &o.trusted_functions)) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}

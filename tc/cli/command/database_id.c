@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
+#include "rm-agent/at/capture/state.h"
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/database.h"
 #include "tc/cli/options.h"
@@ -60,8 +61,35 @@ static int find_record_since(struct db *db, struct bytes table,
 	return OK;
 }
 
+/* Releases the rows that capture has locked, unless one was written since then. */
+static int release_copied_locks(struct db *db, uint64_t since_ms,
+				struct arena *arena, struct bytes *xid)
+{
+	struct capture_state state;
+	struct db_result r = { 0 };
+	char since[24];
+	int rc = capture_read_state(db, &state);
+
+	if (rc != OK || state.mode == CAPTURE_ABSENT)
+		return rc;
+	(void)snprintf(since, sizeof since, "%" PRIu64, since_ms);
+	rc = capture_query(
+		db,
+		"SELECT xid FROM treaty_at.holders() WHERE pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) * 1000"
+		" - idle_ms >= $1::pg_catalog.text::pg_catalog.float8",
+		since, arena, &r);
+	if (rc == OK && r.n_rows > 0)
+		*xid = db_value(&r, 0, 0).data;
+	else if (rc == OK)
+		rc = capture_query(
+			db,
+			"SELECT pg_catalog.count(treaty_at.release(xid)) FROM treaty_at.holders()",
+			NULL, arena, &r);
+	return rc;
+}
+
 /* Finds the xid of an undo record that this instance wrote, if any. Older records
- * may have come with a copy, where they stay forever. */
+ * may have come with a copy, where they stay forever; its captured rows are released. */
 static int find_open_branch(const struct lineage *l, struct db *db,
 			    const struct instance *in, struct arena *arena,
 			    struct bytes *xid)
@@ -83,7 +111,10 @@ static int find_open_branch(const struct lineage *l, struct db *db,
 			rc = find_record_since(db, db_value(&tables, k, 0).data,
 					       own->since_ms, arena, xid);
 	}
-	return rc;
+	if (rc != OK || xid->len > 0)
+		return rc;
+	return release_copied_locks(db, own ? own->since_ms : UINT64_MAX, arena,
+				    xid);
 }
 
 /* Sets *open_xid instead if a new id would void that transaction's locks. */

@@ -1,6 +1,8 @@
 #include "tc/cli/command/operator/undo.h"
 
 #include "base/json.h"
+#include "rm-agent/at/capture/state.h"
+#include "rm-agent/at/capture/steps.h"
 #include "tc/cli/command/operator/branch.h"
 #include "tc/cli/database.h"
 #include "tc/cli/repair/repair.h"
@@ -135,11 +137,53 @@ static int read_log(struct undo *u, const char *table)
 	return rc;
 }
 
+/* Capture keeps the net change of all the transaction's branches. E_NOTFOUND: it is not in use. */
+static int read_captured(struct undo *u)
+{
+	struct arena *arena = &u->cli->arena;
+	const char *xid = arena_text(arena, u->xid);
+	struct capture_state state;
+	struct capture_steps steps;
+	struct db_result result;
+	struct buf rows;
+	int rc = xid ? capture_read_state(u->db, &state) : E_NOMEM;
+
+	if (rc != OK || !capture_is_in_use(state.mode))
+		return rc == OK ? E_NOTFOUND : rc;
+	rc = capture_query(u->db, CAPTURE_STEPS("treaty_at.images($1)"), xid,
+			   arena, &result);
+	if (rc != OK || result.n_rows == 0)
+		return rc;
+	rc = capture_steps_read(&steps, u->db, xid, &result, arena);
+	if (rc != OK && rc != E_CORRUPT)
+		return rc;
+	buf_init(&rows, &arena->as_mem);
+	if (rc == OK)
+		record_show(&rows, &steps.record);
+	json_object(&u->j, NULL);
+	json_text(&u->j, "branch", BYTES("all"));
+	json_text(&u->j, "log", BYTES("treaty_at.change"));
+	if (rc == OK)
+		json_raw(&u->j, "rows", buf_bytes(&rows));
+	else
+		json_text(&u->j, "why",
+			  BYTES("the images no longer fit their table"));
+	json_end(&u->j);
+	return buf_error(&rows);
+}
+
 static int read_logs(struct undo *u)
 {
-	size_t found = 0;
+	size_t found;
+	int captured;
 
 	json_array(&u->j, NULL);
+	captured = read_captured(u);
+	if (captured != OK && captured != E_NOTFOUND) {
+		complain("treaty_at: %s", db_error(u->db)->message);
+		return EXIT_FAILED;
+	}
+	found = captured == OK;
 	for (size_t i = 0; i < UNDO_TABLES; i++) {
 		int rc = read_log(u, undo_tables[i]);
 

@@ -1,0 +1,293 @@
+#include "tc/cli/commands.h"
+
+#include "tc/cli/capture/admin.h"
+#include "tc/cli/capture/report.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+#include "undo/quote.h"
+
+/*
+ * treaty at install and treaty at uninstall.
+ */
+
+static const unsigned char script[] = {
+#include "capture/script.inc"
+};
+
+static const char refuse_publication[] =
+	"DO $$\n"
+	"BEGIN\n"
+	"  IF pg_catalog.to_regnamespace('treaty_at') IS NULL AND EXISTS (SELECT FROM pg_catalog.pg_publication WHERE puballtables) THEN\n"
+	"    RAISE 'a publication FOR ALL TABLES would include the undo images, and a subscriber without their tables would stop;"
+	" publish the application''s tables or schemas instead, or give --allow-publication' USING ERRCODE = '55000';\n"
+	"  END IF;\n"
+	"END $$;\n\n";
+
+/* docs/guides/capture.md has the same list. */
+static const char changed_promises[] =
+	"\nCapture differs from the parser:\n"
+	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
+	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
+	"  - Locking reads do not wait. Add \"AND treaty_at.wait(alias)\" to their WHERE.\n"
+	"  - ON CONFLICT DO NOTHING does not wait for an undecided duplicate.\n"
+	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
+	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
+	"  - A rollback fires no trigger, so it restores updated_at and version counters too;\n"
+	"    see --version-columns. It undoes all of a transaction's branches here at once.\n"
+	"  - SERIALIZABLE transactions of different global transactions can abort each other.\n"
+	"  - Agents older than 0.5 and Seata's client can no longer write here.\n";
+
+struct install_options {
+	const char *const *grant, *const *exclude, *const *version_columns;
+	bool allow_publication;
+};
+
+/* ---- the script ---- */
+
+static void put_list(struct buf *sql, const char *member,
+		     const char *const *names)
+{
+	const char *separator = "";
+
+	if (!names)
+		return;
+	buf_printf(
+		sql,
+		"SELECT treaty_at.configure(pg_catalog.jsonb_build_object('%s', ARRAY[",
+		member);
+	for (; *names; names++) {
+		if (!**names)
+			continue;
+		buf_printf(sql, "%sE'", separator);
+		for (const char *p = *names; *p; p++) {
+			if (*p == '\'' || *p == '\\')
+				buf_put_char(sql, *p);
+			buf_put_char(sql, *p);
+		}
+		buf_put_char(sql, '\'');
+		separator = ", ";
+	}
+	buf_put_text(sql, "]::pg_catalog.text[]));\n");
+}
+
+/* Everything that locks no table of the application. */
+static void put_schema(struct buf *sql, const struct install_options *o)
+{
+	buf_put_text(sql, o->allow_publication ? "" : refuse_publication);
+	buf_put(sql, (struct bytes){ script, sizeof script });
+	put_list(sql, "exclude", o->exclude);
+	put_list(sql, "version_columns", o->version_columns);
+	for (const char *const *role = o->grant; role && *role; role++) {
+		buf_put_text(sql,
+			     "GRANT SELECT, DELETE ON treaty_at.change TO ");
+		quote_name(sql, DIALECT_POSTGRES, bytes_of(*role));
+		buf_put_text(sql, ";\n");
+	}
+}
+
+static void print_script(struct cli *c, const struct install_options *o)
+{
+	buf_put_text(
+		&c->out,
+		"-- Installs Treaty's capture. In one transaction, it blocks all writers until the commit.\n");
+	for (const char *p = changed_promises; *p; p++) {
+		buf_put_text(&c->out, p == changed_promises || p[-1] == '\n'
+					      ? "--"
+					      : "");
+		buf_put_text(&c->out,
+			     p > changed_promises && p[-1] == '\n' ? " " : "");
+		buf_put_char(&c->out, *p);
+	}
+	buf_put_char(&c->out, '\n');
+	put_schema(&c->out, o);
+	buf_put_text(
+		&c->out,
+		"SELECT pg_catalog.count(treaty_at.enrol(rel)) FROM treaty_at.coverage();\n"
+		"SELECT treaty_at.switch('on');\n");
+}
+
+/* ---- install ---- */
+
+static int print_result(struct admin *a, const struct install_options *o)
+{
+	struct cli *c = a->cli;
+	struct capture_report report;
+	struct check_report verdicts;
+	struct json j;
+	int rc = capture_report_read(&report, a->db, &c->arena);
+
+	if (rc == OK)
+		rc = capture_report_verdicts(&report, NULL, &c->arena,
+					     &verdicts);
+	if (rc != OK) {
+		complain("capture is installed, but was not checked: %s",
+			 db_error(a->db)->message);
+		return EXIT_FAILED;
+	}
+	if (c->json) {
+		json_init(&j, &c->out);
+		json_object(&j, NULL);
+		capture_report_put_json(&j, &report);
+		json_end(&j);
+		buf_put_char(&c->out, '\n');
+		return EXIT_OK;
+	}
+	capture_report_print(c, &report, &verdicts);
+	if (!o->grant && a->state.mode == CAPTURE_ABSENT)
+		buf_put_text(
+			&c->out,
+			"Only this admin may run phase two. For an agent with another user, run:\n"
+			"  GRANT SELECT, DELETE ON treaty_at.change TO ROLE\n");
+	buf_put_text(&c->out, changed_promises);
+	return EXIT_OK;
+}
+
+static int install(struct admin *a, const struct install_options *o)
+{
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &a->cli->arena.as_mem);
+	put_schema(&sql, o);
+	if (buf_error(&sql) != OK) {
+		complain("out of memory");
+		return EXIT_FAILED;
+	}
+	rc = admin_run(a, buf_text(&sql), "capture was not installed");
+	if (rc == EXIT_OK)
+		rc = admin_run_each(
+			a,
+			"SELECT pg_catalog.format('SELECT treaty_at.enrol(%s)', rel::pg_catalog.oid),"
+			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.coverage()");
+	if (rc == EXIT_OK && !capture_is_in_use(a->state.mode)) {
+		admin_await_agents(a);
+		rc = admin_switch(a, true);
+	}
+	return rc == EXIT_OK ? print_result(a, o) : rc;
+}
+
+int command_at_install(struct cli *c, int argc, char **argv)
+{
+	const char *grant = NULL, *exclude = NULL, *versions = NULL;
+	const char *wait = "30s";
+	struct install_options o = { .allow_publication = false };
+	bool print_sql = false;
+	const struct option options[] = {
+		{ "grant", 0, &grant, NULL },
+		{ "exclude", 0, &exclude, NULL },
+		{ "version-columns", 0, &versions, NULL },
+		{ "allow-publication", 0, NULL, &o.allow_publication },
+		{ "wait", 0, &wait, NULL },
+		{ "sql", 0, NULL, &print_sql },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .lists = "grant exclude version-columns",
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_max = 1,
+			  .anonymous = true };
+	struct admin admin;
+	int rc;
+
+	if (!args_begin(c, "at install", &a, &rc))
+		return rc;
+	if (!args_split(c, grant, &o.grant) ||
+	    !args_split(c, exclude, &o.exclude) ||
+	    !args_split(c, versions, &o.version_columns)) {
+		complain("out of memory");
+		return EXIT_FAILED;
+	}
+	if (print_sql) {
+		print_script(c, &o);
+		return EXIT_OK;
+	}
+	if (a.n_words == 0) {
+		complain("at install needs a DSN, or --sql");
+		return EXIT_USAGE;
+	}
+	rc = admin_open(&admin, c, a.words[0], wait);
+	if (rc == EXIT_OK)
+		rc = install(&admin, &o);
+	db_free(admin.db);
+	return rc;
+}
+
+/* ---- uninstall ---- */
+
+/* DROP SCHEMA … CASCADE would drop such an object, for example a view that calls wait(). */
+static const char refuse_dependents[] =
+	"DO $$\n"
+	"DECLARE\n"
+	"  object text := (SELECT pg_catalog.pg_describe_object(d.classid, d.objid, d.objsubid)\n"
+	"    FROM pg_catalog.pg_depend d, pg_catalog.pg_identify_object(d.refclassid, d.refobjid, 0) used\n"
+	"    WHERE d.deptype = 'n' AND d.objid >= 16384 AND used.schema = 'treaty_at'\n"
+	"      AND d.classid NOT IN ('pg_catalog.pg_trigger'::regclass, 'pg_catalog.pg_event_trigger'::regclass)\n"
+	"      AND (pg_catalog.pg_identify_object(d.classid, d.objid, 0)).schema IS DISTINCT FROM 'treaty_at' LIMIT 1);\n"
+	"BEGIN\n"
+	"  IF object IS NOT NULL THEN\n"
+	"    RAISE '% uses the schema treaty_at; change or drop it first', object USING ERRCODE = '55000';\n"
+	"  END IF;\n"
+	"END $$";
+
+static int uninstall(struct admin *a)
+{
+	int rc = admin_run(a, refuse_dependents, "capture stays");
+
+	if (rc == EXIT_OK && capture_is_in_use(a->state.mode))
+		rc = admin_switch(a, false);
+	if (rc != EXIT_OK)
+		return rc;
+	/* The rollback of a transaction's further branches still looks for the schema. */
+	admin_await_agents(a);
+	rc = admin_run(
+		a,
+		"DROP FUNCTION IF EXISTS treaty_at.on_ddl, treaty_at.on_drop, treaty_at.on_rewrite CASCADE",
+		"the event triggers stay");
+	if (rc == EXIT_OK)
+		rc = admin_run_each(
+			a,
+			"SELECT pg_catalog.string_agg(pg_catalog.format('DROP TRIGGER IF EXISTS %I ON %s', g.tgname, g.tgrelid::regclass), ';'),"
+			" pg_catalog.format('the table %s keeps its triggers', g.tgrelid::regclass)"
+			" FROM pg_catalog.pg_trigger g JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid"
+			" WHERE p.pronamespace = 'treaty_at'::regnamespace AND g.tgconstraint = 0"
+			" AND pg_catalog.pg_has_role((SELECT relowner FROM pg_catalog.pg_class WHERE oid = g.tgrelid), 'USAGE')"
+			" GROUP BY g.tgrelid");
+	return rc == EXIT_OK ? admin_run(a, "DROP SCHEMA treaty_at CASCADE",
+					 "the schema treaty_at stays")
+			     : rc;
+}
+
+int command_at_uninstall(struct cli *c, int argc, char **argv)
+{
+	const char *wait = "10s";
+	const struct option options[] = { { "wait", 0, &wait, NULL } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1,
+			  .anonymous = true };
+	struct admin admin;
+	bool installed;
+	int rc;
+
+	if (!args_begin(c, "at uninstall", &a, &rc))
+		return rc;
+	rc = admin_open(&admin, c, a.words[0], wait);
+	installed = admin.state.mode != CAPTURE_ABSENT;
+	if (rc == EXIT_OK && installed)
+		rc = uninstall(&admin);
+	if (rc == EXIT_OK && c->json)
+		buf_printf(&c->out, "{\"removed\":%s}\n",
+			   installed ? "true" : "false");
+	else if (rc == EXIT_OK)
+		buf_put_text(
+			&c->out,
+			installed
+				? "Capture is removed, and AT mode uses the parser again.\n"
+				: "Capture is not installed in this database.\n");
+	db_free(admin.db);
+	return rc;
+}

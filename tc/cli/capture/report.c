@@ -1,0 +1,248 @@
+#include "tc/cli/capture/report.h"
+
+#include "base/decimal.h"
+#include "tc/cli/say.h"
+#include "tc/cli/table.h"
+
+enum { SCHEMA, NAME, TREATMENT, TABLE_PROBLEM, TABLE_REMEDY };
+enum { FATAL, PROBLEM, REMEDY };
+enum { XID, ROWS, IDLE_MS };
+
+#define HOLDERS_SHOWN 20
+
+/* The treatments that leave a table out on purpose. */
+static const struct omission {
+	const char *code, *what;
+} omissions[] = {
+	{ "excluded", "it is excluded, so its writes stay after a rollback" },
+	{ "extension",
+	  "it belongs to an extension, so a global transaction cannot write it" },
+	{ "foreign",
+	  "it is a foreign table, so a global transaction cannot write it" },
+};
+
+int capture_report_read(struct capture_report *out, struct db *db,
+			struct arena *arena)
+{
+	struct capture_report r = { .in_use = false };
+	int rc = capture_read_state(db, &r.state);
+
+	r.in_use = rc == OK && capture_is_in_use(r.state.mode);
+	if (r.in_use)
+		rc = capture_query(
+			db,
+			"SELECT schema_name, table_name, treatment, problem, remedy FROM treaty_at.coverage()"
+			" WHERE treatment NOT IN ('internal', 'undo log') OR problem IS NOT NULL",
+			NULL, arena, &r.tables);
+	if (r.in_use && rc == OK)
+		rc = capture_query(db, "SELECT * FROM treaty_at.problems()",
+				   NULL, arena, &r.problems);
+	if (r.in_use && rc == OK)
+		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
+				   NULL, arena, &r.holders);
+	if (rc == OK)
+		*out = r;
+	return rc;
+}
+
+/* ---- verdicts ---- */
+
+static bool is_fatal(const struct capture_report *r, size_t i)
+{
+	return bytes_equal(db_value(&r->problems, i, FATAL).data, BYTES("t"));
+}
+
+static bool has_name(const struct capture_report *r, size_t i, const char *name)
+{
+	const struct bytes schema = db_value(&r->tables, i, SCHEMA).data;
+	const struct bytes table = db_value(&r->tables, i, NAME).data;
+
+	return bytes_equal(bytes_of(name), table) ||
+	       (bytes_has_prefix(bytes_of(name), schema) &&
+		name[schema.len] == '.' &&
+		bytes_equal(bytes_of(name + schema.len + 1), table));
+}
+
+static int add_table(const struct capture_report *r, size_t i,
+		     struct arena *arena, struct check_report *out)
+{
+	struct check_reason *why = arena_alloc(arena, sizeof *why);
+	struct check_table *t = &out->tables[out->n_tables++];
+	struct check_verdict v = { CHECK_PROTECTED, NULL };
+
+	if (!why)
+		return E_NOMEM;
+	*why = (struct check_reason){
+		.code = "not_captured",
+		.what = db_value(&r->tables, i, TABLE_PROBLEM).data,
+		.remedy = db_value(&r->tables, i, TABLE_REMEDY).data,
+	};
+	if (why->what.len > 0)
+		v = (struct check_verdict){ CHECK_REFUSED, why };
+	for (size_t k = 0; k < ARRAY_LEN(omissions); k++) {
+		if (!bytes_equal(db_value(&r->tables, i, TREATMENT).data,
+				 bytes_of(omissions[k].code)))
+			continue;
+		why->code = omissions[k].code;
+		why->what = bytes_of(omissions[k].what);
+		v = (struct check_verdict){ CHECK_PARTLY, why };
+	}
+	*t = (struct check_table){
+		.schema = db_value(&r->tables, i, SCHEMA).data,
+		.name = db_value(&r->tables, i, NAME).data,
+		.writes = { v, v, v },
+	};
+	return OK;
+}
+
+static int add_missing(struct check_report *out, struct arena *arena,
+		       struct bytes what, struct bytes remedy)
+{
+	struct check_privilege *p = arena_alloc(arena, sizeof *p);
+
+	if (!p)
+		return E_NOMEM;
+	*p = (struct check_privilege){ out->missing, what, remedy };
+	out->missing = p;
+	return OK;
+}
+
+int capture_report_verdicts(const struct capture_report *r,
+			    const char *const *only, struct arena *arena,
+			    struct check_report *out)
+{
+	int rc = OK;
+
+	*out = (struct check_report){ .tables = arena_array(
+					      arena, r->tables.n_rows + 1,
+					      sizeof *out->tables) };
+	if (!out->tables)
+		return E_NOMEM;
+	for (const char *const *name = only; name && *name; name++) {
+		size_t i = 0;
+
+		while (i < r->tables.n_rows && !has_name(r, i, *name))
+			i++;
+		if (i == r->tables.n_rows) {
+			out->unknown = *name;
+			return E_NOTFOUND;
+		}
+	}
+	for (size_t i = 0; rc == OK && i < r->tables.n_rows; i++) {
+		const char *const *name = only;
+
+		while (name && *name && !has_name(r, i, *name))
+			name++;
+		if (!name || *name)
+			rc = add_table(r, i, arena, out);
+	}
+	if (rc == OK && r->state.refusal[0])
+		rc = add_missing(out, arena, bytes_of(r->state.refusal),
+				 BYTES(""));
+	for (size_t i = 0; rc == OK && i < r->problems.n_rows; i++)
+		if (is_fatal(r, i))
+			rc = add_missing(
+				out, arena,
+				db_value(&r->problems, i, PROBLEM).data,
+				db_value(&r->problems, i, REMEDY).data);
+	return rc;
+}
+
+/* ---- output ---- */
+
+static void print_problem(struct cli *c, struct bytes what, struct bytes remedy)
+{
+	put_safe(&c->out, what);
+	buf_put_text(&c->out, remedy.len ? "\n    fix: " : "");
+	put_safe(&c->out, remedy);
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_holders(struct cli *c, const struct db_result *holders)
+{
+	static const char *const heads[] = { "XID", "ROWS", "LAST WRITE" };
+	struct table t;
+
+	buf_printf(&c->out, "\n%zu %s undecided rows:\n", holders->n_rows,
+		   holders->n_rows == 1 ? "transaction has"
+					: "transactions have");
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	for (size_t i = 0; i < holders->n_rows && i < HOLDERS_SHOWN; i++) {
+		table_cell(&t, db_value(holders, i, XID).data);
+		table_cell(&t, db_value(holders, i, ROWS).data);
+		table_span(&t,
+			   decimal_prefix(db_value(holders, i, IDLE_MS).data));
+	}
+	table_print(&t);
+}
+
+void capture_report_print(struct cli *c, const struct capture_report *r,
+			  const struct check_report *verdicts)
+{
+	size_t covered = 0;
+
+	for (size_t i = 0; i < verdicts->n_tables; i++)
+		covered += !verdicts->tables[i].writes[0].reasons;
+	buf_printf(&c->out,
+		   "Capture (format " CAPTURE_FORMAT
+		   ") covers %zu of %zu tables, and will cover later ones.\n",
+		   covered, verdicts->n_tables);
+	for (size_t i = 0; i < verdicts->n_tables; i++) {
+		const struct check_table *t = &verdicts->tables[i];
+
+		if (!t->writes[0].reasons)
+			continue;
+		buf_put_text(&c->out, "  not covered: ");
+		put_safe(&c->out, t->schema);
+		buf_put_char(&c->out, '.');
+		put_safe(&c->out, t->name);
+		buf_put_text(&c->out, ": ");
+		print_problem(c, t->writes[0].reasons->what,
+			      t->writes[0].reasons->remedy);
+	}
+	for (const struct check_privilege *p = verdicts->missing; p;
+	     p = p->next) {
+		buf_put_text(&c->out, "  problem: ");
+		print_problem(c, p->what, p->remedy);
+	}
+	for (size_t i = 0; i < r->problems.n_rows; i++) {
+		if (is_fatal(r, i))
+			continue;
+		buf_put_text(&c->out, "  warning: ");
+		print_problem(c, db_value(&r->problems, i, PROBLEM).data,
+			      db_value(&r->problems, i, REMEDY).data);
+	}
+	if (r->holders.n_rows > 0)
+		print_holders(c, &r->holders);
+}
+
+void capture_report_put_json(struct json *j, const struct capture_report *r)
+{
+	json_object(j, "capture");
+	json_bool(j, "installed", r->state.mode != CAPTURE_ABSENT);
+	json_bool(j, "in_use", r->in_use);
+	json_array(j, "warnings");
+	for (size_t i = 0; i < r->problems.n_rows; i++) {
+		if (is_fatal(r, i))
+			continue;
+		json_object(j, NULL);
+		json_text(j, "what", db_value(&r->problems, i, PROBLEM).data);
+		json_text(j, "remedy", db_value(&r->problems, i, REMEDY).data);
+		json_end(j);
+	}
+	json_end(j);
+	json_array(j, "undecided");
+	for (size_t i = 0; i < r->holders.n_rows; i++) {
+		json_object(j, NULL);
+		json_text(j, "xid", db_value(&r->holders, i, XID).data);
+		json_number(
+			j, "rows",
+			decimal_prefix(db_value(&r->holders, i, ROWS).data));
+		json_number(
+			j, "idle_ms",
+			decimal_prefix(db_value(&r->holders, i, IDLE_MS).data));
+		json_end(j);
+	}
+	json_end(j);
+	json_end(j);
+}

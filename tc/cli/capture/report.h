@@ -1,0 +1,36 @@
+#ifndef TC_CLI_CAPTURE_REPORT_H
+#define TC_CLI_CAPTURE_REPORT_H
+
+/*
+ * What `treaty at check` and `treaty at install` say about capture: the tables that it
+ * covers, its problems, and the transactions that hold rows.
+ */
+
+#include "base/json.h"
+#include "rm-agent/at/capture/state.h"
+#include "rm-agent/at/check/check.h"
+#include "tc/cli/cli.h"
+
+struct capture_report {
+	struct capture_state state;
+	bool in_use;
+	struct db_result tables, problems, holders; /* empty unless .in_use */
+};
+
+/* *out lives in the arena. Codes as db_exec(). */
+MUST_CHECK int capture_report_read(struct capture_report *out, struct db *db,
+				   struct arena *arena);
+
+/* As at_check(), for a database that uses capture. `only` may be NULL. A table that is left out
+ * on purpose counts as partly protected, and a fatal problem as a missing privilege. */
+MUST_CHECK int capture_report_verdicts(const struct capture_report *r,
+				       const char *const *only,
+				       struct arena *arena,
+				       struct check_report *out);
+
+void capture_report_print(struct cli *c, const struct capture_report *r,
+			  const struct check_report *verdicts);
+/* Adds the member "capture". */
+void capture_report_put_json(struct json *j, const struct capture_report *r);
+
+#endif

@@ -1,0 +1,177 @@
+"""A PostgreSQL server, a treatyd, and databases under capture, each behind its own proxy.
+
+    w = CaptureWorld(*sys.argv[1:5])  # SOURCE TREATYD TREATY TREATY_PROXY
+    db = w.database("CREATE TABLE t (id int PRIMARY KEY)")
+    xid = w.begin()
+    db.joined(xid).sql("INSERT INTO t VALUES (1)")
+    w.finish(xid, "rollback")
+
+The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
+With managed=True the admin is no superuser either, so it cannot set session_replication_role.
+"""
+import itertools
+import os
+import struct
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
+import pg_wire  # noqa: E402
+from fixture import check, check_equal, output, until  # noqa: E402
+from proxy_world import ProxyWorld, with_port  # noqa: E402
+
+__all__ = ["Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "until"]
+
+threads = ThreadPoolExecutor(32)
+
+
+def values_of(body):
+    values, at = [], 2
+    while at < len(body):
+        (size,), at = struct.unpack_from("!i", body, at), at + 4
+        values.append("" if size < 0 else body[at:at + size].decode())
+        at += max(size, 0)
+    return values
+
+
+class Answer:
+    """The rows of a text as psql -At prints them, the last command tag, and the error's fields."""
+
+    def __init__(self, replies):
+        self.rows = "\n".join("|".join(values_of(body)) for kind, body in replies if kind == "D")
+        self.tag = next((body[:-1].decode() for kind, body in reversed(replies) if kind == "C"), None)
+        self.error = next((pg_wire.fields(body) for kind, body in replies if kind == "E"), None)
+        if not replies or replies[-1][0] != "Z":
+            self.error = self.error or {"C": "08006", "M": "the connection is closed"}
+        self.state = self.error and self.error["C"]
+
+
+class Session(pg_wire.Client):
+    def attempt(self, text):
+        self.socket.sendall(pg_wire.query(text))
+        return Answer(self.read())
+
+    def sql(self, text):
+        answer = self.attempt(text)
+        check(text, not answer.error, answer.error)
+        return answer.rows
+
+    def fails(self, text, state, *words):
+        answer = self.attempt(text)
+        check(f"{text} fails with {state} and {words}",
+              answer.state == state and all(word in answer.error["M"] for word in words), answer.error, answer.rows)
+
+    def later(self, text):
+        """A future of the Answer."""
+        return threads.submit(self.attempt, text)
+
+
+class Database:
+    def __init__(self, world, name, admin):
+        self.w, self.name = world, name
+        self.dsn, self.admin_dsn = world.dsn_of("app", name), world.dsn_of(admin, name)
+        self.root = Session(world.dsn_of("treaty", name))
+        self.proxy = None
+
+    def install(self, *options):
+        # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
+        self.root.sql("ALTER ROLE managed SUPERUSER")
+        said = self.w.tc.good("at", "install", self.admin_dsn, "--grant", "app", *options)
+        self.root.sql("ALTER ROLE managed NOSUPERUSER")
+        return said
+
+    def serve(self, *options):
+        self.proxy = self.w.proxy(*options, databases=[self.dsn])
+        self.proxied = with_port(self.dsn, self.proxy.ports["postgresql"])
+
+    def direct(self):
+        return Session(self.dsn)
+
+    def admin(self):
+        return Session(self.admin_dsn)
+
+    def joined(self, xid):
+        session = Session(self.proxied)
+        session.sql(f"SET treaty_xid = '{xid}'")
+        return session
+
+    def dump(self):
+        """The application's schema and rows, without sequences, in an order that ignores row placement."""
+        text = output(self.w.pg_program("pg_dump"), "-N", "treaty_at", "-T", "undo_log*", self.w.dsn_of("treaty", self.name))
+        return sorted(line for line in text.splitlines() if not line.startswith(("SELECT pg_catalog.setval", "\\")))
+
+    def undecided(self):
+        """How many rows capture's own tables have."""
+        return int(self.root.sql("SELECT " + " + ".join(
+            f"(SELECT count(*) FROM treaty_at.{table})" for table in ("change", "claim", "branch", "bypassed", "recheck"))))
+
+    def blocked(self, session, text):
+        """Sends a text that must wait in the guard. Returns the future of its Answer."""
+        sleepers = f"SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = '{self.name}'"
+        before = int(self.root.sql(sleepers))
+        future = session.later(text)
+        until(f"{text} waits", lambda: future.done() or int(self.root.sql(sleepers)) > before)
+        check(f"{text} waits", not future.done(), future.done() and vars(future.result()))
+        return future
+
+    def stop(self):
+        if self.proxy:
+            check_equal("the proxy's exit status", self.proxy.stop(), 0)
+
+
+class CaptureWorld(ProxyWorld):
+    def __init__(self, source, treatyd, treaty, proxy_program):
+        super().__init__(source, treatyd, treaty, proxy_program, kinds=("postgresql",))
+        self.numbers = itertools.count(1)
+        self.root = Session(self.dsn["postgresql"])
+        self.root.sql("CREATE ROLE app LOGIN; CREATE ROLE managed LOGIN IN ROLE app")
+        self.version = int(self.root.sql("SHOW server_version_num")) // 10000
+        self.bin = self.root.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'")
+
+    def pg_program(self, name):
+        return os.path.join(self.bin, name)
+
+    def dsn_of(self, user, name):
+        url = urlsplit(self.dsn["postgresql"])
+        return f"postgresql://{user}@{url.hostname}:{url.port}/{name}"
+
+    def database(self, schema, *options, managed=False, install=True, serve=True):
+        name = f"db{next(self.numbers)}"
+        self.root.sql(f"CREATE DATABASE {name} OWNER app")
+        db = Database(self, name, "managed" if managed else "treaty")
+        db.root.sql("SET ROLE app")
+        db.root.sql(schema)
+        db.root.sql("RESET ROLE")
+        if install:
+            db.root.close()  # the install waits for other sessions to notice it
+            db.root = self.root
+            db.install(*options)
+            db.root = Session(self.dsn_of("treaty", name))
+        if serve:
+            db.serve()
+        return db
+
+    def hangs(self, xid):
+        """Rolls back, and returns the branch that needs an operator."""
+        self.tc.decide(xid, "rollback")
+        until(f"{xid} hangs", lambda: self.tc.status(xid) in ("RollbackFailed", "Rollbacked"))
+        found = self.tc.api("transactions/" + xid)
+        check_equal("its status", found["status"], "RollbackFailed")
+        return next(b for b in found["branches"] if "Unretryable" in b["status"])
+
+    def finish(self, xid, decision):
+        self.tc.decide(xid, decision)
+        until(f"phase two of {xid}", lambda: self.tc.status(xid) in ("Committed", "Rollbacked", "RollbackFailed"))
+        found = self.tc.api("transactions/" + xid)
+        check(f"the {decision} of {xid}", found["status"] == {"commit": "Committed", "rollback": "Rollbacked"}[decision], found)
+
+
+def main(tests):
+    """Runs the functions named test_…, or those that contain a further argument."""
+    w = CaptureWorld(*sys.argv[1:5])
+    for name, test in list(tests.items()):
+        if name.startswith("test_") and (not sys.argv[5:] or any(word in name for word in sys.argv[5:])):
+            print(name, flush=True)
+            test(w)

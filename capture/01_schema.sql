@@ -59,7 +59,7 @@ BEGIN
   );
   CREATE INDEX ON treaty_at.bypassed (xid);
 
-  -- The transactions that an operator has ended here, without the coordinator.
+  -- The transactions that were ended here by an operator, or undone after an unproven failover.
   CREATE TABLE treaty_at.overruled (xid text COLLATE "C" PRIMARY KEY, kept boolean NOT NULL);
 
   -- Carries a check to the end of its transaction; see treaty_at.on_recheck().

@@ -16,14 +16,6 @@ BEGIN
     IS DISTINCT FROM 'committed';
 END $$;
 
-CREATE OR REPLACE FUNCTION treaty_at.raise_conflict(holder text, rel regclass, why text, code text DEFAULT '40001')
-RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-  -- Agents read the holder from the detail.
-  RAISE 'a row of % is locked by the global transaction %, %', rel, holder, why
-    USING ERRCODE = code, DETAIL = 'Holder: ' || holder;
-END $$;
-
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder, or the holder rolls back.
 CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void
@@ -37,6 +29,8 @@ DECLARE
   pause float := 0.001;
   rolls_back boolean;
   blocked boolean;
+  timed_out boolean;
+  why text;
 BEGIN
   WHILE coalesce((SELECT treaty_at.is_live(c.xmax) FROM treaty_at.change c WHERE c.xid = holder LIMIT 1), false) LOOP
     WITH RECURSIVE session AS (
@@ -49,23 +43,22 @@ BEGIN
     )
     SELECT EXISTS (SELECT FROM session WHERE classid = 7091), EXISTS (SELECT FROM blocker WHERE pid = pg_backend_pid())
     INTO rolls_back, blocked;
-    IF rolls_back THEN
-      PERFORM treaty_at.raise_conflict(holder, rel, 'which is rolling back; roll back and try again');
-    ELSIF blocked THEN
-      PERFORM treaty_at.raise_conflict(holder, rel, 'which in turn waits for this session; roll back and try again');
-    ELSIF clock_timestamp() > started + lock_timeout THEN
-      PERFORM treaty_at.raise_conflict(holder, rel, 'and lock_timeout has passed; roll back and try again', '55P03');
-    ELSIF clock_timestamp() > deadline THEN
-      PERFORM treaty_at.raise_conflict(holder, rel,
-        'which did not end in time; roll back and try again, or see "treaty tx show ' || holder || '"'
-        || CASE me WHEN '' THEN '. A cancel handler or outside write of that same transaction can never have the row'
-                   ELSE '' END);
-    -- A cycle across databases is invisible here. Each one has an older transaction that waits
-    -- for a younger one, so that wait is short.
-    ELSIF me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder)
-          AND clock_timestamp() > started + interval '1s' THEN
-      PERFORM treaty_at.raise_conflict(holder, rel,
-        'which began later and may be waiting for this one in another database; roll back and try again');
+    timed_out := clock_timestamp() > started + lock_timeout;
+    why := CASE
+      WHEN rolls_back THEN 'which is rolling back'
+      WHEN blocked THEN 'which in turn waits for this session'
+      WHEN timed_out THEN 'and lock_timeout has passed'
+      WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"%s)', holder,
+        CASE me WHEN '' THEN '; its own cancel handlers and outside writes can never have the row' END)
+      -- A cycle across databases is invisible here. Each one has an older transaction that waits
+      -- for a younger one, so that wait is short.
+      WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND clock_timestamp() > started + interval '1s'
+        THEN 'which began later and may be waiting for this one in another database'
+    END;
+    IF why IS NOT NULL THEN
+      -- Agents read the holder from the detail.
+      RAISE 'a row of % is locked by the global transaction %, %; roll back and try again', rel, holder, why
+        USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder;
     END IF;
     PERFORM pg_sleep(pause);
     pause := least(pause * 2, 0.02);

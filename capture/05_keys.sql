@@ -35,12 +35,12 @@ DECLARE
   type regtype;
   hash bigint;
 BEGIN
-  EXECUTE format('SELECT pg_typeof(%1$s), hash_record_extended(ROW(%1$s), 0) FROM (SELECT (NULL::%2$s).*) %3$s', value, rel, side)
-    INTO type, hash;
+  EXECUTE format('SELECT pg_typeof(v), hash_record_extended(ROW(v), 0)'
+                 ' FROM (SELECT (SELECT %s FROM (SELECT (NULL::%s).* LIMIT 0) %s) AS v) typed_null', value, rel, side) INTO type, hash;
   -- The hash of an enum is that of an oid, which a dump does not keep.
   RETURN CASE WHEN (SELECT typtype FROM pg_type WHERE oid = treaty_at.base_type(type)) = 'e'
               THEN format('format(''%%s'', %s)', value) ELSE value END;
-EXCEPTION WHEN undefined_function OR data_exception THEN
+EXCEPTION WHEN undefined_function THEN
   RETURN fallback;
 END $$;
 
@@ -81,31 +81,32 @@ DECLARE
   i pg_index := (SELECT x FROM pg_index x WHERE x.indexrelid = index);
   operators oid[] := (SELECT conexclop FROM pg_constraint WHERE conindid = index AND contype <> 'f');
   safe boolean := treaty_at.is_safe_to_evaluate(index);
-  source text := format('FROM (SELECT %s.*) %I', side, (SELECT relname FROM pg_class WHERE oid = i.indrelid));
+  evaluates boolean := safe AND num_nonnulls(i.indexprs, i.indpred) > 0;
+  alias text := CASE WHEN evaluates THEN (SELECT quote_ident(relname) FROM pg_class WHERE oid = i.indrelid) ELSE side END;
   conditions text[] := '{true}';
   hashed text[] := '{}';
   names text := '';
   value text;
 BEGIN
-  IF i.indpred IS NOT NULL AND safe THEN
-    conditions := conditions || format('(SELECT %s %s)', pg_get_expr(i.indpred, i.indrelid), source);
-  END IF;
   FOR k IN 1..i.indnkeyatts LOOP
     value := pg_get_indexdef(index, k, false);
     names := names || value || ',';
     CONTINUE WHEN i.indkey[k - 1] = 0 AND NOT safe;
-    value := CASE i.indkey[k - 1] WHEN 0 THEN format('(SELECT %s %s)', value, source) ELSE side || '.' || value END;
+    value := CASE i.indkey[k - 1] WHEN 0 THEN '(' || value || ')' ELSE alias || '.' || value END;
     IF NOT coalesce((to_jsonb(i) ->> 'indnullsnotdistinct')::boolean, false) THEN
       conditions := conditions || format('num_nulls(%s) = 0', value);
     END IF;
     CONTINUE WHEN (SELECT oprname <> '=' FROM pg_operator WHERE oid = operators[k])
       OR (SELECT NOT opcdefault AND opcnamespace <> 'pg_catalog'::regnamespace FROM pg_opclass WHERE oid = i.indclass[k - 1]);
     value := value || CASE i.indcollation[k - 1] WHEN 0 THEN '' ELSE ' COLLATE ' || i.indcollation[k - 1]::regcollation END;
-    hashed := hashed || treaty_at.hashable_sql(i.indrelid, side, value, format('treaty_at.image(ROW(%s))', value));
+    hashed := hashed || treaty_at.hashable_sql(i.indrelid, alias, value, format('treaty_at.image(ROW(%s))', value));
   END LOOP;
-  -- The predicate comes first, because it may keep an expression from failing.
-  RETURN format('CASE WHEN %s THEN %s END', array_to_string(conditions, ' AND '),
-                treaty_at.lock_sql('freed', i.indrelid, names, hashed, true));
+  value := format('CASE WHEN %s THEN %s END', array_to_string(conditions, ' AND '),
+                  treaty_at.lock_sql('freed', i.indrelid, names, hashed, true));
+  -- An expression may fail for rows outside the predicate. OFFSET keeps the planner from evaluating it.
+  RETURN CASE WHEN evaluates THEN format('(SELECT %s FROM (SELECT %s.* OFFSET 0) %s WHERE %s)', value, side, alias,
+                                         coalesce(pg_get_expr(i.indpred, i.indrelid), 'true'))
+         ELSE value END;
 END $$;
 
 -- The referenced value of a foreign key. Both ends get the same lock.
@@ -116,7 +117,8 @@ RETURNS text LANGUAGE sql AS $$
              array_agg(treaty_at.hashable_sql(CASE WHEN of_parent THEN fk.confrelid ELSE fk.conrelid END, side,
                                               collated, format('treaty_at.image(ROW(%s))', value))
                        ORDER BY p.attname) FILTER (WHERE comparable),
-             purpose = 'lost child'))
+             -- The server's own check sees a parent that is newer than the snapshot only if it is partitioned.
+             purpose = 'lost child' OR pg_partition_root(fk.confrelid) IS NOT NULL))
   FROM unnest(fk.conkey, fk.confkey, fk.conpfeqop) k (child, parent, operator)
   JOIN pg_catalog.pg_attribute c ON c.attrelid = fk.conrelid AND c.attnum = k.child
   JOIN pg_catalog.pg_attribute p ON p.attrelid = fk.confrelid AND p.attnum = k.parent

@@ -33,18 +33,44 @@ BEGIN
   RETURN QUERY SELECT * FROM unnest(treaty_at.steps_of(me));
 END $$;
 
--- Gives some steps other targets, which may have any spelling. `columns` makes one from the row
--- as the target (t) and the table (f) have it.
-CREATE OR REPLACE FUNCTION treaty_at.retarget(rel regclass, steps treaty_at.step[], count_on boolean)
-RETURNS TABLE (n int, image text) LANGUAGE sql AS $$
-  SELECT r.n, r.image FROM treaty_at.as_owner(rel, format(
-    'SELECT s.n, NULL::tid, treaty_at.image(%2$s) FROM (SELECT n, target::%1$s AS t, found::%1$s AS f'
-    ' FROM pg_catalog.unnest($1) OFFSET 0) s, LATERAL (SELECT %3$s) r', rel, treaty_at.row_sql(rel, 'r'),
-    (SELECT string_agg(format(CASE WHEN count_on AND treaty_at.is_listed('version_columns', rel, '.' || attname)
-                                        AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
-                                   THEN '((s.f).%1$I + 1)::%2$s AS %1$I' ELSE '(s.t).%1$I' END,
-                              attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attnum)
-     FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped)), steps) r
+-- The targets of some steps as a trigger would record them, whatever their spelling. With
+-- `count_on`, each version column gets the table's value plus one.
+CREATE OR REPLACE FUNCTION treaty_at.spell(steps treaty_at.step[], count_on boolean)
+RETURNS TABLE (n int, key text, image text) LANGUAGE sql AS $$
+  SELECT spelled.*
+  FROM (SELECT rel, array_agg(s) AS own FROM pg_catalog.unnest(steps) s WHERE target IS NOT NULL GROUP BY rel) t,
+  LATERAL (SELECT string_agg(format(CASE WHEN count_on AND treaty_at.is_listed('version_columns', rel, '.' || attname)
+                                              AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
+                                         THEN '((s.f).%1$I + 1)::%2$s AS %1$I' ELSE '(s.t).%1$I' END,
+                                    attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attnum) AS columns
+           FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped) a,
+  pg_catalog.format('FROM (SELECT n, target::%1$s AS t, found::%1$s AS f FROM pg_catalog.unnest($1) OFFSET 0) s,'
+                    ' LATERAL (SELECT %2$s) r', rel, columns) source,
+  LATERAL (SELECT k.n, nullif(k.image, '()'), r.image
+           FROM treaty_at.as_owner(rel, format('SELECT s.n, NULL::tid, treaty_at.image(ROW(%s)) %s',
+                                               treaty_at.list_sql('r', treaty_at.key_columns(rel)), source), own) k
+           JOIN treaty_at.as_owner(rel, format('SELECT s.n, NULL::tid, treaty_at.image(%s) %s',
+                                               treaty_at.row_sql(rel, 'r'), source), own) r ON r.n = k.n) spelled
+$$;
+
+-- Turns located steps into those that start from the rows as they are. A dirty step gets the
+-- operator's target. A row that is undone gets its next version.
+CREATE OR REPLACE FUNCTION treaty_at.retarget(steps treaty_at.step[], resolved int[], targets text[])
+RETURNS treaty_at.step[] LANGUAGE sql AS $$
+  WITH chosen AS (
+    SELECT * FROM treaty_at.spell(ARRAY(
+      SELECT ROW(n, rel, NULL, NULL, r.target, NULL, NULL, NULL, s.found, false)::treaty_at.step
+      FROM pg_catalog.unnest(steps) s JOIN unnest(resolved, targets) r (n, target) USING (n) WHERE dirty), false)
+  ), counted AS (
+    SELECT * FROM treaty_at.spell(ARRAY(
+      SELECT s FROM pg_catalog.unnest(steps) s LEFT JOIN chosen USING (n)
+      WHERE s.found IS NOT NULL AND (NOT dirty OR chosen.image = s.target)), true)
+  )
+  SELECT ARRAY(
+    SELECT ROW(n, rel, changed, coalesce(counted.key, chosen.key, target_key),
+               coalesce(counted.image, CASE WHEN dirty THEN chosen.image ELSE target END),
+               coalesce(expected_key, target_key), s.found, place, NULL, false)::treaty_at.step
+    FROM pg_catalog.unnest(steps) s LEFT JOIN chosen USING (n) LEFT JOIN counted USING (n))
 $$;
 
 -- Rolls the transaction back, and returns no row. If a row is dirty, it writes nothing and returns
@@ -55,17 +81,14 @@ RETURNS SETOF treaty_at.step
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   steps treaty_at.step[];
-  tables regclass[];
   as_replica boolean;
   resume text;
 BEGIN
   PERFORM treaty_at.begin_phase_two(me, false), treaty_at.set_internal(true);
   steps := treaty_at.steps_of(me);
-  tables := ARRAY(SELECT DISTINCT rel FROM unnest(steps) ORDER BY 1);
-  resume := treaty_at.open_tables(tables);
-  as_replica := cardinality(resolved) = 0 AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me)
-                AND treaty_at.enter_replica_role(tables);
-  resume := treaty_at.silence(tables, as_replica) || resume;
+  SELECT * INTO as_replica, resume FROM treaty_at.prepare_tables(
+    ARRAY(SELECT DISTINCT rel FROM unnest(steps) ORDER BY 1),
+    cardinality(resolved) = 0 AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me));
 
   steps := ARRAY(
     WITH mark AS MATERIALIZED (SELECT rel, key FROM treaty_at.bypassed WHERE xid = me AND key IS NOT NULL)
@@ -80,19 +103,7 @@ BEGIN
   END IF;
 
   IF cardinality(resolved) > 0 OR treaty_at.settings() -> 'version_columns' <> '[]' THEN
-    steps := treaty_at.locate(treaty_at.net(ARRAY(
-      WITH chosen AS (
-        SELECT ROW(s.n, rel, changed, CASE WHEN r.n IS NULL OR r.target = s.target THEN target_key ELSE coalesce(expected_key, target_key) END,
-                   CASE WHEN r.n IS NULL THEN s.target ELSE r.target END,
-                   coalesce(expected_key, target_key), s.found, place, s.found, false)::treaty_at.step AS step,
-               r.n IS NULL OR r.target = s.target AS is_undone
-        FROM unnest(steps) s LEFT JOIN unnest(resolved, targets) r (n, target) ON r.n = s.n AND s.dirty
-      ), spelled AS (
-        SELECT r.* FROM (SELECT (step).rel, is_undone AND (step).found IS NOT NULL AS count_on, array_agg(step) AS own
-                         FROM chosen WHERE (step).target IS NOT NULL GROUP BY 1, 2) t, treaty_at.retarget(t.rel, t.own, t.count_on) r
-      )
-      SELECT ROW(s.n, s.rel, s.changed, s.target_key, spelled.image, s.expected_key, s.expected, s.place, NULL, false)::treaty_at.step
-      FROM chosen, LATERAL (SELECT (step).*) s LEFT JOIN spelled USING (n))));
+    steps := treaty_at.locate(treaty_at.net(treaty_at.retarget(steps, resolved, targets)));
   END IF;
 
   resume := treaty_at.lift_unvalidated(steps, as_replica) || resume;
@@ -121,6 +132,16 @@ BEGIN
   END IF;
   INSERT INTO treaty_at.overruled VALUES (me, keep) ON CONFLICT DO NOTHING;
   RETURN 0;
+END $$;
+
+-- Whether this server has, or had, rows of the transaction. After a failover that is the only
+-- evidence that an undo here counts, so it must outlive the rows for the other branches.
+CREATE OR REPLACE FUNCTION treaty_at.witness(me text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  PERFORM treaty_at.begin_phase_two(me, false);
+  INSERT INTO treaty_at.overruled SELECT me, false FROM treaty_at.change WHERE xid = me LIMIT 1 ON CONFLICT DO NOTHING;
+  RETURN EXISTS (SELECT FROM treaty_at.overruled WHERE xid = me);
 END $$;
 
 -- The transactions that hold locks. `sealed` is false if one joined and committed without an

@@ -60,6 +60,10 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   SELECT true, 'the event triggers of capture are missing or disabled, so global transactions cannot write',
          'run "treaty at install" again' WHERE NOT treaty_at.watches_ddl()
   UNION ALL
+  SELECT true, 'a restore has left out the privileges of treaty_at, or changed its trigger', 'run "treaty at install" again'
+  WHERE NOT has_schema_privilege('public', 'treaty_at', 'USAGE')
+     OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A')
+  UNION ALL
   SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers, which fail without those tables', pubname),
          'publish the application''s tables or schemas instead of ALL TABLES' FROM pg_publication WHERE puballtables
   UNION ALL
@@ -88,7 +92,6 @@ BEGIN
   IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass) THEN
     CREATE CONSTRAINT TRIGGER recheck AFTER INSERT ON treaty_at.recheck DEFERRABLE INITIALLY DEFERRED
       FOR EACH ROW EXECUTE FUNCTION treaty_at.on_recheck();
-    ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
     -- Default privileges may have opened the new tables.
     FOR item IN SELECT DISTINCT c.oid::regclass AS rel, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
                 FROM pg_class c, aclexplode(c.relacl) a WHERE c.relnamespace = 'treaty_at'::regnamespace AND a.grantee <> c.relowner LOOP
@@ -99,12 +102,17 @@ BEGIN
       EXECUTE format('REVOKE ALL ON SCHEMA treaty_at FROM %s', item.role);
     END LOOP;
   END IF;
-  PERFORM treaty_at.make_private(oid) FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^(capture|run_as)_';
+  -- A restore can disable this trigger for a while, or leave out all privileges.
+  IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
+    ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
+  END IF;
+  PERFORM treaty_at.make_private(oid) FROM pg_proc
+  WHERE pronamespace = 'treaty_at'::regnamespace AND (proname !~ '^(capture|run_as)_' OR proacl IS NULL);
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.join, treaty_at.seal, treaty_at.wait, treaty_at.image,
-    treaty_at.release, treaty_at.undo, treaty_at.overrule,
+    treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems TO PUBLIC;
 
   FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite')) e (name, event) LOOP

@@ -257,14 +257,16 @@ static const struct {
 	  "confirmation and its locks are released, so repair the data first.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
-	{ "tx delete", "usage: treaty tx delete XID [OPTION …]\n"
-		       "       treaty tx delete --all-matching [OPTION …]\n"
-		       "\n"
-		       "Delete a hung or paused transaction. Its locks are "
-		       "released, and its\n"
-		       "participants are not notified.\n"
-		       "\n" ORDER_HELP MANY_HELP "\n"
-		       "The participants keep whatever they hold.\n" },
+	{ "tx delete",
+	  "usage: treaty tx delete XID [OPTION …]\n"
+	  "       treaty tx delete --all-matching [OPTION …]\n"
+	  "\n"
+	  "Delete a hung or paused transaction. Its locks are "
+	  "released, and its\n"
+	  "participants are not notified.\n"
+	  "\n" ORDER_HELP MANY_HELP "\n"
+	  "The participants keep whatever they hold. Only rows under capture still\n"
+	  "follow the decision, when an agent finds them.\n" },
 	{ "tx resolve",
 	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "\n"
@@ -1017,7 +1019,7 @@ static const struct {
 	  "active transactions by status and age.\n"
 	  "\n"
 	  "Latencies are p50, p95 and p99 since startup. The output also lists orphaned\n"
-	  "branches, which are prepared and whose outcome is unknown.\n" },
+	  "branches: prepared XA branches and captured rows whose outcome is unknown.\n" },
 	{ "incidents",
 	  "usage: treaty incidents\n"
 	  "\n"

@@ -68,11 +68,8 @@ bool parse_span(const char *text, uint64_t *ms)
 	static const struct {
 		const char *name;
 		uint64_t ms;
-	} units[] = { { "ms", 1 },
-		      { "s", 1000 },
-		      { "m", 60000 },
-		      { "h", 3600000 },
-		      { "d", 86400000 } };
+	} units[] = { { "ms", 1 },      { "s", 1000 },    { "m", 60000 },
+		      { "min", 60000 }, { "h", 3600000 }, { "d", 86400000 } };
 	size_t digits = strspn(text, "0123456789");
 
 	*ms = 0;
@@ -84,7 +81,7 @@ bool parse_span(const char *text, uint64_t *ms)
 		if (strcmp(text + digits, units[i].name) != 0)
 			continue;
 		*ms *= units[i].ms;
-		return *ms <= 365 * units[4].ms;
+		return *ms <= 365 * units[ARRAY_LEN(units) - 1].ms;
 	}
 	return false;
 }

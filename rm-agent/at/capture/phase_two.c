@@ -67,8 +67,7 @@ static int check_origin(struct undoing *u)
 	if (u->standing.succession != SUCCESSION_PROVEN) {
 		if (state.mode != CAPTURE_ABSENT)
 			rc = capture_query(
-				u->db,
-				"SELECT 1 FROM treaty_at.holders() WHERE xid = $1",
+				u->db, "SELECT 1 WHERE treaty_at.witness($1)",
 				u->command->xid, &u->arena, &rows);
 		if (rc != OK)
 			return undoing_retry(u, rc, "reading the undo rows");

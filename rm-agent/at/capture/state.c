@@ -58,13 +58,17 @@ int capture_read_state(struct db *db, struct capture_state *out)
 	if (db_dialect(db) == DIALECT_POSTGRES)
 		rc = capture_query(
 			db,
-			"SELECT 1 FROM pg_catalog.pg_namespace n, pg_catalog.pg_proc p"
+			"SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE') FROM pg_catalog.pg_namespace n, pg_catalog.pg_proc p"
 			" WHERE n.nspname = 'treaty_at' AND p.pronamespace = n.oid AND p.proname = 'state'",
 			NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
 		rc = capture_query(
 			db,
-			"SELECT format, mode, id, missing_grant FROM treaty_at.state()",
+			bytes_equal(db_value(&r, 0, 0).data, BYTES("t"))
+				? "SELECT format, mode, id, missing_grant FROM treaty_at.state()"
+				/* A dump without privileges was restored. */
+				: "SELECT '" CAPTURE_FORMAT
+				  "', 'on', '', 'treaty at install DSN --grant ' || current_user",
 			NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
 		take_state(&r, &state);

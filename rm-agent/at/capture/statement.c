@@ -229,6 +229,8 @@ static int run_among(struct treaty_at *at, struct at_run *run,
 	int rc;
 
 	run->plain = true;
+	/* Nothing here would notice DDL that outdates a prepared statement's types. */
+	run->keep = false;
 	run->ahead = a->n + a->n_behind > 0 ? a : NULL;
 	rc = run->run(run, may_hide_more(st) ? run->sql : BYTES(""), false,
 		      &at->call_arena, &done);

@@ -28,16 +28,20 @@ int capture_report_read(struct capture_report *out, struct db *db,
 	int rc = capture_read_state(db, &r.state);
 
 	r.in_use = rc == OK && capture_is_in_use(r.state.mode);
-	if (r.in_use)
-		rc = capture_query(
-			db,
-			"SELECT schema_name, table_name, treatment, problem, remedy FROM treaty_at.coverage()"
-			" WHERE treatment NOT IN ('internal', 'undo log') OR problem IS NOT NULL",
-			NULL, arena, &r.tables);
-	if (r.in_use && rc == OK)
+	/* Without access to the schema there is no id, and only the refusal to report. */
+	if (!r.in_use || !r.state.id[0]) {
+		*out = r;
+		return rc;
+	}
+	rc = capture_query(
+		db,
+		"SELECT schema_name, table_name, treatment, problem, remedy FROM treaty_at.coverage()"
+		" WHERE treatment NOT IN ('internal', 'undo log') OR problem IS NOT NULL",
+		NULL, arena, &r.tables);
+	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.problems()",
 				   NULL, arena, &r.problems);
-	if (r.in_use && rc == OK)
+	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
 				   NULL, arena, &r.holders);
 	if (rc == OK)

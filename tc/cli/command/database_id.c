@@ -83,7 +83,7 @@ static int release_copied_locks(struct db *db, uint64_t since_ms,
 	else if (rc == OK)
 		rc = capture_query(
 			db,
-			"SELECT pg_catalog.count(treaty_at.release(xid)) FROM treaty_at.holders()",
+			"SELECT pg_catalog.count(treaty_at.overrule(xid, true, false)) FROM treaty_at.holders()",
 			NULL, arena, &r);
 	return rc;
 }

@@ -12,3 +12,7 @@ function(capture_script name label)
 endfunction()
 
 capture_script(routes live)
+capture_script(admin live)
+capture_script(guard long)
+# On the newest server too. The label mysql is the suite that installs it.
+capture_script(routes mysql AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
-from fixture import check, check_equal, output, until  # noqa: E402
+from fixture import check, check_equal, fetch, output, until  # noqa: E402
 from proxy_world import ProxyWorld, with_port  # noqa: E402
 
 __all__ = ["Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "until"]
@@ -152,6 +152,11 @@ class CaptureWorld(ProxyWorld):
         if serve:
             db.serve()
         return db
+
+    def request(self, path, body=None):
+        """The text of the response, whatever its status."""
+        with open(os.path.join(self.tc.data, "token"), encoding="ascii") as token:
+            return fetch(f"http://127.0.0.1:{self.tc.http}{path}", body, {"Authorization": "Bearer " + token.read().strip()}, raw=True)[1]
 
     def hangs(self, xid):
         """Rolls back, and returns the branch that needs an operator."""

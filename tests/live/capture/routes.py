@@ -83,6 +83,10 @@ CASES = {
         ["DO $$ BEGIN FOR i IN REVERSE 60..1 LOOP UPDATE t SET pos = pos + 1 WHERE id = i; END LOOP; END $$",
          "UPDATE t SET pos = 0 WHERE id = 1", "UPDATE t SET pos = 2 WHERE id = 2",
          "UPDATE t SET pos = 3 WHERE id = 1"]),
+    "an index expression that fails outside its predicate": ("""
+        CREATE TABLE t (kind text, data jsonb); CREATE UNIQUE INDEX ON t (((data ->> 'n')::int)) WHERE kind = 'number';
+        INSERT INTO t VALUES ('word', '{"n": "one"}')""",
+        ["""INSERT INTO t VALUES ('word', '{"n": "two"}'), ('number', '{"n": 2}')""", "DELETE FROM t WHERE data ->> 'n' = 'one'"]),
     "deferrable keys": ("""
         CREATE TABLE t (id int PRIMARY KEY DEFERRABLE, pos int UNIQUE DEFERRABLE INITIALLY DEFERRED);
         INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)""", ["UPDATE t SET id = 4 - id", "UPDATE t SET pos = pos % 3 + 1"]),

@@ -1,0 +1,224 @@
+#!/usr/bin/env python3
+"""What admins and operators meet: rights, coverage, the bypass, dirty rows and their repair.
+
+usage: admin.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
+"""
+import json
+import os
+
+from capture_world import Session, check, check_equal, main, until
+
+ACCOUNT = """
+CREATE TABLE account (id int PRIMARY KEY, balance numeric(9, 2), name text UNIQUE, twice numeric GENERATED ALWAYS AS (2 * balance) STORED);
+CREATE TABLE card (id int PRIMARY KEY, account int REFERENCES account ON DELETE CASCADE); CREATE TABLE log (n int, note text);
+"""
+ROWS = "TRUNCATE account, card, log; INSERT INTO account VALUES (1, 100, 'a \"b\", \\c'), (2, 100, 'two'); INSERT INTO log VALUES (1, 'x')"
+DEBIT = "UPDATE account SET balance = balance - 30 WHERE id = 1; UPDATE account SET balance = balance + 30 WHERE id = 2"
+
+
+def report(w, dsn, status=0):
+    done = w.tc.treaty("at", "check", dsn, "--json")
+    check_equal("the exit status of at check: " + done.stdout + done.stderr, done.returncode, status)
+    return json.loads(done.stdout)
+
+
+def make_dirty(w, db, held, past_the_guard):
+    db.root.sql(ROWS)
+    xid = w.begin()
+    db.joined(xid).sql(held)
+    db.admin().sql("SET treaty.bypass = on; " + past_the_guard)
+    return xid, w.hangs(xid)
+
+
+def resolve(w, xid, branch, *how):
+    w.tc.good("tx", "resolve", xid, branch["id"], *how, "--yes", "--reason", "test")
+    w.finish(xid, "rollback")
+
+
+def test_a_row_changed_past_the_guard_is_repaired_with_the_usual_commands(w):
+    values = os.path.join(w.folder, "values.json")
+    with open(values, "w", encoding="utf-8") as f:
+        json.dump({"rows": [{"table": "public.account", "key": {"id": "1"}, "choice": "values", "values": {"balance": "7.5"}}]}, f)
+    for managed in (False, True):
+        db = w.database(ACCOUNT, managed=managed)
+        for how, balance in ((["--use-undo"], "100.00"), (["--keep-current"], "75.00"), (["--give-back"], "105.00"), (["--values", values], "7.50")):
+            xid, branch = make_dirty(w, db, DEBIT, "UPDATE account SET balance = balance + 5 WHERE id = 1")
+            check_equal("nothing is undone", db.root.sql("SELECT balance FROM account ORDER BY id"), "75.00\n130.00")
+            shown = w.tc.good("tx", "show", xid, "--undo", db.dsn)
+            check("the difference and the images", all(word in shown for word in ("public.account", "100.00", "70.00", "75.00", "130.00")), shown)
+            resolve(w, xid, branch, *how)
+            check_equal(str(how), db.root.sql("SELECT balance, name, twice = 2 * balance FROM account ORDER BY id"),
+                        f'{balance}|a "b", \\c|t\n100.00|two|t')
+        for held, past, how, query, expected in (
+                (DEBIT, "DELETE FROM account WHERE id = 1", "--use-undo", "SELECT sum(balance) FROM account", "200.00"),
+                (DEBIT, "UPDATE account SET balance = 100 WHERE id = 1", "--keep-current", "SELECT sum(balance) FROM account", "200.00"),
+                (DEBIT, "TRUNCATE account CASCADE", "--keep-current", "SELECT count(*) FROM account", "0"),
+                ("DELETE FROM account WHERE id = 1", "INSERT INTO account VALUES (1, 5)", "--use-undo", "SELECT sum(balance) FROM account", "200.00"),
+                ("DELETE FROM account WHERE id = 2", "INSERT INTO account VALUES (3, 5, 'two')", "--keep-current", "SELECT sum(id) FROM account", "4"),
+                ("INSERT INTO account VALUES (3)", "INSERT INTO card VALUES (1, 3)", "--keep-current", "SELECT account FROM card", "3"),
+                ("UPDATE account SET id = 5 WHERE id = 1", "UPDATE account SET balance = 1 WHERE id = 5", "--use-undo",
+                 "SELECT sum(id), sum(balance) FROM account", "3|200.00"),
+                ("UPDATE log SET n = 2", "UPDATE log SET note = 'y'", "--keep-current", "SELECT * FROM log", "2|y")):
+            resolve(w, *make_dirty(w, db, held, past), how)
+            check_equal(f"{past} after {held}", db.root.sql(query), expected)
+
+        # The undo must not take along a row that refers to the branch's.
+        xid, branch = make_dirty(w, db, "INSERT INTO account VALUES (3)", "INSERT INTO card VALUES (1, 3)")
+        w.tc.treaty("tx", "resolve", xid, branch["id"], "--use-undo", "--yes", "--reason", "test")
+        until("it names the obstacle", lambda xid=xid: "card_account_fkey" in json.dumps(w.tc.api("transactions/" + xid)))
+        db.root.sql("DELETE FROM card")
+        w.tc.good("tx", "retry", xid, "--yes", "--reason", "test")
+        until("the rollback ends", lambda xid=xid: w.tc.status(xid) == "Rollbacked")
+
+        # The transaction writes the row again after the bypass.
+        db.root.sql(ROWS)
+        xid = w.begin()
+        db.joined(xid).sql(DEBIT)
+        db.admin().sql("SET treaty.bypass = on; UPDATE account SET balance = 1 WHERE id = 1")
+        db.joined(xid).sql(DEBIT)
+        resolve(w, xid, w.hangs(xid), "--use-undo")
+        check_equal("the balances", db.root.sql("SELECT balance FROM account ORDER BY id"), "100.00\n100.00")
+        check_equal("what capture has left", db.undecided(), 0)
+        db.stop()
+
+
+def test_a_rollback_that_locks_tables_does_not_deadlock_with_their_writers(w):
+    db = w.database("""CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (LIKE a INCLUDING ALL);
+        INSERT INTO a VALUES (1, 0), (2, 0); INSERT INTO b TABLE a;
+        CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER f AFTER UPDATE ON a FOR EACH ROW EXECUTE FUNCTION f();
+        CREATE TRIGGER f AFTER UPDATE ON b FOR EACH ROW EXECUTE FUNCTION f()""", managed=True)
+    xid = w.begin()
+    db.joined(xid).sql("UPDATE a SET n = 1 WHERE id = 1; UPDATE b SET n = 1 WHERE id = 1")
+    writer = db.direct()
+    writer.sql("BEGIN; UPDATE b SET n = 2 WHERE id = 2")
+    w.tc.decide(xid, "rollback")
+    until("the rollback waits for a table", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") != "0")
+    writer.sql("UPDATE a SET n = 2 WHERE id = 2; COMMIT")
+    w.finish(xid, "rollback")
+    check_equal("the rows", db.root.sql("SELECT a.n, b.n FROM a JOIN b USING (id) ORDER BY id"), "0|0\n2|2")
+    db.stop()
+    check_equal("deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0")
+
+
+def test_operators_see_who_holds_which_rows(w):
+    db = w.database(ACCOUNT + ROWS)
+    xid = w.begin()
+    db.joined(xid).sql(DEBIT)
+    locks = w.tc.good("lock", "list")
+    check("the rows", all(word in locks for word in (xid, "public.account(1)", "public.account(2)")), locks)
+    shown = w.tc.good("tx", "show", xid)
+    check("the SQL summary", "UPDATE account" in shown, shown)
+    check_equal("at check", [(u["xid"], u["rows"]) for u in report(w, db.dsn)["capture"]["undecided"]], [(xid, 2)])
+    w.finish(xid, "commit")
+    db.stop()
+
+
+def test_only_granted_roles_read_images_and_run_phase_two(w):
+    w.root.sql("CREATE ROLE web LOGIN")
+    db = w.database(ACCOUNT + ROWS + "; GRANT ALL ON account TO web; GRANT CREATE ON SCHEMA public TO web", install=False, serve=False)
+    db.root.sql("ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web; ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO web;"
+                "ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO web")
+    db.install()
+    db.dsn = w.dsn_of("web", db.name)
+    db.serve()
+    grant = "GRANT SELECT, DELETE ON treaty_at.change TO web"
+    xid = w.begin()
+    check_equal("a read", db.joined(xid).sql("SELECT count(*) FROM account"), "2")
+    db.joined(xid).fails("DELETE FROM account", "42501", grant)
+    db.joined(xid).fails("BEGIN; DELETE FROM account", "42501", grant)
+    check("at check names it", grant in report(w, db.dsn, 9)["missing_privileges"][0]["what"])
+    for text in ("SELECT FROM treaty_at.change", "SELECT treaty_at.undo('x')", "SELECT treaty_at.release('x')", "SELECT treaty_at.images('x')",
+                 "SELECT treaty_at.overrule('x', true, false)", "SELECT treaty_at.configure('{}')", "CREATE TABLE treaty_at.own ()",
+                 "SELECT treaty_at.as_owner('account', 'SELECT', '{}')", "INSERT INTO treaty_at.recheck VALUES ('account', '{}')"):
+        db.direct().fails(text, "42501")
+    db.root.sql(grant)
+    db.joined(xid).sql("DELETE FROM account")
+    w.finish(xid, "rollback")
+    check_equal("the rows", db.root.sql("SELECT count(*) FROM account"), "2")
+    for routine in db.root.sql("SELECT oid::regprocedure FROM pg_proc WHERE proname ~ '^(run_as|capture)_'").splitlines():
+        check_equal(routine, db.root.sql(f"SELECT has_function_privilege('web', '{routine}', 'EXECUTE')"), "f")
+    db.stop()
+
+
+def test_the_code_of_an_application_runs_only_as_its_owner(w):
+    schema = """
+        CREATE FUNCTION as_app(anyelement) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+        BEGIN IF current_user <> 'app' THEN RAISE 'it ran as %', current_user; END IF; RETURN true; END $$;
+        CREATE DOMAIN checked AS int CHECK (as_app(VALUE));
+        CREATE TABLE t (id checked PRIMARY KEY, n int CHECK (as_app(n)), g bool GENERATED ALWAYS AS (as_app(n)) STORED, version int);
+        CREATE UNIQUE INDEX ON t (as_app(n), n) WHERE as_app(id); CREATE UNIQUE INDEX ON t ((n::checked));
+        CREATE FUNCTION as_text(t) RETURNS text LANGUAGE sql AS 'SELECT as_app(1)::text'; CREATE CAST (t AS text) WITH FUNCTION as_text;
+        CREATE TABLE child (t checked REFERENCES t); ALTER TABLE child ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+        CREATE POLICY own ON child USING (as_app(t)); INSERT INTO t (id, n, version) VALUES (1, 1, 1), (2, 2, 1); INSERT INTO child VALUES (2)"""
+    for managed in (False, True):
+        db = w.database(schema, "--version-columns", "t.version", managed=managed)
+        xid = w.begin()
+        db.joined(xid).sql("UPDATE t SET n = 5 WHERE id = 1; DELETE FROM child; DELETE FROM t WHERE id = 2; SELECT treaty_at.wait(t) FROM t")
+        w.finish(xid, "rollback")
+        check_equal("the rows", db.root.sql("SELECT id, n FROM t, child ORDER BY 1"), "1|1\n2|2")
+        db.stop()
+
+
+def test_a_table_without_a_working_trigger_is_never_missed(w):
+    w.root.sql("CREATE ROLE stranger")
+    db = w.database("CREATE TABLE t (n int); CREATE TABLE cache (n int); CREATE SCHEMA stats CREATE TABLE hits (n int)",
+                    "--exclude", "cache,stats.*,typo", managed=True)
+    xid = w.begin()
+    db.joined(xid).sql("INSERT INTO cache VALUES (1); INSERT INTO stats.hits VALUES (1)")
+    found = report(w, db.dsn)
+    check_equal("the verdicts", [(t["name"], t["insert"]["state"]) for t in found["tables"]], [("cache", "partly"), ("t", "protected"), ("hits", "partly")])
+    check("a name that matches nothing", "typo" in found["capture"]["warnings"][0]["what"], found)
+
+    db.root.sql("CREATE SCHEMA theirs AUTHORIZATION stranger CREATE TABLE u (n int); GRANT USAGE ON SCHEMA theirs TO app; GRANT ALL ON theirs.u TO app")
+    db.joined(xid).fails("INSERT INTO theirs.u VALUES (1)", "0A000", "does not cover the table theirs.u")
+    said = w.tc.treaty("at", "check", db.dsn)
+    check("at check names the cure", said.returncode == 9 and "theirs.u" in said.stdout and "GRANT stranger TO managed" in said.stdout, said)
+    db.root.sql("GRANT stranger TO managed")
+    db.install()
+    db.joined(xid).sql("INSERT INTO theirs.u VALUES (1)")
+
+    db.root.sql("ALTER EVENT TRIGGER treaty_at_ddl DISABLE")
+    db.joined(xid).fails("INSERT INTO t VALUES (1)", "0A000", "event triggers", "treaty at install")
+    db.root.sql("ALTER TABLE t DISABLE TRIGGER ALL; ALTER EVENT TRIGGER treaty_at_ddl ENABLE ALWAYS")
+    db.joined(xid).fails("DO $$ BEGIN INSERT INTO t VALUES (1); END $$", "0A000", "does not cover the table public.t")
+    report(w, db.dsn, 9)
+    db.install("--exclude", "stats.*")
+    db.joined(xid).sql("INSERT INTO t VALUES (1); INSERT INTO cache VALUES (2)")
+    w.finish(xid, "rollback")
+    check_equal("only excluded writes stay", db.root.sql(
+        "SELECT n FROM t UNION ALL SELECT n FROM theirs.u UNION ALL SELECT n FROM cache UNION ALL SELECT n FROM stats.hits"), "1\n1")
+    db.stop()
+
+
+def test_a_dropped_schema_is_no_rollback(w):
+    db = w.database(ACCOUNT + ROWS)
+    xid = w.begin()
+    db.joined(xid).sql(DEBIT)
+    db.root.sql("DROP SCHEMA treaty_at CASCADE")
+    db.install()
+    check("it says why", "was dropped" in w.hangs(xid)["last_error"])
+    db.stop()
+
+
+def test_uninstall_leaves_the_database_as_it_was(w):
+    db = w.database(ACCOUNT + ROWS, install=False, serve=False)
+    before = db.dump()
+    db.install()
+    db.serve()
+    xid = w.begin()
+    db.joined(xid).sql(DEBIT)
+    w.finish(xid, "rollback")
+    user = Session(db.dsn)
+    user.sql("CREATE VIEW decided AS SELECT * FROM account a WHERE treaty_at.wait(a)")
+    refused = w.tc.treaty("at", "uninstall", db.admin_dsn)
+    check("a view that needs capture", refused.returncode == 5 and "view" in refused.stderr and "decided" in refused.stderr, refused)
+    user.sql("DROP VIEW decided")
+    w.tc.good("at", "uninstall", db.admin_dsn)
+    check("the dump", db.dump() == before, set(db.dump()) ^ set(before))
+    check_equal("what is left", db.root.sql("SELECT to_regnamespace('treaty_at'), count(*) FROM pg_event_trigger"), "|0")
+    check_equal("at check", report(w, db.dsn)["capture"]["installed"], False)
+    db.stop()
+
+
+main(globals())

@@ -156,6 +156,7 @@ static void check_order(const struct gtx *g)
 		bool blocked = b->job.place == PLACE_BLOCKED;
 
 		if (branch_finished(b->status) ||
+		    (!back && b->mode == MODE_AT) ||
 		    !(g->ordered ||
 		      (back && b->mode != MODE_XA && b->mode != MODE_MSG)))
 			continue;

@@ -382,6 +382,23 @@ static void test_ordered_phase_two_goes_one_by_one(void **state)
 	}
 }
 
+/* The first branch's handler may be waiting for a row that capture has locked. */
+static void test_an_ordered_commit_releases_at_branches_at_once(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid =
+		answer(d, (struct request){ .type = RQ_BEGIN, .ordered = true })
+			->xid;
+	uint64_t first = desk_register(d, xid, 1, MODE_TCC, "R", "");
+	uint64_t second = desk_register(d, xid, 1, MODE_TCC, "R", "");
+	uint64_t at = desk_register(d, xid, 1, MODE_AT, "R", "a");
+
+	desk_ask_end(d, xid, true, 0);
+	assert_non_null(desk_command(d, first));
+	assert_null(desk_command(d, second));
+	assert_non_null(desk_command(d, at));
+}
+
 static void test_a_dirty_branch_holds_up_all_older_ones(void **state)
 {
 	struct desk *d = *state;
@@ -960,6 +977,7 @@ int main(void)
 		T(test_a_command_has_a_number_of_its_own_over_restarts),
 		T(test_what_failed_together_does_not_come_back_together),
 		T(test_ordered_phase_two_goes_one_by_one),
+		T(test_an_ordered_commit_releases_at_branches_at_once),
 		T(test_a_dirty_branch_holds_up_all_older_ones),
 		T(test_a_resolution_goes_only_when_it_is_durable),
 		T(test_a_heuristic_outcome_ends_when_it_is_acknowledged),

@@ -41,6 +41,9 @@
  *    for its status. Treaty finds out by looking when it undoes the branch.
  *  - A wrapped connection belongs to one thread at a time, like the connection
  *    itself. Arguments are borrowed for the call.
+ *  - In a PostgreSQL database with capture (treaty at install), triggers record
+ *    the rows and the database makes writers wait. Refusals and waits are then
+ *    those of docs/guides/capture.md, and trusting a table has no effect.
  */
 
 #include <treaty/treaty.h>

@@ -3,9 +3,9 @@
 #   make            build into build/dev
 #   make quickstart a first rollback from Python, on two temporary databases
 #   make demo       the wallet checkout, on three SQLite files
-#                   DB=servers: PostgreSQL, MariaDB and SQLite, and events by
-#                   Redis, RabbitMQ, NATS and Kafka (for which it gets a JRE
-#                   and 45 MB of jars); KEEP=1: stays up; MODE=at: only one;
+#                   DB=servers: PostgreSQL under capture, MariaDB and SQLite, and
+#                   events by Redis, RabbitMQ, NATS and Kafka (for which it gets a
+#                   JRE and 45 MB of jars); KEEP=1: stays up; MODE=at: only one;
 #                   MODE=flash-sale: a flash sale, with its stock in Redis;
 #                   SERVICES=polyglot: AT mode with services in Django, Go and
 #                   Node.js, each behind a treaty-proxy;

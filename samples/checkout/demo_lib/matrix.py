@@ -25,9 +25,10 @@ class Scenario:
     raises when something on the way was not as it must be."""
 
     def __init__(self, name, expected, modes, function, store="file",
-                 services=None):
+                 services=None, db=None):
         self.name, self.expectations, self.modes = name, expected, modes
         self.run, self.store, self.services = function, store, services
+        self.db = db
 
     def expected(self, mode):
         if isinstance(self.expectations, str):
@@ -35,16 +36,16 @@ class Scenario:
         return self.expectations.get(mode, self.expectations.get("*"))
 
 
-def scenario(name, expected, modes="at", store="file", services=None):
+def scenario(name, expected, modes="at", store="file", services=None, db=None):
     """`modes`: their names, separated by blanks. `expected` is how it ends, or
     how it ends in each mode: {"xa": "…", "*": "…"}, "*" being the others.
-    `store`: that of treatyd, "file" or "group". `services`: "polyglot" if
-    only those can run it."""
+    `store`: that of treatyd, "file" or "group". `services`: "c" or
+    "polyglot" if only those can run it. `db`: "servers" if it needs them."""
     names = modes.split()
 
     def add(function):
         SCENARIOS.append(Scenario(name, expected, names, function, store,
-                                  services))
+                                  services, db))
         return function
     unknown = set(names) - set(MODES)
     if unknown:
@@ -70,7 +71,7 @@ def choose(db, store, mode=None, only=None, brief=False, services="c"):
         if db in where and wanted:
             fits = [s for s in SCENARIOS
                     if name in s.modes and s.store == store
-                    and s.services in (None, services)
+                    and s.services in (None, services) and s.db in (None, db)
                     and (not only or s.name in only)]
             if brief and not only:
                 fits = fits[:BRIEF.get(name, 4)]

@@ -187,6 +187,43 @@ def dirty(stack):
     return "hung, then repaired"
 
 
+def update_order_directly(stack, token, refuse):
+    """A foreign UPDATE of an undecided order, whose database is under capture.
+    Returns the checkout's ending and xid, and psql's output."""
+    psql = ["psql", "-XAt", "-v", "VERBOSITY=verbose", stack.dsn["order"], "-c"]
+    checkout = Background(stack, token, hold_ms=600000)
+    xid = stack.wait_holding(token)
+    update = f"UPDATE orders SET state = state WHERE xid = '{xid}'"
+    writer = subprocess.Popen(
+        [*psql, update], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        text=True, env={**os.environ, "PGOPTIONS": "-c treaty.lock_wait=10min"})
+    waits = ("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' "
+             "AND query LIKE 'UPDATE orders %'")
+    until("the UPDATE to wait", lambda: writer.poll() is not None or
+          subprocess.check_output([*psql, waits]))
+    check(writer.poll() is None, "the foreign UPDATE did not wait")
+    stack.release(token, refuse)
+    return ending(checkout.result()), xid, writer.communicate()[0]
+
+
+@scenario("capture: a foreign UPDATE waits, then runs", "committed",
+          services="c", db="servers")
+def guarded_until_commit(stack):
+    end, _, said = update_order_directly(stack, "guarded-commit", refuse=False)
+    check(said.strip() == "UPDATE 1", said)
+    stack.note = "psql waited for the commit, and updated the order"
+    return end
+
+
+@scenario("capture: a foreign UPDATE waits, then fails", "rolled back",
+          services="c", db="servers")
+def guarded_until_rollback(stack):
+    end, xid, said = update_order_directly(stack, "guarded-undo", refuse=True)
+    check("40001" in said and xid in said, said)
+    stack.note = "psql got 40001 with the holder's xid; no row is dirty"
+    return end
+
+
 @scenario("an answer lost on the network", {
     "*": "committed",
     # its rows are locked: asked again, user cannot look what it has done

@@ -216,6 +216,8 @@ class Stack:
         self.dsn = dsn
         ports = {n: free_port() for n in self.services}
         self.url = {n: f"http://127.0.0.1:{ports[n]}" for n in ports}
+        if self.db == "servers":
+            self.install_capture(dsn["order"])
         self.lossy = LossyProxy(ports["user"])
         self.lossy_points = LossyProxy(ports["points"])
         points = f"http://127.0.0.1:{self.lossy_points.port}/points"
@@ -236,6 +238,14 @@ class Stack:
             self.add(name, argv, lambda n=name: ask(
                 "GET", self.url[n] + "/audit")[0] == 200)
         self.fill()
+
+    def install_capture(self, dsn):
+        """Before the service starts: capture also covers later tables."""
+        subprocess.run([os.path.join(self.build, "tc/cli/treaty"), "at",
+                        "install", dsn], check=True, stdout=subprocess.DEVNULL)
+        print(f"demo: ran `treaty at install {dsn}`\n"
+              "demo: order's PostgreSQL is under capture: triggers record its "
+              "undo images, and other writers wait", flush=True)
 
     def heartbeat_options(self):
         # who is silent for three times that is gone, but not before the
@@ -345,7 +355,8 @@ class Stack:
         goods = "SQLite"
         if self.dsn["goods"].startswith("postgresql:"):
             goods = "another database of PostgreSQL (SQLite has no XA)"
-        return f"order on PostgreSQL, user on MariaDB, goods on {goods}"
+        return ("order on PostgreSQL under capture, user on MariaDB, "
+                f"goods on {goods}")
 
     def wait_for_enter(self, left):
         """`left`: lines about what is there to be looked at."""

@@ -330,6 +330,8 @@ static bool read_word(struct reading *r, const char *word, const char *text)
 		c->is_volatile = is_yes(r, text);
 	else if (strcmp(word, "counts") == 0)
 		c->counts = is_yes(r, text);
+	else if (strcmp(word, "stdin") == 0)
+		c->copy_row = keep(r, text);
 	else if (strcmp(word, "before") == 0)
 		c->before = keep(r, text);
 	else if (strcmp(word, "after") == 0)

@@ -41,7 +41,8 @@
  *   -- nothing: yes        protected, but changes no row
  *   -- volatile: yes       what it gives differs from run to run
  *   -- counts: yes         a trigger counts on when it is undone: what a rollback
- *                          leaves is not compared
+ *                          leaves is not compared, except under capture
+ *   -- stdin: TEXT         the row that the client sends to a COPY
  *   -- before: SQL         run before, outside of the global transaction
  *   -- after: SQL          run at the end, the same way
  *
@@ -85,7 +86,8 @@ struct conf_case {
 	bool has_proxy_expect;
 	enum expect proxy_expect;
 	bool steps, together, nothing, is_volatile, counts;
-	const char *before, *after;
+	bool lifted; /* by play(): the parser refuses it, and capture must not */
+	const char *before, *after, *copy_row;
 	struct treaty_value params[CASE_PARAMS];
 	size_t n_params;
 	const char *sql;

@@ -14,6 +14,9 @@
  *       The same through treaty-proxy, with libpq's or Connector/C's own calls.
  *       The sample is every fifth case, as text and prepared in turn, and those
  *       with several statements in one text.
+ *   conformance_test --capture[=managed] [--proxy=…] postgresql|postgresql18 […]
+ *       The same under capture; see play.h and captured.h. The word --refused
+ *       selects the cases that the parser refuses.
  *   conformance_test --write-docs FILE     write the page of statements
  *   conformance_test --check-docs FILE     exit 1 if the page is not that
  *   conformance_test --count               how many there are
@@ -110,6 +113,8 @@ static int count(const struct cases *c)
 
 struct score {
 	unsigned played, wrong;
+	unsigned refused_as[EXPECT_FAILED +
+			    1]; /* by the verdict under capture */
 	const char *group;
 	unsigned group_played, group_wrong;
 };
@@ -127,6 +132,7 @@ static void play_one(struct ground *g, const struct conf_case *written,
 		     struct score *s)
 {
 	struct conf_case here = case_on(written, g->database), *c = &here;
+	enum expect verdict;
 	struct buf why;
 
 	if (!s->group || strcmp(s->group, c->group) != 0)
@@ -139,7 +145,8 @@ static void play_one(struct ground *g, const struct conf_case *written,
 		c->expect = c->proxy_expect;
 		c->steps = c->together = true;
 	}
-	play(g, c, &why);
+	verdict = play(g, c, &why);
+	s->refused_as[verdict] += c->expect == EXPECT_REFUSED && why.len == 0;
 	s->played++;
 	s->group_played++;
 	if (why.len) {
@@ -165,6 +172,8 @@ static bool is_wanted(const struct conf_case *c, enum database d, char **only,
 	for (int i = 0; i < n; i++)
 		if (strstr(c->name, only[i]) || strstr(c->group, only[i]) ||
 		    strstr(c->file, only[i]) ||
+		    (strcmp(only[i], "--refused") == 0 &&
+		     case_on(c, d).expect == EXPECT_REFUSED) ||
 		    (strcmp(only[i], "--own") == 0 && differs_from_base(c, d)))
 			return true;
 	return n == 0;
@@ -179,6 +188,11 @@ static unsigned check_clean(struct ground *g)
 		if (i)
 			(void)usleep(10000);
 		undo = ground_count(g, "SELECT count(*) FROM undo_log");
+		if (g->captured && undo == 0)
+			undo = ground_count(
+				g,
+				"SELECT count(*) FROM (" CAPTURED_UNDECIDED_SQL
+				") r");
 		locks = ground_stat(g, "locks_now");
 		unfinished = ground_stat(g, "transactions_now");
 	}
@@ -190,13 +204,15 @@ static unsigned check_clean(struct ground *g)
 }
 
 static int play_all(const struct cases *c, enum database database,
-		    enum shape shape, char **only, int n_only)
+		    enum shape shape, enum captured captured, char **only,
+		    int n_only)
 {
 	uint64_t began = now_ms(), ready;
 	struct score s = { 0 };
 	struct ground g;
 
-	if (!ground_open(&g, database, shape != BY_LIBRARY, CONFORMANCE_DIR)) {
+	if (!ground_open(&g, database, shape != BY_LIBRARY, captured,
+			 CONFORMANCE_DIR)) {
 		(void)ground_close(&g);
 		return 1;
 	}
@@ -216,6 +232,11 @@ static int play_all(const struct cases *c, enum database database,
 	}
 	print_group(&s);
 	s.wrong += check_clean(&g);
+	if (captured)
+		printf("refused by the parser: %u undone, %u change no row, %u fail, %u still refused\n",
+		       s.refused_as[EXPECT_PROTECTED],
+		       s.refused_as[EXPECT_PASSED], s.refused_as[EXPECT_FAILED],
+		       s.refused_as[EXPECT_REFUSED]);
 	printf("%s: %u statements, %u wrong, %llu ms\n",
 	       database_name(database), s.played, s.wrong,
 	       (unsigned long long)(now_ms() - ready));
@@ -227,19 +248,28 @@ int main(int argc, char **argv)
 {
 	struct cases cases;
 	enum database database;
-	enum shape shape = argc > 1 ? shape_of(argv[1]) : BY_LIBRARY;
+	enum shape shape = BY_LIBRARY;
+	enum captured captured = CAPTURED_NOT;
 	int rc = 2;
 
 	if (!cases_read(&cases, CONFORMANCE_DIR "/cases")) {
 		cases_free(&cases);
 		return 1;
 	}
-	argc -= shape != BY_LIBRARY;
-	argv += shape != BY_LIBRARY;
+	for (; argc > 1; argc--, argv++) {
+		if (shape_of(argv[1]) != BY_LIBRARY)
+			shape = shape_of(argv[1]);
+		else if (captured_of_option(argv[1]))
+			captured = captured_of_option(argv[1]);
+		else
+			break;
+	}
 	database = argc > 1 ? database_of(bytes_of(argv[1])) : DATABASES;
 	if (database != DATABASES &&
-	    (shape == BY_LIBRARY || database != ON_SQLITE))
-		rc = play_all(&cases, database, shape, argv + 2, argc - 2);
+	    (shape == BY_LIBRARY || database != ON_SQLITE) &&
+	    (!captured || database_base(database) == ON_POSTGRESQL))
+		rc = play_all(&cases, database, shape, captured, argv + 2,
+			      argc - 2);
 	else if (argc == 3 && strcmp(argv[1], "--write-docs") == 0)
 		rc = write_docs(&cases, argv[2]);
 	else if (argc == 3 && strcmp(argv[1], "--check-docs") == 0)
@@ -248,7 +278,8 @@ int main(int argc, char **argv)
 		rc = count(&cases);
 	else
 		fprintf(stderr,
-			"usage: conformance_test [--proxy=text|prepared|sample] postgresql|postgresql18|"
+			"usage: conformance_test [--capture[=managed]] [--proxy=text|prepared|sample] "
+			"postgresql|postgresql18|"
 			"mariadb|mysql|sqlite [word]… | --write-docs FILE | "
 			"--check-docs FILE | --count\n");
 	cases_free(&cases);

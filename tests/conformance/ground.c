@@ -249,7 +249,7 @@ static const char *const look_maker[] = {
 		"' UNION ALL SELECT ''~table'', c.oid::regclass::text || '':'' "
 		"|| c.relkind::text || c.relnatts FROM pg_class c JOIN "
 		"pg_namespace "
-		"n ON n.oid = c.relnamespace WHERE n.nspname !~ ''^pg_'' AND "
+		"n ON n.oid = c.relnamespace WHERE n.nspname !~ ''^(pg_|treaty_at$)'' AND "
 		"n.nspname <> ''information_schema'' AND c.relname !~ "
 		"''^undo_log'' "
 		"ORDER BY 1, 2' "
@@ -625,15 +625,17 @@ static bool open_eye(struct ground *g)
 }
 
 bool ground_open(struct ground *g, enum database database, bool proxied,
-		 const char *folder)
+		 enum captured captured, const char *folder)
 {
 	memset(g, 0, sizeof *g);
 	g->proxied = proxied;
+	g->captured = captured;
 	g->database = database;
 	g->dialect = database_dialect(database);
 	arena_init(&g->arena, &mem_heap, 0);
 	buf_init(&g->pristine, &mem_heap);
 	return start_server(g) && open_eye(g) && make_tables(g, folder) &&
+	       captured_install(g->dsn, captured) &&
 	       treatyd_start(&g->treatyd, "--lazy=1ms", NULL) && open_hand(g) &&
 	       open_twin(g);
 }
@@ -644,6 +646,10 @@ bool ground_renew(struct ground *g)
 
 	treatyd_remove(&g->treatyd);
 	g->treatyd = (struct treatyd){ 0 };
+	if (g->captured)
+		stopped &= run_one(
+			g,
+			"SELECT treaty_at.release(xid) FROM treaty_at.holders()");
 	return stopped && run_one(g, "DELETE FROM undo_log") &&
 	       treatyd_start(&g->treatyd, "--lazy=1ms", NULL) && open_hand(g);
 }

@@ -20,6 +20,7 @@
 #include "rm-agent/db/db.h"
 #include "tests/conformance/cases.h"
 #include "tests/fakes/treatyd_proc.h"
+#include "tests/live/support/captured.h"
 #include "tests/live/support/proxied.h"
 #include "tests/live/support/servers.h"
 
@@ -36,6 +37,7 @@ struct ground {
 	enum dialect dialect;
 	struct servers servers;
 	struct treatyd treatyd;
+	enum captured captured;
 	bool proxied;
 	bool prepared; /* with .proxied: statements are prepared, not sent as text */
 	struct proxied proxy;
@@ -57,14 +59,14 @@ struct ground {
 
 /* Start everything and make the tables. False with a word on stderr. */
 bool ground_open(struct ground *g, enum database database, bool proxied,
-		 const char *folder);
+		 enum captured captured, const char *folder);
 /* False if the proxy did not stop cleanly. */
 bool ground_close(struct ground *g);
 /* A transaction hangs: forget the coordinator and its undo rows. */
 bool ground_renew(struct ground *g);
 
 /*
- * Every row of every table but undo_log, and the names of the tables, as text
+ * Every row of every table but Treaty's own, and the names of the tables, as text
  * that differs if one byte of one value does; one line a row, in order.
  */
 void ground_look(struct ground *g, struct buf *out);

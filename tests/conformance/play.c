@@ -76,6 +76,7 @@ struct run {
 	struct buf gave;
 	struct buf said; /* the message of a failure */
 	int rc;
+	char sqlstate[6];
 	bool unprepared; /* the server would not prepare it */
 };
 
@@ -88,7 +89,8 @@ static int client_one(struct ground *g, void *conn, struct run *run,
 	const bool several = run->c->together && g->dialect == DIALECT_MYSQL;
 	struct call call = { .dialect = g->dialect,
 			     .prepared = g->prepared && !run->c->together,
-			     .exact = true };
+			     .exact = true,
+			     .copy_row = run->c->copy_row };
 	struct bound b = { .sql = sql, .n = run->c->n_params };
 	struct answer a;
 	int rc;
@@ -120,6 +122,7 @@ static int client_one(struct ground *g, void *conn, struct run *run,
 		buf_printf(&run->said, "%.*s", (int)strcspn(said, "\n"), said);
 	}
 	run->unprepared = a.unprepared;
+	memcpy(run->sqlstate, a.sqlstate, sizeof run->sqlstate);
 	rc = a.rc == OK ? OK : proxied_code(a.sqlstate, buf_text(&a.said));
 	answer_fini(&a);
 	return rc;
@@ -141,10 +144,13 @@ static int twin_one(struct ground *g, struct run *run, const char *sql)
 		params[i] = param_of(run->c, i);
 	arena_init(&arena, &mem_heap, 0);
 	rc = db_exec(g->twin, &stmt, &arena, &r);
-	if (rc == OK)
+	if (rc == OK) {
 		put_twin(&run->gave, sql, &r);
-	else
+	} else {
 		buf_put_text(&run->said, db_error(g->twin)->message);
+		memcpy(run->sqlstate, db_error(g->twin)->sqlstate,
+		       sizeof run->sqlstate);
+	}
 	arena_fini(&arena);
 	return rc;
 }
@@ -164,10 +170,13 @@ static int hand_text(struct ground *g, struct run *run, const char *sql,
 	int rc = treaty_at_exec(g->at, sql, run->c->params, run->c->n_params,
 				&r);
 
-	if (rc == TREATY_OK)
+	if (rc == TREATY_OK) {
 		put_ours(&run->gave, last, r);
-	else
+	} else {
 		buf_put_text(&run->said, treaty_at_error(g->at)->message);
+		(void)snprintf(run->sqlstate, sizeof run->sqlstate, "%s",
+			       treaty_at_error(g->at)->sqlstate);
+	}
 	treaty_result_free(r);
 	return rc;
 }
@@ -358,11 +367,14 @@ static void check_given(const struct run *run, const struct run *twin,
 {
 	struct run *a = (struct run *)(uintptr_t)run;
 	struct run *b = (struct run *)(uintptr_t)twin;
+	/* EXPLAIN ANALYZE prints times, but what it writes is compared. */
+	const bool timed =
+		run->c->lifted && strncmp(run->c->sql, "EXPLAIN", 7) == 0;
 
 	if (run->rc != OK)
 		buf_printf(why, "    refused or failed: %s\n",
 			   buf_text(&a->said));
-	else if (!run->c->is_volatile &&
+	else if (!run->c->is_volatile && !timed &&
 		 !same_rows(run->c, &run->gave, &twin->gave))
 		buf_printf(why, "    gave\n%s    and not\n%s",
 			   buf_text(&a->gave), buf_text(&b->gave));
@@ -411,7 +423,7 @@ static void check_changes(struct ground *g, const struct conf_case *c,
 
 	if (c->kind && strcmp(c->kind, "select for update") == 0)
 		wanted = true;
-	if (same != wanted)
+	if (same != wanted && !c->lifted)
 		buf_printf(why, "    the statement itself changes %s\n",
 			   same ? "nothing" : "something");
 }
@@ -498,7 +510,13 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 	else if (run.rc != TREATY_E_UNSUPPORTED)
 		buf_printf(why, "    not refused but \"%s\": %s\n",
 			   treaty_error_text(run.rc), buf_text(&run.said));
-	else if (!is_whole_reason(g, buf_text(&run.said), c->because))
+	/* treaty_at_exec() reports a SQLSTATE only for the database's errors. */
+	else if (g->captured && run.sqlstate[0] &&
+		 strcmp(run.sqlstate, "0A000") != 0)
+		buf_printf(why, "    refused with the state \"%s\": %s\n",
+			   run.sqlstate, buf_text(&run.said));
+	else if (!g->captured &&
+		 !is_whole_reason(g, buf_text(&run.said), c->because))
 		buf_printf(why, "    refused for another reason: %s\n",
 			   buf_text(&run.said));
 	if (!c->steps)
@@ -542,9 +560,19 @@ static void play_failed(struct ground *g, const struct conf_case *c,
 	tx = begin(g, why);
 	if (tx) {
 		run_case(g, &run, hand_one);
-		if (run.rc == OK || run.rc == TREATY_E_UNSUPPORTED)
+		/* The server's own 0A000 has the code of a refusal. */
+		if (run.rc == OK ||
+		    (run.rc == TREATY_E_UNSUPPORTED &&
+		     !(c->lifted && bytes_equal(buf_bytes(&run.said),
+						buf_bytes(&twin.said)))))
 			buf_printf(why, "    did not fail but \"%s\": %s\n",
 				   treaty_error_text(run.rc),
+				   buf_text(&run.said));
+		else if (g->captured &&
+			 strcmp(run.sqlstate, twin.sqlstate) != 0)
+			buf_printf(why,
+				   "    failed with \"%s\" and not %s: %s\n",
+				   run.sqlstate, twin.sqlstate,
 				   buf_text(&run.said));
 		if (g->proxied)
 			check_same_failure(g, &run, &twin, &after, why);
@@ -555,6 +583,61 @@ static void play_failed(struct ground *g, const struct conf_case *c,
 	buf_fini(&after);
 	run_fini(&twin);
 	run_fini(&run);
+}
+
+/* ---- what the parser refuses, under capture ---- */
+
+/* Capture gives each statement in autocommit a transaction block. Returns the SQLSTATE of
+ * a statement that notices ("" for success), or NULL. */
+static const char *state_in_block(const struct conf_case *c)
+{
+	if (strncmp(c->sql, "VACUUM", 6) == 0)
+		return "25001";
+	return strncmp(c->sql, "DECLARE ", 8) == 0 ? "" : NULL;
+}
+
+static enum expect play_in_block(struct ground *g, const struct conf_case *c,
+				 struct buf *why)
+{
+	const char *state = state_in_block(c);
+	struct treaty_tx *tx = begin(g, why);
+	struct run run;
+
+	if (!tx)
+		return EXPECT_FAILED;
+	run_init(&run, c);
+	run_case(g, &run, hand_one);
+	if (strcmp(run.sqlstate, state) != 0 || (run.rc == OK) != !*state)
+		buf_printf(why,
+			   "    gave the state \"%s\" and not \"%s\": %s\n",
+			   run.sqlstate, state, buf_text(&run.said));
+	end_and_see(g, tx, false, &g->pristine, why);
+	run_fini(&run);
+	return *state ? EXPECT_FAILED : EXPECT_PASSED;
+}
+
+/* What the case does without Treaty. */
+static enum expect twin_verdict(struct ground *g, const struct conf_case *c,
+				struct buf *why)
+{
+	enum expect verdict;
+	struct buf after;
+	struct run twin;
+
+	run_init(&twin, c);
+	buf_init(&after, &mem_heap);
+	run_case(g, &twin, twin_one);
+	twin_leave(g, why);
+	ground_look(g, &after);
+	verdict = twin.rc != OK ? EXPECT_FAILED
+		  : bytes_equal(buf_bytes(&after), buf_bytes(&g->pristine))
+			  ? EXPECT_PASSED
+			  : EXPECT_PROTECTED;
+	if (!ground_reset(g, &after))
+		buf_put_text(why, "    not reset\n");
+	buf_fini(&after);
+	run_fini(&twin);
+	return verdict;
 }
 
 /* ---- around a case ---- */
@@ -575,10 +658,20 @@ static void run_beside(struct ground *g, const struct conf_case *c,
 	run_fini(&run);
 }
 
-void play(struct ground *g, const struct conf_case *c, struct buf *why)
+enum expect play(struct ground *g, const struct conf_case *written,
+		 struct buf *why)
 {
+	struct conf_case here = *written, *c = &here;
+
+	c->lifted = g->captured && c->expect == EXPECT_REFUSED &&
+		    !captured_refusal(c->sql, g->proxied);
+	c->counts &= !g->captured;
 	run_beside(g, c, c->before, why);
-	if (why->len == 0) {
+	if (c->lifted && !state_in_block(c))
+		c->expect = twin_verdict(g, c, why);
+	if (c->lifted && state_in_block(c)) {
+		c->expect = play_in_block(g, c, why);
+	} else if (why->len == 0) {
 		switch (c->expect) {
 		case EXPECT_PROTECTED:
 		case EXPECT_PASSED:
@@ -593,4 +686,5 @@ void play(struct ground *g, const struct conf_case *c, struct buf *why)
 		}
 	}
 	run_beside(g, c, c->after, why);
+	return c->expect;
 }

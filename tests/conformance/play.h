@@ -9,11 +9,16 @@
  *   rows, counts and insert id  = the twin's
  *   content after the rollback  = content before, byte by byte
  *   content after the commit    = the twin's
+ *
+ * Under capture, a case that the parser refuses is refused only if
+ * captured_refusal() lists it. Any other runs or fails as the twin does, except
+ * that it runs in a transaction block: VACUUM fails, and DECLARE succeeds.
  */
 
 #include "tests/conformance/ground.h"
 
-/* What is wrong goes to *why; empty: nothing. The ground is as before. */
-void play(struct ground *g, const struct conf_case *c, struct buf *why);
+/* What is wrong goes to *why; empty: nothing. The ground is as before.
+ * Returns the verdict that the case was held to. */
+enum expect play(struct ground *g, const struct conf_case *c, struct buf *why);
 
 #endif

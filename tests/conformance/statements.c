@@ -9,7 +9,8 @@
 static const char intro[] =
 	"# SQL statements in AT mode\n"
 	"\n"
-	"[AT mode](../guides/at.md) applies these rules only in a global transaction.\n"
+	"[AT mode](../guides/at.md) applies these rules only in a global transaction. "
+	"[Capture](../guides/capture.md#what-is-not-undone) has a much shorter list.\n"
 	"\n"
 	"## Ten common refusals\n"
 	"\n"

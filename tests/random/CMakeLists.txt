@@ -11,7 +11,7 @@ endforeach()
 set_tests_properties(random/mysql PROPERTIES LABELS mysql)
 
 # The same cases through treaty-proxy; scripts/soak runs many more.
-add_dependencies(random_test treatyd treaty-proxy)
+add_dependencies(random_test treatyd treaty-proxy treaty_cli)
 foreach(database postgresql mariadb)
   add_test(NAME random/proxy-${database} COMMAND random_test --proxy ${database})
   set_tests_properties(random/proxy-${database} PROPERTIES
@@ -20,3 +20,12 @@ endforeach()
 add_test(NAME random/proxy-mysql COMMAND random_test --proxy mysql sessions)
 set_tests_properties(random/proxy-mysql PROPERTIES
                      LABELS mysql TIMEOUT 600 ENVIRONMENT COUNT=20)
+
+# Under capture, with each of the two ways in which a rollback silences triggers.
+add_test(NAME random/capture-proxy COMMAND random_test --capture --proxy postgresql)
+set_tests_properties(random/capture-proxy PROPERTIES
+                     LABELS live TIMEOUT 600 ENVIRONMENT COUNT=10)
+add_test(NAME random/capture-managed
+         COMMAND random_test --capture=managed postgresql schemas)
+set_tests_properties(random/capture-managed PROPERTIES
+                     LABELS live TIMEOUT 600 ENVIRONMENT COUNT=60)

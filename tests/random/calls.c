@@ -47,6 +47,20 @@ static void take_pg(const struct call *call, PGresult *r, struct answer *out)
 	PQclear(r);
 }
 
+/* If `r` starts a COPY FROM STDIN, sends the row and returns the COPY's own result. */
+static PGresult *feed_copy(const struct call *c, PGconn *conn, PGresult *r)
+{
+	if (PQresultStatus(r) != PGRES_COPY_IN || !c->copy_row)
+		return r;
+	PQclear(r);
+	REQUIRE(PQputCopyData(conn, c->copy_row, (int)strlen(c->copy_row)) ==
+		1);
+	REQUIRE(PQputCopyEnd(conn, NULL) == 1);
+	r = PQgetResult(conn);
+	REQUIRE(!PQgetResult(conn));
+	return r;
+}
+
 static void text_pg(const struct call *c, PGconn *conn, const char *sql,
 		    struct answer *out)
 {
@@ -59,6 +73,7 @@ static void text_pg(const struct call *c, PGconn *conn, const char *sql,
 	if (!PQsendQuery(conn, sql))
 		fail(out, NULL, 0, PQerrorMessage(conn));
 	while ((r = PQgetResult(conn))) {
+		r = feed_copy(c, conn, r);
 		/* libpq would give this result for ever. */
 		REQUIRE(PQresultStatus(r) != PGRES_COPY_IN &&
 			PQresultStatus(r) != PGRES_COPY_OUT);
@@ -101,10 +116,9 @@ static void call_pg(const struct call *c, PGconn *conn, const struct bound *b,
 		return;
 	}
 	PQclear(r);
-	take_pg(c,
-		(c->treaty ? treaty_PQexecPrepared : PQexecPrepared)(
-			conn, "", n, values, lengths, formats, 0),
-		out);
+	r = (c->treaty ? treaty_PQexecPrepared : PQexecPrepared)(
+		conn, "", n, values, lengths, formats, 0);
+	take_pg(c, feed_copy(c, conn, r), out);
 }
 
 /* ---- MariaDB ---- */

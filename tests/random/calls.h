@@ -16,6 +16,7 @@ struct call {
 	/* Also write the names of columns down, and leave the rows in their order.
 	 * MySQL gets numbers in binary. */
 	bool exact;
+	const char *copy_row; /* for a COPY FROM STDIN on PostgreSQL */
 };
 
 /* .rc of the answer is only OK or E_INVALID. Without .treaty, a text with several

@@ -308,14 +308,14 @@ static void expect_failures(struct round *r, size_t i)
 }
 
 /* PostgreSQL's transaction has failed by a refusal: always by its own calls, and
- * by the neutral one if the statement had to run to be refused. */
+ * by the neutral one if the statement had to run to be refused, as under capture. */
 static bool is_failed(struct round *r, size_t i)
 {
 	struct answer *next = &r->answers[i + 1];
 
 	if (r->c->dialect != DIALECT_POSTGRES || ends_block(r->c, i))
 		return false;
-	return r->c->steps[i].call != CALL_NEUTRAL ||
+	return r->c->steps[i].call != CALL_NEUTRAL || r->p->captured ||
 	       (next->rc == E_STATE &&
 		strstr(buf_text(&next->said),
 		       "statement of the local transaction failed"));
@@ -516,6 +516,19 @@ static bool may_dangle(const struct round *r, const struct case_step *step)
 	       (TRAIT_BIT(TRAIT_DEFERRED) | TRAIT_BIT(TRAIT_MIXED_TYPES));
 }
 
+static bool excuses_refusal(const struct round *r, const struct case_step *step,
+			    const char *said)
+{
+	if (r->p->captured)
+		return captured_refusal(step->sql, r->p->proxied);
+	/* Treaty does not change a row whose reference dangles. */
+	if (strstr(said, "that does not exist") && may_dangle(r, step))
+		return true;
+	/* MariaDB fails such a REPLACE itself. */
+	return !step->traits || step->may_refuse ||
+	       strstr(said, "REPLACE moves a value");
+}
+
 static void check_refusals(struct round *r)
 {
 	for (size_t i = 0; i < r->c->n_steps && r->result == PLAY_SAME; i++) {
@@ -523,14 +536,9 @@ static void check_refusals(struct round *r)
 		const char *said = buf_text(&r->answers[i].said);
 
 		/* After a refusal, libpq's later errors keep Treaty's code. */
-		if (r->answers[i].rc != TREATY_E_UNSUPPORTED || !step->traits ||
-		    step->may_refuse || strstr(said, "transaction is aborted"))
-			continue;
-		/* Treaty does not change a row whose reference dangles. */
-		if (strstr(said, "that does not exist") && may_dangle(r, step))
-			continue;
-		/* MariaDB fails such a REPLACE itself. */
-		if (strstr(said, "REPLACE moves a value"))
+		if (r->answers[i].rc != TREATY_E_UNSUPPORTED ||
+		    strstr(said, "transaction is aborted") ||
+		    excuses_refusal(r, step, said))
 			continue;
 		put_unbound(r->why, step->sql);
 		buf_printf(r->why, "\n  must be protected: %s\n", said);
@@ -557,7 +565,8 @@ static void let_tables_age(struct play *p, const struct random_case *c)
 				   NULL);
 	}
 
-	if (p->tables == 0)
+	/* Capture caches nothing about tables. */
+	if (p->tables == 0 || p->captured)
 		return;
 	if (p->reducing || c->masks_keys)
 		sides_reconnect(&p->sides);
@@ -626,7 +635,8 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 
 	buf_clear(why);
 	if (!p->open)
-		sides_open(&p->sides, c->dialect, p->proxied, false);
+		sides_open(&p->sides, c->dialect, p->proxied, false,
+			   p->captured);
 	p->open = true;
 	failed = make_tables(p, c);
 	if (failed) {

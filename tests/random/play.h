@@ -14,6 +14,7 @@
  *  - The result must also equal a serial replay of the committed transactions alone,
  *    unless one of their statements may have read a change that was later undone.
  *  - A refusal is wrong if the generator says that Treaty protects the statement.
+ *    Under capture it is wrong unless captured_refusal() lists the statement.
  *  - Where the order of a statement's parts decides whether it fails, the two go on
  *    with other rows, and the case counts as luck.
  */
@@ -33,6 +34,7 @@ enum play_result {
 struct play {
 	struct sides sides;
 	bool proxied; /* through treaty-proxy; set before the first case */
+	enum captured captured; /* the same */
 	bool open;
 	bool reducing; /* do not wait for cached tables to age, and do not count */
 	uint64_t tables;       /* a hash of the tables that exist; 0: none */

@@ -37,6 +37,20 @@ static void close_hands(struct proxy_side *s)
 	}
 }
 
+void proxy_side_open_coordinator(struct proxy_side *s)
+{
+	struct treaty_options o;
+
+	*s = (struct proxy_side){ 0 };
+	buf_init(&s->undone, &mem_heap);
+	REQUIRE(treatyd_start(&s->treatyd, "--lazy=1ms", NULL));
+	treaty_options_init(&o, sizeof o);
+	o.address = s->treatyd.agents;
+	o.application = "random";
+	o.commit_wait_ms = o.rollback_wait_ms = 20000;
+	REQUIRE(treaty_open(&s->treaty, &o) == TREATY_OK);
+}
+
 void proxy_side_open(struct proxy_side *s, enum dialect dialect,
 		     const char *dsn, bool strict)
 {
@@ -44,25 +58,20 @@ void proxy_side_open(struct proxy_side *s, enum dialect dialect,
 	const char *const flags[] = { "--lock-wait=1ms", "--retries=1",
 				      "--retry-for=1ms",
 				      strict ? "--strict" : NULL, NULL };
-	struct treaty_options o;
 
-	*s = (struct proxy_side){ .dialect = dialect, .dsn = dsn };
-	buf_init(&s->undone, &mem_heap);
-	REQUIRE(treatyd_start(&s->treatyd, "--lazy=1ms", NULL));
+	proxy_side_open_coordinator(s);
+	s->dialect = dialect;
+	s->dsn = dsn;
 	REQUIRE(proxied_start(&s->proxy, &s->treatyd, dsn,
 			      dialect == DIALECT_MYSQL ? "elsewhere" : NULL,
 			      flags));
-	treaty_options_init(&o, sizeof o);
-	o.address = s->treatyd.agents;
-	o.application = "random";
-	o.commit_wait_ms = o.rollback_wait_ms = 20000;
-	REQUIRE(treaty_open(&s->treaty, &o) == TREATY_OK);
 	connect_hands(s);
 }
 
 void proxy_side_close(struct proxy_side *s)
 {
-	close_hands(s);
+	if (s->dsn)
+		close_hands(s);
 	(void)treaty_close(s->treaty);
 	REQUIRE(proxied_stop(&s->proxy));
 	treatyd_remove(&s->treatyd);

@@ -1,11 +1,13 @@
 /*
  * Random tables, statements and global transactions, with Treaty and without.
  *
- *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite
+ *   random_test [--capture[=managed]] [--proxy]
+ *               postgresql|postgresql18|mariadb|mysql|sqlite
  *               [statements|schemas|sessions|control|strict|batches|found-rows]
  *
  * Runs the cases of all generators (case.h, session/script.h) unless one is named. With
  * --proxy, Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
+ * With --capture, its database is under capture (PostgreSQL only; see captured.h).
  *
  * SEED=n      other cases (1)
  * COUNT=n     how many cases of each generator
@@ -120,12 +122,13 @@ static void start_case(const struct run *r, uint64_t number)
 {
 	(void)snprintf(
 		command, sizeof command,
-		"%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s %s",
+		"%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s%s %s",
 		r->source.migrates ? "MIGRATE=1 " : "",
 		*r->without ? "WITHOUT=" : "", r->without,
 		*r->without ? " " : "", (unsigned long long)r->source.seed,
-		(unsigned long long)number, r->play.proxied ? "--proxy " : "",
-		r->database->name, r->generator->name);
+		(unsigned long long)number, captured_option(r->play.captured),
+		r->play.proxied ? "--proxy " : "", r->database->name,
+		r->generator->name);
 	(void)alarm(CASE_LIMIT_S);
 }
 
@@ -254,9 +257,14 @@ int main(int argc, char **argv)
 	bool passed = true;
 
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
-	r.play.proxied = argc > 1 && strcmp(argv[1], "--proxy") == 0;
-	argc -= r.play.proxied;
-	argv += r.play.proxied;
+	for (; argc > 1; argc--, argv++) {
+		if (strcmp(argv[1], "--proxy") == 0)
+			r.play.proxied = true;
+		else if (captured_of_option(argv[1]))
+			r.play.captured = captured_of_option(argv[1]);
+		else
+			break;
+	}
 	for (size_t i = 0; argc >= 2 && i < ARRAY_LEN(databases); i++)
 		if (strcmp(argv[1], databases[i].name) == 0)
 			r.database = &databases[i];
@@ -268,11 +276,13 @@ int main(int argc, char **argv)
 		r.without = "";
 	if (!r.database || (argc > 2 && !only) ||
 	    (r.play.proxied && r.database->server == SERVER_SQLITE) ||
+	    (r.play.captured &&
+	     server_dialect(r.database->server) != DIALECT_POSTGRES) ||
 	    (only && !applies(&r, only)) ||
 	    !traits_parse(r.without, &r.source.without)) {
 		(void)fprintf(
 			stderr,
-			"usage: [WITHOUT=trait,…] random_test [--proxy] "
+			"usage: [WITHOUT=trait,…] random_test [--capture[=managed]] [--proxy] "
 			"postgresql|postgresql18|mariadb|mysql|sqlite "
 			"[statements|schemas|sessions|control|strict|batches|found-rows]\n");
 		return 2;

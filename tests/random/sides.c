@@ -68,7 +68,12 @@ static void prepare(struct sides *s)
 		return;
 	db = sql_open(base);
 	do_all(db, calm[s->dialect]);
+	/* Nobody gives up a lock while a direct writer waits, either. */
+	if (s->captured)
+		sql_do(db,
+		       "ALTER DATABASE postgres SET treaty.lock_wait = '1ms'");
 	db_free(db);
+	REQUIRE(captured_install(base, s->captured));
 	done = true;
 }
 
@@ -126,15 +131,38 @@ static void close_twin(const struct sides *s, struct side_hand *h)
 		(void)sqlite3_close(h->native);
 }
 
+/* Nobody gives up a lock while another one waits. */
+static const struct treaty_at_options options = {
+	.no_thread = true,
+	.lock_wait_ms = 1,
+	.retries = 1,
+	.retry_for_ms = 1,
+};
+
+/* Of each world, only .native and .at. */
+static void wrap_captured(struct sides *s)
+{
+	for (int i = 0; i < CASE_HANDS; i++) {
+		struct at_world *w = &s->worlds[i];
+
+		w->native = native_pg(s->dsn);
+		REQUIRE(treaty_at_wrap_pg(s->proxy.treaty, w->native, &options,
+					  &w->at) == TREATY_OK);
+	}
+	REQUIRE(treaty_at_exec(s->worlds[CASE_STRANGER].at, "SET ROLE stranger",
+			       NULL, 0, NULL) == TREATY_OK);
+}
+
+static void unwrap_captured(struct sides *s)
+{
+	for (int i = 0; i < CASE_HANDS; i++) {
+		treaty_at_unwrap(s->worlds[i].at);
+		PQfinish(s->worlds[i].native);
+	}
+}
+
 static void open_worlds(struct sides *s)
 {
-	/* Nobody gives up a lock while another one waits. */
-	static const struct treaty_at_options options = {
-		.no_thread = true,
-		.lock_wait_ms = 1,
-		.retries = 1,
-		.retry_for_ms = 1,
-	};
 	struct at_world *first = &s->worlds[0];
 
 	if (s->proxied) {
@@ -145,6 +173,11 @@ static void open_worlds(struct sides *s)
 		if (s->dialect == DIALECT_MYSQL)
 			sql_do(db, "DELETE FROM elsewhere.undo_log");
 		db_free(db);
+		return;
+	}
+	if (s->captured) {
+		proxy_side_open_coordinator(&s->proxy);
+		wrap_captured(s);
 		return;
 	}
 	world_open(first, s->dsn, &options);
@@ -165,7 +198,9 @@ static void open_worlds(struct sides *s)
 
 static void close_worlds(struct sides *s)
 {
-	if (s->proxied) {
+	if (s->captured && !s->proxied)
+		unwrap_captured(s);
+	if (s->proxied || s->captured) {
 		proxy_side_close(&s->proxy);
 		return;
 	}
@@ -175,12 +210,13 @@ static void close_worlds(struct sides *s)
 }
 
 void sides_open(struct sides *s, enum dialect dialect, bool proxied,
-		bool strict)
+		bool strict, enum captured captured)
 {
 	memset(s, 0, sizeof *s);
 	s->dialect = dialect;
 	s->proxied = proxied;
 	s->strict = strict;
+	s->captured = captured;
 	if (dialect == DIALECT_SQLITE)
 		prepare_files(s);
 	else
@@ -195,15 +231,24 @@ void sides_open(struct sides *s, enum dialect dialect, bool proxied,
 void sides_restart(struct sides *s)
 {
 	close_worlds(s);
+	if (s->captured)
+		REQUIRE(eye_run(
+			&s->eye,
+			"SELECT treaty_at.release(xid) FROM treaty_at.holders()",
+			NULL));
 	open_worlds(s);
 }
 
 void sides_reconnect(struct sides *s)
 {
-	if (s->proxied)
+	if (s->proxied) {
 		proxy_side_reconnect(&s->proxy);
-	else
+	} else if (s->captured) {
+		unwrap_captured(s);
+		wrap_captured(s);
+	} else {
 		sides_restart(s);
+	}
 }
 
 void sides_close(struct sides *s)
@@ -228,6 +273,8 @@ static void put_undo_records(struct sides *s, const char *condition,
 			   "SELECT 'undo_log', xid, branch_id FROM %s"
 			   " WHERE log_status = 0%s;\n",
 			   tables[i], condition);
+	if (s->captured)
+		buf_put_text(&sql, CAPTURED_UNDECIDED_SQL);
 	REQUIRE(eye_run(&s->eye, buf_text(&sql), out));
 	buf_fini(&sql);
 }
@@ -260,8 +307,8 @@ void sides_await_no_undo_records(struct sides *s, struct buf *out)
 
 struct treaty_tx *sides_begin(struct sides *s)
 {
-	return s->proxied ? proxy_side_begin(&s->proxy)
-			  : at_desk_begin(&s->worlds[0].desk);
+	return s->proxied || s->captured ? proxy_side_begin(&s->proxy)
+					 : at_desk_begin(&s->worlds[0].desk);
 }
 
 void sides_set_xid(struct sides *s, int who, struct treaty_tx *tx)
@@ -277,7 +324,7 @@ bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
 	struct at_desk *d = &s->worlds[0].desk;
 	unsigned left;
 
-	if (s->proxied)
+	if (s->proxied || s->captured)
 		return proxy_side_end(&s->proxy, tx, commit, why);
 	left = commit ? at_desk_commit(d, tx) : at_desk_rollback(d, tx);
 	if (left)
@@ -388,8 +435,10 @@ void sides_ask(struct sides *s, const struct case_step *step,
 
 	arena_init(&arena, &mem_heap, 0);
 	bound_of(&b, &arena, s->dialect, s->schema, step->sql);
-	if (!s->proxied)
+	if (!s->proxied && !s->captured)
 		at_desk_bind(tx);
+	else if (!s->proxied && tx)
+		REQUIRE(treaty_bind(tx) == TREATY_OK);
 	if (s->proxied) {
 		proxy_side_ask(&s->proxy, step, tx, &b, out);
 	} else if (step->call == CALL_NEUTRAL) {
@@ -400,6 +449,8 @@ void sides_ask(struct sides *s, const struct case_step *step,
 		if (out->rc != OK && treaty_at_error(w->at)->code != TREATY_OK)
 			out->rc = treaty_at_error(w->at)->code;
 	}
+	if (s->captured)
+		(void)treaty_unbind(s->proxy.treaty);
 	if (step->call == CALL_NEUTRAL && !step->ordered)
 		sort_lines(&out->rows);
 	arena_fini(&arena);

@@ -7,6 +7,7 @@
  */
 
 #include "tests/live/support/at_world.h"
+#include "tests/live/support/captured.h"
 #include "tests/random/answer.h"
 #include "tests/random/eye.h"
 #include "tests/random/proxy_side.h"
@@ -22,20 +23,23 @@ struct sides {
 	const char *schema, *twin_schema;
 	struct at_world worlds[CASE_HANDS]; /* Treaty's; one desk */
 	bool proxied, strict;
-	struct proxy_side proxy; /* in place of .worlds */
+	enum captured captured; /* never the twin */
+	/* In place of .worlds. Without the proxy, capture still needs its real treatyd: the
+	 * desk keeps no application data, which tells phase two that a branch is captured. */
+	struct proxy_side proxy;
 	struct side_hand twins[CASE_HANDS];
 	struct eye eye, twin_eye; /* set up and look */
 };
 
 /* Connect to the started servers; ends the program if that fails. */
 void sides_open(struct sides *s, enum dialect dialect, bool proxied,
-		bool strict);
+		bool strict, enum captured captured);
 void sides_close(struct sides *s);
 /* Replaces Treaty's connections, which then know nothing of the tables. */
 void sides_reconnect(struct sides *s);
 /* Also replaces the coordinator, and deletes all undo records. */
 void sides_restart(struct sides *s);
-/* Appends a line for each undo record. The proxy deletes those of committed
+/* Appends a line for each undo record, or row of capture. The proxy deletes those of committed
  * transactions later, so they do not count here. */
 void sides_undo_records(struct sides *s, struct buf *out);
 /* Waits until those are gone too, and appends a line for each that stays. */

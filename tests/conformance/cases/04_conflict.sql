@@ -504,6 +504,7 @@ INSERT INTO queued (id, name) SELECT nextval('item_id_seq') + 10, code FROM item
 -- expect: protected
 INSERT INTO login (email, n) SELECT name || '@x', id + 20 FROM account WHERE true ORDER BY id ON CONFLICT DO NOTHING
 -- case: generated key: a UUID that chooses rows
+-- volatile: yes
 -- on: postgresql
 -- expect: refused
 -- because: refused: the statement has a conflict clause, and its query may return different rows when it is run again

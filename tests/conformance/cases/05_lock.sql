@@ -240,7 +240,7 @@ SELECT id, nextval('item_id_seq') FROM account WHERE id = 1 ORDER BY id FOR UPDA
 -- steps: yes
 SELECT pg_try_advisory_lock(id) FROM account WHERE id = 1 ORDER BY id FOR UPDATE;
 SELECT pg_advisory_unlock(1);
-SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 1 AND pid = pg_backend_pid();
 -- case: a locking read with TABLE
 -- on: postgresql
 -- expect: protected, select for update

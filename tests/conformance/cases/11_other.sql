@@ -315,6 +315,7 @@ INSERT INTO other VALUES (9, take(1), 1)
 -- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT pg_notify('stock', 'low')
 -- case: a large object
+-- volatile: yes
 -- on: postgresql
 -- expect: refused, read
 -- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
@@ -345,6 +346,7 @@ SELECT uuid_generate_v4()
 -- on: postgresql
 -- expect: refused, bulk
 -- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT (pg_dump: --rows-per-insert=1000)
+-- stdin: 7	c	70
 COPY pair FROM STDIN
 -- case: LOAD DATA
 -- on: mariadb
@@ -442,6 +444,7 @@ EXECUTE twice (4);
 DEALLOCATE twice;
 -- case: a value that is not plain
 -- on: postgresql
+-- volatile: yes
 -- steps: yes
 -- before: PREPARE note (text) AS UPDATE account SET note = $1
 -- after: DEALLOCATE ALL

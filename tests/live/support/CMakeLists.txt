@@ -10,4 +10,6 @@ target_compile_definitions(live_servers PRIVATE
   TROUBLE_LIBRARY="$<TARGET_FILE:trouble>"
   PROXY_BINARY="${treaty_BINARY_DIR}/proxy/treaty-proxy"
   RELAY_BINARY="$<TARGET_FILE:treaty-relay>")
+set_source_files_properties(captured.c PROPERTIES
+  COMPILE_DEFINITIONS CLI_BINARY="${treaty_BINARY_DIR}/bin/treaty")
 add_dependencies(live_servers trouble treaty-relay)

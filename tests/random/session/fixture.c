@@ -178,7 +178,7 @@ void fixture_create(struct eye *e)
 	fixture_run(
 		e,
 		"CREATE TABLE saved_entry (id int, n int, name varchar(9), day date, page int);\n"
-		"CREATE TABLE audit (n int);\n%s",
+		"CREATE TABLE audit (n int);\nCREATE TABLE saved_audit (n int);\n%s",
 		dialects[e->dialect].setup);
 	fixture_restart_keys(e);
 }
@@ -244,17 +244,19 @@ static void copy_tables(struct eye *e, const char *deletes, const char *from,
 		    "BEGIN;\n%sINSERT INTO %sjob (%s) SELECT %s FROM %sjob;\n"
 		    "INSERT INTO %sstep SELECT * FROM %sstep;\n"
 		    "INSERT INTO %stag SELECT * FROM %stag;\n"
-		    "INSERT INTO %sentry SELECT * FROM %sentry;\nCOMMIT",
+		    "INSERT INTO %sentry SELECT * FROM %sentry;\n"
+		    "INSERT INTO %saudit SELECT * FROM %saudit;\nCOMMIT",
 		    deletes, to, columns, columns, from, to, from, to, from, to,
-		    from);
+		    from, to, from);
 }
 
 void fixture_save(struct eye *e, unsigned now)
 {
-	copy_tables(e,
-		    "DELETE FROM saved_job;\nDELETE FROM saved_step;\n"
-		    "DELETE FROM saved_tag;\nDELETE FROM saved_entry;\n",
-		    "", "saved_", now, now);
+	copy_tables(
+		e,
+		"DELETE FROM saved_job;\nDELETE FROM saved_step;\n"
+		"DELETE FROM saved_tag;\nDELETE FROM saved_entry;\nDELETE FROM saved_audit;\n",
+		"", "saved_", now, now);
 }
 
 void fixture_restore(struct eye *e, unsigned then, unsigned now)

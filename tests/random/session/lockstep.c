@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 
+#include <libpq-fe.h>
 #include <mysqld_error.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -177,11 +178,16 @@ static void rollback_local(struct lockstep *l)
 
 static void compare_fixtures(struct lockstep *l)
 {
+	static const char audit[] = "SELECT 'audit', n FROM audit";
 	struct buf ours, expected;
 
 	buf_init(&ours, &mem_heap);
 	buf_init(&expected, &mem_heap);
 	sides_undo_records(l->sides, &ours);
+	if (l->sides->captured) {
+		REQUIRE(eye_run(&l->sides->eye, audit, &ours));
+		REQUIRE(eye_run(&l->sides->twin_eye, audit, &expected));
+	}
 	fixture_dump(&l->sides->eye, &ours);
 	fixture_dump(&l->sides->twin_eye, &expected);
 	if (!bytes_equal(buf_bytes(&ours), buf_bytes(&expected))) {
@@ -202,14 +208,15 @@ static void end_globals(struct lockstep *l)
 	    l->script->kind == SCRIPT_CONTROL)
 		rollback_local(l);
 	l->local.abandoned = l->ran = l->alone = false;
-	if (l->rival &&
+	if (l->rival && !s->captured &&
 	    has_rows(&s->eye, "SELECT id FROM step WHERE job = -9")) {
 		buf_put_text(
 			l->why,
 			"A write's locking query ignores a global lock.\n");
 		fail_case(l, PLAY_CONTENT);
 	}
-	if (l->migrated && has_rows(&s->eye, "SELECT n FROM audit")) {
+	if (l->migrated && !s->captured &&
+	    has_rows(&s->eye, "SELECT n FROM audit")) {
 		buf_put_text(
 			l->why,
 			"Phase one has committed a hidden write to audit.\n");
@@ -231,7 +238,7 @@ static void end_globals(struct lockstep *l)
 		fixture_restore(&s->twin_eye, l->migrated_at_begin,
 				l->migrated);
 	/* A trigger that is younger than the branch fires for the undo, as for any write. */
-	if (is_migrated(l, MIGRATION_TRIGGER))
+	if (is_migrated(l, MIGRATION_TRIGGER) && !s->captured)
 		fixture_run(&s->eye, "DELETE FROM audit");
 	compare_fixtures(l);
 }
@@ -254,7 +261,9 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 	const struct case_step *sql = &step->statement;
 	bool allowed;
 
-	if (a->rc == TREATY_E_UNSUPPORTED) {
+	if (a->rc == TREATY_E_UNSUPPORTED && l->sides->captured) {
+		allowed = captured_refusal(sql->sql, l->sides->proxied);
+	} else if (a->rc == TREATY_E_UNSUPPORTED) {
 		allowed = sql->may_refuse || hides_write(l, sql) ||
 			  l->local.migrated ||
 			  (step->action == SCRIPT_END_LOCAL &&
@@ -283,7 +292,8 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 static void compare_with_twin(struct lockstep *l, const struct case_step *step,
 			      struct answer *ours)
 {
-	const bool leaks = step->traits & TRAIT_BIT(TRAIT_LOCKING_READ) &&
+	const bool leaks = !l->sides->captured &&
+			   step->traits & TRAIT_BIT(TRAIT_LOCKING_READ) &&
 			   !strstr(step->sql, "OF step") &&
 			   strstr(buf_text(&ours->rows), SCRIPT_UNDECIDED);
 	struct answer twin;
@@ -315,7 +325,7 @@ static bool is_comparable(const struct lockstep *l,
 		return false;
 	if (step->action == SCRIPT_RIVAL)
 		return !l->commits && !l->rival && !l->local.open &&
-		       (!l->outside || l->sides->strict);
+		       (!l->outside || l->sides->strict || l->sides->captured);
 	if (step->action == SCRIPT_BEGIN_LOCAL)
 		return !l->local.open;
 	if (step->action == SCRIPT_END_LOCAL || strstr(sql, "SAVEPOINT"))
@@ -329,7 +339,7 @@ static bool is_comparable(const struct lockstep *l,
 	if (strstr(sql, "DEALLOCATE"))
 		return l->prepared;
 	/* The twin has no global locks to skip. */
-	return !l->rival || !strstr(sql, "SKIP LOCKED");
+	return !l->rival || l->sides->captured || !strstr(sql, "SKIP LOCKED");
 }
 
 /* A refusal counts in @@error_count, as any error does. */
@@ -396,6 +406,9 @@ static bool excuses_control(const struct lockstep *l,
 	if (l->outside)
 		return a->rc == TREATY_E_STATE &&
 		       strcmp(sql->sql, "COMMIT AND CHAIN") == 0;
+	if (l->sides->captured)
+		return a->rc == TREATY_E_UNSUPPORTED &&
+		       captured_refusal(sql->sql, l->sides->proxied);
 	return a->rc != OK &&
 	       (sql->may_refuse || strstr(buf_text(&a->said), "accents"));
 }
@@ -433,7 +446,7 @@ static void run_migration(struct lockstep *l, enum migration m)
 	const char *timeout = postgres ? "lock_timeout" : "lock_wait_timeout";
 	const unsigned add_and_drop = MIGRATION_BIT(MIGRATION_ADD_COLUMN) |
 				      MIGRATION_BIT(MIGRATION_DROP_COLUMN);
-	bool applied;
+	bool applied, guarded;
 
 	if (is_migrated(l, m) ||
 	    (l->local.open && s->dialect == DIALECT_SQLITE) ||
@@ -447,13 +460,16 @@ static void run_migration(struct lockstep *l, enum migration m)
 	    (((l->migrated & ~l->migrated_at_begin) | MIGRATION_BIT(m)) &
 	     add_and_drop) == add_and_drop)
 		return;
-	/* An open local transaction may keep the DDL out; nothing else may. */
+	/* An open local transaction may keep the DDL out, and so may capture's guard. */
 	if (l->local.open)
 		fixture_run(&s->eye, "SET %s = %d", timeout, postgres ? 10 : 0);
 	applied = eye_run(&s->eye, sql, NULL);
+	guarded = !applied && s->captured && l->global &&
+		  strstr(PQerrorMessage(s->eye.native),
+			 "is locked by the global transaction");
 	if (l->local.open) {
 		fixture_run(&s->eye, "SET %s = DEFAULT", timeout);
-	} else if (!applied) {
+	} else if (!applied && !guarded) {
 		buf_printf(l->why, "%s\n  fails beside an idle connection\n",
 			   sql);
 		fail_case(l, PLAY_ANSWER);
@@ -462,6 +478,8 @@ static void run_migration(struct lockstep *l, enum migration m)
 		return;
 	fixture_run(&s->twin_eye, "%s", sql);
 	l->migrated |= MIGRATION_BIT(m);
+	if (s->captured)
+		return;
 	l->local.migrated = l->local.open;
 	l->retries += postgres || l->local.open;
 	if (migration_is_noticed_late(m, s->dialect))
@@ -574,7 +592,7 @@ enum play_result lockstep_play(struct play *p, enum dialect dialect,
 		play_fini(p);
 	if (!p->open) {
 		sides_open(l.sides, dialect, p->proxied,
-			   s->kind == SCRIPT_STRICT);
+			   s->kind == SCRIPT_STRICT, p->captured);
 		fixture_create(&l.sides->eye);
 		fixture_create(&l.sides->twin_eye);
 		if (dialect == DIALECT_POSTGRES)

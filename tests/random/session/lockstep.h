@@ -15,6 +15,10 @@
  *  - A locking read never returns the rival's undecided value, nor does a write copy it.
  *  - A write behind a strict proxy never keeps the rival from rolling back.
  *
+ * Under capture, only what captured_refusal() lists may be refused, and hidden writes must
+ * equal the twin's. A migration excuses nothing, but may itself fail on undecided rows.
+ * Locking reads do not wait, and a writer without an xid must respect the rival's locks.
+ *
  * Connections stay open from case to case, except after a migration or a failure.
  */
 

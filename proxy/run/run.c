@@ -222,9 +222,12 @@ static int finish_rollback(struct script_run *r, struct buf *why)
 	}
 	buf_printf(
 		why,
-		"is not completely undone (status %s); see `treaty tx show %s`. "
-		"Its rollback continues while a proxy or a service serves its databases",
-		gtx_status_name(status), r->xid);
+		"is not completely undone (status %s); see `treaty tx show %s`. %s",
+		gtx_status_name(status), r->xid,
+		status == GTX_ROLLBACK_FAILED ||
+				status == GTX_TIMEOUT_ROLLBACK_FAILED
+			? "It needs an operator"
+			: "Its rollback continues while a proxy or a service serves its databases");
 	return RUN_EXIT_NOT_UNDONE;
 }
 

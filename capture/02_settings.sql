@@ -43,7 +43,7 @@ CREATE OR REPLACE FUNCTION treaty_at.state(OUT format text, OUT mode text, OUT i
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   SELECT s ->> 'format', treaty_at.mode(), s ->> 'id',
          CASE WHEN NOT treaty_at.may_run_phase_two()
-              THEN format('GRANT SELECT, DELETE ON treaty_at.change TO %I', treaty_at.caller()) END
+              THEN format('GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO %I', treaty_at.caller()) END
   FROM treaty_at.settings() s
 $$;
 

@@ -17,7 +17,8 @@ BEGIN
 END $$;
 
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
--- needs, so it gives way as soon as it blocks the holder, or the holder rolls back.
+-- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
+-- Longer cycles, and those across databases, are invisible here, so a wait that could be part of one lasts a second.
 CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -28,31 +29,33 @@ DECLARE
   deadline timestamptz := greatest(statement_timestamp() + lock_wait, started + least(lock_wait, '1s'));
   pause float := 0.001;
   rolls_back boolean;
-  blocked boolean;
+  blocks_holder boolean; -- false: it blocks another global transaction; NULL: none
+  overdue boolean;
   timed_out boolean;
   why text;
 BEGIN
   WHILE coalesce((SELECT treaty_at.is_live(c.xmax) FROM treaty_at.change c WHERE c.xid = holder LIMIT 1), false) LOOP
+    overdue := clock_timestamp() > started + interval '1s';
     WITH RECURSIVE session AS (
-      SELECT l.pid, l.classid FROM pg_lock_status() l
-      WHERE l.locktype = 'advisory' AND l.classid IN (7090, 7091) AND l.objid = hashtext(holder)::oid
-        AND l.objsubid = 2 AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-    ), blocker (pid) AS (
-      SELECT unnest(pg_blocking_pids(pid)) FROM session
-      UNION SELECT unnest(pg_blocking_pids(pid)) FROM blocker
+      SELECT l.pid, l.classid = 7091 AS undoes, l.objid = hashtext(holder)::oid AS of_holder FROM pg_lock_status() l
+      WHERE l.locktype = 'advisory' AND l.classid IN (7090, 7091) AND l.objsubid = 2
+        AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    ), blocker (pid, of_holder) AS (
+      SELECT unnest(pg_blocking_pids(pid)), of_holder FROM session WHERE of_holder OR undoes OR overdue
+      UNION SELECT unnest(pg_blocking_pids(pid)), of_holder FROM blocker
     )
-    SELECT EXISTS (SELECT FROM session WHERE classid = 7091), EXISTS (SELECT FROM blocker WHERE pid = pg_backend_pid())
-    INTO rolls_back, blocked;
+    SELECT EXISTS (SELECT FROM session WHERE of_holder AND undoes), (SELECT bool_or(of_holder) FROM blocker WHERE pid = pg_backend_pid())
+    INTO rolls_back, blocks_holder;
     timed_out := clock_timestamp() > started + lock_timeout;
     why := CASE
       WHEN rolls_back THEN 'which is rolling back'
-      WHEN blocked THEN 'which in turn waits for this session'
+      WHEN blocks_holder THEN 'which in turn waits for this session'
+      WHEN NOT blocks_holder THEN 'and another global transaction waits for this session'
       WHEN timed_out THEN 'and lock_timeout has passed'
       WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"%s)', holder,
-        CASE me WHEN '' THEN '; its own cancel handlers and outside writes can never have the row' END)
-      -- A cycle across databases is invisible here. Each one has an older transaction that waits
-      -- for a younger one, so that wait is short.
-      WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND clock_timestamp() > started + interval '1s'
+        CASE me WHEN '' THEN '; if this write comes from its own cancel handler or outside block, it can never have the row' END)
+      -- Each cycle of global transactions has an older one that waits for a younger one.
+      WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND overdue
         THEN 'which began later and may be waiting for this one in another database'
     END;
     IF why IS NOT NULL THEN

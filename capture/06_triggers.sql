@@ -29,7 +29,7 @@ CREATE OR REPLACE FUNCTION treaty_at.is_captured(rel regclass) RETURNS boolean L
 BEGIN
   RETURN EXISTS (
     SELECT FROM pg_trigger g
-    WHERE g.tgrelid = rel AND g.tgname = 'treaty_capture' AND g.tgenabled = 'A' AND g.tgtype = 29 AND g.tgqual IS NULL
+    WHERE g.tgrelid = rel AND g.tgname = 'treaty_capture_needs_0_5' AND g.tgenabled = 'A' AND g.tgtype = 29 AND g.tgqual IS NULL
       AND (SELECT pronamespace FROM pg_proc WHERE oid = g.tgfoid) = 'treaty_at'::regnamespace);
 END $$;
 
@@ -172,7 +172,7 @@ BEGIN
   END IF;
   was_internal := treaty_at.set_internal(true);
   SELECT p.* INTO installed FROM pg_trigger g JOIN pg_proc p ON p.oid = g.tgfoid
-  WHERE g.tgrelid = rel AND g.tgname = 'treaty_capture' AND p.pronamespace = 'treaty_at'::regnamespace AND p.proname LIKE 'capture\_%';
+  WHERE g.tgrelid = rel AND g.tgname = 'treaty_capture_needs_0_5' AND p.pronamespace = 'treaty_at'::regnamespace AND p.proname LIKE 'capture\_%';
   source := CASE treatment WHEN 'captured' THEN treaty_at.trigger_source(rel) END;
 
   IF source IS DISTINCT FROM installed.prosrc THEN
@@ -201,7 +201,8 @@ BEGIN
       PERFORM treaty_at.make_private(to_regproc(routine));
     END IF;
     -- Triggers fire by name, and this one must follow those of the constraints (RI_…, Unique_…).
-    PERFORM treaty_at.ensure_trigger(rel, 'treaty_capture', 'AFTER INSERT OR UPDATE OR DELETE', 'ROW', to_regproc(routine));
+    -- An older agent's refusal quotes the name.
+    PERFORM treaty_at.ensure_trigger(rel, 'treaty_capture_needs_0_5', 'AFTER INSERT OR UPDATE OR DELETE', 'ROW', to_regproc(routine));
     PERFORM treaty_at.ensure_trigger(rel, 'treaty_truncate', 'BEFORE TRUNCATE', 'STATEMENT', 'treaty_at.on_truncate');
   END IF;
   PERFORM treaty_at.set_internal(was_internal);

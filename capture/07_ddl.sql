@@ -60,7 +60,7 @@ BEGIN
     PERFORM treaty_at.guard_table(t) FROM unnest(tables) t;
   ELSIF TG_TAG IN ('ALTER SCHEMA', 'ALTER EXTENSION', 'ALTER COLLATION') THEN
     -- Any trigger may have the old name in its text.
-    tables := ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgname = 'treaty_capture');
+    tables := ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgname = 'treaty_capture_needs_0_5');
   ELSE
     tables := ARRAY(
       SELECT CASE c.classid

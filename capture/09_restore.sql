@@ -72,32 +72,6 @@ CREATE OR REPLACE FUNCTION treaty_at.silence(tables regclass[], as_replica boole
     FROM firing WHERE enabled IN ('A', CASE WHEN as_replica THEN 'R' ELSE 'O' END::"char") ORDER BY rel))
 $$;
 
--- Makes the tables writable without side effects, and returns the statements that reverse it.
--- Holding one table while waiting for another could make the application's transaction a
--- deadlock's victim, so the first attempts give up before the server would look for one.
-CREATE OR REPLACE FUNCTION treaty_at.prepare_tables(tables regclass[], try_replica boolean, OUT as_replica boolean, OUT resume text)
-LANGUAGE plpgsql AS $$
-DECLARE
-  lock_timeout text := current_setting('lock_timeout');
-  brief int := greatest(1, extract(epoch FROM current_setting('deadlock_timeout')::interval) * 1000 / (4 + cardinality(tables)));
-BEGIN
-  FOR attempts_left IN REVERSE 10..0 LOOP
-    BEGIN
-      PERFORM set_config('lock_timeout', CASE attempts_left WHEN 0 THEN lock_timeout ELSE brief::text END, true);
-      resume := treaty_at.open_tables(tables);
-      as_replica := try_replica AND treaty_at.enter_replica_role(tables);
-      resume := treaty_at.silence(tables, as_replica) || resume;
-      PERFORM set_config('lock_timeout', lock_timeout, true);
-      RETURN;
-    EXCEPTION WHEN lock_not_available THEN
-      IF attempts_left = 0 THEN
-        RAISE;
-      END IF;
-      PERFORM pg_sleep(brief / 2000.0);
-    END;
-  END LOOP;
-END $$;
-
 -- An old row may break a constraint that is NOT VALID, and must come back all the same.
 CREATE OR REPLACE FUNCTION treaty_at.lift_unvalidated(steps treaty_at.step[], as_replica boolean) RETURNS text LANGUAGE sql AS $$
   SELECT treaty_at.suspend(ARRAY(

@@ -73,22 +73,18 @@ RETURNS treaty_at.step[] LANGUAGE sql AS $$
     FROM pg_catalog.unnest(steps) s LEFT JOIN chosen USING (n) LEFT JOIN counted USING (n))
 $$;
 
--- Rolls the transaction back, and returns no row. If a row is dirty, it writes nothing and returns
--- all steps. The caller may then repeat the call in the same local transaction, with the numbers of
--- the dirty steps and the image that each row shall have.
-CREATE OR REPLACE FUNCTION treaty_at.undo(me text, resolved int[] DEFAULT '{}', targets text[] DEFAULT '{}')
-RETURNS SETOF treaty_at.step
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+-- One attempt of undo(). Returns NULL if it is done.
+CREATE OR REPLACE FUNCTION treaty_at.try_undo(me text, resolved int[], targets text[]) RETURNS treaty_at.step[]
+LANGUAGE plpgsql AS $$
 DECLARE
-  steps treaty_at.step[];
+  steps treaty_at.step[] := treaty_at.steps_of(me);
+  tables regclass[] := ARRAY(SELECT DISTINCT rel FROM unnest(steps) ORDER BY 1);
+  resume text := treaty_at.open_tables(tables);
   as_replica boolean;
-  resume text;
 BEGIN
-  PERFORM treaty_at.begin_phase_two(me, false), treaty_at.set_internal(true);
-  steps := treaty_at.steps_of(me);
-  SELECT * INTO as_replica, resume FROM treaty_at.prepare_tables(
-    ARRAY(SELECT DISTINCT rel FROM unnest(steps) ORDER BY 1),
-    cardinality(resolved) = 0 AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me));
+  as_replica := cardinality(resolved) = 0 AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me)
+                AND treaty_at.enter_replica_role(tables);
+  resume := treaty_at.silence(tables, as_replica) || resume;
 
   steps := ARRAY(
     WITH mark AS MATERIALIZED (SELECT rel, key FROM treaty_at.bypassed WHERE xid = me AND key IS NOT NULL)
@@ -97,9 +93,7 @@ BEGIN
     FROM unnest(treaty_at.locate(steps)) s);
   IF EXISTS (SELECT n FROM unnest(steps) WHERE dirty EXCEPT SELECT unnest(resolved)) THEN
     EXECUTE resume;
-    PERFORM treaty_at.set_internal(false);
-    RETURN QUERY SELECT * FROM unnest(steps);
-    RETURN;
+    RETURN steps;
   END IF;
 
   IF cardinality(resolved) > 0 OR treaty_at.settings() -> 'version_columns' <> '[]' THEN
@@ -111,7 +105,39 @@ BEGIN
   PERFORM treaty_at.restore(me, steps, as_replica);
   SET CONSTRAINTS ALL IMMEDIATE;
   EXECUTE resume;
-  PERFORM treaty_at.release(me), treaty_at.set_internal(false);
+  PERFORM treaty_at.release(me);
+  RETURN NULL;
+END $$;
+
+-- Rolls the transaction back, and returns no row. If a row is dirty, it writes nothing and returns
+-- all steps. The caller may then repeat the call in the same local transaction, with the numbers of
+-- the dirty steps and the image that each row shall have.
+--
+-- Holding one lock while waiting for another could make a writer the victim of a deadlock. So all
+-- attempts but the last give up their locks long before the server would look for one.
+CREATE OR REPLACE FUNCTION treaty_at.undo(me text, resolved int[] DEFAULT '{}', targets text[] DEFAULT '{}')
+RETURNS SETOF treaty_at.step
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  lock_timeout text := current_setting('lock_timeout');
+  brief_ms int := greatest(1, extract(epoch FROM current_setting('deadlock_timeout')::interval) * 1000 / 8);
+  steps treaty_at.step[];
+BEGIN
+  PERFORM treaty_at.begin_phase_two(me, false), treaty_at.set_internal(true);
+  FOR attempts_left IN REVERSE 15..0 LOOP
+    BEGIN
+      PERFORM set_config('lock_timeout', CASE attempts_left WHEN 0 THEN lock_timeout ELSE brief_ms::text END, true);
+      steps := treaty_at.try_undo(me, resolved, targets);
+      EXIT;
+    EXCEPTION WHEN lock_not_available THEN
+      IF attempts_left = 0 THEN
+        RAISE;
+      END IF;
+      PERFORM pg_sleep(brief_ms / 4000.0);
+    END;
+  END LOOP;
+  PERFORM set_config('lock_timeout', lock_timeout, true), treaty_at.set_internal(false);
+  RETURN QUERY SELECT * FROM unnest(steps);
 END $$;
 
 -- An operator's decision. It is remembered, so that a later command for the other outcome fails

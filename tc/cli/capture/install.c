@@ -35,6 +35,7 @@ static const char changed_promises[] =
 	"  - A rollback fires no trigger, so it restores updated_at and version counters too;\n"
 	"    see --version-columns. It undoes all of a transaction's branches here at once.\n"
 	"  - SERIALIZABLE transactions of different global transactions can abort each other.\n"
+	"  - pg_dump must read treaty_at: use a role of --grant, or one with pg_read_all_data.\n"
 	"  - Agents older than 0.5 and Seata's client can no longer write here.\n";
 
 struct install_options {
@@ -78,8 +79,9 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	put_list(sql, "exclude", o->exclude);
 	put_list(sql, "version_columns", o->version_columns);
 	for (const char *const *role = o->grant; role && *role; role++) {
-		buf_put_text(sql,
-			     "GRANT SELECT, DELETE ON treaty_at.change TO ");
+		buf_put_text(
+			sql,
+			"GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO ");
 		quote_name(sql, DIALECT_POSTGRES, bytes_of(*role));
 		buf_put_text(sql, ";\n");
 	}
@@ -137,7 +139,7 @@ static int print_result(struct admin *a, const struct install_options *o)
 		buf_put_text(
 			&c->out,
 			"Only this admin may run phase two. For an agent with another user, run:\n"
-			"  GRANT SELECT, DELETE ON treaty_at.change TO ROLE\n");
+			"  GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO ROLE\n");
 	buf_put_text(&c->out, changed_promises);
 	return EXIT_OK;
 }

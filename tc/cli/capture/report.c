@@ -187,10 +187,16 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 
 	for (size_t i = 0; i < verdicts->n_tables; i++)
 		covered += !verdicts->tables[i].writes[0].reasons;
-	buf_printf(&c->out,
-		   "Capture (format " CAPTURE_FORMAT
-		   ") covers %zu of %zu tables, and will cover later ones.\n",
-		   covered, verdicts->n_tables);
+	if (!r->state.id[0])
+		buf_put_text(
+			&c->out,
+			"Capture is installed, but this role cannot use its schema.\n");
+	else
+		buf_printf(
+			&c->out,
+			"Capture (format " CAPTURE_FORMAT
+			") covers %zu of %zu tables, and will cover later ones.\n",
+			covered, verdicts->n_tables);
 	for (size_t i = 0; i < verdicts->n_tables; i++) {
 		const struct check_table *t = &verdicts->tables[i];
 

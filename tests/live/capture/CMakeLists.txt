@@ -14,5 +14,8 @@ endfunction()
 capture_script(routes live)
 capture_script(admin live)
 capture_script(guard long)
+capture_script(books long)
+capture_script(switch long)
+capture_script(operations long)
 # On the newest server too. The label mysql is the suite that installs it.
 capture_script(routes mysql AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)

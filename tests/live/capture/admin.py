@@ -101,6 +101,20 @@ def test_a_rollback_that_locks_tables_does_not_deadlock_with_their_writers(w):
     check_equal("deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0")
 
 
+def test_a_rollback_does_not_deadlock_with_a_writer_that_locks_rows_in_its_own_order(w):
+    db = w.database("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
+    xid = w.begin()
+    db.joined(xid).sql("UPDATE t SET n = 1 WHERE id = 1; UPDATE t SET n = 1 WHERE id = 2")
+    writer = db.direct()
+    writer.sql("BEGIN; SELECT FROM t WHERE id = 2 FOR UPDATE")
+    w.tc.decide(xid, "rollback")
+    until("the rollback waits for a row", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") != "0")
+    writer.sql("SELECT FROM t WHERE id = 1 FOR UPDATE; COMMIT")
+    w.finish(xid, "rollback")
+    db.stop()
+    check_equal("deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0")
+
+
 def test_operators_see_who_holds_which_rows(w):
     db = w.database(ACCOUNT + ROWS)
     xid = w.begin()
@@ -122,7 +136,7 @@ def test_only_granted_roles_read_images_and_run_phase_two(w):
     db.install()
     db.dsn = w.dsn_of("web", db.name)
     db.serve()
-    grant = "GRANT SELECT, DELETE ON treaty_at.change TO web"
+    grant = "GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO web"
     xid = w.begin()
     check_equal("a read", db.joined(xid).sql("SELECT count(*) FROM account"), "2")
     db.joined(xid).fails("DELETE FROM account", "42501", grant)

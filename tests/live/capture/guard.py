@@ -152,6 +152,22 @@ def test_waiters_give_way_to_the_holder(w):
     db.stop()
 
 
+def test_a_waiter_gives_way_to_a_third_transaction(w):
+    """The holder may in turn wait for that one, even in another database."""
+    db = w.database("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
+    for rolls_back in False, True:
+        holder, third = w.begin(), w.begin()
+        db.joined(holder).sql("UPDATE t SET n = n + 1 WHERE id = 1")
+        db.joined(third).sql("UPDATE t SET n = n + 1 WHERE id = 2")
+        waiting = db.blocked(db.direct(), "SET treaty.lock_wait = '10min'; SELECT FROM t FOR UPDATE; UPDATE t SET n = 9 WHERE id = 1")
+        if not rolls_back:
+            db.joined(third).sql("UPDATE t SET n = n + 1 WHERE id = 2")
+        w.finish(third, "rollback")
+        check("it has given way", "another global transaction waits" in waiting.result().error["M"], waiting.result().error)
+        w.finish(holder, "rollback")
+    db.stop()
+
+
 def test_a_wait_ends(w):
     db = w.database(SCHEMA)
     xid = hold(w, db, DEBIT)
@@ -267,7 +283,7 @@ def test_the_guard_follows_migrations(w):
                  "CREATE UNIQUE INDEX CONCURRENTLY ON s.parent (old)", "ALTER TABLE s.parent RENAME old TO code",
                  "CREATE UNIQUE INDEX dropped ON s.child (gone)", "DROP INDEX CONCURRENTLY s.dropped", "ALTER TABLE s.child DROP gone",
                  "ALTER TABLE s.parent RENAME TO mother", "ALTER SCHEMA s RENAME TO shop", "CREATE TABLE shop.parent AS SELECT 1 AS n",
-                 "ALTER TABLE shop.mother DISABLE TRIGGER USER", "DROP TRIGGER treaty_capture ON shop.child", "DROP TABLE first",
+                 "ALTER TABLE shop.mother DISABLE TRIGGER USER", "DROP TRIGGER treaty_capture_needs_0_5 ON shop.child", "DROP TABLE first",
                  "INSERT INTO shop.mother VALUES (1, 1)"):
         migrator.sql(text)
     check_equal("one function for each table", db.root.sql("SELECT count(*) FROM pg_proc WHERE proname LIKE 'capture\\_%'"), "3")

@@ -191,6 +191,11 @@ def test_a_restored_dump_is_captured_and_can_be_migrated(w):
     db.stop()
 
 
+def test_a_granted_owner_can_still_dump(w):
+    db = w.database("CREATE TABLE t (id int PRIMARY KEY)", serve=False)
+    check("the dump", "COPY treaty_at.claim" in output(w.pg_program("pg_dump"), db.dsn))
+
+
 def test_an_install_repairs_a_dump_without_privileges(w):
     usable = ("SELECT proname FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace"
               " AND has_function_privilege('app', oid, 'EXECUTE') ORDER BY 1")

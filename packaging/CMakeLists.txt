@@ -1,7 +1,7 @@
-install(FILES proxy.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES proxy.conf agent.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY grafana prometheus DESTINATION ${CMAKE_INSTALL_DOCDIR}/packaging)
 
-set(units treatyd treaty-proxy)
+set(units treatyd treaty-proxy treaty-agent)
 if(TARGET treaty-relay)
   list(APPEND units treaty-relay)
   install(FILES relay.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})

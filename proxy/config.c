@@ -465,6 +465,8 @@ static int read_arguments(struct proxy_config *c, int argc, char **argv,
 	for (int i = 1; i < argc && rc == OK && !c->command; i++) {
 		if (strcmp(argv[i], "--") == 0 && proxy_config_wraps(c))
 			c->command = argv + i + 1;
+		else if (strcmp(argv[i], "--agent") == 0)
+			c->is_agent = true;
 		else if (!take_action(c, argv[i]))
 			rc = take_option(c, argv, &i, &options[n++], why);
 	}
@@ -515,6 +517,11 @@ static const char *complete_config(struct proxy_config *c)
 			return "listen, metrics_listen and tls_cert_file do not apply; choose the ports with --port";
 		if (!*c->application)
 			c->application = "treaty-dev";
+	} else if (c->is_agent) {
+		if (!*c->application)
+			c->application = "treaty-agent";
+		/* Phase two is all that it does. */
+		c->ready_needs_database |= c->database_check_interval_ms > 0;
 	} else if (!*c->listen) {
 		return "no listener; give --listen postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT, or --config FILE";
 	}

@@ -29,6 +29,7 @@ struct proxy_config {
 	struct arena arena;
 	bool in_use; /* by a thread that outlives the proxy: it is never freed */
 	enum proxy_action action;
+	bool is_agent;  /* `treaty agent`: a daemon without listeners */
 	char **command; /* NULL, or points into argv */
 
 	const char *listen, *database, *password_file;
@@ -73,6 +74,7 @@ static inline const char *proxy_config_program(const struct proxy_config *c)
 {
 	return c->action == ACTION_RUN   ? "treaty run"
 	       : c->action == ACTION_DEV ? "treaty dev"
+	       : c->is_agent             ? "treaty agent"
 					 : "treaty-proxy";
 }
 

@@ -35,6 +35,7 @@ static const char usage[] =
 	"  --require-xid          refuse writes unless the connection has set an xid or ''\n"
 	"  --strict               that, and refuse writes of unbound code; writes outside a\n"
 	"                         global transaction wait for global locks\n"
+	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"
 	"  --print-config         print all settings with their defaults and exit\n"
@@ -104,7 +105,8 @@ static void serve_until_signal(struct proxy *p, int signals)
 
 	proxy_config_warn_of_variables();
 	log_listeners(p);
-	LOG_INFO("proxy ready", LOG_S("version", TREATY_VERSION));
+	LOG_INFO(p->config->is_agent ? "agent ready" : "proxy ready",
+		 LOG_S("version", TREATY_VERSION));
 	(void)sd_notify(0, "READY=1");
 	delays = serve_until(p, signals, 0) == SIGTERM && delay_ms > 0;
 	(void)sd_notify(0, "STOPPING=1");
@@ -114,7 +116,8 @@ static void serve_until_signal(struct proxy *p, int signals)
 			 LOG_U("delay_ms", delay_ms));
 		(void)serve_until(p, signals, clock_ms() + delay_ms);
 	}
-	LOG_INFO("proxy stopping", LOG_U("connections", p->n_serving));
+	LOG_INFO(p->config->is_agent ? "agent stopping" : "proxy stopping",
+		 LOG_U("connections", p->n_serving));
 	cut = proxy_stop(p, signals);
 	if (cut > 0)
 		LOG_WARN(

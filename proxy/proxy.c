@@ -219,8 +219,8 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 		rc = phase_two_check_resources(p, why);
 	if (rc == OK)
 		rc = primary_init(p);
-	/* `treaty run` makes private listeners, and may share a daemon's file. */
-	if (rc == OK && !proxy_config_wraps(config))
+	/* `treaty run` makes private listeners, and `treaty agent` has none. Both may share a proxy's file. */
+	if (rc == OK && !proxy_config_wraps(config) && !config->is_agent)
 		rc = read_listeners(p, why);
 	return rc;
 }
@@ -309,7 +309,8 @@ int proxy_listen(struct proxy *p, struct buf *why)
 	unsigned mode = (unsigned)strtoul(p->config->socket_mode, NULL, 8);
 	int rc = OK;
 
-	fit_descriptor_limit(p);
+	if (p->n_listeners > 0)
+		fit_descriptor_limit(p);
 	for (size_t i = 0; i < p->n_listeners && rc == OK; i++)
 		rc = listener_open(&p->listeners[i], mode, why);
 	return rc;

@@ -1,4 +1,4 @@
-# Alerting rules for treatyd. docs/operate/monitoring.md explains the setup,
+# Alerting rules for Treaty. docs/operate/monitoring.md explains the setup,
 # docs/reference/metrics.md the metrics, docs/operate/runbook.md the remedies.
 # The thresholds assume transactions that last seconds; raise them if yours
 # run longer.
@@ -88,6 +88,20 @@ groups:
           description: >-
             The services that own them are down or cannot reach the agent
             listener. `treaty agent list` shows the resources.
+
+      # From the metrics of proxies and of `treaty agent`. It needs no waiting transaction.
+      - alert: TreatyDatabaseWithoutAgent
+        expr: >-
+          max by (server, database) (max_over_time(treaty_proxy_database_served[1h]))
+          unless on (server, database)
+          (treaty_proxy_database_reachable == 1 and on (job, instance) treaty_proxy_coordinator_connected == 1)
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "no agent can run phase two for {{ $labels.database }} at {{ $labels.server }}"
+          description: >-
+            Rollbacks wait, and under capture so do writers of committed rows.
+            Start `treaty agent` for this database, or read its /readyz.
 
       - alert: TreatyOrphanedBranches
         expr: treaty_orphaned_branches > 0

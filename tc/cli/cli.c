@@ -61,6 +61,7 @@ static const struct {
 	{ "lock", "release", command_lock_release },
 	{ "agent", "list", command_agent_list },
 	{ "agent", "show", command_agent_show },
+	{ "agent", "run", command_agent_run },
 	{ "audit", NULL, command_audit },
 	{ "find", NULL, command_find },
 	{ "export", "transactions", command_export_transactions },
@@ -188,6 +189,10 @@ static int run(struct cli *c, int argc, char **argv)
 		buf_put_text(&c->out, "treaty " TREATY_VERSION "\n");
 		return EXIT_OK;
 	}
+	/* "treaty agent --database URL" needs no second word. */
+	if (is_word(argc, argv, 0, "agent") && argc > 1 && argv[1][0] == '-' &&
+	    !is_word(argc, argv, 1, "--help") && !is_word(argc, argv, 1, "-h"))
+		return command_agent_run(c, argc - 1, argv + 1);
 	second = second_word(c, argc, argv);
 	for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
 		int words = commands[i].second ? 2 : 1;

@@ -70,6 +70,7 @@ command_fn command_resolve;
 /* command/run.c */
 command_fn command_run;
 command_fn command_dev;
+command_fn command_agent_run;
 
 /* command/saga.c */
 command_fn command_saga_show, command_saga_start, command_saga_forward,

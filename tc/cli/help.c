@@ -110,7 +110,8 @@ static const struct {
 	  "  treaty top          interactive live view\n"
 	  "  treaty ping         check that the coordinator is ready\n"
 	  "  treaty agent        list, show: connected agents and HTTP "
-	  "participants\n"
+	  "participants;\n"
+	  "                      run: serve phase two of AT mode for databases\n"
 	  "  treaty audit        the audit log\n"
 	  "  treaty export       transactions, audit: write CSV or JSON\n"
 	  "  treaty webhook      test: send a test alert\n"
@@ -495,6 +496,23 @@ static const struct {
 			"Show an agent's details. NAME is a peer, application, "
 			"instance, address or\n"
 			"resource.\n" },
+	{ "agent run",
+	  "usage: treaty agent [run] --database URL --coordinator ADDRESS [OPTION …]\n"
+	  "\n"
+	  "Run phase two of AT mode for databases. It serves the branches of all their\n"
+	  "services, and no SQL passes through it. Run two for availability. It takes the\n"
+	  "settings of treaty-proxy(8), and ignores those of listeners.\n"
+	  "\n"
+	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
+	  "  --password-file FILE  password for each URL that has none\n"
+	  "  --coordinator ADDRESS  treatyd's agent listener, such as tcp://127.0.0.1:7090\n"
+	  "  --application NAME  name towards treatyd (default: treaty-agent)\n"
+	  "  --key-file FILE     that application's key, if treatyd requires one\n"
+	  "  --metrics-listen ADDRESS  serve /metrics, /healthz and /readyz there\n"
+	  "  -c, --config FILE   read settings from a file; options override it\n"
+	  "  --check-config      validate the settings and exit\n"
+	  "\n"
+	  "Exit status: 0 after SIGTERM or SIGINT; 2 if the settings are wrong.\n" },
 	{ "audit", "usage: treaty audit [OPTION …]\n"
 		   "\n"
 		   "Show the audit log, newest entry first.\n"
@@ -1096,6 +1114,8 @@ static const struct {
 	{ "at resolve", "at resolve @shop.dsn tc.example:7090:42 --undo" },
 	{ "store backup",
 	  "store backup /var/lib/treaty /backup/treaty-monday" },
+	{ "agent run",
+	  "agent --database postgresql://treaty@db/shop --coordinator tcp://tc:7090" },
 	{ "dev", "dev --database postgresql://me@localhost/shop -- pytest" },
 	{ "run",
 	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },

@@ -20,12 +20,15 @@ build, treatyd, proxy = sys.argv[1:]
 STORE = {"url": "postgresql://treaty@db1,db2/treaty", "passwordSecret": "store"}
 VARIANTS = {
     "single": {"credentials": {"applications": ["order"]}},
+    "agent": {"credentials": {"applications": ["treaty-agent"]}, "phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}},
     "group": {"store": STORE, "podMonitor": {"enabled": True}},
     "migration": {"store": STORE | {"migrate": True, "passwordKey": "pw"}, "userId": "auto"},
     "everything": {
         "store": STORE, "group": {"replicas": 5}, "image": {"pullSecrets": ["pull"]},
         "persistence": {"storageClass": "fast"}, "credentials": {"existingSecret": "mine"},
         "agents": {"tlsSecret": "tls", "clientCASecret": "ca"},
+        "phaseTwo": {"databases": ["postgresql://treaty@db1,db2/shop", "mysql://treaty@my/wallet"], "passwordSecret": "db",
+                     "tlsSecret": "client", "secrets": ["db-ca"]},
         "http": {"tlsSecret": "tls", "names": ["treaty.example"]},
         "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
         "settings": {"archive_max": 2000000, "core_dumps": False, "late_after": "5min"},
@@ -61,6 +64,22 @@ def check_settings(name, variables):
     check(f"{name}: all variables are settings", not unknown, unknown)
 
 
+def check_agent(name, manifests):
+    """Its files are mounted, and it accepts its other settings."""
+    [agent] = (m for m in of_kind(manifests, "Deployment") if m["metadata"]["name"].endswith("-agent"))
+    [container] = agent["spec"]["template"]["spec"]["containers"]
+    variables = {v["name"]: v["value"] for v in container["env"]}
+    files = {key: value for key, value in variables.items() if key.endswith("_FILE")}
+    check(f"{name}: the agent's files", {str(Path(path).parent) for path in files.values()}
+          <= {mount["mountPath"] for mount in container["volumeMounts"]}, files)
+    check(f"{name}: the agent's variables", set(variables) <= proxy_variables(), variables)
+    output(proxy, *container["command"][1:], "--check-config", env={key: variables[key] for key in variables.keys() - files})
+
+
+def proxy_variables():
+    return {"TREATY_PROXY_" + name.upper() for name in re.findall(r"^#(\w+) =", output(proxy, "--print-config"), re.M)}
+
+
 def check_variant(name, values, folder):
     output(*helm_command("lint", "--strict"), input=yaml.safe_dump(values))
     manifests = render(values)
@@ -77,7 +96,10 @@ def check_variant(name, values, folder):
     mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
     for value in variables.values():
         check(f"{name}: {value} is mounted", value[0] != "/" or mounts & {value, str(Path(value).parent)})
-    check(f"{name}: a group has budgets", len(of_kind(manifests, "PodDisruptionBudget")) == 2 * ("store" in values))
+    check(f"{name}: a group and the agent have budgets",
+          len(of_kind(manifests, "PodDisruptionBudget")) == 2 * ("store" in values) + ("phaseTwo" in values))
+    if "phaseTwo" in values:
+        check_agent(name, manifests)
     # The validator has no schema for the Prometheus Operator's resources.
     path = Path(folder, name + ".yaml")
     path.write_text(yaml.safe_dump_all(m for m in manifests if m["kind"] != "PodMonitor"))
@@ -91,6 +113,7 @@ def main():
         output(f"{validate}/kubernetes-validate", "--strict", RECIPE, *files)
     for values, says in (({"stoer": STORE}, "stoer"), ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
                          ({"store": {"migrate": True}}, "needs store.url"), ({"userId": 0}, "userId"),
+                         ({"phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}}, "phaseTwo needs a key"),
                          ({"podLabels": {"app.kubernetes.io/name": "x"}}, "the chart sets"),
                          ({"store": {"passwordSecret": "store"}}, "needs store.url")):
         done = subprocess.run(helm_command("template", RELEASE), input=yaml.safe_dump(values),
@@ -100,7 +123,7 @@ def main():
     compose = ROOT / "packaging/container/compose.yaml"
     services = yaml.safe_load(output(tool("docker-compose"), "--file", compose, "config"))["services"]
     check_settings("compose", services["treatyd"]["environment"] | {"TREATY_AGENTS_AUTH": "required"})
-    known = {"TREATY_PROXY_" + name.upper() for name in re.findall(r"^#(\w+) =", output(proxy, "--print-config"), re.M)}
+    known = proxy_variables()
     used = set(re.findall(r"TREATY_PROXY_\w+", compose.read_text() + RECIPE.read_text()))
     check("the proxy knows its variables", used and used <= known, used - known)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())

@@ -52,6 +52,20 @@ http:
   # Accepted Host names besides those of the Services and pods, such as your Ingress's.
   names: []
 
+# `treaty agent`, which runs phase two of AT mode. Without databases it is left out.
+phaseTwo:
+  databases: [] # postgresql://treaty@db/shop, without the password
+  passwordSecret: "" # a Secret with the key password
+  application: treaty-agent
+  # A Secret with the key APPLICATION.key. Empty: that of `credentials`, so list the application there.
+  keySecret: ""
+  # With agents.tlsSecret: a Secret with ca.crt, and for agents.clientCASecret with tls.crt and tls.key.
+  tlsSecret: ""
+  secrets: [] # each is mounted at /run/treaty/secrets/NAME, for a URL's password_file or sslrootcert
+  replicas: 2
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+
 # A PodMonitor for the Prometheus Operator.
 podMonitor:
   enabled: false

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 /*
- * treaty run and treaty dev: replace this process with `treaty-proxy --run` or `--dev`,
- * which parses the options and does the work.
+ * treaty run, dev and agent: replace this process with `treaty-proxy --run`, `--dev` or
+ * `--agent`, which parses the options and does the work.
  */
 
 #define PROXY            "treaty-proxy"
@@ -31,10 +31,10 @@ static void exec_installed_proxy(char **argv)
 	}
 }
 
-static int exec_proxy(struct cli *c, char *action, int argc, char **argv)
+static int exec_proxy(struct cli *c, const char *command, char *action,
+		      int argc, char **argv)
 {
 	static char program[] = PROXY;
-	const char *command = action + strlen("--");
 	char **all = arena_array(&c->arena, (size_t)argc + 3, sizeof *all);
 
 	for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
@@ -61,10 +61,15 @@ static int exec_proxy(struct cli *c, char *action, int argc, char **argv)
 
 int command_run(struct cli *c, int argc, char **argv)
 {
-	return exec_proxy(c, (char[]){ "--run" }, argc, argv);
+	return exec_proxy(c, "run", (char[]){ "--run" }, argc, argv);
 }
 
 int command_dev(struct cli *c, int argc, char **argv)
 {
-	return exec_proxy(c, (char[]){ "--dev" }, argc, argv);
+	return exec_proxy(c, "dev", (char[]){ "--dev" }, argc, argv);
+}
+
+int command_agent_run(struct cli *c, int argc, char **argv)
+{
+	return exec_proxy(c, "agent run", (char[]){ "--agent" }, argc, argv);
 }

@@ -13,6 +13,7 @@ endfunction()
 
 capture_script(routes live)
 capture_script(admin live)
+capture_script(agent live)
 capture_script(guard long)
 capture_script(books long)
 capture_script(switch long)

@@ -1,0 +1,65 @@
+#!/usr/bin/env python3
+"""`treaty agent` runs phase two for services that are gone.
+
+usage: agent.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
+"""
+import os
+import signal
+import subprocess
+import sys
+
+from capture_world import check, check_equal, main, until
+from proxy_world import Proxy
+
+SCHEMA = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)"
+ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
+
+
+class Agent(Proxy):
+    def __init__(self, w, *databases):
+        super().__init__(w, (), [])
+        self.argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, f"--metrics-listen=127.0.0.1:{self.http}",
+                     "--database-check-interval=1s", *(f"--database={db.dsn}" for db in databases)]
+        with open(self.log_path, "wb") as log:
+            self.process = subprocess.Popen(self.argv, stderr=log, env=ENVIRONMENT)
+        until("the agent is ready", lambda: self.process.poll() is not None or "agent ready" in self.log() and self.get("/readyz")[0] == 200)
+        check("the agent runs", self.process.poll() is None, self.log())
+
+
+def test_either_of_two_agents_finishes_what_a_stopped_proxy_wrote(w):
+    captured, parsed = w.database(SCHEMA), w.database(SCHEMA, install=False)
+    undone, kept = w.begin(), w.begin()
+    for db in captured, parsed:
+        db.joined(undone).sql("UPDATE t SET n = 1 WHERE id = 1")
+        db.joined(kept).sql("UPDATE t SET n = 2 WHERE id = 2")
+        db.stop()
+    w.tc.decide(kept, "commit")
+    captured.direct().fails("SET treaty.lock_wait = '50ms'; UPDATE t SET n = 3 WHERE id = 2", "40001", kept)
+
+    first, second = Agent(w, captured, parsed), Agent(w, captured, parsed)
+    w.finish(kept, "commit")
+    first.stop(signal.SIGKILL)
+    w.finish(undone, "rollback")
+    for db in captured, parsed:
+        check_equal("the rows", db.root.sql("SELECT n FROM t ORDER BY id"), "0\n2")
+    check_equal("what capture has left", captured.undecided(), 0)
+    check_equal("its exit status", second.stop(), 0)
+
+
+def test_it_is_ready_only_while_it_reaches_its_database(w):
+    db = w.database(SCHEMA, serve=False)
+    agent = Agent(w, db)
+    for allowed, status in ("false", 503), ("true", 200):
+        w.root.sql(f"ALTER DATABASE {db.name} ALLOW_CONNECTIONS {allowed}")
+        until(f"/readyz gives {status}", lambda status=status: agent.get("/readyz")[0] == status)
+        check_equal("the metric", agent.metric("treaty_proxy_database_reachable", database=db.name), int(status == 200))
+    check("treatyd lists it", "treaty-agent" in w.tc.good("agent", "list"))
+    check_equal("its exit status", agent.stop(), 0)
+
+
+def test_wrong_settings_are_named(w):
+    done = subprocess.run([sys.argv[3], "agent", "--coordinator", w.coordinator], env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    check("the error", done.returncode == 2 and done.stderr.startswith("treaty agent: no database"), done)
+
+
+main(globals())

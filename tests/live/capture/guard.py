@@ -183,16 +183,16 @@ def test_a_wait_ends(w):
 def test_a_writer_behind_the_rollback_finds_its_row(w):
     """The undo has locked the row, and waits for the second."""
     db = w.database(SCHEMA + "CREATE TABLE z (id int PRIMARY KEY);")
+    queue = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
     for held, text, table in ((DEBIT, TOP_UP, "account"), ("UPDATE log SET j = '[]'", "UPDATE log SET n = 7 WHERE n = 1", "log"),
                               ("UPDATE v SET id = 5", "UPDATE v SET p = 7 WHERE n = 1", "v")):
         xid = hold(w, db, held + "; INSERT INTO z VALUES (1)")
         locker, writer = db.direct(), db.direct()
         locker.sql("BEGIN; SELECT FROM z FOR UPDATE")
         w.tc.decide(xid, "rollback")
-        queue = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
         until("the undo waits", lambda: db.root.sql(queue) == "1")
         waiting = writer.later(text)
-        until("the writer waits", lambda: db.root.sql(queue) == "2" or waiting.done())
+        until("the writer waits", lambda waiting=waiting: db.root.sql(queue) == "2" or waiting.done())
         locker.sql("COMMIT")
         answer = waiting.result()
         # On a slow machine, the undo has given up its first attempt by now.

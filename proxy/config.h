@@ -28,8 +28,8 @@ enum proxy_action {
 struct proxy_config {
 	struct arena arena;
 	bool in_use; /* by a thread that outlives the proxy: it is never freed */
+	bool is_agent; /* `treaty agent`: a daemon without listeners */
 	enum proxy_action action;
-	bool is_agent;  /* `treaty agent`: a daemon without listeners */
 	char **command; /* NULL, or points into argv */
 
 	const char *listen, *database, *password_file;

@@ -31,13 +31,45 @@ def adapter_case(function):
     return case(function)
 
 
-def all_for(service, is_first):
+def runs_in(*ways):
+    """A case for every service in those of run.py's WAYS. Other cases run only through the proxies."""
+    def mark(function):
+        function.ways = ways
+        return function if function in CASES else adapter_case(function)
+    return mark
+
+
+direct_case = runs_in("direct", "pgbouncer")
+in_every_way = runs_in("proxy", "direct", "pgbouncer")
+also_direct = runs_in("proxy", "direct")
+
+
+def needs(member):
+    """A case for the services that have this member in /info."""
+    def mark(function):
+        function.needs = member
+        return function
+    return mark
+
+
+def slow(function):
+    """The short form runs this case once: with the first service's first hook, and without PgBouncer."""
+    function.is_slow = True
+    return function
+
+
+def all_for(service, way, is_first):
     choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
                "caller": service.info["callers"],
                "barrier": service.info["barriers"] + service.info.get("variants", [])}
     assert all(choices.values()), service.info
     for function in CASES:
-        if not (LONG or is_first or hasattr(function, "for_every_service")):
+        if way not in getattr(function, "ways", ["proxy"]):
+            continue
+        if not (LONG or is_first or hasattr(function, "for_every_service") or way != "proxy"):
+            continue
+        only_once = hasattr(function, "is_slow") and not LONG
+        if only_once and not (is_first and way == "direct"):
             continue
         if hasattr(function, "needs") and not service.info.get(function.needs):
             continue
@@ -45,7 +77,7 @@ def all_for(service, is_first):
         if not parameters:
             yield function.__name__, function, ()
             continue
-        for choice in choices[parameters[0]]:
+        for choice in list(choices[parameters[0]])[:1 if only_once else None]:
             yield f"{function.__name__}[{choice}]", function, (choice,)
 
 
@@ -109,9 +141,12 @@ def problem(status, code, applied=False, **headers):
 class Service:
     """The test service, and the oracles."""
 
-    def __init__(self, world):
+    def __init__(self, world, way="proxy"):
         self.world, self.tc, self.url = world, world.tc, world.service_url
         self.info = fetch(self.url + "/info")[1]
+        if way != "proxy":  # only PostgreSQL has capture
+            self.info |= {"hooks": {name: db for name, db in self.info["hooks"].items() if db == "postgresql"},
+                          "barriers": ["postgresql"], "shop": self.info.get("shop") == "postgresql" and "postgresql"}
         self.db = self.info["barriers"][0]
 
     def run(self, *steps, xid=None, error=None, **client):
@@ -470,6 +505,7 @@ def duplicate_calls_work_once(s, db):
          + [("tcc", "7", op, "01", op) for op in ("confirm", "try")])
 
 
+@also_direct
 @case
 def an_early_compensation_is_empty_and_fences_the_late_call(s, db):
     for do, undo in (("try", "cancel"), ("action", "compensate")):
@@ -547,6 +583,7 @@ def a_saga_runs_once_for_a_business_key(s):
     same(s.effects(note), ["action"])
 
 
+@also_direct
 @case
 def a_refused_step_compensates_the_saga(s):
     note = unique()
@@ -604,6 +641,7 @@ def a_message_in_a_block_is_delivered_only_on_commit(s):
     same((s.effects(kept), s.effects(dropped)), (["action"], []))
 
 
+@also_direct
 @case
 def a_message_follows_its_local_transaction(s, db):
     kept, dropped = unique(), unique()
@@ -637,6 +675,7 @@ def the_checkback_delivers_a_message_whose_submit_was_lost(s, db):
         same(s.effects(note, db), ["action", "sent"])
 
 
+@also_direct
 @case
 def a_checkback_fences_a_sender_that_is_late(s, db):
     def delay(forward):
@@ -650,9 +689,10 @@ def a_checkback_fences_a_sender_that_is_late(s, db):
     same(s.effects(note, db), [])
 
 
-# AT mode, through treaty-proxy
+# AT mode
 
 
+@in_every_way
 @adapter_case
 def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
     """30 requests at once on 2 connections: 20 with an xid of their own, 10 with none."""
@@ -675,6 +715,7 @@ def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
             same(s.items(hook, prefix), left)
 
 
+@in_every_way
 @case
 def hook_follows_the_blocks_of_one_request(s, hook):
     s.need_proxy(hook)
@@ -689,6 +730,7 @@ def hook_follows_the_blocks_of_one_request(s, hook):
     same(s.items(hook, p), {p + "-plain", p + "-kept"})
 
 
+@in_every_way
 @case
 def hook_leaves_the_connection_usable_after_an_error(s, hook):
     s.need_proxy(hook)

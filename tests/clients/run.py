@@ -6,6 +6,7 @@ usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 LANGUAGE is python, go or typescript. With words, only the cases whose names contain
 one of them run; -WORD leaves cases out. The language's own script `check` counts
 as a case named "extras". LONG=1 selects the long form, and ROUNDS=N repeats the cases.
+WAYS=direct,pgbouncer limits the ways in which the hooks reach PostgreSQL.
 """
 import glob
 import os
@@ -18,10 +19,14 @@ sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import cases  # noqa: E402
+import direct_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
+from direct_world import Direct, Pooled  # noqa: E402
 from world import ROOT, Process, World  # noqa: E402
+
+WAYS = os.environ.get("WAYS", "proxy,direct,pgbouncer,bare").split(",")
 
 
 def is_wanted(name, words):
@@ -41,15 +46,16 @@ def attempt(name, function, *arguments):
     return True
 
 
-def run_cases(world, program, is_first, words):
-    variant = os.path.basename(program)
-    process = Process([program], f"{world.folder}/{variant}.log",
+def run_cases(world, way, program, is_first, words):
+    variant = os.path.basename(program) + ("" if way == "proxy" else ", " + way)
+    process = Process([program], f"{world.folder}/{os.path.basename(program)}.log",
                       world.service_env()).start().listening(world.service_port)
     world.service = process
-    service = cases.Service(world)
+    service = cases.Service(world, way)
+    rounds = 1 if way == "bare" else int(os.environ.get("ROUNDS", 1))  # its case installs capture
     results = [attempt(f"{variant}: {name}", case, service, *arguments)
-               for _ in range(int(os.environ.get("ROUNDS", 1)))
-               for name, case, arguments in cases.all_for(service, is_first)
+               for _ in range(rounds)
+               for name, case, arguments in cases.all_for(service, way, is_first)
                if is_wanted(name, words)]
     process.kill()
     if not all(results):
@@ -64,15 +70,22 @@ def main(build, target, *words):
     os.makedirs(out, exist_ok=True)
     subprocess.run([source + "/build", out], check=True)
     world = World(build)
+    direct = Direct(world)
+    direct.install()
+    worlds = {"proxy": world, "direct": direct, "pgbouncer": Pooled(direct)}
+    programs = [program for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*"))
+                if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK)]
     results = []
-    for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*")):
-        if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK):
-            results += run_cases(world, program, not results, words)
+    for way in WAYS:
+        for program in programs:
+            results += run_cases(Direct(world) if way == "bare" else worlds[way], way, program, program == programs[0], words)
     if os.path.exists(source + "/check") and is_wanted("extras", words):
         for db in world.urls if is_wanted("extras hook", words) else ():
             results.append(attempt("the proxy for " + db, world.need_proxy, db))
-        results.append(attempt("extras", lambda: subprocess.run(
-            [source + "/check", out], check=True, env=os.environ | world.service_env())))
+        env = os.environ | world.service_env() | {
+            "POSTGRESQL_DIRECT_URL": direct.url("shop"), "POSTGRESQL_ADMIN_URL": direct.url("treaty"),
+            "POSTGRESQL_PGBOUNCER_URL": worlds["pgbouncer"].pooled_url, "POSTGRESQL_BARE_URL": Direct(world).url("shop")}
+        results.append(attempt("extras", lambda: subprocess.run([source + "/check", out], check=True, env=env)))
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1
 

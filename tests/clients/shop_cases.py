@@ -3,13 +3,12 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from cases import adapter_case, same, unique
+from cases import in_every_way, needs, same, unique
 from world import LIMIT_S, fetch, until
 
 
 def shop_case(function):
-    function.needs = "shop"
-    return adapter_case(function)
+    return needs("shop")(in_every_way(function))
 
 
 class Shop:

@@ -19,9 +19,9 @@ from urllib.parse import urlsplit
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
-from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, until  # noqa: E402
+from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
 
-__all__ = ["LIMIT_S", "fetch"]  # for the cases
+__all__ = ["LIMIT_S", "fetch", "output"]  # for the cases
 
 LONG = bool(os.environ.get("LONG"))
 TABLES = [

@@ -126,6 +126,8 @@ static const struct proxy_setting settings[] = {
 	  "The coordinator's data directory. Default: a throw-away one." } },
 	{ "0", { "port", NULL, SET_NUMBER, AT(port), 0, 65000, false,
 	  "The agents' port. HTTP and the database servers get the next ones. 0: free ports." } },
+	{ "no", { "capture", NULL, SET_YES_NO, AT(capture), 0, 0, false,
+	  "Install capture in each PostgreSQL database that lacks it. It stays installed." } },
 };
 /* clang-format on */
 _Static_assert(ARRAY_LEN(settings) <= 64, "one bit of config_source.seen each");

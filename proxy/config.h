@@ -59,8 +59,9 @@ struct proxy_config {
 	const char *business_key;
 	uint64_t timeout_ms;
 	uint64_t finish_timeout_ms;
-	const char *data_dir; /* these two: ACTION_DEV only */
+	const char *data_dir; /* these three: ACTION_DEV only */
 	uint64_t port;
+	bool capture;
 };
 
 /* Whether the proxy wraps a command, behind listeners of its own choice. */

@@ -20,6 +20,7 @@
 #define LOCK_WAIT_MS  2000 /* for the treatyd of a run that was just killed */
 #define START_WAIT_MS 120000
 #define WORDS_MAX     24
+#define VARIABLES_MAX 128
 #define PASSWORD_FILE "console-password" /* also marks the directory as ours */
 
 /* "" without memory. */
@@ -208,16 +209,29 @@ static bool find_program(const char *name, char *path, size_t size)
 	return false;
 }
 
+static bool is_inherited(const char *entry, bool uses_libpq)
+{
+	static const char *const prefixes[] = { "LD_", "PG", "HOME=", "KRB5",
+						"SSL_CERT_" };
+
+	for (size_t i = 0; i < (uses_libpq ? ARRAY_LEN(prefixes) : 1); i++)
+		if (bytes_has_prefix(bytes_of(entry), bytes_of(prefixes[i])))
+			return true;
+	return false;
+}
+
 /* Runs a program on the data directory. Returns its output, or NULL with *why. It gets
  * no Ctrl-C and no settings from the environment, and dies with this process. */
 static FILE *spawn(const struct dev_coordinator *c, const char *program,
-		   const char *const *words, pid_t *pid, struct buf *why)
+		   const char *const *words, bool uses_libpq, pid_t *pid,
+		   struct buf *why)
 {
 	union {
-		const char *given[WORDS_MAX];
-		char *passed[WORDS_MAX];
-	} argv = { { program, "--data-dir", c->directory.path } };
-	char path[PATH_MAX + 32], *variables[WORDS_MAX] = { NULL };
+		const char *given[VARIABLES_MAX];
+		char *passed[VARIABLES_MAX];
+	} argv = { { program, "--data-dir", c->directory.path } },
+	  variables = { { NULL } };
+	char path[PATH_MAX + 32];
 	pid_t parent = getpid();
 	FILE *output;
 	int ends[2];
@@ -226,9 +240,9 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		REQUIRE(i + 4 < WORDS_MAX);
 		argv.given[i + 3] = words[i];
 	}
-	for (size_t i = 0, n = 0; environ[i] && n + 1 < WORDS_MAX; i++)
-		if (bytes_has_prefix(bytes_of(environ[i]), BYTES("LD_")))
-			variables[n++] = environ[i];
+	for (size_t i = 0, n = 0; environ[i] && n + 1 < VARIABLES_MAX; i++)
+		if (is_inherited(environ[i], uses_libpq))
+			variables.given[n++] = environ[i];
 	if (!find_program(program, path, sizeof path)) {
 		buf_printf(
 			why,
@@ -248,7 +262,7 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		    getppid() == parent && dup2(c->lock, STDIN_FILENO) >= 0 &&
 		    dup2(ends[1], STDOUT_FILENO) >= 0 &&
 		    dup2(ends[1], STDERR_FILENO) >= 0)
-			(void)execve(path, argv.passed, variables);
+			(void)execve(path, argv.passed, variables.passed);
 		_exit(EXIT_FAILURE);
 	}
 	if (*pid < 0) {
@@ -261,15 +275,15 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 	return output;
 }
 
-int dev_coordinator_call(const struct dev_coordinator *c,
-			 const char *const *words, struct buf *output)
+static int call_cli(const struct dev_coordinator *c, const char *const *words,
+		    bool uses_libpq, struct buf *output)
 {
 	int byte, status;
 	FILE *from;
 	pid_t pid;
 
 	buf_clear(output);
-	from = spawn(c, "treaty", words, &pid, output);
+	from = spawn(c, "treaty", words, uses_libpq, &pid, output);
 	if (!from)
 		return E_IO;
 	while ((byte = getc(from)) != EOF)
@@ -278,6 +292,18 @@ int dev_coordinator_call(const struct dev_coordinator *c,
 	return waitpid(pid, &status, 0) == pid && status == 0
 		       ? buf_error(output)
 		       : E_IO;
+}
+
+int dev_coordinator_call(const struct dev_coordinator *c,
+			 const char *const *words, struct buf *output)
+{
+	return call_cli(c, words, false, output);
+}
+
+int dev_coordinator_call_libpq(const struct dev_coordinator *c,
+			       const char *const *words, struct buf *output)
+{
+	return call_cli(c, words, true, output);
 }
 
 /* Shows the ends of transactions and the warnings in treatyd's debug log. */
@@ -335,7 +361,7 @@ static int start_treatyd(struct dev_coordinator *c, struct buf *why)
 	};
 	uint64_t deadline_ms = clock_ms() + START_WAIT_MS;
 
-	c->log = spawn(c, "treatyd", words, &c->pid, why);
+	c->log = spawn(c, "treatyd", words, false, &c->pid, why);
 	if (!c->log)
 		return E_IO;
 	if (pthread_create(&c->log_thread, NULL, follow_log, c->log) != 0) {

@@ -1,6 +1,7 @@
 #include "proxy/dev/databases.h"
 
 #include "base/log.h"
+#include "proxy/dev/capture.h"
 #include "rm-agent/at/check/check.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/identity/identity.h"
@@ -44,7 +45,7 @@ static void warn_of_table(const char *database, const struct check_table *t)
 	buf_fini(&refused);
 }
 
-void dev_check_schemas(const struct proxy *p)
+void dev_check_schemas(const struct proxy *p, bool *captured)
 {
 	struct proxy_config *c = p->config;
 	const struct check_options options = {
@@ -59,10 +60,15 @@ void dev_check_schemas(const struct proxy *p)
 		struct db_error error = { 0 };
 		struct db *db = NULL;
 		struct arena arena;
+		int rc = db_open(&db, &mem_heap, url->dsn, &error);
 
+		captured[i] = rc == OK && dev_capture_prepare(db, url->name);
+		if (captured[i]) {
+			db_free(db);
+			continue;
+		}
 		arena_init(&arena, &mem_heap, 0);
-		if (db_open(&db, &mem_heap, url->dsn, &error) != OK ||
-		    at_check(db, &options, &arena, &report) != OK) {
+		if (rc != OK || at_check(db, &options, &arena, &report) != OK) {
 			LOG_WARN("the schema was not checked",
 				 LOG_S("database", url->name),
 				 LOG_S("error",
@@ -97,6 +103,8 @@ static int sweep_database(const struct proxy *p, const struct database_url *url,
 	if (rc == OK)
 		rc = resource ? at_resource_sweep(resource, db, stays)
 			      : E_NOTFOUND;
+	if (rc == OK && stays->len == 0)
+		rc = dev_capture_find_undecided(db, stays);
 	if (rc != OK) {
 		const char *text = (db ? db_error(db) : &error)->message;
 

@@ -7,8 +7,9 @@
 
 #include "proxy/dev/coordinator.h"
 
-/* Logs a warning for each table that AT cannot protect, and each missing privilege. */
-void dev_check_schemas(const struct proxy *p);
+/* Logs a warning for each table that AT cannot protect, and each missing privilege.
+ * Sets captured[i] if database i has capture. */
+void dev_check_schemas(const struct proxy *p, bool *captured);
 
 /*
  * Deletes the undo records of committed transactions. Errors come with *why:

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "base/sidecar/secret.h"
+#include "proxy/dev/capture.h"
 #include "proxy/dev/databases.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/child.h"
@@ -23,6 +24,7 @@ struct dev_session {
 	struct dev_coordinator coordinator;
 	struct run_directory clients;
 	struct run_child child;
+	bool *captured; /* for each database */
 	int signals;
 	bool interrupted;
 };
@@ -219,6 +221,16 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 			 config->application);
 	run_put_variable(&variables, "TREATY_TOKEN_FILE");
 	run_put_variable(&variables, "TREATY_XID");
+	for (size_t i = 0; i < s->proxy->n_databases; i++) {
+		buf_printf(&variables, "TREATY_DIRECT_%zu", i + 1);
+		if (s->captured[i]) {
+			buf_put_char(&variables, '=');
+			dev_put_direct_url(&variables,
+					   &s->proxy->databases[i].url, true,
+					   config->strict);
+		}
+		buf_put_char(&variables, '\0');
+	}
 	run_environment_put(&variables, &s->clients, s->proxy);
 	if (buf_error(&variables) != OK)
 		return E_NOMEM;
@@ -231,6 +243,11 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 	for (size_t i = 0; i < s->proxy->n_databases; i++) {
 		buf_printf(&text, "  database %-3zu ", i + 1);
 		run_put_url(&text, &s->clients, s->proxy, i, false);
+		if (s->captured[i]) {
+			buf_printf(&text, "\n  direct %-5zu ", i + 1);
+			dev_put_direct_url(&text, &s->proxy->databases[i].url,
+					   false, config->strict);
+		}
 		buf_put_char(&text, '\n');
 	}
 	buf_put_text(&text, "  variables    . ");
@@ -285,7 +302,15 @@ static int start_session(struct dev_session *s, struct buf *why)
 		LOG_WARN("an earlier run is unfinished; see the console",
 			 LOG_B("reason", buf_bytes(why)));
 	buf_clear(why);
-	dev_check_schemas(p);
+	/* Only now: a database of another coordinator must stay as it is. */
+	rc = p->config->capture ? dev_capture_install(p, c, why) : OK;
+	if (rc != OK)
+		return rc;
+	s->captured = arena_array(&p->config->arena, p->n_databases + 1,
+				  sizeof *s->captured);
+	if (!s->captured)
+		return E_NOMEM;
+	dev_check_schemas(p, s->captured);
 	if (is_interrupted(s)) {
 		buf_put_text(why, "interrupted");
 		return E_CLOSED;

@@ -2,7 +2,8 @@
 #define PROXY_DEV_DEV_H
 
 /*
- * `treaty dev`: a private treatyd and a strict proxy around a developer's command.
+ * `treaty dev`: a private treatyd and a strict proxy around a developer's command. The
+ * proxy's agent also serves clients that connect directly to a database with capture.
  *
  * Only its coordinator's store can resolve an undo record, and until then the record keeps
  * every other coordinator from the database. So a throw-away store is deleted only when it

@@ -177,3 +177,60 @@ Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did 
 Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
 Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")
 is_clean("a failed start leaves nothing", 2)
+
+# Capture. psql and curl act as a package's hook does.
+DIRECT = r'''
+pg() { psql -qXAt -v ON_ERROR_STOP=1 "$TREATY_DIRECT_1" "$@"; }
+direct() { begin $1; pg <<END
+BEGIN; SELECT treaty_at.join('$xid', seal => true); $add; SELECT treaty_at.seal('$xid') AS body \gset
+\setenv BODY :body
+\! curl -fsS --oauth2-bearer "\$TREATY_TOKEN" --json "\$BODY" "\$TREATY_SERVER/api/v1/transactions/$xid/branches"
+COMMIT;
+END
+}
+'''
+w.sql(direct[0], "CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'hush'; CREATE ROLE clerk LOGIN")
+w.sql(direct[0], "CREATE DATABASE shop OWNER clerk")
+server = direct[0].split("@")[1].split("/")[0]
+shop = f"postgresql://boss:hush@{server}/shop?application_name=a%20b&options=-cwork_mem%3D7MB"
+w.sql(shop, """CREATE TABLE account (balance int); INSERT INTO account VALUES (0); CREATE TABLE audit (n int);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NULL; END';
+    CREATE TRIGGER note AFTER UPDATE ON account FOR EACH ROW EXECUTE FUNCTION note()""")
+
+
+def has_capture() -> bool:
+    return w.sql(shop, "SELECT to_regnamespace('treaty_at') IS NOT NULL") == "t"
+
+
+def is_settled(what: str, balance: int) -> None:
+    found = w.sql(shop, "SELECT balance, (SELECT count(*) FROM treaty_at.change) FROM account").replace("\t", "|")
+    check(what, found == f"{balance}|0" and not stores(), found, stores())
+
+
+Dev("true", "--capture", databases=direct[1:]).ends(125, "--capture needs a PostgreSQL")
+Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(125, "cannot install capture in database shop")
+Dev('test -z "$TREATY_DIRECT_1"', databases=[shop]).ends(0, "cannot protect.* table=account")
+check("capture is installed only on request", not has_capture())
+
+said = Dev(DIRECT + """direct kept; api transactions/$xid/commit '{"wait_ms": 60000}'
+    test -z "$TREATY_DIRECT_2"; echo "$TREATY_DIRECT_1" | grep -q boss:hush@
+    pg -c 'SELECT inet_server_port()' -c 'SHOW application_name' -c 'SHOW work_mem' | xargs echo sees
+    pg -c "$add" || pg -c 'SET treaty.strict = off' -c "$add"
+    begin proxied; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"; api transactions/$xid/commit '{"wait_ms": 60000}'
+    direct abandoned""", "--capture", databases=[shop, direct[1]]).ends(0, "name=abandoned status=Rollbacked")
+check("the direct URL is strict, and keeps the parameters", f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said, said)
+check("it prints no password, and no verdict of the parser", "hush" not in said and "table=account" not in said, said)
+is_settled("the direct URL and the proxy both work", 3)
+check("no role has changed", w.sql(shop, "SELECT count(*) FROM pg_db_role_setting") == "0")
+
+dev = Dev(DIRECT + 'pg -c "$add"; direct killed; pause', "--strict=no", databases=[shop])
+dev.says("paused")
+dev.stop(signal.SIGKILL)
+Dev("true", f"--data-dir={w.folder}/other", databases=[shop]).ends(125, "dev-[0-9a-f]{8}:")
+said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", "--capture", databases=[shop]).ends(0, "sees 4")
+check("capture is installed once", "installed capture" not in said, said)
+is_settled("the next run recovers under capture too", 4)
+
+w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
+hosts = f"postgresql://boss@{server},{server}/shop"
+Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs=")

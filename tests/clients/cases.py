@@ -32,14 +32,15 @@ def adapter_case(function):
 
 
 def runs_in(*ways):
-    """A case for every service in those of run.py's WAYS. Other cases run only through the proxies."""
+    """A case for those of run.py's WAYS. Other cases run only through the proxies."""
     def mark(function):
         function.ways = ways
-        return function if function in CASES else adapter_case(function)
+        return function if function in CASES else case(function)
     return mark
 
 
-direct_case = runs_in("direct", "pgbouncer")
+direct_case = runs_in("direct", *["pgbouncer"] * LONG)
+pooled_case = runs_in("direct", "pgbouncer")
 in_every_way = runs_in("proxy", "direct", "pgbouncer")
 also_direct = runs_in("proxy", "direct")
 
@@ -53,12 +54,12 @@ def needs(member):
 
 
 def slow(function):
-    """The short form runs this case once: with the first service's first hook, and without PgBouncer."""
+    """The short form runs this case once: with the first service's first hook, and not through PgBouncer."""
     function.is_slow = True
     return function
 
 
-def all_for(service, way, is_first):
+def all_for(service, way, is_first, has_own_hooks):
     choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
                "caller": service.info["callers"],
                "barrier": service.info["barriers"] + service.info.get("variants", [])}
@@ -66,7 +67,7 @@ def all_for(service, way, is_first):
     for function in CASES:
         if way not in getattr(function, "ways", ["proxy"]):
             continue
-        if not (LONG or is_first or hasattr(function, "for_every_service") or way != "proxy"):
+        if not (LONG or is_first or hasattr(function, "for_every_service") or way != "proxy" and has_own_hooks):
             continue
         only_once = hasattr(function, "is_slow") and not LONG
         if only_once and not (is_first and way == "direct"):

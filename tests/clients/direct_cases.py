@@ -18,6 +18,7 @@ from cases import (
     lose_request,
     lose_response,
     needs,
+    pooled_case,
     problem,
     runs_in,
     same,
@@ -25,7 +26,7 @@ from cases import (
     sql,
     unique,
 )
-from world import Relay, until
+from world import Relay, fetch, until
 
 Step = dict[str, Any]
 Forward = Callable[[], Any]
@@ -62,6 +63,13 @@ def check_pool_is_usable(s: Service, hook: str) -> None:
     same(s.items(hook, p), {p + "a", p + "b", p + "c"})
 
 
+def callee_succeeds(s: Service, xid: str, step: Step, **client: Any) -> bool:
+    """The middleware may replace the response with a 500."""
+    status, answer = fetch(s.url + "/run", {"steps": [step], "client": client}, {"TX-XID": xid})
+    assert status in (200, 500), (status, answer)
+    return status == 200 and not answer["error"]
+
+
 def branches(s: Service, xid: str) -> int:
     return len(s.tc.api("transactions/" + xid)["branches"])
 
@@ -69,7 +77,7 @@ def branches(s: Service, xid: str) -> int:
 # Statements
 
 
-@direct_case
+@pooled_case
 def a_hidden_write_follows_its_global_transaction(s: Service, hook: str) -> None:
     for local in LOCALS:
         check_both_outcomes(s, hook, local, [text.replace("{}", "{}" + str(i)) for i, text in enumerate(HIDDEN_WRITES)],
@@ -100,7 +108,7 @@ def only_a_local_commit_that_wrote_registers_a_branch(s: Service, hook: str) -> 
     same(relay.seen, ["transactions", "branches", "commit"])
 
 
-@direct_case
+@pooled_case
 def savepoints_keep_the_local_transaction_joined(s: Service, hook: str) -> None:
     a, b, c = (insert("{}" + name) for name in "abc")
     check_all(check_both_outcomes, s, [(hook, "commit", *shape) for shape in (
@@ -149,7 +157,7 @@ def transaction_control_inside_a_string_or_comment_is_only_text(s: Service, hook
             "SELECT CASE WHEN true THEN put('{}e') END;"], ["a; COMMIT; ", "b; COMMIT; ", "c'; END; ", "d", "e"])
 
 
-@direct_case
+@pooled_case
 def a_deferred_constraint_fails_before_the_registration(s: Service, hook: str) -> None:
     for local in LOCALS:
         p, relay = unique(), Relay(s.tc)
@@ -214,7 +222,7 @@ def a_rollback_that_overtakes_the_local_commit_undoes_it(s: Service, hook: str) 
             s.tc.api(f"transactions/{xid}/rollback", {"wait_ms": 100})
             return response
 
-        s.run(block(sql(hook, local, put(p))), xid=xid, error=ANY, servers=[Relay(s.tc, branches=[overtake]).url])
+        callee_succeeds(s, xid, block(sql(hook, local, put(p))), servers=[Relay(s.tc, branches=[overtake]).url])
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()))
 
 
@@ -250,8 +258,7 @@ def a_write_for_a_decided_transaction_is_refused(s: Service, hook: str) -> None:
         p, xid = unique(), s.tc.begin()
         s.tc.decide(xid, decision)
         for local in LOCALS:
-            s.run(sql(hook, local, put(p)), xid=xid, error=ANY)
-            same((s.error is not None, s.items(hook, p)), (True, set()))
+            same((callee_succeeds(s, xid, sql(hook, local, put(p))), s.items(hook, p)), (False, set()))
             s.run(sql(hook, local, "SELECT count(*) FROM items"), xid=xid)
     check_pool_is_usable(s, hook)
 
@@ -280,15 +287,19 @@ def a_commit_waits_for_the_open_local_transaction_of_a_callee(s: Service, hook: 
     for write, local in ((insert, "commit"), (put, "commit"), (put, "rollback")):
         p, xid, began = unique(), s.tc.begin(), time.monotonic()
         with ThreadPoolExecutor(2) as pool, s.world.closed_gate():
-            callee = pool.submit(s.run, sql(hook, local, write(p), GATE), xid=xid, error=ANY)
+            callee = pool.submit(callee_succeeds, s, xid, sql(hook, local, write(p), GATE))
             s.world.await_gate()
             commit = pool.submit(s.tc.request, f"/api/v1/transactions/{xid}/commit", {})
             s.world.open_gate(0.1)
-        callee.result(), commit.result()
+        commit.result()
         if s.tc.outcome(xid) == "Committed":
-            same((s.error, s.items(hook, p)), (None, {p} if local == "commit" else set()))
-        else:  # a slow machine may exhaust the wait
-            same((time.monotonic() - began > 2, s.items(hook, p)), (True, set()))
+            same((callee.result(), s.items(hook, p)), (True, {p} if local == "commit" else set()))
+        else:  # work that is withdrawn during the wait prevents the commit, and a slow machine may exhaust the wait
+            same((local == "rollback" or time.monotonic() - began > 2, s.items(hook, p)), (True, set()))
+
+    xid = s.tc.begin()
+    s.run(sql(hook, "rollback", put(unique())), xid=xid)
+    same(s.tc.decide(xid, "commit"), "Committed")
 
 
 @direct_case
@@ -306,31 +317,30 @@ def a_callee_that_only_read_does_not_hold_the_commit(s: Service, hook: str) -> N
 def a_local_transaction_that_stays_open_in_a_callee_prevents_the_commit(s: Service, hook: str) -> None:
     p, xid = unique(), s.tc.begin()
     with ThreadPoolExecutor(1) as pool, s.world.closed_gate():
-        callee = pool.submit(s.run, sql(hook, "commit", put(p), GATE), xid=xid, error=ANY)
+        callee = pool.submit(callee_succeeds, s, xid, sql(hook, "commit", put(p), GATE))
         s.world.await_gate()
         s.tc.request(f"/api/v1/transactions/{xid}/commit", {})
-    callee.result()
-    same((s.error is not None, s.tc.outcome(xid), s.items(hook, p)), (True, "Rollbacked", set()))
+    same((callee.result(), s.tc.outcome(xid), s.items(hook, p)), (False, "Rollbacked", set()))
 
 
 @direct_case
 def a_callee_that_loses_its_connection_prevents_the_commit(s: Service, hook: str) -> None:
     p, xid = unique(), s.tc.begin()
     with ThreadPoolExecutor(1) as pool, s.world.closed_gate():
-        callee = pool.submit(s.run, sql(hook, "commit", insert(p), GATE), xid=xid, error=ANY)
+        callee = pool.submit(callee_succeeds, s, xid, sql(hook, "commit", insert(p), GATE))
         s.world.await_gate()
         s.world.admin("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'advisory' AND usename = 'shop'")
         callee.result()
     s.tc.request(f"/api/v1/transactions/{xid}/commit", {})
-    same((s.error is not None, s.tc.outcome(xid), s.items(hook, p)), (True, "Rollbacked", set()))
+    same((callee.result(), s.tc.outcome(xid), s.items(hook, p)), (False, "Rollbacked", set()))
 
 
 @direct_case
 def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> None:
     refusal = problem(401, "unauthenticated")
     p, xid = unique(), s.tc.begin()
-    s.run(block(sql(hook, "commit", put(p))), xid=xid, error=ANY, servers=[Relay(s.tc, work=[refusal] * 9).url])
-    same((s.error is not None, s.items(hook, p)), (True, set()))
+    assert not callee_succeeds(s, xid, block(sql(hook, "commit", put(p))), servers=[Relay(s.tc, work=[refusal] * 9).url])
+    same(s.items(hook, p), set())
     s.tc.decide(xid, "rollback")
 
     # A failed report of the end does not fail a COMMIT that succeeded.
@@ -343,7 +353,7 @@ def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> N
 # The strict role
 
 
-@direct_case
+@pooled_case
 def outside_code_writes_on_a_strict_role(s: Service, hook: str) -> None:
     p = unique()
     s.run(sql(hook, "auto", insert(p + "a"), put(p + "b"), "VACUUM deferred", f"CREATE TABLE t{p} (id int)", f"DROP TABLE t{p}"),
@@ -354,7 +364,7 @@ def outside_code_writes_on_a_strict_role(s: Service, hook: str) -> None:
 
 
 @needs("unbound")
-@direct_case
+@pooled_case
 def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) -> None:
     p = unique()
     for local in LOCALS:

@@ -46,17 +46,20 @@ def attempt(name, function, *arguments):
     return True
 
 
-def run_cases(world, way, program, is_first, words):
+def run_cases(world, way, program, hook_sets, words):
+    """`hook_sets` has the hooks of the services that have run in this way, and gets this one's."""
     variant = os.path.basename(program) + ("" if way == "proxy" else ", " + way)
     process = Process([program], f"{world.folder}/{os.path.basename(program)}.log",
                       world.service_env()).start().listening(world.service_port)
     world.service = process
     service = cases.Service(world, way)
+    hooks = set(service.info["hooks"])
+    chosen = list(cases.all_for(service, way, not hook_sets, hooks not in hook_sets))
+    hook_sets.append(hooks)
     rounds = 1 if way == "bare" else int(os.environ.get("ROUNDS", 1))  # its case installs capture
     results = [attempt(f"{variant}: {name}", case, service, *arguments)
                for _ in range(rounds)
-               for name, case, arguments in cases.all_for(service, way, is_first)
-               if is_wanted(name, words)]
+               for name, case, arguments in chosen if is_wanted(name, words)]
     process.kill()
     if not all(results):
         for server in (process, *world.proxies.values()):
@@ -77,8 +80,9 @@ def main(build, target, *words):
                 if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK)]
     results = []
     for way in WAYS:
+        hook_sets = []
         for program in programs:
-            results += run_cases(Direct(world) if way == "bare" else worlds[way], way, program, program == programs[0], words)
+            results += run_cases(Direct(world) if way == "bare" else worlds[way], way, program, hook_sets, words)
     if os.path.exists(source + "/check") and is_wanted("extras", words):
         for db in world.urls if is_wanted("extras hook", words) else ():
             results.append(attempt("the proxy for " + db, world.need_proxy, db))

@@ -3,12 +3,12 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from cases import in_every_way, needs, same, unique
-from world import LIMIT_S, fetch, until
+from cases import adapter_case, needs, runs_in, same, unique
+from world import LIMIT_S, LONG, fetch, until
 
 
 def shop_case(function):
-    return needs("shop")(in_every_way(function))
+    return needs("shop")(runs_in("proxy", "direct", *["pgbouncer"] * LONG)(adapter_case(function)))
 
 
 class Shop:

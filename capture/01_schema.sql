@@ -43,11 +43,12 @@ BEGIN
   );
   CREATE INDEX ON treaty_at.claim (xid);
 
-  -- The local transactions that an agent has sealed, and so registered.
+  -- The local transactions that have written. Whoever seals one registers it before its commit.
   CREATE TABLE treaty_at.branch (
     xid text COLLATE "C" NOT NULL,
     local_xact xid8 NOT NULL,
-    image_bytes bigint NOT NULL
+    image_bytes bigint NOT NULL,
+    sealed boolean NOT NULL
   );
   CREATE INDEX ON treaty_at.branch (xid);
 
@@ -64,6 +65,19 @@ BEGIN
 
   -- Carries a check to the end of its transaction; see treaty_at.on_recheck().
   CREATE UNLOGGED TABLE treaty_at.recheck (rel regclass NOT NULL, locks bigint[] NOT NULL);
+
+  -- What an agent has found out about this run of the server; see treaty_at.registration().
+  CREATE UNLOGGED TABLE treaty_at.server (
+    single boolean PRIMARY KEY,
+    started timestamptz NOT NULL,
+    database oid NOT NULL,
+    name name NOT NULL,
+    resource text NOT NULL,
+    label text NOT NULL, -- for operators
+    refusal text,
+    instance text NOT NULL,
+    tells_lsn boolean NOT NULL
+  );
 
   -- Without this, a publication FOR ALL TABLES would make every DELETE fail.
   ALTER TABLE treaty_at.change REPLICA IDENTITY FULL;

@@ -59,9 +59,11 @@ BEGIN
         THEN 'which began later and may be waiting for this one in another database'
     END;
     IF why IS NOT NULL THEN
-      -- Agents read the holder from the detail.
+      -- Agents read the holder from the detail, and the client packages compare the hint.
       RAISE 'a row of % is locked by the global transaction %, %; roll back and try again', rel, holder, why
-        USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder;
+        USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
+          HINT = CASE WHEN rolls_back OR blocks_holder IS NOT NULL THEN 'Repeating the local transaction can succeed.'
+                      ELSE 'The holder must end first.' END;
     END IF;
     PERFORM pg_sleep(pause);
     pause := least(pause * 2, 0.02);

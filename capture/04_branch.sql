@@ -85,7 +85,7 @@ BEGIN
 END $$;
 
 -- Puts the open local transaction into a global one, or with '' into none.
-CREATE OR REPLACE FUNCTION treaty_at.join(xid text) RETURNS void
+CREATE OR REPLACE FUNCTION treaty_at.enter(xid text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   joined text := coalesce(current_setting('treaty.xid', true), '');
@@ -105,7 +105,7 @@ END $$;
 
 -- The last statement before the COMMIT. If it returns rows, the agent must register a branch
 -- before it commits. A row with a verb counts changes; one with a key names a changed row.
-CREATE OR REPLACE FUNCTION treaty_at.seal(me text, rows_max bigint, keys_max bigint)
+CREATE OR REPLACE FUNCTION treaty_at.close_branch(me text, rows_max bigint, keys_max bigint, sealed boolean)
 RETURNS TABLE (schema_name text, table_name text, verb text, row_count bigint, key text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -150,7 +150,7 @@ BEGIN
 
   PERFORM pg_advisory_xact_lock_shared(7092, hashtext(me));
   PERFORM treaty_at.add_claim(me, rel::bigint * 2 + 1) FROM unnest(tables) rel;
-  INSERT INTO treaty_at.branch VALUES (me, pg_current_xact_id(), n_bytes);
+  INSERT INTO treaty_at.branch VALUES (me, pg_current_xact_id(), n_bytes, sealed);
   RETURN QUERY
     WITH written AS (
       SELECT * FROM treaty_at.change c

@@ -59,6 +59,9 @@ DECLARE
   late bigint[];
   need bigint;
 BEGIN
+  IF me = '' AND current_setting('treaty.strict', true) NOT IN ('', 'off') THEN
+    PERFORM treaty_at.require_context(TG_RELID);
+  END IF;
 %s  FOREACH need IN ARRAY needs LOOP
     CONTINUE WHEN need IS NULL;
     IF need & 1 = 1 AND current_setting('transaction_isolation') <> 'read committed'
@@ -89,6 +92,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF current_setting('treaty.xid', true) <> '' THEN
     RAISE 'refused: TRUNCATE of % cannot be undone; use DELETE', TG_RELID::regclass USING ERRCODE = 'feature_not_supported';
+  ELSIF current_setting('treaty.strict', true) <> '' THEN
+    PERFORM treaty_at.require_context(TG_RELID);
   END IF;
   PERFORM treaty_at.guard_table(TG_RELID);
   RETURN NULL;

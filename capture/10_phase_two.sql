@@ -170,13 +170,13 @@ BEGIN
   RETURN EXISTS (SELECT FROM treaty_at.overruled WHERE xid = me);
 END $$;
 
--- The transactions that hold locks. `sealed` is false if one joined and committed without an
--- agent, so that no branch is known to have been registered.
+-- The transactions that hold locks. `sealed` is false if one committed without a seal, so that no
+-- branch is known to have been registered.
 CREATE OR REPLACE FUNCTION treaty_at.holders()
 RETURNS TABLE (xid text, row_count bigint, idle_ms bigint, sealed boolean)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   SELECT c.xid, sum(c.n)::bigint, (extract(epoch FROM clock_timestamp() - max(c.changed)) * 1000)::bigint,
-         bool_and(EXISTS (SELECT FROM treaty_at.branch b WHERE b.xid = c.xid AND b.local_xact = c.local_xact))
+         bool_and(EXISTS (SELECT FROM treaty_at.branch b WHERE b.xid = c.xid AND b.local_xact = c.local_xact AND b.sealed))
   FROM (SELECT xid, local_xact, count(coalesce(old_image, new_image)) AS n, max(changed) AS changed
         FROM treaty_at.change GROUP BY 1, 2) c
   GROUP BY c.xid ORDER BY min(c.changed)

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "base/os/thread.h"
+#include "base/wire/capture.h"
 #include "rm-agent/call.h"
 
 #include <inttypes.h>
@@ -21,8 +22,7 @@
 /* A possible copy yields to its original, if that comes back within this time. */
 #define PROBATION_MS 3600000
 
-#define STAMP_HEAD "{\"headers\":{\"Instance\":\""
-#define XA_PREFIX  "xa:"
+#define XA_PREFIX "xa:"
 
 enum tenure {
 	TENURE_HOLDER,
@@ -620,6 +620,21 @@ bool identity_is_holder(struct identity *id)
 	return last_sighting(id).tenure == TENURE_HOLDER;
 }
 
+bool identity_is_copy(struct identity *id)
+{
+	return last_sighting(id).tenure == TENURE_COPY;
+}
+
+uint64_t identity_version(struct identity *id)
+{
+	const struct sighting s = last_sighting(id);
+
+	if (!s.reachable || s.tenure == TENURE_STANDBY ||
+	    s.tenure == TENURE_RENAMED)
+		return 0;
+	return s.in.id << 1 | (s.tenure == TENURE_HOLDER);
+}
+
 bool identity_is_outdated(struct identity *id, const struct db *db)
 {
 	return id && instance_cached(db) &&
@@ -697,8 +712,9 @@ struct bytes identity_stamp(struct identity *id, const struct db *app,
 	const bool same = instance == s.in.id;
 
 	(void)snprintf(out, IDENTITY_STAMP_MAX,
-		       STAMP_HEAD "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64
-				  ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 "\"}}",
+		       STAMP_PREFIX "%" PRIx64 ".%" PRIx64 ".%" PRIx64
+				    ".%" PRIx64 ".%" PRIx64 ".%" PRIx64
+				    ".%" PRIx64 "\"}}",
 		       instance, s.in.endpoint, same ? s.in.machine : 0,
 		       same ? s.timeline : 0,
 		       same && !s.in.read_only ? s.in.now_ms : 0,
@@ -716,9 +732,9 @@ static struct server_stamp parse_stamp(struct bytes participant)
 				     &stamp.machine,  &stamp.timeline,
 				     &stamp.seen_ms,  &stamp.position,
 				     &stamp.oid };
-	char text[IDENTITY_STAMP_MAX], *p = text + strlen(STAMP_HEAD);
+	char text[IDENTITY_STAMP_MAX], *p = text + strlen(STAMP_PREFIX);
 
-	if (!bytes_has_prefix(participant, BYTES(STAMP_HEAD)))
+	if (!bytes_has_prefix(participant, BYTES(STAMP_PREFIX)))
 		return stamp;
 	(void)snprintf(text, sizeof text, "%.*s", (int)participant.len,
 		       (const char *)participant.data);

@@ -54,6 +54,11 @@ MUST_CHECK int identity_find(const struct identity_options *like, struct db *db,
 
 /* Whether its server held the id at the last check. */
 bool identity_is_holder(struct identity *id);
+/* Whether another server held it, or may have. */
+bool identity_is_copy(struct identity *id);
+/* Changes with the instance and with those two answers. 0: the server is down or read-only,
+ * or has another id now. */
+uint64_t identity_version(struct identity *id);
 /* Whether an idle connection of the DSN is known to reach a former instance. */
 bool identity_is_outdated(struct identity *id, const struct db *db);
 

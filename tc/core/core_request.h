@@ -254,6 +254,8 @@ struct request {
 	/* COMMIT, ROLLBACK: .wait_ms ends early once no branch is on its first attempt,
 	 * because each open one has failed, has no peer, or waits for such a one. */
 	bool skip_retries;
+	/* WORK: the sender will not repeat it after a restart of the coordinator. */
+	bool sent_once;
 
 	/* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY, or REGISTERED */
 	enum branch_status report;

@@ -339,13 +339,17 @@ int handle_work(struct core *c, const struct request *rq)
 	    model_dup(&list, c->mem, buf_bytes(&updated)) != OK)
 		return E_NOMEM;
 	if (g->stored) {
+		/* A crash that loses the end of work only prevents the commit. */
+		const bool forced =
+			rq->sent_once && rq->report == BRANCH_REGISTERED;
 		struct gtx_record r = gtx_record(g);
 
 		r.work = list;
-		row_put_gtx(c, g, &r, false);
+		row_put_gtx(c, g, &r, forced);
 		/* The agent does not wait for this reply. Until it has it, it repeats
 		 * the request after a reconnect, so a crash cannot reopen the work. */
-		if (rq->report == BRANCH_PHASE_ONE_DONE)
+		if (rq->sent_once ? forced
+				  : rq->report == BRANCH_PHASE_ONE_DONE)
 			rests_on = row_seq(c);
 	}
 	if (!fx_ok(&c->fx) || answer_give(c, &a, rests_on) != OK) {

@@ -12,7 +12,7 @@
 
 #define KEYS_MAX_DEFAULT 1000 /* while the coordinator's limit is not known */
 
-/* The columns of treaty_at.seal(). */
+/* The columns of treaty_at.close_branch(). */
 enum { SEAL_SCHEMA, SEAL_TABLE, SEAL_VERB, SEAL_ROWS, SEAL_KEY };
 
 int capture_branch_check_right(struct treaty_at *at)
@@ -56,7 +56,8 @@ int capture_branch_seal(struct treaty_at *at, struct treaty_tx *tx,
 	out[0] = (struct db_stmt){ .sql = BYTES(
 					   "SET CONSTRAINTS ALL IMMEDIATE") };
 	out[1] = (struct db_stmt){
-		.sql = BYTES("SELECT * FROM treaty_at.seal($1, $2, $3)"),
+		.sql = BYTES(
+			"SELECT * FROM treaty_at.close_branch($1, $2, $3, true)"),
 		.params = params,
 		.n_params = 3,
 		.keep = !at->local.open,
@@ -80,14 +81,11 @@ static int init_keys(struct treaty_at *at, struct arena *arena, const char *xid,
 		     struct lock_keys *keys)
 {
 	const struct bytes resource = bytes_of(at_resource_id(at->resource));
-	const struct bytes column = BYTES("xid");
 	int rc = lock_keys_init(keys, arena, resource);
 	struct buf key;
 
 	buf_init(&key, &arena->as_mem);
-	lock_key_begin_constraint(&key, resource, BYTES("treaty_at.change"),
-				  &column, 1);
-	lock_key_value(&key, bytes_of(xid));
+	capture_put_key(&key, resource, bytes_of(xid));
 	return rc == OK ? add_key(keys, &key, false) : rc;
 }
 

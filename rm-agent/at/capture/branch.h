@@ -11,12 +11,10 @@
  * All codes are those of at_run_statement().
  */
 
+#include "base/wire/capture.h"
 #include "rm-agent/at/engine/engine.h"
 
 struct treaty_tx;
-
-/* A branch's application data is this, the installation's id, and `"}`. */
-#define CAPTURE_DATA_PREFIX "{\"capture\":\""
 
 #define CAPTURE_SEAL_STMTS 2
 

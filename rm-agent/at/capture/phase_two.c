@@ -219,8 +219,9 @@ static int undo_unasked(struct at_resource *r, struct db *db, const char *xid)
 }
 
 static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
-			bool sealed)
+			bool sealed, struct arena *arena)
 {
+	struct db_result left;
 	int status = GTX_UNKNOWN;
 	int rc = r->link.status(r->link.ctx, xid, &status);
 
@@ -237,6 +238,12 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 		if (rc != E_DIRTY)
 			return rc;
 	}
+	/* Its own phase two may have ended it since the holders were listed. */
+	rc = capture_query(
+		db, "SELECT 1 FROM treaty_at.change WHERE xid = $1 LIMIT 1",
+		xid, arena, &left);
+	if (rc != OK || left.n_rows == 0)
+		return rc;
 	if (r->capture_orphans++ % (60000 / CAPTURE_SWEEP_MS) == 0)
 		LOG_ERROR(
 			"rows are locked by a transaction whose outcome cannot be applied; decide with \"treaty at resolve\"",
@@ -275,7 +282,8 @@ int capture_sweep(struct at_resource *r)
 		rc = xid ? sweep_holder(
 				   r, db, xid,
 				   bytes_equal(db_value(&holders, i, 1).data,
-					       BYTES("t")))
+					       BYTES("t")),
+				   &arena)
 			 : E_NOMEM;
 		/* Its rows or its last commit are busy, which must not hold up the others. */
 		if (rc == E_TIMEOUT && db_error(db)->class == DB_LOCK_TIMEOUT)

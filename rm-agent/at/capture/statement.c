@@ -129,7 +129,7 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	};
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES(
-			"SELECT treaty_at.join($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)"),
+			"SELECT treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)"),
 		.params = params,
 		.n_params = 2,
 		.keep = !at->local.open,

@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/phase_two.h"
+#include "rm-agent/at/capture/publish.h"
 
 #include <signal.h>
 #include <time.h>
@@ -322,13 +323,17 @@ static uint64_t purge_in_ms(int rc, bool *first)
 /* Notices an install even while no statement runs, for the sake of phase two. */
 static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
 {
-	int rc = OK;
+	const bool due = clock_ms() - *swept_ms >= CAPTURE_SWEEP_MS;
+	int rc = capture_publish(r, due);
 
-	if (capture_is_in_use(capture_state_of(r, false).mode) &&
-	    clock_ms() - *swept_ms >= CAPTURE_SWEEP_MS) {
-		rc = capture_sweep(r);
-		*swept_ms = clock_ms();
-	}
+	if (rc != OK)
+		LOG_DEBUG("publishing the database's identity failed",
+			  LOG_S("resource", r->id),
+			  LOG_S("error", err_name(rc)));
+	if (!due)
+		return;
+	rc = capture_sweep(r);
+	*swept_ms = clock_ms();
 	if (rc != OK)
 		LOG_DEBUG("looking for locks without a branch failed",
 			  LOG_S("resource", r->id),

@@ -57,8 +57,9 @@ struct at_resource {
 	pthread_t thread;
 	pthread_mutex_t flushing; /* one flush at a time */
 	struct asking asking;
-	uint64_t capture_orphans; /* how often the sweep has found one */
-	char database[200];       /* at_resource_database() */
+	uint64_t capture_orphans;   /* how often the sweep has found one */
+	uint64_t capture_published; /* a hash of the last identity that was */
+	char database[200];         /* at_resource_database() */
 };
 
 /* A connection of our own: an idle one or a new one. NULL: *error says why,

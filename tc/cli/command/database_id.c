@@ -83,7 +83,9 @@ static int release_copied_locks(struct db *db, uint64_t since_ms,
 	else if (rc == OK)
 		rc = capture_query(
 			db,
-			"SELECT pg_catalog.count(treaty_at.overrule(xid, true, false)) FROM treaty_at.holders()",
+			/* Direct clients must not register under the old id. */
+			"WITH forgotten AS (DELETE FROM treaty_at.server)"
+			" SELECT pg_catalog.count(treaty_at.overrule(xid, true, false)) FROM treaty_at.holders()",
 			NULL, arena, &r);
 	return rc;
 }

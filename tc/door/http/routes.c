@@ -74,6 +74,8 @@ const struct http_route http_routes[] = {
 	{ "GET", TRANSACTION, false, ACTION_STATUS, .serve = http_show },
 	{ "POST", TRANSACTION "/branches/{}/report", false, ACTION_SERVE,
 	  .serve = http_report },
+	{ "POST", TRANSACTION "/work", false, ACTION_SERVE,
+	  .serve = http_work },
 	{ "POST", TRANSACTION "/rollback?", false, ACTION_SERVE,
 	  .serve = http_rollback },
 	{ "POST", TRANSACTION "/retry?", false, ACTION_OPERATE,

@@ -122,7 +122,7 @@ http_serve_fn http_token_list, http_token_add, http_token_drop;
 http_serve_fn http_subscribe, http_unsubscribe, http_topic_list;
 http_reply_fn http_topic_said;
 /* http/route/tx.c */
-http_serve_fn http_begin, http_report, http_commit, http_rollback;
+http_serve_fn http_begin, http_report, http_work, http_commit, http_rollback;
 http_reply_fn http_begun;
 /* http/route/user.c */
 http_serve_fn http_user_list, http_user_add, http_user_set, http_user_drop;

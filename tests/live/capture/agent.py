@@ -3,27 +3,13 @@
 
 usage: agent.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
-import os
 import signal
 import subprocess
 import sys
 
-from capture_world import check, check_equal, main, until
-from proxy_world import Proxy
+from capture_world import ENVIRONMENT, Agent, check, check_equal, main, until
 
 SCHEMA = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)"
-ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
-
-
-class Agent(Proxy):
-    def __init__(self, w, *databases):
-        super().__init__(w, (), [])
-        self.argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, f"--metrics-listen=127.0.0.1:{self.http}",
-                     "--database-check-interval=1s", *(f"--database={db.dsn}" for db in databases)]
-        with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(self.argv, stderr=log, env=ENVIRONMENT)
-        until("the agent is ready", lambda: self.process.poll() is not None or "agent ready" in self.log() and self.get("/readyz")[0] == 200)
-        check("the agent runs", self.process.poll() is None, self.log())
 
 
 def test_either_of_two_agents_finishes_what_a_stopped_proxy_wrote(w):

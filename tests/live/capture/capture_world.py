@@ -12,6 +12,7 @@ With managed=True the admin is no superuser either, so it cannot set session_rep
 import itertools
 import os
 import struct
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
@@ -20,10 +21,11 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import check, check_equal, fetch, output, until  # noqa: E402
-from proxy_world import ProxyWorld, with_port  # noqa: E402
+from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
-__all__ = ["Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "until"]
+__all__ = ["ENVIRONMENT", "Agent", "Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "until"]
 
+ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 threads = ThreadPoolExecutor(32)
 
 
@@ -66,6 +68,17 @@ class Session(pg_wire.Client):
     def later(self, text):
         """A future of the Answer."""
         return threads.submit(self.attempt, text)
+
+
+class Agent(Proxy):
+    def __init__(self, w, *databases):
+        super().__init__(w, (), [])
+        self.argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, f"--metrics-listen=127.0.0.1:{self.http}",
+                     "--database-check-interval=1s", *(f"--database={db.dsn}" for db in databases)]
+        with open(self.log_path, "wb") as log:
+            self.process = subprocess.Popen(self.argv, stderr=log, env=ENVIRONMENT)
+        until("the agent is ready", lambda: self.process.poll() is not None or "agent ready" in self.log() and self.get("/readyz")[0] == 200)
+        check("the agent runs", self.process.poll() is None, self.log())
 
 
 class Database:
@@ -155,8 +168,11 @@ class CaptureWorld(ProxyWorld):
 
     def request(self, path, body=None):
         """The text of the response, whatever its status."""
+        return self.respond(path, body)[1]
+
+    def respond(self, path, body=None):
         with open(os.path.join(self.tc.data, "token"), encoding="ascii") as token:
-            return fetch(f"http://127.0.0.1:{self.tc.http}{path}", body, {"Authorization": "Bearer " + token.read().strip()}, raw=True)[1]
+            return fetch(f"http://127.0.0.1:{self.tc.http}{path}", body, {"Authorization": "Bearer " + token.read().strip()}, raw=True)
 
     def hangs(self, xid):
         """Rolls back, and returns the branch that needs an operator."""

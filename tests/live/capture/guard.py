@@ -312,7 +312,7 @@ def test_phase_two_and_phase_one_keep_their_order(w):
     for decision, left in (("commit", "1"), ("rollback", "0")):
         xid = hold(w, db, DEBIT)
         slow = db.direct()
-        slow.sql(f"BEGIN; SELECT treaty_at.join('{xid}'); INSERT INTO log VALUES (9); SELECT FROM treaty_at.seal('{xid}', 9, 9)")
+        slow.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO log VALUES (9); SELECT treaty_at.seal('{xid}')")
         w.tc.decide(xid, decision)
         until("phase two waits", lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'") == "1")
         slow.sql("COMMIT")

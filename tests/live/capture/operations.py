@@ -254,7 +254,7 @@ def test_the_sweep_ends_a_deleted_transaction_and_leaves_rows_joined_by_hand_to_
     # The last xid is one that the coordinator never issued.
     by_hand = [w.begin(), w.begin(), "127.0.0.1:7090:5"]
     for account, xid in enumerate(by_hand, 3):
-        db.direct().sql(f"BEGIN; SELECT treaty_at.join('{xid}'); {debit(account)}; COMMIT")
+        db.direct().sql(f"BEGIN; SELECT treaty_at.enter('{xid}'); {debit(account)}; COMMIT")
     for xid in by_hand[:2]:
         w.finish(xid, "commit")
     db.serve()

@@ -13,6 +13,7 @@ answer and each code that is listed for it, but for those named below.
 """
 import copy
 import http.client
+import itertools
 import json
 import os
 import re
@@ -411,6 +412,8 @@ def transactions():
                 call("report", body, 400 if branch["mode"] == "MSG" else 200,
                      xid=xid, branch=branch_id)
             call("report", body, "branch_not_found", xid=xid, branch="99")
+            for body in examples("work").values():
+                call("work", body, 200, xid=xid)
             look(xid)
             stale(way, WHY, xid)
             call(way, examples(way)["wait"], 200, xid=xid)
@@ -419,6 +422,7 @@ def transactions():
             call("commit" if way == "rollback" else "rollback", {},
                  "wrong_state", xid=xid)
             call("register", tcc(), "wrong_state", xid=xid)
+            call("work", examples("work")["open"], "wrong_state", xid=xid)
             call("report", {"status": "PhaseOne_Done"}, "wrong_state", xid=xid,
                  branch=branch_id)
 
@@ -567,6 +571,9 @@ def limits():
     while call("register", tcc(), xid=xid).status == 201:
         pass
     call("register", tcc(), "limit_reached", xid=xid)
+    for key in itertools.count():
+        if call("work", {"key": str(key), "status": "open"}, xid=xid).status != 200:
+            break
     call("rollback", {}, 200, xid=xid)
 
 

@@ -225,7 +225,8 @@ static void test_a_branch_that_is_not_clear_is_refused(void **state)
 		const char *body, *path;
 	} bad[] = {
 		{ "{}", "mode" },
-		{ "{\"mode\":\"AT\",\"resource\":\"r\"}", "mode" },
+		{ "{\"mode\":\"at\",\"resource\":\"r\"}", "mode" },
+		{ "{\"mode\":\"AT\",\"resource\":\"r\"}", "capture" },
 		{ "{\"mode\":\"tcc\",\"resource\":\"r\"}", "mode" },
 		{ "{\"mode\":\"TCC\"}", "confirm" },
 		{ "{\"mode\":\"TCC\",\"confirm\":\"http://a/\"}", "cancel" },

@@ -152,6 +152,7 @@ static const char *const services[] = {
 	"POST " TX,
 	"POST " TX "/{}/branches",
 	"POST " TX "/{}/branches/{}/report",
+	"POST " TX "/{}/work",
 	"POST " TX "/{}/commit",
 	"POST " TX "/{}/rollback",
 	"POST /api/v1/messages",

@@ -5,6 +5,7 @@
 #include "tc/door/http/body.h"
 #include "tc/door/http/recipient.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/http/route/capture.h"
 #include "tc/door/http/transaction.h"
 #include "tc/door/participant.h"
 
@@ -15,6 +16,7 @@
  *   "mode"  "TCC"   "confirm" and "cancel"
  *           "SAGA"  "compensate"
  *           "XA"    "commit" and "rollback"
+ *           "AT"    "resource" and "capture", which the database has written
  *           "MSG"   "to" or "topic", and what else a delivery has
  *
  * The same Idempotency-Key again in the same transaction is the same branch.
@@ -27,7 +29,7 @@ struct branch {
 	struct bytes mode;
 	struct bytes confirm, cancel, compensate, commit, rollback;
 	struct bytes resource, application;
-	struct bytes lock_keys;
+	struct bytes lock_keys, capture;
 	uint64_t lock_wait_ms;
 	struct delivery delivery; /* its "to" and "topic" only of MSG */
 };
@@ -49,6 +51,7 @@ static const struct field members[] = {
 	FIELD(struct branch, application, FIELD_TEXT, false, TEXT_MAX),
 	FIELD(struct branch, lock_keys, FIELD_LIST, false, LOCK_KEYS_MAX),
 	FIELD(struct branch, lock_wait_ms, FIELD_NUMBER, false, WAIT_MAX),
+	FIELD(struct branch, capture, FIELD_OBJECT, false, 0),
 	DELIVERY(to, FIELD_TEXT, URL_LEN_MAX),
 	DELIVERY(topic, FIELD_TEXT, TEXT_MAX),
 	DELIVERY(key, FIELD_TEXT, TEXT_MAX),
@@ -72,6 +75,7 @@ enum {
 	HAS_RESOURCE = 8,
 	HAS_DELIVERY = 16,
 	HAS_LOCKS = 32,
+	HAS_CAPTURE = 64,
 };
 
 static const struct shape {
@@ -89,6 +93,7 @@ static const struct shape {
 	{ "XA", MODE_XA, HAS_COMMIT | HAS_RESOURCE | HAS_LOCKS,
 	  "given: an XA branch has \"commit\" and \"rollback\" (URLs), or the "
 	  "\"resource\" of an agent" },
+	{ "AT", MODE_AT, HAS_CAPTURE, NULL },
 	{ "MSG", MODE_MSG, HAS_DELIVERY, NULL },
 };
 
@@ -113,7 +118,17 @@ static const char *misplaced(const struct branch *b, unsigned has)
 		{ "compensate", b->compensate.data != NULL, HAS_COMPENSATE },
 		{ "commit", b->commit.data != NULL, HAS_COMMIT },
 		{ "rollback", b->rollback.data != NULL, HAS_COMMIT },
-		{ "resource", b->resource.data != NULL, HAS_RESOURCE },
+		{ "resource", b->resource.data != NULL,
+		  HAS_RESOURCE | HAS_CAPTURE },
+		{ "capture", b->capture.data != NULL, HAS_CAPTURE },
+		{ "data", b->delivery.data.data != NULL,
+		  ~(unsigned)HAS_CAPTURE },
+		{ "headers", b->delivery.headers.data != NULL,
+		  ~(unsigned)HAS_CAPTURE },
+		{ "refused", b->delivery.refused.data != NULL,
+		  ~(unsigned)HAS_CAPTURE },
+		{ "timeout_ms", b->delivery.timeout_ms > 0,
+		  ~(unsigned)HAS_CAPTURE },
 		{ "application", b->application.data != NULL, HAS_RESOURCE },
 		{ "to", b->delivery.to.data != NULL, HAS_DELIVERY },
 		{ "topic", b->delivery.topic.data != NULL, HAS_DELIVERY },
@@ -290,12 +305,15 @@ static bool make(const struct http_api *api, struct http_call *call,
 	const char *wrong = shape ? misplaced(b, shape->has) : NULL;
 
 	if (!shape)
-		return body_refuse(call, answer, NULL, "mode",
-				   "\"TCC\", \"SAGA\", \"XA\" or \"MSG\" (AT "
-				   "needs an agent)");
+		return body_refuse(
+			call, answer, NULL, "mode",
+			"\"TCC\", \"SAGA\", \"XA\", \"AT\" or \"MSG\"");
 	if (wrong)
 		return body_refuse(call, answer, NULL, wrong,
 				   "omitted in this mode");
+	if (shape->has & HAS_CAPTURE)
+		return capture_request(api, call, answer, b->resource,
+				       b->capture, request);
 	if (shape->has & HAS_DELIVERY)
 		return delivery_request(api, call, answer, NULL, &b->delivery,
 					request);
@@ -323,7 +341,8 @@ enum http_verdict http_branch(const struct http_api *api,
 	    !make(api, call, answer, &b, request))
 		return HTTP_ANSWERED;
 	request->xid = call->xid;
-	request->client_key = client_key(call->idempotency_key);
+	if (!request->client_key)
+		request->client_key = client_key(call->idempotency_key);
 	return HTTP_ASKED;
 }
 

@@ -1,10 +1,12 @@
 #include "tc/door/http/routes.h"
 
+#include "base/hash.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
 #include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/http/route/capture.h"
 #include "tc/door/http/transaction.h"
 
 /*
@@ -13,6 +15,7 @@
  *   POST /api/v1/transactions        {"name","application","business_key",
  *                                     "timeout_ms","ordered"}, Idempotency-Key
  *   POST …/{}/branches/{}/report     {"status","data"}
+ *   POST …/{}/work                   {"key","status","resource"}
  *   POST …/{}/commit                 {"wait_ms","why"}
  *   POST …/{}/rollback               {"wait_ms","why"}
  *
@@ -123,9 +126,59 @@ enum http_verdict http_report(const struct http_api *api,
 				  "\"PhaseOne_RDONLY\"");
 		return HTTP_ANSWERED;
 	}
+	/* Its other local transactions would lose their phase two. */
+	if (capture_has_branch(api, call, request->branch)) {
+		http_problem(
+			answer, PROBLEM_BAD_REQUEST,
+			"an AT branch under capture takes no report; after a failed local transaction, roll the global one back or go on");
+		return HTTP_ANSWERED;
+	}
 	request->application_data = report.data;
 	request->person = http_person(call);
 	return HTTP_ASKED;
+}
+
+/* ---- open work (tc/core/decide.h) ---- */
+
+struct work_body {
+	struct bytes key, status, resource;
+};
+
+static const struct field work_members[] = {
+	FIELD(struct work_body, key, FIELD_TEXT, true, 100),
+	FIELD(struct work_body, status, FIELD_TEXT, true, 100),
+	FIELD(struct work_body, resource, FIELD_TEXT, false, TEXT_MAX),
+};
+
+enum http_verdict http_work(const struct http_api *api, struct http_call *call,
+			    struct http_answer *answer, struct request *request)
+{
+	static const struct {
+		const char *name;
+		enum branch_status status;
+	} statuses[] = { { "open", BRANCH_REGISTERED },
+			 { "committed", BRANCH_PHASE_ONE_DONE },
+			 { "rolled_back", BRANCH_RDONLY },
+			 { "failed", BRANCH_PHASE_ONE_FAILED } };
+	struct work_body body = { .resource = BYTES("a database") };
+
+	if (!http_about(api, call, answer, RQ_WORK, request) ||
+	    !body_read(call, answer, work_members, ARRAY_LEN(work_members),
+		       &body))
+		return HTTP_ANSWERED;
+	request->mode = MODE_AT;
+	request->sent_once = true;
+	request->resource = body.resource;
+	request->client_key = hash_bytes(1, body.key) | 1;
+	for (size_t i = 0; i < ARRAY_LEN(statuses); i++) {
+		request->report = statuses[i].status;
+		if (bytes_equal(body.status, bytes_of(statuses[i].name)))
+			return HTTP_ASKED;
+	}
+	(void)body_refuse(
+		call, answer, NULL, "status",
+		"\"open\", \"committed\", \"rolled_back\" or \"failed\"");
+	return HTTP_ANSWERED;
 }
 
 /* ---- decide ---- */

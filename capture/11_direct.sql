@@ -1,0 +1,142 @@
+-- Phase one for a client that connects without an agent. The database hands it the body of the
+-- HTTP request that registers the branch.
+
+-- An agent says how the coordinator knows this server, or why it must not be written.
+CREATE OR REPLACE FUNCTION treaty_at.publish(new_resource text, new_stamp text, new_label text, new_refusal text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  fields text[] := string_to_array(new_stamp, '.');
+  latest treaty_at.server := ROW(true, pg_postmaster_start_time(), (SELECT oid FROM pg_database WHERE datname = current_database()),
+    current_database(), new_resource, new_label, nullif(new_refusal, ''), array_to_string(fields[1:4], '.'), fields[6] <> '0');
+BEGIN
+  PERFORM treaty_at.require_phase_two();
+  -- Agents may reach the server by different addresses, and any of those will do.
+  IF NOT EXISTS (SELECT FROM treaty_at.server s WHERE (s.started, s.database, s.name, s.resource, s.refusal) IS NOT DISTINCT FROM
+                   (latest.started, latest.database, latest.name, latest.resource, latest.refusal)) THEN
+    INSERT INTO treaty_at.server SELECT latest.* ON CONFLICT (single) DO UPDATE
+    SET (single, started, database, name, resource, label, refusal, instance, tells_lsn) = ROW(excluded.*);
+  END IF;
+END $$;
+
+-- The body of a registration. A restarted server or a copy has a row that is not its own, and so
+-- accepts no branch until an agent has checked it.
+CREATE OR REPLACE FUNCTION treaty_at.registration(changes json) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  s treaty_at.server;
+BEGIN
+  FOR attempt IN 1..60 LOOP
+    SELECT * INTO s FROM treaty_at.server WHERE single AND started = pg_postmaster_start_time() AND name = current_database()
+      AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
+    EXIT WHEN FOUND;
+    PERFORM pg_sleep(0.05);
+  END LOOP;
+  IF s.started IS NULL THEN
+    RAISE 'refused: no agent has seen the database % since its server started, so nothing would end the branch; run "treaty agent --database URL"',
+      current_database() USING ERRCODE = 'object_not_in_prerequisite_state';
+  ELSIF s.refusal IS NOT NULL THEN
+    RAISE '%', s.refusal USING ERRCODE = 'insufficient_privilege';
+  END IF;
+  RETURN json_build_object('mode', 'AT', 'resource', s.resource, 'capture', json_build_object(
+    'installation', treaty_at.settings() ->> 'id',
+    -- The stamp of rm-agent/identity, with the current time and LSN.
+    'instance', concat_ws('.', s.instance, to_hex((date_part('epoch', clock_timestamp()) * 1000)::bigint),
+                          CASE WHEN s.tells_lsn THEN to_hex((pg_current_wal_flush_lsn() - '0/0')::bigint) ELSE '0' END,
+                          to_hex(s.database::bigint)),
+    'database', s.label, 'user', session_user, 'application', current_setting('application_name'), 'changes', changes));
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.has_written() RETURNS boolean LANGUAGE sql AS $$
+  SELECT coalesce(pg_catalog.current_setting('treaty.branch', true) OPERATOR(pg_catalog.<>) '', false)
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.rows_max() RETURNS bigint LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting('treaty.rows_max', true), '')::bigint, 100000)
+$$;
+
+-- Runs during the COMMIT of a local transaction that has joined and was not sealed.
+CREATE OR REPLACE FUNCTION treaty_at.on_commit(me text, seals boolean, joined timestamptz) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  IF seals AND treaty_at.has_written() THEN
+    RAISE 'refused: a local transaction of % has written, and its COMMIT bypassed the hook that registers the branch; commit through the hooked connection',
+      me USING ERRCODE = 'feature_not_supported';
+  ELSIF NOT seals AND statement_timestamp() = joined THEN
+    RAISE 'refused: the local transaction ends with the statement that joins %, so later writes would escape; send BEGIN first, and register the branch before the COMMIT',
+      me USING ERRCODE = 'no_active_sql_transaction';
+  END IF;
+  PERFORM FROM treaty_at.close_branch(me, treaty_at.rows_max(), 0, false);
+END $$;
+
+-- Puts the open local transaction into a global one, and returns the body to register before the
+-- COMMIT. With `seal`, the caller gets that from seal() instead, and only if it has written.
+CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  IF xid IS NULL OR NOT (xid = '' AND seal OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
+    RAISE '% is not an xid; expected host:port:number', quote_nullable(left(xid, 140)) USING ERRCODE = 'invalid_parameter_value';
+  END IF;
+  PERFORM treaty_at.enter(xid);
+  -- The server reads a cursor WITH HOLD at the COMMIT, after all deferred triggers. SET CONSTRAINTS
+  -- could fire a trigger of ours earlier. The session keeps the cursor until its next join.
+  IF EXISTS (SELECT FROM pg_cursor() WHERE name = 'treaty_at_commit') THEN
+    EXECUTE 'CLOSE treaty_at_commit';
+  END IF;
+  IF xid <> '' THEN
+    EXECUTE 'DECLARE treaty_at_commit NO SCROLL CURSOR WITH HOLD FOR SELECT treaty_at.on_commit($1, $2, $3)'
+      USING xid, seal, statement_timestamp();
+  END IF;
+  IF seal THEN
+    RETURN NULL;
+  END IF;
+  PERFORM pg_advisory_xact_lock_shared(7092, hashtext(xid));
+  RETURN treaty_at.registration(NULL);
+END $$;
+
+-- The values of a key's row literal.
+CREATE OR REPLACE FUNCTION treaty_at.key_values(key text) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+  IF strpos(key, '"') = 0 THEN
+    RETURN string_to_array(substr(key, 2, length(key) - 2), ',');
+  END IF;
+  RETURN ARRAY(SELECT coalesce(m[2], regexp_replace(m[1], E'(["\\\\])\\1', E'\\1', 'g'))
+               FROM regexp_matches(key, '"((?:[^"]|"")*)"|([^,()"]+)', 'g') m);
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.seal_now(me text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  changes json[] := '{}';
+  change record;
+BEGIN
+  FOR change IN SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), 100, true) LOOP
+    changes := changes || CASE WHEN change.key IS NULL
+      THEN json_build_object('schema', change.schema_name, 'table', change.table_name, 'verb', change.verb, 'rows', change.row_count)
+      ELSE json_build_object('schema', change.schema_name, 'table', change.table_name, 'key', treaty_at.key_values(change.key)) END;
+  END LOOP;
+  EXECUTE 'CLOSE treaty_at_commit';
+  RETURN CASE WHEN cardinality(changes) > 0 THEN treaty_at.registration(to_json(changes)) END;
+END $$;
+
+-- The last statement before the COMMIT, after join(xid, seal => true). If it returns a body, the
+-- caller must register it before it commits. The application's deferred triggers may write, and
+-- must have the caller's rights and search_path.
+CREATE OR REPLACE FUNCTION treaty_at.seal(xid text) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+  SET CONSTRAINTS ALL IMMEDIATE;
+  RETURN treaty_at.seal_now(xid);
+END $$;
+
+-- For a write without an xid, in a session that has set treaty.strict.
+CREATE OR REPLACE FUNCTION treaty_at.require_context(rel regclass) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF NOT current_setting('treaty.strict')::boolean THEN
+    RETURN;
+  END IF;
+  -- Work behind a barrier is outside on purpose, and has written the barrier's table first.
+  IF NOT EXISTS (SELECT FROM pg_lock_status() l WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
+                   AND treaty_at.treatment(l.relation) = 'internal') THEN
+    RAISE 'refused: this write to % has no xid, and treaty.strict is on, so its code may have lost its context; run it in a block, or mark it as outside (the package''s outside, TREATY_OUTSIDE=yes, or SET treaty.strict = off)',
+      rel USING ERRCODE = 'feature_not_supported';
+  END IF;
+  PERFORM set_config('treaty.strict', 'off', true);
+END $$;

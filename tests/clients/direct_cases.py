@@ -114,6 +114,8 @@ def savepoints_keep_the_local_transaction_joined(s: Service, hook: str) -> None:
     check_all(check_both_outcomes, s, [(hook, "commit", *shape) for shape in (
         (["SAVEPOINT one", a, "ROLLBACK TO SAVEPOINT one", b], ["b"]),
         ([a, "SAVEPOINT one", b, "rollback to one", c, "RELEASE one"], ["a", "c"]),
+        (["SAVEPOINT one", "ROLLBACK TO one", a, "ROLLBACK TO one"], []),
+        ([a, "SAVEPOINT one", "ROLLBACK TO one", b, "ROLLBACK TO one"], ["a"]),
         (["SAVEPOINT one", a, "ROLLBACK WORK TO one"], []))])
 
 
@@ -278,7 +280,8 @@ def a_block_waits_for_a_hidden_write_of_its_task(s: Service, hook: str) -> None:
             task = {"do": "task", "steps": [sql(hook, local, *(text.format(p) for text in statements))]}
             xid, _ = s.run(block(task, s.meanwhile(open_soon)), error=ANY)
             opener.join()
-        assert not s.error or time.monotonic() - began > 2, s.error  # a slow machine may exhaust the wait
+        # A block may roll back at once for an open local transaction, and a slow machine may exhaust the wait.
+        assert not s.error or local == "commit" or time.monotonic() - began > 2, s.error
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()) if s.error else ("Committed", {p}))
 
 

@@ -5,8 +5,8 @@
 //
 //   - [Client.Transaction] begins one and decides it.
 //   - [Transport] passes it on to other services, and [RequireXID] receives it.
-//   - The packages treatysql and treatypgx tie SQL to it, so that treaty-proxy
-//     can undo the writes (AT mode).
+//   - The packages treatysql and treatypgx tie SQL to it, so that Treaty can undo
+//     the writes (AT mode), through treaty-proxy or with capture in PostgreSQL.
 //   - [Client.TCC] and [Client.Send] add branches to it.
 //
 // [Client.StartSaga], [Client.Publish] and [Barrier.Send] need no global

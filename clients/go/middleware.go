@@ -114,7 +114,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !listed || xid == "" || r.Method == "" || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
 		return t.base().RoundTrip(r)
 	}
-	// Start fails after the block has ended. The callee's proxy then refuses any write.
+	// Start fails after the block has ended. The callee can then register no write.
 	work, _ := scope.Of(r.Context()).Start("a call to a service is still in flight")
 	response, err := t.base().RoundTrip(r)
 	failure := err

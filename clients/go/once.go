@@ -23,7 +23,7 @@ const mysqlDuplicateKey = 1062
 
 // Once applies each HTTP call once per global transaction, however often the
 // caller retries it. It records the calls in the table treaty_calls through
-// treaty-proxy, so a rollback removes them.
+// a database hook, so a rollback removes them.
 type Once struct {
 	dialect Dialect
 	exec    func(ctx context.Context, query string, args ...any) (int64, error)

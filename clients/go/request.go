@@ -66,7 +66,7 @@ type request struct {
 	path     string // below /api/v1; "{xid}" stands for xid
 	xid      string
 	key      string        // the Idempotency-Key
-	body     object        // nil for a GET
+	body     any           // an object or a json.RawMessage; nil for a GET
 	wait     time.Duration // how long the coordinator may hold the response back
 	harmless bool          // it does not matter whether a lost attempt was applied
 }

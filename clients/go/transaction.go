@@ -116,7 +116,7 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 			}
 		}
 	}()
-	if err = body(ctx); err == nil {
+	if err = body(scope.WithCoordinator(ctx, hookClient{c})); err == nil {
 		err = ctx.Err()
 	}
 	if err != nil {

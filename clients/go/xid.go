@@ -28,7 +28,7 @@ func WithXID(ctx context.Context, xid string) context.Context {
 }
 
 // Outside returns a context that is deliberately in no global transaction, for
-// a job or a migration. "treaty-proxy --strict" refuses writes with a context
+// a job or a migration. A strict proxy or role refuses writes with a context
 // that was never bound, unless the process has TREATY_OUTSIDE=yes.
 func Outside(ctx context.Context) context.Context { return WithXID(ctx, "") }
 

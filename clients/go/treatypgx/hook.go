@@ -3,15 +3,19 @@
 //
 // [NewPool] and [Configure] give connections whose local transactions join the
 // global transaction of the caller's context. Their DSN must point to
-// treaty-proxy; a real server rejects every statement. [NewBarrier] guards TCC,
-// saga and message participants, and needs no proxy.
+// treaty-proxy, or to a database with capture; with any other, every statement
+// fails. [NewBarrier] guards TCC, saga and message participants, and needs neither.
 package treatypgx
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/multitracer"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"treaty.invalid/treaty"
@@ -34,13 +38,25 @@ func NewPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
 // [pgx.Conn.PgConn] bypass the hook.
 //
 // The hook is a tracer, which runs after the one in config. Do not replace
-// config.Tracer afterwards.
+// config.Tracer or config.BuildFrontend afterwards.
 func Configure(config *pgx.ConnConfig) {
-	if config.Tracer == nil {
-		config.Tracer = hook{}
-	} else {
-		config.Tracer = multitracer.New(config.Tracer, hook{})
+	if hasHook(config.Tracer) {
+		return
 	}
+	if h := (hook{new(scope.Target)}); config.Tracer == nil {
+		config.Tracer = h
+	} else {
+		config.Tracer = multitracer.New(config.Tracer, h)
+	}
+	config.BuildFrontend = withWire(config.BuildFrontend)
+}
+
+func hasHook(tracer pgx.QueryTracer) bool {
+	if several, ok := tracer.(*multitracer.Tracer); ok {
+		return slices.ContainsFunc(several.QueryTracers, hasHook)
+	}
+	_, ok := tracer.(hook)
+	return ok
 }
 
 // NewOnce returns the middleware that applies each call once. The pool must have the hook.
@@ -51,71 +67,201 @@ func NewOnce(pool *pgxpool.Pool) *treaty.Once {
 // hook is a tracer because pgx shows nothing else the context of every call.
 // A pool's PrepareConn sees only that of Acquire, which may be followed by
 // many local transactions of different callers.
-type hook struct{}
+type hook struct{ target *scope.Target }
 
-func (hook) TraceQueryStart(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
-	return join(ctx, c, scope.VerbOf(data.SQL))
+func (h hook) TraceQueryStart(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	return h.connection(c).start(ctx, single, data.SQL)
 }
 
-func (hook) TraceBatchStart(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
-	for _, query := range data.Batch.QueuedQueries {
-		if scope.VerbOf(query.SQL) == scope.Write {
-			return join(ctx, c, scope.Write)
-		}
+func (h hook) TraceBatchStart(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+	queries := make([]string, len(data.Batch.QueuedQueries))
+	for i, query := range data.Batch.QueuedQueries {
+		queries[i] = query.SQL
 	}
-	return join(ctx, c, scope.Other)
+	return h.connection(c).start(ctx, batch, queries...)
 }
 
-func (hook) TraceCopyFromStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceCopyFromStartData) context.Context {
-	return join(ctx, c, scope.Other) // AT mode refuses COPY
+func (h hook) TraceCopyFromStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceCopyFromStartData) context.Context {
+	return h.connection(c).start(ctx, copyFrom, "COPY FROM STDIN")
 }
 
-func (hook) TraceQueryEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryEndData) {
-	finish(ctx, c, data.CommandTag.RowsAffected() != 0 || data.CommandTag.Select(), data.Err)
+func (hook) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryEndData) {
+	finish(ctx, data.CommandTag.RowsAffected() != 0 || data.CommandTag.Select(), data.Err)
 }
 
 func (hook) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
 
-func (hook) TraceBatchEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchEndData) {
-	finish(ctx, c, true, data.Err)
+func (hook) TraceBatchEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceBatchEndData) {
+	finish(ctx, true, data.Err)
 }
 
-func (hook) TraceCopyFromEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceCopyFromEndData) {
-	finish(ctx, c, true, data.Err)
+func (hook) TraceCopyFromEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceCopyFromEndData) {
+	finish(ctx, true, data.Err)
 }
 
-// sessionKey finds the session in the context of a statement that has joined.
-type sessionKey struct{}
+// TracePrepareStart notes the SQL of a name, which later calls show in its place.
+func (h hook) TracePrepareStart(ctx context.Context, c *pgx.Conn, data pgx.TracePrepareStartData) context.Context {
+	if data.Name != "" && data.Name != data.SQL && !strings.HasPrefix(data.Name, "stmtcache_") {
+		return context.WithValue(ctx, prepareKey{}, data)
+	}
+	return ctx
+}
 
-// join tells the proxy the xid of ctx.
-func join(ctx context.Context, c *pgx.Conn, verb scope.Verb) context.Context {
-	const dataKey = "treaty.session"
+func (h hook) TracePrepareEnd(ctx context.Context, c *pgx.Conn, data pgx.TracePrepareEndData) {
+	if data.Err != nil {
+		// CopyFrom calls no other tracer after this error.
+		if call, ok := ctx.Value(callKey{}).(*call); ok && call.kind == copyFrom {
+			finish(ctx, false, data.Err)
+		}
+	} else if start, ok := ctx.Value(prepareKey{}).(pgx.TracePrepareStartData); ok {
+		h.connection(c).prepared[start.Name] = start.SQL
+	}
+}
+
+type (
+	callKey    struct{}
+	prepareKey struct{}
+)
+
+// connection is the hook's state for one connection, and sends its statements between pgx's.
+type connection struct {
+	pg       *pgconn.PgConn
+	wire     *wire
+	session  scope.Session
+	proxied  bool // a proxy has answered
+	direct   *scope.Direct
+	prepared map[string]string
+}
+
+type callKind int
+
+const (
+	single callKind = iota
+	batch           // pgx may write its request straight to the socket, past the wire
+	copyFrom
+)
+
+// call is a call of the application that the hook has let through.
+type call struct {
+	*connection
+	statement *scope.Statement // nil through a proxy
+	kind      callKind
+	finished  bool
+}
+
+func (h hook) connection(c *pgx.Conn) *connection {
+	const dataKey = "treaty.connection"
 	pg := c.PgConn()
-	session, ok := pg.CustomData()[dataKey].(*scope.Session)
+	found, ok := pg.CustomData()[dataKey].(*connection)
 	if !ok {
-		session = &scope.Session{}
-		pg.CustomData()[dataKey] = session
+		found = &connection{pg: pg, wire: takeWire(pg), direct: scope.NewDirect(h.target), prepared: map[string]string{}}
+		pg.CustomData()[dataKey] = found
+	}
+	return found
+}
+
+// start ties a call to the global transaction of ctx.
+func (c *connection) start(ctx context.Context, kind callKind, queries ...string) context.Context {
+	if ctx.Value(scope.HandledKey{}) != nil {
+		return ctx
+	}
+	if c.proxied || !c.direct.Active() {
+		err := c.tellProxy(ctx, queries)
+		if err == nil {
+			c.proxied = true
+			return context.WithValue(ctx, callKey{}, &call{connection: c, kind: kind})
+		} else if err = c.direct.Detect(ctx, c, err); err != nil {
+			return refuse(ctx, err)
+		}
+	}
+	if c.pg.IsBusy() { // pgx refuses the call
+		return context.WithValue(ctx, callKey{}, nil)
+	} else if c.wire == nil {
+		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
+	}
+	for i, name := range queries {
+		if sql, ok := c.prepared[name]; ok {
+			queries[i] = sql
+		}
+	}
+	statement, err := c.direct.Start(ctx, c, queries...)
+	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Control == scope.Commits && c.Status() == scope.Idle {
+		// A deferred constraint must look as it does without the hook.
+		c.wire.refusal.Store(pgErr)
+	} else if err != nil {
+		return refuse(ctx, err)
+	} else if statement.Watched {
+		c.wire.watch.Store(&watch{statement: statement, copies: kind == copyFrom})
+	}
+	return context.WithValue(ctx, callKey{}, &call{connection: c, statement: statement, kind: kind})
+}
+
+// tellProxy sends the xid of ctx.
+func (c *connection) tellProxy(ctx context.Context, queries []string) error {
+	verb := scope.Other
+	for _, query := range queries {
+		if own := scope.VerbOf(query); own == scope.Write || len(queries) == 1 {
+			verb = own
+		}
 	}
 	bound := ctx
-	if pg.TxStatus() == 'E' {
+	if c.Status() == scope.Failed {
 		// A failed transaction accepts only a rollback, which must get through without a SET.
 		bound = scope.With(ctx, &scope.Scope{Kind: scope.Unbound})
 		if verb == scope.Commit {
-			session.Aborted()
+			c.session.Aborted()
 		}
 	}
-	// The simple protocol leaves nothing in the statement cache.
-	err := session.Before(bound, verb, pg.TxStatus() != 'I', func(set string) error { return pg.Exec(ctx, set).Close() })
-	if err != nil {
-		return failedContext{ctx, err}
-	}
-	return context.WithValue(ctx, sessionKey{}, session)
+	return c.session.Before(bound, verb, c.pg.TxStatus() != 'I', func(set string) error { return c.Exec(ctx, set) })
 }
 
-func finish(ctx context.Context, c *pgx.Conn, changed bool, err error) {
-	if session, ok := ctx.Value(sessionKey{}).(*scope.Session); ok {
-		session.After(changed, !c.IsClosed() && c.PgConn().TxStatus() != 'I', err)
+func finish(ctx context.Context, changed bool, err error) {
+	c, _ := ctx.Value(callKey{}).(*call)
+	if c == nil || c.finished {
+		return
 	}
+	if c.finished = true; c.statement == nil {
+		c.session.After(changed, !c.pg.IsClosed() && c.pg.TxStatus() != 'I', err)
+		return
+	}
+	c.wire.refusal.Store(nil)
+	if c.statement.Watched && c.wire.watch.Swap(nil) == nil {
+		return // the wire has finished it
+	}
+	if _, failure := c.statement.Finish(c, changed, false, err); err == nil && failure != nil {
+		c.statement.Lose(failure)
+	}
+}
+
+// Query uses the simple protocol, which leaves nothing in the statement cache.
+func (c *connection) Query(ctx context.Context, sql string) (string, error) {
+	results, err := c.pg.Exec(ctx, sql).ReadAll()
+	if err != nil || len(results) == 0 || len(results[0].Rows) == 0 {
+		return "", err
+	}
+	return string(results[0].Rows[0][0]), nil
+}
+
+func (c *connection) Exec(ctx context.Context, sql string) error { return c.pg.Exec(ctx, sql).Close() }
+
+func (c *connection) Rollback() {
+	ctx, cancel := context.WithTimeout(context.Background(), scope.RollbackTimeout)
+	defer cancel()
+	if (c.Status() != scope.Idle || c.pg.IsBusy()) && c.Exec(ctx, "ROLLBACK") != nil {
+		_ = c.pg.Close(ctx)
+	}
+}
+
+func (c *connection) Status() scope.Status {
+	if c.pg.IsClosed() {
+		return scope.Closed
+	}
+	return scope.Status(c.pg.TxStatus())
+}
+
+// refuse also hides the call that ctx may be nested in, which the refused one must not finish.
+func refuse(ctx context.Context, err error) context.Context {
+	return failedContext{context.WithValue(ctx, callKey{}, nil), err}
 }
 
 // failedContext stops a statement, since a tracer cannot return an error: pgx

@@ -13,11 +13,15 @@ import (
 // transaction to the next, so it does not matter who used the connection last.
 //
 // Where the driver lacks an optional interface, conn does what database/sql
-// would do. Rows and results are the driver's own.
+// would do. Through a proxy, rows and results are the driver's own. Without one,
+// direct.go takes over.
 type conn struct {
 	inner   driver.Conn
 	session scope.Session
-	inTx    bool // a sql.Tx is open
+	direct  *scope.Direct
+	proxied bool // a proxy has answered on this connection
+	broken  bool // a ROLLBACK of the hook has failed
+	tx      *tx  // the open sql.Tx
 	begun   bool // a local transaction is open, perhaps through a BEGIN statement
 }
 
@@ -29,34 +33,32 @@ type validatingConn struct {
 	driver.Validator
 }
 
-func wrapConn(inner driver.Conn, err error) (driver.Conn, error) {
-	if err != nil {
-		return nil, err
-	}
-	c := &conn{inner: inner}
+func wrapConn(inner driver.Conn, target *scope.Target) driver.Conn {
+	c := &conn{inner: inner, direct: scope.NewDirect(target)}
 	validator, validates := inner.(driver.Validator)
 	if _, resets := inner.(driver.SessionResetter); resets && validates {
-		return validatingConn{c, validator}, nil
+		return validatingConn{c, validator}
 	}
-	return c, nil
+	return c
 }
 
 func (c *conn) unwrap() driver.Conn { return c.inner }
 
 // joined runs a statement in the global transaction of ctx.
-func joined[R any](ctx context.Context, c *conn, verb scope.Verb, run func() (R, error)) (result R, err error) {
-	err = c.session.Before(ctx, verb, c.inTx, func(set string) error {
-		// Without arguments, drivers send plain text and cache no statement.
-		_, err := c.exec(ctx, set, nil)
-		if err == driver.ErrSkip {
-			err = c.execPrepared(ctx, set)
-		}
-		return err
-	})
-	if err != nil {
-		return result, err
+func joined[R any](ctx context.Context, c *conn, query string, run func(context.Context) (R, error)) (result R, err error) {
+	if c.isDirect() {
+		return runDirect(ctx, c, query, run)
 	}
-	if result, err = run(); err == driver.ErrSkip {
+	verb := scope.VerbOf(query)
+	err = c.session.Before(ctx, verb, c.tx != nil, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
+	if err != nil {
+		if err = c.direct.Detect(ctx, ownConn{conn: c}, err); err != nil {
+			return result, err
+		}
+		return runDirect(ctx, c, query, run)
+	}
+	c.proxied = true
+	if result, err = run(ctx); err == driver.ErrSkip {
 		return result, err // the write stays in flight while database/sql prepares it
 	}
 	changed := true
@@ -80,7 +82,7 @@ func (c *conn) execPrepared(ctx context.Context, query string) error {
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	return joined(ctx, c, scope.VerbOf(query), func() (driver.Result, error) { return c.exec(ctx, query, args) })
+	return joined(ctx, c, query, func(ctx context.Context) (driver.Result, error) { return c.exec(ctx, query, args) })
 }
 
 func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
@@ -98,7 +100,7 @@ func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	return joined(ctx, c, scope.VerbOf(query), func() (driver.Rows, error) { return c.query(ctx, query, args) })
+	return joined(ctx, c, query, func(ctx context.Context) (driver.Rows, error) { return c.query(ctx, query, args) })
 }
 
 func (c *conn) query(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
@@ -122,6 +124,9 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 // PrepareContext sends no xid, because a statement belongs to the context of
 // each execution.
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
+	if c.tx != nil && c.isDirect() && scope.Describe(false, query).CopiesIn {
+		return c.startCopy(ctx, query)
+	}
 	s, err := c.prepare(ctx, query)
 	if err != nil {
 		c.session.Abandon(err)
@@ -134,7 +139,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 }
 
 func (c *conn) prepare(ctx context.Context, query string) (*stmt, error) {
-	s := &stmt{conn: c, verb: scope.VerbOf(query)}
+	s := &stmt{conn: c, text: query}
 	var err error
 	if inner, ok := c.inner.(driver.ConnPrepareContext); ok {
 		s.Stmt, err = inner.PrepareContext(ctx, query)
@@ -153,7 +158,7 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if !takesOptions && options != (driver.TxOptions{}) {
 		return nil, errors.New("treaty: the driver supports neither isolation levels nor read-only transactions")
 	}
-	t, err := joined(ctx, c, scope.Begin, func() (driver.Tx, error) {
+	t, err := joined(ctx, c, "BEGIN", func(ctx context.Context) (driver.Tx, error) {
 		if takesOptions {
 			return inner.BeginTx(ctx, options)
 		}
@@ -162,12 +167,16 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if err != nil {
 		return nil, err
 	}
-	c.inTx = true
-	return &tx{t, c}, nil
+	c.tx = &tx{t, c, ctx}
+	return c.tx, nil
 }
 
 func (c *conn) Close() error {
 	c.session.End(scope.Rollback, nil)
+	defer c.direct.Abandon(errors.New("a connection was closed during a local transaction"))
+	if c.broken {
+		return nil
+	}
 	return c.inner.Close()
 }
 
@@ -179,7 +188,7 @@ func (c *conn) Ping(ctx context.Context) error {
 }
 
 func (c *conn) ResetSession(ctx context.Context) error {
-	if inner, ok := c.inner.(driver.Validator); ok && !inner.IsValid() {
+	if inner, ok := c.inner.(driver.Validator); c.broken || ok && !inner.IsValid() {
 		return driver.ErrBadConn
 	}
 	if inner, ok := c.inner.(driver.SessionResetter); ok {
@@ -198,14 +207,19 @@ func (c *conn) CheckNamedValue(v *driver.NamedValue) error {
 type tx struct {
 	inner driver.Tx
 	conn  *conn
+	ctx   context.Context
 }
 
-func (t *tx) Commit() error   { return t.end(scope.Commit, t.inner.Commit()) }
-func (t *tx) Rollback() error { return t.end(scope.Rollback, t.inner.Rollback()) }
+func (t *tx) Commit() error   { return t.end("COMMIT", t.inner.Commit) }
+func (t *tx) Rollback() error { return t.end("ROLLBACK", t.inner.Rollback) }
 
-func (t *tx) end(verb scope.Verb, err error) error {
-	t.conn.inTx, t.conn.begun = false, false
-	t.conn.session.End(verb, err)
+func (t *tx) end(query string, run func() error) error {
+	t.conn.tx, t.conn.begun = nil, false
+	if t.conn.isDirect() {
+		return t.endDirect(query, run)
+	}
+	err := run()
+	t.conn.session.End(scope.VerbOf(query), err)
 	return err
 }
 
@@ -214,7 +228,7 @@ func (t *tx) end(verb scope.Verb, err error) error {
 type stmt struct {
 	driver.Stmt
 	conn *conn
-	verb scope.Verb
+	text string
 }
 
 type convertingStmt struct {
@@ -227,7 +241,7 @@ func (s convertingStmt) ColumnConverter(i int) driver.ValueConverter {
 }
 
 func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	return joined(ctx, s.conn, s.verb, func() (driver.Result, error) { return s.exec(ctx, args) })
+	return joined(ctx, s.conn, s.text, func(ctx context.Context) (driver.Result, error) { return s.exec(ctx, args) })
 }
 
 func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
@@ -242,7 +256,7 @@ func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Resul
 }
 
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	return joined(ctx, s.conn, s.verb, func() (driver.Rows, error) { return s.query(ctx, args) })
+	return joined(ctx, s.conn, s.text, func(ctx context.Context) (driver.Rows, error) { return s.query(ctx, args) })
 }
 
 func (s *stmt) query(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {

@@ -1,12 +1,12 @@
 // Package treatysql connects database/sql to Treaty.
 //
 // [Open] and [Wrap] give a database whose local transactions join the global
-// transaction of the caller's context. Its DSN must point to treaty-proxy; a
-// real server rejects every statement. [NewBarrier] guards TCC, saga and
-// message participants, and needs no proxy.
+// transaction of the caller's context. Its DSN must point to treaty-proxy, or to
+// a PostgreSQL database with capture; with any other, every statement fails.
+// [NewBarrier] guards TCC, saga and message participants, and needs neither.
 //
 // Always call the methods that take a context. The others, such as
-// [sql.DB.Exec] and [sql.DB.Begin], are unbound: "treaty-proxy --strict" refuses
+// [sql.DB.Exec] and [sql.DB.Begin], are unbound: a strict proxy or role refuses
 // their writes, and otherwise they run outside any global transaction.
 package treatysql
 
@@ -17,6 +17,7 @@ import (
 	"io"
 
 	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // Open is like [sql.Open], but the database's local transactions join the
@@ -41,7 +42,7 @@ func Open(driverName, dsn string) (*sql.DB, error) {
 // Wrap returns a connector for [sql.OpenDB] whose local transactions join the
 // global transaction of their context.
 func Wrap(c driver.Connector) driver.Connector {
-	return connector{c}
+	return connector{c, new(scope.Target)}
 }
 
 // NewOnce returns the middleware that applies each call once. db must come from [Open] or [Wrap].
@@ -61,19 +62,19 @@ func Unwrap(driverConn any) any {
 type hookedDriver struct{ inner driver.Driver }
 
 func (d hookedDriver) Open(dsn string) (driver.Conn, error) {
-	return wrapConn(d.inner.Open(dsn))
+	return Wrap(dsnConnector{d.inner, dsn}).Connect(context.Background())
 }
 
 func (d hookedDriver) OpenConnector(dsn string) (driver.Connector, error) {
 	opener, ok := d.inner.(driver.DriverContext)
 	if !ok {
-		return connector{dsnConnector{d.inner, dsn}}, nil
+		return Wrap(dsnConnector{d.inner, dsn}), nil
 	}
 	c, err := opener.OpenConnector(dsn)
 	if err != nil {
 		return nil, err
 	}
-	return connector{c}, nil
+	return Wrap(c), nil
 }
 
 type dsnConnector struct {
@@ -84,10 +85,17 @@ type dsnConnector struct {
 func (c dsnConnector) Connect(context.Context) (driver.Conn, error) { return c.driver.Open(c.dsn) }
 func (c dsnConnector) Driver() driver.Driver                        { return c.driver }
 
-type connector struct{ inner driver.Connector }
+type connector struct {
+	inner  driver.Connector
+	target *scope.Target
+}
 
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	return wrapConn(c.inner.Connect(ctx))
+	inner, err := c.inner.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return wrapConn(inner, c.target), nil
 }
 
 func (c connector) Driver() driver.Driver { return hookedDriver{c.inner.Driver()} }

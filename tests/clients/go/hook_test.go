@@ -42,6 +42,8 @@ func direct(t *testing.T, database string) *sql.DB {
 		db = must(sql.Open("mysql", mysqlDSN("MYSQL_URL")))
 	} else if database == "sqlite" {
 		db = openSQLite()
+	} else if database == captured {
+		db = must(sql.Open("pgx", os.Getenv("POSTGRESQL_ADMIN_URL")))
 	}
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -178,25 +180,24 @@ func TestAnAcquiredPgxConnectionFollowsTheContextOfEachCall(t *testing.T) {
 	same(t, items(t, "postgresql", p), "plain plain2")
 }
 
-func TestADSNThatMissesTheProxyWritesNothing(t *testing.T) {
+func TestADSNWithNeitherAProxyNorCaptureWritesNothing(t *testing.T) {
 	ctx, p, insert := treaty.WithXID(background, "orders:1:5"), rand.Text(), insertItem("postgresql")
 	pool := must(treatypgx.NewPool(background, os.Getenv("POSTGRESQL_URL")))
 	defer pool.Close()
 	pg, my := must(treatysql.Open("pgx", os.Getenv("POSTGRESQL_URL"))), must(treatysql.Open("mysql", mysqlDSN("MYSQL_URL")))
 	defer pg.Close()
 	defer my.Close()
-	failure := func(_ any, err error) error { return err }
 	batch := &pgx.Batch{}
 	batch.Queue(insert, p)
 	for i, err := range []error{
-		failure(pool.Exec(ctx, insert, p)),
-		failure(pool.Exec(ctx, "INSERT INTO items (id) VALUES ('"+p+"')")),
+		errorOf(pool.Exec(ctx, insert, p)),
+		errorOf(pool.Exec(ctx, "INSERT INTO items (id) VALUES ('"+p+"')")),
 		pool.QueryRow(ctx, insert+" RETURNING id", p).Scan(new(string)),
 		pool.SendBatch(ctx, batch).Close(),
-		failure(pool.CopyFrom(ctx, pgx.Identifier{"items"}, []string{"id"}, pgx.CopyFromRows([][]any{{p}}))),
-		failure(pool.Begin(ctx)),
-		failure(pg.ExecContext(ctx, insert, p)),
-		failure(my.ExecContext(ctx, insertItem("mysql"), p)),
+		errorOf(pool.CopyFrom(ctx, pgx.Identifier{"items"}, []string{"id"}, pgx.CopyFromRows([][]any{{p}}))),
+		errorOf(pool.Begin(ctx)),
+		errorOf(pg.ExecContext(ctx, insert, p)),
+		errorOf(my.ExecContext(ctx, insertItem("mysql"), p)),
 	} {
 		if code := describe(err)["code"]; code != "42704" && code != "1193" || !strings.Contains(err.Error(), "treaty-proxy") {
 			t.Errorf("call %d: %v", i, err)

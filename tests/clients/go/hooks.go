@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/lib/pq"
 	gormmysql "gorm.io/driver/mysql"
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
@@ -20,7 +21,7 @@ import (
 // execFunc runs one statement.
 type execFunc func(ctx context.Context, statement string) error
 
-// hook is a pool of two connections to a proxy.
+// hook is a pool of two connections to a proxy, or to PostgreSQL with capture.
 type hook struct {
 	database string
 	exec     execFunc
@@ -57,11 +58,31 @@ func openHooks() map[string]hook {
 			hooks["gorm-"+database] = gormHook(database, openGORM(database))
 		}
 	}
+	if os.Getenv("LONG") != "" {
+		hooks["pq"] = sqlHook("postgresql", openPQ(os.Getenv("POSTGRESQL_PROXY_URL"), os.Getenv("POOLER") != ""))
+	}
 	return hooks
 }
 
+// hookedURL turns prepared statements off for PgBouncer, as pgx's users must.
+func hookedURL() string {
+	if os.Getenv("POOLER") != "" {
+		return os.Getenv("POSTGRESQL_PROXY_URL") + "?default_query_exec_mode=exec"
+	}
+	return os.Getenv("POSTGRESQL_PROXY_URL")
+}
+
+func openPQ(url string, pooled bool) *sql.DB {
+	if url += "?sslmode=disable"; pooled {
+		url += "&binary_parameters=yes"
+	}
+	db := must(treatysql.Open("postgres", url))
+	db.SetMaxOpenConns(2)
+	return db
+}
+
 func openSQL(database string) *sql.DB {
-	driver, dsn := "pgx", os.Getenv("POSTGRESQL_PROXY_URL")
+	driver, dsn := "pgx", hookedURL()
 	if database == "mysql" {
 		driver, dsn = "mysql", mysqlDSN("MYSQL_PROXY_URL")
 	}
@@ -81,7 +102,7 @@ func openGORM(database string) *gorm.DB {
 }
 
 func openPool() *pgxpool.Pool {
-	config := must(pgxpool.ParseConfig(os.Getenv("POSTGRESQL_PROXY_URL")))
+	config := must(pgxpool.ParseConfig(hookedURL()))
 	config.MaxConns = 2
 	treatypgx.Configure(config.ConnConfig)
 	return must(pgxpool.NewWithConfig(context.Background(), config))

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"treaty.invalid/treaty"
 )
@@ -113,6 +112,8 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "catch":
 		_ = r.steps(ctx, s.Steps)
 		return nil
+	case "unbound":
+		return r.steps(context.Background(), s.Steps)
 	case "task":
 		r.tasks.Add(1)
 		go func() {
@@ -166,14 +167,14 @@ func describe(err error) object {
 	}
 	var (
 		own *treaty.Error
-		pg  *pgconn.PgError
+		pg  interface{ SQLState() string }
 		my  *mysql.MySQLError
 	)
 	switch {
 	case errors.As(err, &own):
 		described["code"], described["xid"] = own.Code, own.XID
 	case errors.As(err, &pg):
-		described["kind"], described["code"] = "database", pg.Code
+		described["kind"], described["code"] = "database", pg.SQLState()
 	case errors.As(err, &my):
 		described["kind"], described["code"] = "database", fmt.Sprint(my.Number)
 	}

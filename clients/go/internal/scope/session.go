@@ -51,8 +51,8 @@ func VerbOf(query string) Verb {
 	return Other
 }
 
-// Session ties the statements of one connection to their scopes. A hook calls
-// Before for each statement and, unless that fails, After or Abandon. It may
+// Session ties the statements of one connection to a proxy to their scopes. A hook
+// calls Before for each statement and, unless that fails, After or Abandon. It may
 // repeat Before if the driver wants the statement prepared first.
 type Session struct {
 	scope     *Scope // of the current local transaction
@@ -68,12 +68,10 @@ type Session struct {
 // which refuses it if the transaction has written.
 func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, send func(set string) error) error {
 	s := Of(ctx)
-	if inTransaction && c.scope != nil && s.XID == "" {
-		// A bound context replaces a lost one.
-		own, _ := c.scope.SetStatement()
-		if own != unboundSet || s.Kind == Unbound || s == processOutside || verb == Commit || verb == Rollback {
-			s = c.scope
-		}
+	if inTransaction && c.scope != nil && s.XID == "" && (verb == Commit || verb == Rollback) {
+		s = c.scope
+	} else if inTransaction {
+		s = c.scope.continuedBy(s)
 	}
 	set, err := s.SetStatement()
 	if err != nil {
@@ -89,13 +87,26 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 	if !inTransaction || set != c.set && (s != c.scope || verb == Write) {
 		if err := send(set); err != nil {
 			statement.Finish(err)
-			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy): %w", set, err)
+			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy, or to PostgreSQL with capture): %w", set, err)
 		}
 		c.set = set
 	}
 	c.statement.Finish(nil)
 	c.scope, c.verb, c.statement = s, verb, statement
 	return nil
+}
+
+// continuedBy returns the scope of a statement whose context has next, in a local
+// transaction of s. It accepts a nil receiver.
+func (s *Scope) continuedBy(next *Scope) *Scope {
+	if s == nil || next.XID != "" {
+		return next
+	}
+	// A bound context replaces a lost one.
+	if own, _ := s.SetStatement(); own != unboundSet || next.Kind == Unbound || next == processOutside {
+		return s
+	}
+	return next
 }
 
 // After records a statement's result. changed is false if it certainly changed no row.
@@ -137,8 +148,7 @@ func (c *Session) End(verb Verb, err error) {
 
 // IsSQLConflict reports whether err wraps a driver's error for a lock conflict or a deadlock.
 func IsSQLConflict(err error) bool {
-	var pg interface{ SQLState() string }
-	if errors.As(err, &pg) && (pg.SQLState() == "40001" || pg.SQLState() == "40P01") {
+	if state := SQLState(err); state == "40001" || state == "40P01" {
 		return true
 	}
 	number := MySQLNumber(err)

@@ -1,0 +1,71 @@
+package treaty
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http/httptrace"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"treaty.invalid/treaty/internal/scope"
+)
+
+// hookClient sends the requests of a database hook that has no proxy to send them.
+type hookClient struct{ *Client }
+
+func init() {
+	var mutex sync.Mutex
+	var client *Client
+	scope.DefaultCoordinator = func() (_ scope.Coordinator, err error) {
+		mutex.Lock()
+		defer mutex.Unlock()
+		if client == nil {
+			client, err = New(Config{})
+		}
+		return hookClient{client}, err
+	}
+}
+
+// Register never returns ErrUnknown: the local transaction rolls back, which leaves the branch empty.
+func (c hookClient) Register(ctx context.Context, xid, body string) error {
+	return c.do(ctx, request{op: "new branch", path: "transactions/{xid}/branches", xid: xid,
+		key: keyOrRandom(""), harmless: true, body: json.RawMessage(body)}, nil)
+}
+
+func (c hookClient) OpenWork(ctx context.Context, xid, key string) error {
+	return c.do(ctx, workRequest(xid, key, "open"), nil)
+}
+
+// EndWork waits for the response, except after a commit. That response may wait for the
+// coordinator's next fsync, and a global commit that overtakes the report waits for it.
+// The request must still be on its way before the process can exit.
+func (c hookClient) EndWork(xid, key, status string) {
+	const flushTime = time.Millisecond // net/http flushes right after WroteRequest
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
+	waiting, proceed := context.WithTimeout(ctx, responseTimeout)
+	var sent atomic.Bool
+	if status == "committed" {
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) {
+			if sent.Store(info.Err == nil); info.Err == nil {
+				time.AfterFunc(flushTime, proceed)
+			}
+		}})
+	}
+	go func() {
+		defer cancel()
+		var e *Error
+		err := c.do(ctx, workRequest(xid, key, status), nil)
+		if errors.As(err, &e) && e.Code != "wrong_state" && (e.HTTPStatus != 0 || !sent.Load()) {
+			logf(c.errorLog, "%v; a transaction with open work cannot commit", err)
+		}
+	}()
+	<-waiting.Done()
+	proceed()
+}
+
+func workRequest(xid, key, status string) request {
+	return request{op: "report of a local transaction", path: "transactions/{xid}/work", xid: xid,
+		harmless: true, body: object{"key": key, "status": status}}
+}

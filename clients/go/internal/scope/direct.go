@@ -1,0 +1,633 @@
+package scope
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// ReadAheadMax is how many bytes of a result a hook holds back until its statement has ended.
+	ReadAheadMax = 1 << 20
+	// RollbackTimeout bounds a hook's own ROLLBACK, which ignores the caller's context.
+	RollbackTimeout = 5 * time.Second
+
+	repeatHint         = "Repeating the local transaction can succeed."
+	repeatBackoffFirst = 5 * time.Millisecond
+	repeatBackoffMax   = 200 * time.Millisecond
+	repeatTime         = 10 * time.Second
+
+	noCapture = `treaty: this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy: %w`
+)
+
+// Coordinator is what a hook needs of a treaty.Client.
+type Coordinator interface {
+	// Register registers the branch that treaty_at.seal() has described.
+	Register(ctx context.Context, xid, body string) error
+	// OpenWork announces a local transaction that has written.
+	OpenWork(ctx context.Context, xid, key string) error
+	// EndWork reports its end, and only logs a failure.
+	EndWork(xid, key, status string)
+}
+
+// DefaultCoordinator returns the client that the environment configures. Package treaty sets it.
+var DefaultCoordinator func() (Coordinator, error)
+
+type coordinatorKey struct{}
+
+// WithCoordinator returns a context whose branches register through c.
+func WithCoordinator(ctx context.Context, c Coordinator) context.Context {
+	return context.WithValue(ctx, coordinatorKey{}, c)
+}
+
+// HandledKey marks the context of a statement that treatysql has tied to its scope.
+// A treatypgx hook below it lets that statement pass.
+type HandledKey struct{}
+
+// Status is the state of a connection, as in PostgreSQL's ReadyForQuery.
+type Status byte
+
+const (
+	Unknown Status = 0
+	Idle    Status = 'I'
+	Open    Status = 'T'
+	Failed  Status = 'E'
+	Closed  Status = 'X'
+)
+
+// Conn sends a hook's own statements, none of which may leave a prepared statement.
+type Conn interface {
+	Exec(ctx context.Context, sql string) error
+	// Query returns a single text, or "" for NULL.
+	Query(ctx context.Context, sql string) (string, error)
+	// Rollback ends the local transaction, or else makes the connection unusable.
+	Rollback()
+	// Status is Unknown if the driver does not tell.
+	Status() Status
+}
+
+// Target is what the connections of one pool know about their server.
+type Target struct{ direct atomic.Bool }
+
+// Direct does the proxy's job for one connection to a PostgreSQL server with
+// capture. While it is not Active, the hook uses a Session, and shows its errors to Detect.
+//
+// A local transaction joins before its first statement that can write, and is
+// sealed and registered before its COMMIT. A statement in autocommit is wrapped
+// in a local transaction of its own.
+type Direct struct {
+	target  *Target
+	status  Status // as far as the statements tell
+	strict  string // treaty.strict: "on", "off", or "" until it is needed
+	local   local
+	current *Statement
+}
+
+// local is the state of one local transaction.
+type local struct {
+	scope        *Scope
+	coordinator  Coordinator // nil for the default one
+	joined       bool        // it has joined scope.XID
+	rejoin       bool        // a ROLLBACK TO may have undone that
+	mark         string      // the last SET LOCAL treaty.strict, or "?" after a ROLLBACK TO
+	wroteOutside bool
+	open         *Work  // once it has written, or is about to register
+	key          string // of its open work at the coordinator
+	refusal      error  // it has written, and must not commit
+}
+
+// NewDirect returns the state of a connection that is not in a transaction.
+func NewDirect(target *Target) *Direct { return &Direct{target: target, status: Idle} }
+
+// Active reports whether the connection is known to need Direct.
+func (d *Direct) Active() bool {
+	return d.target.direct.Load() || d.local.scope != nil || d.current != nil
+}
+
+// Continue returns the context for a statement of a driver's transaction object, which was
+// begun with the context begin. If a COMMIT statement has ended the local transaction
+// behind that object, its further statements must not leave the global one.
+func (d *Direct) Continue(ctx, begin context.Context) context.Context {
+	if d.status != Idle || Of(ctx).XID != "" || Of(begin).XID == "" {
+		return ctx
+	}
+	return context.WithValue(With(ctx, Of(begin)), coordinatorKey{}, begin.Value(coordinatorKey{}))
+}
+
+// Detect examines an error of Session.Before. It returns nil if the server has capture.
+func (d *Direct) Detect(ctx context.Context, conn Conn, err error) error {
+	if SQLState(err) != "42704" {
+		return err
+	}
+	found, failure := conn.Query(ctx, "SELECT (pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL)::text")
+	if failure != nil {
+		return fmt.Errorf("treaty: looking for capture: %w", failure)
+	} else if found != "true" {
+		return fmt.Errorf(noCapture, errors.Unwrap(err))
+	}
+	d.target.direct.Store(true)
+	return nil
+}
+
+// Statement is a call of the application between Direct.Start and its Finish.
+type Statement struct {
+	Text
+	// Wrapped is true if Finish commits the statement.
+	Wrapped bool
+	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped.
+	// The hook must then call it before the application learns of a success.
+	Watched bool
+
+	direct   *Direct
+	ctx      context.Context
+	scope    *Scope
+	inFlight *Work
+	backoff  time.Duration
+	deadline time.Time // for repeats
+}
+
+// Start prepares the connection for the application's queries. Unless it fails,
+// the hook runs them and calls Finish. If it fails for a COMMIT, it has rolled back,
+// unless the result is nil because the previous statement has not ended.
+func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Statement, error) {
+	st := &Statement{Text: Describe(false, queries...), direct: d, ctx: ctx}
+	if d.current != nil && (d.current.Watched || d.current.scope.XID != "") {
+		// It would go on outside the local transaction that was prepared for it.
+		return nil, errors.New("treaty: the connection's previous statement has not ended")
+	}
+	if status := conn.Status(); status != Unknown {
+		d.setStatus(status)
+	}
+	if err := d.start(conn, st, queries); err != nil {
+		if st.Wrapped || st.Control == Commits {
+			conn.Rollback()
+			d.end(err, st.Wrapped)
+		} else if conn.Status() == Closed {
+			d.end(err, false)
+		}
+		st.inFlight.Finish(err)
+		return st, err
+	}
+	d.current = st
+	return st, nil
+}
+
+func (d *Direct) setStatus(status Status) {
+	if status == Idle || status == Closed {
+		d.end(errors.New("a local transaction has ended without the hook"), false)
+	}
+	d.status = status
+}
+
+func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
+	ctx, l := st.ctx, &d.local
+	s := l.scope.continuedBy(Of(ctx))
+	if st.scope = s; s.XID != "" {
+		if err := st.refuseTangled(conn, queries); err != nil {
+			return err
+		}
+	}
+	switch {
+	case st.Control == Commits && l.joined:
+		return d.prepareCommit(ctx, conn)
+	case st.Control == Commits || st.Control == RollsBack || st.Control == RollsBackTo || st.Control == Tangled:
+		return nil
+	case d.status == Failed || d.status == Closed:
+		return nil
+	}
+
+	set, err := s.SetStatement()
+	if err != nil {
+		return err
+	}
+	outside := s.XID == "" && set != unboundSet && d.strict != "off"
+	if d.status == Unknown && (s.XID != "" || outside) {
+		if err := d.learnStatus(ctx, conn); err != nil {
+			return err
+		}
+		return d.start(conn, st, queries)
+	}
+	if d.status == Idle {
+		switch {
+		case st.Control == Opens:
+			l.adopt(ctx, s)
+			if outside {
+				_, err = d.isStrict(ctx, conn) // later, the query would take the snapshot
+			}
+			if err != nil {
+				d.local = local{}
+			}
+		case s.XID != "" && !st.Inert:
+			if err = st.countInFlight(); err == nil {
+				err = st.wrap(conn)
+			}
+		case outside && st.Rows:
+			if outside, err = d.isStrict(ctx, conn); outside {
+				err = st.wrap(conn)
+			}
+		}
+		return err
+	}
+
+	if st.Inert && st.Control != Savepoint {
+		if !l.joined && !l.wroteOutside {
+			l.adopt(ctx, s)
+		}
+		return nil
+	} else if s.XID == "" {
+		l.adopt(ctx, s)
+		return d.mark(ctx, conn, outside)
+	} else if l.wroteOutside {
+		return fmt.Errorf("treaty: the open local transaction has written outside any global transaction, so it cannot join %s; end it first", s.XID)
+	}
+	if err := st.countInFlight(); err != nil {
+		return err
+	}
+	if !l.joined || l.rejoin || l.scope.XID != s.XID {
+		if err := d.join(ctx, conn, "", s.XID); err != nil {
+			return err
+		}
+	}
+	if l.open == nil {
+		l.adopt(ctx, s)
+		st.Watched = st.MayWrite
+	}
+	return nil
+}
+
+func (l *local) adopt(ctx context.Context, s *Scope) {
+	if c, ok := ctx.Value(coordinatorKey{}).(Coordinator); ok && Of(ctx).XID == s.XID {
+		l.coordinator = c
+	} else if l.scope != nil && l.scope.XID != s.XID {
+		l.coordinator = nil
+	}
+	l.scope = s
+}
+
+func (l *local) client() (Coordinator, error) {
+	if l.coordinator != nil {
+		return l.coordinator, nil
+	}
+	return DefaultCoordinator()
+}
+
+func (st *Statement) refuseTangled(conn Conn, queries []string) error {
+	for _, query := range queries {
+		if !strings.Contains(query, `\`) {
+			continue
+		}
+		// Where a string ends depends on a setting, which rarely matters.
+		if other := Describe(true, queries...); other.Control != st.Control {
+			conforming, err := conn.Query(st.ctx, "SHOW standard_conforming_strings")
+			if err != nil {
+				return err
+			} else if conforming != "on" {
+				st.Text = other
+			}
+		}
+		break
+	}
+	if st.Control == Tangled {
+		return fmt.Errorf("treaty: in the global transaction %s, PREPARE TRANSACTION, or transaction control in a text or batch of several statements, "+
+			"would let writes escape; send BEGIN, COMMIT and savepoints by themselves", st.scope.XID)
+	}
+	return nil
+}
+
+// learnStatus asks whether a local transaction is open, after statements that leave it in doubt.
+func (d *Direct) learnStatus(ctx context.Context, conn Conn) error {
+	switch err := conn.Exec(ctx, "SAVEPOINT treaty_probe; RELEASE treaty_probe"); {
+	case err == nil || SQLState(err) == "25P02":
+		d.setStatus(Open)
+	case SQLState(err) == "25P01":
+		d.setStatus(Idle)
+	default:
+		return err
+	}
+	return nil
+}
+
+func (d *Direct) isStrict(ctx context.Context, conn Conn) (bool, error) {
+	if d.strict != "" {
+		return d.strict == "on", nil
+	}
+	strict, err := conn.Query(ctx, "SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')::boolean, false)::text")
+	if strict == "true" {
+		d.strict = "on"
+	} else if err == nil && d.status == Idle { // otherwise the value may be local
+		d.strict = "off"
+	}
+	return strict == "true", err
+}
+
+// mark tells a strict role's open local transaction whether its next statement is deliberately outside.
+func (d *Direct) mark(ctx context.Context, conn Conn, outside bool) (err error) {
+	l, mark := &d.local, "on"
+	if outside {
+		if outside, err = d.isStrict(ctx, conn); err != nil {
+			return err
+		}
+	}
+	if outside {
+		mark = "off"
+	}
+	if mark != l.mark && (outside || l.mark != "") {
+		if err = conn.Exec(ctx, "SET LOCAL treaty.strict = "+mark); err == nil {
+			l.mark = mark
+		}
+	}
+	return err
+}
+
+func (st *Statement) countInFlight() (err error) {
+	if st.Writes {
+		st.inFlight, err = st.scope.Start("a write is still in flight")
+	} else if st.MayWrite {
+		// After the block's end it may still read.
+		st.inFlight, _ = st.scope.Start("a statement that may write is still in flight")
+	}
+	return err
+}
+
+func (st *Statement) wrap(conn Conn) error {
+	d := st.direct
+	st.Wrapped, st.Watched, d.status = true, true, Open
+	d.local.adopt(st.ctx, st.scope)
+	if st.scope.XID == "" {
+		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off")
+	}
+	return d.join(st.ctx, conn, "BEGIN; ", st.scope.XID)
+}
+
+func (d *Direct) join(ctx context.Context, conn Conn, begin, xid string) error {
+	err := conn.Exec(ctx, begin+"SELECT treaty_at.join('"+xid+"', seal => true)")
+	if state := SQLState(err); state == "3F000" || state == "42883" {
+		d.target.direct.Store(false)
+		return fmt.Errorf(noCapture, err)
+	} else if err == nil {
+		d.local.joined, d.local.rejoin = true, false
+	}
+	return err
+}
+
+// prepareCommit seals the local transaction, and registers its branch if it has written.
+func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
+	l, body := &d.local, ""
+	if l.refusal != nil {
+		return l.refusal
+	}
+	if l.rejoin && d.status != Failed {
+		err = d.join(ctx, conn, "", l.scope.XID)
+	}
+	if err == nil && d.status != Failed {
+		body, err = conn.Query(ctx, "SELECT treaty_at.seal('"+l.scope.XID+"')")
+	}
+	if d.status == Failed || SQLState(err) == "25P02" {
+		// The COMMIT will roll back, and each driver has its own way to say so.
+		l.refusal = errors.New("a local COMMIT stored nothing, because an SQL error before it was ignored")
+		return nil
+	} else if err != nil || body == "" {
+		return err
+	}
+	if l.open == nil {
+		if l.open, err = l.scope.Start("a local COMMIT is still in flight"); err != nil {
+			return err
+		}
+	}
+	client, err := l.client()
+	if err == nil {
+		err = client.Register(ctx, l.scope.XID, body)
+	}
+	return err
+}
+
+// Finish records the statement's result, and returns the application's. changed is false if the
+// driver has counted no row. If the hook can repeat the statement and again is true, it must do
+// so and call Finish once more.
+func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (again bool, _ error) {
+	d := st.direct
+	if d.current != st {
+		return false, err
+	}
+	if st.Wrapped {
+		err = st.commit(conn, err)
+		if repeatable && st.awaitRepeat(err) {
+			if err = st.wrap(conn); err == nil {
+				return true, nil
+			}
+			conn.Rollback()
+			d.end(err, true)
+		}
+	} else {
+		err = st.record(conn, changed, err)
+	}
+	d.current = nil
+	st.inFlight.Finish(err)
+	return false, err
+}
+
+// commit ends a wrapped statement's local transaction.
+func (st *Statement) commit(conn Conn, err error) error {
+	d, l := st.direct, &st.direct.local
+	if err == nil && l.joined {
+		err = d.prepareCommit(st.ctx, conn)
+	}
+	if err == nil {
+		err = l.refusal
+	}
+	if err == nil {
+		err = st.ctx.Err() // afterwards the outcome would be unknown
+	}
+	if err != nil {
+		conn.Rollback()
+		d.end(err, true)
+		return err
+	}
+	err = conn.Exec(st.ctx, "COMMIT")
+	if state := SQLState(err); err != nil && !strings.HasPrefix(state, "40") && !strings.HasPrefix(state, "23") && state != "0A000" {
+		conn.Rollback()
+		// The cause is not wrapped, because database/sql would repeat the statement after a driver.ErrBadConn.
+		if err = fmt.Errorf("treaty: the outcome of the statement's local COMMIT is unknown: %v", err); l.open != nil {
+			st.Lose(err)
+		}
+	}
+	d.end(err, true)
+	return err
+}
+
+// awaitRepeat reports whether a wrapped statement is to run again, after the backoff.
+func (st *Statement) awaitRepeat(err error) bool {
+	if err == nil || st.scope.XID == "" || hintOf(err) != repeatHint {
+		return false
+	}
+	if st.backoff *= 2; st.backoff == 0 {
+		st.backoff, st.deadline = repeatBackoffFirst, time.Now().Add(repeatTime)
+	} else if st.backoff > repeatBackoffMax {
+		st.backoff = repeatBackoffMax
+	}
+	if time.Until(st.deadline) < st.backoff {
+		return false
+	}
+	timer := time.NewTimer(st.backoff)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-st.ctx.Done():
+		return false
+	}
+}
+
+// record follows the application's own local transaction.
+func (st *Statement) record(conn Conn, changed bool, err error) error {
+	d, l := st.direct, &st.direct.local
+	switch {
+	case st.Control == Commits || st.Control == RollsBack:
+		if err != nil && conn.Status() != Idle {
+			conn.Rollback() // it may be sealed and registered, and must take no more statements
+		}
+		next := local{scope: l.scope, coordinator: l.coordinator}
+		if st.Control == Commits && l.refusal != nil {
+			d.end(l.refusal, false)
+		} else if st.Control == RollsBack && err == nil {
+			d.end(errors.New("a local transaction was rolled back"), true)
+		} else {
+			d.end(err, false)
+		}
+		if err == nil && st.Chains {
+			d.local, d.status = next, Open
+		}
+	case st.Control == Opens && err == nil:
+		d.status = Open
+	case st.Control == Opens && d.status == Idle:
+		d.local = local{}
+	case st.Control == RollsBackTo || st.Control == Tangled:
+		if l.rejoin = true; l.mark != "" {
+			l.mark = "?"
+		}
+		if st.Control == Tangled {
+			d.status = Unknown
+		}
+	case err == nil && st.Watched:
+		err = st.noteWrite(conn, changed)
+	case err == nil && d.status == Open && st.scope.XID == "":
+		l.wroteOutside = l.wroteOutside || st.Writes && changed
+	}
+	if status := conn.Status(); status == Closed && err != nil {
+		d.end(err, false)
+	} else if status != Unknown {
+		d.setStatus(status)
+	}
+	return err
+}
+
+// noteWrite makes the global transaction wait for the local one, if that has written.
+func (st *Statement) noteWrite(conn Conn, changed bool) (err error) {
+	l := &st.direct.local
+	if !st.Writes || !changed {
+		written, err := conn.Query(st.ctx, "SELECT treaty_at.has_written()::text")
+		if err != nil {
+			l.refusal = err
+		}
+		if written != "true" {
+			return err
+		}
+	}
+	if l.open, err = l.scope.Start("a local transaction that has written is still open"); err == nil && l.scope.Kind != Block {
+		err = l.announce(st.ctx)
+	}
+	if err != nil {
+		l.refusal = err
+	}
+	return err
+}
+
+func (l *local) announce(ctx context.Context) error {
+	client, err := l.client()
+	if err != nil {
+		return err
+	}
+	var key [16]byte
+	if _, err := rand.Read(key[:]); err != nil {
+		return err
+	}
+	// Even a request that fails may have opened the work, which then needs an end.
+	l.coordinator, l.key = client, hex.EncodeToString(key[:])
+	return client.OpenWork(ctx, l.scope.XID, l.key)
+}
+
+// end records the end of the local transaction. err is nil after a commit. Otherwise the global
+// transaction can commit only if this one has not written, or was withdrawn: rolled back with
+// the application's knowledge.
+func (d *Direct) end(err error, withdrawn bool) {
+	l := d.local
+	d.local, d.status = local{}, Idle
+	switch {
+	case err != nil && !withdrawn && l.open != nil:
+		l.fail(err)
+	case l.key != "" && err != nil:
+		l.coordinator.EndWork(l.scope.XID, l.key, "rolled_back")
+	case l.key != "":
+		l.coordinator.EndWork(l.scope.XID, l.key, "committed")
+	}
+	l.open.Finish(err)
+}
+
+// fail keeps the global transaction from committing.
+func (l *local) fail(err error) {
+	if l.scope.Lose(err); l.scope.Kind != Block && l.key == "" {
+		// The application's context may be the cause.
+		ctx, cancel := context.WithTimeout(context.Background(), RollbackTimeout)
+		defer cancel()
+		_ = l.announce(ctx)
+	}
+	if l.key != "" {
+		l.coordinator.EndWork(l.scope.XID, l.key, "failed")
+	}
+}
+
+// Lose keeps the global transaction from committing after a failure that the application
+// may overlook, because it has had rows of the statement, or cannot judge.
+func (st *Statement) Lose(err error) {
+	if st.scope.XID != "" {
+		var l local
+		l.adopt(st.ctx, st.scope)
+		l.fail(err)
+	}
+}
+
+// Abandon records that the connection is closed, or that the driver has ended its local
+// transaction in the middle of a statement.
+func (d *Direct) Abandon(err error) {
+	if d.current != nil {
+		d.current.inFlight.Finish(err)
+		d.current = nil
+	}
+	d.end(err, false)
+}
+
+// SQLState returns the SQLSTATE of the PostgreSQL error that err wraps, or "".
+func SQLState(err error) string {
+	var pg interface{ SQLState() string }
+	if errors.As(err, &pg) {
+		return pg.SQLState()
+	}
+	return ""
+}
+
+// hintOf reads the field that both pgx and lib/pq have, since this module imports no driver.
+func hintOf(err error) string {
+	var pg interface{ SQLState() string }
+	if errors.As(err, &pg) {
+		if v := reflect.Indirect(reflect.ValueOf(pg)); v.Kind() == reflect.Struct && v.FieldByName("Hint").Kind() == reflect.String {
+			return v.FieldByName("Hint").String()
+		}
+	}
+	return ""
+}

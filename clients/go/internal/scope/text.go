@@ -1,0 +1,184 @@
+package scope
+
+import "strings"
+
+// Control is a PostgreSQL statement's effect on its local transaction.
+type Control int
+
+const (
+	NoControl   Control = iota
+	Opens               // BEGIN
+	Commits             // COMMIT
+	RollsBack           // ROLLBACK
+	Savepoint           // SAVEPOINT or RELEASE
+	RollsBackTo         // ROLLBACK TO
+	Tangled             // PREPARE TRANSACTION, or any of the above among several statements
+)
+
+// Text describes the PostgreSQL statements of one call.
+type Text struct {
+	Control  Control
+	Chains   bool // a COMMIT or ROLLBACK begins the next local transaction
+	Inert    bool // no statement can write, and some may have to precede the snapshot
+	Writes   bool // one has the keyword of a write
+	MayWrite bool // one has that keyword, or can call a function
+	Rows     bool // one that may write is neither DDL nor a command that cannot run in a transaction
+	CopiesIn bool // one is COPY FROM STDIN
+}
+
+// Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
+func Describe(backslashes bool, queries ...string) Text {
+	t, statements := Text{Inert: true}, 0
+	for _, query := range queries {
+		for l := (lexer{rest: query, backslashes: backslashes}); l.rest != ""; {
+			if t.add(&l) {
+				statements++
+			}
+		}
+	}
+	if statements > 1 && t.Control != NoControl {
+		t.Control = Tangled
+	}
+	return t
+}
+
+func oneOf(token string, keywords ...string) bool {
+	for _, keyword := range keywords {
+		if len(token) == len(keyword) && strings.EqualFold(token, keyword) {
+			return true
+		}
+	}
+	return false
+}
+
+// add reads a statement, and reports whether it has any token.
+func (t *Text) add(l *lexer) bool {
+	var head [3]string
+	var words int
+	var previous string
+	var parenthesis, writes, chains, stdin bool
+	for token := l.next(); token != "" && token != ";"; previous, token = token, l.next() {
+		if token == "(" {
+			parenthesis = true
+			continue
+		}
+		if words == 0 || (previous == "(" || previous == ")") && oneOf(head[0], "WITH") {
+			writes = writes || oneOf(token, "INSERT", "UPDATE", "DELETE", "MERGE")
+		}
+		chains = oneOf(token, "CHAIN") && oneOf(previous, "AND")
+		stdin = stdin || oneOf(token, "STDIN") && oneOf(previous, "FROM")
+		if words < len(head) {
+			head[words] = token
+		}
+		words++
+	}
+	switch first := head[0]; {
+	case words == 0:
+		return false
+	case oneOf(first, "COMMIT", "ROLLBACK") && oneOf(head[1], "PREPARED"):
+		t.Inert = false // the server refuses it in a transaction
+	case oneOf(first, "PREPARE") && oneOf(head[1], "TRANSACTION") && !oneOf(head[2], "AS"):
+		t.Control = Tangled
+	case oneOf(first, "BEGIN", "START"):
+		t.Control = Opens
+	case oneOf(first, "COMMIT", "END"):
+		t.Control, t.Chains = Commits, chains
+	case oneOf(first, "ROLLBACK") && (oneOf(head[1], "TO") || oneOf(head[2], "TO")):
+		t.Control = RollsBackTo
+	case oneOf(first, "ROLLBACK", "ABORT"):
+		t.Control, t.Chains = RollsBack, chains
+	case oneOf(first, "SAVEPOINT", "RELEASE"):
+		t.Control = Savepoint
+	case !oneOf(first, "SET", "SHOW", "LOCK", "RESET", "DISCARD"):
+		runs := writes || oneOf(first, "CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "EXPLAIN", "TRUNCATE")
+		t.Inert = false
+		t.Writes = t.Writes || writes
+		t.MayWrite = t.MayWrite || runs || parenthesis
+		t.Rows = t.Rows || runs || parenthesis && oneOf(first, "SELECT", "WITH", "VALUES")
+		t.CopiesIn = t.CopiesIn || stdin && oneOf(first, "COPY")
+	}
+	return true
+}
+
+// lexer splits PostgreSQL's SQL into words and single characters. It skips
+// comments, and gives only the first character of whatever is quoted.
+type lexer struct {
+	rest        string
+	backslashes bool
+	escaped     bool // the last token is or starts an E-string, which a further string continues
+}
+
+// next returns "" at the end.
+func (l *lexer) next() string {
+	for l.rest != "" {
+		s, escaped := l.rest, l.escaped
+		switch {
+		case s[0] <= ' ':
+			l.rest = s[1:]
+			continue
+		case strings.HasPrefix(s, "--"):
+			if l.rest = ""; strings.ContainsAny(s, "\r\n") {
+				l.rest = s[strings.IndexAny(s, "\r\n"):]
+			}
+			continue
+		case strings.HasPrefix(s, "/*"):
+			l.rest = afterComment(s)
+			continue
+		}
+		l.rest, l.escaped = s[1:], false
+		switch {
+		case s[0] == '\'':
+			l.rest, l.escaped = afterQuote(s, escaped || l.backslashes), escaped
+		case s[0] == '"':
+			l.rest = afterQuote(s, false)
+		case s[0] == '$':
+			if n := 1 + nameLength(s[1:], false); n < len(s) && s[n] == '$' {
+				_, l.rest, _ = strings.Cut(s[n+1:], s[:n+1])
+			}
+		default:
+			if n := nameLength(s, true); n > 0 {
+				l.rest, l.escaped = s[n:], oneOf(s[:n], "E") && strings.HasPrefix(s[n:], "'")
+				return s[:n]
+			}
+		}
+		return s[:1]
+	}
+	return ""
+}
+
+func nameLength(s string, dollars bool) int {
+	for i := 0; i < len(s); i++ {
+		c := s[i]
+		letter := c|0x20 >= 'a' && c|0x20 <= 'z' || c == '_' || c >= 0x80
+		if !letter && (i == 0 || !(c >= '0' && c <= '9' || c == '$' && dollars)) {
+			return i
+		}
+	}
+	return len(s)
+}
+
+// afterQuote takes a doubled quote for the end of one token and the start of the next.
+func afterQuote(s string, backslashes bool) string {
+	for i := 1; i < len(s); i++ {
+		if s[i] == s[0] {
+			return s[i+1:]
+		} else if s[i] == '\\' && backslashes {
+			i++
+		}
+	}
+	return ""
+}
+
+func afterComment(s string) string {
+	for i, depth := 2, 1; i+1 < len(s); i++ {
+		switch s[i : i+2] {
+		case "/*":
+			depth, i = depth+1, i+1
+		case "*/":
+			if depth, i = depth-1, i+1; depth == 0 {
+				return s[i+1:]
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,321 @@
+package treatypgx
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"weak"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
+)
+
+const (
+	headerSize = 5 // a message's type and length
+	// replayMax fits into a socket's buffers, so a replay cannot deadlock with its own results.
+	replayMax = 64 << 10
+)
+
+// wire sits between pgx and its socket, because a tracer cannot fail a statement that has run.
+//
+// It passes all bytes on, except during a watched statement. Then it holds the response back
+// until the server's ReadyForQuery, and finishes the statement with queries of its own. If that
+// fails, pgx gets an ErrorResponse, as it does from a deferred constraint in autocommit.
+type wire struct {
+	in     *bufio.Reader
+	socket io.Writer
+
+	// pgx's goroutines for COPY and for closing a connection can outlive a call.
+	watch   atomic.Pointer[watch]
+	refusal atomic.Pointer[pgconn.PgError] // answers the next request, which is not sent
+
+	ready  bytes.Buffer // messages for pgx
+	rest   int          // bytes of a message that pgx reads next, straight from in
+	status scope.Status // of the last ReadyForQuery that the wire has examined
+	err    error        // the connection is unusable
+}
+
+// watch is the progress of a watched statement.
+type watch struct {
+	statement *scope.Statement
+	copies    bool // pgx writes and reads at the same time, so nothing is held or recorded
+	response
+	request []byte // up to one byte more than replayMax
+}
+
+// response is the server's answer to one request. A call makes several if pgx prepares or deallocates.
+type response struct {
+	held      []byte
+	streaming bool // pgx has had a part of it
+	completed bool // a statement has run
+	changed   bool
+	err       error
+}
+
+// wires leads from a new connection's Frontend to its wire, since pgx tells BuildFrontend nothing else.
+var wires sync.Map
+
+func withWire(build pgconn.BuildFrontendFunc) pgconn.BuildFrontendFunc {
+	return func(r io.Reader, socket io.Writer) *pgproto3.Frontend {
+		w := &wire{in: bufio.NewReaderSize(r, 8<<10), socket: socket}
+		frontend := build(w, w)
+		key := weak.Make(frontend)
+		wires.Store(key, w)
+		runtime.AddCleanup(frontend, func(key any) { wires.Delete(key) }, any(key))
+		return frontend
+	}
+}
+
+// takeWire returns nil if the application has replaced BuildFrontend.
+func takeWire(pg *pgconn.PgConn) *wire {
+	found, _ := wires.LoadAndDelete(weak.Make(pg.Frontend()))
+	w, _ := found.(*wire)
+	return w
+}
+
+func (w *wire) Write(p []byte) (int, error) {
+	if refusal := w.refusal.Swap(nil); refusal != nil {
+		w.deliver(errorResponse(refusal))
+		w.deliver(&pgproto3.ReadyForQuery{TxStatus: byte(scope.Idle)})
+		return len(p), nil
+	}
+	if s := w.watch.Load(); s != nil && !s.copies {
+		s.request = append(s.request, p[:min(len(p), replayMax+1-len(s.request))]...)
+	}
+	return w.socket.Write(p)
+}
+
+func (w *wire) Read(p []byte) (int, error) {
+	for w.ready.Len() == 0 && w.rest == 0 {
+		if w.err != nil {
+			return 0, w.err
+		}
+		if s := w.watch.Load(); s != nil {
+			if err := w.examine(s); err != nil {
+				w.err = err
+				w.release(s) // it may end with the server's reason
+			}
+		} else if _, size, err := w.peek(); err != nil {
+			return 0, err // after a timeout, pgx may read on
+		} else {
+			w.rest = size
+		}
+	}
+	if w.ready.Len() > 0 {
+		n, _ := w.ready.Read(p)
+		if w.ready.Len() == 0 {
+			w.ready = bytes.Buffer{} // an idle connection keeps no large buffer
+		}
+		return n, nil
+	}
+	n, err := w.in.Read(p[:min(len(p), w.rest)])
+	w.rest -= n
+	return n, err
+}
+
+// peek returns the type and the whole size of the next message.
+func (w *wire) peek() (kind byte, size int, err error) {
+	header, err := w.in.Peek(headerSize)
+	if err != nil {
+		return 0, 0, err
+	}
+	return header[0], max(headerSize, 1+int(binary.BigEndian.Uint32(header[1:]))), nil
+}
+
+// receive returns the next message, but passes on those that belong to no response.
+func (w *wire) receive() (kind byte, message []byte, err error) {
+	kind, size, err := w.peek()
+	if err != nil {
+		return 0, nil, err
+	}
+	message = make([]byte, size)
+	if _, err = io.ReadFull(w.in, message); err != nil {
+		return 0, nil, err
+	}
+	if kind == 'N' || kind == 'A' || kind == 'S' { // a notice, a notification or a parameter
+		w.ready.Write(message)
+		return 0, nil, nil
+	} else if kind == 'Z' && size > headerSize {
+		w.status = scope.Status(message[headerSize])
+	}
+	return kind, message, nil
+}
+
+func (w *wire) release(s *watch) {
+	w.ready.Write(s.held)
+	s.held, s.streaming = nil, true
+}
+
+// examine handles one message of a watched statement.
+func (w *wire) examine(s *watch) error {
+	kind, size, err := w.peek()
+	if err != nil {
+		return err
+	}
+	if s.copies || kind == 'G' || len(s.held)+size > scope.ReadAheadMax { // after CopyInResponse the server waits
+		w.release(s)
+	}
+	if s.streaming && (kind == 'D' || kind == 'd') {
+		w.rest = size
+		return nil
+	}
+	kind, message, err := w.receive()
+	if err != nil {
+		return err
+	}
+	switch kind {
+	case 'C': // CommandComplete
+		tag := pgconn.NewCommandTag(string(bytes.TrimRight(message[headerSize:], "\x00")))
+		s.completed, s.changed = true, s.changed || tag.RowsAffected() != 0
+	case 'I': // EmptyQueryResponse
+		s.completed = true
+	case 'E':
+		s.err = decodeError(message)
+	case 'Z':
+		if s.completed || s.err != nil {
+			w.finish(s)
+			return nil
+		}
+		w.release(s)
+		w.ready.Write(message)
+		if s.response = (response{}); !s.copies {
+			s.request = nil
+		}
+		return nil
+	}
+	if s.held = append(s.held, message...); s.streaming {
+		w.release(s)
+	}
+	return nil
+}
+
+// finish ends the statement, or repeats its request.
+func (w *wire) finish(s *watch) {
+	if !w.watch.CompareAndSwap(s, nil) {
+		w.err = errors.New("treaty: the statement was abandoned")
+		return
+	}
+	again, err := s.statement.Finish(w, s.changed, !s.streaming && isReplayable(s.request), s.err)
+	if again {
+		s.response = response{}
+		w.watch.Store(s)
+		_, w.err = w.socket.Write(s.request)
+		return
+	}
+	if err == s.err {
+		w.release(s)
+	} else {
+		if s.streaming && !s.copies {
+			s.statement.Lose(err)
+		}
+		if w.err == nil || scope.SQLState(err) != "" {
+			w.deliver(errorResponse(asPgError(err)))
+		}
+	}
+	if w.err == nil { // otherwise pgx must close the connection
+		w.deliver(&pgproto3.ReadyForQuery{TxStatus: byte(w.status)})
+	}
+}
+
+// isReplayable is false for a request that the wire has not seen whole, and for one that binds
+// the unnamed statement of an earlier request, which the wire's own queries have replaced.
+func isReplayable(request []byte) bool {
+	return len(request) > headerSize && len(request) <= replayMax && !(request[0] == 'B' && bytes.HasPrefix(request[headerSize:], []byte{0, 0}))
+}
+
+func (w *wire) deliver(message pgproto3.BackendMessage) {
+	encoded, err := message.Encode(nil)
+	if err != nil {
+		w.err = err
+	}
+	w.ready.Write(encoded)
+}
+
+// Query needs no context, because pgx interrupts the socket when that of the statement ends.
+func (w *wire) Query(_ context.Context, sql string) (value string, err error) {
+	if w.err == nil {
+		request, _ := (&pgproto3.Query{String: sql}).Encode(nil)
+		_, w.err = w.socket.Write(request)
+	}
+	for w.err == nil {
+		var kind byte
+		var message []byte
+		switch kind, message, w.err = w.receive(); kind {
+		case 'D':
+			var row pgproto3.DataRow
+			if w.err = row.Decode(message[headerSize:]); len(row.Values) > 0 {
+				value = string(row.Values[0])
+			}
+		case 'E':
+			err = decodeError(message)
+		case 'Z':
+			return value, err
+		}
+	}
+	if err == nil {
+		err = w.err
+	}
+	return "", err
+}
+
+func (w *wire) Exec(ctx context.Context, sql string) error {
+	_, err := w.Query(ctx, sql)
+	return err
+}
+
+func (w *wire) Rollback() {
+	if err := w.Exec(context.Background(), "ROLLBACK"); w.err == nil {
+		w.err = err
+	}
+}
+
+func (w *wire) Status() scope.Status {
+	if w.err != nil {
+		return scope.Closed
+	}
+	return w.status
+}
+
+func decodeError(message []byte) error {
+	var response pgproto3.ErrorResponse
+	if err := response.Decode(message[headerSize:]); err != nil {
+		return err
+	}
+	return pgconn.ErrorResponseToPgError(&response)
+}
+
+// asPgError gives an error of the hook the SQLSTATE that treaty-proxy has for it.
+func asPgError(err error) *pgconn.PgError {
+	if pg, ok := err.(*pgconn.PgError); ok {
+		return pg
+	}
+	code := scope.SQLState(err)
+	switch {
+	case code != "":
+	case errors.Is(err, treaty.ErrConflict):
+		code = "40001"
+	case errors.Is(err, treaty.ErrEnded) || errors.Is(err, treaty.ErrRolledBack) || errors.Is(err, treaty.ErrRejected):
+		code = "25000"
+	default:
+		code = "58000"
+	}
+	return &pgconn.PgError{Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: code, Message: err.Error()}
+}
+
+func errorResponse(e *pgconn.PgError) *pgproto3.ErrorResponse {
+	return &pgproto3.ErrorResponse{
+		Severity: e.Severity, SeverityUnlocalized: e.SeverityUnlocalized, Code: e.Code, Message: e.Message, Detail: e.Detail, Hint: e.Hint,
+		InternalPosition: e.InternalPosition, InternalQuery: e.InternalQuery, Where: e.Where,
+		SchemaName: e.SchemaName, TableName: e.TableName, ColumnName: e.ColumnName, DataTypeName: e.DataTypeName, ConstraintName: e.ConstraintName,
+		File: e.File, Line: e.Line, Routine: e.Routine,
+	}
+}

@@ -1,0 +1,172 @@
+package treatysql
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"reflect"
+
+	"treaty.invalid/treaty/internal/scope"
+)
+
+// isDirect reports whether the connection is known to lead to PostgreSQL with capture.
+func (c *conn) isDirect() bool { return !c.proxied && c.direct.Active() }
+
+func handled(ctx context.Context) context.Context {
+	return context.WithValue(ctx, scope.HandledKey{}, true)
+}
+
+// runDirect is joined without a proxy.
+func runDirect[R any](ctx context.Context, c *conn, query string, run func(context.Context) (R, error)) (result R, err error) {
+	if c.broken {
+		return result, driver.ErrBadConn
+	}
+	if c.tx != nil {
+		ctx = c.direct.Continue(ctx, c.tx.ctx)
+	}
+	own := ownConn{conn: c}
+	st, err := c.direct.Start(ctx, own, query)
+	if err != nil {
+		return result, err
+	}
+	for again := true; again; {
+		changed := true
+		if result, err = run(handled(ctx)); err == nil {
+			switch r := any(&result).(type) {
+			case *driver.Result:
+				count, unknown := (*r).RowsAffected()
+				changed = count != 0 || unknown != nil
+			case *driver.Rows:
+				if st.Watched {
+					ahead := &rows{inner: *r, conn: own, statement: st}
+					*r = ahead
+					if err = ahead.readAhead(); ahead.inner != nil {
+						return result, nil // the rows finish the statement
+					}
+				}
+			}
+		}
+		again, err = st.Finish(own, changed, true, err)
+	}
+	return result, err
+}
+
+func (t *tx) endDirect(query string, run func() error) error {
+	own := ownConn{t.conn, t.inner}
+	st, err := t.conn.direct.Start(t.ctx, own, query)
+	if err == nil {
+		_, err = st.Finish(ownConn{conn: t.conn}, false, false, run())
+	} else if st == nil {
+		// A COPY is unfinished, and the connection can take no statement.
+		t.conn.discard()
+		t.conn.direct.Abandon(err)
+	}
+	return err
+}
+
+// discard closes the driver's connection, which rolls back.
+func (c *conn) discard() {
+	if !c.broken {
+		c.broken = true
+		_ = c.inner.Close()
+	}
+}
+
+// ownConn sends the hook's own statements.
+type ownConn struct {
+	*conn
+	open driver.Tx // if the driver must learn of a rollback
+}
+
+func (ownConn) Status() scope.Status { return scope.Unknown }
+
+func (c ownConn) Exec(ctx context.Context, query string) error {
+	// Without arguments, drivers send plain text and cache no statement.
+	_, err := c.exec(handled(ctx), query, nil)
+	if err == driver.ErrSkip {
+		err = c.execPrepared(handled(ctx), query)
+	}
+	return err
+}
+
+func (c ownConn) Query(ctx context.Context, query string) (string, error) {
+	result, err := c.query(handled(ctx), query, unpreparedMode(c.inner))
+	if err != nil {
+		return "", err
+	}
+	row, text := make([]driver.Value, 1), ""
+	if err = result.Next(row); err == nil && row[0] != nil {
+		text = fmt.Sprintf("%s", row[0])
+	}
+	if closeErr := result.Close(); err == nil {
+		err = closeErr
+	}
+	return text, err
+}
+
+func (c ownConn) Rollback() {
+	ctx, cancel := context.WithTimeout(context.Background(), scope.RollbackTimeout)
+	defer cancel()
+	if c.broken || c.open != nil && c.open.Rollback() != nil || c.open == nil && c.Exec(ctx, "ROLLBACK") != nil {
+		c.discard()
+	}
+}
+
+// unpreparedMode returns the argument pgx.QueryExecModeExec for a connection of pgx, which
+// otherwise prepares and caches each query. This module imports no driver.
+func unpreparedMode(inner driver.Conn) []driver.NamedValue {
+	conn := reflect.ValueOf(inner).MethodByName("Conn")
+	if !conn.IsValid() || conn.Type().NumOut() != 1 {
+		return nil
+	}
+	config, ok := conn.Type().Out(0).MethodByName("Config")
+	if !ok || config.Type.NumOut() != 1 || config.Type.Out(0).String() != "*pgx.ConnConfig" {
+		return nil
+	}
+	const queryExecModeExec = 4
+	if field, ok := config.Type.Out(0).Elem().FieldByName("DefaultQueryExecMode"); ok && field.Type.Kind() == reflect.Int32 {
+		if mode := reflect.ValueOf(queryExecModeExec).Convert(field.Type).Interface(); fmt.Sprint(mode) == "exec" {
+			return []driver.NamedValue{{Ordinal: 1, Value: mode}}
+		}
+	}
+	return nil
+}
+
+// copyStmt is lib/pq's COPY FROM STDIN: one statement that starts at Prepare, takes a row with
+// each Exec, and ends with an Exec without arguments or with Close.
+type copyStmt struct {
+	*stmt
+	statement *scope.Statement
+}
+
+func (c *conn) startCopy(ctx context.Context, query string) (driver.Stmt, error) {
+	st, err := c.direct.Start(ctx, ownConn{conn: c}, query)
+	if err != nil {
+		return nil, err
+	}
+	s, err := c.prepare(ctx, query)
+	if err != nil {
+		return nil, copyStmt{&stmt{conn: c}, st}.finish(err)
+	}
+	return copyStmt{s, st}, nil
+}
+
+func (s copyStmt) finish(err error) error {
+	_, err = s.statement.Finish(ownConn{conn: s.conn}, true, false, err)
+	return err
+}
+
+func (s copyStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
+	result, err := s.exec(handled(ctx), args)
+	if len(args) == 0 && err == nil {
+		err = s.finish(nil)
+	}
+	return result, err
+}
+
+func (s copyStmt) QueryContext(context.Context, []driver.NamedValue) (driver.Rows, error) {
+	return nil, errors.New("treaty: COPY FROM STDIN returns no rows; use Exec")
+}
+
+func (s copyStmt) Close() error { return s.finish(s.Stmt.Close()) }

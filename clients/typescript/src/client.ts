@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
+import { lendTransport } from './branch.js';
 import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withScope } from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { hungErrors, isConflict, rollbackHung, warn } from './errors.js';
@@ -59,11 +60,15 @@ export class Treaty {
 			return result;
 		};
 		const joined = independent ? undefined : currentXid();
-		if (joined !== undefined) return tracked('a nested block is still in flight', () => this.#rollbackOnError(joined, () => run(joined)));
+		if (joined !== undefined) {
+			const takeBack = lendTransport(joined, this.#transport);
+			return tracked('a nested block is still in flight', () => this.#rollbackOnError(joined, () => run(joined))).finally(takeBack);
+		}
 
 		const xid = await this.begin(name, begin);
 		const block = new Scope(xid, 'block');
 		openBlocks.set(xid, block);
+		const takeBack = lendTransport(xid, this.#transport);
 		let committing = false;
 		let callbacks: (() => unknown)[] = [];
 		try {
@@ -88,6 +93,7 @@ export class Treaty {
 			throw await this.#abandon(xid, new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, { xid, cause: error }));
 		} finally {
 			openBlocks.delete(xid);
+			takeBack();
 			// The block's caller would take a callback's error for the outcome.
 			for (const callback of callbacks)
 				await outside(async () => await callback()).catch((error: unknown) => warn(`a callback of ${xid} failed: ${inspect(error)}`));

@@ -54,7 +54,7 @@ function hookPool(pool: Pool): void {
 			bound(error, connection);
 		});
 	};
-	trackQueuedWrites(pool, 'getConnection', 'query', 'execute');
+	trackQueuedWrites(pool, 'getConnection', ['query', 'execute']);
 }
 
 function hookConnection(connection: Connection): void {

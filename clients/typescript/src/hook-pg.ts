@@ -1,37 +1,30 @@
-// Ties each statement of a node-pg Client or Pool to its caller's xid. hook.ts has the rules.
+// Ties each statement of a node-pg Client or Pool to its caller's xid. hook.ts has the rules for treaty-proxy, and
+// direct.ts those for a server with capture. The answer to a connection's first SET tells the two apart.
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
+import { DirectSession, directVerbOf, isRealServer, Issued, requireCapture } from './direct.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, verbOf, WorkTracker } from './hook.js';
+import { type Callback, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 
-type Callback = (error?: Error | null, result?: unknown) => void;
-
-/** A Query, Cursor, QueryStream or COPY stream. */
-interface Submittable extends Partial<Pick<EventEmitter, 'emit'>> {
-	text?: string;
-	callback?: Callback | undefined;
-	query_timeout?: number | undefined;
-	destroyed?: boolean;
-	close?: (...args: unknown[]) => unknown;
-	handleError(error: Error, connection: unknown): void;
-}
-
-interface Client {
-	constructor: { Query: new (...args: unknown[]) => Submittable };
-	connection?: EventEmitter;
-	query(config: unknown, values?: unknown, callback?: unknown): unknown;
-}
+/** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
+const peers = new Map<string, 'proxy' | 'capture'>();
+const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([host, port, database, user]);
 
 /**
- * Makes a Pool or Client of node-pg that connects to treaty-proxy run each statement in its caller's global
- * transaction, or in none. Call it before the first query. It returns its argument.
+ * Makes a Pool or Client of node-pg run each statement in its caller's global transaction, or in none. It must
+ * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPg<T extends { query: unknown; connect: unknown }>(target: T): T {
 	if ('totalCount' in target && hasMethod(target, 'prependListener')) {
 		if (!markHooked(target)) return target;
+		let address = '';
 		// Pool.query() gets its client through connect(), whose callback waits in the pool's queue.
 		bindCallbacksOf(target, 'connect', 'query');
-		trackQueuedWrites(target, 'connect', 'query');
-		(target as unknown as EventEmitter).prependListener('acquire', hookPg);
+		trackQueuedWrites(target, 'connect', ['query'], (sql) => (peers.get(address) === 'proxy' ? verbOf(sql) : directVerbOf(sql)));
+		(target as unknown as EventEmitter).prependListener('acquire', (client: Client & T) => {
+			address ||= addressOf(client);
+			hookPg(client);
+		});
 	} else if (hasMethod(target, 'query') && hasMethod(target.constructor, 'Query')) {
 		if (markHooked(target)) hookClient(target as unknown as Client);
 	} else {
@@ -41,43 +34,130 @@ export function hookPg<T extends { query: unknown; connect: unknown }>(target: T
 }
 
 function hookClient(client: Client): void {
-	const submit = client.query.bind(client);
-	// node-pg cannot take a statement back out of its queue, so a statement enters it only after its SET has
-	// succeeded. Later callers wait here until then, which keeps them from coming between the two.
+	const address = addressOf(client);
+	const wire: PgWire = new PgWire(client, () => session.lost());
+	const session = new DirectSession(wire, () => {
+		peers.delete(address);
+		peer = undefined;
+	});
+	let peer: 'proxy' | 'capture' | undefined;
+	// node-pg cannot take a statement back out of its queue, so a statement enters it only after the hook's own
+	// have succeeded. Later callers wait here until then, which keeps them from coming between the two.
 	let previous = Promise.resolve();
 	const guard = transactionGuard();
-	let inTransaction = false;
-	client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => (inTransaction = status !== 'I'));
 	const tracker = new WorkTracker();
 	client.connection?.on('end', () => tracker.rolledBack());
+	const namedTexts = new Map<string, string>();
+
+	/** A prepared statement needs its text only the first time. */
+	function textOf({ name, text, cursor }: Submittable): string | undefined {
+		if (name && text) namedTexts.set(name, text);
+		const found = name && !text ? (namedTexts.get(name) ?? client.connection?.parsedStatements[name]) : (text ?? cursor?.text);
+		return typeof found === 'string' ? found : undefined;
+	}
+
+	/** Tracks a query for the proxy. The result sends it, after its SET has succeeded. */
+	function trackForProxy(query: Submittable, isAbandoned: () => boolean): { refusal: Error | undefined; send(set: string | undefined): void } {
+		const { refusal, done } = tracker.issue(query.text);
+		watchResult(query, (error, tag) =>
+			done({ error, inTransaction: wire.inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag), rolledBack: tag === 'ROLLBACK' }));
+		const send = (set: string | undefined) => {
+			const mismatch = refusal ?? (set === undefined ? undefined : guard(set, wire.inTransaction));
+			if (mismatch) throw mismatch;
+			if (!isAbandoned()) return void wire.submit(query);
+			done({ inTransaction: wire.inTransaction, changed: false });
+			process.nextTick(endAbandoned, query);
+		};
+		return { refusal, send };
+	}
+
+	async function sendSet(set: string | undefined, { query_timeout }: Submittable): Promise<void> {
+		if (set !== undefined) await wire.submit({ text: set, query_timeout });
+	}
+
+	/** Sends the SET unless the peer is known to have capture, and returns whether it has. */
+	async function findsCapture(set: string | undefined, query: Submittable): Promise<boolean> {
+		if (peers.get(address) === 'capture' && client.connection) peer ??= 'capture';
+		// Another connection has found that capture is gone.
+		else if (peer === 'capture' && wire.status === 'idle') peer = undefined;
+		if (peer === 'capture') return true;
+		// The end of a transaction has no SET, and so shows nothing.
+		if (set === undefined) return false;
+		try {
+			await sendSet(set, query);
+			peer = 'proxy';
+		} catch (error) {
+			if (peer || !isRealServer(error)) throw error;
+			if (!client.connection) throw new Error('pg-native cannot use capture by itself; connect through treaty-proxy, or use the JavaScript client', { cause: error });
+			await wire.ready();
+			await requireCapture(wire, error as Error);
+			peer = 'capture';
+		}
+		peers.set(address, peer);
+		return peer === 'capture';
+	}
+
+	/** Returns the turn of a query whose peer is not known to be a proxy. */
+	function issue(query: Submittable, set: string | undefined, isAbandoned: () => boolean): () => Promise<void> {
+		const issued = new Issued(textOf(query));
+		const forProxy = bindCallback(() => trackForProxy(query, isAbandoned));
+		// As in node-pg's own queue, the timeout also limits the wait for earlier queries.
+		const timeoutMs = query.query_timeout || client.connectionParameters?.query_timeout;
+		let expired = false;
+		const expire = () => {
+			const error = new Error('Query read timeout');
+			expired = true;
+			issued.finish(error);
+			query.handleError(error, client.connection);
+		};
+		const timer = timeoutMs && peers.get(address) === 'capture' ? setTimeout(expire, timeoutMs) : undefined;
+		return async () => {
+			try {
+				if (expired) return;
+				if (issued.refusal) throw issued.refusal;
+				wire.timeoutMs = query.query_timeout;
+				const isDirect = await findsCapture(set, query);
+				const passes = isDirect && session.passes(issued);
+				if (isDirect && !passes) await wire.ready();
+				clearTimeout(timer);
+				if (expired) return;
+				if (!isDirect) return forProxy().send(set);
+				if (passes) return isAbandoned() ? process.nextTick(endAbandoned, query) : void wire.submit(query);
+				const call = new PgCall(wire, query, isAbandoned);
+				await session.run(issued, call);
+				call.dispose();
+			} catch (error) {
+				issued.finish(error);
+				if (!expired) throw error;
+			} finally {
+				clearTimeout(timer);
+				issued.finish();
+			}
+		};
+	}
 
 	bindCallbacksOf(client, 'connect');
 	client.query = (config, values, callback) => {
-		if (config === null || config === undefined) return submit(config);
+		if (config === null || config === undefined) return wire.submit(config);
 		const { query, result } = toSubmittable(client, config, values, callback);
 		const set = setStatementFor(query.text);
 		const isAbandoned = watchClose(query);
-		const { refusal, done } = tracker.issue(query.text);
-		watchResult(query, (error, tag) => done({ error, inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag), rolledBack: tag === 'ROLLBACK' }));
+		let turn: () => Promise<void>;
+		if (peer === 'proxy') {
+			const { refusal, send } = trackForProxy(query, isAbandoned);
+			turn = async () => {
+				if (!refusal) await sendSet(set, query);
+				send(set);
+			};
+		} else {
+			turn = issue(query, set, isAbandoned);
+		}
 		query.callback &&= bindCallback(query.callback);
 		if (query.emit) bindEmitter(query as Pick<EventEmitter, 'emit'>);
 		bindCallbacksOf(query, 'read', 'close');
 
-		previous = previous.then(async () => {
-			try {
-				if (refusal) throw refusal;
-				if (set !== undefined) {
-					await submit({ text: set, query_timeout: query.query_timeout });
-					const mismatch = guard(set, inTransaction);
-					if (mismatch) throw mismatch;
-				}
-				if (isAbandoned()) done({ inTransaction, changed: false });
-				else submit(query);
-			} catch (error) {
-				// An exception in the application's callback must not break the chain.
-				process.nextTick(() => query.handleError(error as Error, client.connection));
-			}
-		});
+		// An exception in the application's callback must not break the chain.
+		previous = previous.then(turn).catch((error: Error) => process.nextTick(() => query.handleError(error, client.connection)));
 		return result;
 	};
 }

@@ -26,28 +26,31 @@ export function setStatementFor(sql: unknown): string | undefined {
  */
 export function transactionGuard(): (set: string, inTransaction: boolean) => Error | undefined {
 	let atBegin: string | undefined;
-	const name = (set: string) => /'(.+)'/.exec(set)?.[1] ?? 'no global transaction';
+	const xidOf = (set: string) => /'(.+)'/.exec(set)?.[1];
 	return (set, inTransaction) => {
 		if (!inTransaction || atBegin === undefined) atBegin = set;
-		if (name(set) === name(atBegin)) return undefined;
-		return new Error(
-			`this statement runs in ${name(set)}, but its local transaction began in ${name(atBegin)}; ` +
-				'begin and commit it inside the block. With Prisma, use the extension from the guide',
-		);
+		return xidOf(set) === xidOf(atBegin) ? undefined : mismatchError(xidOf(set), xidOf(atBegin));
 	};
 }
 
-type Verb = 'write' | 'commit' | 'rollback' | 'other';
+export function mismatchError(xid = 'no global transaction', atBegin = 'no global transaction'): Error {
+	return new Error(
+		`this statement runs in ${xid}, but its local transaction began in ${atBegin}; ` +
+			'begin and commit it inside the block. With Prisma, use the extension from the guide',
+	);
+}
+
+export type Verb = 'write' | 'commit' | 'rollback' | 'other';
 
 /** Adds a statement to the caller's work. A block also waits for a read or a BEGIN, because a write often follows. */
-function startStatement(verb: Verb): Finish | undefined {
+export function startStatement(verb: Verb): Finish | undefined {
 	const scope = currentScope();
 	if (verb === 'write') return scope?.start('a write is still in flight');
 	return scope?.kind === 'block' ? scope.start() : undefined;
 }
 
 /** Classifies a statement by its keywords. The proxy, which parses SQL, covers the writes that this misses. */
-function verbOf(sql: unknown): Verb {
+export function verbOf(sql: unknown): Verb {
 	if (typeof sql !== 'string') return 'other';
 	const text = sql.replace(/^(?:[\s(]|(?:--|#).*|\/\*[^]*?\*\/)*/, '');
 	if (/^(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\b/i.test(text)) return 'write';
@@ -104,14 +107,14 @@ export class WorkTracker {
 }
 
 /** Counts a statement as in flight while one of the pool's `methods` waits for the callback of `acquire`. */
-export function trackQueuedWrites(pool: object, acquire: string, ...methods: string[]): void {
+export function trackQueuedWrites(pool: object, acquire: string, methods: string[], classify = verbOf): void {
 	type Method = (...args: unknown[]) => unknown;
 	let verb: Verb | undefined;
 	for (const name of methods) {
 		const method = Reflect.get(pool, name) as Method;
 		Reflect.set(pool, name, (...args: unknown[]) => {
 			const { text, sql } = Object(args[0]) as { text?: unknown; sql?: unknown };
-			verb = verbOf(text ?? sql ?? args[0]);
+			verb = currentScope() && classify(text ?? sql ?? args[0]);
 			try {
 				return method.apply(pool, args);
 			} finally {

@@ -23,8 +23,8 @@ export interface ApiRequest {
 	/** What the request does, for error messages: "commit of XID". */
 	action: string;
 	path: string;
-	/** A request without a body is a GET. */
-	body?: object;
+	/** A request without a body is a GET. A string is JSON already. */
+	body?: object | string;
 	/**
 	 * What applying the request means for the caller. After `none` the caller has nothing to find out, `change`
 	 * can end unknown, and `decision` is also unknown if the coordinator has no record of the transaction.
@@ -35,6 +35,8 @@ export interface ApiRequest {
 	/** How long the coordinator was asked to wait before it responds. */
 	waitMs?: number | undefined;
 	signal?: AbortSignal | undefined;
+	/** Runs when the request is written. The wait for its response then does not keep the process alive. */
+	onSent?: (() => void) | undefined;
 }
 
 type Attempt =
@@ -128,7 +130,7 @@ export class Transport {
 	/** Repeats the request until a node answers it or the retry time is over. Every success has an xid and a status. */
 	async request<T extends { xid: string; status: string }>(request: ApiRequest): Promise<T> {
 		request.signal?.throwIfAborted();
-		const payload = request.body && stringifyJson(request.body);
+		const payload = typeof request.body === 'object' ? stringifyJson(request.body) : request.body;
 		const deadline = performance.now() + this.#retryMs;
 		let origin = this.#leader ?? this.#servers[0]!;
 		// Redirects do not move this position, so a standby that names a dead leader cannot hide other nodes.
@@ -220,7 +222,12 @@ export class Transport {
 				response.on('data', (chunk: string) => (text += chunk));
 				response.on('end', () => finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }));
 			});
-			outgoing.end(payload);
+			outgoing.end(payload, () => {
+				if (!request.onSent) return;
+				timer.unref();
+				outgoing.socket?.unref();
+				request.onSent();
+			});
 		});
 	}
 }

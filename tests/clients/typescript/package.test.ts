@@ -297,7 +297,7 @@ await test('a message gets a delivery that its local transaction computed', asyn
 	assert.equal(state.branches?.length, 1);
 });
 
-// A real server refuses the SET.
+// A real server without capture refuses the SET.
 for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYSQL_URL')))) {
 	await test(`a failed SET stops its statement: ${name}`, async (t) => {
 		const style = await open();

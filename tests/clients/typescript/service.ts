@@ -6,7 +6,7 @@ import express from 'express';
 import Fastify, { type RouteHandler } from 'fastify';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
-import { Barrier, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
+import { Barrier, bind, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
 import { orderSaga } from './order-saga.js';
 import { buy, once, pay, type Purchase, topUp } from './shop.js';
@@ -65,6 +65,8 @@ const peerAxios = axios.create({ adapter: 'fetch', env: { fetch: peerFetch } });
 const openers = styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL'));
 const hooks: Record<string, Style | Promise<Style>> = {};
 const tasks: Promise<unknown>[] = [];
+/** Runs work in the context of the module, which was never bound. */
+const unbound = bind((work: () => Promise<void>) => work());
 const barriers: Record<string, Barrier<Queryable>> = {
 	postgresql: Barrier.postgresql(new pg.Pool({ connectionString: env('POSTGRESQL_URL') })),
 	mysql: Barrier.mysql(mysql.createPool(env('MYSQL_URL'))),
@@ -107,6 +109,8 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return runSteps(treaty, step.steps, results).catch(() => undefined);
 		case 'task':
 			return tasks.push(runStep(treaty, { ...step, do: 'catch' }, results));
+		case 'unbound':
+			return unbound(() => runSteps(treaty, step.steps, results));
 		case 'sleep':
 			return sleep(step.wait_ms);
 		case 'call':
@@ -154,7 +158,7 @@ function describe(error: Error) {
 function info() {
 	const offered = env('LONG') ? Object.keys(openers) : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
 	const names = offered.map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
-	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true };
+	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true, unbound: true };
 }
 
 async function run(body: unknown) {

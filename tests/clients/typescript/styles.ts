@@ -55,7 +55,9 @@ function sharing(send: (sql: string) => Promise<unknown>): Style['run'] {
 }
 
 function pgStyles(connectionString: string): Record<string, () => Style | Promise<Style>> {
-	const newPool = () => hookPg(new pg.Pool({ connectionString, max: 2 }));
+	// Without these listeners a lost connection would end the process.
+	const ignore = () => {};
+	const newPool = () => hookPg(new pg.Pool({ connectionString, max: 2 })).on('error', ignore).on('connect', (client) => client.on('error', ignore));
 	const withCallbacks = (direct: boolean, sender: (client: pg.PoolClient | pg.Pool) => Send) => (): Style => {
 		const pool = newPool();
 		const run: Style['run'] = (statements, local) =>
@@ -86,8 +88,12 @@ function pgStyles(connectionString: string): Record<string, () => Style | Promis
 			client.query(new pg.Query(sql)).on('error', done).on('end', () => done());
 		}),
 		'pg-shared-client': async () => {
-			const client = hookPg(new pg.Client({ connectionString }));
-			await client.connect();
+			let client: pg.Client;
+			const connect = () => {
+				client = hookPg(new pg.Client({ connectionString })).on('error', ignore).once('error', () => void connect().catch(ignore));
+				return client.connect();
+			};
+			await connect();
 			return { db: 'postgresql', run: sharing((sql) => client.query(sql)), end: () => client.end() };
 		},
 	};

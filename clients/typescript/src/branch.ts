@@ -1,0 +1,76 @@
+// What a hook without a proxy tells the coordinator: AT branches, and a callee's open work.
+import { randomUUID } from 'node:crypto';
+import { RolledBackError, UnavailableError, warn } from './errors.js';
+import { type ApiRequest, Transport } from './transport.js';
+
+/** How long the end of a local transaction waits for its report, which then goes on in the background. */
+const REPORT_WAIT_MS = 2000;
+
+// The clients of the running blocks, joined ones included. Two installed copies of the package share them.
+const CLIENTS = Symbol.for('treaty.clients');
+const clients = ((globalThis as { [CLIENTS]?: Map<string, Transport[]> })[CLIENTS] ??= new Map<string, Transport[]>());
+let fromEnvironment: Transport | undefined;
+
+/** Makes the hooks use `transport` for the xid, until the returned function is called. */
+export function lendTransport(xid: string, transport: Transport): () => void {
+	const list = clients.get(xid) ?? [];
+	clients.set(xid, list);
+	list.push(transport);
+	return () => {
+		list.splice(list.lastIndexOf(transport), 1);
+		if (list.length === 0) clients.delete(xid);
+	};
+}
+
+/** One global transaction at its coordinator, through the client of the innermost running block, or else the environment's. */
+export class Coordinator {
+	readonly #lent: Transport | undefined;
+
+	constructor(readonly xid: string) {
+		this.#lent = clients.get(xid)?.at(-1);
+	}
+
+	/** `body` is the result of treaty_at.seal(). No failure is an unknown outcome, because the local transaction then rolls back. */
+	async register(body: string): Promise<void> {
+		await this.#post('registration of a branch', 'branches', { body, idempotencyKey: randomUUID() });
+	}
+
+	/** Announces open work. The coordinator does not commit until `end()` has reported it. */
+	openWork(resource: string | undefined): OpenWork {
+		const key = randomUUID();
+		const report = (status: string, onSent?: () => void) => this.#post('report of a local transaction', 'work', { body: { key, status, resource }, onSent });
+		const announced = report('open');
+		return {
+			announced,
+			async end(status) {
+				// An announcement without a response may have arrived.
+				const mayBeOpen = announced.then(() => true, (error: unknown) => error instanceof UnavailableError);
+				let timer: NodeJS.Timeout | undefined;
+				await new Promise<void>((resolve) => {
+					timer = setTimeout(resolve, REPORT_WAIT_MS);
+					// A global commit that overtakes "committed" waits for it, and its response may wait for the coordinator's next fsync.
+					void mayBeOpen
+						.then((isOpen) => isOpen && report(status, status === 'committed' ? resolve : undefined))
+						.catch((error: unknown) => error instanceof RolledBackError || warn(error))
+						.finally(resolve);
+				});
+				clearTimeout(timer);
+			},
+		};
+	}
+
+	async #post(what: string, route: string, request: Pick<ApiRequest, 'body' | 'idempotencyKey' | 'onSent'>): Promise<unknown> {
+		const { xid } = this;
+		const path = `transactions/${encodeURIComponent(xid)}/${route}`;
+		const transport = this.#lent ?? (fromEnvironment ??= new Transport({}));
+		return transport.request({ action: `${what} in ${xid}`, path, effect: 'none', xid, ...request });
+	}
+}
+
+export type WorkEnd = 'committed' | 'rolled_back' | 'failed';
+
+export interface OpenWork {
+	announced: Promise<unknown>;
+	/** Never fails. Without the report, the global transaction rolls back. */
+	end(status: WorkEnd): Promise<void>;
+}

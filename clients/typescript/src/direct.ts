@@ -1,0 +1,345 @@
+// The state machine of a hook on PostgreSQL with capture and without a proxy. It knows no driver.
+// capture/11_direct.sql is the server's side. The rules, besides those of hook.ts that concern no SET:
+//
+// - A local transaction of an xid joins before its first query. Before its COMMIT it is sealed and, if it has
+//   written, registered. Any failure until then rolls it back.
+// - It joins before its first SAVEPOINT, so no ROLLBACK TO can undo the join.
+// - Any statement may write, so one in autocommit gets a local transaction of its own, and its result is withheld
+//   until that has committed.
+// - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
+//   session, which PgBouncer may replace.
+// - A scope learns of a result before the application does.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
+import { currentScope, currentXid, isUnbound } from './context.js';
+import { isConflict } from './errors.js';
+import { mismatchError, startStatement, type Verb, verbOf } from './hook.js';
+import { classify, type Text } from './pg-text.js';
+import type { Finish, Scope } from './scope.js';
+
+/** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
+export interface Wire {
+	/** `busy` until the server has answered everything. A statement that timed out, or a failed stream, reports its error earlier. */
+	readonly status: 'idle' | 'open' | 'failed' | 'busy' | 'lost';
+	readonly database: string | undefined;
+	/** Resolves once the status is not `busy`. */
+	ready(): Promise<void>;
+	/** Sends statements of the hook in one message, and returns the last one's first value as text. */
+	query(sql: string): Promise<string | null>;
+	destroy(): void;
+}
+
+/** One statement of the application, whose end the driver withholds. */
+export interface Call {
+	/** Sends it, and returns its last command tag, or undefined if the application has withdrawn it. */
+	send(): Promise<string | undefined>;
+	/** The application has seen nothing of it, so it can be sent again. */
+	readonly repeatable: boolean;
+	/** The application has closed its stream, and may not notice an error. */
+	readonly detached: boolean;
+	/** Gives the application the result, or the error. It is called once, and does not throw. */
+	deliver(error?: Error): void;
+}
+
+type ServerError = Error & { code?: string; hint?: string; severity?: string };
+
+const MARK_OUTSIDE = 'SET LOCAL treaty.strict = off';
+const UNWRITTEN = 'nothing written';
+const REPEATABLE_HINT = 'Repeating the local transaction can succeed.';
+const REPEAT_MS = { first: 5, max: 200, total: 10_000 };
+
+/** Tells whether the answer to the proxy's SET comes from a real server. */
+export function isRealServer(error: unknown): boolean {
+	return (error as ServerError).code === '42704';
+}
+
+/** Throws the server's refusal of the SET, with advice, unless the database has capture. */
+export async function requireCapture(wire: Wire, refusal: Error): Promise<void> {
+	if ((await wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")) !== 't') throw lacksCapture(refusal);
+}
+
+function lacksCapture(error: Error): Error {
+	const advice = 'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy';
+	const message = `${advice} (${error.message})`;
+	return Object.assign(error, { message, stack: error.stack?.replace(error.message, () => message) });
+}
+
+function unsupported(message: string): Error {
+	return Object.assign(new Error(`refused: ${message}`), { code: '0A000' });
+}
+
+/** The verb of a statement that may reach a real server, where no proxy covers the writes that keywords miss. */
+export function directVerbOf(sql: unknown): Verb {
+	return typeof sql !== 'string' || classify(sql).mayWrite ? 'write' : verbOf(sql);
+}
+
+/** A statement with the context of its caller. From its creation until `finish()` it is work of the caller's scope. */
+export class Issued {
+	readonly xid = currentXid();
+	readonly scope = currentScope();
+	readonly unbound = isUnbound();
+	readonly coordinator = this.xid === undefined ? undefined : new Coordinator(this.xid);
+	/** Its keywords say that it writes. */
+	readonly writes: boolean;
+	/** With this error it must not be sent. */
+	readonly refusal: Error | undefined;
+	#text: Text | undefined;
+	#work: Finish | undefined;
+
+	/** `sql` is undefined if the driver does not show it. */
+	constructor(readonly sql: string | undefined) {
+		this.writes = this.xid !== undefined && verbOf(sql) === 'write';
+		this.refusal = this.writes ? this.scope?.refusal() : undefined;
+		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
+	}
+
+	get text(): Text {
+		return (this.#text ??= this.sql === undefined ? { kind: 'query', chains: false, mayWrite: true, mayWriteRows: false } : classify(this.sql));
+	}
+
+	/** Makes the scope depend on the statement, which has turned out to write. */
+	countAsWrite(scope: Scope | undefined): void {
+		const earlier = this.#work;
+		this.#work = scope?.start('a write is still in flight');
+		earlier?.();
+	}
+
+	finish(error?: unknown): void {
+		this.#work?.(error);
+	}
+}
+
+/** An explicit local transaction of an xid, or one of outside code that has its mark. */
+interface Local {
+	readonly xid: string | undefined;
+	joined: boolean;
+	/** The scope of its first write, or until then of its latest query. */
+	scope?: Scope | undefined;
+	coordinator?: Coordinator | undefined;
+	/** It is known to have written. */
+	written?: { finish: Finish | undefined; work: OpenWork | undefined };
+	/** Why it must not commit. */
+	doomed?: Error;
+	/** Its COMMIT was issued, and ends it even if that fails. */
+	ending?: true;
+}
+
+/** Runs the statements of one connection, one at a time. */
+export class DirectSession {
+	#local: Local | undefined;
+	#strict: boolean | undefined;
+
+	/** `onUninstalled` runs when capture turns out to be gone. */
+	constructor(
+		private readonly wire: Wire,
+		private readonly onUninstalled: () => void,
+	) {}
+
+	/** Tells whether the driver may send the statement by itself, without waiting for earlier ones of that kind. */
+	passes({ xid, unbound }: Issued): boolean {
+		return xid === undefined && !this.#local && (unbound || this.#strict === false);
+	}
+
+	/** Runs a statement on a connection that is not busy, delivers its result, and leaves the connection not busy. */
+	async run(issued: Issued, call: Call): Promise<void> {
+		const explicit = this.#inTransaction;
+		if (!explicit) this.#local = undefined;
+		const local = this.#local;
+		let failure: Error | undefined;
+		try {
+			await this.#check(issued);
+			if (explicit) await this.#runInLocal(issued, call);
+			else await this.#runInAutocommit(issued, call);
+		} catch (error) {
+			failure = error as Error;
+		}
+		const settle = async () => {
+			// A query in autocommit can leave only the hook's own transaction open.
+			if (failure && (explicit ? local?.ending : issued.text.kind === 'query')) await this.#rollback();
+			if (!this.#inTransaction) await this.#endLocal(this.wire.status === 'lost' ? 'failed' : 'rolled_back', failure);
+			else if (issued.xid !== undefined && (!explicit || (issued.text.chains && !failure))) this.#local ??= { xid: issued.xid, joined: false };
+		};
+		// After a timeout the server may take any time, and a failed stream ends only once it has its error.
+		const early = this.wire.status === 'busy';
+		if (!early) await settle();
+		issued.finish(failure);
+		call.deliver(failure);
+		if (!early) return;
+		await this.wire.ready();
+		await settle();
+	}
+
+	/** Records the loss of the connection. */
+	lost(): void {
+		void this.#endLocal('failed', new Error('the connection was lost'));
+	}
+
+	get #inTransaction(): boolean {
+		return this.wire.status === 'open' || this.wire.status === 'failed';
+	}
+
+	async #check({ xid, sql, text }: Issued): Promise<void> {
+		// These must reach the server from any context, or the pool would get an open transaction back.
+		if (text.kind === 'rollback to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
+		if (this.#inTransaction && xid !== this.#local?.xid) throw mismatchError(xid, this.#local?.xid);
+		if (xid === undefined) return;
+		if (sql === undefined) throw unsupported('the hook cannot read the text of this query, so it cannot run in a global transaction without treaty-proxy');
+		let isScript = text.kind === 'script';
+		if (!isScript && this.wire.status !== 'failed' && sql.includes('\\') && classify(sql, true).kind === 'script')
+			isScript = (await this.wire.query('SHOW standard_conforming_strings')) === 'off';
+		if (isScript)
+			throw unsupported(`in ${xid}, transaction control must be sent as a statement of its own, and PREPARE TRANSACTION is not possible`);
+	}
+
+	async #runInAutocommit(issued: Issued, call: Call): Promise<void> {
+		const { xid, text } = issued;
+		if (xid !== undefined && text.kind === 'query') return this.#runWrapped(xid, issued, call);
+		// Learnt inside the transaction, the setting could be the application's own SET LOCAL.
+		if (text.kind === 'begin') await this.#needsMark(issued);
+		const marks = text.mayWriteRows && (await this.#needsMark(issued));
+		if (marks) await this.wire.query(`BEGIN; ${MARK_OUTSIDE}`);
+		await call.send();
+		if (marks) await this.wire.query('COMMIT');
+	}
+
+	async #runWrapped(xid: string, issued: Issued, call: Call): Promise<void> {
+		const deadline = performance.now() + REPEAT_MS.total;
+		for (let pauseMs = REPEAT_MS.first; ; pauseMs = Math.min(pauseMs * 2, REPEAT_MS.max)) {
+			let step: 'statement' | 'seal' | 'commit' = 'statement';
+			try {
+				await this.#join(xid, 'BEGIN; ');
+				await call.send();
+				step = 'seal';
+				const registered = await this.#seal(xid, issued, issued);
+				if (registered) step = 'commit';
+				await this.wire.query('COMMIT');
+				return;
+			} catch (error) {
+				const { hint, severity } = error as ServerError;
+				if (step === 'commit' && severity !== 'ERROR') loseWork(issued.scope, 'the COMMIT of a write has an unknown outcome', error);
+				if (step !== 'statement' && call.detached && (issued.writes || issued.text.mayWrite))
+					loseWork(issued.scope, 'the write of a closed cursor or stream was not committed', error);
+				if (hint !== REPEATABLE_HINT || !call.repeatable || performance.now() + pauseMs > deadline) throw error;
+			}
+			await this.#rollback();
+			await sleep(pauseMs);
+		}
+	}
+
+	async #runInLocal(issued: Issued, call: Call): Promise<void> {
+		const { xid, text } = issued;
+		if (text.kind === 'commit' && this.#local?.xid !== undefined) return this.#commit(this.#local, this.#local.xid, issued, call);
+		const enters = (text.kind === 'query' || text.kind === 'savepoint') && this.wire.status === 'open';
+		if (enters && !this.#local && (await this.#needsMark(issued))) {
+			await this.wire.query(MARK_OUTSIDE);
+			this.#local = { xid: undefined, joined: false };
+		}
+		const local = this.#local;
+		if (!local || xid === undefined || !enters) {
+			// A ROLLBACK TO may undo the mark, and the end of the transaction does.
+			if (local?.xid === undefined && !enters && text.kind !== 'setting') this.#local = undefined;
+			const tag = await call.send();
+			if (text.kind === 'rollback' && tag !== undefined) await this.#endLocal('rolled_back');
+			return;
+		}
+
+		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
+		if (!local.joined) await this.#join(xid);
+		local.joined = true;
+		const tag = await call.send();
+		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
+		try {
+			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
+		} catch (error) {
+			local.doomed ??= error as Error;
+			// The statement has failed for the application, so its write and its locks must go.
+			if (this.wire.status === 'open') await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
+			throw error;
+		}
+	}
+
+	/** Makes the scope, and in a callee the coordinator, wait for a local transaction once it has written. */
+	async #noteWrite(local: Local, { scope, coordinator }: Issued, isKnown: boolean): Promise<void> {
+		if (local.written || !(isKnown || (await this.wire.query('SELECT treaty_at.has_written()')) === 't')) return;
+		const refusal = scope?.refusal();
+		if (refusal) throw refusal;
+		if (this.#local !== local) throw new Error('the connection was lost');
+		local.written = {
+			finish: scope?.start('a local transaction that has written is still open'),
+			work: scope?.kind === 'block' ? undefined : coordinator?.openWork(this.wire.database),
+		};
+		await local.written.work?.announced;
+	}
+
+	async #commit(local: Local, xid: string, issued: Issued, call: Call): Promise<void> {
+		local.ending = true;
+		if (local.doomed) throw local.doomed;
+		const stores = this.wire.status === 'open';
+		const registered = stores && local.joined && (await this.#seal(xid, local, issued));
+		try {
+			if ((await call.send()) === undefined) throw new Error('the COMMIT was closed before it was sent');
+		} catch (error) {
+			if (registered && !local.written) loseWork(local.scope, 'a local COMMIT failed, or has an unknown outcome', error);
+			if (this.wire.status !== 'open') await this.#endLocal(registered ? 'failed' : 'rolled_back', error);
+			throw error;
+		}
+		// PostgreSQL accepts the COMMIT of a transaction that has failed.
+		if (!stores && local.written) loseWork(local.scope, 'a local COMMIT stored nothing after an SQL error was ignored');
+		await this.#endLocal(stores ? 'committed' : 'failed');
+	}
+
+	async #join(xid: string, before = ''): Promise<void> {
+		try {
+			await this.wire.query(`${before}SELECT treaty_at.join('${xid}', seal => true)`);
+		} catch (error) {
+			if (!['3F000', '42883'].includes((error as ServerError).code ?? '')) throw error;
+			this.onUninstalled();
+			throw lacksCapture(error as Error);
+		}
+	}
+
+	/** Seals the local transaction, and registers its branch if it has written. Returns whether it has. */
+	async #seal(xid: string, { scope, coordinator }: Pick<Local, 'scope' | 'coordinator'>, issued: Issued): Promise<boolean> {
+		const body = await this.wire.query(`SELECT coalesce(treaty_at.seal('${xid}'), '${UNWRITTEN}')`);
+		if (body === UNWRITTEN) return false;
+		// The response to a stray Sync of a cursor must not pass for "nothing to register".
+		if (body === null) {
+			this.wire.destroy();
+			throw new Error('the driver is out of step with the server, so the connection is closed and its local transaction rolled back');
+		}
+		const refusal = scope?.refusal();
+		if (refusal) throw refusal;
+		issued.countAsWrite(scope);
+		await (coordinator ?? new Coordinator(xid)).register(body);
+		return true;
+	}
+
+	/** Tells whether the caller is outside on purpose, and the role is strict. */
+	async #needsMark({ xid, unbound }: Issued): Promise<boolean> {
+		if (xid !== undefined || unbound) return false;
+		this.#strict ??= /^\s*(?:on|t|y|1)/i.test((await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '');
+		return this.#strict;
+	}
+
+	/** A transaction that stayed open without the application's knowledge would swallow its later writes. */
+	async #rollback(): Promise<void> {
+		await this.wire.ready();
+		if (this.#inTransaction) await this.wire.query('ROLLBACK').catch(() => this.wire.destroy());
+	}
+
+	async #endLocal(end: WorkEnd, error?: unknown): Promise<void> {
+		const local = this.#local;
+		this.#local = undefined;
+		if (!local?.written) return;
+		// A callee's report has this effect at the coordinator.
+		if (end === 'failed' && !local.written.work) loseWork(local.scope, 'a local transaction that had written has failed', error);
+		await local.written.work?.end(end);
+		local.written.finish?.(end === 'committed' ? undefined : (error ?? new Error('a local transaction was rolled back')));
+	}
+}
+
+/** Keeps the scope from reporting success, even if the application ignores the error. */
+function loseWork(scope: Scope | undefined, why: string, error?: unknown): void {
+	// Any cause but a conflict would blur the block's own outcome.
+	if (scope) scope.lost ??= new Error(why, isConflict(error) ? { cause: error } : {});
+}

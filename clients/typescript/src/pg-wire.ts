@@ -1,0 +1,274 @@
+// Adapts a Client of node-pg and its queries to the state machine of direct.ts.
+import type { EventEmitter } from 'node:events';
+import { Readable, Writable } from 'node:stream';
+import type { Call, Wire } from './direct.js';
+
+export type Callback = (error?: Error | null, result?: unknown) => void;
+
+/** A Query, Cursor, QueryStream or COPY stream. */
+export interface Submittable extends Partial<Pick<EventEmitter, 'emit' | 'listenerCount'>> {
+	text?: string;
+	name?: string;
+	rows?: number;
+	callback?: Callback | undefined;
+	query_timeout?: number | undefined;
+	destroyed?: boolean;
+	/** A QueryStream delegates to a Cursor. */
+	cursor?: Submittable;
+	/** A Cursor's. */
+	state?: string;
+	close?: (callback?: Callback) => unknown;
+	handleError(error: Error, connection: unknown): void;
+	handleReadyForQuery(connection: unknown): void;
+}
+
+export interface Client extends EventEmitter {
+	constructor: { Query: new (...args: unknown[]) => Submittable };
+	/** pg-native has none. */
+	connection?: EventEmitter & { stream: { destroy(): void }; parsedStatements: Record<string, string> };
+	connectionParameters?: { query_timeout?: number };
+	host?: string;
+	port?: number;
+	database?: string;
+	user?: string;
+	readyForQuery?: boolean;
+	getTransactionStatus?(): string | null;
+	query(config: unknown, values?: unknown, callback?: unknown): unknown;
+}
+
+type Rows = { rows: (string | null)[][] };
+
+const STATUSES: Record<string, Wire['status']> = { T: 'open', E: 'failed' };
+/** The application's type parsers must not touch the hook's values. */
+const AS_TEXT = { getTypeParser: () => (value: string) => value };
+
+export class PgWire implements Wire {
+	/** The timeout of the application's statement, which also limits each of the hook's. */
+	timeoutMs: number | undefined;
+	/** The client's own `query()`. */
+	readonly submit: (config: unknown) => unknown;
+	#transaction: string;
+	#lost = false;
+	#waiting: (() => void)[] = [];
+
+	constructor(
+		readonly client: Client,
+		onLost: () => void,
+	) {
+		this.submit = client.query.bind(client);
+		this.#transaction = client.getTransactionStatus?.() ?? 'I';
+		const wake = () => this.#waiting.splice(0).forEach((resolve) => resolve());
+		// A query that fails before it is sent gets no ReadyForQuery.
+		client.on('drain', wake);
+		client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => {
+			this.#transaction = status;
+			wake();
+		});
+		for (const event of ['end', 'error']) {
+			client.connection?.prependListener(event, () => {
+				this.#lost = true;
+				wake();
+				onLost();
+			});
+		}
+	}
+
+	get database(): string | undefined {
+		return this.client.database;
+	}
+
+	/** What the server said last, even if it is busy again. */
+	get inTransaction(): boolean {
+		return this.#transaction !== 'I';
+	}
+
+	get status(): Wire['status'] {
+		if (this.#lost || Reflect.get(this.client, '_ended') === true) return 'lost';
+		return this.client.readyForQuery ? (STATUSES[this.#transaction] ?? 'idle') : 'busy';
+	}
+
+	async ready(): Promise<void> {
+		while (this.status === 'busy') await new Promise<void>((resolve) => this.#waiting.push(resolve));
+	}
+
+	async query(text: string): Promise<string | null> {
+		try {
+			const results = (await this.submit({ text, rowMode: 'array', types: AS_TEXT, query_timeout: this.timeoutMs })) as Rows | Rows[];
+			return [results].flat().at(-1)?.rows[0]?.[0] ?? null;
+		} catch (error) {
+			await this.afterError(error);
+			throw error;
+		}
+	}
+
+	/** node-pg reports a server's error before the transaction status that follows it. */
+	async afterError(error: unknown): Promise<void> {
+		if (Reflect.has(Object(error) as object, 'severity')) await this.ready();
+	}
+
+	destroy(): void {
+		this.#lost = true;
+		this.client.connection?.stream.destroy();
+	}
+}
+
+/** Runs one query, and withholds its end from the application by intercepting the methods that node-pg calls. */
+export class PgCall implements Call {
+	detached = false;
+	readonly #cursor: Submittable | undefined;
+	readonly #restores: (() => void)[] = [];
+	/** The withheld calls that tell the application of a success, in order. */
+	#success: (() => void)[] = [];
+	#attempt: { resolve(tag: string): void; reject(error: Error): void; tag: string } | undefined;
+	#sent = false;
+	#rowsSeen = false;
+	#delivered: { error: Error | undefined } | undefined;
+	#onDelivery: Callback[] = [];
+	readonly #fail: (error: Error, connection: unknown) => void;
+
+	constructor(
+		private readonly wire: PgWire,
+		private readonly query: Submittable,
+		private readonly isAbandoned: () => boolean,
+	) {
+		const inner = query.cursor ?? query;
+		this.#cursor = typeof inner.state === 'string' && inner.close ? inner : undefined;
+		this.#fail = query.handleError.bind(query);
+	}
+
+	get repeatable(): boolean {
+		return this.#isPlain && !this.#rowsSeen;
+	}
+
+	/** A Query that sends all of its messages at once. */
+	get #isPlain(): boolean {
+		return this.query instanceof this.wire.client.constructor.Query && !this.query.rows;
+	}
+
+	async send(): Promise<string | undefined> {
+		const { query, wire } = this;
+		if (this.isAbandoned()) return undefined;
+		if (this.#sent) forgetResult(query);
+		else this.#intercept();
+		this.#sent = true;
+		this.#success = [];
+		// node-pg reports a timeout to the callback directly, and then again to handleError().
+		const { callback } = query;
+		query.callback &&= () => undefined;
+		try {
+			return await new Promise<string>((resolve, reject) => {
+				this.#attempt = { resolve, reject, tag: '' };
+				wire.submit(query);
+			});
+		} catch (error) {
+			if (this.#isPlain) await wire.afterError(error);
+			throw error;
+		} finally {
+			query.callback?.(); // stops the timer
+			query.callback = callback;
+		}
+	}
+
+	deliver(error?: Error): void {
+		this.#delivered = { error };
+		try {
+			if (error) {
+				// A Cursor that has sent its Sync would ignore the error, or send another. In this state it only reports it.
+				if (this.#sent && this.#cursor && (this.#cursor.state === 'done' || this.detached)) this.#cursor.state = 'initialized';
+				this.#fail(error, this.wire.client.connection);
+			} else if (this.#sent) {
+				this.#release();
+			} else {
+				endAbandoned(this.query);
+			}
+		} catch (thrown) {
+			// As without the hook, an exception of a callback or listener is uncaught.
+			process.nextTick(() => {
+				throw thrown;
+			});
+		}
+		for (const callback of this.#onDelivery.splice(0)) setImmediate(callback, error);
+	}
+
+	/** Call it when the connection is not busy any more. Until then, messages may follow an error. */
+	dispose(): void {
+		for (const restore of this.#restores.splice(0)) restore();
+	}
+
+	#release(): void {
+		// A Query whose type parser threw turns to its handleError() now.
+		this.dispose();
+		for (const call of this.#success) call();
+	}
+
+	#replace<A extends unknown[]>(name: string, replacement: (original: (...args: A) => unknown, ...args: A) => unknown): void {
+		const original = Reflect.get(this.query, name) as ((...args: A) => unknown) | undefined;
+		if (!original) return;
+		Reflect.set(this.query, name, (...args: A) => replacement(original.bind(this.query), ...args));
+		this.#restores.push(() => Reflect.set(this.query, name, original));
+	}
+
+	#intercept(): void {
+		const { query } = this;
+		const take = () => {
+			const attempt = this.#attempt;
+			this.#attempt = undefined;
+			return attempt;
+		};
+		this.#replace<[Error]>('handleError', (_original, error) => take()?.reject(error));
+		this.#replace<[unknown]>('handleReadyForQuery', (original, connection) => {
+			this.#success.push(() => original(connection));
+			const attempt = take();
+			attempt?.resolve(attempt.tag);
+		});
+		this.#replace<[{ text: string }, unknown]>('handleCommandComplete', (original, message, connection) => {
+			// Several statements have no one tag.
+			if (this.#attempt) this.#attempt.tag += this.#attempt.tag ? ' and more' : message.text;
+			return original(message, connection);
+		});
+		if (query.listenerCount?.('row')) this.#replace<[unknown]>('handleDataRow', (original, row) => ((this.#rowsSeen = true), original(row)));
+		if (this.#cursor) this.#holdClose(this.#cursor);
+		else if (query instanceof Readable) this.#holdEndOfData();
+	}
+
+	/** Closing a cursor ends its statement, so `close()` waits for the COMMIT, and reports its failure. */
+	#holdClose(cursor: Submittable): void {
+		const close = cursor.close!.bind(cursor);
+		cursor.close = (callback) => {
+			if (this.#delivered && !this.#delivered.error) return close(callback);
+			const closed = new Promise<void>((resolve, reject) => {
+				if (this.#delivered) return resolve();
+				this.detached = true;
+				this.#onDelivery.push((error) => (error ? reject(error) : resolve()));
+				close(() => undefined);
+			});
+			return callback ? void closed.then(() => process.nextTick(callback), (error: Error) => process.nextTick(callback, error)) : closed;
+		};
+	}
+
+	/** The stream of a COPY TO would end at its last row, although its query may have written. */
+	#holdEndOfData(): void {
+		let ended = false;
+		this.#replace<[unknown]>('push', (original, chunk) => {
+			if (chunk !== null) return original(chunk);
+			ended = true;
+			this.#success.push(() => original(null));
+			return false;
+		});
+		// It would read from the socket, which node-pg has back by now.
+		this.#replace<[number]>('_read', (original, size) => ended || original(size));
+	}
+}
+
+/** Prepares a Query for another attempt. */
+function forgetResult(query: Submittable): void {
+	type Result = { constructor: new (rowMode: unknown, types: unknown) => Result; _types: unknown };
+	const { _result: old, _rowMode: rowMode } = query as unknown as { _result: Result; _rowMode: unknown };
+	const result = new old.constructor(rowMode, old._types);
+	Object.assign(query, { _result: result, _results: result, _canceledDueToError: false });
+}
+
+/** Ends a query that was closed before it was sent. A destroyed COPY FROM waits for the server's error. */
+export function endAbandoned(query: Submittable): void {
+	if (query instanceof Writable) query.handleError(query.errored ?? new Error('the COPY was destroyed before it was sent'), undefined);
+}

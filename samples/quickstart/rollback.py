@@ -2,8 +2,8 @@ import os
 
 import treaty.psycopg
 
-bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DATABASE_1"], autocommit=True)
-bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DATABASE_2"], autocommit=True)
+bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_1"], autocommit=True)
+bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_2"], autocommit=True)
 
 def show(when: str) -> None:
     print(when, [db.execute("TABLE demo_account").fetchone() for db in (bank_a, bank_b)])

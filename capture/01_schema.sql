@@ -29,7 +29,7 @@ BEGIN
     place tid -- of the new row; a hint for tables without a key
   );
   CREATE INDEX ON treaty_at.change (lock);
-  CREATE INDEX ON treaty_at.change (xid, local_xact);
+  CREATE INDEX ON treaty_at.change (xid, local_xact, changed);
 
   -- A second copy of the locks that an old snapshot could miss, because a constraint sees what
   -- a query does not. A claim has one holder and all probers; a probe has one prober and all
@@ -48,8 +48,12 @@ BEGIN
     xid text COLLATE "C" NOT NULL,
     local_xact xid8 NOT NULL,
     image_bytes bigint NOT NULL,
-    sealed boolean NOT NULL
+    sealed boolean NOT NULL,
+    tables regclass[] NOT NULL
   );
+  -- For treaty_at.has_hidden_branch(). It is never violated by a write.
+  ALTER TABLE treaty_at.branch ADD CONSTRAINT probe
+    CHECK (nullif(pg_catalog.current_setting('treaty.probe', true), '')::oid <> ALL (tables)) NOT VALID;
   CREATE INDEX ON treaty_at.branch (xid);
 
   -- The rows whose locks an admin has bypassed.
@@ -78,6 +82,10 @@ BEGIN
     instance text NOT NULL,
     tells_lsn boolean NOT NULL
   );
+
+  -- The relations that a global transaction must not write; see treaty_at.check_coverage().
+  -- Each DDL adds an empty row, which voids the list until an agent has made a new one.
+  CREATE UNLOGGED TABLE treaty_at.uncovered (relations oid[], watchers xid[], listed timestamptz);
 
   -- Without this, a publication FOR ALL TABLES would make every DELETE fail.
   ALTER TABLE treaty_at.change REPLICA IDENTITY FULL;

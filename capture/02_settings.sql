@@ -5,6 +5,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   EXECUTE format('CREATE OR REPLACE FUNCTION treaty_at.settings() RETURNS jsonb LANGUAGE sql STABLE AS %L',
                  format('SELECT %L::pg_catalog.jsonb', treaty_at.settings() || changes));
+  INSERT INTO treaty_at.uncovered DEFAULT VALUES;
 END $$;
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and 'stopping'.

@@ -20,14 +20,14 @@ END $$;
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of one lasts a second.
 CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   started timestamptz := clock_timestamp();
   lock_wait interval := coalesce(nullif(current_setting('treaty.lock_wait', true), ''), '10s');
   lock_timeout interval := nullif(current_setting('lock_timeout'), '0');
   -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
   deadline timestamptz := greatest(statement_timestamp() + lock_wait, started + least(lock_wait, '1s'));
-  pause float := 0.001;
+  pause float := 0.002;
   rolls_back boolean;
   blocks_holder boolean; -- false: it blocks another global transaction; NULL: none
   overdue boolean;
@@ -35,6 +35,11 @@ DECLARE
   why text;
 BEGIN
   WHILE coalesce((SELECT treaty_at.is_live(c.xmax) FROM treaty_at.change c WHERE c.xid = holder LIMIT 1), false) LOOP
+    -- Most holders end within milliseconds, and listing the server's locks is expensive.
+    IF clock_timestamp() < least(started + interval '8ms', started + lock_timeout, deadline) THEN
+      PERFORM pg_sleep(0.001);
+      CONTINUE;
+    END IF;
     overdue := clock_timestamp() > started + interval '1s';
     WITH RECURSIVE session AS (
       SELECT l.pid, l.classid = 7091 AS undoes, l.objid = hashtext(holder)::oid AS of_holder FROM pg_lock_status() l
@@ -134,6 +139,21 @@ BEGIN
   RAISE 'global transactions keep locking a value of %; roll back and try again', rel USING ERRCODE = '40001';
 END $$;
 
+-- Whether a branch that is newer than the snapshot has written the table. The server validates a
+-- constraint against the latest rows, and blocks no writer meanwhile.
+CREATE OR REPLACE FUNCTION treaty_at.has_hidden_branch(target regclass) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF current_setting('transaction_isolation') LIKE 'read %' OR NOT treaty_at.is_in_use() THEN
+    RETURN false;
+  END IF;
+  PERFORM treaty_at.set_internal(true), set_config('treaty.probe', target::oid::text, true);
+  ALTER TABLE treaty_at.branch VALIDATE CONSTRAINT probe;
+  RAISE no_data_found; -- undoes the above
+EXCEPTION
+  WHEN no_data_found THEN RETURN false;
+  WHEN check_violation THEN RETURN true;
+END $$;
+
 -- For TRUNCATE and DDL. The caller's table lock keeps new holders out.
 CREATE OR REPLACE FUNCTION treaty_at.guard_table(target regclass) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = on AS $$
@@ -148,7 +168,7 @@ BEGIN
     END IF;
     PERFORM treaty_at.await('', holder, target);
   END LOOP;
-  IF NOT treaty_at.probe('', target::bigint * 2 + 1) THEN
+  IF treaty_at.has_hidden_branch(target) THEN
     RAISE 'a global transaction has locked rows of %; roll back and try again', target USING ERRCODE = '40001';
   END IF;
 END $$;

@@ -26,6 +26,25 @@ static void put_count(struct buf *out, uint64_t n)
 	buf_put_char(out, '\t');
 }
 
+void sql_summary_add_rows(struct sql_summary *s, struct sql_summary_line rows)
+{
+	if (bytes_equal(rows.schema, BYTES("public")))
+		rows.schema = BYTES("");
+	for (struct sql_summary_line *l = s->lines; l < s->lines + s->n_lines;
+	     l++)
+		if (bytes_equal(l->verb, rows.verb) &&
+		    bytes_equal(l->table, rows.table) &&
+		    bytes_equal(l->schema, rows.schema)) {
+			l->rows += rows.rows;
+			return;
+		}
+	rows.count = 1;
+	if (s->n_lines < SQL_SUMMARY_LINES)
+		s->lines[s->n_lines++] = rows;
+	else
+		s->omitted++;
+}
+
 void sql_summary_put_database(struct buf *out, struct bytes database)
 {
 	put_name(out, database, '\t');

@@ -32,6 +32,10 @@ struct sql_summary {
 	struct sql_summary_line lines[SQL_SUMMARY_LINES];
 };
 
+/* Capture knows rows and no statements. Adds them to the line of their verb and table, or to
+ * a new one. The schema "public" is left out. */
+void sql_summary_add_rows(struct sql_summary *s, struct sql_summary_line rows);
+
 /* Appends the text. Long names are cut, and lines that do not fit count as omitted. */
 void sql_summary_put(struct buf *out, const struct sql_summary *s);
 /* Appends only the first field. A hello has one for each of its resources. */

@@ -143,18 +143,11 @@ static void put_summary(struct buf *out, struct treaty_at *at,
 			.verb = db_value(sealed, i, SEAL_VERB).data,
 			.schema = db_value(sealed, i, SEAL_SCHEMA).data,
 			.table = db_value(sealed, i, SEAL_TABLE).data,
-			.count = 1,
 		};
 
-		if (!decimal_read(db_value(sealed, i, SEAL_ROWS).data,
-				  UINT64_MAX, &line.rows))
-			continue;
-		if (bytes_equal(line.schema, BYTES("public")))
-			line.schema = BYTES("");
-		if (s.n_lines < SQL_SUMMARY_LINES)
-			s.lines[s.n_lines++] = line;
-		else
-			s.omitted++;
+		if (decimal_read(db_value(sealed, i, SEAL_ROWS).data,
+				 UINT64_MAX, &line.rows))
+			sql_summary_add_rows(&s, line);
 	}
 	branch_sql_put_lines(out, at, &s);
 }

@@ -15,7 +15,8 @@ int capture_release(struct db *db, const char *xid)
 {
 	const struct value param = { VALUE_TEXT, bytes_of(xid) };
 	const struct db_stmt stmt = {
-		.sql = BYTES("SELECT treaty_at.release($1)::pg_catalog.text"),
+		.sql = BYTES(
+			"SELECT treaty_at.release($1, true)::pg_catalog.text"),
 		.params = &param,
 		.n_params = 1,
 		.keep = true,

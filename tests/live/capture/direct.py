@@ -137,6 +137,8 @@ def test_mistakes_are_refused_and_leave_nothing(w):
     db, xid = served(w), w.begin()
     session, before = db.direct(), db.dump()
     session.fails(f"SELECT treaty_at.join('{xid}')", "25P01", "BEGIN")
+    session.fails(f"BEGIN; DELETE FROM t; SELECT treaty_at.join('{xid}')", "25001", "right after BEGIN")
+    session.sql("ROLLBACK")
     for wrong in "NULL", "''", "'null'", "'host:'":
         session.fails(f"SELECT treaty_at.join({wrong})", "22023", "not an xid")
     for seal, text, state, words in (
@@ -156,6 +158,25 @@ def test_mistakes_are_refused_and_leave_nothing(w):
         status, problem = post(w, xid, "branches", wrong)
         check(f"a wrong {member}", status == 400 and member in problem["detail"], problem)
     check_equal("the branches", w.tc.api("transactions/" + xid)["branches"], [])
+    db.stop()
+
+
+def test_no_write_escapes_while_commits_skip_the_lock_table(w):
+    db, xid = served(w), w.begin()
+    db.root.sql("SELECT lo_from_bytea(7, 'a'); CREATE TABLE side (n int); CREATE EXTENSION file_fdw; ALTER EXTENSION file_fdw ADD TABLE side")
+    off, on = (f"ALTER EVENT TRIGGER treaty_at_ddl {word}; " for word in ("DISABLE", "ENABLE ALWAYS"))
+    for before, text in (
+            ("", "INSERT INTO barrier VALUES ('')"), ("", "SELECT lo_put(7, 0, 'b')"), ("", "SELECT lo_unlink(7)"),
+            ("", "CREATE ROLE escaped"), ("", "INSERT INTO side VALUES (1)"), ("", "TRUNCATE side"),
+            ("CREATE TABLE barrier2 (LIKE barrier)", "INSERT INTO barrier2 VALUES ('')"),
+            (off + "CREATE TABLE unseen (n int); " + on, "INSERT INTO unseen VALUES (1)"), (off, "INSERT INTO log VALUES (1)")):
+        db.root.sql("SELECT treaty_at.list_uncovered()")
+        until("commits take the short way", lambda: db.admin().sql("SELECT treaty_at.may_have_escaped()") == "f")
+        db.root.sql(before)
+        session = db.admin()
+        session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); DELETE FROM t; {text}")
+        session.fails(f"SELECT treaty_at.seal('{xid}')", "0A000", "refused")
+        session.close()
     db.stop()
 
 

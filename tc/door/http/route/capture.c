@@ -27,7 +27,7 @@ static const struct field capture_members[] = {
 	FIELD(struct capture_body, changes, FIELD_LIST, false, CHANGES_MAX),
 };
 
-/* Either counts rows (.verb), or names one (.key). */
+/* Some rows, or with .key one. */
 struct capture_change {
 	struct bytes schema, table, verb, key;
 	uint64_t rows;
@@ -38,7 +38,7 @@ static const struct field change_members[] = {
 	FIELD(struct capture_change, table, FIELD_TEXT, true, TEXT_MAX),
 	FIELD(struct capture_change, verb, FIELD_TEXT, false, 20),
 	FIELD(struct capture_change, key, FIELD_LIST, false, KEY_COLUMNS_MAX),
-	FIELD(struct capture_change, rows, FIELD_NUMBER, false, INT64_MAX),
+	FIELD(struct capture_change, rows, FIELD_NUMBER, false, UINT32_MAX),
 };
 
 static bool consists_of(struct bytes text, const char *allowed)
@@ -75,23 +75,6 @@ static bool put_row_key(struct buf *out, struct bytes resource,
 	return true;
 }
 
-static void add_summary_line(struct sql_summary *s,
-			     const struct capture_change *c)
-{
-	const bool usual = bytes_equal(c->schema, BYTES("public"));
-
-	if (s->n_lines == SQL_SUMMARY_LINES)
-		s->omitted++;
-	else
-		s->lines[s->n_lines++] = (struct sql_summary_line){
-			.verb = c->verb,
-			.schema = usual ? BYTES("") : c->schema,
-			.table = c->table,
-			.rows = c->rows,
-			.count = 1,
-		};
-}
-
 /* Fills in the summary's lines, and the keys: the transaction's own, then the shared rows. */
 static bool read_changes(struct http_call *call, struct http_answer *answer,
 			 struct bytes list, struct sql_summary *summary,
@@ -118,7 +101,12 @@ static bool read_changes(struct http_call *call, struct http_answer *answer,
 				  ARRAY_LEN(change_members), &c))
 			return false;
 		if (c.verb.len > 0)
-			add_summary_line(summary, &c);
+			sql_summary_add_rows(
+				summary,
+				(struct sql_summary_line){ .verb = c.verb,
+							   .schema = c.schema,
+							   .table = c.table,
+							   .rows = c.rows });
 		if (c.key.len == 0)
 			continue;
 		buf_init(&key, &call->arena->as_mem);

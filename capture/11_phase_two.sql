@@ -15,14 +15,33 @@ BEGIN
   END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION treaty_at.release(me text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+-- The sweep would release sealed rows again after a crash, so with `lazily` their release is not
+-- flushed. The next writer's commit flushes it.
+CREATE OR REPLACE FUNCTION treaty_at.release(me text, lazily boolean DEFAULT false) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+DECLARE
+  ignored text;
+  sealed boolean;
+  is_special boolean;
 BEGIN
-  PERFORM treaty_at.begin_phase_two(me, true);
-  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = me),
-       claims AS (DELETE FROM treaty_at.claim WHERE xid = me),
-       marks AS (DELETE FROM treaty_at.bypassed WHERE xid = me)
-  DELETE FROM treaty_at.branch WHERE xid = me;
+  IF NOT treaty_at.may_run_phase_two() THEN
+    PERFORM treaty_at.require_phase_two();
+  END IF;
+  ignored := pg_advisory_xact_lock(7092, hashtext(me));
+  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = me RETURNING lock),
+       branches AS (DELETE FROM treaty_at.branch b WHERE xid = me RETURNING b.sealed)
+  SELECT true = ALL (TABLE branches),
+         EXISTS (SELECT FROM changes WHERE lock & 1 = 1 UNION ALL SELECT FROM treaty_at.bypassed WHERE xid = me
+                 UNION ALL SELECT FROM treaty_at.overruled WHERE xid = me)
+  INTO sealed, is_special;
+  IF is_special THEN
+    PERFORM treaty_at.begin_phase_two(me, true);
+    DELETE FROM treaty_at.claim WHERE xid = me;
+    DELETE FROM treaty_at.bypassed WHERE xid = me;
+  END IF;
+  IF lazily AND sealed THEN
+    ignored := set_config('synchronous_commit', 'off', true);
+  END IF;
 END $$;
 
 -- The net changes of a transaction, for people.

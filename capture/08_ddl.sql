@@ -46,6 +46,7 @@ BEGIN
   IF current_setting('treaty.xid', true) <> '' THEN
     PERFORM treaty_at.refuse_ddl(TG_TAG);
   END IF;
+  INSERT INTO treaty_at.uncovered DEFAULT VALUES;
 
   IF TG_TAG IN ('ALTER TYPE', 'ALTER DOMAIN') THEN
     -- An image has the text of its values, which such a command can invalidate.
@@ -90,6 +91,7 @@ BEGIN
   IF current_setting('treaty.xid', true) <> '' THEN
     PERFORM treaty_at.refuse_ddl(TG_TAG);
   END IF;
+  INSERT INTO treaty_at.uncovered DEFAULT VALUES;
   PERFORM treaty_at.guard_table(objid) FROM pg_event_trigger_dropped_objects() WHERE object_type = 'table';
   PERFORM treaty_at.set_internal(true), treaty_at.drop_unused_functions(), treaty_at.set_internal(false);
   -- That also puts back a trigger of capture that was dropped. The table of a dropped index is

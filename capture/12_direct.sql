@@ -9,7 +9,7 @@ DECLARE
   latest treaty_at.server := ROW(true, pg_postmaster_start_time(), (SELECT oid FROM pg_database WHERE datname = current_database()),
     current_database(), new_resource, new_label, nullif(new_refusal, ''), array_to_string(fields[1:4], '.'), fields[6] <> '0');
 BEGIN
-  PERFORM treaty_at.require_phase_two();
+  PERFORM treaty_at.require_phase_two(), treaty_at.list_uncovered();
   -- Agents may reach the server by different addresses, and any of those will do.
   IF NOT EXISTS (SELECT FROM treaty_at.server s WHERE (s.started, s.database, s.name, s.resource, s.refusal) IS NOT DISTINCT FROM
                    (latest.started, latest.database, latest.name, latest.resource, latest.refusal)) THEN
@@ -45,10 +45,6 @@ BEGIN
     'database', s.label, 'user', session_user, 'application', current_setting('application_name'), 'changes', changes));
 END $$;
 
-CREATE OR REPLACE FUNCTION treaty_at.has_written() RETURNS boolean LANGUAGE sql AS $$
-  SELECT coalesce(pg_catalog.current_setting('treaty.branch', true) OPERATOR(pg_catalog.<>) '', false)
-$$;
-
 CREATE OR REPLACE FUNCTION treaty_at.rows_max() RETURNS bigint LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.rows_max', true), '')::bigint, 100000)
 $$;
@@ -75,6 +71,10 @@ BEGIN
   IF xid IS NULL OR NOT (xid = '' AND seal OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
     RAISE '% is not an xid; expected host:port:number', quote_nullable(left(xid, 140)) USING ERRCODE = 'invalid_parameter_value';
   END IF;
+  IF NOT seal AND current_setting('treaty.xid', true) IS DISTINCT FROM xid AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
+    RAISE 'refused: the local transaction has written or locked rows before it joins %, and that could not be undone; join right after BEGIN',
+      xid USING ERRCODE = 'active_sql_transaction';
+  END IF;
   PERFORM treaty_at.enter(xid);
   -- The server reads a cursor WITH HOLD at the COMMIT, after all deferred triggers. SET CONSTRAINTS
   -- could fire a trigger of ours earlier. The session keeps the cursor until its next join.
@@ -93,7 +93,7 @@ BEGIN
 END $$;
 
 -- The values of a key's row literal.
-CREATE OR REPLACE FUNCTION treaty_at.key_values(key text) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.key_values(key text) RETURNS text[] LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 BEGIN
   IF strpos(key, '"') = 0 THEN
     RETURN string_to_array(substr(key, 2, length(key) - 2), ',');
@@ -109,9 +109,8 @@ DECLARE
   change record;
 BEGIN
   FOR change IN SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), 100, true) LOOP
-    changes := changes || CASE WHEN change.key IS NULL
-      THEN json_build_object('schema', change.schema_name, 'table', change.table_name, 'verb', change.verb, 'rows', change.row_count)
-      ELSE json_build_object('schema', change.schema_name, 'table', change.table_name, 'key', treaty_at.key_values(change.key)) END;
+    changes := changes || json_build_object('schema', change.schema_name, 'table', change.table_name, 'verb', change.verb,
+                                            'rows', change.row_count, 'key', treaty_at.key_values(change.key));
   END LOOP;
   EXECUTE 'CLOSE treaty_at_commit';
   RETURN CASE WHEN cardinality(changes) > 0 THEN treaty_at.registration(to_json(changes)) END;

@@ -58,6 +58,7 @@ DECLARE
   holds bigint[] := '{}';
   late bigint[];
   need bigint;
+  recorded boolean;
 BEGIN
   IF me = '' AND current_setting('treaty.strict', true) NOT IN ('', 'off') THEN
     PERFORM treaty_at.require_context(TG_RELID);
@@ -75,7 +76,7 @@ BEGIN
   IF me = '' THEN
     RETURN NULL;
   END IF;
-%s  PERFORM treaty_at.record(me, TG_RELID, TG_OP, CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END,
+%s  recorded := treaty_at.record(me, TG_RELID, TG_OP, CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END,
     CASE WHEN TG_OP <> 'DELETE' THEN %s END, holds,
     %s, %s, ROW(%s), ROW(%s));
   RETURN NULL;

@@ -1,0 +1,89 @@
+-- Finds the writes of a local transaction that have no images.
+
+-- Refuses a local transaction that may have written something without images. A writer keeps its
+-- table lock until it ends, so no trigger can have been off in the meantime.
+CREATE OR REPLACE FUNCTION treaty_at.check_locked_tables() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  missed record;
+BEGIN
+  -- Only a write to a foreign table needs no transaction id.
+  IF pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS (SELECT FROM pg_foreign_table) THEN
+    RETURN;
+  END IF;
+  IF NOT treaty_at.watches_ddl() THEN
+    RAISE 'refused: the event triggers of capture are missing or disabled; run "treaty at install" again'
+      USING ERRCODE = 'feature_not_supported';
+  END IF;
+  FOR missed IN
+    SELECT c.oid::regclass AS rel, c.relkind, c.relisshared
+    FROM pg_lock_status() l,
+         LATERAL (SELECT * FROM pg_class
+                  WHERE oid = CASE WHEN l.classid = 'pg_largeobject'::regclass AND l.locktype = 'object'
+                                   THEN l.classid ELSE l.relation END OFFSET 0) c
+    WHERE l.pid = pg_backend_pid() AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
+      AND c.relkind IN ('r', 'f') AND c.relpersistence <> 't' AND c.relnamespace <> 'treaty_at'::regnamespace
+      AND (c.relnamespace <> 'pg_catalog'::regnamespace OR c.relisshared OR c.relname = 'pg_largeobject')
+      AND c.oid <> 'pg_shdepend'::regclass AND NOT treaty_at.is_captured(c.oid)
+  LOOP
+    CONTINUE WHEN treaty_at.treatment(missed.rel) = 'excluded';
+    RAISE 'refused: %', CASE
+      WHEN missed.rel = 'pg_largeobject'::regclass THEN
+        'a change to a large object cannot be undone; make it outside the global transaction, or use bytea'
+      WHEN missed.relisshared THEN
+        'a change to a role or database cannot be undone; make it outside the global transaction'
+      WHEN missed.relkind = 'f' THEN
+        format('a write to the foreign table %s cannot be undone; write to its own database in the global transaction', missed.rel)
+      WHEN treaty_at.treatment(missed.rel) IN ('internal', 'undo log') THEN
+        format('%s is one of Treaty''s own tables; work behind a barrier must not join a global transaction', missed.rel)
+      ELSE
+        format('capture does not cover the table %s, so its write cannot be undone; "treaty at check" says why', missed.rel)
+      END USING ERRCODE = 'feature_not_supported';
+  END LOOP;
+END $$;
+
+-- Lists the relations for may_have_escaped(), unless the list is good for some time yet. One
+-- snapshot decides both the list and which DDL it accounts for. DDL is noticed only while the
+-- event triggers stay as they are, which their xmin tells.
+CREATE OR REPLACE FUNCTION treaty_at.list_uncovered() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF (SELECT count(*) = 1 AND bool_and(listed > now() - interval '4s' AND watchers = ARRAY(SELECT xmin FROM pg_event_trigger)) FROM treaty_at.uncovered)
+     OR NOT pg_try_advisory_xact_lock(7093, 0) THEN
+    RETURN;
+  END IF;
+  WITH outdated AS (DELETE FROM treaty_at.uncovered)
+  INSERT INTO treaty_at.uncovered
+  -- A foreign table has no counters. TRUNCATE shows in pg_class.
+  SELECT CASE WHEN treaty_at.watches_ddl() AND NOT bool_or(c.relkind = 'f') THEN array_agg(c.oid) END, ARRAY(SELECT xmin FROM pg_event_trigger), now()
+  FROM pg_class c
+  WHERE c.relkind IN ('r', 'f') AND c.relpersistence <> 't' AND c.relnamespace <> 'treaty_at'::regnamespace
+    AND (c.relnamespace <> 'pg_catalog'::regnamespace OR c.relisshared OR c.relname IN ('pg_class', 'pg_largeobject', 'pg_largeobject_metadata'))
+    AND c.oid <> 'pg_shdepend'::regclass
+    AND CASE WHEN treaty_at.is_captured(c.oid) THEN false ELSE treaty_at.treatment(c.oid) IS DISTINCT FROM 'excluded' END;
+END $$;
+
+-- False if check_locked_tables() would find nothing. That function copies the server's whole lock
+-- table, so most commits ask the session's own row counters instead.
+CREATE OR REPLACE FUNCTION treaty_at.may_have_escaped() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  list record;
+  relations oid[];
+  rel oid;
+BEGIN
+  FOR list IN SELECT u.relations, u.listed > statement_timestamp() - interval '1min'
+                     AND u.watchers = ARRAY(SELECT xmin FROM pg_event_trigger) AS valid FROM treaty_at.uncovered u LOOP
+    IF list.valid IS NOT TRUE THEN
+      RETURN true;
+    END IF;
+    relations := list.relations;
+  END LOOP;
+  IF relations IS NULL OR current_setting('track_counts') = 'off' OR current_setting('event_triggers', true) = 'off' THEN
+    RETURN true;
+  END IF;
+  FOREACH rel IN ARRAY relations LOOP
+    IF pg_stat_get_xact_tuples_inserted(rel) + pg_stat_get_xact_tuples_updated(rel) + pg_stat_get_xact_tuples_deleted(rel) > 0 THEN
+      RETURN true;
+    END IF;
+  END LOOP;
+  RETURN false;
+END $$;

@@ -108,6 +108,7 @@ live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
             ${CMAKE_C_FLAGS})
 live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
 live_page(http_docs docs/reference/http-api.md 70)
+live_page(direct_docs docs/guides/direct.md 13)
 
 # The barrier for Redis, and its two pages.
 live_script(barrier_redis ${source})

@@ -4,8 +4,11 @@
 usage: direct.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 import json
+from types import SimpleNamespace
+from urllib.parse import urlsplit
 
-from capture_world import Agent, Session, check, check_equal, main, until
+from capture_world import Agent, Session, check, check_equal, main, output, until
+from proxy_world import with_port
 
 SCHEMA = """CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 5), 0;
 CREATE TABLE named (a text, b text, PRIMARY KEY (a, b)); CREATE TABLE log (n int);
@@ -241,6 +244,34 @@ def test_a_strict_role_writes_only_with_a_context(w):
     write(w, session, xid, "DELETE FROM log")
     w.finish(xid, "rollback")
     check_equal("the rows", session.sql("SELECT n FROM log ORDER BY n"), "1\n2\n4")
+    db.stop()
+
+
+def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w):
+    def servers(*words):
+        return output(w.source + "/scripts/servers", words[0], w.folder + "/servers", *words[1:])
+
+    db, undone, kept = served(w), w.begin(), w.begin()
+    w.root.sql("ALTER SYSTEM SET wal_writer_delay = '10s'")  # so that the crash loses the release
+    w.root.sql("SELECT pg_reload_conf()")
+    write(w, db.direct(), undone, "UPDATE t SET n = 1 WHERE id = 1")
+    write_sealed(w, db.direct(), kept, "UPDATE t SET n = 2 WHERE id = 2")
+    w.finish(kept, "commit")
+    servers("kill", "postgresql")
+    servers("start", "postgresql")
+    db.root = db.admin()
+    write_sealed(w, db.direct(), undone, "UPDATE t SET n = 3 WHERE id = 3")
+    w.finish(undone, "rollback")
+    until("the sweep repeats the release", lambda: db.undecided() == 0)
+    check_equal("the rows", db.root.sql("SELECT id, n FROM t WHERE n > 0"), "2|2")
+
+    copy = SimpleNamespace(dsn=with_port(db.dsn, urlsplit(servers("replica").split()[1]).port))
+    servers("promote")
+    join = f"BEGIN; SELECT treaty_at.join('{w.begin()}')"
+    Session(copy.dsn).fails(join, "55000", "treaty agent")
+    agent = Agent(w, copy)
+    Session(copy.dsn).fails(join, "42501", "same resource id")
+    agent.stop()
     db.stop()
 
 

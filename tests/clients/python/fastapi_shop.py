@@ -9,7 +9,7 @@ from pydantic import BaseModel
 from sqlalchemy import update
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from steps import ENV, engine
+from steps import ENV, connect_args, engine
 
 import treaty
 import treaty.httpx
@@ -18,7 +18,7 @@ import treaty.sqlalchemy
 URL = "http://127.0.0.1:" + ENV["PORT"]
 wallets = treaty.sqlalchemy.install(engine("POSTGRESQL_PROXY_URL", "psycopg"))
 orders = async_sessionmaker(treaty.sqlalchemy.install(create_async_engine(
-    ENV["POSTGRESQL_PROXY_URL"].replace(":", "+asyncpg:", 1))))
+    ENV["POSTGRESQL_PROXY_URL"].replace(":", "+asyncpg:", 1), connect_args=connect_args("asyncpg"))))
 once = treaty.Once(treaty.sqlalchemy.Barrier(wallets))
 http = treaty.httpx.install(httpx.AsyncClient(trust_env=False, timeout=60,
                                               headers={"Connection": "close"}), [URL])

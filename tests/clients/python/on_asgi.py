@@ -1,5 +1,6 @@
 """The test service on FastAPI, with the asyncio forms of psycopg, SQLAlchemy and httpx."""
 import asyncio
+import contextvars
 from contextlib import suppress
 
 import fastapi_shop
@@ -12,7 +13,7 @@ import uvicorn
 from fastapi import FastAPI
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
-from steps import ENV, LONG, PEERS, effect_sql, seconds
+from steps import ENV, LONG, PEERS, connect_args, effect_sql, seconds
 
 import treaty.asgi
 import treaty.httpx
@@ -21,7 +22,7 @@ import treaty.sqlalchemy
 
 
 def engine(variable, driver, **options):
-    return create_async_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
+    return create_async_engine(ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options)
 
 
 def psycopg_hook(pool):
@@ -98,6 +99,8 @@ class Service(steps.Service):
                         await self.steps(client, step["steps"], results)
                 case "task":
                     self.tasks.append(asyncio.create_task(self.steps(client, [step | {"do": "catch"}], results)))
+                case "unbound":
+                    await asyncio.create_task(self.steps(client, step["steps"], results), context=contextvars.Context())
                 case "sleep":
                     await asyncio.sleep(seconds(step, "wait_ms"))
                 case "call":
@@ -164,10 +167,11 @@ def application(service):
 async def main():
     async with (AsyncConnectionPool(ENV["POSTGRESQL_URL"], open=False) as direct,
                 AsyncConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=False,
-                                    connection_class=treaty.psycopg.AsyncConnection) as proxied):
+                                    connection_class=treaty.psycopg.AsyncConnection, kwargs=connect_args("psycopg")) as proxied):
         service = Service(
             {"psycopg": psycopg_hook(proxied),
-             "sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg"),
+             # In autocommit, asyncpg needs a pooler that has prepared statements.
+             **({} if steps.POOLED else {"sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg")}),
              **({"sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
                  "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")} if LONG else {})},
             {"postgresql": treaty.psycopg.AsyncBarrier(direct),

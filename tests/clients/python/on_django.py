@@ -52,11 +52,14 @@ def execute(db, sql):
 
 
 def run_sql(alias, statements, local):
-    with nullcontext() if local == "auto" else transaction.atomic(alias):
-        for statement in statements:
-            execute(connections[alias], statement)
-        if local == "rollback":
-            transaction.set_rollback(True, alias)
+    try:
+        with nullcontext() if local == "auto" else transaction.atomic(alias):
+            for statement in statements:
+                execute(connections[alias], statement)
+            if local == "rollback":
+                transaction.set_rollback(True, alias)
+    finally:
+        connections[alias].close_if_unusable_or_obsolete()  # as at the end of a request, which a thread has not
 
 
 def django_hook(db):

@@ -5,7 +5,7 @@ from functools import partial
 
 import httpx
 from psycopg_pool import ConnectionPool
-from steps import ENV, PEERS, Service, engine, sqlalchemy_hook, wsgi_server
+from steps import ENV, PEERS, Service, connect_args, engine, sqlalchemy_hook, wsgi_server
 
 import treaty.httpx
 import treaty.psycopg
@@ -16,7 +16,7 @@ import treaty.wsgi
 
 def psycopg_hook():
     pool = ConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=True,
-                          connection_class=treaty.psycopg.Connection,
+                          connection_class=treaty.psycopg.Connection, kwargs=connect_args("psycopg"),
                           check=ConnectionPool.check_connection)
 
     def run(statements, local):

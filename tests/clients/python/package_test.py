@@ -145,9 +145,9 @@ class Hooks(Case):
                 db.execute("SELECT 1")
         self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Committed", 1))
 
-    def test_an_address_that_misses_the_proxy_fails(self):
+    def test_an_address_with_neither_capture_nor_a_proxy_fails(self):
         with (treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db,
-              self.assertRaisesRegex(psycopg.Error, "treaty_xid_once")):
+              self.assertRaisesRegex(psycopg.Error, "neither capture nor a proxy")):
             db.execute(INSERT, [self.prefix])
 
 

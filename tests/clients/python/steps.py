@@ -1,10 +1,13 @@
 """What the test services share, and the steps for the synchronous ones."""
+import contextvars
 import os
 import socketserver
 import threading
 import time
 import urllib.request
+import uuid
 from contextlib import suppress
+from typing import Any
 from urllib.parse import urlsplit
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
@@ -16,6 +19,7 @@ import treaty.sqlalchemy
 
 ENV = os.environ
 LONG = bool(ENV.get("LONG"))
+POOLED = bool(ENV.get("POOLER"))
 PEERS = ENV["PEERS"].split(",")
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 OPS = ("try", "confirm", "cancel", "action", "compensate")
@@ -78,7 +82,7 @@ class Service:
         self.hooks, self.barriers, self.callers, self.execute = hooks, barriers, callers, execute
         self.info = {"hooks": {name: db for name, (db, _) in hooks.items()},
                      "barriers": [name for name in barriers if "-" not in name],
-                     "variants": [name for name in barriers if "-" in name], "callers": list(callers)}
+                     "variants": [name for name in barriers if "-" in name], "callers": list(callers), "unbound": True}
         self.tasks = []
         self.endpoints = {}
         for db, barrier in barriers.items():
@@ -131,6 +135,8 @@ class Service:
                     task = threading.Thread(target=treaty.bind(self.steps), args=(client, [step | {"do": "catch"}], results))
                     task.start()
                     self.tasks.append(task)
+                case "unbound":
+                    contextvars.Context().run(self.steps, client, step["steps"], results)
                 case "sleep":
                     time.sleep(seconds(step, "wait_ms"))
                 case "call":
@@ -165,8 +171,17 @@ class Service:
                         self.steps(client, step["steps"], results)
 
 
+def connect_args(driver: str, pooled: bool = POOLED) -> dict[str, Any]:
+    """What a driver needs behind a PgBouncer that has no prepared statements."""
+    options: dict[str, dict[str, Any]] = {
+        "psycopg": {"prepare_threshold": None},
+        "asyncpg": {"statement_cache_size": 0, "prepared_statement_cache_size": 0,
+                    "prepared_statement_name_func": lambda: uuid.uuid4().hex}}
+    return options.get(driver, {}) if pooled else {}
+
+
 def engine(variable, driver, **options):
-    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
+    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options)
 
 
 def sqlalchemy_hook(db, driver):

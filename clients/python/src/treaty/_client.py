@@ -2,6 +2,7 @@
 import inspect
 import logging
 import math
+import os
 import ssl
 import time
 import uuid
@@ -280,7 +281,7 @@ class AsyncClient:
             return
         xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
         outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
-        binding = blocks[xid] = Binding(xid, outcome=outcome)
+        binding = blocks[xid] = Binding(xid, outcome=outcome, pid=os.getpid(), coordinator=self._coordinator)
         if in_dependency():
             _hold_response(outer, binding, outcome)
         committing = False
@@ -309,6 +310,7 @@ class AsyncClient:
         binding.check_open("a nested block")
         end = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
         binding.joined_block = binding.joined_block or end
+        binding.coordinator = binding.coordinator or self._coordinator
         try:
             with enter(binding):
                 yield

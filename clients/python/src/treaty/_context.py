@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
+from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid
 from ._generator import is_on_stack, thread_or_task, yielding_frame
@@ -80,6 +81,8 @@ class Binding:
     unbound: bool = False  # no block, middleware or outside() has bound this code
     forked: bool = False  # inherited through fork(), so a statement under it gets a warning
     outcome: Outcome | None = None
+    pid: int | None = None  # of the process whose block began the transaction
+    coordinator: Coordinator | None = None  # of the enclosing block's client
     joined_block: Outcome | None = None  # the end of the outermost block that only joined
     failed: bool = False  # a part of the transaction failed, so the block must not commit
     hung: bool = False

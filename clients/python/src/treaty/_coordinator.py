@@ -93,7 +93,7 @@ class Coordinator:
             headers["Idempotency-Key"] = key
         return self._connections.request(url, payload, headers, timeout)
 
-    async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | None,
+    async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | bytes | None,
                       *, xid: str | None = None, key: str | None = None,
                       harmless: bool = False) -> dict[str, Any]:
         """Repeats the request until a coordinator answers it or the retry time is over.
@@ -101,8 +101,8 @@ class Coordinator:
         `action` is the subject of error messages. A request is `harmless` if it
         does not matter whether it was applied; it then never raises Unknown.
         """
-        members = {k: v for k, v in (body or {}).items() if v is not None}
-        payload = None if body is None else encode(members)
+        members = {} if isinstance(body, bytes) else {k: v for k, v in (body or {}).items() if v is not None}
+        payload = body if body is None or isinstance(body, bytes) else encode(members)
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0)
                                       + members.get("lock_wait_ms", 0)) / 1000
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)

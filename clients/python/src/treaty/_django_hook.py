@@ -1,24 +1,31 @@
 """Django's hook: the xid of each statement, the end of local transactions, and on_commit()."""
 import sys
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing, nullcontext
 from functools import cache, partial, wraps
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.db import DatabaseError, connections, transaction
-from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ._context import Binding, Block, current_binding, use
+from ._direct import BlockingSession, Session, iterate, target_of
+from ._errors import sqlstate
+from ._io import run
+from ._links import blocking_link
 from ._statements import (
+    FETCH_METHODS,
+    LOST_WRITES,
     UNTRACKED_METHODS,
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
     may_write,
     set_xid_sql,
+    text_of,
 )
 
 
@@ -26,15 +33,18 @@ class _Local(LocalTransaction):
     """Also recognizes an atomic() that rolls back for a caught error, and raises nothing."""
 
     def __init__(self, binding: Binding, connection: Any) -> None:
-        connection.treaty_local = self
+        connection.treaty_local, self._session = self, _session(connection)
         super().__init__(binding, lambda: connection.treaty_local is self)
         self.savepoints: list[str] = []  # of the atomic() blocks around the last write
+        self.write_count = 0  # the session's, at the last write
         self.error_in_atomic = False
         self.handling: BaseException | None = None  # by the code around the failed statement
 
     def before_rollback(self, loses_writes: bool) -> None:
         if loses_writes and self.error_in_atomic and sys.exception() is self.handling:
             self.report_lost_writes()
+            if self._session:
+                self._session.core.fail(LOST_WRITES)
         self.error_in_atomic = self.aborted = False
 
 
@@ -42,14 +52,64 @@ def _local(connection: Any) -> _Local | None:
     return getattr(connection, "treaty_local", None)
 
 
+def _session(connection: Any) -> BlockingSession | None:
+    return getattr(connection, "treaty_session", None)
+
+
+def _direct(connection: Any, sql: str) -> BlockingSession | None:
+    """The session, if the connection leads to PostgreSQL without a proxy."""
+    session = _session(connection)
+    with connection.wrap_database_errors:
+        try:
+            return session if session and session.detect(sql) else None
+        except connection.Database.Error as error:
+            # The test runner creates its database from the database "postgres", which needs no capture.
+            if connection.alias != NO_DB_ALIAS or sqlstate(error) != "42704" or current_binding().xid:
+                raise
+            return session
+
+
+def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[], Any]) -> Any:
+    """The session tracks the local transaction. This adds what only atomic() knows."""
+    def note_writes() -> _Local | None:
+        local, count = _local(connection), session.core.write_count
+        if count and connection.in_atomic_block and count != (local and local.write_count):
+            local = local or _Local(current_binding(), connection)
+            local.wrote, local.savepoints, local.write_count = True, list(connection.savepoint_ids), count
+        return local
+
+    local, handling = note_writes(), sys.exception()  # a copy() writes after its call has returned
+    try:
+        with connection.wrap_database_errors:
+            result = statement()
+    except DatabaseError:
+        if local:
+            local.error_in_atomic, local.handling = connection.in_atomic_block, handling
+        raise
+    note_writes()
+    return result
+
+
 def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
              context: dict[str, Any]) -> Any:
+    connection = context["connection"]
+    text = text_of(sql, connection.connection) if _session(connection) else ""
+    if session := _direct(connection, text):
+        connection.validate_no_broken_transaction()
+        repeatable = (not many or isinstance(params, Sequence)) and not getattr(context["cursor"].cursor, "name", None)
+        return _run_direct(connection, session, partial(
+            session.execute, text, partial(execute, sql, params, many, context), repeatable))
+    return _execute_proxied(execute, sql, params, many, context)
+
+
+def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
+                     context: dict[str, Any]) -> Any:
     connection = context["connection"]
     if ends_transaction(sql):
         return execute(sql, params, many, context)
     if many and connection.autocommit:  # the first row would use the xid up
         with transaction.atomic(connection.alias):
-            return _execute(execute, sql, params, many, context)
+            return _execute_proxied(execute, sql, params, many, context)
     connection.validate_no_broken_transaction()
     binding, local, handling = current_binding(), _local(connection), sys.exception()
     writes = binding.xid and may_write(sql)
@@ -61,6 +121,8 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
                 cursor.execute(set_xid_sql())
             result = execute(sql, params, many, context)
         except DatabaseError as error:
+            if "treaty_xid_once" in str(error) and (session := _session(connection)):
+                session.core.note_proxy_error(error)
             if local:
                 local.aborted |= aborts_transaction(connection.vendor, error)
                 local.error_in_atomic, local.handling = connection.in_atomic_block, handling
@@ -72,31 +134,53 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
         return result
 
 
+def call_method(connection: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    """The hook for the cursor methods that bypass Django's execute wrappers."""
+    send = partial(method, *args, **kwargs)
+    query = args[0] if args else kwargs.get("query", "COPY" if name in UNTRACKED_METHODS else "")
+    text = text_of(query, connection.connection) if _session(connection) and name not in FETCH_METHODS else ""
+    if session := _direct(connection, text):
+        if name in FETCH_METHODS:
+            return _run_direct(connection, session, partial(session.fetch, send))
+        connection.validate_no_broken_transaction()
+        return _run_direct(connection, session, partial(session.call, name, text, send, name == "callproc"))
+    if name in FETCH_METHODS:
+        return send()
+    # On PostgreSQL, callproc() is a SELECT.
+    sql = query if name == "stream" else "" if connection.vendor == "postgresql" else "CALL"
+    return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
+
+
 @cache
-def _hooked_cursor(base: type) -> type:
-    """Adds the hook to the cursor methods that bypass Django's execute wrappers."""
+def _hooked_cursor(base: Any, is_server_side: bool) -> type:
     def hooked(name: str) -> property:
         def get(cursor: Any) -> Callable[..., Any]:
-            method = (partial(getattr(base, name), cursor) if hasattr(base, name)
-                      else getattr(cursor.cursor, name))
-
-            def call(*args: Any, **kwargs: Any) -> Any:
-                # On PostgreSQL, callproc() is a SELECT.
-                sql = (args[0] if name == "stream" and args
-                       else "" if cursor.db.vendor == "postgresql" else "CALL")
-                return _execute(lambda *_: method(*args, **kwargs), sql, None, False,
-                                {"connection": cursor.db})
-            return call
+            method = partial(getattr(base, name), cursor) if hasattr(base, name) else base.__getattr__(cursor, name)
+            return lambda *args, **kwargs: call_method(cursor.db, name, method, *args, **kwargs)
         return property(get)
-    return type(base.__name__, (base,),
-                {name: hooked(name) for name in ("callproc", "stream", *UNTRACKED_METHODS)})
+
+    members: dict[str, Any] = {name: hooked(name) for name in (
+        "callproc", "stream", *UNTRACKED_METHODS, *(FETCH_METHODS if is_server_side else ()))}
+    return type(base.__name__, (base,), members | ({"__iter__": iterate} if is_server_side else {}))
 
 
 def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -> Any:
     wrapper = prepare(connection, cursor)
     if _execute in connection.execute_wrappers:
-        wrapper.__class__ = _hooked_cursor(wrapper.__class__)
+        wrapper.__class__ = _hooked_cursor(wrapper.__class__, bool(_session(connection) and getattr(cursor, "name", None)))
     return wrapper
+
+
+def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> None:
+    if not (session := _session(connection)) or not session.core.is_involved:
+        return end(connection)
+    try:
+        with connection.wrap_database_errors:
+            session.end(verb, partial(end, connection))
+    except BaseException:
+        if not session.core.is_involved:  # it is rolled back, but atomic() cleans up only after a DatabaseError
+            connection.run_on_commit, connection.treaty_local = [], None
+        raise
 
 
 def _commit(commit: Callable[..., None], connection: Any) -> None:
@@ -118,7 +202,12 @@ def _close(close: Callable[..., None], connection: Any) -> None:
     if (local := _local(connection)) and local.wrote and not sys.exception():
         local.binding.watch(local, lambda: True, "a connection was closed before its COMMIT")
     connection.treaty_local = None
-    close(connection)
+    try:
+        close(connection)
+    finally:
+        if (session := _session(connection)) and (connection.connection is None or connection.closed_in_transaction):
+            connection.treaty_session = None  # a pool may have given the connection to another thread
+            run(session.core.abandon())
 
 
 def _savepoint_rollback(rollback: Callable[..., None], connection: Any, sid: str) -> None:
@@ -152,12 +241,17 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
     return on_commit(connection, after_local_commit, robust)
 
 
-def _hook(connection: BaseDatabaseWrapper, **signal: Any) -> None:
-    if (connection.vendor in ("postgresql", "mysql")
-            and connection.settings_dict.get("TREATY", True)
-            and _execute not in connection.execute_wrappers):
+def _hook(connection: Any, **signal: Any) -> None:
+    if connection.vendor not in ("postgresql", "mysql") or not connection.settings_dict.get("TREATY", True):
+        return
+    if _execute not in connection.execute_wrappers:
         # Not at the end, from where an enclosing execute_wrapper() block would pop it.
         connection.execute_wrappers.insert(0, _execute)
+    if connection.vendor == "postgresql" and connection.connection and (link := blocking_link(connection.connection)):
+        connection.treaty_session = BlockingSession(Session(link, target_of(link), is_short_lived=True))
+
+
+_commit_in_session, _rollback_in_session = partial(_end_in_session, "commit"), partial(_end_in_session, "rollback")
 
 
 @cache
@@ -175,6 +269,8 @@ def install() -> None:
     _wrap("_prepare_cursor", _prepare_cursor)
     _wrap("commit", _commit)
     _wrap("rollback", _rollback)
+    _wrap("_commit", _commit_in_session)
+    _wrap("_rollback", _rollback_in_session)
     _wrap("close", _close)
     _wrap("savepoint_rollback", _savepoint_rollback)
     _wrap("set_rollback", _set_rollback)

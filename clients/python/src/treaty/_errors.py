@@ -68,6 +68,18 @@ def _sqlstate(error: BaseException) -> object:
     return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
 
 
+def sqlstate(error: BaseException) -> object:
+    """Of the error or its nearest cause that has one."""
+    return next(filter(None, map(_sqlstate, _causes(error))), None)
+
+
+def can_repeat(error: BaseException) -> bool:
+    """True if capture says that the conflict may be over after a rollback."""
+    return any(_sqlstate(cause) == "40001" and "Repeating the local transaction can succeed." in (
+        getattr(cause, "hint", None), getattr(getattr(cause, "diag", None), "message_hint", None))
+        for cause in _causes(error))
+
+
 def is_conflict(error: BaseException) -> bool:
     """True if the error or its cause is a lock conflict, of Treaty or of a database."""
     return any(

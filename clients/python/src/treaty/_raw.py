@@ -2,29 +2,81 @@
 import asyncio
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext, suppress
-from functools import partial
-from typing import Any
+from functools import partial, partialmethod
+from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
-from ._context import current_binding
+from ._context import current_binding, current_xid
+from ._direct import BlockingSession, Session, Target, iterate
 from ._errors import Error
+from ._io import AsyncIO, run
+from ._links import AsyncpgLink, Link, PsycopgLink, blocking_link
 from ._statements import (
+    FETCH_METHODS,
     UNTRACKED_METHODS,
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
     may_write,
     set_xid_sql,
+    text_of,
 )
+
+T = TypeVar("T")
 
 _KEY = "treaty.raw"  # in the pool entry's record_info
 _LOCK_KEY = "treaty.lock"  # there too, but it outlives the checkout
 _SETS_XID = re.compile(r"\s*SET\s+(?:SESSION\s+)?treaty_xid", re.IGNORECASE)
 _ENDS = re.compile(r"\s*(?:(COMMIT)|ROLLBACK)\b(?!.*\bTO\b)", re.IGNORECASE)
+_targets: WeakKeyDictionary[Dialect, Target] = WeakKeyDictionary()  # each engine has a dialect object of its own
+
+
+class _GreenletIO(AsyncIO):
+    """Waits as SQLAlchemy's asyncio adapters do: it leaves the greenlet, and the event loop runs on."""
+
+    def __init__(self, dbapi: Any) -> None:
+        self._dbapi = dbapi
+
+    def _await(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        result: T = self._dbapi.run_async(lambda _: coroutine)
+        return result
+
+    async def call(self, function: Callable[[], T]) -> T:
+        return self._await(super().call(function))
+
+    async def sleep(self, seconds: float) -> None:
+        self._await(super().sleep(seconds))
+
+    async def shield(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        if in_greenlet():
+            await coroutine
+        else:  # the garbage collector returns a connection
+            coroutine.close()
+
+
+def _link(dialect: Dialect, dbapi: Any) -> Link | None:
+    if not dialect.is_async:
+        return blocking_link(dbapi)
+    link: Link
+    if dialect.driver == "asyncpg":
+        link = AsyncpgLink(dbapi)
+    elif dialect.driver == "psycopg":
+        async def locked(generator: Any, raw: Any) -> Any:
+            async with raw.lock:
+                return await raw.wait(generator)
+
+        async def wait(generator: Any) -> Any:
+            return dbapi.run_async(partial(locked, generator))
+        link = PsycopgLink(dbapi.driver_connection, wait)
+    else:
+        return None
+    link.io = _GreenletIO(dbapi)
+    return link
 
 
 class ConnectionLock:
@@ -36,6 +88,31 @@ class ConnectionLock:
         self._lock = asyncio.Lock()
         self._owner: object = None
         self.epoch = 0  # counts commits, rollbacks and returns to the pool
+        link = _link(dialect, dbapi) if dialect.name == "postgresql" else None
+        self.session = link and BlockingSession(Session(link, _targets.setdefault(dialect, Target())))
+
+    def direct(self, sql: str) -> BlockingSession | None:
+        """The session, if the connection leads to PostgreSQL without a proxy."""
+        if self.session and self.session.core.is_direct is None:
+            with self.statement():
+                self.session.detect(sql)
+        return self.session if self.session and self.session.core.is_direct else None
+
+    def set_xid(self, dialect: Dialect) -> None:
+        try:
+            run_unprepared(dialect, self.dbapi, set_xid_sql())
+        except Exception as error:
+            if self.session:
+                self.session.core.note_proxy_error(error)
+            raise
+
+    def fetch(self, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+        """Reads from a server-side cursor."""
+        send = partial(method, *args, **kwargs)
+        if not self.session or not self.session.core.is_direct:
+            return send()
+        with self.statement():
+            return self.session.fetch(send)
 
     @contextmanager
     def held(self) -> Iterator[None]:
@@ -110,24 +187,43 @@ class _Checkout:
             return cursor  # the engine's events cover it
         # A subclass passes the type checks of the driver's helpers, which a wrapper would fail.
         base = type(cursor)
-        hooked = type(base.__name__, (base,), {"__slots__": ()} | {
-            name: self._hooked(name, getattr(base, name))
-            for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
-            if hasattr(base, name)})
+        members: dict[str, Any] = {name: self._hooked(name, getattr(base, name))
+                                   for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
+                                   if hasattr(base, name)}
+        if self.lock.session:
+            if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
+                members |= {name: partialmethod(lambda cursor, method, *args, **kwargs: self.lock.fetch(
+                    method, cursor, *args, **kwargs), getattr(base, name)) for name in FETCH_METHODS if hasattr(base, name)}
+                members |= {"__iter__": iterate, "__next__": lambda cursor: next(iter(cursor.fetchone, None))}
+            if self._dialect.is_async and hasattr(base, "__getattr__"):
+                members |= {name: property(partial(self._forward, name)) for name in ("copy", "stream")}
+        hooked = type(base.__name__, (base,), {"__slots__": (), **members})
         if self._dialect.driver == "psycopg2":  # an instance of a C type cannot change its class
             return self._dbapi.cursor(cursor.name, hooked, cursor.withhold, cursor.scrollable)
         cursor.__class__ = hooked
         return cursor
 
+    def _forward(self, name: str, cursor: Any) -> Any:
+        """SQLAlchemy 2.0 hands out these methods of psycopg's AsyncCursor, which run outside its greenlet."""
+        if current_xid() and self.lock.session and self.lock.session.core.is_direct:
+            raise Error(f"{name}() of an asynchronous engine cannot join a global transaction; use"
+                        " treaty.psycopg.AsyncConnection")
+        return cursor.__getattr__(name)
+
     def execute(self, *args: Any, **kwargs: Any) -> Any:
-        return self.cursor().execute(*args, **kwargs)
+        cursor = self.cursor()
+        result = cursor.execute(*args, **kwargs)
+        return cursor if result is None else result
 
     def end(self, verb: str) -> None:
         with self.lock.held():
             if self.local and verb == "commit":
                 self.local.before_commit()
             try:
-                getattr(self._dbapi, verb)()
+                if self.lock.session:
+                    self.lock.session.end(verb, getattr(self._dbapi, verb))
+                else:
+                    getattr(self._dbapi, verb)()
             finally:
                 self.lock.epoch += 1
         self.local = None
@@ -142,19 +238,27 @@ class _Checkout:
 
     def _hooked(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         def call(cursor: Any, *args: Any, **kwargs: Any) -> Any:
-            sql: Any = "" if name in UNTRACKED_METHODS else args[0] if args else kwargs.get("query")
-            sql = (sql.as_string(cursor) if hasattr(sql, "as_string")
-                   else sql.decode("latin-1") if isinstance(sql, bytes) else str(sql))
-            self._manual |= bool(_SETS_XID.match(sql))
+            sql = text_of(args[0] if args else kwargs.get("query", kwargs.get("operation")), cursor)
+            sets_xid = bool(_SETS_XID.match(sql))
+            if not (self._manual or sets_xid) and (session := self.lock.direct(sql)):
+                rows = (*args[1:], *kwargs.values()) if name == "executemany" else ()
+                repeatable = (name in ("execute", "executemany", "callproc") and not getattr(cursor, "name", None)
+                              and all(isinstance(value, Sequence | bool) for value in rows))
+                with self.lock.statement():
+                    return session.call(name, sql, partial(method, cursor, *args, **kwargs), repeatable)
+            if name in UNTRACKED_METHODS:
+                sql = ""
             if self.local and (end := _ENDS.match(sql)):
                 if end[1]:
                     self.local.before_commit()
                 self.local = None
             if ends_transaction(sql) and self.local and self._dialect.name == "postgresql":
                 self.local.aborted = False  # a savepoint undoes the error
-            with (self.lock.statement() if self._manual or ends_transaction(sql)
+            with (self.lock.statement() if self._manual or sets_xid or ends_transaction(sql)
                   else self._statement(sql, name == "executemany")):
-                return method(cursor, *args, **kwargs)
+                result = method(cursor, *args, **kwargs)
+            self._manual |= sets_xid  # only a proxy accepts it
+            return result
         return call
 
     @contextmanager
@@ -168,7 +272,7 @@ class _Checkout:
                     binding, lambda: self.local is mine and self._in_transaction() is not False)
                 self.local = mine
             try:
-                run_unprepared(dialect, dbapi, set_xid_sql())
+                self.lock.set_xid(dialect)
                 with (one_transaction(dialect, dbapi)
                       if many and autocommit and self._in_transaction() is False else nullcontext()):
                     yield
@@ -184,7 +288,7 @@ def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
     checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
     vars(pooled).update(cursor=checkout.cursor, commit=partial(checkout.end, "commit"),
                         rollback=partial(checkout.end, "rollback"))
-    if dialect.driver == "psycopg":
+    if dialect.driver in ("psycopg", "asyncpg") and hasattr(dbapi, "execute"):
         pooled.execute = checkout.execute
 
 
@@ -192,3 +296,5 @@ def on_checkin(dbapi: Any, entry: Any) -> None:
     if checkout := entry.record_info.pop(_KEY, None):
         checkout.local = None
         checkout.lock.epoch += 1
+        if checkout.lock.session:  # an invalidated connection gets no rollback()
+            run(checkout.lock.session.core.settle())

@@ -5,6 +5,8 @@ refused, and the other branches would stay committed without it.
 """
 import re
 from collections.abc import Callable
+from importlib import import_module
+from typing import Any
 
 from ._context import Binding, current_binding, log
 
@@ -15,17 +17,37 @@ _ONLY_READS = re.compile(
 _MYSQL_DEADLOCK = 1213
 # Cursor methods that need the xid but store nothing under one: the proxy refuses COPY FROM there.
 UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
+FETCH_METHODS = ("fetchone", "fetchmany", "fetchall", "scroll")
+STILL_OPEN = "one of its local transactions is still open; commit that before the block or the request ends"
+LOST_WRITES = ("a local transaction lost its writes to an SQL error that was caught inside it; catch the error"
+               " outside a savepoint, such as a nested atomic()")
 
 
-def set_xid_sql() -> str:
+def statement_binding() -> Binding:
     binding = current_binding()
     if binding.forked:
         binding.forked = False
         log.warning("this process was forked %s, and its tasks run there whichever block submits"
                     " them; run each task in treaty.bind(xid) or treaty.outside()",
                     f"in {binding.xid}" if binding.xid else "outside any global transaction")
+    return binding
+
+
+def set_xid_sql() -> str:
+    binding = statement_binding()
     return (f"SET treaty_xid_once = '{binding.xid or ''}'"
             + (" /* unbound */" if binding.unbound else ""))
+
+
+def text_of(query: Any, context: Any) -> str:
+    """The SQL of a string, of bytes, or of psycopg's composed query or template."""
+    if isinstance(query, str):
+        return query
+    if isinstance(query, bytes):
+        return query.decode("latin-1")
+    if hasattr(query, "interpolations"):
+        return str(import_module("psycopg.sql").as_string(query, context))
+    return str(query.as_string(context) if hasattr(query, "as_string") else query)
 
 
 def ends_transaction(sql: object) -> bool:
@@ -49,13 +71,10 @@ class LocalTransaction:
         self.wrote = False  # a write has succeeded
         self.aborted = False  # by an error, so that COMMIT will store nothing and raise nothing
         self.committing = False
-        binding.watch(self, is_open, "one of its local transactions is still open; commit that"
-                      " before the block or the request ends")
+        binding.watch(self, is_open, STILL_OPEN)
 
     def report_lost_writes(self) -> None:
-        self.binding.watch(object(), lambda: True, "a local transaction lost its writes to an SQL"
-                           " error that was caught inside it; catch the error outside a"
-                           " savepoint, such as a nested atomic()")
+        self.binding.watch(object(), lambda: True, LOST_WRITES)
 
     def before_commit(self) -> None:
         self.committing = True

@@ -37,8 +37,8 @@ View = TypeVar("View", bound=Callable[..., Any])
 class Hook(AppConfig):
     """Runs each statement in the caller's global transaction, or in none.
 
-    Every PostgreSQL and MySQL database must connect to treaty-proxy, unless its
-    entry in DATABASES has "TREATY": False.
+    Every PostgreSQL and MySQL database must have capture or connect to treaty-proxy,
+    unless its entry in DATABASES has "TREATY": False.
     """
 
     name = "treaty.django"

@@ -8,6 +8,7 @@ from unittest import mock
 from asgiref.sync import sync_to_async
 from django.db import connections, transaction
 
+from . import _django_hook
 from ._client import AsyncClient
 from ._context import Binding, outside
 from ._coordinator import Coordinator
@@ -62,6 +63,7 @@ def savepoint_blocks() -> Iterator[None]:
     with ExitStack() as patches:
         patches.enter_context(mock.patch.object(Coordinator, "request", request))
         patches.enter_context(mock.patch.object(AsyncClient, "_body", body))
+        patches.enter_context(mock.patch.object(_django_hook, "call_method", outside()(_django_hook.call_method)))
         for db in databases:
             patches.enter_context(mock.patch.object(
                 db, "execute_wrappers", [without_xid, *db.execute_wrappers]))

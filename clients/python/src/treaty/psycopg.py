@@ -1,38 +1,170 @@
 """The hook and the barrier for psycopg 3.
 
 Use Connection or AsyncConnection in place of psycopg's, or as a pool's
-`connection_class`, with the address of treaty-proxy.
+`connection_class`, with the address of a database that has capture, or of treaty-proxy.
 """
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, nullcontext
-from typing import TYPE_CHECKING, Any
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import proxy
 
 import psycopg
 from psycopg.abc import PQGen
 from psycopg.pq import TransactionStatus
 from psycopg.rows import Row
-from psycopg.sql import Composable
 
 from . import _barrier
-from ._context import current_binding
+from ._context import Binding, current_binding, log, use
+from ._direct import Session, Stream, target_of
 from ._errors import Error
-from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql
+from ._io import AsyncIO, run
+from ._links import PsycopgLink, Status
+from ._sql import Kind, classify
+from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 __all__ = ["AsyncBarrier", "AsyncConnection", "Barrier", "Connection"]
 
+T = TypeVar("T")
+
 # Every kind of cursor calls _start_query() under the connection's lock, so no other
 # thread or task can get between the SET and its statement. No public method can do that.
 if not all(hasattr(psycopg.BaseConnection, name) for name in ("_start_query", "_exec_command")):
     raise ImportError(f"treaty.psycopg does not support psycopg {psycopg.__version__}")
 
+# psycopg passes each operation to wait() as a generator, also under the lock. These are their names.
+_STATEMENTS = {"_execute_gen", "_executemany_gen_pipeline", "_executemany_gen_no_pipeline", "_declare_gen"}
+_STREAMS = {"_stream_send_gen", "_start_copy_gen"}
+_FETCHES = {"ServerCursorMixin._fetch_gen", "ServerCursorMixin._scroll_gen"}
+_CONTROLS = {"BaseConnection._commit_gen", "BaseConnection._rollback_gen", "BaseTransaction._enter_gen",
+             "BaseTransaction._exit_gen", "BaseConnection._tpc_begin_gen", "BaseConnection._tpc_prepare_gen",
+             "BaseConnection._tpc_finish_gen"}
+_SYNCS = {"BasePipeline._sync_gen", "BasePipeline._enter_gen", "BasePipeline._exit_gen",
+          "BaseConnection._set_autocommit_gen"}
+
 
 class _Hook(psycopg.BaseConnection[Any]):
+    # Through a proxy.
     _local: LocalTransaction | None = None
     _writing = False  # the last statement was a write
+    # Without one.
+    _in_statement = False
+    _recorded: list[str] | None = None  # the commands of a generator that controls the transaction
+    _stream: tuple[AbstractAsyncContextManager[Stream], Stream] | None = None  # of an unfinished copy() or stream()
+    _stream_error: BaseException | None = None
+    _batch: Binding | None = None  # of the transaction around a pipeline's statements in autocommit
+
+    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        """psycopg's own wait()."""
+        raise NotImplementedError
+
+    @cached_property
+    def _treaty(self) -> Session:
+        # Without a reference cycle, psycopg closes a connection as soon as it is dropped.
+        weak = proxy(self)
+        link = PsycopgLink(weak, partial(type(self)._send, weak))
+        if isinstance(self, psycopg.AsyncConnection):
+            link.io = AsyncIO()
+        return Session(link, target_of(link))
+
+    async def _dispatch(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        session, name = self._treaty, getattr(gen, "__qualname__", "")
+        if self._stream:
+            return await self._continue_stream(gen, *args, **kwargs)
+        if name in _CONTROLS:
+            return await self._control(gen)
+        if name in _SYNCS:
+            await self._end_batch()
+        elif (method := name.rpartition(".")[2]) in _STATEMENTS or method in _STREAMS or name in _FETCHES:
+            arguments = dict(gen.gi_frame.f_locals)  # type: ignore[attr-defined]
+            cursor = arguments.pop("self")
+            sql = "FETCH" if name in _FETCHES else text_of(arguments.get("query", arguments.get("statement")), cursor)
+            # A pool's check is an empty text, and the pool would hide the probe's error.
+            if session.is_direct or not sql or not ends_transaction(sql) and await session.detect():
+                self._in_statement = True
+                try:
+                    # After the COMMIT, a cursor has only stored rows.
+                    if not session.is_direct or name in _FETCHES and session.link.status() is Status.IDLE:
+                        return await self._send(gen)
+                    if method in _STREAMS:
+                        manager = session.statement(sql)
+                        self._stream = manager, await manager.__aenter__()
+                        return await self._continue_stream(gen)
+                    # executemany() has a pipeline of its own, which takes no lock.
+                    lock = self.lock  # type: ignore[attr-defined]
+                    if self._pipeline and getattr(self._pipeline, "_lock", lock) is lock:
+                        await self._begin_batch(sql)
+                    result: T = await session.execute(
+                        sql, lambda: self._send(getattr(cursor, method)(**arguments)),
+                        isinstance(arguments.get("params_seq", ()), Sequence))
+                    return result
+                finally:
+                    self._in_statement = False
+        return await self._send(gen, *args, **kwargs)
+
+    async def _control(self, gen: PQGen[T]) -> T:
+        """Lets the generator update psycopg's state, and sends its commands afterwards.
+
+        So a failed seal or registration leaves that state as a failed COMMIT does.
+        """
+        session = self._treaty
+        await self._end_batch()
+        if session.is_direct and not session.is_involved and not current_binding().xid:
+            return await self._send(gen)
+        commands = self._recorded = []
+        try:
+            result = await self._send(gen)
+        finally:
+            self._recorded = None
+        try:
+            for sql in commands:
+                if session.is_direct or session.is_involved or not ends_transaction(sql) and await session.detect():
+                    await session.execute(sql, partial(self._send, super()._exec_command(sql)))
+                else:
+                    await self._send(self._exec_command(sql))
+            await session.link.flush()
+            await session.settle()
+        except Exception as error:
+            if not (gen.__name__ == "_exit_gen" and commands[:1] and commands[0].startswith("ROLLBACK")):  # type: ignore[attr-defined]
+                raise
+            log.warning("a rollback failed: %s", error)  # the error that caused it matters more
+        return result
+
+    async def _continue_stream(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        assert self._stream
+        manager, stream = self._stream
+        stream.is_dropped |= isinstance(sys.exception(), GeneratorExit)
+        try:
+            return await self._send(gen, *args, **kwargs)
+        except BaseException as error:
+            self._stream_error = self._stream_error or error
+            raise
+        finally:
+            if self.pgconn.transaction_status != TransactionStatus.ACTIVE:
+                failure, self._stream, self._stream_error = self._stream_error, None, None
+                await manager.__aexit__(type(failure) if failure else None, failure, None)
+
+    async def _begin_batch(self, sql: str) -> None:
+        """In autocommit, a pipeline's statements up to its next sync are one transaction."""
+        session, binding = self._treaty, current_binding()
+        if self._batch and ((self._batch.xid, self._batch.unbound) != (binding.xid, binding.unbound)
+                            or classify(sql).kind not in (Kind.PASSIVE, Kind.READ, Kind.CALL, Kind.WRITE)):
+            await self._end_batch()
+        if not self._batch and await session.would_wrap(sql):
+            self._batch = binding
+            await session.link.command("BEGIN")
+
+    async def _end_batch(self) -> None:
+        if binding := self._batch:
+            self._batch, link = None, self._treaty.link
+            await link.flush()
+            sql = "ROLLBACK" if link.status() is Status.FAILED else "COMMIT"
+            with use(binding):
+                await self._treaty.execute(sql, partial(link.command, sql))
 
     def _note_result(self, next_sql: object) -> None:
         status = self.pgconn.transaction_status
@@ -46,14 +178,20 @@ class _Hook(psycopg.BaseConnection[Any]):
         self._writing = False
 
     def _exec_command(self, command: Any, *args: Any, **kwargs: Any) -> PQGen[Any]:
+        if self._recorded is not None:
+            self._recorded.append(command.decode(self.info.encoding) if isinstance(command, bytes) else text_of(command, self))
+            return _nothing()
         self._note_result(command)
         return super()._exec_command(command, *args, **kwargs)
 
     def _start_query(self) -> PQGen[None]:
+        if self._in_statement:
+            return (yield from super()._start_query())
+        if self._treaty.is_direct:
+            raise Error(f"treaty.psycopg does not support this kind of cursor on psycopg {psycopg.__version__}")
         # The cursor does not pass its query on. One that cannot be found counts as a write.
-        sql = sys._getframe(1).f_locals.get("query")
-        sql = (sql.as_string(self) if isinstance(sql, Composable)
-               else sql.decode("latin-1") if isinstance(sql, bytes) else sql)
+        query = sys._getframe(1).f_locals.get("query")
+        sql = None if query is None else text_of(query, self)
         self._note_result(sql)
         if self.pgconn.transaction_status == TransactionStatus.INERROR:
             return
@@ -61,7 +199,11 @@ class _Hook(psycopg.BaseConnection[Any]):
         writes = bool(binding.xid) and may_write(sql) and not ends_transaction(sql)
         with binding.in_flight("a write") if writes else nullcontext():
             yield from super()._start_query()
-            yield from self._exec_command(set_xid_sql().encode())
+            try:
+                yield from self._exec_command(set_xid_sql().encode())
+            except psycopg.Error as error:
+                self._treaty.note_proxy_error(error)
+                raise
             self._writing = writes
             if writes and not self._local:
                 # The status is read first: the pool may give the connection to another thread.
@@ -71,12 +213,42 @@ class _Hook(psycopg.BaseConnection[Any]):
                 self._local = mine
 
 
+def _nothing() -> PQGen[None]:
+    yield from ()
+
+
 class Connection(psycopg.Connection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
+
+    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        return psycopg.Connection.wait(self, gen, *args, **kwargs)
+
+    def wait(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        if self._treaty.is_direct is False:
+            return super().wait(gen, *args, **kwargs)
+        return run(self._dispatch(gen, *args, **kwargs))
+
+    def close(self) -> None:
+        super().close()
+        if self.closed and "_treaty" in vars(self):
+            run(self._treaty.settle())
 
 
 class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
+
+    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
+
+    async def wait(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+        if self._treaty.is_direct is False:
+            return await super().wait(gen, *args, **kwargs)
+        return await self._dispatch(gen, *args, **kwargs)
+
+    async def close(self) -> None:
+        await super().close()
+        if self.closed and "_treaty" in vars(self):
+            await self._treaty.settle()
 
 
 @contextmanager

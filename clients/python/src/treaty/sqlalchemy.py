@@ -9,13 +9,14 @@ from sqlalchemy import Connection, Engine, event, text
 
 from . import _barrier, _raw, _session
 from ._context import current_binding
+from ._direct import iterate
 from ._errors import Error
 from ._statements import (
+    FETCH_METHODS,
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
     may_write,
-    set_xid_sql,
 )
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
@@ -32,7 +33,7 @@ _locals: WeakValueDictionary[int, LocalTransaction] = WeakValueDictionary()
 def install(engine: AnyEngine) -> AnyEngine:
     """Runs each statement in the caller's global transaction, or in none.
 
-    The engine must connect to treaty-proxy. Returns the engine.
+    The engine must connect to a database that has capture, or to treaty-proxy. Returns the engine.
     """
     target: Any = getattr(engine, "sync_engine", engine)
     _session.install()
@@ -60,12 +61,39 @@ def _local(connection: Connection | None) -> LocalTransaction | None:
     return _locals.get(id(transaction)) if transaction else None
 
 
+class _ServerCursor:
+    """Shows the hook each fetch, which runs a part of the query and so may write."""
+
+    def __init__(self, cursor: Any, lock: _raw.ConnectionLock) -> None:
+        self._cursor, self._lock = cursor, lock
+
+    def __getattr__(self, name: str) -> Any:
+        member = getattr(self._cursor, name)
+        return partial(self._lock.fetch, member) if name in FETCH_METHODS else member
+
+    __iter__ = iterate
+
+
 def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool:
     """Replaces the dialect's `method`, so that the SET and the statement run under one lock."""
     context, binding = rest[-1], current_binding()
     connection: Connection = context.root_connection
     dialect: Any = connection.dialect
     dbapi, needs_xid = connection.connection.dbapi_connection, not ends_transaction(statement)
+    lock = _raw.lock_of(dialect, connection.connection)
+    listeners = list(getattr(dialect.dispatch, method))
+    later = listeners[listeners.index(_EXECUTORS[method]) + 1:]
+
+    def send() -> None:
+        if not any(listener(cursor, statement, *rest) for listener in later):
+            getattr(dialect, method)(cursor, statement, *rest)
+
+    if session := lock.direct(statement):
+        with lock.statement():
+            session.execute(statement, send, repeatable=not context._is_server_side)
+        if context._is_server_side and context.cursor is cursor:
+            context.cursor = _ServerCursor(cursor, lock)
+        return True
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
@@ -75,14 +103,11 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
     # In autocommit, the first row would use the xid up. asyncpg's executemany() is one transaction already.
     needs_begin = method == "do_executemany" and dialect.driver != "asyncpg" and _in_autocommit(connection)
-    listeners = list(getattr(dialect.dispatch, method))
-    later = listeners[listeners.index(_EXECUTORS[method]) + 1:]
-    with _raw.lock_of(dialect, connection.connection).statement():
+    with lock.statement():
         if needs_xid:
-            _raw.run_unprepared(dialect, dbapi, set_xid_sql())
+            lock.set_xid(dialect)
         with _raw.one_transaction(dialect, dbapi) if needs_begin else nullcontext():
-            if not any(listener(cursor, statement, *rest) for listener in later):
-                getattr(dialect, method)(cursor, statement, *rest)
+            send()
     return True
 
 

@@ -1,0 +1,505 @@
+"""AT mode on PostgreSQL with capture and no proxy: the state machine that all hooks share.
+
+A local transaction joins before its first statement. Before its COMMIT it is sealed, and the
+branch is registered. A statement in autocommit gets a local transaction of its own.
+
+Invariant: a sealed local transaction is committed only after its registration has succeeded.
+Otherwise it is rolled back, or its connection is closed.
+"""
+import logging
+import os
+import time
+import uuid
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, nullcontext
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from . import aio
+from ._context import Binding, current_binding
+from ._coordinator import Coordinator
+from ._errors import Conflict, Error, can_repeat, sqlstate
+from ._io import BlockingContext, run
+from ._links import Link, Status
+from ._sql import Kind, Text, classify
+from ._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
+
+log = logging.getLogger("treaty")
+T = TypeVar("T")
+
+REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
+STRICT_REUSE_TIME = 1.0
+NEITHER = ('this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent",'
+           " or connect through treaty-proxy")
+_ESCAPES = ("refused: in a global transaction, a text with several statements must not control the local"
+            " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself")
+_RUNS_SQL = (Kind.READ, Kind.CALL, Kind.WRITE)
+# For the cursor methods whose first argument is no SQL.
+_METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
+_NO_WORK: AbstractContextManager[None] = nullcontext()
+
+
+@dataclass
+class Target:
+    """What this process has learnt about one address."""
+
+    is_direct: bool | None = None
+    is_strict: bool = False
+    strict_until: float = 0.0  # new connections may reuse is_strict until then
+
+
+_targets: dict[object, Target] = {}
+
+
+def target_of(link: Link) -> Target:
+    return _targets.setdefault(link.address(), Target())
+
+
+@dataclass(eq=False)
+class _Local:
+    """An open local transaction that the hook has touched."""
+
+    is_wrapper: bool = False  # the hook began it, around one statement
+    is_open: bool = True
+    binding: Binding | None = None  # of the last statement that had an xid
+    xid: str = ""  # of the last join that succeeded
+    # What the database has now. None if a ROLLBACK TO or an interruption has made that unknown.
+    joined: str | None = ""
+    marked: bool | None = False  # as deliberately outside
+    writes: int = 0
+    watchers: list[Binding] = field(default_factory=list)
+    work_key: str | None = None  # the coordinator may have it as open work
+    refusal: BaseException | None = None  # why it must not commit
+    failure: str | None = None  # why the global transaction must not commit
+
+
+class Stream:
+    is_dropped = False  # before its end, so that the application sees no further error
+
+
+def _coordinator(binding: Binding) -> Coordinator:
+    return binding.coordinator or aio._coordinator
+
+
+def _is_callee(binding: Binding) -> bool:
+    return binding.pid != os.getpid()
+
+
+def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
+    """After the end of its block, a call runs, and is refused only if it has written."""
+    if binding.xid and (text.kind is Kind.WRITE or text.kind is Kind.CALL and not binding.ended):
+        return binding.in_flight("a write")
+    return _NO_WORK
+
+
+class Session:
+    """The state of one connection. Its user serializes the calls."""
+
+    def __init__(self, link: Link, target: Target, is_short_lived: bool = False) -> None:
+        self.link, self._target, self._is_short_lived = link, target, is_short_lived
+        self.is_direct = target.is_direct
+        self._is_strict: bool | None = None
+        self._local: _Local | None = None
+
+    # Detection
+
+    async def detect(self) -> bool:
+        """True for a server with capture, and False for a proxy. Raises if it is neither."""
+        if self.is_direct is None:
+            self.is_direct = self._target.is_direct
+        if self.is_direct is not None:
+            return self.is_direct
+        link = self.link
+        await link.flush()
+        if link.status() is Status.FAILED:  # the statement will fail, or roll back
+            return False
+        in_transaction = link.status() is Status.OPEN
+        if in_transaction:
+            await link.command("SAVEPOINT treaty_probe")
+        try:
+            await link.ask_aside(link.command("SET treaty_xid_once = '' /* unbound */"))
+            is_direct = False
+        except Exception as error:
+            if sqlstate(error) != "42704":
+                raise
+            is_direct = True
+        if in_transaction:
+            await link.command("ROLLBACK TO treaty_probe")
+            await link.command("RELEASE treaty_probe")
+        if is_direct and not await link.ask_aside(
+                link.test("pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")):
+            raise link.error("42704", NEITHER)
+        self.is_direct = self._target.is_direct = is_direct
+        return is_direct
+
+    def note_proxy_error(self, error: BaseException) -> None:
+        """An address that led to a proxy may lead to the server later."""
+        if sqlstate(error) == "42704":
+            self.is_direct = self._target.is_direct = None
+
+    async def _role_is_strict(self) -> bool:
+        target, link = self._target, self.link
+        if self._is_strict is not None:
+            return self._is_strict
+        if self._is_short_lived and time.monotonic() < target.strict_until:
+            return target.is_strict
+        await link.flush()
+        if link.status() is Status.FAILED:
+            return False
+        setting = await link.ask_aside(link.value("pg_catalog.current_setting('treaty.strict', true)")) or ""
+        is_strict = setting.lower() not in ("", "off", "false", "no", "0")
+        if is_strict or not setting or link.status() is Status.IDLE:  # else it may be the application's SET LOCAL
+            self._is_strict = target.is_strict = is_strict
+            target.strict_until = time.monotonic() + STRICT_REUSE_TIME
+        return is_strict
+
+    # Statements
+
+    @property
+    def is_involved(self) -> bool:
+        """True if the end of the open local transaction concerns the hook."""
+        return self._local is not None
+
+    @property
+    def write_count(self) -> int:
+        """The statements of the open local transaction that have written, or may have after the first."""
+        return self._local.writes if self._local else 0
+
+    async def _inspect(self, binding: Binding, sql: str) -> Text | None:
+        """None if the statement passes untouched."""
+        link = self.link
+        if link.has_own_hook:
+            return None
+        if binding.xid or self._local:
+            await link.flush()
+            await self.settle()
+        is_involved = binding.xid or self._local
+        if not is_involved and (binding.unbound or self._is_strict is False):
+            return None
+        text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
+        if not is_involved:
+            if not (text.changes_rows and await self._role_is_strict()):
+                return None
+            await link.flush()
+        return text
+
+    def _needs_wrapper(self, text: Text) -> bool:
+        return text.kind in _RUNS_SQL and self.link.status() is Status.IDLE and self.link.autocommits()
+
+    async def would_wrap(self, sql: str) -> bool:
+        text = await self._inspect(current_binding(), sql)
+        return bool(text and self._needs_wrapper(text))
+
+    async def execute(self, sql: str, send: Callable[[], Awaitable[T]], repeatable: bool = False) -> T:
+        """Runs a statement of the application. If it is `repeatable`, `send` may be called again."""
+        binding = statement_binding()
+        if not (text := await self._inspect(binding, sql)):
+            return await send()
+        repeatable = repeatable and bool(binding.xid) and self._needs_wrapper(text)
+        pause, deadline = REPEAT_FIRST, time.monotonic() + REPEAT_TIME
+        with _in_flight(binding, text):
+            while True:
+                try:
+                    async with self._step(binding, text):
+                        return await send()
+                except Exception as error:
+                    if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
+                        raise
+                await self.link.io.sleep(pause)
+                pause = min(2 * pause, REPEAT_MAX)
+
+    @asynccontextmanager
+    async def statement(self, sql: str) -> AsyncIterator[Stream]:
+        """As execute(), for a statement that streams its rows while the context is open."""
+        binding, stream, succeeded = statement_binding(), Stream(), False
+        if not (text := await self._inspect(binding, sql)):
+            yield stream
+            return
+        with _in_flight(binding, text):
+            try:
+                async with self._step(binding, text):
+                    yield stream
+                    succeeded = True
+            except BaseException:
+                if stream.is_dropped and binding.xid and (succeeded or text.kind is Kind.WRITE):
+                    binding.watch(stream, lambda: True, "a statement failed after its stream was dropped; read it to its end")
+                raise
+
+    @asynccontextmanager
+    async def _step(self, binding: Binding, text: Text) -> AsyncIterator[None]:
+        link, kind = self.link, text.kind
+        # A wrapper is open here only if an event listener runs a statement inside another one.
+        if self._local and self._local.is_wrapper and kind not in (Kind.PASSIVE, *_RUNS_SQL) or (
+                kind is Kind.ESCAPE and (binding.xid or self._local and self._local.binding)):
+            raise link.error("0A000", _ESCAPES)
+        if wraps := self._needs_wrapper(text):
+            self._local = _Local(is_wrapper=True)
+        try:
+            if kind is Kind.COMMIT:
+                async with self._committing():
+                    yield
+                    await link.flush()
+                return
+            if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
+                self._local.joined = None if self._local.binding else ""
+                self._local.marked = None if self._local.marked is not False else False
+            joins = (kind in _RUNS_SQL and (link.status() is not Status.FAILED or link.infers_failure)
+                     or kind is Kind.SAVEPOINT and link.in_transaction())
+            if joins:
+                await self._enter(binding, text, wraps)
+            try:
+                yield
+            except Exception as error:
+                await link.note_failure(error)
+                if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
+                    self._is_strict, self._target.strict_until = None, 0
+                raise
+            await link.note_success(kind)
+            if wraps:
+                async with self._committing():
+                    await link.command("COMMIT")
+            elif kind is Kind.ROLLBACK:
+                await self._end("rolled_back")
+            elif joins and binding.xid:
+                await self._note_writes(binding, kind)
+        except BaseException as error:
+            if wraps and self._local:
+                await self._abort(error)
+            raise
+        finally:
+            if self._local:
+                await self.settle()
+
+    async def _enter(self, binding: Binding, text: Text, wraps: bool) -> None:
+        """Gives the local transaction the xid of the statement, or the mark of outside code."""
+        local = self._local = self._local or _Local()
+        if local.refusal:
+            raise local.refusal
+        xid, commands = binding.xid or "", []
+        marked = local.marked
+        if not xid and (text.changes_rows or marked is not False):
+            marked = not binding.unbound and (marked is not False or await self._role_is_strict())
+            if marked != local.marked:
+                commands.append(f"SET LOCAL treaty.strict = {'off' if marked else 'on'}")
+        if local.joined != xid:
+            commands.append(f"SELECT treaty_at.join('{xid}', seal => true)")
+            local.joined = None
+        if xid and not local.binding:
+            local.binding = binding
+        if commands or wraps:
+            try:
+                await self.link.begin("; ".join(commands), wraps)
+            except Exception as error:
+                if sqlstate(error) not in ("3F000", "42883"):
+                    raise
+                self.is_direct = self._target.is_direct = None
+                await self._abort(error)
+                raise self.link.error("42704", NEITHER) from error
+        local.joined, local.marked = xid, marked
+        if local.xid != xid and (local.watchers or local.work_key):  # the join proves that no write is left
+            await self._end("rolled_back")
+            local = self._local = _Local(local.is_wrapper, binding=local.binding, joined=xid, marked=marked)
+        local.xid = xid
+        if xid:
+            local.binding = binding
+            if text.kind is Kind.WRITE and not local.is_wrapper:
+                self._watch(local, binding)
+
+    def _watch(self, local: _Local, binding: Binding) -> None:
+        if binding not in local.watchers:
+            local.watchers.append(binding)
+            binding.watch(local, lambda: local.is_open, STILL_OPEN)
+
+    async def _note_writes(self, binding: Binding, kind: Kind) -> None:
+        """Makes an explicit local transaction that has written the work of its global one."""
+        local = self._local
+        if not local or local.is_wrapper or not (kind is Kind.WRITE or kind is Kind.CALL and (
+                local.writes or await self.link.test("treaty_at.has_written()"))):
+            return
+        local.writes += 1
+        self._watch(local, binding)
+        try:
+            binding.check_open("a write")
+            if _is_callee(binding) and not local.work_key:
+                local.work_key = uuid.uuid4().hex
+                await self._post(binding, "work", {"key": local.work_key, "status": "open", "resource": self.link.database()})
+        except BaseException as error:
+            local.refusal = (error if isinstance(error, Exception) else self.link.error(
+                "25000", f"the local transaction was interrupted while it was announced in {binding.xid}; roll it back"))
+            raise
+
+    # The end of a local transaction
+
+    async def commit(self, send: Callable[[], Awaitable[None]]) -> None:
+        """The driver's commit(), which does nothing if the driver has not begun the transaction."""
+        await self.link.flush()
+        await self.settle()
+        if not self._local or not self.link.driver_has_begun():
+            return await send()
+        async with self._step(current_binding(), Text(Kind.COMMIT, False)):
+            await send()
+
+    async def rollback(self, send: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await send()
+        finally:
+            await self.settle()
+
+    @asynccontextmanager
+    async def _committing(self) -> AsyncIterator[None]:
+        """Surrounds the COMMIT."""
+        local, link = self._local, self.link
+        if not local or not local.xid or not local.binding or link.status() is Status.FAILED:
+            if local and local.writes:  # the server will roll back, and report no error
+                local.failure = LOST_WRITES
+            yield
+            await link.note_success(Kind.COMMIT)
+            await self._end("rolled_back")
+            return
+        with ExitStack() as flights:
+            try:
+                if local.refusal:
+                    raise local.refusal
+                if local.joined != local.xid:
+                    await link.command(f"SELECT treaty_at.join('{local.xid}', seal => true)")
+                if body := await link.value(f"treaty_at.seal('{local.xid}')"):
+                    for binding in {local.binding, *local.watchers}:
+                        flights.enter_context(binding.in_flight("a write"))
+                    await self._post(local.binding, "branches", body.encode(), uuid.uuid4().hex)
+            except BaseException as error:
+                await self._abort(error)
+                raise
+            try:
+                yield
+            except BaseException as error:
+                is_refused = sqlstate(error) and link.status() is not Status.GONE
+                if body and not (is_refused and local.is_wrapper):
+                    local.failure = "the COMMIT of a local transaction failed, or its result is unknown"
+                    local.work_key = local.work_key or (uuid.uuid4().hex if _is_callee(local.binding) else None)
+                await self._abort(error)
+                raise
+            await self._end("committed")
+
+    async def _abort(self, cause: BaseException) -> None:
+        link, is_lost = self.link, self.link.status() is Status.GONE
+        try:
+            # After an interruption, the driver may not have seen the result of a BEGIN yet.
+            if not is_lost and (link.status() is not Status.IDLE or not isinstance(cause, Exception)):
+                await link.rollback()
+        except BaseException as error:
+            link.kill()
+            if not isinstance(error, Exception):
+                raise
+        finally:
+            await (self.abandon() if is_lost else self._end("rolled_back"))
+
+    async def settle(self) -> None:
+        """Notices that the local transaction has ended. The database has refused a COMMIT that was not sealed."""
+        if self._local and (status := self.link.status()) in (Status.IDLE, Status.GONE):
+            await (self.abandon() if status is Status.GONE else self._end("rolled_back"))
+
+    async def abandon(self) -> None:
+        """The connection is lost or closed."""
+        if self._local and self._local.writes:
+            self._local.failure = self._local.failure or "a connection was lost or closed before its COMMIT"
+        await self._end("rolled_back")
+
+    def fail(self, why: str) -> None:
+        """The open local transaction has lost writes, and the application does not know."""
+        if self._local:
+            self._local.failure = why
+
+    async def _end(self, status: str) -> None:
+        local, self._local = self._local, None
+        if not local or not local.binding:
+            return
+        for binding in {local.binding, *local.watchers}:
+            if local.failure:
+                binding.watch(object(), lambda: True, local.failure)
+            elif local.writes and status != "committed" and binding.closing:
+                binding.watch(object(), lambda: True, "a local transaction that it did not wait for was rolled back")
+        local.is_open = False
+        if local.work_key:
+            await self.link.io.shield(self._report(local.binding, local, "failed" if local.failure else status))
+
+    async def _report(self, binding: Binding, local: _Local, status: str) -> None:
+        try:
+            await _coordinator(binding).request(
+                self.link.io, f"reporting the end of a local transaction of {local.xid}",
+                f"transactions/{_path(local.xid)}/work", {"key": local.work_key, "status": status}, harmless=True)
+        except Exception as error:
+            if not (isinstance(error, Error) and error.code == "wrong_state"):
+                log.warning("%s; the coordinator will not commit it", error)
+
+    async def _post(self, binding: Binding, verb: str, body: Mapping[str, Any] | bytes, key: str | None = None) -> None:
+        """Harmless, because the local transaction does not commit after a failure. Raises the driver's error."""
+        xid = binding.xid or ""
+        action = f"registering a branch of {xid}" if key else f"announcing a local transaction of {xid}"
+        try:
+            await _coordinator(binding).request(self.link.io, action, f"transactions/{_path(xid)}/{verb}", body,
+                                                xid=xid, key=key, harmless=True)
+        except Error as error:
+            state = "40001" if isinstance(error, Conflict) else "25000" if error.status in (404, 409, 410) else "58000"
+            raise self.link.error(state, str(error)) from error
+
+
+def _path(xid: str) -> str:
+    return xid.replace("[", "%5B").replace("]", "%5D")
+
+
+class BlockingSession:
+    """A Session for DBAPI code, whose link never suspends."""
+
+    def __init__(self, session: Session) -> None:
+        self.core = session
+
+    def detect(self, sql: str) -> bool:
+        """As Session.detect(). The end of a transaction must work in any database, so it starts no probe."""
+        if self.core.is_direct is None and not ends_transaction(sql):
+            run(self.core.detect())
+        return bool(self.core.is_direct)
+
+    def execute(self, sql: str, send: Callable[[], T], repeatable: bool = False) -> T:
+        return run(self.core.execute(sql, _awaitable(send), repeatable))
+
+    def end(self, verb: str, send: Callable[[], None]) -> None:
+        if not self.core.is_involved:
+            return send()
+        run((self.core.commit if verb == "commit" else self.core.rollback)(_awaitable(send)))
+
+    def fetch(self, send: Callable[[], T]) -> T:
+        """A server-side cursor runs its query as it is read. After a COMMIT, it has only stored rows."""
+        return send() if self.core.link.status() is Status.IDLE else self.execute("FETCH", send)
+
+    def call(self, name: str, sql: str, send: Callable[[], Any], repeatable: bool = False) -> Any:
+        """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
+        sql = _METHOD_TEXTS.get(name, sql)
+        if name == "copy":
+            return self._copy(sql, send())
+        return self._stream(sql, send()) if name == "stream" else self.execute(sql, send, repeatable)
+
+    @contextmanager
+    def _copy(self, sql: str, manager: AbstractContextManager[T]) -> Iterator[T]:
+        with BlockingContext(self.core.statement(sql)), manager as copy:
+            yield copy
+
+    def _stream(self, sql: str, rows: Iterator[T]) -> Iterator[T]:
+        with BlockingContext(self.core.statement(sql)) as stream:
+            try:
+                yield from rows
+            except GeneratorExit:
+                stream.is_dropped = True
+                if self.core.link.status() is not Status.OPEN:  # else it ended before psycopg could cancel it
+                    raise
+
+
+def iterate(cursor: Any) -> Iterator[Any]:
+    """A server-side cursor's __iter__(), through its hooked fetchmany()."""
+    while rows := cursor.fetchmany(getattr(cursor, "itersize", 100)):
+        yield from rows
+
+
+def _awaitable(function: Callable[[], T]) -> Callable[[], Awaitable[T]]:
+    async def call() -> T:
+        return function()
+    return call

@@ -1,0 +1,324 @@
+"""How the hook sends its own SQL on each PostgreSQL driver, and reads the driver's state.
+
+All of it uses the simple query protocol, so it leaves no prepared statement in the session.
+"""
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import closing, suppress
+from enum import Enum, auto
+from importlib import import_module
+from typing import Any, TypeVar
+
+from ._errors import sqlstate
+from ._io import AsyncIO, BlockingIO
+from ._sql import Kind
+
+T = TypeVar("T")
+
+
+class Status(Enum):
+    IDLE = auto()
+    OPEN = auto()
+    FAILED = auto()
+    GONE = auto()
+
+
+# By libpq's PGTransactionStatusType.
+_STATUSES = (Status.IDLE, Status.OPEN, Status.OPEN, Status.FAILED, Status.GONE)
+
+
+class Link(ABC):
+    io: AsyncIO = BlockingIO()
+    has_own_hook = False  # a framework uses a connection of treaty.psycopg
+    infers_failure = False  # Status.FAILED is a guess
+
+    @abstractmethod
+    def status(self) -> Status: ...
+
+    @abstractmethod
+    def autocommits(self) -> bool:
+        """True if the driver would send the next statement of an idle connection without a BEGIN."""
+
+    @abstractmethod
+    def driver_has_begun(self) -> bool: ...
+
+    @abstractmethod
+    def address(self) -> object: ...
+
+    @abstractmethod
+    def database(self) -> str: ...
+
+    @abstractmethod
+    def setting(self, name: str) -> str | None:
+        """A parameter that the server reports by itself."""
+
+    @abstractmethod
+    def error(self, state: str, message: str) -> Exception:
+        """The driver's exception for that SQLSTATE."""
+
+    @abstractmethod
+    def kill(self) -> None: ...
+
+    @abstractmethod
+    async def command(self, sql: str) -> None: ...
+
+    @abstractmethod
+    async def value(self, expression: str) -> str | None: ...
+
+    @abstractmethod
+    async def begin(self, sql: str, wraps: bool) -> None:
+        """Runs the commands after the hook's BEGIN if it `wraps`, else after any that the driver owes."""
+
+    async def rollback(self) -> None:
+        await self.command("ROLLBACK")
+
+    def in_transaction(self) -> bool:
+        """True if the next statement runs in a transaction block that has not failed."""
+        return self.status() is Status.OPEN or self.status() is Status.IDLE and not self.autocommits()
+
+    async def test(self, condition: str) -> bool:
+        return await self.value(f"({condition})::pg_catalog.text") == "true"
+
+    async def ask_aside(self, query: Coroutine[Any, Any, T]) -> T:
+        """Runs a query of this link, and leaves an idle connection idle."""
+        return await query
+
+    async def flush(self) -> None:
+        """Completes the statements that the driver has queued, so that status() is true."""
+        return
+
+    async def note_success(self, kind: Kind) -> None:
+        await self.flush()
+
+    async def note_failure(self, error: Exception) -> None:
+        with suppress(Exception):
+            await self.flush()
+
+
+class PsycopgLink(Link):
+    """`wait` consumes one of psycopg's generators, under the connection's lock."""
+
+    def __init__(self, connection: Any, wait: Callable[[Any], Coroutine[Any, Any, Any]]) -> None:
+        self._connection, self._pgconn, self._wait = connection, connection.pgconn, wait
+        self.has_own_hook = hasattr(type(connection), "_treaty")  # that hook's own link gets a weak proxy
+        self._execute = import_module("psycopg.generators").execute
+
+    def status(self) -> Status:
+        return _STATUSES[int(self._pgconn.transaction_status)]
+
+    def autocommits(self) -> bool:
+        return bool(self._connection.autocommit)
+
+    def driver_has_begun(self) -> bool:
+        return True
+
+    def address(self) -> object:
+        pgconn = self._pgconn
+        return pgconn.host, pgconn.port, pgconn.db, pgconn.user, pgconn.options
+
+    def database(self) -> str:
+        return str(self._connection.info.dbname)
+
+    def setting(self, name: str) -> str | None:
+        return (self._pgconn.parameter_status(name.encode()) or b"").decode() or None
+
+    def error(self, state: str, message: str) -> Exception:
+        error: Exception = import_module("psycopg.errors").lookup(state)(message)
+        return error
+
+    def kill(self) -> None:
+        self._pgconn.finish()
+
+    def _query(self, sql: str) -> Generator[Any, Any, bytes | None]:
+        pgconn, in_pipeline = self._pgconn, self._connection._pipeline
+        self._connection._check_connection_ok()
+        if in_pipeline:  # it has been flushed
+            pgconn.exit_pipeline_mode()
+        pgconn.send_query(sql.encode())
+        result = (yield from self._execute(pgconn))[-1]
+        if in_pipeline and not self._connection.closed:
+            pgconn.enter_pipeline_mode()
+        if result.status not in (1, 2):  # PGRES_COMMAND_OK, PGRES_TUPLES_OK
+            raise import_module("psycopg.errors").error_from_result(result, encoding=self._connection.info.encoding)
+        return result.get_value(0, 0) if result.ntuples else None
+
+    async def command(self, sql: str) -> None:
+        await self._wait(self._query(sql))
+
+    async def value(self, expression: str) -> str | None:
+        if (value := await self._wait(self._query("SELECT " + expression))) is None:
+            return None
+        encoding = "ascii" if value.isascii() else self._connection.info.encoding
+        return str(value, "utf-8" if encoding == "ascii" else encoding, "replace")
+
+    async def begin(self, sql: str, wraps: bool) -> None:
+        if self.status() is Status.IDLE:
+            sql = f"{'BEGIN' if wraps else self._connection._get_tx_start_command().decode()}; {sql}"
+        await self.command(sql)
+
+    async def flush(self) -> None:
+        if self._connection._pipeline and not self._connection.closed:
+            await self._wait(self._connection._pipeline._sync_gen())
+
+
+class Psycopg2Link(Link):
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._extensions = import_module("psycopg2.extensions")
+
+    def status(self) -> Status:
+        return Status.GONE if self._connection.closed else _STATUSES[int(self._connection.info.transaction_status)]
+
+    def autocommits(self) -> bool:
+        # After a COMMIT as a statement, psycopg2 believes that its transaction is still open.
+        return self._connection.autocommit or self.driver_has_begun()
+
+    def driver_has_begun(self) -> bool:
+        return bool(self._connection.status != self._extensions.STATUS_READY)
+
+    def address(self) -> object:
+        info = self._connection.info
+        return info.host, info.port, info.dbname, info.user, info.options
+
+    def database(self) -> str:
+        return str(self._connection.info.dbname)
+
+    def setting(self, name: str) -> str | None:
+        return str(self._connection.info.parameter_status(name) or "") or None
+
+    def error(self, state: str, message: str) -> Exception:
+        error: Exception = import_module("psycopg2.errors").lookup(state)(message)
+        error.__setstate__({"pgcode": state, "pgerror": message})  # the attributes are read-only
+        return error
+
+    def kill(self) -> None:
+        self._connection.close()
+
+    def _query(self, sql: str) -> str | None:
+        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+            cursor.execute(sql)
+            value: str | None = cursor.fetchone()[0] if cursor.description else None
+            return value
+
+    async def command(self, sql: str) -> None:
+        self._query(sql)
+
+    async def value(self, expression: str) -> str | None:
+        return self._query("SELECT " + expression)
+
+    async def begin(self, sql: str, wraps: bool) -> None:
+        self._query("BEGIN; " + sql if wraps else sql)
+
+    async def rollback(self) -> None:
+        if self.driver_has_begun():
+            self._connection.rollback()
+        else:
+            self._query("ROLLBACK")
+
+    async def ask_aside(self, query: Coroutine[Any, Any, T]) -> T:
+        had_begun = self.driver_has_begun()
+        try:
+            return await query
+        finally:
+            if not had_begun and not self._connection.closed:
+                self._connection.rollback()
+
+
+class AsyncpgLink(Link):
+    """For SQLAlchemy's adapter, whose run_async() waits without suspending the caller."""
+
+    infers_failure = True
+
+    def __init__(self, adapter: Any) -> None:
+        self._adapter, self._connection = adapter, adapter.driver_connection
+        self._has_failed = False  # asyncpg does not tell
+
+    def status(self) -> Status:
+        if self._connection.is_closed():
+            return Status.GONE
+        if not self._connection.is_in_transaction():
+            self._has_failed = False
+            return Status.IDLE
+        return Status.FAILED if self._has_failed else Status.OPEN
+
+    def autocommits(self) -> bool:
+        return self._adapter.autocommit or self.driver_has_begun()
+
+    def driver_has_begun(self) -> bool:
+        return self._adapter._transaction is not None
+
+    def address(self) -> object:
+        return self._connection._addr, self.database(), self._connection._params.user
+
+    def database(self) -> str:
+        return str(self._connection._params.database)
+
+    def setting(self, name: str) -> str | None:
+        return getattr(self._connection.get_settings(), name, None)
+
+    def error(self, state: str, message: str) -> Exception:
+        try:
+            self._adapter._handle_exception(import_module("asyncpg").PostgresError.new({"C": state, "M": message}))
+        except Exception as error:
+            return error
+        raise AssertionError("the adapter has swallowed an error")
+
+    def kill(self) -> None:
+        self._connection.terminate()
+
+    def _run(self, function: Callable[[Any], Any]) -> Any:
+        try:
+            result = self._adapter.run_async(function)
+        except Exception as error:
+            self._has_failed |= bool(sqlstate(error)) and self.status() is Status.OPEN
+            self._adapter._handle_exception(error)
+        self._has_failed = False
+        return result
+
+    async def command(self, sql: str) -> None:
+        self._run(lambda raw: raw.execute(sql))
+
+    async def test(self, condition: str) -> bool:
+        return bool(self._run(lambda raw: raw.execute("SELECT WHERE " + condition)) == "SELECT 1")
+
+    async def value(self, expression: str) -> str | None:
+        """Only COPY returns a value without a prepared statement."""
+        data = bytearray()
+
+        async def receive(chunk: bytes) -> None:
+            data.extend(chunk)
+        self._run(lambda raw: raw.copy_from_query("SELECT " + expression, output=receive, format="binary"))
+        # A header of 19 bytes, the number of fields in 2, the length in 4, the value, and a trailer of 2.
+        return data[25:-2].decode() or None
+
+    async def begin(self, sql: str, wraps: bool) -> None:
+        if not wraps and self.status() is Status.IDLE:
+            self._run(lambda _: self._adapter._start_transaction())
+        await self.command("BEGIN; " + sql if wraps else sql)
+
+    async def rollback(self) -> None:
+        if self.driver_has_begun():
+            self._adapter.rollback()
+        else:
+            await self.command("ROLLBACK")
+
+    async def note_success(self, kind: Kind) -> None:
+        self._has_failed &= kind is Kind.PASSIVE  # an empty text succeeds in a failed transaction
+
+    async def note_failure(self, error: Exception) -> None:
+        # asyncpg gives an SQLSTATE also to its own errors, such as a parameter of a wrong type, but no severity.
+        self._has_failed |= bool(getattr(error.__cause__, "severity", None))
+
+
+def blocking_link(connection: Any) -> Link | None:
+    """The link for a synchronous driver's connection, or None for another driver."""
+    packages = {base.__module__.partition(".")[0] for base in type(connection).__mro__}
+    if "psycopg2" in packages:
+        return Psycopg2Link(connection)
+    if "psycopg" not in packages:
+        return None
+
+    async def wait(generator: Any) -> Any:
+        with connection.lock:
+            return connection.wait(generator)
+    return PsycopgLink(connection, wait)

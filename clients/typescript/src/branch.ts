@@ -1,7 +1,7 @@
 // What a hook without a proxy tells the coordinator: AT branches, and a callee's open work.
 import { randomUUID } from 'node:crypto';
 import { RolledBackError, UnavailableError, warn } from './errors.js';
-import { type ApiRequest, Transport } from './transport.js';
+import { Transport } from './transport.js';
 
 /** How long the end of a local transaction waits for its report, which then goes on in the background. */
 const REPORT_WAIT_MS = 2000;
@@ -32,38 +32,32 @@ export class Coordinator {
 
 	/** `body` is the result of treaty_at.seal(). No failure is an unknown outcome, because the local transaction then rolls back. */
 	async register(body: string): Promise<void> {
-		await this.#post('registration of a branch', 'branches', { body, idempotencyKey: randomUUID() });
+		await this.#post('registration of a branch', 'branches', body, randomUUID());
 	}
 
 	/** Announces open work. The coordinator does not commit until `end()` has reported it. */
 	openWork(resource: string | undefined): OpenWork {
 		const key = randomUUID();
-		const report = (status: string, onSent?: () => void) => this.#post('report of a local transaction', 'work', { body: { key, status, resource }, onSent });
+		const report = (status: string) => this.#post('report of a local transaction', 'work', { key, status, resource });
 		const announced = report('open');
 		return {
 			announced,
 			async end(status) {
 				// An announcement without a response may have arrived.
 				const mayBeOpen = announced.then(() => true, (error: unknown) => error instanceof UnavailableError);
+				const reported = mayBeOpen.then((isOpen) => isOpen && report(status)).catch((error: unknown) => error instanceof RolledBackError || warn(error));
 				let timer: NodeJS.Timeout | undefined;
-				await new Promise<void>((resolve) => {
-					timer = setTimeout(resolve, REPORT_WAIT_MS);
-					// A global commit that overtakes "committed" waits for it, and its response may wait for the coordinator's next fsync.
-					void mayBeOpen
-						.then((isOpen) => isOpen && report(status, status === 'committed' ? resolve : undefined))
-						.catch((error: unknown) => error instanceof RolledBackError || warn(error))
-						.finally(resolve);
-				});
+				await Promise.race([reported, new Promise((resolve) => (timer = setTimeout(resolve, REPORT_WAIT_MS)))]);
 				clearTimeout(timer);
 			},
 		};
 	}
 
-	async #post(what: string, route: string, request: Pick<ApiRequest, 'body' | 'idempotencyKey' | 'onSent'>): Promise<unknown> {
+	async #post(what: string, route: string, body: object | string, idempotencyKey?: string): Promise<unknown> {
 		const { xid } = this;
 		const path = `transactions/${encodeURIComponent(xid)}/${route}`;
 		const transport = this.#lent ?? (fromEnvironment ??= new Transport({}));
-		return transport.request({ action: `${what} in ${xid}`, path, effect: 'none', xid, ...request });
+		return transport.request({ action: `${what} in ${xid}`, path, body, idempotencyKey, effect: 'none', xid });
 	}
 }
 

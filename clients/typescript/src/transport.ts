@@ -35,8 +35,6 @@ export interface ApiRequest {
 	/** How long the coordinator was asked to wait before it responds. */
 	waitMs?: number | undefined;
 	signal?: AbortSignal | undefined;
-	/** Runs when the request is written. The wait for its response then does not keep the process alive. */
-	onSent?: (() => void) | undefined;
 }
 
 type Attempt =
@@ -222,12 +220,7 @@ export class Transport {
 				response.on('data', (chunk: string) => (text += chunk));
 				response.on('end', () => finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }));
 			});
-			outgoing.end(payload, () => {
-				if (!request.onSent) return;
-				timer.unref();
-				outgoing.socket?.unref();
-				request.onSent();
-			});
+			outgoing.end(payload);
 		});
 	}
 }

@@ -70,8 +70,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF xid IS NULL OR NOT (xid = '' AND seal OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
     RAISE '% is not an xid; expected host:port:number', quote_nullable(left(xid, 140)) USING ERRCODE = 'invalid_parameter_value';
-  END IF;
-  IF NOT seal AND current_setting('treaty.xid', true) IS DISTINCT FROM xid AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
+  ELSIF seal AND current_setting('treaty.xid', true) = xid THEN
+    RETURN NULL; -- a new cursor would belong to the current savepoint
+  ELSIF NOT seal AND current_setting('treaty.xid', true) IS DISTINCT FROM xid AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
     RAISE 'refused: the local transaction has written or locked rows before it joins %, and that could not be undone; join right after BEGIN',
       xid USING ERRCODE = 'active_sql_transaction';
   END IF;

@@ -190,11 +190,11 @@ def test_a_local_transaction_that_only_reads_needs_no_branch(w):
         session.sql(f"{begin}; SELECT treaty_at.join('{xid}', true); SELECT count(*) FROM t")
         check_equal("has_written() and seal()", session.sql(f"SELECT treaty_at.has_written(), treaty_at.seal('{xid}')"), "f|")
         session.sql("COMMIT")
-    session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); SAVEPOINT s; DELETE FROM t")
+    session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); SAVEPOINT s; SELECT treaty_at.join('{xid}', true); DELETE FROM t")
     check_equal("has_written()", session.sql("SELECT treaty_at.has_written()"), "t")
     session.sql("ROLLBACK TO s")
     w.finish(xid, "rollback")  # the open local transaction does not hold it up
-    session.sql("COMMIT")
+    session.sql(f"SELECT treaty_at.seal('{xid}'); COMMIT")
     db.stop()
 
 

@@ -35,8 +35,8 @@ CREATE OR REPLACE FUNCTION treaty_at.caller() RETURNS name LANGUAGE sql STABLE A
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.may_run_phase_two() RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change', 'SELECT')
-     AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change', 'DELETE')
+  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass, 'SELECT')
+     AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass, 'DELETE')
 $$;
 
 -- What an agent must know. `missing_grant` is NULL if the caller may run phase two.

@@ -36,7 +36,7 @@ class Direct:
         server(f"CREATE DATABASE {self.name} OWNER shop")
         self.port = urlsplit(world.urls["postgresql"]).port
         self.admin = Shell(self.url("treaty"))
-        self.admin(";\n".join(["GRANT CREATE ON SCHEMA public TO agent", "SET ROLE shop", *SCHEMA, "RESET ROLE"]))
+        self.admin(";\n".join(["SET ROLE shop", *SCHEMA, "RESET ROLE"]))
         self.sql = world.sql | {"postgresql": self.admin}
         self.proxies: dict[str, Process] = {}  # the processes whose logs explain a failure
         self.agent = Process([world.build + "/bin/treaty", "agent", "--database", self.url("agent"),

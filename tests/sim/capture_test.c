@@ -248,7 +248,8 @@ static const char *simulate(struct capture_world *w)
 	w->desk->auto_store = true;
 	committed = desk_status(w->desk, w->xid) == GTX_COMMITTED;
 	for (size_t i = 0; i < SESSIONS; i++)
-		if (w->sessions[i].row_changed != (committed && w->sessions[i].committed))
+		if (w->sessions[i].row_changed !=
+		    (committed && w->sessions[i].committed))
 			return "a row is not as the outcome says";
 	return NULL;
 }

@@ -275,7 +275,7 @@ int keeper_purge(struct at_resource *r)
 
 int at_resource_sweep(struct at_resource *r, struct db *db, struct buf *stays)
 {
-	struct left_over l = { .more = true };
+	struct left_over l = { .more = !r->only_capture };
 	struct arena arena;
 	int rc = at_resource_flush(r);
 
@@ -350,7 +350,8 @@ static void *keep(void *arg)
 	while (!stopping(r)) {
 		int rc = at_resource_flush(r);
 
-		if (rc == OK && since_purge_ms >= PURGE_MS) {
+		if (rc == OK && since_purge_ms >= PURGE_MS &&
+		    !r->only_capture) {
 			rc = keeper_purge(r);
 			since_purge_ms = PURGE_MS - purge_in_ms(rc, &first);
 		}

@@ -323,6 +323,12 @@ static int claim_single_flight(struct at_resource *r, const char *coordinator,
 int at_resource_home(struct at_resource *r, struct db *app_tx,
 		     const char *coordinator, struct buf *why)
 {
+	if (r->only_capture) {
+		buf_put_text(
+			why,
+			"capture was uninstalled, and phase two's user had no undo table at the start; grant it one, and restart this service");
+		return E_DENIED;
+	}
 	if (!has_owner_table(r) || is_cached_owner(r, coordinator))
 		return OK;
 	return app_tx ? claim_on_connection(r, app_tx, true, coordinator, why)

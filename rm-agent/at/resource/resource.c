@@ -315,6 +315,15 @@ static int identify(struct at_resource *r, struct db *own)
 	return r->id ? OK : agent_fail(E_NOMEM, "out of memory");
 }
 
+static bool needs_no_undo_table(const struct at_resource *r, struct db *own)
+{
+	struct capture_state state;
+
+	return !r->link.seata && r->sql.text[UNDO_LOG_CREATE] &&
+	       capture_read_state(own, &state) == OK &&
+	       capture_is_in_use(state.mode) && !state.refusal[0];
+}
+
 static int set_up(struct at_resource *r, struct db *db)
 {
 	struct db_error error;
@@ -328,13 +337,17 @@ static int set_up(struct at_resource *r, struct db *db)
 				  "phase (see treaty_at_options.dsn): %s",
 				  error.message);
 	rc = identity_compare(db, own);
-	if (rc == OK)
+	if (rc == OK) {
 		rc = undo_table_set_up(r, db, own);
+		r->only_capture = rc != OK && rc != E_NOMEM &&
+				  needs_no_undo_table(r, own);
+		rc = r->only_capture ? OK : rc;
+	}
 	if (rc == OK)
 		rc = guard_set_up(r, own);
 	if (rc == OK)
 		rc = identify(r, own);
-	if (rc == OK)
+	if (rc == OK && !r->only_capture)
 		home_set_up(r, own);
 	resource_give(r, own);
 	if (rc == OK)

@@ -40,6 +40,7 @@ struct at_resource {
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */
 	struct shared_catalog catalog;
+	bool only_capture; /* phase two's user has no undo table for the parser */
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;
@@ -57,9 +58,10 @@ struct at_resource {
 	pthread_t thread;
 	pthread_mutex_t flushing; /* one flush at a time */
 	struct asking asking;
-	uint64_t capture_orphans;   /* how often the sweep has found one */
-	uint64_t capture_published; /* a hash of the last identity that was */
-	char database[200];         /* at_resource_database() */
+	uint64_t capture_orphans; /* how often the sweep has found one */
+	uint64_t
+		capture_published; /* a hash of what capture_publish() last stored */
+	char database[200];        /* at_resource_database() */
 };
 
 /* A connection of our own: an idle one or a new one. NULL: *error says why,

@@ -1,5 +1,6 @@
 #include "tc/cli/commands.h"
 
+#include "rm-agent/identity/lineage.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/capture/report.h"
 #include "tc/cli/options.h"
@@ -144,6 +145,32 @@ static int print_result(struct admin *a, const struct install_options *o)
 	return EXIT_OK;
 }
 
+/* An agent under capture needs no right to create tables, so it could not store the database's identity. */
+static int grant_identity(struct admin *a, const char *const *roles)
+{
+	struct lineage *l = arena_alloc(&a->cli->arena, sizeof *l);
+	struct instance in;
+	struct buf sql;
+
+	/* Without the table, the agent's log has the remedy. */
+	if (!l || instance_locate(a->db, &in) != OK ||
+	    lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) !=
+		    OK ||
+	    !l->table[0])
+		return EXIT_OK;
+	buf_init(&sql, &a->cli->arena.as_mem);
+	for (; *roles; roles++) {
+		buf_printf(&sql, "GRANT SELECT, INSERT ON %s TO ", l->table);
+		quote_name(&sql, DIALECT_POSTGRES, bytes_of(*roles));
+		buf_put_text(&sql, ";\n");
+	}
+	if (buf_error(&sql) == OK)
+		return admin_run(a, buf_text(&sql),
+				 LINEAGE_TABLE " was not granted");
+	complain("out of memory");
+	return EXIT_FAILED;
+}
+
 static int install(struct admin *a, const struct install_options *o)
 {
 	struct buf sql;
@@ -156,6 +183,8 @@ static int install(struct admin *a, const struct install_options *o)
 		return EXIT_FAILED;
 	}
 	rc = admin_run(a, buf_text(&sql), "capture was not installed");
+	if (rc == EXIT_OK && o->grant && *o->grant)
+		rc = grant_identity(a, o->grant);
 	if (rc == EXIT_OK)
 		rc = admin_run_each(
 			a,

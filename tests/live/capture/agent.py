@@ -3,6 +3,8 @@
 
 usage: agent.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+import json
+import re
 import signal
 import subprocess
 import sys
@@ -30,6 +32,29 @@ def test_either_of_two_agents_finishes_what_a_stopped_proxy_wrote(w):
         check_equal("the rows", db.root.sql("SELECT n FROM t ORDER BY id"), "0\n2")
     check_equal("what capture has left", captured.undecided(), 0)
     check_equal("its exit status", second.stop(), 0)
+
+
+def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
+    db, xid = w.database(SCHEMA, install=False, serve=False), w.begin()
+    db.root.sql("CREATE ROLE minimal LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    w.tc.good("at", "install", db.admin_dsn, "--grant", "minimal")
+    owner, db.dsn = db.direct(), w.dsn_of("minimal", db.name)
+    agent = Agent(w, db)
+    w.tc.api(f"transactions/{xid}/branches", json.loads(owner.sql(f"BEGIN; SELECT treaty_at.join('{xid}')")))
+    owner.sql("DELETE FROM t; COMMIT")
+    w.finish(xid, "rollback")
+    check_equal("the rows", owner.sql("SELECT count(*), (SELECT count(*) FROM undo_log_identity) FROM t"), "2|1")
+    check("the agent's log has no complaint", not re.search("warn|error", agent.log(), re.IGNORECASE), agent.log())
+    agent.stop()
+
+    # The parser needs the undo table again.
+    db.root.sql("GRANT ALL ON t TO minimal")
+    db.serve()
+    db.joined(xid := w.begin()).sql("UPDATE t SET n = 1")
+    w.finish(xid, "rollback")
+    w.tc.good("at", "uninstall", db.admin_dsn)
+    db.joined(w.begin()).fails("UPDATE t SET n = 1", "42501", "undo table")
+    db.stop()
 
 
 def test_it_is_ready_only_while_it_reaches_its_database(w):

@@ -77,8 +77,8 @@ class Coordinator:
         if not token and not path:
             token, path = os.environ.get("TREATY_TOKEN"), os.environ.get("TREATY_TOKEN_FILE")
         if not token and path:
-            with open(path, encoding="latin-1") as file:
-                token = "".join(file.read().split()[:1])
+            with open(path, "rb", buffering=0) as file:
+                token = "".join(file.read().decode("latin-1").split()[:1])
         if token and not re.fullmatch(r"[!-~]+", token.strip()):
             # http.client would reject it too, but would quote it.
             raise ValueError("the Treaty token contains a space or a control character")
@@ -91,7 +91,7 @@ class Coordinator:
             raise NoReply(error, sent=False) from error
         if key:
             headers["Idempotency-Key"] = key
-        return self._connections.request(url, payload, headers, timeout)
+        return self._connections.request(url, payload, headers, timeout, lean=True)
 
     async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | bytes | None,
                       *, xid: str | None = None, key: str | None = None,

@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import random
+import re
 import select
 import ssl
 import time
@@ -21,8 +22,8 @@ from contextlib import (
 )
 from dataclasses import dataclass
 from functools import cache
-from types import TracebackType
-from typing import Any, Generic, TypeVar
+from types import SimpleNamespace, TracebackType
+from typing import Any, Generic, TypeVar, cast
 from urllib.parse import urlsplit
 
 T = TypeVar("T")
@@ -30,6 +31,9 @@ T = TypeVar("T")
 CONNECT_TIMEOUT = 2.0
 IDLE_CONNECTIONS_MAX = 32  # for each origin
 THREADS_MAX = 256
+_ENCODER = json.JSONEncoder(allow_nan=False, separators=(",", ":"))
+_PRINTABLE = re.compile(r"[!-~]+")
+_LENGTH = re.compile(rb"\r\ncontent-length: (\d{1,9})\r\n")
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -96,13 +100,13 @@ def backoff(failures: int) -> float:
 
 
 def encode(value: object) -> bytes:
-    return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(value).encode()
 
 
 @dataclass
 class Reply:
     status: int
-    headers: http.client.HTTPMessage
+    headers: http.client.HTTPMessage | dict[str, str]
     body: bytes
 
     def json(self) -> Any:
@@ -148,9 +152,13 @@ class Connections:
         return http.client.HTTPConnection(address, timeout=CONNECT_TIMEOUT)
 
     def request(self, url: str, body: bytes | None, headers: Mapping[str, str],
-                timeout: float) -> Reply:
-        """POSTs the body, or GETs without one. Raises NoReply."""
+                timeout: float, lean: bool = False) -> Reply:
+        """POSTs the body, or GETs without one. Raises NoReply.
+
+        If `lean`, the reply to a success may lack its headers.
+        """
         parts = urlsplit(url)
+        target = (parts.path or "/") + ("?" + parts.query if parts.query else "")
         key = (os.getpid(), parts.scheme, parts.netloc)
         connection = self._take(key)
         sent = keep = False
@@ -159,9 +167,11 @@ class Connections:
                 connection.connect()
             connection.sock.settimeout(timeout)
             sent = True
-            connection.request("GET" if body is None else "POST",
-                               (parts.path or "/") + ("?" + parts.query if parts.query else ""),
-                               body, {"Content-Type": "application/json", **headers})
+            if lean and body is not None and _PRINTABLE.fullmatch(url + "".join(headers.values()).replace(" ", "")):
+                reply, keep = _post(connection.sock, parts.netloc, target, body, headers)
+                return reply
+            connection.request("GET" if body is None else "POST", target, body,
+                               {"Content-Type": "application/json", **headers})
             response = connection.getresponse()
             reply = Reply(response.status, response.headers, response.read())
             keep = not response.will_close
@@ -173,6 +183,26 @@ class Connections:
                 self._idle[key].append(connection)
             else:
                 connection.close()
+
+
+def _post(sock: Any, host: str, target: str, body: bytes, headers: Mapping[str, str]) -> tuple[Reply, bool]:
+    """Returns the reply, and whether the connection can be kept.
+
+    http.client's parser would cost more CPU than all the rest of a block. It gets only a
+    response that is not a success of known length in one piece.
+    """
+    lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+    sock.sendall(f"POST {target} HTTP/1.1\r\nHost: {host}\r\nAccept-Encoding: identity\r\n"
+                 f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n{lines}\r\n".encode() + body)
+    with sock.makefile("rb") as stream:
+        head, _, content = stream.peek().partition(b"\r\n\r\n")
+        head = head.lower() + b"\r\n"
+        if (content and head.startswith((b"http/1.1 200 ", b"http/1.1 201 ")) and (length := _LENGTH.search(head))
+                and int(length[1]) == len(content) and b"close" not in head and b"transfer-encoding" not in head):
+            return Reply(int(head[9:12]), {}, content), True
+        with http.client.HTTPResponse(cast(Any, SimpleNamespace(makefile=lambda mode: stream)), method="POST") as response:
+            response.begin()
+            return Reply(response.status, response.headers, response.read()), not response.will_close
 
 
 def _closed_by_peer(connection: http.client.HTTPConnection) -> bool:

@@ -372,7 +372,9 @@ class Session:
             try:
                 yield
             except BaseException as error:
-                is_refused = sqlstate(error) and link.status() is not Status.GONE
+                # These classes of SQLSTATE are errors of the connection or the server, not of the transaction.
+                is_refused = (not str(sqlstate(error) or "08").startswith(("08", "57", "58", "XX"))
+                              and link.status() is not Status.GONE)
                 if body and not (is_refused and local.is_wrapper):
                     local.failure = "the COMMIT of a local transaction failed, or its result is unknown"
                     local.work_key = local.work_key or (uuid.uuid4().hex if _is_callee(local.binding) else None)

@@ -53,7 +53,15 @@ def _local(connection: Any) -> _Local | None:
 
 
 def _session(connection: Any) -> BlockingSession | None:
-    return getattr(connection, "treaty_session", None)
+    """That of the current driver connection, if it is a hooked one to PostgreSQL."""
+    driver, session = getattr(connection, "treaty_session", (None, None))
+    if driver is not connection.connection:
+        driver, session = connection.connection, None
+        if connection.vendor == "postgresql" and _execute in connection.execute_wrappers and (link := blocking_link(driver)):
+            with connection.wrap_database_errors:
+                session = BlockingSession(Session(link, target_of(link), is_short_lived=True))
+            connection.treaty_session = driver, session
+    return session
 
 
 def _direct(connection: Any, sql: str) -> BlockingSession | None:
@@ -172,13 +180,15 @@ def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -
 
 
 def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> None:
-    if not (session := _session(connection)) or not session.core.is_involved:
+    if not (session := _session(connection)):
         return end(connection)
+    was_involved = session.core.is_involved
     try:
         with connection.wrap_database_errors:
             session.end(verb, partial(end, connection))
     except BaseException:
-        if not session.core.is_involved:  # it is rolled back, but atomic() cleans up only after a DatabaseError
+        # The session has rolled back, but atomic() cleans up only after a DatabaseError.
+        if was_involved and not session.core.is_involved:
             connection.run_on_commit, connection.treaty_local = [], None
         raise
 
@@ -202,11 +212,12 @@ def _close(close: Callable[..., None], connection: Any) -> None:
     if (local := _local(connection)) and local.wrote and not sys.exception():
         local.binding.watch(local, lambda: True, "a connection was closed before its COMMIT")
     connection.treaty_local = None
+    session: BlockingSession | None = getattr(connection, "treaty_session", (None, None))[1]
     try:
         close(connection)
     finally:
-        if (session := _session(connection)) and (connection.connection is None or connection.closed_in_transaction):
-            connection.treaty_session = None  # a pool may have given the connection to another thread
+        if session and (connection.connection is None or connection.closed_in_transaction):
+            del connection.treaty_session  # a pool may have given the connection to another thread
             run(session.core.abandon())
 
 
@@ -241,14 +252,12 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
     return on_commit(connection, after_local_commit, robust)
 
 
-def _hook(connection: Any, **signal: Any) -> None:
-    if connection.vendor not in ("postgresql", "mysql") or not connection.settings_dict.get("TREATY", True):
-        return
-    if _execute not in connection.execute_wrappers:
+def _hook(connection: BaseDatabaseWrapper, **signal: Any) -> None:
+    if (connection.vendor in ("postgresql", "mysql")
+            and connection.settings_dict.get("TREATY", True)
+            and _execute not in connection.execute_wrappers):
         # Not at the end, from where an enclosing execute_wrapper() block would pop it.
         connection.execute_wrappers.insert(0, _execute)
-    if connection.vendor == "postgresql" and connection.connection and (link := blocking_link(connection.connection)):
-        connection.treaty_session = BlockingSession(Session(link, target_of(link), is_short_lived=True))
 
 
 _commit_in_session, _rollback_in_session = partial(_end_in_session, "commit"), partial(_end_in_session, "rollback")

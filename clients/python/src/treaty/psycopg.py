@@ -4,7 +4,7 @@ Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 `connection_class`, with the address of a database that has capture, or of treaty-proxy.
 """
 import sys
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Generator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncBarrier", "AsyncConnection", "Barrier", "Connection"]
 
 T = TypeVar("T")
+_Gen = Generator[Any, Any, T]
 
 # Every kind of cursor calls _start_query() under the connection's lock, so no other
 # thread or task can get between the SET and its statement. No public method can do that.
@@ -58,20 +59,20 @@ class _Hook(psycopg.BaseConnection[Any]):
     _stream_error: BaseException | None = None
     _batch: Binding | None = None  # of the transaction around a pipeline's statements in autocommit
 
-    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """psycopg's own wait()."""
         raise NotImplementedError
 
     @cached_property
     def _treaty(self) -> Session:
         # Without a reference cycle, psycopg closes a connection as soon as it is dropped.
-        weak = proxy(self)
+        weak: Any = proxy(self)
         link = PsycopgLink(weak, partial(type(self)._send, weak))
         if isinstance(self, psycopg.AsyncConnection):
             link.io = AsyncIO()
         return Session(link, target_of(link))
 
-    async def _dispatch(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def _dispatch(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         session, name = self._treaty, getattr(gen, "__qualname__", "")
         if self._stream:
             return await self._continue_stream(gen, *args, **kwargs)
@@ -106,7 +107,7 @@ class _Hook(psycopg.BaseConnection[Any]):
                     self._in_statement = False
         return await self._send(gen, *args, **kwargs)
 
-    async def _control(self, gen: PQGen[T]) -> T:
+    async def _control(self, gen: _Gen[T]) -> T:
         """Lets the generator update psycopg's state, and sends its commands afterwards.
 
         So a failed seal or registration leaves that state as a failed COMMIT does.
@@ -134,7 +135,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             log.warning("a rollback failed: %s", error)  # the error that caused it matters more
         return result
 
-    async def _continue_stream(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def _continue_stream(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         assert self._stream
         manager, stream = self._stream
         stream.is_dropped |= isinstance(sys.exception(), GeneratorExit)
@@ -220,10 +221,10 @@ def _nothing() -> PQGen[None]:
 class Connection(psycopg.Connection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
-    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
-    def wait(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         if self._treaty.is_direct is False:
             return super().wait(gen, *args, **kwargs)
         return run(self._dispatch(gen, *args, **kwargs))
@@ -237,10 +238,10 @@ class Connection(psycopg.Connection[Row], _Hook):
 class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
-    async def _send(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
-    async def wait(self, gen: PQGen[T], *args: Any, **kwargs: Any) -> T:
+    async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         if self._treaty.is_direct is False:
             return await super().wait(gen, *args, **kwargs)
         return await self._dispatch(gen, *args, **kwargs)

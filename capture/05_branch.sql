@@ -37,8 +37,7 @@ BEGIN
   VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, row_lock, old_key, new_key,
           CASE WHEN op <> 'INSERT' THEN format('%s', old_row) END,
           CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END, place);
-  FOREACH hold IN ARRAY holds LOOP
-    CONTINUE WHEN hold IS NULL OR branch = 'undoing';
+  FOREACH hold IN ARRAY CASE WHEN holds IS NULL OR branch = 'undoing' THEN '{}' ELSE array_remove(holds, NULL) END LOOP
     INSERT INTO treaty_at.change VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, hold, old_key, new_key);
     IF hold & 1 = 1 THEN
       PERFORM treaty_at.add_claim(me, hold);

@@ -34,6 +34,7 @@ LIMIT_S = 60
 
 WAYS = {
     "plain": "plain SQL, no coordinator",
+    "coordinator": "coordinator alone",
     "hand": "the least SQL that AT needs, no coordinator",
     "at": "AT, native calls",
     "baseline": "AT, native calls of the baseline",
@@ -41,7 +42,7 @@ WAYS = {
     "xa": "XA",
     "tcc": "TCC with the barrier",
 }
-HEADINGS = {"hand": "Least SQL", "at": "AT", "baseline": "AT, baseline",
+HEADINGS = {"coordinator": "Coordinator alone", "hand": "Least SQL", "at": "AT", "baseline": "AT, baseline",
             "proxy": "AT, proxy", "xa": "XA", "tcc": "TCC"}
 PROCESSES = ("client", "proxies", "treatyd", "MariaDB", "PostgreSQL")
 

@@ -1,7 +1,8 @@
 /*
- * transfer_load WAY COORDINATOR POSTGRESQL_DSN MARIADB_PORT THREADS ACCOUNTS_FROM
- *               ACCOUNTS_TO text|prepared autocommit|explicit
+ * transfer_load WAY COORDINATOR POSTGRESQL_DSN MARIADB_PORT|PAYER_DSN THREADS
+ *               ACCOUNTS_FROM ACCOUNTS_TO text|prepared autocommit|explicit
  *
+ * A payer in PostgreSQL suits the ways plain, coordinator and at, with text.
  * Each line of input is a number of milliseconds to run for. The answer is a line
  * of JSON: the transfers, the sums of their accounts' numbers, and the latency.
  */
@@ -38,16 +39,27 @@ void load_fail(const char *what, const char *why)
 	_Exit(1);
 }
 
+static PGconn *connect_pg(const char *dsn)
+{
+	PGconn *pg = PQconnectdb(dsn);
+
+	if (PQstatus(pg) != CONNECTION_OK)
+		load_fail("PostgreSQL", PQerrorMessage(pg));
+	return pg;
+}
+
 void load_connect(struct load_client *c)
 {
+	c->pg = connect_pg(load.postgresql);
+	if (load.payer) {
+		c->payer = connect_pg(load.payer);
+		return;
+	}
 	c->my = mysql_init(NULL);
 	if (!c->my ||
 	    !mysql_real_connect(c->my, "127.0.0.1", "treaty", "treaty", "test",
 				load.mariadb_port, NULL, 0))
 		load_fail("MariaDB", mysql_error(c->my));
-	c->pg = PQconnectdb(load.postgresql);
-	if (PQstatus(c->pg) != CONNECTION_OK)
-		load_fail("PostgreSQL", PQerrorMessage(c->pg));
 }
 
 static int64_t now_us(void)
@@ -153,6 +165,7 @@ int main(int argc, char **argv)
 	load.coordinator = argv[2];
 	load.postgresql = argv[3];
 	load.mariadb_port = (unsigned)strtoul(argv[4], NULL, 10);
+	load.payer = load.mariadb_port ? NULL : argv[4];
 	accounts_from = strtol(argv[6], NULL, 10);
 	accounts_to = strtol(argv[7], NULL, 10);
 	load.prepared = strcmp(argv[8], "prepared") == 0;

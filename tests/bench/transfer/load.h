@@ -2,8 +2,8 @@
 #define TESTS_BENCH_TRANSFER_LOAD_H
 
 /*
- * The load of transfer.py: threads that each move 1 from an account in MariaDB to
- * one in PostgreSQL, again and again. It uses only libtreaty's public interface,
+ * The load of transfer.py: threads that each move 1 from an account in MariaDB, or
+ * in a second PostgreSQL database, to one in PostgreSQL. It uses only libtreaty's public interface,
  * so it also runs on the library of an earlier release.
  */
 
@@ -18,14 +18,15 @@ struct load_settings {
 	const char *coordinator;
 	const char *postgresql; /* a DSN */
 	unsigned mariadb_port;
-	bool prepared;    /* else text with literals */
-	bool explicit_tx; /* BEGIN … COMMIT, else autocommit */
+	const char *payer; /* a DSN of PostgreSQL, or NULL for MariaDB */
+	bool prepared;     /* else text with literals */
+	bool explicit_tx;  /* BEGIN … COMMIT, else autocommit */
 };
 
 /* A thread's connections. */
 struct load_client {
 	MYSQL *my;
-	PGconn *pg;
+	PGconn *pg, *payer;
 	MYSQL_STMT *debit;
 	int32_t debited; /* its parameter */
 	struct treaty_xa *my_xa, *pg_xa;

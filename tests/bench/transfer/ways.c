@@ -56,6 +56,13 @@ static bool pg_text(struct load_client *c, const char *sql)
 	return pg_succeeded((wrapped ? treaty_PQexec : PQexec)(c->pg, sql));
 }
 
+static bool payer_text(struct load_client *c, const char *sql)
+{
+	return c->payer ? pg_succeeded((wrapped ? treaty_PQexec
+						: PQexec)(c->payer, sql))
+			: my_text(c, sql);
+}
+
 static void prepare_updates(struct load_client *c)
 {
 	MYSQL_BIND id = { .buffer_type = MYSQL_TYPE_LONG,
@@ -83,7 +90,7 @@ static bool debit(struct load_client *c, int32_t id)
 		       my_succeeded(treaty_mysql_stmt_errno(c->debit),
 				    treaty_mysql_stmt_error(c->debit));
 	(void)snprintf(sql, sizeof sql, DEBIT "%d", id);
-	return my_text(c, sql);
+	return payer_text(c, sql);
 }
 
 static bool credit(struct load_client *c, int32_t id)
@@ -116,7 +123,7 @@ static bool locally(struct load_client *c,
 
 static bool transfer_by_sql(struct load_client *c, int32_t from, int32_t to)
 {
-	return locally(c, my_text, debit, from) &&
+	return locally(c, payer_text, debit, from) &&
 	       locally(c, pg_text, credit, to);
 }
 
@@ -129,7 +136,8 @@ static void at_open(struct load_client *c)
 {
 	struct treaty_at *at;
 
-	if (treaty_at_wrap_mysql(load_agent, c->my, NULL, &at) ||
+	if ((c->payer ? treaty_at_wrap_pg(load_agent, c->payer, NULL, &at)
+		      : treaty_at_wrap_mysql(load_agent, c->my, NULL, &at)) ||
 	    treaty_at_wrap_pg(load_agent, c->pg, NULL, &at))
 		load_fail("wrapping", treaty_last_error());
 	prepare_updates(c);
@@ -321,11 +329,52 @@ static bool transfer_by_tcc(struct load_client *c, int32_t from, int32_t to)
 	return true;
 }
 
+/* ---- the coordinator alone: plain SQL beside two branches that do nothing ---- */
+
+static int empty_try(void *ctx, struct treaty_tcc *op, void *arg)
+{
+	(void)ctx;
+	(void)op;
+	(void)arg;
+	return TREATY_OK;
+}
+
+static enum treaty_tcc_outcome empty_end(void *ctx, struct treaty_tcc *op)
+{
+	(void)ctx;
+	(void)op;
+	return TREATY_TCC_DONE;
+}
+
+static void coordinator_start(void)
+{
+	const struct treaty_tcc_action action = { .size = sizeof action,
+						  .on_try = empty_try,
+						  .on_confirm = empty_end,
+						  .on_cancel = empty_end };
+
+	if (treaty_tcc_register(load_agent, "empty", &action, NULL))
+		load_fail("TCC", treaty_last_error());
+}
+
+static bool transfer_beside_branches(struct load_client *c, int32_t from,
+				     int32_t to)
+{
+	if (treaty_tcc_try(load_agent, "empty", "", NULL) ||
+	    !locally(c, payer_text, debit, from) ||
+	    treaty_tcc_try(load_agent, "empty", "", NULL) ||
+	    !locally(c, pg_text, credit, to))
+		load_fail("the coordinator alone", treaty_last_error());
+	return true;
+}
+
 const struct transfer_way *transfer_way_find(const char *name)
 {
 	static const struct transfer_way ways[] = {
 		{ "plain", false, NULL, prepare_updates, NULL,
 		  transfer_by_sql },
+		{ "coordinator", true, coordinator_start, prepare_updates, NULL,
+		  transfer_beside_branches },
 		{ "hand", false, NULL, hand_open, NULL, transfer_by_hand },
 		{ "at", true, at_start, at_open, NULL, transfer_by_sql },
 		{ "proxy", true, NULL, prepare_updates, NULL,

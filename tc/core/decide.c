@@ -276,6 +276,7 @@ static size_t put_updated(struct buf *out, const struct gtx *g,
 			  const struct request *rq)
 {
 	struct reader r = reader_of(g->work);
+	const bool failed = rq->report == BRANCH_PHASE_ONE_FAILED;
 	struct work_entry e;
 	bool known = false;
 	size_t n = 0;
@@ -284,7 +285,7 @@ static size_t put_updated(struct buf *out, const struct gtx *g,
 		known |= e.key == rq->client_key;
 		if (e.key == rq->client_key && e.state == WORK_OPEN &&
 		    rq->report != BRANCH_REGISTERED) {
-			if (rq->report == BRANCH_PHASE_ONE_FAILED)
+			if (failed)
 				e.state = WORK_FAILED;
 			else if (rq->report == BRANCH_RDONLY && g->commit_by_ms)
 				e.state = WORK_WITHDRAWN;
@@ -294,10 +295,13 @@ static size_t put_updated(struct buf *out, const struct gtx *g,
 		put_entry(out, &e);
 		n++;
 	}
-	if (known || rq->report != BRANCH_REGISTERED)
+	/* An HTTP client announces no single statement, whose COMMIT can still get lost. */
+	if (known ||
+	    !(rq->report == BRANCH_REGISTERED || (failed && rq->sent_once)))
 		return n;
 	put_entry(out, &(struct work_entry){
 			       .key = rq->client_key,
+			       .state = failed ? WORK_FAILED : WORK_OPEN,
 			       .mode = (uint8_t)rq->mode,
 			       .resource = model_cut(rq->resource,
 						     RESOURCE_SHOWN_MAX) });
@@ -339,9 +343,10 @@ int handle_work(struct core *c, const struct request *rq)
 	    model_dup(&list, c->mem, buf_bytes(&updated)) != OK)
 		return E_NOMEM;
 	if (g->stored) {
-		/* A crash that loses the end of work only prevents the commit. */
-		const bool forced =
-			rq->sent_once && rq->report == BRANCH_REGISTERED;
+		/* A crash that loses a good end of work only prevents the commit. */
+		const bool forced = rq->sent_once &&
+				    (rq->report == BRANCH_REGISTERED ||
+				     rq->report == BRANCH_PHASE_ONE_FAILED);
 		struct gtx_record r = gtx_record(g);
 
 		r.work = list;

@@ -33,8 +33,8 @@ MUST_CHECK int decide_because(struct core *c, struct gtx *g,
  *  - A commit rolls back if work has failed, is still open after OPEN_WORK_WAIT_MS, or
  *    is withdrawn during that wait. Work that was withdrawn before does not count.
  *  - The list is part of the transaction's row, and is written asynchronously, except
- *    for the start of work that is .sent_once. A transaction without a row does not survive
- *    a restart anyway.
+ *    for the start or failure of work that is .sent_once. A transaction without a row does
+ *    not survive a restart anyway.
  */
 #define OPEN_WORK_WAIT_MS 3000
 

@@ -207,6 +207,8 @@ def test_open_work_stops_the_commit(w):
         status, reply = post(w, xid, "commit", {})
         check(f"the commit after {end}", status == outcome and (status == 200 or "on shop" in reply["detail"]), reply)
         check_equal("late work", post(w, xid, "work", {"key": "l", "status": "open"})[0], 409)
+    post(w, xid := w.begin(), "work", {"key": "k", "status": "failed"})
+    check_equal("the commit after a failure that was never announced", post(w, xid, "commit", {})[0], 409)
     check_equal("another status", post(w, w.begin(), "work", {"key": "k", "status": "done"})[0], 400)
 
 

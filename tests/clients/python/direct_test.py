@@ -39,7 +39,7 @@ from world import LIMIT_S, Shell  # noqa: E402
 
 import treaty.django  # noqa: E402
 import treaty.sqlalchemy  # noqa: E402
-from treaty._sql import Kind, classify  # noqa: E402
+from treaty._direct.sql import Kind, classify  # noqa: E402
 from treaty.django_test import savepoint_blocks  # noqa: E402
 
 if not C_DRIVERS:

@@ -12,10 +12,10 @@ from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ._context import Binding, Block, current_binding, use
-from ._direct import BlockingSession, Session, iterate, target_of
+from ._direct.session import BlockingSession, Session, iterate, target_of
 from ._errors import sqlstate
 from ._io import run
-from ._links import blocking_link
+from ._direct.links import blocking_link
 from ._statements import (
     FETCH_METHODS,
     LOST_WRITES,

@@ -12,10 +12,10 @@ from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
 from ._context import current_binding, current_xid
-from ._direct import BlockingSession, Session, Target, iterate
+from ._direct.session import BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._links import AsyncpgLink, Link, PsycopgLink, blocking_link
+from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link
 from ._statements import (
     FETCH_METHODS,
     UNTRACKED_METHODS,

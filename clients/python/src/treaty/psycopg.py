@@ -17,11 +17,11 @@ from psycopg.rows import Row
 
 from . import _barrier
 from ._context import Binding, current_binding, log, use
-from ._direct import Session, Stream, target_of
+from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._links import PsycopgLink, Status
-from ._sql import Kind, classify
+from ._direct.links import PsycopgLink, Status
+from ._direct.sql import Kind, classify
 from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
 
 if TYPE_CHECKING:

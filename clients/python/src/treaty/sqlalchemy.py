@@ -9,7 +9,7 @@ from sqlalchemy import Connection, Engine, event, text
 
 from . import _barrier, _raw, _session
 from ._context import current_binding
-from ._direct import iterate
+from ._direct.session import iterate
 from ._errors import Error
 from ._statements import (
     FETCH_METHODS,

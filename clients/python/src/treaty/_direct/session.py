@@ -15,14 +15,14 @@ from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, c
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import aio
-from ._context import Binding, current_binding
-from ._coordinator import Coordinator
-from ._errors import Conflict, Error, can_repeat, sqlstate
-from ._io import BlockingContext, run
-from ._links import Link, Status
-from ._sql import Kind, Text, classify
-from ._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
+from .. import aio
+from .._context import Binding, current_binding
+from .._coordinator import Coordinator
+from .._errors import Conflict, Error, can_repeat, sqlstate
+from .._io import BlockingContext, run
+from .links import Link, Status
+from .sql import Kind, Text, classify
+from .._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")

@@ -9,9 +9,9 @@ from enum import Enum, auto
 from importlib import import_module
 from typing import Any, TypeVar
 
-from ._errors import sqlstate
-from ._io import AsyncIO, BlockingIO
-from ._sql import Kind
+from .._errors import sqlstate
+from .._io import AsyncIO, BlockingIO
+from .sql import Kind
 
 T = TypeVar("T")
 

@@ -1,0 +1,1 @@
+"""AT mode on PostgreSQL with capture and no proxy. Start at session.py."""

@@ -70,6 +70,10 @@ DECLARE
   relations oid[];
   rel oid;
 BEGIN
+  -- A standby writes nothing, and cannot read an unlogged table.
+  IF pg_is_in_recovery() THEN
+    RETURN false;
+  END IF;
   FOR list IN SELECT u.relations, u.listed > statement_timestamp() - interval '1min'
                      AND u.watchers = ARRAY(SELECT xmin FROM pg_event_trigger) AS valid FROM treaty_at.uncovered u LOOP
     IF list.valid IS NOT TRUE THEN

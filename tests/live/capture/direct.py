@@ -268,6 +268,7 @@ def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w)
     check_equal("the rows", db.root.sql("SELECT id, n FROM t WHERE n > 0"), "2|2")
 
     copy = SimpleNamespace(dsn=with_port(db.dsn, urlsplit(servers("replica").split()[1]).port))
+    Session(copy.dsn).sql(f"BEGIN; SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT")  # a read replica
     servers("promote")
     join = f"BEGIN; SELECT treaty_at.join('{w.begin()}')"
     Session(copy.dsn).fails(join, "55000", "treaty agent")

@@ -360,9 +360,9 @@ static void coordinator_start(void)
 static bool transfer_beside_branches(struct load_client *c, int32_t from,
 				     int32_t to)
 {
-	if (treaty_tcc_try(load_agent, "empty", "", NULL) ||
+	if (treaty_tcc_try(load_agent, "empty", "0", NULL) ||
 	    !locally(c, payer_text, debit, from) ||
-	    treaty_tcc_try(load_agent, "empty", "", NULL) ||
+	    treaty_tcc_try(load_agent, "empty", "0", NULL) ||
 	    !locally(c, pg_text, credit, to))
 		load_fail("the coordinator alone", treaty_last_error());
 	return true;

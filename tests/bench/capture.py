@@ -201,9 +201,9 @@ def main():
             rows.append([work, *(f"{f[figure]:.0f}{unit}" if f else "Refused" for f in both),
                          f"{captured[figure] / parsed[figure]:.2f}" if parsed else "-"])
             print(*rows[-1], sep=" | ", flush=True)
-            for engine, f in zip(ENGINES, both, strict=True):
+            for label, f in zip(ENGINES, both, strict=True):
                 if figure == "rate":
-                    print(f"  {engine}: p99 {f['p99']:.0f} ms; CPU in µs:", ", ".join(f"{name} {f[name]:.0f}" for name in PROCESSES), flush=True)
+                    print(f"  {label}: p99 {f['p99']:.0f} ms; CPU in µs:", ", ".join(f"{name} {f[name]:.0f}" for name in PROCESSES), flush=True)
     if options.page:
         measure.write_page(options.page, "capture figures", machine + "\n\n" + table(["Work", "Parser", "Capture", "Ratio"], rows))
 

@@ -18,15 +18,28 @@ BEGIN
   END IF;
 END $$;
 
--- The body of a registration. A restarted server or a copy has a row that is not its own, and so
--- accepts no branch until an agent has checked it.
+-- A restarted server or a copy has a row that is not its own.
+CREATE OR REPLACE FUNCTION treaty_at.this_server() RETURNS SETOF treaty_at.server LANGUAGE sql STABLE AS $$
+  SELECT * FROM treaty_at.server WHERE single AND started = pg_catalog.pg_postmaster_start_time() AND name = pg_catalog.current_database()
+    AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.has_agent() RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  IF pg_is_in_recovery() THEN
+    RETURN false;
+  END IF;
+  RETURN EXISTS (SELECT FROM treaty_at.this_server() s WHERE s.refusal IS NULL);
+END $$;
+
+-- The body of a registration. There is none until an agent has checked the server.
 CREATE OR REPLACE FUNCTION treaty_at.registration(changes json) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   s treaty_at.server;
 BEGIN
   FOR attempt IN 1..60 LOOP
-    SELECT * INTO s FROM treaty_at.server WHERE single AND started = pg_postmaster_start_time() AND name = current_database()
-      AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
+    SELECT * INTO s FROM treaty_at.this_server();
     EXIT WHEN FOUND;
     PERFORM pg_sleep(0.05);
   END LOOP;
@@ -135,7 +148,7 @@ BEGIN
   -- Work behind a barrier is outside on purpose, and has written the barrier's table first.
   IF NOT EXISTS (SELECT FROM pg_lock_status() l WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
                    AND treaty_at.treatment(l.relation) = 'internal') THEN
-    RAISE 'refused: this write to % has no xid, and treaty.strict is on, so its code may have lost its context; run it in a block, or mark it as outside (the package''s outside, TREATY_OUTSIDE=yes, or SET treaty.strict = off)',
+    RAISE 'refused: this write to % has no xid, and treaty.strict is on, so its code may have lost its context; run it in a block, or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes; without one: SET treaty.strict = off)',
       rel USING ERRCODE = 'feature_not_supported';
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);

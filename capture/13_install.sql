@@ -64,6 +64,10 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   WHERE NOT has_schema_privilege('public', 'treaty_at', 'USAGE')
      OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A')
   UNION ALL
+  SELECT false, format('the role %I can write on a direct connection, but cannot run a proxy, libtreaty''s phase two or pg_dump', treaty_at.caller()),
+         format('none, or for pg_dump: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I; for the others, grant DELETE too', treaty_at.caller())
+  WHERE NOT treaty_at.may_run_phase_two() AND treaty_at.has_agent()
+  UNION ALL
   SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers, which fail without those tables', pubname),
          'publish the application''s tables or schemas instead of ALL TABLES' FROM pg_publication WHERE puballtables
   UNION ALL
@@ -112,7 +116,7 @@ BEGIN
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
-    treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish,
+    treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems TO PUBLIC;
 

@@ -36,7 +36,8 @@ static const char changed_promises[] =
 	"  - A rollback fires no trigger, so it restores updated_at and version counters too;\n"
 	"    see --version-columns. It undoes all of a transaction's branches here at once.\n"
 	"  - SERIALIZABLE transactions of different global transactions can abort each other.\n"
-	"  - pg_dump must read treaty_at: use a role of --grant, or one with pg_read_all_data.\n"
+	"  - pg_dump must read treaty_at: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at to its\n"
+	"    role, unless that is in --grant or has pg_read_all_data.\n"
 	"  - Agents older than 0.5 and Seata's client can no longer write here.\n";
 
 struct install_options {
@@ -145,25 +146,38 @@ static int print_result(struct admin *a, const struct install_options *o)
 	return EXIT_OK;
 }
 
-/* An agent under capture needs no right to create tables, so it could not store the database's identity. */
+/* An agent under capture needs no right to create tables, so it could not store the database's
+ * identity. A new table goes into treaty_at, where migration tools do not drop it. */
 static int grant_identity(struct admin *a, const char *const *roles)
 {
 	struct lineage *l = arena_alloc(&a->cli->arena, sizeof *l);
 	struct instance in;
 	struct buf sql;
+	bool found;
 
+	if (!l) {
+		complain("out of memory");
+		return EXIT_FAILED;
+	}
 	/* Without the table, the agent's log has the remedy. */
-	if (!l || instance_locate(a->db, &in) != OK ||
-	    lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) !=
-		    OK ||
-	    !l->table[0])
-		return EXIT_OK;
+	found = instance_locate(a->db, &in) == OK &&
+		db_command(
+			a->db,
+			"SELECT pg_catalog.set_config('treaty.path', pg_catalog.current_setting('search_path'), false),"
+			" pg_catalog.set_config('search_path', 'treaty_at', false)") ==
+			OK &&
+		lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) ==
+			OK &&
+		l->table[0];
 	buf_init(&sql, &a->cli->arena.as_mem);
-	for (; *roles; roles++) {
+	for (; found && *roles; roles++) {
 		buf_printf(&sql, "GRANT SELECT, INSERT ON %s TO ", l->table);
 		quote_name(&sql, DIALECT_POSTGRES, bytes_of(*roles));
 		buf_put_text(&sql, ";\n");
 	}
+	buf_put_text(
+		&sql,
+		"SELECT pg_catalog.set_config('search_path', pg_catalog.current_setting('treaty.path'), false)");
 	if (buf_error(&sql) == OK)
 		return admin_run(a, buf_text(&sql),
 				 LINEAGE_TABLE " was not granted");
@@ -284,9 +298,13 @@ static int uninstall(struct admin *a)
 			" WHERE p.pronamespace = 'treaty_at'::regnamespace AND g.tgconstraint = 0"
 			" AND pg_catalog.pg_has_role((SELECT relowner FROM pg_catalog.pg_class WHERE oid = g.tgrelid), 'USAGE')"
 			" GROUP BY g.tgrelid");
-	return rc == EXIT_OK ? admin_run(a, "DROP SCHEMA treaty_at CASCADE",
-					 "the schema treaty_at stays")
-			     : rc;
+	return rc == EXIT_OK
+		       ? admin_run(
+				 a,
+				 "ALTER TABLE IF EXISTS treaty_at." LINEAGE_TABLE
+				 " SET SCHEMA public; DROP SCHEMA treaty_at CASCADE",
+				 "the schema treaty_at stays")
+		       : rc;
 }
 
 int command_at_uninstall(struct cli *c, int argc, char **argv)

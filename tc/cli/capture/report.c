@@ -25,6 +25,7 @@ int capture_report_read(struct capture_report *out, struct db *db,
 			struct arena *arena)
 {
 	struct capture_report r = { .in_use = false };
+	struct db_result agents = { 0 };
 	int rc = capture_read_state(db, &r.state);
 
 	r.in_use = rc == OK && capture_is_in_use(r.state.mode);
@@ -44,6 +45,10 @@ int capture_report_read(struct capture_report *out, struct db *db,
 	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
 				   NULL, arena, &r.holders);
+	if (rc == OK)
+		rc = capture_query(db, "SELECT 1 WHERE treaty_at.has_agent()",
+				   NULL, arena, &agents);
+	r.has_agent = agents.n_rows > 0;
 	if (rc == OK)
 		*out = r;
 	return rc;
@@ -140,9 +145,10 @@ int capture_report_verdicts(const struct capture_report *r,
 		if (!name || *name)
 			rc = add_table(r, i, arena, out);
 	}
-	if (rc == OK && r->state.refusal[0])
-		rc = add_missing(out, arena, bytes_of(r->state.refusal),
-				 BYTES(""));
+	if (rc == OK && r->state.refusal[0] && !r->has_agent)
+		rc = add_missing(
+			out, arena, bytes_of(r->state.refusal),
+			BYTES("if this role only connects directly, grant it nothing, and start \"treaty agent\""));
 	for (size_t i = 0; rc == OK && i < r->problems.n_rows; i++)
 		if (is_fatal(r, i))
 			rc = add_missing(

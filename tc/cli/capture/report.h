@@ -13,6 +13,7 @@
 
 struct capture_report {
 	struct capture_state state;
+	bool has_agent; /* so a role needs no grant for direct connections */
 	bool in_use;
 	struct db_result tables, problems, holders; /* empty unless .in_use */
 };

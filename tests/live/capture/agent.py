@@ -43,8 +43,10 @@ def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     w.tc.api(f"transactions/{xid}/branches", json.loads(owner.sql(f"BEGIN; SELECT treaty_at.join('{xid}')")))
     owner.sql("DELETE FROM t; COMMIT")
     w.finish(xid, "rollback")
-    check_equal("the rows", owner.sql("SELECT count(*), (SELECT count(*) FROM undo_log_identity) FROM t"), "2|1")
+    check_equal("the rows", owner.sql("SELECT count(*), (SELECT count(*) FROM treaty_at.undo_log_identity) FROM t"), "2|1")
     check("the agent's log has no complaint", not re.search("warn|error", agent.log(), re.IGNORECASE), agent.log())
+    checked = w.tc.treaty("at", "check", w.dsn_of("app", db.name))
+    check("a service's role is ready without a grant", checked.returncode == 0 and "direct connection" in checked.stdout, checked)
     agent.stop()
 
     # The parser needs the undo table again.
@@ -53,6 +55,7 @@ def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     db.joined(xid := w.begin()).sql("UPDATE t SET n = 1")
     w.finish(xid, "rollback")
     w.tc.good("at", "uninstall", db.admin_dsn)
+    check_equal("the identity outlives capture", db.root.sql("SELECT count(*) FROM public.undo_log_identity"), "1")
     db.joined(w.begin()).fails("UPDATE t SET n = 1", "42501", "undo table")
     db.stop()
 

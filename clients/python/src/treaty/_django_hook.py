@@ -73,6 +73,9 @@ def _direct(connection: Any, sql: str) -> BlockingSession | None:
         except connection.Database.Error as error:
             # The test runner creates its database from the database "postgres", which needs no capture.
             if connection.alias != NO_DB_ALIAS or sqlstate(error) != "42704" or current_binding().xid:
+                if sqlstate(error) == "42704":
+                    error.args = (f'{error} (database {connection.settings_dict["NAME"]}). For tests, install capture there and pass --keepdb,'
+                                  ' or set "TREATY": False in DATABASES',)
                 raise
             return session
 

@@ -1,5 +1,5 @@
 // The state machine of a hook on PostgreSQL with capture and without a proxy. It knows no driver.
-// capture/11_direct.sql is the server's side. The rules, besides those of hook.ts that concern no SET:
+// capture/12_direct.sql is the server's side. The rules, besides those of hook.ts that concern no SET:
 //
 // - A local transaction of an xid joins before its first query. Before its COMMIT it is sealed and, if it has
 //   written, registered. Any failure until then rolls it back.

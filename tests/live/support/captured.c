@@ -42,8 +42,7 @@ static bool run_on_new_connection(const char *dsn, const char *sql)
 
 static bool run_install(const char *admin_dsn)
 {
-	const char *args[] = { CLI_BINARY, "at",     "install", admin_dsn,
-			       "--grant",  "treaty", NULL };
+	const char *args[] = { CLI_BINARY, "at", "install", admin_dsn, NULL };
 	posix_spawn_file_actions_t quiet;
 	int status = -1;
 	pid_t pid;

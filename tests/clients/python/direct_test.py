@@ -273,7 +273,8 @@ class Django(Case):
                 self.execute(self.insert(uuid.uuid4().hex))
             return [call.args[0] for call in query.mock_calls]
 
-        with mock.patch("treaty._direct.STRICT_REUSE_TIME", LIMIT_S), mock.patch.dict("treaty._direct._targets", clear=True):
+        with mock.patch("treaty._direct.session.STRICT_REUSE_TIME", LIMIT_S), \
+                mock.patch.dict("treaty._direct.session._targets", clear=True):
             self.assertGreater(len(statements()), 2)
             self.assertEqual(statements(), ["BEGIN; SET LOCAL treaty.strict = off", "COMMIT"])
 

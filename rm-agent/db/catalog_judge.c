@@ -2,7 +2,8 @@
 
 #include "rm-agent/db/catalog_build.h"
 
-#define OR_TRUST ", use TCC, or pass the table to treaty_at_trust_table()"
+#define OR_TRUST                                                               \
+	", use TCC, or pass the table to treaty_at_trust_table()" TRUST_COST
 
 static const struct {
 	const char *name;
@@ -35,7 +36,7 @@ static const struct {
 	[CATALOG_WHY_GUARD] = { "guard_trigger", CATALOG_HIDDEN_CHANGES,
 				"move the trigger's check into the application" OR_TRUST },
 	[CATALOG_WHY_FUNCTION] = { "function", CATALOG_HIDDEN_CHANGES,
-				   "declare the function read-only, or pass it to treaty_at_trust_function()" },
+				   "declare the function read-only, or pass it to treaty_at_trust_function()" TRUST_COST },
 	[CATALOG_WHY_CASCADE] = { "cascade", CATALOG_HIDDEN_CHANGES,
 				  "change the referencing rows in the application" OR_TRUST },
 	[CATALOG_WHY_UPDATE_CASCADE] = { "update_cascade",

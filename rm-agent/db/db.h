@@ -149,6 +149,9 @@ void db_client_put_database(struct buf *out, const struct db_client *client);
  * every one of ours that may run in the application's session ends so. */
 #define MY_ALL_ROWS " LIMIT 18446744073709551615"
 
+/* Follows every advice to trust a table or a function. */
+#define TRUST_COST " (unprotected writes then stay after a rollback)"
+
 /* What happened in the last call that failed; borrowed until the next call. */
 const struct db_error *db_error(const struct db *db);
 

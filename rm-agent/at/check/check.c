@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/cascade/reach.h"
 #include "rm-agent/at/check/privileges.h"
+#include "rm-agent/at/check/routines.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/db/catalog_judge.h"
 #include "undo/table.h"
@@ -340,5 +341,7 @@ int at_check(struct db *db, const struct check_options *options,
 		rc = forbid_writes(db);
 	if (rc == OK)
 		rc = judge_tables(&s, options);
+	if (rc == OK)
+		rc = routines_report(&s);
 	return rc == OK ? privileges_report(&s, options->undo_table) : rc;
 }

@@ -6,8 +6,8 @@
  * which privileges the connected user lacks. It only reads.
  *
  * The verdicts come from the functions with which the engine judges a statement.
- * They cover tables, not statements: the engine may still refuse a statement for
- * its syntax, or for a function that it calls.
+ * They cover tables and routines, not statements: the engine may still refuse a
+ * statement for its syntax.
  */
 
 #include "rm-agent/db/db.h"
@@ -38,6 +38,12 @@ struct check_table {
 	bool read_only; /* this user has no privilege to write it */
 };
 
+/* A function or procedure whose calls are refused. */
+struct check_routine {
+	struct bytes schema, name;
+	bool is_procedure;
+};
+
 struct check_privilege {
 	struct check_privilege *next;
 	struct bytes what, remedy;
@@ -53,6 +59,8 @@ struct check_options {
 struct check_report {
 	struct check_table *tables;
 	size_t n_tables;
+	struct check_routine *routines;
+	size_t n_routines;
 	struct check_privilege *missing;
 	const char *
 		unknown; /* with E_NOTFOUND: the name in .tables that is no table's */

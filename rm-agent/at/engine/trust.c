@@ -143,6 +143,12 @@ int trust_add(struct trust *t, enum trusted what, struct bytes name)
 		       : E_NOMEM;
 }
 
+bool trust_has_function(const struct trust *t, struct bytes schema,
+			struct bytes name)
+{
+	return is_trusted(t, TRUSTED_FUNCTION, schema, name);
+}
+
 bool trust_has_table(const struct trust *t, struct bytes schema,
 		     struct bytes name)
 {
@@ -251,7 +257,8 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 	if (at->opt.triggers != TREATY_WARN)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message",
+			"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()" TRUST_COST
+			". To enqueue a job or to notify, use an after-commit callback or a transactional message",
 			f->text);
 	LOG_WARN(
 		"statement calls a function that may change rows that cannot be undone",
@@ -279,13 +286,13 @@ static int refuse_read(struct treaty_at *at, struct bytes relation,
 	if (s->found == FUNCTION_UNSEEN)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: the view %.*s may call functions that change rows, and this user cannot read the definition of %.*s; GRANT SELECT, SHOW VIEW ON `%.*s`.*, or pass the view to treaty_at_trust_table()",
+			"refused: the view %.*s may call functions that change rows, and this user cannot read the definition of %.*s; GRANT SELECT, SHOW VIEW ON `%.*s`.*, or pass the view to treaty_at_trust_table()" TRUST_COST,
 			(int)relation.len, (const char *)relation.data,
 			(int)s->name.len, (const char *)s->name.data,
 			(int)s->schema.len, (const char *)s->schema.data);
 	return at_fail(
 		at, E_UNSUPPORTED,
-		"refused: reading %.*s calls the function %.*s, which may change rows that cannot be undone; declare it read-only, or pass it to treaty_at_trust_function()",
+		"refused: reading %.*s calls the function %.*s, which may change rows that cannot be undone; declare it read-only, or pass it to treaty_at_trust_function()" TRUST_COST,
 		(int)relation.len, (const char *)relation.data,
 		(int)s->name.len, (const char *)s->name.data);
 }

@@ -58,6 +58,8 @@ bool trust_waives(const struct trust *t, const struct catalog_table *table,
 		  const struct catalog_reason *r);
 
 /* Whether the application has named it, with its schema or without. */
+bool trust_has_function(const struct trust *t, struct bytes schema,
+			struct bytes name);
 bool trust_has_table(const struct trust *t, struct bytes schema,
 		     struct bytes name);
 

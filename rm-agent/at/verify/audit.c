@@ -651,7 +651,7 @@ bool audit_put_refusal(struct buf *out, struct bytes message)
 	name += strlen(MARK_OPEN);
 	buf_printf(
 		out,
-		"refused: a function, trigger or foreign key changed rows of %.*s that cannot be undone, so the local transaction does not commit; run those statements directly, or trust the function or the table",
+		"refused: a function, trigger or foreign key changed rows of %.*s that cannot be undone, so the local transaction does not commit; run those statements directly, or trust the function or the table" TRUST_COST,
 		(int)(end - name), (const char *)name);
 	return true;
 }

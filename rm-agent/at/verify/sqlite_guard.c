@@ -85,7 +85,7 @@ int sqlite_guard_temporary(struct work *w)
 	at->stale = true; /* the name may now belong to a permanent table */
 	return at_fail(
 		at, E_UNSUPPORTED,
-		"refused: the write to the temporary table %.*s reaches a permanent table; move the trigger's work into the application, or pass the table to treaty_at_trust_table()",
+		"refused: the write to the temporary table %.*s reaches a permanent table; move the trigger's work into the application, or pass the table to treaty_at_trust_table()" TRUST_COST,
 		(int)t->name.len, (const char *)t->name.data);
 }
 

@@ -233,7 +233,7 @@ int tally_check(struct work *w, const struct tally *before)
 		at->stale = true; /* the next prediction may be better */
 		rc = at_fail(
 			at, E_UNSUPPORTED,
-			"refused: a function, trigger or foreign key changed rows that cannot be undone; run those statements directly, or trust the function or the statement's table");
+			"refused: a function, trigger or foreign key changed rows that cannot be undone; run those statements directly, or trust the function or the statement's table" TRUST_COST);
 	}
 	if (!is_write(w))
 		return rc;

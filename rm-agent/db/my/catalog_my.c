@@ -151,7 +151,7 @@ static void judge_table(struct build *b, const struct db_result *r)
 				b, CATALOG_WHY_UNKNOWN, ON_WRITE,
 				"the table has the engine %.*s, which Treaty does not know",
 				TEXT(db_value(r, 0, 3))),
-			"use ALTER TABLE … ENGINE = InnoDB, or pass the table to treaty_at_trust_table()");
+			"use ALTER TABLE … ENGINE = InnoDB, or pass the table to treaty_at_trust_table()" TRUST_COST);
 	if (value_is(schema, "mysql") || value_is(schema, "performance_schema"))
 		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
 			     "the target is a system table");

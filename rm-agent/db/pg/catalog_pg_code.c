@@ -280,13 +280,13 @@ static int judge_expressions(struct build *b, const struct db_result *r,
 		if (!name.data
 			     .len) /* through a view, which may call others, too */
 			reason->remedy = BYTES(
-				"declare the function read-only, or pass the table to treaty_at_trust_table()");
+				"declare the function read-only, or pass the table to treaty_at_trust_table()" TRUST_COST);
 		if (!value_is(use, "D"))
 			continue;
 		reason->by_default = true;
 		reason->columns = flag_of(b, db_value(r, i, OBJECT));
 		reason->remedy = BYTES(
-			"give the column a value, or pass the function to treaty_at_trust_function()");
+			"give the column a value, or pass the function to treaty_at_trust_function()" TRUST_COST);
 	}
 	return OK;
 }

@@ -45,6 +45,11 @@ static struct summary sum_up(const struct check_report *r, bool strict)
 	return s;
 }
 
+static const char *kind_of(const struct check_routine *routine)
+{
+	return routine->is_procedure ? "procedure" : "function";
+}
+
 /* ---- JSON ---- */
 
 static void put_verdict(struct json *j, const char *member,
@@ -85,6 +90,15 @@ static void print_json(struct cli *c, const struct check_report *r,
 		json_bool(&j, "read_only", t->read_only);
 		for (size_t w = 0; w < CHECK_WRITES; w++)
 			put_verdict(&j, members[w], &t->writes[w]);
+		json_end(&j);
+	}
+	json_end(&j);
+	json_array(&j, "refused_routines");
+	for (size_t i = 0; i < r->n_routines; i++) {
+		json_object(&j, NULL);
+		json_text(&j, "schema", r->routines[i].schema);
+		json_text(&j, "name", r->routines[i].name);
+		json_text(&j, "kind", bytes_of(kind_of(&r->routines[i])));
 		json_end(&j);
 	}
 	json_end(&j);
@@ -181,8 +195,27 @@ static void print_heading(struct cli *c, struct bytes text)
 	buf_put_char(&c->out, '\n');
 }
 
+static void print_routines(struct cli *c, const struct check_report *r,
+			   enum dialect dialect)
+{
+	print_heading(c,
+		      BYTES("Routines that a global transaction cannot call"));
+	for (size_t i = 0; i < r->n_routines; i++) {
+		buf_printf(&c->out, "  %s ", kind_of(&r->routines[i]));
+		put_safe(&c->out, r->routines[i].schema);
+		buf_put_char(&c->out, '.');
+		put_safe(&c->out, r->routines[i].name);
+		buf_put_char(&c->out, '\n');
+	}
+	buf_put_text(
+		&c->out,
+		dialect == DIALECT_POSTGRES
+			? "    fix: use capture (\"treaty at install\"), which undoes their writes; or declare a function that only reads STABLE\n"
+			: "    fix: run their statements directly, or use XA or TCC; declare a function that only reads READS SQL DATA\n");
+}
+
 static void print_text(struct cli *c, const struct check_report *r,
-		       const struct summary *s)
+		       const struct summary *s, enum dialect dialect)
 {
 	print_tables(c, r);
 	for (const struct check_table *t = r->tables;
@@ -195,6 +228,8 @@ static void print_text(struct cli *c, const struct check_report *r,
 			     why; why = why->next)
 				print_reason(c, t, w, why);
 	}
+	if (r->n_routines > 0)
+		print_routines(c, r, dialect);
 	if (r->missing)
 		print_heading(c, BYTES("Missing privileges"));
 	for (const struct check_privilege *p = r->missing; p; p = p->next) {
@@ -206,6 +241,10 @@ static void print_text(struct cli *c, const struct check_report *r,
 		"\n%s for AT mode. Tables: %zu protected, %zu partly, %zu with a refused write.\n",
 		s->ready ? "Ready" : "Not ready", s->tables[CHECK_PROTECTED],
 		s->tables[CHECK_PARTLY], s->tables[CHECK_REFUSED]);
+	if (r->n_routines > 0)
+		buf_printf(&c->out,
+			   "Calls of %zu routine%s are refused; see above.\n",
+			   r->n_routines, r->n_routines == 1 ? "" : "s");
 }
 
 /* ---- the command ---- */
@@ -247,7 +286,7 @@ static int check_database(struct cli *c, struct db *db,
 		buf_printf(&c->out, "\n%s for AT mode, with capture.\n",
 			   summary.ready ? "Ready" : "Not ready");
 	} else {
-		print_text(c, &report, &summary);
+		print_text(c, &report, &summary, db_dialect(db));
 		if (capture.state.mode != CAPTURE_ABSENT)
 			buf_put_text(
 				&c->out,

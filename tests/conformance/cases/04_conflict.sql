@@ -358,8 +358,8 @@ REPLACE INTO nick VALUES (9, 'ANN', 1)
 -- case: a parent whose children would go
 -- on: mariadb sqlite
 -- expect: refused, replace, parent
--- because: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
--- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
+-- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
 REPLACE INTO parent VALUES (1, 9)
 -- case: a unique column that is generated
 -- on: mariadb sqlite

@@ -3,7 +3,7 @@
 -- group: A table with a trigger
 -- case: on this kind of statement
 -- expect: refused, update, audited, v
--- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
 UPDATE audited SET v = 9
 -- case: on another kind: insert
 -- expect: protected, insert, audited
@@ -13,11 +13,11 @@ INSERT INTO audited VALUES (5, 5)
 DELETE FROM audited WHERE id = 1
 -- case: on DELETE, which is the undo of an insert
 -- expect: refused, insert, audited_d
--- because: refused: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: refused: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
 INSERT INTO audited_d VALUES (5, 5)
 -- case: on INSERT, which is the undo of a delete
 -- expect: refused, delete, audited_i
--- because: refused: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: refused: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
 DELETE FROM audited_i WHERE id = 1
 -- case: on INSERT and DELETE: update
 -- expect: protected, update, audited_d, v
@@ -25,7 +25,7 @@ UPDATE audited_d SET v = 9
 -- case: an insert that may update
 -- on: postgresql sqlite
 -- expect: refused, insert, audited, v
--- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table() (unprotected writes then stay after a rollback)
 INSERT INTO audited VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = 5
 
 -- group: A trigger that only sets columns of its own row, such as timestamps

@@ -292,33 +292,33 @@ TRUNCATE pair, other RESTART IDENTITY CASCADE
 -- case: in a SELECT
 -- on: postgresql mariadb
 -- expect: refused, read
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT take(5)
 -- case: with its schema
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function shop.pay may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function shop.pay may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT shop.pay()
 -- case: in a condition
 -- on: postgresql mariadb
 -- expect: refused, update
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 UPDATE other SET x = 1 WHERE take(1) > 0
 -- case: in a value
 -- on: postgresql mariadb
 -- expect: refused, insert
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 INSERT INTO other VALUES (9, take(1), 1)
 -- case: a notification
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT pg_notify('stock', 'low')
 -- case: a large object
 -- volatile: yes
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
+-- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function() (unprotected writes then stay after a rollback). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT lo_create(0)
 
 -- group: Read-only functions

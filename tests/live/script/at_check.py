@@ -148,6 +148,26 @@ check("old rows that could not be restored", found == {
     "old": ("protected", "partly not_valid", "partly not_valid"),
     "tag": ("protected", "partly stale_rows", "partly stale_rows")}, found)
 
+sql(postgresql, """
+CREATE FUNCTION restock() RETURNS int LANGUAGE sql AS 'UPDATE plain SET n = n + 1 RETURNING n';
+CREATE FUNCTION stock() RETURNS bigint LANGUAGE sql STABLE AS 'SELECT sum(n) FROM plain';
+CREATE FUNCTION ifnull(int, int) RETURNS int LANGUAGE sql AS 'SELECT coalesce($1, $2)';
+CREATE PROCEDURE sell_out() LANGUAGE sql AS 'DELETE FROM plain';""")
+sql(mariadb, """
+CREATE FUNCTION stock() RETURNS int READS SQL DATA RETURN (SELECT sum(n) FROM plain);
+CREATE PROCEDURE sell_out() DELETE FROM plain;
+DELIMITER //
+CREATE FUNCTION restock() RETURNS int DETERMINISTIC BEGIN UPDATE plain SET n = n + 1; RETURN 1; END//""")
+for dsn in postgresql, mariadb:
+    for options, refused in (([], [("function", "restock"), ("procedure", "sell_out")]),
+                             (["--trust-functions", "restock"], [("procedure", "sell_out")])):
+        report = run(0, dsn, "--json", "--strict", "--tables", "cart", *options)
+        check("refused routines are listed, and the schema stays ready", report["ready"]
+              and [(r["kind"], r["name"]) for r in report["refused_routines"]] == refused, report)
+    said = run(0, dsn, "--tables", "cart")
+    check("only PostgreSQL has capture", ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql), said)
+    check("the advice to trust names its cost", "stay after a rollback" in run(9, dsn, "--tables", "audited"))
+
 sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
 privileges(mariadb, "shop", mariadb.replace("treaty:treaty", "shop:hunter2"), [
     "GRANT PROCESS ON *.* TO 'shop'@'%'", "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",

@@ -20,7 +20,7 @@ var (
 	ErrUnavailable = errors.New("coordinator unavailable")
 	// ErrConflict means that another transaction holds a global lock.
 	// Roll back and start again.
-	ErrConflict = errors.New("lock conflict")
+	ErrConflict = scope.ErrConflict
 	// ErrRejected means that the request is invalid or not allowed.
 	// Repeating it does not help.
 	ErrRejected = errors.New("rejected")
@@ -51,7 +51,7 @@ func (e *hungError) Error() string {
 
 // IsConflict reports whether err is or wraps a lock conflict: [ErrConflict],
 // SQLSTATE 40001 or 40P01, or MySQL's error 1213 or 1205.
-func IsConflict(err error) bool { return errors.Is(err, ErrConflict) || scope.IsSQLConflict(err) }
+func IsConflict(err error) bool { return scope.IsConflict(err) }
 
 // Errors of the caller, for which nothing is sent.
 var (

@@ -32,6 +32,7 @@ type heldResponse struct {
 	body     []byte
 	timer    *time.Timer
 	released bool
+	sent     bool  // inner has its status
 	failure  error // the caller got this error instead of the response
 }
 
@@ -42,6 +43,9 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 		defer h.mutex.Unlock()
 		if h.released = true; h.timer != nil {
 			h.timer.Stop()
+		}
+		if !h.sent {
+			markConflict(w.Header(), s) // for the error response of outer code, such as a recovery middleware
 		}
 	}()
 	next.ServeHTTP(h, r)
@@ -64,6 +68,9 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 	}
 	if h.failure == nil {
 		replaceHeader(w.Header(), h.header) // for trailers
+		if h.status >= 400 {
+			markConflict(w.Header(), s) // gin sends the header only now
+		}
 	}
 }
 
@@ -99,12 +106,16 @@ func (h *heldResponse) start(status int) {
 
 // release sends the response so far, or else the failure.
 func (h *heldResponse) release(failure error) {
-	h.released, h.failure = true, failure
+	h.released, h.sent, h.failure = true, true, failure
 	if failure != nil {
+		markConflict(h.inner.Header(), h.scope)
 		answerUnfinished(h.inner, h.scope.XID, failure)
 		return
 	}
 	replaceHeader(h.inner.Header(), h.snapshot)
+	if h.status >= 400 {
+		markConflict(h.inner.Header(), h.scope)
+	}
 	h.inner.WriteHeader(h.status)
 	if len(h.body) > 0 {
 		_, _ = h.inner.Write(h.body) // the next Write reports a lost connection

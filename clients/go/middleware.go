@@ -16,6 +16,16 @@ import (
 // servers that drop names with an underscore, such as nginx and gunicorn.
 var xidHeaders = []string{"TX_XID", "TX-XID"}
 
+// conflictHeader marks an error response. Its value is the xid that met a lock conflict.
+const conflictHeader = "TX-Conflict"
+
+// markConflict adds that header if the request has met a conflict.
+func markConflict(header http.Header, s *scope.Scope) {
+	if s.Conflicted.Load() {
+		header.Set(conflictHeader, s.XID)
+	}
+}
+
 // Public binds each request to no global transaction, and ignores its xid
 // headers. Wrap the whole server in it, and the routes that join their
 // caller's transaction in [RequireXID].
@@ -33,6 +43,7 @@ func Public(next http.Handler) http.Handler {
 // With an xid, it holds a status below 400 until the handler has returned and
 // the request's writes are committed, and answers 500 if they are not. A
 // response that the handler flushes is streamed as soon as no write is uncommitted.
+// An error response after a lock conflict is marked for the caller's [Client.Retry].
 func Middleware(next http.Handler) http.Handler { return MiddlewareWith(next, MiddlewareOptions{}) }
 
 // MiddlewareOptions configures [MiddlewareWith].
@@ -111,17 +122,24 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	if !listed || xid == "" || r.Method == "" || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
+	if !listed || xid == "" {
 		return t.base().RoundTrip(r)
 	}
-	// Start fails after the block has ended. The callee can then register no write.
-	work, _ := scope.Of(r.Context()).Start("a call to a service is still in flight")
+	s := scope.Of(r.Context())
+	var work *scope.Work
+	if r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+		// Start fails after the block has ended. The callee can then register no write.
+		work, _ = s.Start("a call to a service is still in flight")
+	}
 	response, err := t.base().RoundTrip(r)
 	failure := err
 	if response != nil && response.StatusCode >= 400 {
 		failure = fmt.Errorf("a call to a service got status %d", response.StatusCode)
+		if response.Header.Get(conflictHeader) == xid {
+			s.Conflicted.Store(true)
+		}
 	}
-	if s := scope.Of(r.Context()); failure == nil && response != nil && s.Kind != scope.Explicit {
+	if work != nil && failure == nil && response != nil && s.Kind != scope.Explicit {
 		watchBody(s, response)
 	}
 	work.Finish(failure)

@@ -128,10 +128,13 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		if err == nil && inserted == 0 || scope.MySQLNumber(err) == mysqlDuplicateKey {
 			response, err = o.replay(r.Context(), id, request)
 		} else if err == nil {
-			s := &scope.Scope{XID: xid, Kind: scope.Request}
+			outer, s := scope.Of(ctx), &scope.Scope{XID: xid, Kind: scope.Request}
 			r = r.WithContext(scope.With(ctx, s))
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			response = recordResponse(next, recorder, r, s)
+			if s.Conflicted.Load() {
+				outer.Conflicted.Store(true)
+			}
 			err = store(response)
 		}
 		if err != nil {
@@ -207,6 +210,9 @@ func recordResponse(next http.Handler, w *responseRecorder, r *http.Request, s *
 		if cause := recover(); cause != nil {
 			logf(nil, "treaty: panic in a call in %s: %v\n%s", s.XID, cause, debug.Stack())
 			response = errorResponse(http.StatusInternalServerError, "Failed", "the call failed; roll back, and see the service's log")
+			if s.Conflicted.Load() {
+				response.Headers = append(response.Headers, [2]string{conflictHeader, s.XID})
+			}
 		}
 	}()
 	if serveHeld(next, w, r, s, holdTime); w.tooLarge {
@@ -223,7 +229,11 @@ func (w *responseRecorder) Header() http.Header { return w.header }
 func (w *responseRecorder) WriteHeader(status int) {
 	if w.outer != nil {
 		if status >= 400 {
-			if err := w.store(errorResponse(status, "Failed", "the first call failed; roll back")); err != nil {
+			failed := errorResponse(status, "Failed", "the first call failed; roll back")
+			if xid := w.header.Get(conflictHeader); xid != "" {
+				failed.Headers = append(failed.Headers, [2]string{conflictHeader, xid})
+			}
+			if err := w.store(failed); err != nil {
 				logf(nil, "treaty: treaty_calls keeps a success for a call that failed: %v", err)
 			}
 		}

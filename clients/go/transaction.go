@@ -215,7 +215,8 @@ type RetryOptions struct {
 
 // Retry is like [Client.Transaction], but after a lock conflict (see
 // [IsConflict]) it runs body again in a new transaction, with exponential
-// backoff. It never retries after an unknown outcome or a hung rollback, or if
+// backoff. So it does after any failure of a block whose callee has reported a
+// conflict. It never retries after an unknown outcome or a hung rollback, or if
 // the block only joined a transaction.
 func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
 	return c.RetryWith(ctx, name, RetryOptions{}, body)
@@ -230,8 +231,13 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 		attempts = 10
 	}
 	for backoff := backoffFirst; ; attempts-- {
-		err := c.TransactionWith(ctx, name, options.TxOptions, body)
-		if attempts <= 1 || !IsConflict(err) || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) || !sleep(ctx, jitter(backoff)) {
+		var block *scope.Scope
+		err := c.TransactionWith(ctx, name, options.TxOptions, func(ctx context.Context) error {
+			block = scope.Of(ctx)
+			return body(ctx)
+		})
+		conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load()
+		if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) || !sleep(ctx, jitter(backoff)) {
 			return err
 		}
 		if backoff *= 2; backoff > retryBackoffMax {

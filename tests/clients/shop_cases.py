@@ -1,7 +1,9 @@
 """The cases of the shop that a service builds on a real web framework; see README.md."""
+import http.client
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 from cases import adapter_case, needs, runs_in, same, unique
 from world import LIMIT_S, LONG, fetch, until
@@ -28,6 +30,15 @@ class Shop:
 
     def pay(self, xid, key="pay", price=30):
         return self.post("pay", {"TX-XID": xid, "Idempotency-Key": key}, buyer="ann", price=price)
+
+    def reserve(self, route, xid, order, item):
+        """The status and the mark of a conflict."""
+        connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=LIMIT_S)
+        with closing(connection):
+            connection.request("POST", "/shop/" + route, json.dumps({"order": self.prefix + order, "item": self.prefix + item}),
+                               {"Content-Type": "application/json", "TX-XID": xid, "Idempotency-Key": order})
+            response = connection.getresponse()
+            return response.status, response.headers["TX-Conflict"]
 
     def rows(self):
         return {name.removeprefix(self.prefix): int(n) for name, n in self.sql(
@@ -78,6 +89,35 @@ def shop_counts_the_money_of_20_concurrent_buyers(s):
         **{name: n - 30 * (i in served) + 15 * (i in declined)
            for i, (name, n) in enumerate(wallets.items())},
         **{f"order{i}": 30 for i in served}, **{f"order{i}-mail": 0 for i in served}})
+
+
+@shop_case
+def shop_marks_the_response_after_a_lock_conflict(s):
+    shop, xid, holder = Shop(s, book=5, pen=0), s.tc.begin(), s.tc.begin()  # capture's wait for a later holder is short
+    same(shop.reserve("reserve", holder, "a", "book"), (200, None))
+    same(shop.reserve("reserve", xid, "b", "book"), (500, xid))
+    same([shop.reserve("pay/reserve", xid, "c", "book") for _ in range(2)], [(500, xid)] * 2)
+    same(shop.reserve("reserve", xid, "d", "pen"), (402, None))
+    same([s.tc.decide(each, "rollback") for each in (xid, holder)], ["Rollbacked"] * 2)
+    same(shop.rows(), {"book": 5, "pen": 0})
+
+
+@shop_case
+def shop_retries_after_a_lock_conflict_of_its_callee_and_after_no_other_error(s):
+    shop, holder = Shop(s, book=2, pen=0), s.tc.begin()
+    same(shop.reserve("reserve", holder, "a", "book")[0], 200)
+
+    def attempts(order):
+        return len(s.tc.named(shop.prefix + order))
+
+    def release():
+        until("the buyer tries again, or waits under capture", lambda: attempts("b") > 1 or hasattr(s.world, "admin") and shop.sql(
+            "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event = 'PgSleep'"), 20)
+        s.tc.decide(holder, "rollback")
+    same(at_once(lambda: shop.post("order", order="b", item="book")[0], release)[0], 200)
+    assert attempts("b") > 1
+    same((shop.post("order", order="c", item="pen")[0], attempts("c")), (409, 1))
+    same(shop.rows(), {"book": 1, "pen": 0, "b": 0})
 
 
 @shop_case

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
 import { lendTransport } from './branch.js';
+import { noteError } from './conflict.js';
 import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withScope } from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { hungErrors, isConflict, rollbackHung, warn } from './errors.js';
@@ -102,15 +103,18 @@ export class Treaty {
 
 	/**
 	 * Like `transaction()`, but after a lock conflict (see `isConflict()`) it runs `work` again in a new transaction,
-	 * with exponential backoff. It never retries after an unknown outcome or a hung rollback, or if it only joined.
+	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict.
+	 * It never retries after an unknown outcome or a hung rollback, or if it only joined.
 	 */
 	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
 		for (let attempt = 1; ; attempt++) {
+			let block: Scope | undefined;
 			try {
-				return await this.transaction(name, work, options);
+				return await this.transaction(name, (xid) => ((block = currentScope()), work(xid)), options);
 			} catch (error) {
-				if (!(begins && attempt < attempts && isConflict(error)) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
+				const conflicted = isConflict(error) || (block?.conflicted && block.failed);
+				if (!(begins && attempt < attempts && conflicted) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
 			}
 			await sleep(Math.min(25 * 2 ** attempt, 2000) * (0.5 + Math.random() / 2), undefined, { signal: options.signal });
 		}
@@ -285,6 +289,7 @@ export class Treaty {
 	async #abandon(xid: string, error: unknown): Promise<unknown> {
 		const block = openBlocks.get(xid);
 		if (block) block.failed = true;
+		noteError(currentScope(), error);
 		// The error's message may hold the user's data, so the history gets only its type.
 		const why = error instanceof Error ? error.constructor.name : typeof error;
 		const state = await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);

@@ -11,6 +11,7 @@
 // - A scope learns of a result before the application does.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
+import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
 import { isConflict } from './errors.js';
 import { mismatchError, startStatement, type Verb, verbOf } from './hook.js';
@@ -105,6 +106,7 @@ export class Issued {
 	}
 
 	finish(error?: unknown): void {
+		noteError(this.scope, error);
 		this.#work?.(error);
 	}
 }

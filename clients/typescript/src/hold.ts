@@ -1,6 +1,7 @@
 // Holds a callee's response until the request's writes are committed. It intercepts the methods of
 // ServerResponse, in which every framework's response ends.
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { conflictHeaders } from './conflict.js';
 import { warn } from './errors.js';
 import type { Scope } from './scope.js';
 
@@ -83,13 +84,16 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 		}
 		if (store) {
 			if (size > HOLD_MAX_BYTES) replacement ??= errorResponse(500, 'TooLarge', 'the response exceeds the 1 MiB that can be stored; roll back');
-			replacement = await store(replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') });
+			// A repeated call gets the mark too.
+			const complete = replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') };
+			replacement = await store({ ...complete, headers: [...complete.headers, ...conflictHeaders(scope, complete.status)] });
 		}
 		for (const name of ['headersSent', 'writableEnded']) Reflect.deleteProperty(response, name);
 		state = ended ? 'released' : 'streaming';
 		if (replacement) {
 			for (const name of response.getHeaderNames()) response.removeHeader(name);
 			response.statusMessage &&= '';
+			setHeaders(response, conflictHeaders(scope, replacement.status));
 			sendStored(response, replacement, inner.end);
 			state = 'replaced';
 		} else {
@@ -118,6 +122,7 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 			const status = method === 'writeHead' ? Number(args[0]) : response.statusCode;
 			if (status >= 400 && !store) {
 				state = 'released';
+				if (!response.headersSent) setHeaders(response, conflictHeaders(scope, status));
 				return inner[method](...args);
 			}
 			for (const arg of method === 'writeHead' ? args : []) {

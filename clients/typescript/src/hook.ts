@@ -5,6 +5,7 @@
 // - A local transaction keeps the xid of its BEGIN. A statement with another xid has lost its context, and fails.
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 // - A block or a callee's response waits for each write, and for each local transaction that has written.
+import { noteError } from './conflict.js';
 import { bindCallback, currentScope, currentXid, isUnbound } from './context.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -75,12 +76,14 @@ export class WorkTracker {
 	/** Call it in the caller's context. With a `refusal`, the statement must not be sent. Only the first `done()` counts. */
 	issue(sql: unknown): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
 		const verb = verbOf(sql);
-		const scope = verb === 'write' ? currentScope() : undefined;
+		const caller = currentScope();
+		const scope = verb === 'write' ? caller : undefined;
 		const finish = startStatement(verb);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
 			isDone = true;
+			noteError(caller, error);
 			if (scope && inTransaction && changed && !error)
 				this.#open ??= { scope, finish: scope.start('a local transaction that has written is still open'), deadlocked: false };
 			finish?.(error);

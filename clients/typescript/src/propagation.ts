@@ -1,4 +1,5 @@
 // Carries the xid from one service to the next in HTTP headers.
+import { noteResponse } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
 import { Scope } from './scope.js';
@@ -22,7 +23,7 @@ export function publicMiddleware(): Middleware {
  * It responds with 400 to an invalid xid, and with `required` also to a request without one.
  *
  * With an xid, it holds a status below 400 until the request's writes are committed. If they fail, or are still
- * open after `holdMs` (default: 10,000), it responds with 500.
+ * open after `holdMs` (default: 10,000), it responds with 500. An error response after a lock conflict is marked for the caller's `retry()`.
  */
 export function xidMiddleware({ required = false, holdMs = HOLD_MS }: { required?: boolean; holdMs?: number } = {}): Middleware {
 	return middleware((request, response, next) => {
@@ -87,6 +88,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 			const call = send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
 			const mayWrite = allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method);
 			const response = await (mayWrite ? trackCall(call) : call);
+			if (allowed.has(url.origin)) noteResponse(currentScope(), response);
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
 				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });

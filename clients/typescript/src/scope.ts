@@ -12,6 +12,8 @@ export type Finish = (error?: unknown) => void;
 export class Scope {
 	/** A part of the transaction failed. This stops the commit even if the rollback request was lost. */
 	failed = false;
+	/** The request or a callee has met a lock conflict; see conflict.ts. */
+	conflicted = false;
 	closed = false;
 	/** The block has ended, and takes no more work. */
 	ended = false;

@@ -53,12 +53,33 @@ func ginService(hooks map[string]hook) http.Handler {
 	router.POST("/shop/top-up", shopRoute(http.StatusNotFound, func(c *gin.Context, p purchase) error {
 		return changedRow(db.ExecContext(c, "UPDATE items SET n = n + ? WHERE id = ?", p.Price, p.Buyer))
 	}))
+	reserveRoute := func(c *gin.Context) {
+		var p purchase
+		must(0, c.BindJSON(&p))
+		if err := reserve(c, db, p); err == errDeclined {
+			c.Status(http.StatusPaymentRequired)
+		} else if err != nil {
+			_ = c.AbortWithError(http.StatusInternalServerError, err)
+		}
+	}
+	router.POST("/shop/reserve", reserveRoute).POST("/shop/pay/reserve", reserveRoute)
+	router.POST("/shop/order", shopRoute(http.StatusConflict, func(c *gin.Context, p purchase) error {
+		return client.RetryWith(c, p.Order, treaty.RetryOptions{Attempts: 50}, func(ctx context.Context) error {
+			response := must(wallet.Do(must(http.NewRequestWithContext(ctx, "POST", ownURL+"/shop/reserve", bytes.NewReader(must(json.Marshal(p)))))))
+			if response.Body.Close(); response.StatusCode != http.StatusOK {
+				return errDeclined
+			}
+			return nil
+		})
+	}))
 
 	mux := http.NewServeMux()
 	mux.Handle("/", router)
 	mux.Handle("/run", treaty.Middleware(router))
 	mux.Handle("/required", treaty.RequireXID(router))
 	mux.Handle("/shop/pay", treaty.RequireXID(treatysql.NewOnce(db, treaty.MySQL).Handler(router)))
+	mux.Handle("/shop/reserve", treaty.RequireXID(router))
+	mux.Handle("/shop/pay/reserve", treaty.RequireXID(treatysql.NewOnce(db, treaty.MySQL).Handler(router)))
 	return treaty.Public(mux)
 }
 
@@ -88,31 +109,36 @@ func changedRow(result sql.Result, err error) error {
 	return err
 }
 
+const insertItem = "INSERT INTO items (id, n) VALUES (?, ?)"
+
 func buy(ctx context.Context, db *sql.DB, p purchase) error {
-	const insert = "INSERT INTO items (id, n) VALUES (?, ?)"
 	must(0, treaty.AfterCommit(ctx, func(ctx context.Context) error {
-		return changedRow(db.ExecContext(ctx, insert, p.Order+"-mail", 0))
+		return changedRow(db.ExecContext(ctx, insertItem, p.Order+"-mail", 0))
 	}))
 	for range 2 { // as after a lost response
 		if err := callPay(ctx, p); err != nil {
 			return err
 		}
 	}
+	if err := reserve(ctx, db, p); err != nil || !p.Decline {
+		return err
+	}
+	return errDeclined
+}
+
+func reserve(ctx context.Context, db *sql.DB, p purchase) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback()
-	if _, err := tx.Exec(insert, p.Order, p.Price); err != nil {
+	if _, err := tx.Exec(insertItem, p.Order, p.Price); err != nil {
 		return err
 	}
 	if err := changedRow(tx.Exec("UPDATE items SET n = n - 1 WHERE id = ? AND n > 0", p.Item)); err != nil {
 		return err
 	}
-	if err := tx.Commit(); err != nil || !p.Decline {
-		return err
-	}
-	return errDeclined
+	return tx.Commit()
 }
 
 func callPay(ctx context.Context, p purchase) error {

@@ -70,5 +70,24 @@ def buy(request):
     return JsonResponse({})
 
 
-urlpatterns = [path("buy", buy), path("pay", once(charge), {"sign": 1}),
+def reserve(request):
+    wanted = json.loads(request.body)
+    with transaction.atomic(DB):
+        Item.objects.using(DB).create(id=wanted["order"])
+        return JsonResponse({}, status=200 if take(wanted["item"], 1) else 402)
+
+
+def order(request):
+    def call():
+        if not http.post(URL + "/shop/reserve", data=request.body, timeout=60).ok:
+            raise Declined
+    try:
+        treaty.retry(json.loads(request.body)["order"], call, attempts=50)
+    except Declined:
+        return JsonResponse({}, status=409)
+    return JsonResponse({})
+
+
+urlpatterns = [path("order", order), path("reserve", treaty.django.require_xid(reserve)), path("pay/reserve", once(reserve)),
+               path("buy", buy), path("pay", once(charge), {"sign": 1}),
                path("top-up", charge, {"sign": -1})]

@@ -7,6 +7,7 @@ from fastapi import APIRouter, Depends, HTTPException
 from fastapi.responses import JSONResponse
 from pydantic import BaseModel
 from sqlalchemy import update
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from steps import ENV, connect_args, engine
@@ -76,6 +77,34 @@ def pay(payment: Payment, db: Database):
 def top_up(payment: Payment, db: Database):
     db.execute(take(payment.buyer, -payment.price))
     db.commit()
+
+
+class Reservation(BaseModel):
+    order: str
+    item: str
+
+
+@router.post("/reserve")
+@router.post("/pay/reserve")
+def reserve(wanted: Reservation, db: Database):
+    """A conflict reaches Starlette's outermost layer."""
+    try:
+        db.add(Item(id=wanted.order))
+        db.flush()
+        taken = db.execute(take(wanted.item, 1)).rowcount
+        db.commit()
+    except DBAPIError as error:
+        raise RuntimeError(error.code) from None  # database_error() would answer 423
+    if not taken:
+        raise HTTPException(402)
+
+
+@router.post("/order")
+async def order(wanted: Reservation):
+    async def call():
+        if (await http.post(URL + "/shop/reserve", json=wanted.model_dump())).status_code != 200:
+            raise HTTPException(409)
+    await treaty.aio.retry(wanted.order, call, attempts=50)
 
 
 @router.post("/buy")

@@ -143,7 +143,7 @@ class Service(steps.Service):
 def application(service):
     app = FastAPI()
     app.add_middleware(treaty.asgi.Middleware, join=["/shop/pay"], once=fastapi_shop.once,
-                       may_join=["/run"], require=["/required"])
+                       may_join=["/run", "/shop/reserve"], require=["/required"])
     app.include_router(fastapi_shop.router)
     app.add_exception_handler(sqlalchemy.exc.DBAPIError, fastapi_shop.database_error)
     for path, endpoint in service.endpoints.items():

@@ -9,7 +9,7 @@ import pg from 'pg';
 import { Barrier, bind, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
 import { orderSaga } from './order-saga.js';
-import { buy, once, pay, type Purchase, topUp } from './shop.js';
+import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
 
 /** A step has the members that its `do` needs. */
@@ -199,6 +199,8 @@ if (process.argv.includes('fastify')) {
 	app.post('/required', { onRequest: xidMiddleware({ required: true }) }, () => ({ xid: currentXid() }));
 	app.post('/run', { onRequest: xidMiddleware() }, (request) => run(request.body));
 	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
+	app.post('/shop/order', shop(order)).post('/shop/reserve', { onRequest: xidMiddleware() }, shop(reserve));
+	app.post('/shop/pay/reserve', { onRequest: xidMiddleware(), preHandler: once.middleware() }, shop(reserve));
 	app.post('/shop/pay', { onRequest: xidMiddleware({ required: true }), preHandler: once.middleware() }, shop(pay));
 	for (const [path, handler] of endpoints) app.all(path, { onRequest: (request, reply) => handler(request.raw, reply.hijack().raw) }, () => {});
 	await app.listen({ port: Number(env('PORT')), host: '127.0.0.1' });
@@ -213,6 +215,8 @@ if (process.argv.includes('fastify')) {
 	app.post('/required', xidMiddleware({ required: true }), (_request, response) => response.json({ xid: currentXid() }));
 	app.post('/run', xidMiddleware(), express.json(), async (request, response) => response.json(await run(request.body)));
 	app.use(express.json()).post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
+	app.post('/shop/order', shop(order)).post('/shop/reserve', xidMiddleware(), shop(reserve));
+	app.post('/shop/pay/reserve', xidMiddleware(), once.middleware(), shop(reserve));
 	app.post('/shop/pay', xidMiddleware({ required: true }), once.middleware(), shop(pay));
 	app.listen(Number(env('PORT')), '127.0.0.1');
 }

@@ -61,6 +61,26 @@ async function checkout({ order, buyer, item, price, decline }: Purchase): Promi
 	if (decline) throw new Declined();
 }
 
+/** Handles no error, so the framework answers a conflict with 500. */
+export async function reserve({ order, item }: Purchase): Promise<[number, object]> {
+	const db = await pool.connect();
+	try {
+		await db.query('BEGIN');
+		await db.query(INSERT, [order, 0]);
+		const { rowCount } = await db.query('UPDATE items SET n = n - 1 WHERE id = $1 AND n > 0', [item]);
+		await db.query('COMMIT');
+		return [rowCount ? 200 : 402, {}];
+	} finally {
+		await db.query('ROLLBACK');
+		db.release();
+	}
+}
+
+async function callReserve(purchase: Purchase): Promise<void> {
+	if ((await wallet.post('/shop/reserve', purchase)).status !== 200) throw new Declined();
+}
+
+export const order = (purchase: Purchase) => answer(409, treaty.retry(purchase.order, () => callReserve(purchase), { attempts: 50 }));
 export const buy = (purchase: Purchase) => answer(409, treaty.retry('buy', () => checkout(purchase), { attempts: 50 }));
 export const pay = ({ buyer, price }: Purchase) => answer(402, update(pool, 'UPDATE items SET n = n - $1 WHERE id = $2 AND n >= $1', [price, buyer]));
 export const topUp = ({ buyer, price }: Purchase) => answer(404, update(pool, 'UPDATE items SET n = n + $1 WHERE id = $2', [price, buyer]));

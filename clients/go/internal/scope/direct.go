@@ -171,6 +171,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		} else if conn.Status() == Closed {
 			d.end(err, false)
 		}
+		st.scope.NoteError(err)
 		st.inFlight.Finish(err)
 		return st, err
 	}
@@ -428,6 +429,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		err = st.record(conn, changed, err)
 	}
 	d.current = nil
+	st.scope.NoteError(err)
 	st.inFlight.Finish(err)
 	return false, err
 }

@@ -19,6 +19,7 @@ import (
 var (
 	ErrInvalidXID = errors.New("treaty: invalid xid")
 	ErrEnded      = errors.New("treaty: the block has ended")
+	ErrConflict   = errors.New("lock conflict")
 )
 
 // The pattern admits no character that has a meaning in an SQL string or a header.
@@ -53,6 +54,8 @@ type Scope struct {
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
+	// Conflicted records that the request or a callee has met a lock conflict.
+	Conflicted atomic.Bool
 
 	mutex         sync.Mutex
 	blocks        map[string]int // running blocks begun from this scope, by goroutine ("" for any)
@@ -162,6 +165,7 @@ func (w *Work) Finish(err error) {
 		return
 	}
 	s := w.scope
+	s.NoteError(err)
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if err != nil && s.closed && s.lost == nil {
@@ -170,6 +174,14 @@ func (w *Work) Finish(err error) {
 	delete(s.pending, w)
 	close(s.progress)
 	s.progress = make(chan struct{})
+}
+
+// NoteError records a request's conflict, because the middleware sees only the handler's response.
+// A block needs no note: Retry sees its error. It accepts a nil receiver.
+func (s *Scope) NoteError(err error) {
+	if err != nil && s != nil && s.Kind == Request && IsConflict(err) {
+		s.Conflicted.Store(true)
+	}
 }
 
 // Lose records a failure that the application cannot see.

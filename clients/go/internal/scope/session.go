@@ -111,6 +111,7 @@ func (s *Scope) continuedBy(next *Scope) *Scope {
 
 // After records a statement's result. changed is false if it certainly changed no row.
 func (c *Session) After(changed, inTransaction bool, err error) {
+	c.scope.NoteError(err)
 	if c.statement != nil && c.open == nil && inTransaction && changed && err == nil {
 		// Start fails only if the block has rolled back meanwhile.
 		c.open, _ = c.scope.Start("a local transaction that has written is still open")
@@ -135,6 +136,7 @@ func (c *Session) Aborted() { c.aborted = true }
 
 // End records the end of the local transaction, with the result of the statement that ended it.
 func (c *Session) End(verb Verb, err error) {
+	c.scope.NoteError(err)
 	if c.open != nil && err == nil {
 		if verb == Rollback {
 			err = errors.New("a local transaction was rolled back")
@@ -146,9 +148,9 @@ func (c *Session) End(verb Verb, err error) {
 	c.open, c.aborted = nil, false
 }
 
-// IsSQLConflict reports whether err wraps a driver's error for a lock conflict or a deadlock.
-func IsSQLConflict(err error) bool {
-	if state := SQLState(err); state == "40001" || state == "40P01" {
+// IsConflict reports whether err wraps ErrConflict, or a driver's error for a lock conflict or a deadlock.
+func IsConflict(err error) bool {
+	if state := SQLState(err); errors.Is(err, ErrConflict) || state == "40001" || state == "40P01" {
 		return true
 	}
 	number := MySQLNumber(err)

@@ -3,7 +3,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from ._context import MISSING, Binding, inherited_xid
+from ._context import CONFLICT_HEADER, MISSING, Binding, inherited_xid
 from ._errors import InvalidXid
 from ._participant import error_response
 
@@ -27,12 +27,24 @@ def error_answer(status: int, error: str, message: str) -> Answer:
                            ("content-length", str(len(body)))], body)
 
 
+def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """The headers of a response, which tell of the request's lock conflict if it is an error."""
+    mark = CONFLICT_HEADER.lower()
+    if status < 400 or not binding.conflicted or not binding.xid:
+        return headers
+    return [*(header for header in headers if header[0].lower() != mark), (mark, binding.xid)]
+
+
+def marked_answer(binding: Binding, answer: Answer) -> Answer:
+    return answer._replace(headers=marked(binding, answer.status, answer.headers))
+
+
 def refuse_success(binding: Binding, why: str) -> Answer:
     """The response that replaces a success. The request's further writes are refused."""
     binding.ended = True
     message = f"the request{f' of {binding.xid}' if binding.xid else ''} failed, because {why}"
     log.error("%s", message)
-    return error_answer(500, "Unfinished", message)
+    return marked_answer(binding, error_answer(500, "Unfinished", message))
 
 
 def declared_length(headers: Sequence[tuple[str, str]]) -> float:

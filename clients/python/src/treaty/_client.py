@@ -195,6 +195,7 @@ class AsyncClient:
 
     async def _fail(self, binding: Binding, xid: str, error: BaseException) -> None:
         """Rolls back at once, so that a caller who catches the error cannot commit the rest."""
+        binding.note_error(error)
         if not binding.failed:
             binding.failed = True
             # Only the type: the error's text may have the user's data.
@@ -345,6 +346,7 @@ class AsyncClient:
                     **options: Unpack[BlockOptions]) -> T:
         """Runs `work` in a block, and again in a new transaction after each lock conflict.
 
+        Any failure of a block whose callee has reported a conflict counts as one.
         A block that only joins is not repeated, nor one whose rollback is hung.
         """
         if attempts < 1:
@@ -352,12 +354,14 @@ class AsyncClient:
         joins = current_binding().xid and not options.get("new")
         failures = 0
         while True:
+            block = Binding(None)
             try:
-                async with self.transaction(name, **options):
+                async with self.transaction(name, **options) as transaction:
+                    block = transaction._binding
                     return await work()
             except Exception as error:
                 failures += 1
-                if (joins or failures >= attempts or not is_conflict(error)
+                if (joins or failures >= attempts or not (is_conflict(error) or block.conflicted and block.failed)
                         or isinstance(error, Unknown) or rollback_hung(error)):
                     raise
             await self._io.sleep(backoff(failures))

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Error, InvalidXid
+from ._errors import Error, InvalidXid, is_conflict
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -24,6 +24,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 # libtreaty and Seata use the first. nginx, gunicorn and Django's runserver drop
 # headers with an underscore, so every request also carries the second.
 HEADERS = ("TX_XID", "TX-XID")
+# On an error response, with the xid that met a lock conflict. The caller's retry() then runs its block again.
+CONFLICT_HEADER = "TX-Conflict"
 MISSING = "this route runs only in a global transaction, but the header TX-XID is missing"
 
 # No quote, backslash or placeholder, because an xid is written into SQL.
@@ -86,6 +88,7 @@ class Binding:
     joined_block: Outcome | None = None  # the end of the outermost block that only joined
     failed: bool = False  # a part of the transaction failed, so the block must not commit
     hung: bool = False
+    conflicted: bool = False  # the request or a callee has met a lock conflict
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
     inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
@@ -98,6 +101,14 @@ class Binding:
         if self.ended:
             raise Error(f"{subject} is refused, because the block of {self.xid} has ended; finish"
                         " the work inside the block, or run it in treaty.outside()", xid=self.xid)
+
+    def note_error(self, error: BaseException) -> None:
+        """Notes a request's conflict, which its framework may turn into a response unseen.
+
+        A block needs no note, because retry() sees its error.
+        """
+        if self.xid and self.pid is None and is_conflict(error):
+            self.conflicted = True
 
     def watch(self, key: object, is_unfinished: Callable[[], bool], why: str) -> None:
         self._work[key] = is_unfinished, why
@@ -168,6 +179,15 @@ def _innermost(binding: Binding) -> Binding:
     while inner := binding.inner:
         binding = inner
     return binding.resolve() if binding.resolve else binding
+
+
+@contextmanager
+def noting_errors() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        current_binding().note_error(error)
+        raise
 
 
 def _mark_forked() -> None:
@@ -355,18 +375,26 @@ class Origins:
             self._origins.add(_origin(url))
 
     @contextmanager
-    def call(self, method: str | None, url: str) -> Iterator[Callable[[int], Binding | None]]:
+    def call(self, method: str | None, url: str) -> Iterator[Callable[[Any], Binding | None]]:
         """Makes the block wait for a call that may write.
 
-        Given the status, the yielded function returns the binding that must see the body's end.
+        Given the response, the yielded function returns the binding that must see the body's end.
         """
         binding = current_binding()
-        if (not binding.xid or binding.ended or method in ("GET", "HEAD", "OPTIONS")
-                or _origin(url) not in self._origins):
-            yield lambda status: None
+        if not binding.xid or _origin(url) not in self._origins:
+            yield lambda response: None
             return
 
-        def responded(status: int) -> Binding | None:
+        def note_conflict(response: Any) -> None:
+            if response.status_code >= 400 and response.headers.get(CONFLICT_HEADER) == binding.xid:
+                binding.conflicted = True
+        if binding.ended or method in ("GET", "HEAD", "OPTIONS"):
+            yield note_conflict
+            return
+
+        def responded(response: Any) -> Binding | None:
+            note_conflict(response)
+            status = response.status_code
             if status >= 400 and binding.closing:
                 binding.watch(responded, lambda: True, "a call to a service that the block did not"
                               f" wait for failed with status {status}")

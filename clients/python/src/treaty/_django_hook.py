@@ -11,7 +11,7 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, Block, current_binding, use
+from ._context import Binding, Block, current_binding, noting_errors, use
 from ._direct.session import BlockingSession, Session, iterate, target_of
 from ._errors import sqlstate
 from ._io import run
@@ -101,6 +101,7 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
     return result
 
 
+@noting_errors()
 def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
              context: dict[str, Any]) -> Any:
     connection = context["connection"]
@@ -145,6 +146,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
         return result
 
 
+@noting_errors()
 def call_method(connection: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """The hook for the cursor methods that bypass Django's execute wrappers."""
     send = partial(method, *args, **kwargs)
@@ -196,6 +198,7 @@ def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> Non
         raise
 
 
+@noting_errors()
 def _commit(commit: Callable[..., None], connection: Any) -> None:
     if local := _local(connection):
         local.before_commit()

@@ -12,7 +12,7 @@ from hashlib import sha256
 from typing import Any
 
 from ._barrier import AsyncBarrier, Barrier, Result
-from ._callee import Answer, error_answer
+from ._callee import Answer, error_answer, marked_answer
 from ._context import Binding, use
 from ._errors import is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
@@ -84,16 +84,17 @@ class Once:
 class OnceCall:
     """One arrival of a call. The handler runs only if claim() returns None."""
 
-    def __init__(self, once: Once, io: AsyncIO, xid: str, key: str, method: str, path: str,
+    def __init__(self, once: Once, io: AsyncIO, binding: Binding, key: str, method: str, path: str,
                  query: str, body: bytes) -> None:
+        self._binding, xid = binding, binding.xid or ""
         self._io, self._xid, self._key, self._mysql = io, xid, key, once._mysql
         self._execute = partial(once._execute, io, xid)
         self._id = sha256(f"{xid}\n{path}\n{key}".encode()).hexdigest()
         self._request = sha256(f"{method}\n{query}\n".encode() + body).hexdigest()
 
     def _unknown(self, why: str) -> Answer:
-        return error_answer(503, "Unknown", f"this call of {self._xid} {why}; roll the"
-                            " transaction back")
+        return marked_answer(self._binding, error_answer(
+            503, "Unknown", f"this call of {self._xid} {why}; roll the transaction back"))
 
     async def claim(self) -> Answer | None:
         if not self._key:
@@ -101,7 +102,8 @@ class OnceCall:
                                 " the header Idempotency-Key, with the same value in each retry")
         try:
             return None if await self._insert() else await self._replay()
-        except Exception:
+        except Exception as error:
+            self._binding.note_error(error)
             log.exception("cannot record a call of %s in treaty_calls", self._xid)
             return self._unknown("could not be recorded (see the service's log)")
 
@@ -140,6 +142,7 @@ class OnceCall:
         if len(answer.body) > BODY_MAX:
             answer = error_answer(500, "TooLarge", f"the response to this call of {self._xid}"
                                   " exceeds 1 MiB, so it cannot be stored for a retry")
+        answer = marked_answer(self._binding, answer)
         stored = encode({"status": answer.status, "headers": answer.headers,
                          "body": b64encode(answer.body).decode()}).decode()
         try:

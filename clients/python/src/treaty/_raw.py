@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
-from ._context import current_binding, current_xid
+from ._context import current_binding, current_xid, noting_errors
 from ._direct.session import BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -216,7 +216,7 @@ class _Checkout:
         return cursor if result is None else result
 
     def end(self, verb: str) -> None:
-        with self.lock.held():
+        with self.lock.held(), noting_errors():
             if self.local and verb == "commit":
                 self.local.before_commit()
             try:
@@ -237,6 +237,7 @@ class _Checkout:
         return None if status is None else bool(status & 1)
 
     def _hooked(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        @noting_errors()
         def call(cursor: Any, *args: Any, **kwargs: Any) -> Any:
             sql = text_of(args[0] if args else kwargs.get("query", kwargs.get("operation")), cursor)
             sets_xid = bool(_SETS_XID.match(sql))

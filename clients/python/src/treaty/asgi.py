@@ -1,8 +1,10 @@
 """Middleware and participants for ASGI."""
 import asyncio
+import sys
 import time
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from contextlib import suppress
+from functools import cache, wraps
 from traceback import walk_tb
 from typing import Any
 
@@ -12,6 +14,7 @@ from ._callee import (
     Answer,
     Routes,
     declared_length,
+    marked,
     matches,
     refuse_success,
 )
@@ -30,6 +33,7 @@ Event = MutableMapping[str, Any]
 
 # How long a response without unfinished work waits for background tasks.
 BACKGROUND_WAIT = 0.25
+_JOINED = "treaty.joined"  # in a scope: a list that gets the request's binding
 
 
 async def _respond(send: Send, response: Response) -> None:
@@ -48,9 +52,34 @@ def _headers(event: Event) -> list[tuple[str, str]]:
             for name, value in event.get("headers", ())]
 
 
+def _encoded(headers: list[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
+    return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+
+
+def _marking(send: Send, joined: list[Binding]) -> Send:
+    """Marks an error response after a lock conflict."""
+    async def send_marked(event: Event) -> None:
+        if event["type"] == "http.response.start" and joined and joined[-1].conflicted:
+            event = {**event, "headers": _encoded(marked(joined[-1], event["status"], _headers(event)))}
+        await send(event)
+    return send_marked
+
+
+@cache
+def _mark_outermost(layer: Any) -> None:
+    """Starlette answers an uncaught exception outside all middleware, so its outermost layer must mark too."""
+    inner = layer.__call__
+
+    @wraps(inner)
+    async def call(self: object, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http" and _JOINED not in scope:
+            send = _marking(send, scope.setdefault(_JOINED, []))
+        await inner(self, scope, receive, send)
+    layer.__call__ = call
+
+
 async def _answer(send: Send, answer: Answer) -> None:
-    await send({"type": "http.response.start", "status": answer.status, "headers": [
-        (name.encode("latin-1"), value.encode("latin-1")) for name, value in answer.headers]})
+    await send({"type": "http.response.start", "status": answer.status, "headers": _encoded(answer.headers)})
     await send({"type": "http.response.body", "body": answer.body})
 
 
@@ -156,6 +185,7 @@ class _HeldResponse:
                 await app(self._scope, receive, self.send)
             why = self._binding.unfinished()
         except Exception as error:
+            self._binding.note_error(error)
             if self._finished_at_response and any(
                     frame.f_globals.get("__name__") == "starlette.background"
                     for frame, _ in walk_tb(error.__traceback__)):
@@ -185,6 +215,8 @@ class Middleware:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
         self._routes = Routes(join, may_join, require)
+        if errors := sys.modules.get("starlette.middleware.errors"):
+            _mark_outermost(errors.ServerErrorMiddleware)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":  # stays unbound, like the queue workers that it starts
@@ -197,6 +229,9 @@ class Middleware:
             binding = self._routes.binding(paths, lambda: scope_xid(scope))
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
+        if binding.xid:
+            scope.get(_JOINED, []).append(binding)
+            send = _marking(send, [binding])
         if self._once and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:
             return await self._call_once(self._once, binding, scope, receive, send)
         await _HeldResponse(scope, send, binding, self._hold).run(self._app, receive)
@@ -206,7 +241,7 @@ class Middleware:
         body = await _read_body(receive)
         if body is None:
             return
-        call = OnceCall(once, AsyncIO(), binding.xid or "",
+        call = OnceCall(once, AsyncIO(), binding,
                         dict(_headers(scope)).get("idempotency-key", ""), scope["method"],
                         scope["path"], scope["query_string"].decode("latin-1"), body)
         if answer := await call.claim():

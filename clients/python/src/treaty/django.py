@@ -20,8 +20,8 @@ from django.utils.decorators import sync_and_async_middleware
 from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
-from ._callee import Answer, refuse_success
-from ._context import MISSING, Binding, Block, current_binding, inherited_xid, outside, use
+from ._callee import Answer, marked, refuse_success
+from ._context import MISSING, Binding, Block, current_binding, inherited_xid, noting_errors, outside, use
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._participant import Endpoint, Response, error_response
@@ -116,6 +116,8 @@ def _checked(response: Any, binding: Binding) -> Any:
     streams = response.streaming and getattr(response, "file_to_stream", None) is None
     if response.status_code < 400 and (why := binding.unfinished(final=not response.streaming)):
         return _answer(refuse_success(binding, why))
+    for name, value in marked(binding, response.status_code, []):
+        response[name] = value
     if streams or response.streaming and binding.streams:
         wrap = _bound_chunks_async if response.is_async else _bound_chunks
         response.streaming_content = wrap(response.streaming_content, binding)
@@ -165,12 +167,12 @@ def _joining(function: View, required: bool) -> View:
         if not isinstance(found := join(), Binding):
             return found
         # The dispatch() of an asynchronous class-based view returns a coroutine.
-        return Block(lambda: use(found))(function)(*args, **kwargs)
+        return Block(lambda: use(found))(Block(noting_errors)(function))(*args, **kwargs)
 
     async def joined_async(*args: Any, **kwargs: Any) -> Any:
         if not isinstance(found := join(), Binding):
             return found
-        with use(found):
+        with use(found), noting_errors():
             return await function(*args, **kwargs)
 
     return cast(View, wraps(function)(joined_async if iscoroutinefunction(function) else joined))
@@ -212,7 +214,7 @@ class Once(_once.Once):
             if request.method in _once.SAFE_METHODS:
                 return run_view(request, *args, **kwargs)
             binding = current_binding()
-            call = _once.OnceCall(self, BlockingIO(), binding.xid or "",
+            call = _once.OnceCall(self, BlockingIO(), binding,
                                   request.headers.get("Idempotency-Key", ""), request.method or "",
                                   request.path, request.META.get("QUERY_STRING", ""), request.body)
             if answer := run(call.claim()):
@@ -224,6 +226,7 @@ class Once(_once.Once):
                 response = _checked(response, binding)
                 body = read_limited(response)
             except Exception as error:
+                binding.note_error(error)
                 response = response_for_exception(request, error)
                 body = response.content
             cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]

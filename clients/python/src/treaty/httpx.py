@@ -64,14 +64,14 @@ def install(client: Client, origins: Iterable[str]) -> Client:
     def send(request: httpx.Request, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = inner(request, **options)
-            if (binding := responded(response.status_code)) and not response.is_closed:
+            if (binding := responded(response)) and not response.is_closed:
                 response.stream = _Body(response.stream, binding)
         return response
 
     async def async_send(request: httpx.Request, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = await inner(request, **options)
-            if (binding := responded(response.status_code)) and not response.is_closed:
+            if (binding := responded(response)) and not response.is_closed:
                 response.stream = _AsyncBody(response.stream, binding)
         return response
 

@@ -16,7 +16,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import Row
 
 from . import _barrier
-from ._context import Binding, current_binding, log, use
+from ._context import Binding, current_binding, log, noting_errors, use
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -225,9 +225,10 @@ class Connection(psycopg.Connection[Row], _Hook):
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
     def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
-        if self._treaty.is_direct is False:
-            return super().wait(gen, *args, **kwargs)
-        return run(self._dispatch(gen, *args, **kwargs))
+        with noting_errors():
+            if self._treaty.is_direct is False:
+                return super().wait(gen, *args, **kwargs)
+            return run(self._dispatch(gen, *args, **kwargs))
 
     def close(self) -> None:
         super().close()
@@ -242,9 +243,10 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
     async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
-        if self._treaty.is_direct is False:
-            return await super().wait(gen, *args, **kwargs)
-        return await self._dispatch(gen, *args, **kwargs)
+        with noting_errors():
+            if self._treaty.is_direct is False:
+                return await super().wait(gen, *args, **kwargs)
+            return await self._dispatch(gen, *args, **kwargs)
 
     async def close(self) -> None:
         await super().close()

@@ -51,7 +51,7 @@ class Session(requests.Session):
         self._origins.set_headers(request.url or "", request.headers)
         with self._origins.call(request.method, request.url or "") as responded:
             response = super().send(request, **kwargs)
-            binding, raw = responded(response.status_code), response.raw
+            binding, raw = responded(response), response.raw
             # After a redirect, an inner send() has seen this response.
             if (binding and kwargs.get("stream", self.stream) and not response.history
                     and getattr(raw, "length_remaining", 0) != 0 and not raw.isclosed()):

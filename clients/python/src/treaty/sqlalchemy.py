@@ -127,6 +127,7 @@ def _after_execute(connection: Connection, cursor: Any, statement: str, paramete
 
 def _on_error(failure: Any) -> None:
     error = failure.original_exception
+    current_binding().note_error(error)
     if (local := _local(failure.connection)) and isinstance(
             error, failure.dialect.loaded_dbapi.Error):
         local.aborted |= aborts_transaction(failure.dialect.name, error)

@@ -15,6 +15,7 @@ from ._callee import (
     Routes,
     declared_length,
     error_answer,
+    marked,
     matches,
     refuse_success,
 )
@@ -84,7 +85,7 @@ class _HeldResponse:
     def _start(self, status: str, headers: list[tuple[str, str]],
                exc_info: Any = None) -> Callable[[bytes], object]:
         if self._started:
-            self._start_response(status, headers, exc_info)
+            self._start_response(status, marked(self._binding, int(status[:3]), headers), exc_info)
         self._status, self._headers = status, headers
         self._held.clear()
         return self._held.append
@@ -95,7 +96,7 @@ class _HeldResponse:
     def _send_start(self) -> None:
         if not self._started:
             self._started = True
-            self._start_response(self._status, self._headers)
+            self._start_response(self._status, marked(self._binding, int(self._status[:3] or 0), self._headers))
 
     def _release(self) -> bytes:
         self._send_start()
@@ -181,7 +182,7 @@ class Middleware:
         if len(body) < length:
             return error_answer(400, "BadRequest", "incomplete body")
         environ["wsgi.input"] = BytesIO(body)
-        call = OnceCall(once, BlockingIO(), binding.xid or "",
+        call = OnceCall(once, BlockingIO(), binding,
                         environ.get("HTTP_IDEMPOTENCY_KEY", ""), environ["REQUEST_METHOD"],
                         environ["PATH_INFO"], environ.get("QUERY_STRING", ""), body)
         if answer := run(call.claim()):
@@ -194,7 +195,8 @@ class Middleware:
         try:
             with closing(_HeldResponse(self._app, environ, start, binding, self._hold)) as response:
                 output = read_limited(response)
-        except Exception:
+        except Exception as error:
+            binding.note_error(error)
             run(call.store(FAILED))
             raise
         return run(call.store(Answer(*heads[-1], output)))

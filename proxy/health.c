@@ -3,11 +3,26 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "proxy/proxy.h"
+#include "rm-agent/at/resource/resource.h"
 
 #include <poll.h>
 #include <stdio.h>
 
 #define LOG_EVERY_MS 60000
+
+void health_put_table_problem(const struct proxy_database *d, struct buf *out,
+			      const char *before, const char *after)
+{
+	struct buf why;
+
+	buf_init(&why, &mem_heap);
+	if (atomic_load(&d->served) &&
+	    at_resource_put_problem(d->resource, &why))
+		buf_printf(out, "%sdatabase %s at %s has no undo table: %s%s",
+			   before, d->url.name, d->upstream->name,
+			   buf_text(&why), after);
+	buf_fini(&why);
+}
 
 /* The caller holds problem_lock, which keeps the reports in order. */
 static void send_problems(struct proxy *p)
@@ -25,6 +40,9 @@ static void send_problems(struct proxy *p)
 				"%sphase two cannot reach database %s at %s: %s",
 				text.len > 0 ? "; " : "", d->url.name,
 				d->upstream->name, d->health.error.message);
+		else
+			health_put_table_problem(d, &text,
+						 text.len > 0 ? "; " : "", "");
 	}
 	if (buf_error(&text) == OK)
 		(void)treaty_report_problem(p->agent, buf_text(&text));

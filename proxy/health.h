@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 
 struct proxy;
+struct proxy_database;
 
 struct database_health {
 	struct proxy *proxy; /* NULL: no thread runs */
@@ -27,6 +28,10 @@ struct database_health {
 MUST_CHECK int health_start(struct proxy *p);
 /* Waits for them, once the proxy is stopping. */
 void health_join(struct proxy *p);
+
+/* Appends why a served database has no usable undo table, between two texts. */
+void health_put_table_problem(const struct proxy_database *d, struct buf *out,
+			      const char *before, const char *after);
 
 /* Reports a further problem beside the checks' own. NULL withdraws it. */
 void health_report(struct proxy *p, const char *text);

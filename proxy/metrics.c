@@ -173,5 +173,7 @@ void proxy_put_problems(void *proxy, struct buf *out)
 			buf_printf(out,
 				   "phase two cannot reach database %s at %s\n",
 				   d->url.name, d->upstream->name);
+		else
+			health_put_table_problem(d, out, "", "\n");
 	}
 }

@@ -3,6 +3,7 @@
 #include "base/backoff.h"
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "rm-agent/at/resource/resource.h"
 
 #include <poll.h>
 
@@ -48,7 +49,8 @@ int phase_two_serve(struct proxy *p, struct buf *why)
 		if (atomic_load(&d->served))
 			continue;
 		options.resource = resource_of(p, i);
-		rc = treaty_at_serve(p->agent, d->url.dsn, &options);
+		rc = at_resource_serve(p->agent, d->url.dsn, &options,
+				       &d->resource);
 		if (rc == TREATY_OK) {
 			atomic_store(&d->served, true);
 			LOG_INFO("serving phase two",

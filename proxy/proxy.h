@@ -21,7 +21,8 @@
 struct proxy_database {
 	struct database_url url;
 	const struct upstream *upstream;
-	atomic_bool served; /* phase two has started */
+	atomic_bool served;           /* phase two has started */
+	struct at_resource *resource; /* once it is served */
 	struct database_health health;
 };
 
@@ -49,6 +50,8 @@ struct proxy {
 
 	atomic_bool stop_requested; /* stop_delay has begun */
 	atomic_bool stopping;
+	/* Counts the reloads of config->trust_*, which change under .lock. */
+	atomic_uint trust_version;
 	atomic_bool heap_freed; /* an idle session has freed memory */
 
 	/* The main thread's. */

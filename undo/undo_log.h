@@ -20,6 +20,9 @@
 
 #include "undo/quote.h"
 
+/* PostgreSQL: if this schema exists, it gets the tables that the search_path lacks. */
+#define UNDO_LOG_SCHEMA "treaty_undo"
+
 #define UNDO_LOG_NORMAL  0
 #define UNDO_LOG_DEFENCE 1
 

@@ -341,11 +341,19 @@ int treaty_at_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 int treaty_at_serve(struct treaty *t, const char *dsn,
 		    const struct treaty_at_options *options)
 {
+	struct at_resource *r;
+
+	return at_resource_serve(t, dsn, options, &r);
+}
+
+int at_resource_serve(struct treaty *t, const char *dsn,
+		      const struct treaty_at_options *options,
+		      struct at_resource **out)
+{
 	struct treaty_at_options o =
 		options ? *options : (struct treaty_at_options){ 0 };
 	struct at_link link = at_link_to(t);
 	struct db_error error = { 0 };
-	struct at_resource *r;
 	struct at_options mine;
 	struct db *db;
 	int rc;
@@ -360,7 +368,7 @@ int treaty_at_serve(struct treaty *t, const char *dsn,
 	if (rc != OK) {
 		rc = agent_fail(rc, "cannot connect: %s", error.message);
 	} else {
-		rc = at_resource_get(&link, db, &mine, &r);
+		rc = at_resource_get(&link, db, &mine, out);
 		db_free(db);
 	}
 	at_options_fini(&mine);

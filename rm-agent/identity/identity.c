@@ -223,8 +223,11 @@ static int read_tenure(struct identity *id, struct db *db, struct sighting *s)
 {
 	struct lineage *l = mem_alloc(&mem_heap, sizeof *l);
 	const char *original = NULL;
+	/* A migration may have dropped the table since the last check. */
+	const bool creates = !id->previous ||
+			     (id->previous == s->in.id && id->lineage.table[0]);
 	int rc = l ? lineage_load(l, db, &s->in, id->o.name,
-				  id->o.may_create && !id->previous
+				  id->o.may_create && creates
 					  ? LINEAGE_CREATE_UNPUBLISHED
 					  : LINEAGE_CREATE_NEVER)
 		   : E_NOMEM;
@@ -332,7 +335,7 @@ static struct sighting check_server(struct identity *id, struct db **kept)
 		if (!db || check_on(id, db, false, false) != OK) {
 			db_free(db);
 			db = NULL;
-			if (db_open(&db, &mem_heap, id->o.dsn, NULL) != OK ||
+			if (logins_open(id->o.logins, &db, NULL) != OK ||
 			    check_on(id, db, true, !kept) != OK) {
 				pthread_mutex_lock(&id->lock);
 				id->seen.reachable = false;
@@ -585,7 +588,9 @@ static void *find_instance(const struct identity_options *like, struct db *db,
 
 		if (check && id->dialect != DIALECT_SQLITE &&
 		    s.in.database == in->database &&
-		    (!like->dsn || strcmp(like->dsn, id->o.dsn) == 0)) {
+		    (!like->dsn ||
+		     logins_same_target(id->o.logins, like->dsn))) {
+			logins_add_dsn(id->o.logins, like->dsn);
 			s = check_server(id, NULL);
 			/* The new resource is listed last, so the loop meets it. */
 			if (s.tenure == TENURE_RENAMED && !like->dsn)
@@ -595,6 +600,7 @@ static void *find_instance(const struct identity_options *like, struct db *db,
 		    s.tenure != TENURE_RENAMED &&
 		    (check || s.tenure != TENURE_COPY)) {
 			instance_set_cached(db, s.in.id);
+			logins_add_dsn(id->o.logins, like->dsn);
 			return id->o.resource;
 		}
 	}
@@ -840,6 +846,9 @@ int identity_judge(struct identity *id, struct db *own,
 	}
 	out->other_machine = stamp.machine != s.in.machine;
 	out->other_timeline = stamp.timeline != s.timeline;
+	out->other_catalog = id->dialect == DIALECT_POSTGRES
+				     ? stamp.oid != s.in.oid
+				     : out->other_machine;
 	judge_successor(id, &s, &stamp, out);
 	return OK;
 }

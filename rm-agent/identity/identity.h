@@ -7,19 +7,21 @@
  */
 
 #include "rm-agent/agent.h"
+#include "rm-agent/db/logins.h"
 #include "rm-agent/identity/lineage.h"
 
 #define IDENTITY_STAMP_MAX 144
 
 struct identity;
 
-/* The texts must outlive the identity. */
+/* The texts and .logins must outlive the identity. */
 struct identity_options {
 	const void *owner; /* the handle, for identity_find() */
 	struct treaty *t;  /* NULL: it has no treatyd to send claims to */
 	enum branch_mode mode;
 	const char *dsn;
-	const char *name; /* the configured resource name, or NULL */
+	struct logins *logins; /* of .dsn; only for identity_new() */
+	const char *name;      /* the configured resource name, or NULL */
 	bool may_create, no_thread;
 	void *resource;
 	/* Asks to serve `id` as well: the name that older agents use. */
@@ -48,7 +50,8 @@ const char *identity_resource_id(const struct identity *id);
 void *identity_next(const struct identity *id);
 
 /* The resource that serves the instance which `db` reaches, or NULL. Of *like, .owner,
- * .mode, .name and .dsn count; without .dsn, any name matches. Codes as db_exec(). */
+ * .mode, .name and .dsn count; without .dsn, any name matches. The resource learns
+ * the credentials of .dsn. Codes as db_exec(). */
 MUST_CHECK int identity_find(const struct identity_options *like, struct db *db,
 			     void **resource);
 
@@ -78,6 +81,7 @@ struct standing {
 	enum succession succession;
 	bool other_machine;  /* the branch's session id means nothing here */
 	bool other_timeline; /* nor does its PostgreSQL transaction id */
+	bool other_catalog;  /* nor do its tables' ids and creation times */
 	char why[900];       /* unless PROVEN */
 };
 

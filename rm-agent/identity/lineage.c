@@ -1,6 +1,8 @@
 #include "rm-agent/identity/lineage.h"
 
 #include "base/buf.h"
+#include "rm-agent/db/pg/pg_grants.h"
+#include "undo/undo_log.h"
 
 #include <inttypes.h>
 #include <sodium.h>
@@ -126,13 +128,23 @@ static void create_pg_table(struct db *db, struct arena *arena,
 
 	if (rc != OK)
 		return;
-	rc = db_command(db, CREATE_TABLE);
+	/* Migration tools do not look into these schemas. */
+	rc = db_command(
+		db,
+		"SELECT pg_catalog.set_config('search_path', nspname, true)"
+		" FROM pg_catalog.pg_namespace WHERE nspname IN ('treaty_at', '" UNDO_LOG_SCHEMA
+		"')"
+		" AND pg_catalog.has_schema_privilege(oid, 'CREATE') ORDER BY nspname LIMIT 1");
+	if (rc == OK)
+		rc = db_command(db, CREATE_TABLE);
+	if (rc == OK)
+		rc = pg_grants_revoke_defaults(db, BYTES(LINEAGE_TABLE));
+	if (rc == OK)
+		rc = db_command(db,
+				"GRANT SELECT ON " LINEAGE_TABLE " TO PUBLIC");
 	if (rc == OK && create == LINEAGE_CREATE_UNPUBLISHED)
 		rc = db_exec(db, &stmt, arena, &published);
-	if (rc == OK && published.n_rows == 0 && db_commit(db) == OK)
-		(void)!db_command(db, "GRANT SELECT ON " LINEAGE_TABLE
-				      " TO PUBLIC");
-	else
+	if (rc != OK || published.n_rows > 0 || db_commit(db) != OK)
 		(void)!db_rollback(db);
 }
 

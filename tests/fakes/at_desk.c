@@ -109,6 +109,10 @@ static void add_branch(struct at_desk *d, struct treaty_tx *tx,
 	*branch = (struct at_desk_branch){ .id = ++d->next_number,
 					   .serial = tx->serial };
 	memcpy(branch->resource, b->resource.data, b->resource.len);
+	REQUIRE(b->application_data.len < sizeof branch->data);
+	if (b->application_data.len > 0)
+		memcpy(branch->data, b->application_data.data,
+		       b->application_data.len);
 	for (size_t i = 0; i < b->n_lock_keys && !d->lockless; i++) {
 		bool shared = i >= b->n_lock_keys - b->n_shared_keys;
 
@@ -283,6 +287,8 @@ static void *offered(void *ctx, struct bytes resource)
 	return NULL;
 }
 
+const char *at_desk_undo_columns;
+
 struct at_link at_desk_link(struct at_desk *d)
 {
 	return (struct at_link){ .ctx = d,
@@ -301,6 +307,7 @@ struct at_link at_desk_link(struct at_desk *d)
 				 .status = status,
 				 .offer = offer,
 				 .offered = offered,
+				 .undo_columns = at_desk_undo_columns,
 				 .seata = d->joins_seata };
 }
 
@@ -375,6 +382,7 @@ static bool run_branch(struct at_desk *d, struct treaty_tx *tx,
 				   .xid = tx->xid,
 				   .branch = b->id,
 				   .resource = b->resource,
+				   .application_data = bytes_of(b->data),
 				   .attempt = 1,
 				   .resolution = resolution,
 				   .values = bytes_of(values) };

@@ -26,7 +26,7 @@ struct treaty_tx {
 
 struct at_desk_branch {
 	uint64_t id, serial;
-	char resource[512];
+	char resource[512], data[128];
 	bool done, failed;
 };
 
@@ -73,6 +73,8 @@ void at_desk_init(struct at_desk *d);
 /* Frees locks and what was offered. */
 void at_desk_fini(struct at_desk *d);
 struct at_link at_desk_link(struct at_desk *d);
+/* The setting in the links that are made from now on. */
+extern const char *at_desk_undo_columns;
 
 /* Begin and bind to this thread; owned by the desk. */
 struct treaty_tx *at_desk_begin(struct at_desk *d);

@@ -126,6 +126,7 @@ live_script(cluster_my ${source} ${treatyd} ${treaty})
 live_script(orchestrated ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 
 # The treaty command: on files of stores, and at terminals.
+live_script(undo_tables ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(at_check ${source} ${treaty})
 live_script(cli_store ${treatyd} ${treaty})
 live_script(store_0_2_0 ${treatyd} ${treaty})

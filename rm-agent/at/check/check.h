@@ -62,6 +62,8 @@ struct check_report {
 	struct check_routine *routines;
 	size_t n_routines;
 	struct check_privilege *missing;
+	/* Quoted names; the roles as of pg_grants_find_exposed(). Both may be empty. */
+	struct bytes undo_table, exposed_roles;
 	const char *
 		unknown; /* with E_NOTFOUND: the name in .tables that is no table's */
 };

@@ -1,7 +1,9 @@
 #include "rm-agent/at/check/privileges.h"
 
 #include "rm-agent/at/cascade/reach.h"
+#include "rm-agent/db/pg/pg_grants.h"
 #include "undo/quote.h"
+#include "undo/undo_log.h"
 
 #include <sqlite3.h>
 
@@ -228,7 +230,9 @@ static int report_create(struct survey *s, const char *undo_table)
 	if (db_dialect(s->db) == DIALECT_POSTGRES) {
 		rc = query_privileges(
 			s,
-			"SELECT COALESCE(has_schema_privilege(current_schema(), 'CREATE'), false)",
+			"SELECT COALESCE(has_schema_privilege(COALESCE((SELECT nspname FROM pg_namespace"
+			" WHERE nspname = '" UNDO_LOG_SCHEMA
+			"'), current_schema()), 'CREATE'), false)",
 			BYTES(""), &r);
 		may = rc == OK && is_true(&r, 0);
 	} else if (db_dialect(s->db) == DIALECT_MYSQL) {
@@ -255,6 +259,19 @@ static int report_create(struct survey *s, const char *undo_table)
 		BYTES("create the tables for AT mode and grant access to them; see docs/operate/databases.md"));
 }
 
+/* PostgreSQL: roles that could read hidden rows in the undo table, or delete its records. */
+static int find_exposed_roles(struct survey *s, const struct surveyed *undo)
+{
+	struct check_report *report = s->report;
+
+	report->undo_table = quoted(s, undo->cat.table);
+	return report->undo_table.data
+		       ? pg_grants_find_exposed(s->db, report->undo_table,
+						s->arena,
+						&report->exposed_roles)
+		       : E_NOMEM;
+}
+
 /* The agent's choice, as in undo_table.c: undo_log, unless that is Seata's. */
 static int need_undo_table(struct survey *s, const char *name)
 {
@@ -267,6 +284,9 @@ static int need_undo_table(struct survey *s, const char *name)
 	     rc == E_NOTFOUND && i < (name ? 1 : ARRAY_LEN(usual)); i++) {
 		rc = survey_table(s, BYTES(""),
 				  bytes_of(name ? name : usual[i]), &t);
+		if (rc == E_NOTFOUND && db_pg(s->db))
+			rc = survey_table(s, BYTES(UNDO_LOG_SCHEMA),
+					  bytes_of(name ? name : usual[i]), &t);
 		if (rc == OK && t->cat.table->n_columns > 0 &&
 		    table_find_column(t->cat.table, BYTES("part")) ==
 			    t->cat.table->n_columns)
@@ -277,8 +297,10 @@ static int need_undo_table(struct survey *s, const char *name)
 			       ? report_create(s, name ? name : usual[0])
 			       : rc;
 	t->needed |= MAY_ALL;
+	if (db_pg(s->db) && (rc = find_exposed_roles(s, t)) != OK)
+		return rc;
 	home = survey_text(s, "%.*s_home", SPAN(t->name.name));
-	rc = home.data ? survey_table(s, BYTES(""), home, &t) : E_NOMEM;
+	rc = home.data ? survey_table(s, t->name.schema, home, &t) : E_NOMEM;
 	if (rc == OK)
 		t->needed |= MAY_SELECT | MAY_INSERT | MAY_UPDATE;
 	return rc == E_NOTFOUND ? OK : rc;

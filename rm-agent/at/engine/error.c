@@ -39,6 +39,15 @@ int at_fail(struct treaty_at *at, int code, const char *fmt, ...)
 	return show(at, code);
 }
 
+/* Also true for the table of the owner, whose name starts alike. */
+static bool lacks_undo_table(const struct treaty_at *at,
+			     const struct db_error *d)
+{
+	return at->resource && db_table_is_missing(d) &&
+	       strstr(d->message,
+		      (const char *)at_resource_undo_table(at->resource).data);
+}
+
 static int fail_as(struct treaty_at *at, int code, const struct db_error *d,
 		   const char *what)
 {
@@ -51,7 +60,12 @@ static int fail_as(struct treaty_at *at, int code, const struct db_error *d,
 	memcpy(e->sqlstate, d->sqlstate, sizeof d->sqlstate);
 	e->shown.native = d->native;
 	e->class = d->class;
-	if (d == db_error(at->db))
+	if (lacks_undo_table(at, d)) {
+		at_resource_suspect_tables(at->resource);
+		buf_put_text(
+			&e->text,
+			"; that is a table of Treaty, which a migration may have dropped; try again, and the agent creates it if it may");
+	} else if (d == db_error(at->db))
 		buf_put(&e->fields, db_facts(at->db).error_fields);
 	(void)show(at, code);
 	return agent_fail(code, "%s: %s", what, d->message);
@@ -76,7 +90,10 @@ int at_fail_waiting(struct treaty_at *at, const struct db_error *error,
 		lock_key_print(&what, (struct bytes){ c->key, c->key_len });
 	else
 		buf_put_text(&what, "a row");
-	buf_printf(&what, ", which the global transaction %s holds", c->holder);
+	buf_printf(&what, ", which the global transaction %s holds%s",
+		   c->holder,
+		   c->holder_hung ? " while it is hung and needs an operator"
+				  : "");
 	rc = fail_as(at, error->err, error, buf_text(&what));
 	buf_fini(&what);
 	memcpy(at->error.holder, c->holder, sizeof at->error.holder);
@@ -182,8 +199,14 @@ static int fail_conflict(struct treaty_at *at, int code,
 		buf_printf(&e->text,
 			   " is held by the global transaction %s for %llu ms",
 			   c->holder, (unsigned long long)c->holder_age_ms);
-	buf_printf(&e->text, " and %s; %s, try again later",
-		   conflict_word(code), undone);
+	if (c->holder_hung)
+		buf_printf(
+			&e->text,
+			", which is hung; %s, and no retry can succeed until an operator resolves the holder (see \"treaty tx show %s\")",
+			undone, c->holder);
+	else
+		buf_printf(&e->text, " and %s; %s, try again later",
+			   conflict_word(code), undone);
 	memcpy(e->holder, c->holder, sizeof e->holder);
 	e->shown.holder_age_ms = c->holder_age_ms;
 	return show(at, code);

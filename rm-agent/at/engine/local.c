@@ -260,7 +260,7 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 		  uint64_t *branch, struct agent_conflict *c)
 {
 	struct lock_keys k = { 0 };
-	char stamp[IDENTITY_STAMP_MAX];
+	char stamp[IDENTITY_STAMP_MAX], data[AT_BRANCH_DATA_MAX];
 	struct agent_branch b = { .mode = MODE_AT, .wait_ms = wait_ms };
 	int rc = collect_keys(at, &k);
 	struct buf sql;
@@ -280,6 +280,8 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 			b.participant = identity_stamp(
 				at_resource_identity(at->resource), at->db,
 				stamp);
+		b.application_data =
+			at_resource_branch_data(at->resource, data);
 		b.lock_keys = k.keys;
 		b.n_lock_keys = k.n;
 		b.n_shared_keys = k.n_shared;

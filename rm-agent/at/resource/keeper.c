@@ -18,6 +18,7 @@
 #define PURGE_AGAIN_MS (30 * 1000) /* one that failed */
 #define LEFT_OVER_S    60 /* a younger row may belong to a running phase two */
 #define LEFT_OVER_MAX  500
+#define TABLES_MS      2000
 
 int keeper_add(struct at_resource *r, struct bytes xid, uint64_t branch)
 {
@@ -124,6 +125,13 @@ int at_resource_flush(struct at_resource *r)
 	size_t n;
 	int rc = OK;
 
+	/* Without the table, the records are gone already. */
+	if (r->only_capture) {
+		pthread_mutex_lock(&r->flushing);
+		drop_batch(r, batch(r));
+		pthread_mutex_unlock(&r->flushing);
+		return OK;
+	}
 	if (batch(r) == 0)
 		return OK;
 	db = resource_take(r, &error, &rc);
@@ -340,11 +348,32 @@ static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
 			  LOG_S("error", err_name(rc)));
 }
 
+/* On SQLite even a read could make the application's commit fail, so only writes look. */
+static void watch_tables(struct at_resource *r, uint64_t *checked_ms)
+{
+	struct db_error error;
+	struct db *db;
+	int rc;
+
+	if (r->log.dialect == DIALECT_SQLITE ||
+	    clock_ms() - *checked_ms < TABLES_MS)
+		return;
+	db = resource_take(r, &error, &rc);
+	if (db) {
+		(void)!undo_table_restore(r, db,
+					  capture_state_of(r, false).mode !=
+							  CAPTURE_ON ||
+						  r->link.seata);
+		resource_give(r, db);
+	}
+	*checked_ms = clock_ms();
+}
+
 static void *keep(void *arg)
 {
 	struct at_resource *r = arg;
 	uint64_t pause_ms = FLUSH_MS, since_purge_ms = PURGE_MS;
-	uint64_t swept_ms = clock_ms();
+	uint64_t swept_ms = clock_ms(), checked_ms = swept_ms;
 	bool first = true;
 
 	while (!stopping(r)) {
@@ -364,6 +393,7 @@ static void *keep(void *arg)
 				 LOG_S("resource", r->id),
 				 LOG_S("error", err_name(rc)));
 		watch_capture(r, &swept_ms);
+		watch_tables(r, &checked_ms);
 		nap(r, pause_ms);
 		since_purge_ms += pause_ms;
 	}

@@ -320,15 +320,30 @@ static int claim_single_flight(struct at_resource *r, const char *coordinator,
 	return rc;
 }
 
+static int restore_tables(struct at_resource *r, struct db *app_tx,
+			  struct buf *why)
+{
+	struct db_error error = { 0 };
+	int rc = OK;
+	struct db *db = app_tx ? app_tx : resource_take(r, &error, &rc);
+
+	if (db)
+		rc = undo_table_restore(r, db, true);
+	if (db && !app_tx)
+		resource_give(r, db);
+	if (rc != OK)
+		buf_printf(why, "the undo table %s is not usable: %s",
+			   r->sql.table,
+			   db ? treaty_last_error() : error.message);
+	return rc == OK ? OK : E_DENIED;
+}
+
 int at_resource_home(struct at_resource *r, struct db *app_tx,
 		     const char *coordinator, struct buf *why)
 {
-	if (r->only_capture) {
-		buf_put_text(
-			why,
-			"capture was uninstalled, and phase two's user had no undo table at the start; grant it one, and restart this service");
+	if ((r->only_capture || r->tables_suspect) &&
+	    restore_tables(r, app_tx, why) != OK)
 		return E_DENIED;
-	}
 	if (!has_owner_table(r) || is_cached_owner(r, coordinator))
 		return OK;
 	return app_tx ? claim_on_connection(r, app_tx, true, coordinator, why)
@@ -340,18 +355,17 @@ int at_resource_home(struct at_resource *r, struct db *app_tx,
 void home_set_up(struct at_resource *r, struct db *db)
 {
 	char home[XID_LEN_MAX + 1];
-	int rc = exec_owner_sql(r, db, UNDO_HOME_READ, NULL, home);
+	int rc;
 
+	/* If this fails, another process may have created it first. */
+	if (r->opt.create_undo_table)
+		(void)!undo_table_create(r, db, r->sql.text[UNDO_HOME_CREATE],
+					 r->sql.text[UNDO_HOME_FILL], "_home");
+	rc = exec_owner_sql(r, db, UNDO_HOME_READ, NULL, home);
+	pthread_mutex_lock(&r->lock);
 	r->has_home = true;
-	if (rc != OK && r->opt.create_undo_table) {
-		rc = db_command(db, r->sql.text[UNDO_HOME_CREATE]);
-		if (rc == OK)
-			rc = db_command(db, r->sql.text[UNDO_HOME_FILL]);
-		/* Another process may have created it first. */
-		if (rc != OK &&
-		    exec_owner_sql(r, db, UNDO_HOME_READ, NULL, home) == OK)
-			rc = OK;
-	}
+	r->home[0] = '\0';
+	pthread_mutex_unlock(&r->lock);
 	if (rc != OK)
 		at_resource_without_home(r, db_error(db)->message);
 }

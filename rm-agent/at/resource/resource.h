@@ -68,6 +68,11 @@ MUST_CHECK int at_resource_get(const struct at_link *link, struct db *db,
 			       struct at_options *options,
 			       struct at_resource **out);
 
+/* treaty_at_serve(), which also returns the resource. */
+MUST_CHECK int at_resource_serve(struct treaty *t, const char *dsn,
+				 const struct treaty_at_options *options,
+				 struct at_resource **out);
+
 /* A wrapped connection keeps the resource, which so outlives treaty_close(). The
  * last one to release it frees it; NULL is fine. */
 void at_resource_hold(struct at_resource *r);
@@ -122,6 +127,14 @@ const struct at_undo_sql *at_resource_sql(const struct at_resource *r);
 /* The texts about the table of Seata's client, in which each of our records has a row
  * (UNDO_SEATA_PUT); NULL: there need not be one. See guard.c. */
 const struct at_undo_sql *at_resource_guard(const struct at_resource *r);
+#define AT_BRANCH_DATA_MAX 48
+/* The application data of a branch of the parser; see generation.c. */
+struct bytes at_resource_branch_data(struct at_resource *r,
+				     char out[AT_BRANCH_DATA_MAX]);
+/* Makes the next write check the agent's tables first, and create missing ones. */
+void at_resource_suspect_tables(struct at_resource *r);
+/* Appends why the undo table cannot be created again; false if nothing is wrong. */
+bool at_resource_put_problem(struct at_resource *r, struct buf *out);
 /* The undo table's name. */
 struct bytes at_resource_undo_table(const struct at_resource *r);
 uint64_t at_resource_deleted(const struct at_resource *r);

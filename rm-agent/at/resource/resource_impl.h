@@ -12,6 +12,7 @@
 #include "rm-agent/at/resource/shared_catalog.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #define POOL_MAX  8     /* idle connections of phase two */
 #define QUEUE_MAX 20000 /* committed branches whose undo rows are still there */
@@ -35,12 +36,15 @@ struct at_resource {
 	struct undo_log log;
 	char *schema; /* .log's */
 	char *id;
+	struct logins *logins; /* of opt.dsn */
 	struct identity *identity;
 	struct at_undo_sql sql;
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */
 	struct shared_catalog catalog;
-	bool only_capture; /* phase two's user has no undo table for the parser */
+	atomic_bool only_capture;    /* there is no undo table for the parser */
+	atomic_bool tables_suspect;  /* check them before the next write */
+	_Atomic uint64_t generation; /* of the undo table; 0: none */
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;
@@ -52,6 +56,7 @@ struct at_resource {
 	uint64_t deleted;
 	bool has_home;              /* its table can be used */
 	char home[XID_LEN_MAX + 1]; /* the coordinator last seen there */
+	char problem[1000];         /* at_resource_put_problem() */
 	struct capture_cache capture;
 	bool stopping;
 	bool has_thread;
@@ -64,10 +69,15 @@ struct at_resource {
 	char database[200];        /* at_resource_database() */
 };
 
-/* A connection of our own: an idle one or a new one. NULL: *error says why,
- * *rc is db_open()'s code. */
+/* A connection of our own to a writable server: an idle one or a new one. db_commit()
+ * checks the server again. NULL: *error says why, *rc is the code of db_open() or
+ * db_check_writable(). */
 struct db *resource_take(struct at_resource *r, struct db_error *error,
 			 int *rc);
+/* The same without those checks: for reads, and for single statements on PostgreSQL,
+ * which enforces its fence itself. */
+struct db *resource_take_unchecked(struct at_resource *r,
+				   struct db_error *error, int *rc);
 /* Put it back; one that is not idle any more is closed. */
 void resource_give(struct at_resource *r, struct db *db);
 
@@ -81,6 +91,22 @@ int resource_fail(struct db *db, int rc, const char *what);
  * set. */
 MUST_CHECK int undo_table_set_up(struct at_resource *r, struct db *db,
 				 struct db *own);
+
+/* Creates the table that has the undo table's name plus `suffix`, unless it exists, and
+ * runs `then`. Sets treaty_last_error(), as does the next. */
+MUST_CHECK int undo_table_create(struct at_resource *r, struct db *db,
+				 const char *create, const char *then,
+				 const char *suffix);
+/* Notices tables that were dropped or replaced. Creates them again if they are `needed`. */
+MUST_CHECK int undo_table_restore(struct at_resource *r, struct db *db,
+				  bool needed);
+
+/* ---- generation.c ---- */
+
+/* Of the table that has the undo table's name plus `suffix`; 0 if there is none. Codes as
+ * db_exec(). */
+MUST_CHECK int generation_read(const struct at_resource *r, struct db *db,
+			       const char *suffix, uint64_t *out);
 
 /* ---- guard.c ---- */
 

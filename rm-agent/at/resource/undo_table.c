@@ -1,12 +1,19 @@
 #include "base/bytes.h"
 #include "rm-agent/at/resource/resource_impl.h"
+#include "rm-agent/db/pg/pg_grants.h"
 #include "undo/quote.h"
+
+#include <sodium.h>
+#include <stdio.h>
 
 /*
  * Chooses and creates the undo table: the one that the options name, or undo_log. Seata
  * clients use that name too. If their table exists, or treaty_undo_log already does, the
  * agent uses treaty_undo_log. An undo_log in the agent's format always takes precedence,
  * because it may hold records.
+ *
+ * Migration tools drop tables that they do not know, so the agent keeps checking that its
+ * own are there. Capture needs none of them, and then none is created.
  */
 
 #define DEFAULT_TABLE  "undo_log"
@@ -28,11 +35,12 @@ static int find_schema(struct at_resource *r, struct db *db, const char *name)
 	r->schema = NULL;
 	arena_init(&arena, &mem_heap, 0);
 	if (db_dialect(db) == DIALECT_POSTGRES) {
-		stmt.sql = BYTES("SELECT COALESCE((SELECT n.nspname FROM "
-				 "pg_class c JOIN pg_namespace n ON n.oid = "
-				 "c.relnamespace WHERE c.oid = "
-				 "to_regclass(quote_ident($1))), "
-				 "current_schema())::text");
+		stmt.sql = BYTES(
+			"SELECT COALESCE((SELECT n.nspname FROM pg_class c"
+			" JOIN pg_namespace n ON n.oid = c.relnamespace"
+			" WHERE c.oid = to_regclass(quote_ident($1)) AND c.relkind <> 'c'),"
+			" (SELECT nspname FROM pg_namespace WHERE nspname = '" UNDO_LOG_SCHEMA
+			"'), current_schema())::text");
 		stmt.n_params = 1;
 	} else if (db_dialect(db) == DIALECT_MYSQL) {
 		stmt.sql = BYTES("SELECT DATABASE()");
@@ -126,28 +134,73 @@ static int choose_undo_table(struct at_resource *r, struct db *db,
 	return rc;
 }
 
+int undo_table_create(struct at_resource *r, struct db *db, const char *create,
+		      const char *then, const char *suffix)
+{
+	const bool is_pg = r->log.dialect == DIALECT_POSTGRES;
+	struct buf name, table;
+	uint64_t existing = 0;
+	int rc = generation_read(r, db, suffix, &existing);
+
+	/* Its grants are its owner's business. */
+	if (rc != OK || existing)
+		return rc;
+	buf_init(&name, &mem_heap);
+	buf_init(&table, &mem_heap);
+	buf_put(&name, r->log.name);
+	buf_put_text(&name, suffix);
+	quote_table(&table, r->log.dialect, r->log.schema, buf_bytes(&name));
+	rc = buf_error(&name) == OK ? buf_error(&table) : E_NOMEM;
+	if (rc == OK && is_pg)
+		rc = db_begin(db);
+	if (rc == OK)
+		rc = db_command(db, create);
+	if (rc == OK && then[0])
+		rc = db_command(db, then);
+	if (rc == OK && is_pg)
+		rc = pg_grants_revoke_defaults(db, buf_bytes(&table));
+	if (rc == OK && is_pg)
+		rc = db_commit(db);
+	if (rc != OK)
+		(void)resource_fail(db, rc, "creating the undo table");
+	if (rc != OK && is_pg)
+		(void)!db_rollback(db);
+	buf_fini(&table);
+	buf_fini(&name);
+	return rc;
+}
+
 static int create_undo_table(struct at_resource *r, struct db *db)
 {
-	enum undo_table_owner owner;
+	const char *create = r->sql.text[UNDO_LOG_CREATE];
+	const unsigned nonce = randombytes_random();
+	enum undo_table_owner owner = OWNER_NONE;
+	struct buf sql;
 	int rc;
 
 	if (!r->opt.create_undo_table)
 		return agent_fail(E_NOTFOUND,
 				  "there is no usable undo table and it may "
 				  "not be created; create it with: %s; %s",
-				  r->sql.text[UNDO_LOG_CREATE],
-				  r->sql.text[UNDO_LOG_CREATE_INDEX]);
-	rc = db_command(db, r->sql.text[UNDO_LOG_CREATE]);
-	if (rc == OK && r->sql.text[UNDO_LOG_CREATE_INDEX][0])
-		rc = db_command(db, r->sql.text[UNDO_LOG_CREATE_INDEX]);
+				  create, r->sql.text[UNDO_LOG_CREATE_INDEX]);
+	/* The comment is part of the table's generation. */
+	buf_init(&sql, &mem_heap);
+	if (r->log.dialect == DIALECT_SQLITE)
+		buf_printf(&sql, "%.*s /* Treaty %x */)",
+			   (int)strlen(create) - 1, create, nonce);
+	else if (r->log.dialect == DIALECT_MYSQL)
+		buf_printf(&sql, "%s COMMENT 'Treaty %x'", create, nonce);
+	else
+		buf_put_text(&sql, create);
+	rc = buf_error(&sql) == OK
+		     ? undo_table_create(r, db, buf_text(&sql),
+					 r->sql.text[UNDO_LOG_CREATE_INDEX], "")
+		     : agent_fail(E_NOMEM, "out of memory");
+	buf_fini(&sql);
 	/* Another process may have created it first. */
-	if (rc != OK) {
-		(void)resource_fail(db, rc, "creating the undo table");
-		return find_owner(r, db, &owner) == OK && owner == OWNER_AGENT
-			       ? OK
-			       : rc;
-	}
-	return OK;
+	if (rc != OK && find_owner(r, db, &owner) == OK && owner == OWNER_AGENT)
+		return OK;
+	return rc;
 }
 
 /*
@@ -200,17 +253,104 @@ static int check_privileges(struct at_resource *r, struct db *db)
 int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 {
 	enum undo_table_owner owner = OWNER_NONE;
+	struct capture_state capture = { .mode = CAPTURE_ABSENT };
+	uint64_t generation = 0;
 	int rc = choose_undo_table(r, db, own, &owner);
 
-	if (rc == OK && at_undo_sql_init(&r->sql, &r->log) != OK)
+	if (rc != OK)
+		return rc;
+	if (at_undo_sql_init(&r->sql, &r->log) != OK)
 		return agent_fail(E_NOMEM, "out of memory");
-	if (rc == OK && owner == OWNER_SEATA)
-		return agent_fail(E_STATE,
-				  "the table %.*s is that of Seata's client; "
-				  "name another one as .undo_table, or none",
-				  (int)r->log.name.len,
-				  (const char *)r->log.name.data);
-	if (rc == OK && owner == OWNER_NONE)
-		rc = create_undo_table(r, own);
-	return rc == OK ? check_privileges(r, own) : rc;
+	if (r->link.seata || capture_read_state(own, &capture) != OK ||
+	    capture.refusal[0])
+		capture.mode = CAPTURE_ABSENT;
+	if (owner == OWNER_SEATA)
+		rc = agent_fail(E_STATE,
+				"the table %.*s is that of Seata's client; "
+				"name another one as .undo_table, or none",
+				(int)r->log.name.len,
+				(const char *)r->log.name.data);
+	else if (owner == OWNER_NONE)
+		rc = capture.mode == CAPTURE_ON ? E_NOTFOUND
+						: create_undo_table(r, own);
+	if (rc == OK)
+		rc = check_privileges(r, own);
+	if (rc == OK && (rc = generation_read(r, own, "", &generation)) != OK)
+		return resource_fail(own, rc, "identifying the undo table");
+	r->generation = generation;
+	r->only_capture =
+		rc != OK && rc != E_NOMEM && capture_is_in_use(capture.mode);
+	return r->only_capture ? OK : rc;
+}
+
+/* ---- tables that disappear ---- */
+
+static void set_problem(struct at_resource *r, const char *text)
+{
+	bool is_new;
+
+	pthread_mutex_lock(&r->lock);
+	is_new = text[0] && !r->problem[0];
+	(void)snprintf(r->problem, sizeof r->problem, "%s", text);
+	pthread_mutex_unlock(&r->lock);
+	if (is_new)
+		LOG_ERROR(
+			"the undo table is missing, and AT writes fail until it is back",
+			LOG_S("resource", r->id), LOG_S("error", text));
+}
+
+bool at_resource_put_problem(struct at_resource *r, struct buf *out)
+{
+	bool has_problem;
+
+	pthread_mutex_lock(&r->lock);
+	has_problem = r->problem[0];
+	buf_put_text(out, r->problem);
+	pthread_mutex_unlock(&r->lock);
+	return has_problem;
+}
+
+void at_resource_suspect_tables(struct at_resource *r)
+{
+	r->tables_suspect = true;
+}
+
+int undo_table_restore(struct at_resource *r, struct db *db, bool needed)
+{
+	uint64_t generation = 0, home = 0;
+	int rc = generation_read(r, db, "", &generation);
+	const bool is_missing = rc == OK && !generation;
+
+	if (rc != OK)
+		return resource_fail(db, rc, "looking for the undo table");
+	if (!needed && (is_missing || r->only_capture)) {
+		r->only_capture = true;
+		set_problem(r, "");
+		return OK;
+	}
+	if (is_missing)
+		rc = create_undo_table(r, db);
+	if (rc == OK && generation != r->generation)
+		rc = check_privileges(r, db);
+	if (rc != OK) {
+		set_problem(r, treaty_last_error());
+		r->tables_suspect = true;
+		return rc;
+	}
+	if (is_missing)
+		rc = generation_read(r, db, "", &generation);
+	if (rc == OK)
+		rc = generation_read(r, db, "_home", &home);
+	if (rc != OK)
+		return resource_fail(db, rc, "looking for the undo table");
+	if (is_missing && !r->only_capture)
+		LOG_WARN(
+			"the undo table was dropped, and is created again; keep migration tools away from it",
+			LOG_S("resource", r->id), LOG_S("table", r->sql.table));
+	if (generation != r->generation || (!home && at_resource_has_home(r)))
+		home_set_up(r, db);
+	r->generation = generation;
+	r->only_capture = r->tables_suspect = false;
+	set_problem(r, "");
+	return OK;
 }

@@ -24,6 +24,7 @@ struct undoing {
 	/* Recognizes values of the record that must not be written; or NULL. */
 	bool (*is_placeholder)(struct value v);
 	struct plan *plan;
+	struct buf notes; /* plan_put_notes() of the plan that is written */
 	const struct catalog_table
 		*tables; /* the record's tables in today's catalog */
 	/* The second strategy, after a constraint violation: see be_careful(). */
@@ -61,10 +62,18 @@ MUST_CHECK int undoing_extend_path(struct undoing *u);
 /* Locks and checks the rows of .record, with the command's resolution. E_DIRTY: the
  * result's detail has the difference. */
 MUST_CHECK int undoing_check(struct undoing *u);
+/* Whether the setting undo_columns names the table. */
+bool undoing_lists_table(const struct undoing *u, struct bytes schema,
+			 struct bytes name);
 /* Its last step, for a .plan that has its verdicts. */
 MUST_CHECK int undoing_resolve(struct undoing *u);
 /* Restores the rows, after undoing_check() has returned OK. */
 MUST_CHECK int undoing_write(struct undoing *u);
+
+/* For a branch without an undo record. E_UNKNOWN unless it wrote to this undo table. */
+MUST_CHECK int generation_check(struct undoing *u);
+/* Reports that the branch's undo table is gone. Returns E_UNKNOWN. */
+int generation_lost(struct undoing *u);
 
 /* Deletes the guard row from Seata's undo table after a rollback. */
 MUST_CHECK int guard_forget(struct undoing *u);

@@ -153,31 +153,23 @@ static int grant_identity(struct admin *a, const char *const *roles)
 	struct lineage *l = arena_alloc(&a->cli->arena, sizeof *l);
 	struct instance in;
 	struct buf sql;
-	bool found;
 
 	if (!l) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}
 	/* Without the table, the agent's log has the remedy. */
-	found = instance_locate(a->db, &in) == OK &&
-		db_command(
-			a->db,
-			"SELECT pg_catalog.set_config('treaty.path', pg_catalog.current_setting('search_path'), false),"
-			" pg_catalog.set_config('search_path', 'treaty_at', false)") ==
-			OK &&
-		lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) ==
-			OK &&
-		l->table[0];
+	if (instance_locate(a->db, &in) != OK ||
+	    lineage_load(l, a->db, &in, NULL, LINEAGE_CREATE_UNPUBLISHED) !=
+		    OK ||
+	    !l->table[0])
+		return EXIT_OK;
 	buf_init(&sql, &a->cli->arena.as_mem);
-	for (; found && *roles; roles++) {
+	for (; *roles; roles++) {
 		buf_printf(&sql, "GRANT SELECT, INSERT ON %s TO ", l->table);
 		quote_name(&sql, DIALECT_POSTGRES, bytes_of(*roles));
 		buf_put_text(&sql, ";\n");
 	}
-	buf_put_text(
-		&sql,
-		"SELECT pg_catalog.set_config('search_path', pg_catalog.current_setting('treaty.path'), false)");
 	if (buf_error(&sql) == OK)
 		return admin_run(a, buf_text(&sql),
 				 LINEAGE_TABLE " was not granted");

@@ -110,6 +110,7 @@ static void print_json(struct cli *c, const struct check_report *r,
 		json_end(&j);
 	}
 	json_end(&j);
+	json_text_or_null(&j, "undo_table_exposed_to", r->exposed_roles);
 	capture_report_put_json(&j, capture);
 	json_end(&j);
 	buf_put_char(&c->out, '\n');
@@ -214,6 +215,21 @@ static void print_routines(struct cli *c, const struct check_report *r,
 			: "    fix: run their statements directly, or use XA or TCC; declare a function that only reads READS SQL DATA\n");
 }
 
+static void print_exposure(struct cli *c, const struct check_report *r)
+{
+	print_heading(c, BYTES("The undo table is open to other roles"));
+	buf_put_text(&c->out, "  ");
+	put_safe(&c->out, r->exposed_roles);
+	buf_put_text(
+		&c->out,
+		" may not read all rows of the tables, but can reach their images in the undo table"
+		"\n    fix: unless a service writes with such a role: REVOKE ALL ON ");
+	put_safe(&c->out, r->undo_table);
+	buf_put_text(&c->out, " FROM ");
+	put_safe(&c->out, r->exposed_roles);
+	buf_put_char(&c->out, '\n');
+}
+
 static void print_text(struct cli *c, const struct check_report *r,
 		       const struct summary *s, enum dialect dialect)
 {
@@ -230,6 +246,8 @@ static void print_text(struct cli *c, const struct check_report *r,
 	}
 	if (r->n_routines > 0)
 		print_routines(c, r, dialect);
+	if (r->exposed_roles.len > 0)
+		print_exposure(c, r);
 	if (r->missing)
 		print_heading(c, BYTES("Missing privileges"));
 	for (const struct check_privilege *p = r->missing; p; p = p->next) {

@@ -92,11 +92,36 @@ static void test_its_own_table_stays_in_use(void **state)
 	}
 }
 
+/* Without the agent's thread, and on SQLite, a write notices the loss. */
+static void test_a_dropped_table_is_no_proof_and_comes_back(void **state)
+{
+	struct treaty_tx *lost, *tx;
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, &at_once) {
+		lost = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE t SET n = n + 1", OK);
+		world_sql(&w, "DROP TABLE undo_log;\nDROP TABLE undo_log_home");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "INSERT INTO t (id, n) VALUES (9, 9)",
+			   E_INVALID);
+		assert_non_null(
+			strstr(treaty_at_error(w.at)->message, "migration"));
+		world_exec(&w, "INSERT INTO t (id, n) VALUES (9, 9)", OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(at_desk_rollback(&w.desk, lost), 1);
+		assert_int_equal(world_sum(&w), 32);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_seatas_table_is_left_alone),
 		cmocka_unit_test(test_its_own_table_stays_in_use),
+		cmocka_unit_test(
+			test_a_dropped_table_is_no_proof_and_comes_back),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -9,7 +9,9 @@
 #include "tc/cli/repair/undo_rows.h"
 #include "tc/cli/say.h"
 #include "undo/record_show.h"
+#include "undo/undo_log.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 struct undo {
@@ -185,8 +187,13 @@ static int read_logs(struct undo *u)
 	}
 	found = captured == OK;
 	for (size_t i = 0; i < UNDO_TABLES; i++) {
+		char hidden[64];
 		int rc = read_log(u, undo_tables[i]);
 
+		(void)snprintf(hidden, sizeof hidden, UNDO_LOG_SCHEMA ".%s",
+			       undo_tables[i]);
+		if (rc == E_NOTFOUND && db_pg(u->db))
+			rc = read_log(u, hidden);
 		found += rc == OK;
 		if (rc != OK && rc != E_NOTFOUND) {
 			complain("%s: %s", undo_tables[i],

@@ -1,0 +1,74 @@
+#include "rm-agent/db/pg/pg_grants.h"
+
+#include "base/log.h"
+
+/* clang-format off */
+#define GRANTEES(condition) \
+	"SELECT COALESCE(pg_catalog.string_agg(COALESCE(pg_catalog.quote_ident(r.rolname), 'PUBLIC'), ', '" \
+	" ORDER BY r.rolname), '') FROM pg_catalog.pg_class t," \
+	" LATERAL (SELECT grantee, pg_catalog.bool_or(privilege_type = 'INSERT') AS inserts" \
+	" FROM pg_catalog.aclexplode(t.relacl) GROUP BY 1) g" \
+	" LEFT JOIN pg_catalog.pg_roles r ON r.oid = g.grantee" \
+	" WHERE t.oid = pg_catalog.to_regclass($1) AND (r.oid IS NULL OR r.rolname <> current_user" \
+	" AND NOT pg_catalog.pg_has_role(r.oid, t.relowner, 'USAGE') AND (" condition "))"
+
+#define MISSES_ROWS \
+	"EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384" \
+	" AND c.relpersistence <> 't' AND NOT c.relispartition AND c.relname !~ '^(treaty_)?undo_log' AND c.oid <> t.oid" \
+	" AND CASE WHEN c.relnamespace = t.relnamespace AND c.relowner = t.relowner" \
+	" AND NOT pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT') THEN true" \
+	" ELSE c.relrowsecurity AND NOT r.rolbypassrls AND pg_catalog.has_table_privilege(t.relowner, c.oid, 'UPDATE, DELETE')" \
+	" AND NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE') END)"
+
+#define IS_NO_SERVICE \
+	"NOT g.inserts OR NOT EXISTS (SELECT FROM pg_catalog.pg_roles l WHERE l.rolcanlogin" \
+	" AND pg_catalog.pg_has_role(l.oid, r.oid, 'USAGE') AND NOT pg_catalog.pg_has_role(l.oid, t.relowner, 'USAGE'))"
+/* clang-format on */
+
+static int list_roles(struct db *db, const char *sql, struct bytes table,
+		      struct arena *arena, struct bytes *roles)
+{
+	const struct value param = { VALUE_TEXT, table };
+	const struct db_stmt stmt = { .sql = bytes_of(sql),
+				      .params = &param,
+				      .n_params = 1 };
+	struct db_result found;
+	int rc = db_exec(db, &stmt, arena, &found);
+
+	if (rc == OK)
+		*roles = db_value(&found, 0, 0).data;
+	return rc;
+}
+
+int pg_grants_find_exposed(struct db *db, struct bytes table,
+			   struct arena *arena, struct bytes *roles)
+{
+	return list_roles(db, GRANTEES(MISSES_ROWS), table, arena, roles);
+}
+
+int pg_grants_revoke_defaults(struct db *db, struct bytes table)
+{
+	struct bytes roles = { 0 };
+	struct arena arena;
+	struct buf sql;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&sql, &arena.as_mem);
+	rc = list_roles(db, GRANTEES(IS_NO_SERVICE " OR " MISSES_ROWS), table,
+			&arena, &roles);
+	if (rc == OK && roles.len > 0) {
+		buf_put_text(&sql, "REVOKE ALL ON ");
+		buf_put(&sql, table);
+		buf_put_text(&sql, " FROM ");
+		buf_put(&sql, roles);
+		rc = buf_error(&sql) == OK ? db_command(db, buf_text(&sql))
+					   : E_NOMEM;
+	}
+	if (rc == OK && roles.len > 0)
+		LOG_INFO(
+			"default privileges on a new table were revoked; grant them to the roles of services",
+			LOG_B("table", table), LOG_B("roles", roles));
+	arena_fini(&arena);
+	return rc;
+}

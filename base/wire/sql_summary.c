@@ -1,6 +1,7 @@
 #include "base/wire/sql_summary.h"
 
 #include "base/decimal.h"
+#include "base/hash.h"
 
 #define COUNT_DIGITS_MAX 15 /* exact as a JSON number */
 
@@ -28,6 +29,8 @@ static void put_count(struct buf *out, uint64_t n)
 
 void sql_summary_add_rows(struct sql_summary *s, struct sql_summary_line rows)
 {
+	uint64_t hash;
+
 	if (bytes_equal(rows.schema, BYTES("public")))
 		rows.schema = BYTES("");
 	for (struct sql_summary_line *l = s->lines; l < s->lines + s->n_lines;
@@ -39,10 +42,16 @@ void sql_summary_add_rows(struct sql_summary *s, struct sql_summary_line rows)
 			return;
 		}
 	rows.count = 1;
-	if (s->n_lines < SQL_SUMMARY_LINES)
+	if (s->n_lines < SQL_SUMMARY_LINES) {
 		s->lines[s->n_lines++] = rows;
-	else
-		s->omitted++;
+		return;
+	}
+	hash = hash_bytes(hash_bytes(hash_bytes(0, rows.verb), rows.schema),
+			  rows.table);
+	for (size_t i = 0; i < s->omitted && i < SQL_SUMMARY_RECALLED; i++)
+		if (s->recalled[i] == hash)
+			return;
+	s->recalled[s->omitted++ % SQL_SUMMARY_RECALLED] = hash;
 }
 
 void sql_summary_put_database(struct buf *out, struct bytes database)

@@ -15,7 +15,8 @@
 #include "base/buf.h"
 #include "base/command.h"
 
-#define SQL_SUMMARY_LINES 16
+#define SQL_SUMMARY_LINES    16
+#define SQL_SUMMARY_RECALLED 64
 
 /* All statements with one verb and table. */
 struct sql_summary_line {
@@ -30,10 +31,12 @@ struct sql_summary {
 	uint64_t omitted; /* statements that no line counts */
 	size_t n_lines;
 	struct sql_summary_line lines[SQL_SUMMARY_LINES];
+	/* For sql_summary_add_rows(): hashes of the last omitted lines, as a ring. */
+	uint64_t recalled[SQL_SUMMARY_RECALLED];
 };
 
 /* Capture knows rows and no statements. Adds them to the line of their verb and table, or to
- * a new one. The schema "public" is left out. */
+ * a new one. A line that does not fit counts as one omitted statement. The schema "public" is left out. */
 void sql_summary_add_rows(struct sql_summary *s, struct sql_summary_line rows);
 
 /* Appends the text. Long names are cut, and lines that do not fit count as omitted. */

@@ -52,11 +52,29 @@ static void a_name_cannot_forge_a_field(void **state)
 	buf_fini(&text);
 }
 
+static void an_omitted_line_counts_once_for_all_its_rows(void **state)
+{
+	static const uint8_t tables[] = "abcdefghijklmnopqrst";
+	struct sql_summary s = { 0 };
+
+	(void)state;
+	for (size_t row = 0; row < 100; row++)
+		sql_summary_add_rows(&s,
+				     (struct sql_summary_line){
+					     .verb = BYTES("INSERT"),
+					     .table = { &tables[row % 20], 1 },
+					     .rows = 1 });
+	assert_int_equal(s.n_lines, 16);
+	assert_int_equal(s.lines[15].rows, 5);
+	assert_int_equal(s.omitted, 4);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(malformed_summaries_are_rejected),
 		cmocka_unit_test(a_name_cannot_forge_a_field),
+		cmocka_unit_test(an_omitted_line_counts_once_for_all_its_rows),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -30,6 +30,14 @@ enum resolution {
 	RESOLVE_VALUES,
 };
 
+/* What an operator has done to an AT branch since it last hung. It is not stored: after a
+ * restart of the coordinator, the agent takes the cautious way and may report again. */
+enum intervention {
+	INTERVENTION_NONE,
+	INTERVENTION_RETRY, /* after a report of dirty rows, which the command carries */
+	INTERVENTION_RESOLVE,
+};
+
 /* What a saga's run is told: by an operator, the last two by whoever has the
  * answer that a step waits for. */
 enum saga_move {

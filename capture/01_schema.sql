@@ -56,7 +56,7 @@ BEGIN
     CHECK (nullif(pg_catalog.current_setting('treaty.probe', true), '')::oid <> ALL (tables)) NOT VALID;
   CREATE INDEX ON treaty_at.branch (xid);
 
-  -- The rows whose locks an admin has bypassed.
+  -- The rows whose locks an admin has bypassed. A row with rel 0 says that the holder's rollback is hung.
   CREATE TABLE treaty_at.bypassed (
     xid text COLLATE "C" NOT NULL,
     rel regclass NOT NULL,

@@ -16,6 +16,10 @@ BEGIN
     IS DISTINCT FROM 'committed';
 END $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.is_hung(holder text) RETURNS boolean LANGUAGE sql AS $$
+  SELECT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = holder AND rel::oid = 0)
+$$;
+
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of one lasts a second.
@@ -63,7 +67,11 @@ BEGIN
       WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND overdue
         THEN 'which began later and may be waiting for this one in another database'
     END;
-    IF why IS NOT NULL THEN
+    IF why IS NOT NULL AND NOT rolls_back AND treaty_at.is_hung(holder) THEN
+      RAISE 'a row of % is locked by the global transaction %, which is hung; no retry can succeed until an operator resolves it (see "treaty tx show %")',
+        rel, holder, holder USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
+          HINT = 'The holder must end first.';
+    ELSIF why IS NOT NULL THEN
       -- Agents read the holder from the detail, and the client packages compare the hint.
       RAISE 'a row of % is locked by the global transaction %, %; roll back and try again', rel, holder, why
         USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,

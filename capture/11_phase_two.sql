@@ -73,8 +73,8 @@ RETURNS TABLE (n int, key text, image text) LANGUAGE sql AS $$
 $$;
 
 -- Turns located steps into those that start from the rows as they are. A dirty step gets the
--- operator's target. A row that is undone gets its next version.
-CREATE OR REPLACE FUNCTION treaty_at.retarget(steps treaty_at.step[], resolved int[], targets text[])
+-- operator's target. A row that is undone, also as one of `by_columns`, gets its next version.
+CREATE OR REPLACE FUNCTION treaty_at.retarget(steps treaty_at.step[], resolved int[], targets text[], by_columns int[])
 RETURNS treaty_at.step[] LANGUAGE sql AS $$
   WITH chosen AS (
     SELECT * FROM treaty_at.spell(ARRAY(
@@ -82,8 +82,9 @@ RETURNS treaty_at.step[] LANGUAGE sql AS $$
       FROM pg_catalog.unnest(steps) s JOIN unnest(resolved, targets) r (n, target) USING (n) WHERE dirty), false)
   ), counted AS (
     SELECT * FROM treaty_at.spell(ARRAY(
-      SELECT s FROM pg_catalog.unnest(steps) s LEFT JOIN chosen USING (n)
-      WHERE s.found IS NOT NULL AND (NOT dirty OR chosen.image = s.target)), true)
+      SELECT ROW(n, rel, NULL, NULL, coalesce(chosen.image, s.target), NULL, NULL, NULL, s.found, false)::treaty_at.step
+      FROM pg_catalog.unnest(steps) s LEFT JOIN chosen USING (n)
+      WHERE s.found IS NOT NULL AND (NOT dirty OR chosen.image = s.target OR n = ANY (by_columns))), true)
   )
   SELECT ARRAY(
     SELECT ROW(n, rel, changed, coalesce(counted.key, chosen.key, target_key),
@@ -93,7 +94,7 @@ RETURNS treaty_at.step[] LANGUAGE sql AS $$
 $$;
 
 -- One attempt of undo(). Returns NULL if it is done.
-CREATE OR REPLACE FUNCTION treaty_at.try_undo(me text, resolved int[], targets text[]) RETURNS treaty_at.step[]
+CREATE OR REPLACE FUNCTION treaty_at.try_undo(me text, resolved int[], targets text[], by_columns int[]) RETURNS treaty_at.step[]
 LANGUAGE plpgsql AS $$
 DECLARE
   steps treaty_at.step[] := treaty_at.steps_of(me);
@@ -116,7 +117,7 @@ BEGIN
   END IF;
 
   IF cardinality(resolved) > 0 OR treaty_at.settings() -> 'version_columns' <> '[]' THEN
-    steps := treaty_at.locate(treaty_at.net(treaty_at.retarget(steps, resolved, targets)));
+    steps := treaty_at.locate(treaty_at.net(treaty_at.retarget(steps, resolved, targets, by_columns)));
   END IF;
 
   resume := treaty_at.lift_unvalidated(steps, as_replica) || resume;
@@ -130,11 +131,12 @@ END $$;
 
 -- Rolls the transaction back, and returns no row. If a row is dirty, it writes nothing and returns
 -- all steps. The caller may then repeat the call in the same local transaction, with the numbers of
--- the dirty steps and the image that each row shall have.
+-- the dirty steps and the image that each row shall have. `by_columns` are those among them whose
+-- image comes from the agent's setting undo_columns, and not from an operator.
 --
 -- Holding one lock while waiting for another could make a writer the victim of a deadlock. So all
 -- attempts but the last give up their locks long before the server would look for one.
-CREATE OR REPLACE FUNCTION treaty_at.undo(me text, resolved int[] DEFAULT '{}', targets text[] DEFAULT '{}')
+CREATE OR REPLACE FUNCTION treaty_at.undo(me text, resolved int[] DEFAULT '{}', targets text[] DEFAULT '{}', by_columns int[] DEFAULT '{}')
 RETURNS SETOF treaty_at.step
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -146,7 +148,7 @@ BEGIN
   FOR attempts_left IN REVERSE 15..0 LOOP
     BEGIN
       PERFORM set_config('lock_timeout', CASE attempts_left WHEN 0 THEN lock_timeout ELSE brief_ms::text END, true);
-      steps := treaty_at.try_undo(me, resolved, targets);
+      steps := treaty_at.try_undo(me, resolved, targets, by_columns);
       EXIT;
     EXCEPTION WHEN lock_not_available THEN
       IF attempts_left = 0 THEN
@@ -157,6 +159,15 @@ BEGIN
   END LOOP;
   PERFORM set_config('lock_timeout', lock_timeout, true), treaty_at.set_internal(false);
   RETURN QUERY SELECT * FROM unnest(steps);
+END $$;
+
+-- Lets the guard tell waiting writers that the rollback needs an operator.
+CREATE OR REPLACE FUNCTION treaty_at.mark_hung(me text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  PERFORM treaty_at.require_phase_two(), pg_advisory_xact_lock(7092, hashtext(me));
+  INSERT INTO treaty_at.bypassed SELECT me, 0, NULL
+  WHERE EXISTS (SELECT FROM treaty_at.change WHERE xid = me) AND NOT treaty_at.is_hung(me);
 END $$;
 
 -- An operator's decision. It is remembered, so that a later command for the other outcome fails

@@ -117,7 +117,7 @@ BEGIN
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
     treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
-    treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness,
+    treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems TO PUBLIC;
 
   FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite')) e (name, event) LOOP

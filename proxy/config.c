@@ -91,6 +91,9 @@ static const struct proxy_setting settings[] = {
 	  "Create the undo table if it is missing." } },
 	{ "7d", { "undo_keep", NULL, SET_TIME, AT(undo_keep_ms), DAY, YEAR, false,
 	  "How long rollback fences stay in the undo table, rounded up to days." } },
+	{ "", { "undo_columns", NULL, SET_WORDS, AT(undo_columns), 0, 0, false,
+	  "Tables in which the rollback of an UPDATE compares and restores only the columns\n"
+	  "that the branch changed: NAME or SCHEMA.NAME, separated by commas, or *." } },
 	{ "refuse", { "triggers", NULL, SET_TEXT, AT(triggers), 0, 0, false,
 	  "refuse or warn: statements whose triggers or functions may write rows that\n"
 	  "cannot be undone." } },

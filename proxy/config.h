@@ -52,6 +52,7 @@ struct proxy_config {
 	struct treaty_at_options at; /* complete after proxy_config_load() */
 	uint64_t undo_keep_ms;
 	bool create_undo_table;
+	const char *undo_columns;
 	const char *triggers, *unprotected;
 	const char *trust_tables, *trust_functions;
 

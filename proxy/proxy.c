@@ -272,6 +272,7 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	o.tls_key_file =
 		*c->coordinator_key_file ? c->coordinator_key_file : NULL;
 	o.request_timeout_ms = c->request_timeout_ms;
+	o.undo_columns = c->undo_columns;
 	if (o.requests_max < 2 * c->connections_max)
 		o.requests_max = (uint32_t)(2 * c->connections_max);
 	rc = treaty_open(&p->agent, &o);

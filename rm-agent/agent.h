@@ -89,6 +89,8 @@ void agent_report_orphan(struct treaty *t, const char *xid,
 bool agent_coordinator(struct treaty *t, char *out);
 /* It is a cluster of Apache Seata's servers. */
 bool agent_joins_seata(const struct treaty *t);
+/* treaty_options.undo_columns, or NULL. It lives as long as handlers can run. */
+const char *agent_undo_columns(const struct treaty *t);
 /* How many rows it lets a branch lock; 0: not known. */
 uint64_t agent_lock_keys_max(struct treaty *t);
 /* By its word, services on Seata's client write this database, too: lock keys as in
@@ -108,6 +110,7 @@ struct agent_conflict {
 	uint8_t key[AGENT_KEY_MAX];   /* lock key, see base/lock_key.h */
 	size_t key_len;               /* 0: not known, or longer than that */
 	uint64_t holder_age_ms;
+	bool holder_hung; /* it waits for an operator */
 };
 
 struct agent_branch {
@@ -334,6 +337,8 @@ struct agent_command {
 	uint64_t attempt; /* 1, 2, … */
 	enum resolution resolution;
 	struct bytes values;
+	enum intervention intervention;
+	struct bytes report;      /* INTERVENTION_RETRY */
 	struct bytes participant; /* as registered; may be empty */
 	const char *message_key;  /* of a delivery, or "" */
 	uint64_t timeout_ms;      /* then nobody waits any more; 0: unknown */

@@ -39,10 +39,13 @@ static void keep_conflict(struct agent_conflict *out, const struct msg *reply)
 		out->key_len = reply->key.len;
 	}
 	out->holder_age_ms = reply->holder_age_ms;
+	out->holder_hung = reply->holder_hung;
 }
 
-static const char *advice(int err)
+static const char *advice(int err, bool hung)
 {
+	if (hung)
+		return "it is hung, and keeps the row until an operator resolves it";
 	if (err == E_DEADLOCK)
 		return "waiting would never end; roll this transaction back "
 		       "and begin again";
@@ -81,7 +84,8 @@ static int conflicting(const struct msg *reply, const char *xid)
 			xid[0] ? xid : "a statement without a transaction",
 			buf_text(&row), (int)reply->holder.len,
 			(const char *)reply->holder.data,
-			(unsigned long long)reply->holder_age_ms, advice(err));
+			(unsigned long long)reply->holder_age_ms,
+			advice(err, reply->holder_hung));
 	buf_fini(&row);
 	return err;
 }

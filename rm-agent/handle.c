@@ -236,6 +236,12 @@ static int open_agent(struct treaty *t, const struct treaty_options *options)
 	list_init(&a->waiting);
 	buf_init(&a->beside_seata, &mem_heap);
 	rc = runner_init(&a->runner);
+	if (rc == OK && options->undo_columns) {
+		a->undo_columns =
+			mem_text(&mem_heap, bytes_of(options->undo_columns));
+		rc = a->undo_columns ? OK : E_NOMEM;
+	}
+	a->options.undo_columns = a->undo_columns;
 	if (rc == OK) {
 		rc = open_key(a, options);
 		if (rc != OK)
@@ -277,6 +283,7 @@ static void free_agent(struct treaty *t)
 	session_free(a->session);
 	buf_fini(&a->beside_seata);
 	key_close(a->key);
+	mem_free(&mem_heap, a->undo_columns);
 	mem_free(&mem_heap, a);
 	handle_lock(t);
 	t->agent = NULL;

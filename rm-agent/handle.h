@@ -46,6 +46,7 @@ struct call;
 struct agent {
 	/* constant */
 	struct treaty_options options; /* text of it is not kept */
+	char *undo_columns;            /* a copy of the option, or NULL */
 	bool threaded;
 	bool seata;      /* the coordinator is a cluster of Seata's */
 	struct key *key; /* NULL: it signs nothing */

@@ -45,6 +45,7 @@ static bool same(const struct task *k, const struct msg *m)
 {
 	return (uint64_t)k->command.type == m->command &&
 	       (uint64_t)k->command.resolution == m->resolution &&
+	       (uint64_t)k->command.intervention == m->intervention &&
 	       k->command.compensation == m->compensation &&
 	       bytes_equal(k->command.values, m->values);
 }

@@ -68,6 +68,8 @@ struct task *task_new(struct treaty *t, const struct msg *m)
 	c->attempt = m->attempt;
 	c->resolution = (enum resolution)m->resolution;
 	c->values = arena_bytes(&k->arena, m->values);
+	c->intervention = (enum intervention)m->intervention;
+	c->report = arena_bytes(&k->arena, m->detail);
 	c->message_key = arena_text(&k->arena, m->message_key);
 	c->participant = arena_bytes(&k->arena, m->participant);
 	c->timeout_ms = m->timeout_ms;
@@ -76,8 +78,9 @@ struct task *task_new(struct treaty *t, const struct msg *m)
 	c->compensation = m->compensation;
 	c->traceparent = arena_text(&k->arena, m->traceparent);
 	if (!k->xid.data || !c->resource || !c->application_data.data ||
-	    !c->values.data || !c->message_key || !c->participant.data ||
-	    !c->service || !c->method || !c->traceparent) {
+	    !c->values.data || !c->report.data || !c->message_key ||
+	    !c->participant.data || !c->service || !c->method ||
+	    !c->traceparent) {
 		arena_fini(&k->arena);
 		mem_free(&mem_heap, k);
 		return NULL;

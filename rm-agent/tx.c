@@ -766,6 +766,11 @@ bool agent_joins_seata(const struct treaty *t)
 	return t && t->agent && t->agent->seata;
 }
 
+const char *agent_undo_columns(const struct treaty *t)
+{
+	return t && t->agent ? t->agent->undo_columns : NULL;
+}
+
 uint64_t agent_lock_keys_max(struct treaty *t)
 {
 	uint64_t max;

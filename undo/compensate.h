@@ -23,10 +23,14 @@
  * database if nobody interfered, because the undo is one local transaction:
  *
  *   now = after(tk)    nothing is undone yet: undo it
- *   now = before(t1)   everything is undone already: leave it alone
+ *   now = before(t1)   an inserted row is gone, or a deleted one back: leave it alone
  *   anything else      dirty
  *
- * and "no such row" is a state like any other. Between them the record must
+ * An updated row that equals before(t1) is dirty too. The undo deletes its record, so
+ * it cannot have done that; another write may have cancelled the branch's by chance.
+ * See plan_accept_restored().
+ *
+ * "No such row" is a state like any other. Between them the record must
  * agree with itself: after(ti) = before(ti+1). Where it does not, something
  * the images could not see wrote the row inside of the branch; dirty, too. When
  * before(t1) = after(tk) but now differs, nothing is left to restore and the
@@ -116,9 +120,10 @@ MUST_CHECK int plan_row(struct plan *p, const struct value *values);
 void plan_read_done(struct plan *p);
 
 /* In place of all reads, for a database that has compared the rows itself: call it for each row
- * of the record. `key` is any row with its key, and `now` is borrowed. */
+ * of the record. `key` is any row with its key, and `now` is borrowed. `interleaved`: an outside
+ * write lies between the row's two images. */
 void plan_take_verdict(struct plan *p, size_t table, const struct row *key,
-		       const struct row *now, bool dirty);
+		       const struct row *now, bool dirty, bool interleaved);
 /* In place of all writes, after plan_check(): what that row shall be, or NULL for no row.
  * Columns that an operator left out of a new row are as the branch knew them. E_NOMEM. */
 MUST_CHECK int plan_target(struct plan *p, size_t table, const struct row *key,
@@ -168,6 +173,9 @@ MUST_CHECK int plan_refers(struct plan *p, const struct referrer *r,
  * values  write these columns (others stay; a row that is absent is inserted
  *         with them); "values":null deletes the row
  *
+ * With "recompute":true, the "values" are those of "back". If the row has changed since, and
+ * after plan_allow_recompute(), the same columns are computed from the row as it is now.
+ *
  * Values are written as the difference shows them. "seen" is the fingerprint in
  * the difference; if given and the row looks different by now, the row stays
  * dirty. Rows that are not dirty are not touched by any of this; a current choice
@@ -177,6 +185,34 @@ MUST_CHECK int plan_refers(struct plan *p, const struct referrer *r,
  * E_STATE. E_NOMEM. A failed call changes nothing.
  */
 MUST_CHECK int plan_resolve(struct plan *p, struct bytes json, struct buf *why);
+
+/* Before plan_resolve(). Only for a decision that no operator has seen fail: one who has may
+ * have reverted the change by hand. */
+void plan_allow_recompute(struct plan *p);
+
+/* After plan_resolve(), when an operator has seen the difference `report` and retried. Keeps
+ * the dirty rows that it covers and that have their before image again. E_NOMEM. */
+MUST_CHECK int plan_accept_restored(struct plan *p, struct bytes report);
+
+/*
+ * Before the first read: the setting undo_columns could name this table. If it is `listed`, a
+ * row that the branch only updated is compared and restored only in the columns that the branch
+ * changed. Otherwise the difference says where that would have helped. `automatic` flags the
+ * columns that the server sets at every UPDATE; it is borrowed, and may be NULL.
+ */
+void plan_offer_columns(struct plan *p, size_t table, bool listed,
+			const bool *automatic);
+
+/* Whether that has spared this row from being dirty. */
+bool plan_is_rebased(const struct plan *p, size_t table, const struct row *key);
+
+/* Before the first read: no row of this table is undone without an operator's decision.
+ * `reason` is borrowed, and escaped for JSON. */
+void plan_doubt_table(struct plan *p, size_t table, const char *reason);
+
+/* After plan_check(): appends where the undo deviates from the record or from the operator's
+ * preview, for the history. It names tables, and no values. */
+void plan_put_notes(const struct plan *p, struct buf *out);
 
 /*
  * Whether it may be undone. Once all is read and until it says OK,

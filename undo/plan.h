@@ -58,6 +58,9 @@ struct subject {
 	const char *reason;    /* of a dirty one */
 	bool stray;            /* a row with another spelling answered */
 	const struct row *now; /* NULL: it is not there */
+	bool interleaved;      /* see plan_take_verdict() */
+	bool restored; /* dirty, and the branch's columns have their old values */
+	bool rebased, accepted, recomputed; /* for plan_put_notes() */
 	/* VERDICT_SET: */
 	const struct row *target; /* NULL: it shall not be there */
 	const bool *given;        /* columns to insert; NULL: all */
@@ -72,8 +75,11 @@ struct touches {
 struct plan_table {
 	const struct table *was;
 	bool overriding;
-	bool primary;              /* see plan_use_primary() */
-	bool unstable;             /* see plan_distrust_rowids() */
+	bool primary;                     /* see plan_use_primary() */
+	bool unstable;                    /* see plan_distrust_rowids() */
+	bool columns_offered, by_columns; /* see plan_offer_columns() */
+	const bool *automatic;
+	const char *doubt;         /* see plan_doubt_table() */
 	struct subject **subjects; /* not idle, in order of first touch */
 	size_t n;
 	size_t read; /* so many of them are asked for or read */
@@ -90,6 +96,8 @@ struct plan {
 	const struct row **rows; /* of the statement being made */
 	const struct row **from; /* an UPDATE: what they are before */
 	size_t cap_rows;
+	bool may_recompute;
+	bool no_memory; /* while judging; plan_check() reports it */
 
 	/* reading */
 	size_t table; /* being read */
@@ -112,6 +120,17 @@ struct subject *plan_find(const struct plan *p, size_t table,
 size_t plan_items(const struct plan *p);
 /* Give a verdict to every subject that is not idle. */
 void plan_judge(struct plan *p);
+/* Whether every touch starts where the one before it ended. */
+bool plan_is_chain(const struct table *t, const struct subject *s);
+/* Whether the branch only updated the row, and the columns that it changed are as in `image`. */
+bool plan_columns_match(const struct plan *p, const struct subject *s,
+			const struct row *image);
+/* For such a row: gives the other columns of its images their present values. E_NOMEM. */
+MUST_CHECK int plan_rebase(struct plan *p, struct subject *s);
+/* Reverts the branch's change of the `given` columns in `values`, which start as the present
+ * row's. E_INVALID: one of them cannot be computed. E_NOMEM. */
+MUST_CHECK int plan_give_back(struct plan *p, const struct subject *s,
+			      const bool *given, struct value *values);
 /* Changes when a dirty row changes, or when another row becomes dirty. */
 uint64_t plan_dirty_fingerprint(const struct plan *p);
 /* Of a dirty row: ,"back":{…} (compensate.h). Unless "back" has exactly the numeric

@@ -6,9 +6,10 @@
 
 /* ---- verdicts ---- */
 
-/* Whether every touch starts where the one before it ended. */
-static bool is_chain(const struct table *t, const struct subject *s)
+bool plan_is_chain(const struct table *t, const struct subject *s)
 {
+	if (s->interleaved)
+		return false;
 	for (const struct touch *k = s->first; k->next; k = k->next)
 		if (!row_equal(t, k->after, k->next->before))
 			return false;
@@ -37,8 +38,51 @@ void plan_distrust_rowids(struct plan *p, size_t table)
 	p->tables[table].unstable = true;
 }
 
-static void judge(const struct plan_table *table, struct subject *s)
+void plan_doubt_table(struct plan *p, size_t table, const char *reason)
 {
+	p->tables[table].doubt = reason;
+}
+
+static bool has_before_image(const struct plan *p, const struct subject *s)
+{
+	const struct plan_table *t = &p->tables[s->table];
+
+	return row_is(t->was, s->now, s->first->before) ||
+	       (t->by_columns && plan_columns_match(p, s, s->first->before));
+}
+
+static bool is_updated(const struct table *t, const struct subject *s)
+{
+	return s->first->before && s->last->after &&
+	       !row_is(t, s->first->before, s->last->after);
+}
+
+/* For a row that differs from its after image. */
+static void judge_changed(struct plan *p, struct subject *s)
+{
+	const struct plan_table *t = &p->tables[s->table];
+	const bool other_columns = plan_columns_match(p, s, s->last->after);
+
+	if (other_columns && t->by_columns) {
+		p->no_memory |= plan_rebase(p, s) != OK;
+		s->verdict = VERDICT_UNDO;
+	} else if (other_columns) {
+		dirty(s,
+		      "the row was changed from outside since the branch wrote it, but only in other columns; "
+		      "with the table in the setting undo_columns, the rollback would keep those and succeed");
+	} else if (is_updated(t->was, s) && has_before_image(p, s)) {
+		s->restored = true;
+		dirty(s,
+		      "a write from outside has brought the row back to its before image; "
+		      "if that write was meant to undo the branch, retry, and otherwise resolve the row");
+	} else {
+		dirty(s, reason_of(s));
+	}
+}
+
+static void judge(struct plan *p, struct subject *s)
+{
+	const struct plan_table *table = &p->tables[s->table];
 	const struct table *t = table->was;
 	const struct row *before = s->first->before, *after = s->last->after;
 
@@ -47,36 +91,39 @@ static void judge(const struct plan_table *table, struct subject *s)
 	else if (s->stray)
 		dirty(s, "the key of the row was spelled otherwise from "
 			 "outside since the branch wrote it");
-	else if (row_is(t, s->now, after) && is_chain(t, s))
+	else if (row_is(t, s->now, after) && plan_is_chain(t, s))
 		s->verdict = VERDICT_UNDO;
 	else if (table->unstable && row_is(t, s->now, before) &&
 		 !row_equal(t, before, after))
 		dirty(s,
 		      "the row was restored from outside, or VACUUM has given it another rowid");
-	else if (row_is(t, s->now, before))
+	else if (row_is(t, s->now, before) && !is_updated(t, s))
 		s->verdict = VERDICT_DONE;
 	else if (row_is(t, s->now, after))
 		dirty(s, "between two statements of the branch something that "
 			 "its images did not see changed the row");
-	else if (row_equal(t, before, after) && is_chain(t, s))
+	else if (row_equal(t, before, after) && plan_is_chain(t, s))
 		s->verdict = VERDICT_DONE;
 	else
-		dirty(s, reason_of(s));
+		judge_changed(p, s);
+	if (table->doubt && s->verdict == VERDICT_UNDO)
+		dirty(s, table->doubt);
 }
 
 void plan_take_verdict(struct plan *p, size_t table, const struct row *key,
-		       const struct row *now, bool is_dirty)
+		       const struct row *now, bool is_dirty, bool interleaved)
 {
 	struct subject *s = plan_find(p, table, key);
 
 	REQUIRE(s);
 	s->now = now;
+	s->interleaved = interleaved;
 	s->verdict = VERDICT_UNDO;
 	if (is_dirty && row_equal(p->tables[table].was, now, s->last->after))
 		dirty(s,
 		      "a write from outside has referred to the row, taken one of its unique values, or changed it in between");
 	else if (is_dirty)
-		dirty(s, reason_of(s));
+		judge_changed(p, s);
 	p->state = PLAN_READ;
 }
 
@@ -106,7 +153,7 @@ void plan_judge(struct plan *p)
 {
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++)
-			judge(&p->tables[i], p->tables[i].subjects[k]);
+			judge(p, p->tables[i].subjects[k]);
 	plan_spread_dirt(p);
 	if (any_to_restore(p))
 		return;
@@ -127,7 +174,7 @@ bool plan_is_undone(const struct plan *p)
 			if (s->stack && !s->first->before)
 				continue;
 			if (s->verdict != VERDICT_DONE &&
-			    !row_is(p->tables[i].was, s->now, s->first->before))
+			    !has_before_image(p, s))
 				return false;
 		}
 	return true;
@@ -365,6 +412,8 @@ int plan_check(struct plan *p, struct buf *difference)
 
 	if (p->state != PLAN_READ)
 		return E_STATE;
+	if (p->no_memory)
+		return E_NOMEM;
 	n = count_rows(p, is_unresolved);
 	if (n == 0)
 		return begin_writing(p);

@@ -57,11 +57,31 @@ static const char *wrong_row(const struct table *t, const struct subject *s)
 {
 	if (!s->first->before || !s->last->after || !s->now || s->stray)
 		return "the row was not there all the time";
-	for (const struct touch *a = s->first; a->next; a = a->next)
-		if (!row_equal(t, a->after, a->next->before))
-			return "something else wrote the row inside of the "
-			       "branch";
+	if (!plan_is_chain(t, s))
+		return "something else wrote the row inside of the branch";
 	return NULL;
+}
+
+int plan_give_back(struct plan *p, const struct subject *s, const bool *given,
+		   struct value *values)
+{
+	const struct table *t = p->tables[s->table].was;
+	char text[DECIMAL_TEXT];
+	struct value v;
+
+	if (wrong_row(t, s))
+		return E_INVALID;
+	for (size_t i = 0; i < t->n_columns; i++) {
+		if (!given[i] || table_is_key(t, i))
+			continue;
+		if (!is_changed(t, s, i) || of_column(t, s, i, text, &v))
+			return E_INVALID;
+		values[i] =
+			(struct value){ v.type, arena_bytes(p->arena, v.data) };
+		if (!values[i].data.data)
+			return E_NOMEM;
+	}
+	return OK;
 }
 
 static void refuse_delta(struct buf *out, struct bytes column, const char *why)

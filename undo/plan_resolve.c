@@ -18,6 +18,7 @@ struct decision {
 	struct subject *subject;
 	enum choice choice;
 	bool stale; /* the operator saw another row than there is now */
+	bool recomputed;
 	const struct row *target;
 	const bool *given;
 };
@@ -192,7 +193,7 @@ static int get_cell(const struct plan *p, const struct subject *s,
 }
 
 /* Start from the present row, or from the bare key. */
-static int get_values(const struct plan *p, const cJSON *node,
+static int get_values(struct plan *p, const cJSON *node, bool recompute,
 		      struct decision *d, struct buf *why)
 {
 	const struct subject *s = d->subject;
@@ -217,6 +218,14 @@ static int get_values(const struct plan *p, const cJSON *node,
 
 		if (rc != OK)
 			return rc;
+	}
+	if (recompute && d->stale && s->verdict == VERDICT_DIRTY) {
+		int rc = plan_give_back(p, s, given, values);
+
+		if (rc == E_NOMEM)
+			return rc;
+		d->recomputed = rc == OK;
+		d->stale = !d->recomputed;
 	}
 	/* Texts are borrowed from the JSON until here; this copies them. */
 	d->target = row_copy(p->arena, t, values);
@@ -260,8 +269,8 @@ static int any_is_stale(const struct plan *p, const cJSON *seen, bool *out,
 	return buf_error(&b);
 }
 
-static int get_decision(const struct plan *p, const cJSON *node,
-			struct decision *d, struct buf *why)
+static int get_decision(struct plan *p, const cJSON *node, struct decision *d,
+			struct buf *why)
 {
 	const cJSON *seen = member(node, "seen");
 	const cJSON *values = member(node, "values");
@@ -288,7 +297,10 @@ static int get_decision(const struct plan *p, const cJSON *node,
 			why,
 			"a row without a key takes no \"values\"; change it by hand, then keep it",
 			"");
-	return get_values(p, values, d, why);
+	return get_values(p, values,
+			  p->may_recompute &&
+				  cJSON_IsTrue(member(node, "recompute")),
+			  d, why);
 }
 
 static bool awaits_decision(const struct subject *s)
@@ -324,6 +336,7 @@ static void decide(const struct decision *d)
 	s->verdict = d->choice == CHOICE_UNDO ? VERDICT_REPAIR : VERDICT_SET;
 	s->target = d->target;
 	s->given = d->given;
+	s->recomputed = d->recomputed;
 	if (s->stack && d->choice == CHOICE_UNDO) {
 		s->verdict = VERDICT_SET;
 		s->target = s->first->before;
@@ -426,6 +439,48 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 	for (size_t i = 0; i < n; i++)
 		decide(&decisions[i]);
 	return OK;
+}
+
+void plan_allow_recompute(struct plan *p)
+{
+	p->may_recompute = true;
+}
+
+static void accept_restored(struct subject *s)
+{
+	if (!s->restored || s->verdict != VERDICT_DIRTY)
+		return;
+	decide(&(struct decision){
+		.subject = s, .choice = CHOICE_KEEP, .target = s->now });
+	s->accepted = true;
+}
+
+int plan_accept_restored(struct plan *p, struct bytes report)
+{
+	const cJSON *node;
+	cJSON *root;
+	int rc = json_parse(report, &root);
+
+	if (rc != OK)
+		return rc == E_NOMEM ? rc : OK;
+	/* An abridged report stands for all rows. So does the sentence with which the
+	 * coordinator replaces a long one. */
+	if (cJSON_IsString(root) || member(root, "unlisted"))
+		for (size_t i = 0; i < p->record->n_tables; i++)
+			for (size_t k = 0; k < p->tables[i].n; k++)
+				accept_restored(p->tables[i].subjects[k]);
+	cJSON_ArrayForEach(node, member(root, "rows"))
+	{
+		struct subject *s;
+
+		rc = get_subject(p, node, &s, NULL);
+		if (rc == OK)
+			accept_restored(s);
+		if (rc == E_NOMEM)
+			break;
+	}
+	cJSON_Delete(root);
+	return rc == E_NOMEM ? rc : OK;
 }
 
 int plan_target(struct plan *p, size_t table, const struct row *key,

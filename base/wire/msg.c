@@ -77,6 +77,8 @@ static const struct field fields[] = {
 	[61] = { KIND_BYTES, offsetof(struct msg, label) },
 	[62] = { KIND_FLAG, offsetof(struct msg, remaining) },
 	[63] = { KIND_BYTES, offsetof(struct msg, sql) },
+	[64] = { KIND_U64, offsetof(struct msg, intervention) },
+	[65] = { KIND_FLAG, offsetof(struct msg, holder_hung) },
 };
 
 static const char *const names[] = {

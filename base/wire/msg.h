@@ -134,12 +134,15 @@ struct msg {
 	struct bytes holder;
 	struct bytes key;
 	uint64_t holder_age_ms;
+	bool holder_hung;
 	struct bytes text;   /* a sentence: error, reason; a machine's text */
 	struct bytes detail; /* JSON: a dirty row's difference, a run */
 	uint64_t command;    /* COMMAND, BRANCH_DONE: enum command_type */
 	uint64_t attempt;
 	uint64_t resolution; /* enum resolution */
 	struct bytes values;
+	uint64_t
+		intervention; /* COMMAND: enum intervention; .detail is the report */
 	uint64_t heartbeat_ms;    /* WELCOME: ping when silent for that long */
 	struct bytes coordinator; /* WELCOME, CHALLENGE: "host:port" of xids */
 	struct bytes nonce;     /* HELLO of the agent, CHALLENGE of the other */

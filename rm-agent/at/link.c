@@ -117,6 +117,7 @@ struct at_link at_link_to(struct treaty *t)
 		.coordinator = coordinator,
 		.status = status,
 		.seata = agent_joins_seata(t),
+		.undo_columns = agent_undo_columns(t),
 		.offer = offer,
 		.offered = offered,
 	};

@@ -40,7 +40,9 @@ static struct bytes say_conflict(struct fx *fx, const struct answer *a,
 				 struct bytes holder)
 {
 	const char *why =
-		a->err == E_DEADLOCK
+		a->holder_hung
+			? "; it is hung, and keeps the row until an operator resolves it"
+		: a->err == E_DEADLOCK
 			? "; waiting would deadlock: roll back and retry"
 		: a->err == E_TIMEOUT ? "; the lock wait timed out"
 				      : "; retry when it has completed";
@@ -128,6 +130,7 @@ static int emit(struct core *c, const struct answer *a)
 		.first_id = a->first_id,
 		.count = a->count,
 		.holder_age_ms = a->holder_age_ms,
+		.holder_hung = a->holder_hung,
 		.detail = a->detail,
 		.existed = a->existed,
 		.maybe_crash = a->maybe_crash,

@@ -209,7 +209,9 @@ struct command {
 	struct bytes application_data;
 	uint32_t attempt; /* 1, 2, … */
 	enum resolution resolution;
-	struct bytes values;      /* RESOLVE_VALUES */
+	struct bytes values; /* RESOLVE_VALUES */
+	enum intervention intervention;
+	struct bytes report;      /* INTERVENTION_RETRY */
 	struct bytes participant; /* as registered */
 	struct bytes key;         /* of a delivery; empty: none */
 	uint64_t timeout_ms;      /* then its answer is not waited for */

@@ -386,6 +386,7 @@ struct reply {
 	struct bytes holder; /* xid */
 	struct bytes key;    /* a lock key */
 	uint64_t holder_age_ms;
+	bool holder_hung; /* it waits for an operator */
 	/* A sentence for people; empty if OK, but for STATUS of one that is
 	 * not END_CONFIRMED. */
 	struct bytes text;

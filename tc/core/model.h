@@ -73,6 +73,7 @@ struct answer {
 	uint64_t count;
 	uint64_t holder; /* transaction; 0: none */
 	uint64_t holder_age_ms;
+	bool holder_hung;
 	struct bytes key; /* borrowed; only in answers that leave at once */
 	/* An ask owns copies of all these. */
 	const char *what; /* is wrong, or which limit */
@@ -202,6 +203,7 @@ struct trouble {
 	struct bytes error;
 	struct bytes detail;
 	struct bytes values; /* for .resolution */
+	enum intervention intervention;
 	/* By an operator: by whom and why. Empty: it is not. What was given up
 	 * has the status as which it counts; branch_shown() is what people see. */
 	struct bytes stopped;

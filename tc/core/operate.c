@@ -155,8 +155,12 @@ int handle_retry(struct core *c, const struct request *rq)
 		return rc;
 	LIST_EACH(node, &g->branches) {
 		b = CONTAINER_OF(node, struct branch, of_gtx);
-		if (is_meant(rq, b) && !too_early(c, rq, b))
-			take_up(c, b);
+		if (!is_meant(rq, b) || too_early(c, rq, b))
+			continue;
+		if (b->mode == MODE_AT && branch_hung(b->status) &&
+		    branch_trouble(b)->detail.len > 0)
+			b->trouble->intervention = INTERVENTION_RETRY;
+		take_up(c, b);
 	}
 	gtx_becomes(c, g, next);
 	return OK;
@@ -207,6 +211,7 @@ static void commit_resolve(struct core *c, struct branch *b,
 {
 	model_free_bytes(c->mem, b->trouble->values);
 	b->trouble->values = values;
+	b->trouble->intervention = INTERVENTION_RESOLVE;
 	b->resolution = rq->resolution;
 	b->resolution_unused = true;
 	b->seq = row_seq(c);

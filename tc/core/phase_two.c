@@ -260,6 +260,9 @@ static void branch_command(struct core *c, const struct job *j,
 	out->participant = b->participant;
 	out->resolution = b->resolution;
 	out->values = branch_trouble(b)->values;
+	out->intervention = branch_trouble(b)->intervention;
+	if (out->intervention == INTERVENTION_RETRY)
+		out->report = branch_trouble(b)->detail;
 	if (b->delivery)
 		out->key = b->delivery->key;
 }
@@ -384,6 +387,13 @@ static enum gtx_status gtx_next(const struct branch *b, const struct outcome *o)
 	return gtx_rule(g->status, e).next;
 }
 
+/* An agent says so where its undo was not the plain one. */
+static bool has_note(const struct branch *b, const struct outcome *o)
+{
+	return b->mode == MODE_AT && !branch_is_seata(b) &&
+	       rolls_back(b->gtx) && o->answer && o->answer->error.len > 0;
+}
+
 static void say_outcome(struct core *c, const struct branch *b,
 			const struct outcome *o)
 {
@@ -398,6 +408,16 @@ static void say_outcome(struct core *c, const struct branch *b,
 
 	if (o->silent) {
 		line.says = SAYS_NOTHING_TO_DO;
+	} else if (o->done && has_note(b, o)) {
+		const struct bytes note =
+			model_cut(o->answer->error, c->config.text_max);
+
+		line.text = fx_printf(&c->fx,
+				      "branch %" PRIu64 ": %s, attempt %" PRIu32
+				      ": %.*s",
+				      b->id, branch_status_name((int)o->next),
+				      b->job.attempts, (int)note.len,
+				      (const char *)note.data);
 	} else if (o->done) {
 		line.says = delivered ? SAYS_DELIVERED : SAYS_DONE;
 		line.text = delivered ? b->job.lane->resource->name : BYTES("");
@@ -468,6 +488,8 @@ static void take_texts(struct core *c, struct branch *b, struct outcome *o)
 	model_free_bytes(c->mem, t->detail);
 	t->error = o->error;
 	t->detail = o->detail;
+	if (branch_hung(o->next))
+		t->intervention = INTERVENTION_NONE;
 }
 
 void phase_two_finish(struct core *c, struct branch *b)
@@ -650,6 +672,11 @@ static int branch_answered(struct core *c, const struct branch_done *done)
 		return OK;
 	if (done->in_progress && is_later(event))
 		return still_busy(c, b, done);
+	/* The next attempt still needs the report that the operator has accepted. */
+	if (is_later(event) &&
+	    branch_trouble(b)->intervention == INTERVENTION_RETRY)
+		return settle(c, b, event, done->error,
+			      branch_trouble(b)->detail, done);
 	return settle(c, b, event, done->error, done->detail, done);
 }
 

@@ -220,6 +220,7 @@ static void name_holder(const struct core *c, struct answer *a,
 
 	a->holder = by->number;
 	a->holder_age_ms = gtx_age_ms(g, c->now_ms);
+	a->holder_hung = gtx_status_hung((int)g->status);
 	a->key = key;
 }
 

@@ -70,8 +70,9 @@ static bool own_command(struct arena *a, struct command *c)
 {
 	return own(a, &c->xid) && own(a, &c->resource) &&
 	       own(a, &c->application_data) && own(a, &c->values) &&
-	       own(a, &c->key) && own(a, &c->participant) &&
-	       own(a, &c->service) && own(a, &c->method) && own(a, &c->http);
+	       own(a, &c->report) && own(a, &c->key) &&
+	       own(a, &c->participant) && own(a, &c->service) &&
+	       own(a, &c->method) && own(a, &c->http);
 }
 
 static bool own_effect(struct arena *a, struct effect *fx)

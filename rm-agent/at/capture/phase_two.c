@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/capture/steps.h"
+#include "undo/quote.h"
 
 #include <stdio.h>
 
@@ -86,18 +87,70 @@ static int check_origin(struct undoing *u)
 	return OK;
 }
 
-static int make_plan(struct undoing *u, const struct capture_steps *steps)
+/* A partition is listed by its root's name too. Where the key does not identify the steps,
+ * the two images of a step may be of different rows. */
+static int offer_columns(struct undoing *u, size_t table)
 {
+	const struct table *t = u->record.tables[table];
+	struct db_result root;
+	struct buf name;
 	int rc;
 
+	if (t->columns[t->n_columns - 1].rowid)
+		return OK;
+	buf_init(&name, &u->arena.as_mem);
+	quote_table(&name, DIALECT_POSTGRES, t->schema, t->name);
+	rc = buf_error(&name);
+	if (rc == OK)
+		rc = capture_query(
+			u->db,
+			"SELECT n.nspname::pg_catalog.text, c.relname::pg_catalog.text FROM pg_catalog.pg_class c"
+			" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ("
+			"SELECT pg_catalog.pg_partition_root(p.oid) FROM pg_catalog.pg_class p"
+			" JOIN pg_catalog.pg_namespace s ON s.oid = p.relnamespace WHERE p.relispartition"
+			" AND ARRAY[s.nspname, p.relname]::pg_catalog.text[] = pg_catalog.parse_ident($1))",
+			buf_text(&name), &u->arena, &root);
+	if (rc == OK)
+		plan_offer_columns(
+			u->plan, table,
+			undoing_lists_table(u, t->schema, t->name) ||
+				(root.n_rows > 0 &&
+				 undoing_lists_table(
+					 u, db_value(&root, 0, 0).data,
+					 db_value(&root, 0, 1).data)),
+			NULL);
+	return rc;
+}
+
+static bool has_step(const struct db_result *numbers,
+		     const struct capture_step *s)
+{
+	for (size_t i = 0; i < numbers->n_rows; i++)
+		if (bytes_equal(db_value(numbers, i, 0).data, s->number))
+			return true;
+	return false;
+}
+
+static int make_plan(struct undoing *u, const struct capture_steps *steps)
+{
+	struct db_result interleaved;
+	int rc = capture_query(u->db,
+			       "SELECT n FROM treaty_at.images($1) WHERE dirty",
+			       u->command->xid, &u->arena, &interleaved);
+
+	if (rc != OK)
+		return rc;
 	u->record = steps->record;
 	rc = plan_new(&u->plan, &u->arena, &u->record, u->record.tables, NULL);
+	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
+		rc = offer_columns(u, i);
 	for (size_t i = 0; rc == OK && i < steps->n; i++) {
 		const struct capture_step *s = &steps->list[i];
 
 		plan_take_verdict(u->plan, s->table,
 				  s->expected ? s->expected : s->target,
-				  s->found, s->dirty);
+				  s->found, s->dirty,
+				  s->dirty && has_step(&interleaved, s));
 	}
 	return rc;
 }
@@ -117,20 +170,22 @@ static void put_element(struct buf *out, struct bytes text)
 /* Repeats the undo with the operator's choice for each dirty row. */
 static int undo_resolved(struct undoing *u, const struct capture_steps *steps)
 {
-	struct value params[3] = { u->ids[0] };
+	struct value params[4] = { u->ids[0] };
 	const struct db_stmt stmt = {
 		.sql = BYTES(
-			"SELECT n FROM treaty_at.undo($1, $2::pg_catalog.text::pg_catalog.int4[], $3::pg_catalog.text::pg_catalog.text[])"),
+			"SELECT n FROM treaty_at.undo($1, $2::pg_catalog.text::pg_catalog.int4[], $3::pg_catalog.text::pg_catalog.text[], $4::pg_catalog.text::pg_catalog.int4[])"),
 		.params = params,
-		.n_params = 3,
+		.n_params = 4,
 	};
-	struct buf numbers, targets, image;
+	struct buf numbers, targets, by_columns, image;
 	struct db_result rest;
 	int rc = OK;
 
 	buf_init(&numbers, &u->arena.as_mem);
 	buf_init(&targets, &u->arena.as_mem);
 	buf_init(&image, &u->arena.as_mem);
+	buf_init(&by_columns, &u->arena.as_mem);
+	buf_put_char(&by_columns, '{');
 	buf_put_char(&numbers, '{');
 	buf_put_char(&targets, '{');
 	for (size_t i = 0; rc == OK && i < steps->n; i++) {
@@ -143,6 +198,9 @@ static int undo_resolved(struct undoing *u, const struct capture_steps *steps)
 				 s->expected ? s->expected : s->target,
 				 &target);
 		put_element(&numbers, s->number);
+		if (s->expected &&
+		    plan_is_rebased(u->plan, s->table, s->expected))
+			put_element(&by_columns, s->number);
 		buf_clear(&image);
 		if (target) {
 			capture_steps_put_image(&image, steps, s, target);
@@ -155,10 +213,13 @@ static int undo_resolved(struct undoing *u, const struct capture_steps *steps)
 	}
 	buf_put_char(&numbers, '}');
 	buf_put_char(&targets, '}');
-	if (rc != OK || buf_error(&numbers) != OK || buf_error(&targets) != OK)
+	buf_put_char(&by_columns, '}');
+	if (rc != OK || buf_error(&by_columns) != OK ||
+	    buf_error(&numbers) != OK || buf_error(&targets) != OK)
 		return fail_undo(u, E_NOMEM);
 	params[1] = (struct value){ VALUE_TEXT, buf_bytes(&numbers) };
 	params[2] = (struct value){ VALUE_TEXT, buf_bytes(&targets) };
+	params[3] = (struct value){ VALUE_TEXT, buf_bytes(&by_columns) };
 	rc = db_exec(u->db, &stmt, &u->arena, &rest);
 	if (rc != OK)
 		return fail_undo(u, rc);
@@ -192,6 +253,19 @@ int capture_undo(struct undoing *u)
 		return undoing_retry(u, rc, "reading the dirty rows");
 	rc = undoing_resolve(u);
 	return rc == OK ? undo_resolved(u, &steps) : rc;
+}
+
+void capture_mark_hung(struct undoing *u)
+{
+	struct db_result none;
+
+	if (capture_query(u->db,
+			  "SELECT treaty_at.mark_hung($1)::pg_catalog.text",
+			  u->command->xid, &u->arena, &none) != OK)
+		LOG_WARN(
+			"waiting writers will not be told that the rollback is hung",
+			LOG_S("xid", u->command->xid),
+			LOG_S("error", db_error(u->db)->message));
 }
 
 /* ---- locks without a live branch ---- */

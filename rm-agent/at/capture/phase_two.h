@@ -18,6 +18,8 @@ MUST_CHECK int capture_release(struct db *db, const char *xid);
 
 /* The work of undoing_once() that rolls the command's transaction back. */
 MUST_CHECK int capture_undo(struct undoing *u);
+/* After it has failed for good, outside its transaction: lets the guard say so. */
+void capture_mark_hung(struct undoing *u);
 
 /*
  * Ends locks for which no command will come, as in a restored backup, or after an older agent

@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/migration.h"
 
+#include "base/json.h"
 #include "rm-agent/at/resource/widening.h"
 
 #include <ctype.h>
@@ -22,6 +23,7 @@ struct table_migration {
 	struct column *columns;
 	size_t *sources;
 	size_t n_columns;
+	struct buf doubt;
 };
 
 static const struct column *column_named(const struct table *t,
@@ -200,6 +202,48 @@ static int check_not_renamed(const struct table_migration *m, size_t column,
 	return E_UNSUPPORTED;
 }
 
+/* Whether column i has a new name and its old type, and no column has left its place. */
+static bool looks_renamed(const struct table_migration *m, size_t i)
+{
+	const struct table *was = m->was, *now = m->now;
+
+	if (was->n_key == 0 || now->n_columns < was->n_columns ||
+	    bytes_equal(was->columns[i].name, now->columns[i].name))
+		return false;
+	for (size_t k = 0; k < was->n_columns; k++) {
+		const struct column *old = &was->columns[k],
+				    *c = &now->columns[k];
+
+		if (!bytes_equal(old->name, c->name) &&
+		    (column_named(now, old->name) ||
+		     column_named(was, c->name) || !has_same_type(old, c) ||
+		     old->generated != c->generated))
+			return false;
+	}
+	return true;
+}
+
+/* DROP and ADD can look like a rename. But PostgreSQL adds columns at the end, and never
+ * reuses a dropped column's number. */
+static bool is_proven_rename(const struct table_migration *m, size_t i)
+{
+	if (m->was->dialect != DIALECT_POSTGRES)
+		return false;
+	for (size_t k = i + 1; k < m->was->n_columns; k++)
+		if (bytes_equal(m->was->columns[k].name,
+				m->now->columns[k].name))
+			return true;
+	return m->catalog->columns[i].number == i + 1;
+}
+
+static void doubt_rename(struct table_migration *m, size_t i)
+{
+	buf_put_text(&m->doubt, m->doubt.len > 0 ? ", and column " : "column ");
+	json_put_escaped(&m->doubt, m->was->columns[i].name);
+	buf_put_text(&m->doubt, " is gone, and may have been renamed to ");
+	json_put_escaped(&m->doubt, m->now->columns[i].name);
+}
+
 /* ---- the adapted table ---- */
 
 /* E_UNSUPPORTED unless every value of the column converts without loss. */
@@ -227,6 +271,15 @@ static int adapt_column(struct table_migration *m, size_t i, struct buf *why)
 	const bool needed = table_is_key(m->was, i) ||
 			    (m->updated[i] && !c.generated && !c.stamped);
 
+	if (looks_renamed(m, i) &&
+	    (needed || m->reinserts || is_proven_rename(m, i))) {
+		if (!is_proven_rename(m, i))
+			doubt_rename(m, i);
+		c.name = m->now->columns[i].name;
+		m->sources[m->n_columns] = i;
+		m->columns[m->n_columns++] = c;
+		return OK;
+	}
 	/* A row without a key is identified by all its values. */
 	if (!c.generated && (m->reinserts || m->was->n_key == 0) &&
 	    check_not_renamed(m, i, why) != OK)
@@ -301,7 +354,8 @@ static int adapt_table(struct table_migration *m, bool *adapted,
 		return rc;
 	for (size_t i = 0; m->deleted && i < m->now->n_columns; i++)
 		if (m->catalog->columns[i].backfill.type != VALUE_NULL &&
-		    !column_named(m->was, m->now->columns[i].name)) {
+		    !column_named(m->was, m->now->columns[i].name) &&
+		    !(i < m->was->n_columns && looks_renamed(m, i))) {
 			m->sources[m->n_columns] = ADDED;
 			m->columns[m->n_columns++] = m->now->columns[i];
 		}
@@ -312,8 +366,9 @@ static int adapt_table(struct table_migration *m, bool *adapted,
 	if (t->n_columns == 0 || has_same_columns(m->was, t))
 		return OK;
 	for (size_t i = 0; i < t->n_key; i++)
-		key[i] = table_find_column(
-			t, m->was->columns[m->was->key[i]].name);
+		for (size_t c = 0; c < t->n_columns; c++)
+			if (m->sources[c] == m->was->key[i])
+				key[i] = c;
 	for (size_t i = 0; i < m->n_images; i++) {
 		m->images[i]->table = t;
 		for (size_t r = 0; rc == OK && r < m->images[i]->n_rows; r++)
@@ -350,7 +405,7 @@ static int check_keyless(const struct table_migration *m, struct buf *why)
 
 int migration_adapt(struct record *record, size_t table,
 		    const struct catalog_table *now, bool repairs,
-		    bool *adapted, struct buf *why)
+		    bool *adapted, const char **doubt, struct buf *why)
 {
 	struct table_migration m = { .record = record,
 				     .table = table,
@@ -378,9 +433,14 @@ int migration_adapt(struct record *record, size_t table,
 	if (!m.updated || !m.columns || !m.sources || !m.images)
 		return E_NOMEM;
 	arena_init(&m.scratch, arena->mem, 0);
+	buf_init(&m.doubt, &arena->as_mem);
 	rc = adapt_table(&m, adapted, why);
 	arena_fini(&m.scratch);
-	return rc;
+	if (rc != OK || m.doubt.len == 0)
+		return rc == OK ? buf_error(&m.doubt) : rc;
+	buf_put_text(&m.doubt, "; if so, restore the before image");
+	*doubt = buf_text(&m.doubt);
+	return buf_error(&m.doubt);
 }
 
 void migration_prune_tables(struct record *record)

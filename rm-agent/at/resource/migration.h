@@ -7,6 +7,8 @@
  *
  *   widened column   its values are converted; see widening.h
  *   other new type   left out if the branch only updated other columns
+ *   renamed column   a new name with the old place and type is followed. Unless the catalog
+ *                    proves the rename, an operator must confirm it
  *   missing column   left out if the branch did not update it. If the undo needs whole
  *                    rows, nothing may suggest that it lives on under another name
  *   added column     ignored, unless a deleted row cannot be inserted without it
@@ -20,12 +22,14 @@
 /*
  * Adapts record->tables[table] and its images, and sets *adapted if that changed them.
  * `repairs`: an operator's resolution may insert rows that the branch only updated.
+ * *doubt is set, as for plan_doubt_table(), if that rests on an unproven rename.
  * E_UNSUPPORTED: a column may have been renamed; *why says so. E_NOMEM. After a failure
  * the record is unusable.
  */
 MUST_CHECK int migration_adapt(struct record *record, size_t table,
 			       const struct catalog_table *now, bool repairs,
-			       bool *adapted, struct buf *why);
+			       bool *adapted, const char **doubt,
+			       struct buf *why);
 
 /* Removes the tables without items that ROLLBACK TO SAVEPOINT leaves in a record. */
 void migration_prune_tables(struct record *record);

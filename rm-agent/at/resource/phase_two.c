@@ -149,8 +149,55 @@ static int load_tables(struct undoing *u, const struct table ***out)
 	return OK;
 }
 
+bool undoing_lists_table(const struct undoing *u, struct bytes schema,
+			 struct bytes name)
+{
+	const char *list = u->r->link.undo_columns;
+
+	while (list && *(list += strspn(list, ", \t"))) {
+		const struct bytes word = { (const uint8_t *)list,
+					    strcspn(list, ", \t") };
+
+		if (bytes_equal(word, BYTES("*")) || bytes_equal(word, name) ||
+		    (word.len == schema.len + 1 + name.len &&
+		     bytes_has_prefix(word, schema) &&
+		     word.data[schema.len] == '.' &&
+		     memcmp(word.data + schema.len + 1, name.data, name.len) ==
+			     0))
+			return true;
+		list += word.len;
+	}
+	return false;
+}
+
+/* MySQL's ON UPDATE CURRENT_TIMESTAMP changes at every outside edit too. Counting it among
+ * the branch's columns would make the setting useless for such a table. */
+static int offer_columns(struct undoing *u, size_t table)
+{
+	const struct table *t = u->record.tables[table];
+	const struct catalog_table *now = &u->tables[table];
+	bool *automatic =
+		arena_array(&u->arena, t->n_columns, sizeof *automatic);
+
+	if (!automatic)
+		return E_NOMEM;
+	for (size_t c = 0; t->dialect == DIALECT_MYSQL && c < t->n_columns; c++)
+		automatic[c] =
+			(t->columns[c].class == VALUE_TIMESTAMP ||
+			 t->columns[c].class == VALUE_TIMESTAMPTZ) &&
+			now->columns[table_find_column(now->table,
+						       t->columns[c].name)]
+				.set_by_update;
+	plan_offer_columns(u->plan, table,
+			   undoing_lists_table(u, t->schema, t->name),
+			   automatic);
+	return OK;
+}
+
 static int make_plan(struct undoing *u)
 {
+	const char **doubts =
+		arena_array(&u->arena, u->record.n_tables + 1, sizeof *doubts);
 	const bool repairs = u->command->resolution == RESOLVE_USE_UNDO ||
 			     u->command->resolution == RESOLVE_VALUES;
 	const struct table **now = NULL;
@@ -160,10 +207,12 @@ static int make_plan(struct undoing *u)
 	if (rc != OK)
 		return rc;
 	buf_init(&why, &u->arena.as_mem);
+	rc = doubts ? OK : E_NOMEM;
 	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
 		if (now[i])
 			rc = migration_adapt(&u->record, i, &u->tables[i],
-					     repairs, &u->migrated, &why);
+					     repairs, &u->migrated, &doubts[i],
+					     &why);
 	if (rc == OK)
 		rc = plan_new(&u->plan, &u->arena, &u->record, now, &why);
 	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
@@ -172,6 +221,11 @@ static int make_plan(struct undoing *u)
 		else if (u->record.tables[i]->columns[0].rowid &&
 			 u->tables[i].n_uniques == 0) /* an index pins them */
 			plan_distrust_rowids(u->plan, i);
+	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++) {
+		plan_doubt_table(u->plan, i, doubts[i]);
+		if (u->r)
+			rc = offer_columns(u, i);
+	}
 	if (rc == E_UNSUPPORTED)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_UNRETRYABLE,
 				   buf_text(&why));
@@ -295,6 +349,8 @@ static int resolve(struct undoing *u)
 	    u->command->resolution == RESOLVE_VALUES)
 		json = u->command->values;
 	buf_init(&why, &u->arena.as_mem);
+	if (u->command->intervention == INTERVENTION_RESOLVE)
+		plan_allow_recompute(u->plan);
 	rc = plan_resolve(u->plan, json, &why);
 	if (rc == OK)
 		return OK;
@@ -391,6 +447,11 @@ static int be_careful(struct undoing *u)
 
 static int dirty(struct undoing *u)
 {
+	/* Its commands carry no resolution, and do not tell an operator's retry from its own. */
+	if (u->r && u->r->link.seata)
+		return undoing_say(
+			u, E_DIRTY, BRANCH_ROLLBACK_UNRETRYABLE,
+			"rows were changed from outside since the branch committed; nothing was overwritten: set them to their after image, and retry on the Seata server");
 	return undoing_say(
 		u, E_DIRTY, BRANCH_ROLLBACK_UNRETRYABLE,
 		"rows were changed from outside since the branch committed; nothing was overwritten: compare the dirty rows and resolve the branch");
@@ -559,9 +620,17 @@ int undoing_resolve(struct undoing *u)
 
 	if (rc != OK)
 		return rc;
-	rc = plan_check(u->plan, u->result->detail);
+	if (u->command->intervention == INTERVENTION_RETRY)
+		rc = plan_accept_restored(u->plan, u->command->report);
+	if (rc == OK)
+		rc = plan_check(u->plan, u->result->detail);
 	if (rc == E_DIRTY)
 		return dirty(u);
+	if (rc == OK) {
+		buf_init(&u->notes, &u->arena.as_mem);
+		plan_put_notes(u->plan, &u->notes);
+		rc = buf_error(&u->notes);
+	}
 	return rc == OK ? OK
 			: undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
 				      err_name(rc));
@@ -632,11 +701,18 @@ static int in_transaction(struct undoing *u)
 	struct db_result rows, done;
 	int rc = exec(u, UNDO_LOG_SELECT, &rows);
 
+	if (rc != OK && db_table_is_missing(db_error(u->db)) &&
+	    u->standing.succession == SUCCESSION_PROVEN)
+		return generation_lost(u);
 	if (rc != OK)
 		return undoing_retry(u, rc, "reading the undo rows");
 	if ((rows.n_rows == 0 || is_defence(&rows)) &&
 	    u->standing.succession != SUCCESSION_PROVEN)
 		return wrong_server(u);
+	/* An older agent may have written the fence. */
+	if ((rows.n_rows == 0 || is_defence(&rows)) &&
+	    (rc = generation_check(u)) != OK)
+		return rc;
 	if (rows.n_rows == 0) {
 		rc = guard_defend(u);
 		if (rc != OK)
@@ -711,6 +787,7 @@ static void rollback(struct undoing *u)
 
 	for (int try = 0; try < 5; try++) {
 		u->spoiled = false;
+		u->notes = (struct buf){ 0 };
 		u->db = resource_take(u->r, &error, &rc);
 		if (!u->db) {
 			(void)undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
@@ -731,6 +808,11 @@ static void rollback(struct undoing *u)
 			rc = undoing_once(u, capture_owns(u->command)
 						     ? capture_undo
 						     : in_transaction);
+		if (rc == OK)
+			buf_put(u->result->error, buf_bytes(&u->notes));
+		else if (u->result->status == BRANCH_ROLLBACK_UNRETRYABLE &&
+			 capture_owns(u->command))
+			capture_mark_hung(u);
 		arena_fini(&u->arena);
 		if (check_keys(u, true) == OK && !u->lax && !u->spoiled)
 			resource_give(u->r, u->db);
@@ -816,7 +898,12 @@ void phase_two_run(void *ctx, const struct agent_command *command,
 		commit(r, command, result);
 	else
 		rollback(&u);
-	if (result->error->len)
+	if (result->error->len && result->status == BRANCH_ROLLBACKED)
+		LOG_INFO("the branch is rolled back",
+			 LOG_S("xid", command->xid),
+			 LOG_U("branch", command->branch),
+			 LOG_B("note", buf_bytes(result->error)));
+	else if (result->error->len)
 		LOG_WARN("phase two is not done", LOG_S("xid", command->xid),
 			 LOG_U("branch", command->branch),
 			 LOG_U("attempt", command->attempt),

@@ -184,6 +184,12 @@ struct treaty_options {
 	const char *tls_ca_file;   /* the system's CAs */
 	const char *tls_cert_file; /* no client certificate */
 	const char *tls_key_file;
+
+	/* AT mode: the tables in which the rollback of an UPDATE compares and
+	 * restores only the columns that the branch changed, so that an outside
+	 * edit of another column stays. "name" or "schema.name", separated by
+	 * commas, or "*". NULL: none. Give all agents of a database the same. */
+	const char *undo_columns;
 };
 
 /* Fill in the defaults above. `size` is sizeof(struct treaty_options), so that

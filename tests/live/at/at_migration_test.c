@@ -254,7 +254,6 @@ static void test_a_deleted_row_never_loses_a_renamed_or_narrowed_value(
 		int only;
 		const char *migration, *error;
 	} cases[] = {
-		{ -1, "ALTER TABLE @ RENAME COLUMN a TO z", "copied to z" },
 		{ -1,
 		  "ALTER TABLE @ RENAME COLUMN a TO z;\nALTER TABLE @ ADD a int DEFAULT 7",
 		  "copied to z" },
@@ -301,6 +300,57 @@ static void test_a_deleted_row_never_loses_a_renamed_or_narrowed_value(
 			assert_int_equal(
 				world_count(&w, "SELECT SUM(n) FROM m"), 10);
 		}
+}
+
+/* Only PostgreSQL can tell a rename from DROP and ADD. */
+static void test_a_renamed_column_is_followed(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		struct treaty_tx *tx;
+
+		create_tables(&w, "a int", "7");
+		tx = at_desk_begin(&w.desk);
+		assert_int_equal(treaty_at_begin(w.at), OK);
+		world_exec(&w, "UPDATE m SET a = 8 WHERE id = 1", OK);
+		world_exec(&w, "DELETE FROM m WHERE id = 2", OK);
+		assert_int_equal(treaty_at_commit(w.at), OK);
+		run_on_both(
+			&w,
+			"ALTER TABLE @ RENAME COLUMN a TO z;\nALTER TABLE @ RENAME COLUMN id TO number");
+		assert_int_equal(at_desk_rollback(&w.desk, tx), which != PG);
+		if (which != PG) {
+			assert_non_null(strstr(w.desk.detail, "renamed to z"));
+			assert_int_equal(at_desk_again(&w.desk, tx,
+						       RESOLVE_USE_UNDO, ""),
+					 0);
+		}
+		run_on_both(&w, "ALTER TABLE @ RENAME COLUMN number TO id");
+		expect_undone(&w, 0);
+	}
+}
+
+static void test_undo_columns_survive_an_outside_edit_and_a_new_type(
+	void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	at_desk_undo_columns = "*";
+	EACH_WORLD(w, 3, NULL) {
+		struct treaty_tx *tx;
+
+		create_tables(&w, "a int", "7");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE m SET n = n + 1", OK);
+		run_on_both(&w, "UPDATE @ SET a = id + 20");
+		if (which == PG)
+			run_on_both(&w, "ALTER TABLE @ ALTER n TYPE numeric");
+		expect_undone(&w, at_desk_rollback(&w.desk, tx));
+	}
+	at_desk_undo_columns = NULL;
 }
 
 static void test_a_table_rolled_back_to_a_savepoint_may_be_dropped(void **state)
@@ -593,6 +643,9 @@ static void test_a_deferrable_primary_key_is_named_as_the_reason(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_renamed_column_is_followed),
+		cmocka_unit_test(
+			test_undo_columns_survive_an_outside_edit_and_a_new_type),
 		cmocka_unit_test(
 			test_text_keys_work_after_a_change_of_collation),
 		cmocka_unit_test(test_a_connection_follows_a_change_of_type),

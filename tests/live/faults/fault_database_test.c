@@ -307,8 +307,9 @@ static void test_a_table_that_went_away_stops_the_undo(void **state)
 	static const struct change changes[] = {
 		{ -1, "ALTER TABLE t RENAME TO moved",
 		  "ALTER TABLE moved RENAME TO t" },
-		{ -1, "ALTER TABLE t RENAME COLUMN n TO other",
-		  "ALTER TABLE t RENAME COLUMN other TO n" },
+		{ -1,
+		  "ALTER TABLE t RENAME COLUMN n TO other;\nALTER TABLE t ADD n text",
+		  "ALTER TABLE t DROP COLUMN n;\nALTER TABLE t RENAME COLUMN other TO n" },
 		{ 2, "ALTER TABLE t DROP CONSTRAINT t_pkey",
 		  "ALTER TABLE t ADD PRIMARY KEY (id)" },
 	};

@@ -454,6 +454,15 @@ static void test_what_is_undone_already_is_left_alone(void **state)
 	add(&f->db, "1", "ann", "10.00");
 	add(&f->db, "3", "-", "1.00");
 	read_all(f);
+	/* The updated row may be back by chance, so an operator must have seen it. */
+	assert_int_equal(plan_accept_restored(f->plan, BYTES("{\"rows\":[]}")),
+			 OK);
+	assert_int_equal(check(f), E_DIRTY);
+	assert_int_equal(
+		plan_accept_restored(
+			f->plan,
+			BYTES("{\"rows\":[{\"table\":\"public.account\",\"key\":{\"id\":\"1\"}}]}")),
+		OK);
 	assert_int_equal(check(f), OK);
 	writes_no_more(f);
 }

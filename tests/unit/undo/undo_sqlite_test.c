@@ -545,8 +545,11 @@ static void test_a_branch_is_undone_to_the_byte(void **state)
 		undone += write_plan(db, p) > 0;
 		same(was, dump(db), seed);
 
-		/* once more: all is undone already */
+		/* once more: all is undone already, and an operator says so */
 		p = read_plan(db, &r);
+		assert_int_equal(
+			plan_accept_restored(p, BYTES("{\"unlisted\":\"0\"}")),
+			OK);
 		assert_int_equal(plan_check(p, NULL), OK);
 		assert_int_equal(write_plan(db, p), 0);
 		same(was, dump(db), seed);

@@ -1,0 +1,135 @@
+#include "undo/plan.h"
+
+/*
+ * Undoes an UPDATE column by column, for the tables of the setting undo_columns. The row's
+ * images are rebased: each column that the branch left alone gets its present value. The
+ * rest of the plan then compares and writes whole rows, as it does for any table.
+ */
+
+void plan_offer_columns(struct plan *p, size_t table, bool listed,
+			const bool *automatic)
+{
+	struct plan_table *t = &p->tables[table];
+
+	t->columns_offered = true;
+	t->by_columns = listed;
+	t->automatic = automatic;
+}
+
+static bool is_branch_column(const struct plan_table *t,
+			     const struct subject *s, size_t column)
+{
+	if (t->automatic && t->automatic[column])
+		return false;
+	for (const struct touch *k = s->first; k; k = k->next)
+		if (!value_equal(k->before->values[column],
+				 k->after->values[column]))
+			return true;
+	return false;
+}
+
+/* row_is() ignores these, and the triggers of the undo decide their values. */
+static bool is_uncompared(const struct column *c)
+{
+	return c->generated || c->stamped;
+}
+
+bool plan_columns_match(const struct plan *p, const struct subject *s,
+			const struct row *image)
+{
+	const struct plan_table *t = &p->tables[s->table];
+
+	if (!t->columns_offered || t->unstable || s->stack || s->stray ||
+	    !s->now || !plan_is_chain(t->was, s))
+		return false;
+	for (const struct touch *k = s->first; k; k = k->next)
+		if (!k->before || !k->after)
+			return false;
+	for (size_t c = 0; c < t->was->n_columns; c++)
+		if (!is_uncompared(&t->was->columns[c]) &&
+		    is_branch_column(t, s, c) &&
+		    !value_equal(s->now->values[c], image->values[c]))
+			return false;
+	return true;
+}
+
+/* NULL: out of memory. */
+static const struct row *rebase_image(struct plan *p, const struct subject *s,
+				      const struct row *image, const bool *kept)
+{
+	const size_t n = p->tables[s->table].was->n_columns;
+	struct value *values = arena_array(p->arena, n, sizeof *values);
+	struct row *row = arena_alloc(p->arena, sizeof *row);
+
+	if (!values || !row)
+		return NULL;
+	for (size_t c = 0; c < n; c++)
+		values[c] = (kept[c] ? s->now : image)->values[c];
+	*row = (struct row){ values, image->lock_text };
+	return row;
+}
+
+int plan_rebase(struct plan *p, struct subject *s)
+{
+	const struct plan_table *t = &p->tables[s->table];
+	bool *kept = arena_array(p->arena, t->was->n_columns, sizeof *kept);
+
+	if (!kept)
+		return E_NOMEM;
+	for (size_t c = 0; c < t->was->n_columns; c++)
+		kept[c] = !is_uncompared(&t->was->columns[c]) &&
+			  !is_branch_column(t, s, c);
+	for (struct touch *k = s->first; k; k = k->next) {
+		const struct row *before = rebase_image(p, s, k->before, kept);
+		const struct row *after = rebase_image(p, s, k->after, kept);
+
+		if (!before || !after)
+			return E_NOMEM;
+		k->before = before;
+		k->after = after;
+	}
+	s->rebased = true;
+	return OK;
+}
+
+bool plan_is_rebased(const struct plan *p, size_t table, const struct row *key)
+{
+	const struct subject *s = plan_find(p, table, key);
+
+	return s && s->rebased;
+}
+
+static void put_rows(struct buf *out, const struct plan *p, size_t table,
+		     size_t n, const char *before, const char *behind)
+{
+	if (n == 0)
+		return;
+	buf_printf(out, "%s%s%zu row%s of ", out->len > 0 ? "; " : "", before,
+		   n, n == 1 ? "" : "s");
+	table_put_name(out, p->tables[table].was);
+	buf_put_text(out, behind);
+}
+
+void plan_put_notes(const struct plan *p, struct buf *out)
+{
+	for (size_t i = 0; i < p->record->n_tables; i++) {
+		size_t rebased = 0, accepted = 0, recomputed = 0;
+
+		for (size_t k = 0; k < p->tables[i].n; k++) {
+			const struct subject *s = p->tables[i].subjects[k];
+
+			rebased += s->rebased;
+			accepted += s->accepted;
+			recomputed += s->recomputed;
+		}
+		put_rows(
+			out, p, i, rebased,
+			"undo_columns kept outside changes to other columns in ",
+			"");
+		put_rows(out, p, i, accepted, "the retry accepted ",
+			 " as restored by hand");
+		put_rows(out, p, i, recomputed,
+			 "the new values were computed again for ",
+			 ", changed since the report");
+	}
+}

@@ -27,7 +27,7 @@ enum exit_code {
 	EXIT_REFUSED = 5,
 	EXIT_PARTIAL = 6,     /* of many, some were refused */
 	EXIT_ROLLED_BACK = 7, /* tx watch: how it ended */
-	EXIT_HUNG = 8,        /* tx watch: it waits for an operator */
+	EXIT_HUNG = 8, /* tx watch, tx resolve: it waits for an operator */
 	EXIT_NOT_READY =
 		9, /* at check: a write is refused, or a privilege missing */
 };

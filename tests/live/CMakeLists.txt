@@ -197,6 +197,7 @@ set_tests_properties(live/registry_servers PROPERTIES LABELS long TIMEOUT 600)
 # treaty-proxy as a daemon, and `treaty run`.
 live_script(proxy_daemon ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_strict ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(dirty_rows ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_environment ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

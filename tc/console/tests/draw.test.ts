@@ -5,7 +5,7 @@ import { graphOf, graphOfPath, taken, visits } from '../src/lib/machine';
 import { canGiveBack } from '../src/lib/revert';
 import { laneOf, tickStep, timeline, toneOf } from '../src/lib/timeline';
 import type { Branch, Line, PathEntry, Run, TxDetail, Wait } from '../src/lib/types';
-import { differenceOf, keyText, resolution, valueText } from '../src/pages/dirty';
+import { differenceOf, keyText, previews, resolution, valueText } from '../src/pages/dirty';
 import { branchWays, nextOf, troubleOf, waysOf } from '../src/pages/tx-acts';
 import { arrowsOf } from '../src/pages/waits';
 
@@ -236,6 +236,15 @@ const DIRTY = {
 	}],
 };
 
+test('the preview shows what the chosen way writes', () => {
+	const updated = { ...DIRTY.rows[0], back: { balance: '107' } };
+	const d = { dirty: 1, rows: [updated] } as never;
+	const edits = { 0: { balance: { text: '5', isNull: false } } };
+	const balance = (way: Parameters<typeof previews>[0]) => (previews(way, d, edits, {})[0] as Map<string, unknown>).get('balance');
+	assert.deepEqual((['give_back', 'use_undo', 'keep_current', 'values'] as const).map(balance), ['107', '100', undefined, '5']);
+	assert.deepEqual(previews('use_undo', { dirty: 1, rows: [{ ...updated, before: 'absent' }] } as never, {}, {}), ['absent']);
+});
+
 test('a decision names the rows that were seen', () => {
 	const d = differenceOf(DIRTY as never)!;
 	assert.equal(keyText(d.rows[0]), 'id = 1');
@@ -258,7 +267,7 @@ test('a decision names the rows that were seen', () => {
 	assert.equal(canGiveBack(back), true);
 	assert.deepEqual(resolution('give_back', back, {}), {
 		resolution: 'values',
-		values: { rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f', choice: 'values', values: { balance: '107' } }] },
+		values: { rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f', choice: 'values', values: { balance: '107' }, recompute: true }] },
 	});
 	assert.equal(canGiveBack({ dirty: 2, rows: (back as { rows: never[] }).rows }), false); // one is not shown
 	assert.equal(differenceOf({ rows: [] } as never), null);

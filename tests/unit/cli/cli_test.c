@@ -452,8 +452,8 @@ static void test_resolve_sends_what_was_decided(void **state)
 	FILE *f;
 
 	(void)state;
-	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
-	EXPECT_IN(t.out, difference_printed);
+	EXPECT(0, "tx resolve 11 7 --wait 0 --use-undo --reason r --yes");
+	EXPECT_IN(t.out, "    amount  int   10      9      5            10\n");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.type, RQ_RESOLVE);
 	assert_int_equal(w.request.branch, 7);
@@ -463,14 +463,14 @@ static void test_resolve_sends_what_was_decided(void **state)
 	assert_int_equal(w.request.text.len, 0);
 	world.branches[0].detail = BYTES("");
 	restart();
-	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --use-undo --reason r --yes");
 	EXPECT_IN(t.err, "no report of dirty rows");
 	assert_true(noted(&w));
 	world.branches[0].detail =
 		BYTES("{\"dirty\":\"2\",\"rows\":[{\"table\":\"t\",\"key\":"
 		      "{\"id\":\"1\"},\"seen\":\"9f\"}],\"seen\":\"5c\"}");
 	restart();
-	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --use-undo --reason r --yes");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.text.len, 29);
 	assert_memory_equal(w.text, "{\"choice\":\"undo\",\"seen\":\"5c\"}",
@@ -479,14 +479,14 @@ static void test_resolve_sends_what_was_decided(void **state)
 		BYTES("{\"dirty\":1,\"rows\":[{\"table\":\"t\",\"key\":"
 		      "{\"id\":\"1\"},\"seen\":\"9f\"}]}");
 	restart();
-	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --use-undo --reason r --yes");
 	assert_true(noted(&w));
 	assert_memory_equal(w.text,
 			    "{\"rows\":[{\"table\":\"t\",\"key\":{\"id\":"
 			    "\"1\"},\"choice\":\"undo\",\"seen\":\"9f\"}]}",
 			    w.request.text.len);
 	assert_true(w.request.text.len > 60);
-	EXPECT(0, "tx resolve 11 7 --keep-current -r r -y");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --keep-current -r r -y");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_KEEP_CURRENT);
 	(void)snprintf(command, sizeof command, "/tmp/treaty-cli-%d.json",
@@ -495,22 +495,23 @@ static void test_resolve_sends_what_was_decided(void **state)
 	assert_non_null(f);
 	(void)fputs(" {\"choice\":\"keep\",\"n\":1.50}\n", f);
 	(void)fclose(f);
-	(void)snprintf(command, sizeof command,
-		       "tx resolve 11 7 --values /tmp/treaty-cli-%d.json "
-		       "--reason r --yes",
-		       (int)getpid());
+	(void)snprintf(
+		command, sizeof command,
+		"tx resolve 11 7 --wait 0 --values /tmp/treaty-cli-%d.json "
+		"--reason r --yes",
+		(int)getpid());
 	EXPECT(0, command);
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_VALUES);
 	assert_memory_equal(w.text, "{\"choice\":\"keep\",\"n\":1.50}", 26);
 	EXPECT_IN(t.err, "a choice without \"seen\"");
 	EXPECT(0,
-	       "tx resolve 11 7 --values - -r r -y <<X\n{\"rows\":[{\"seen\":\"9f\"}]}\nX\n");
+	       "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{\"rows\":[{\"seen\":\"9f\"}]}\nX\n");
 	assert_null(strstr(t.err, "warning"));
 	(void)snprintf(command, sizeof command, "/tmp/treaty-cli-%d.json",
 		       (int)getpid());
 	(void)unlink(command);
-	EXPECT(0, "tx resolve 11 7 --values - -r r -y <<X\n{}\nX\n");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --values - -r r -y <<X\n{}\nX\n");
 }
 
 static void test_the_difference_is_given_back_where_it_can_be(void **state)
@@ -546,16 +547,17 @@ static void test_the_difference_is_given_back_where_it_can_be(void **state)
 	restart();
 	EXPECT(0, "tx show 11");
 	EXPECT_IN(t.out, "7 --give-back --reason TEXT\n");
-	EXPECT(0, "tx resolve 11 7 --give-back -r r -y");
+	EXPECT(0, "tx resolve 11 7 --wait 0 --give-back -r r -y");
 	EXPECT_IN(t.out, "NEW VALUE\n");
 	EXPECT_IN(t.out, "137\n");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_VALUES);
-	assert_memory_equal(w.text,
-			    "{\"rows\":[{\"table\":\"t\",\"key\":{\"id\":"
-			    "\"1\"},\"seen\":\"9f\",\"choice\":\"values\","
-			    "\"values\":{\"balance\":\"137\"}}]}",
-			    w.request.text.len);
+	assert_memory_equal(
+		w.text,
+		"{\"rows\":[{\"table\":\"t\",\"key\":{\"id\":"
+		"\"1\"},\"seen\":\"9f\",\"choice\":\"values\","
+		"\"values\":{\"balance\":\"137\"},\"recompute\":true}]}",
+		w.request.text.len);
 }
 
 static void test_resolve_without_clear_orders_does_nothing(void **state)
@@ -589,7 +591,9 @@ static void test_resolve_asks_at_a_terminal(void **state)
 	EXPECT_IN(t.out, "nothing was done");
 	assert_false(noted(&w));
 	assert_int_equal(
-		run_at_terminal("tx resolve 11 7 --use-undo -r r", "yes\n"), 0);
+		run_at_terminal("tx resolve 11 7 --use-undo -r r", "yes\n"), 8);
+	EXPECT_IN(t.out,
+		  "needs attention again"); /* as it does in this world */
 	EXPECT_IN(t.out, "somebody wrote it");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_USE_UNDO);

@@ -1,5 +1,6 @@
 #include "tc/cli/command/monitor/incident.h"
 
+#include "base/command.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
@@ -24,6 +25,16 @@ static void print_incident_advice(struct cli *c, const cJSON *incident)
 		buf_put_text(&c->out, "    treaty lock blockers\n");
 	} else if (bytes_equal(cause, BYTES("failing_agents"))) {
 		buf_put_text(&c->out, "    treaty agent list\n");
+	} else if (bytes_equal(cause, BYTES("dirty_rows")) &&
+		   !bytes_has_prefix(json_string(incident, "resource"),
+				     BYTES(SEATA_PREFIX))) {
+		buf_put_text(&c->out, "    treaty tx list --incident ");
+		put_safe(&c->out, json_string(incident, "id"));
+		buf_put_text(
+			&c->out,
+			"\n    treaty tx resolve --all-matching --incident ");
+		put_safe(&c->out, json_string(incident, "id"));
+		buf_put_text(&c->out, " --give-back --dry-run\n");
 	} else if (!json_is_null(incident, "filter")) {
 		buf_put_text(&c->out, "    treaty tx ");
 		put_safe(&c->out, action.len > 0 ? action : BYTES("list"));

@@ -68,18 +68,94 @@ void difference_cell(struct table *t, const cJSON *value)
 	table_cell(t, buf_bytes(&text));
 }
 
-/* `back`: what --give-back would write; or NULL. */
-static void print_columns(struct cli *c, const cJSON *columns,
-			  const cJSON *back)
+/* What a resolution does to one dirty row. */
+struct effect {
+	const char *state; /* "before" or "now": the row gets that state, */
+	const cJSON *
+		values; /* or these values. With neither, there is no NEW VALUE */
+	const char *remark; /* or NULL */
+};
+
+static bool is_absent(const cJSON *row, const char *state)
+{
+	return bytes_equal(json_string(row, state), BYTES("absent"));
+}
+
+static bool is_outdated(const cJSON *decision, const cJSON *reported)
+{
+	return json_member(decision, "seen") && json_member(reported, "seen") &&
+	       !bytes_equal(json_string(decision, "seen"),
+			    json_string(reported, "seen"));
+}
+
+static struct effect effect_of(const cJSON *resolution, const cJSON *detail,
+			       const cJSON *row)
+{
+	const cJSON *decision = resolution, *entry, *values;
+	struct effect e = { 0 };
+	struct bytes choice;
+
+	cJSON_ArrayForEach(entry, json_member(resolution, "rows"))
+	{
+		if (bytes_equal(json_string(entry, "table"),
+				json_string(row, "table")) &&
+		    cJSON_Compare(json_member(entry, "key"),
+				  json_member(row, "key"), true))
+			decision = entry;
+	}
+	choice = json_string(decision, "choice");
+	values = bytes_equal(choice, BYTES("values"))
+			 ? json_member(decision, "values")
+			 : NULL;
+	if (is_outdated(resolution, detail) ||
+	    (decision != resolution && is_outdated(decision, row)))
+		e.remark =
+			"\"seen\" is not that of this report, so the row stays dirty";
+	else if (bytes_equal(choice, BYTES("keep")))
+		e.state = "now";
+	else if (bytes_equal(choice, BYTES("undo")))
+		e.state = "before";
+	else if (cJSON_IsObject(values))
+		e.values = values;
+	else if (!cJSON_IsNull(values))
+		e.remark =
+			"the resolution has no choice for this row, so it stays dirty";
+	if (e.remark)
+		return e;
+	if (cJSON_IsNull(values) || (e.state && is_absent(row, e.state)))
+		return (struct effect){
+			.remark = is_absent(row, "now")
+					  ? "the row stays absent"
+					  : "the row will be deleted"
+		};
+	if (is_absent(row, "now"))
+		e.remark = "the row will be inserted";
+	return e;
+}
+
+static bool lists_column(const cJSON *columns, const char *name)
+{
+	const cJSON *column;
+
+	cJSON_ArrayForEach(column, columns)
+	{
+		if (bytes_equal(json_string(column, "name"), bytes_of(name)))
+			return true;
+	}
+	return false;
+}
+
+static void print_columns(struct cli *c, const cJSON *row,
+			  const struct effect *e)
 {
 	static const char *const heads[] = { "COLUMN", "TYPE",    "BEFORE",
 					     "AFTER",  "CURRENT", "NEW VALUE" };
-	const cJSON *column;
+	const cJSON *columns = json_member(row, "columns"), *column, *value;
 	struct table t;
 
-	if (cJSON_GetArraySize(columns) == 0)
+	if (cJSON_GetArraySize(columns) + cJSON_GetArraySize(e->values) == 0)
 		return;
-	table_init(&t, c, heads, ARRAY_LEN(heads) - !cJSON_IsObject(back));
+	table_init(&t, c, heads, ARRAY_LEN(heads) - (!e->state && !e->values));
 	t.indent = 4;
 	cJSON_ArrayForEach(column, columns)
 	{
@@ -88,10 +164,24 @@ static void print_columns(struct cli *c, const cJSON *columns,
 		difference_cell(&t, json_member(column, "before"));
 		difference_cell(&t, json_member(column, "after"));
 		difference_cell(&t, json_member(column, "now"));
-		if (cJSON_IsObject(back) && member_named(back, column))
-			difference_cell(&t, member_named(back, column));
-		else if (cJSON_IsObject(back))
-			table_cell(&t, BYTES("(kept)"));
+		if (e->state)
+			difference_cell(&t, json_member(column, e->state));
+		else if (member_named(e->values, column))
+			difference_cell(&t, member_named(e->values, column));
+		else if (e->values)
+			table_cell(&t, is_absent(row, "now")
+					       ? BYTES("(not given)")
+					       : BYTES("(kept)"));
+	}
+	/* The report leaves out the columns that nobody has changed. */
+	cJSON_ArrayForEach(value, e->values)
+	{
+		if (lists_column(columns, value->string))
+			continue;
+		table_cell(&t, bytes_of(value->string));
+		for (size_t i = 2; i < ARRAY_LEN(heads); i++)
+			difference_cell(&t, NULL);
+		difference_cell(&t, value);
 	}
 	table_print(&t);
 }
@@ -136,7 +226,7 @@ static void put_member(struct buf *out, const char *before, const cJSON *row,
 	put_safe(out, text);
 }
 
-static void print_row(struct cli *c, const cJSON *row)
+static void print_row(struct cli *c, const cJSON *row, struct effect effect)
 {
 	struct buf *out = &c->out;
 
@@ -158,7 +248,9 @@ static void print_row(struct cli *c, const cJSON *row)
 		put_member(out, "    ", row, "reason");
 	if (json_string(row, "reason").len > 0)
 		buf_put_char(out, '\n');
-	print_columns(c, json_member(row, "columns"), json_member(row, "back"));
+	print_columns(c, row, &effect);
+	if (effect.remark)
+		buf_printf(out, "    %s\n", effect.remark);
 }
 
 /* Of another make: as it came. */
@@ -217,6 +309,11 @@ bool can_give_back_columns(const cJSON *detail)
 
 void print_difference(struct cli *c, const cJSON *detail)
 {
+	print_preview(c, detail, NULL);
+}
+
+void print_preview(struct cli *c, const cJSON *detail, const cJSON *resolution)
+{
 	const cJSON *rows = json_member(detail, "rows"), *row;
 	uint64_t shown = 0, dirty = difference_count(detail);
 
@@ -226,7 +323,14 @@ void print_difference(struct cli *c, const cJSON *detail)
 	}
 	cJSON_ArrayForEach(row, rows)
 	{
-		print_row(c, row);
+		const cJSON *back = json_member(row, "back");
+
+		print_row(c, row,
+			  resolution ? effect_of(resolution, detail, row)
+				     : (struct effect){
+					       .values = cJSON_IsObject(back)
+								 ? back
+								 : NULL });
 		shown++;
 	}
 	if (dirty > shown)

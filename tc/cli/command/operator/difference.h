@@ -9,7 +9,10 @@
 #include "tc/cli/client.h"
 #include "tc/cli/table.h"
 
+/* NEW VALUE is what --give-back would write. */
 void print_difference(struct cli *c, const cJSON *detail);
+/* NEW VALUE is what `resolution` will write; see plan_resolve(). */
+void print_preview(struct cli *c, const cJSON *detail, const cJSON *resolution);
 /* Every dirty row says what it is without the branch's change: "back". */
 bool can_give_back(const cJSON *detail);
 /* --give-back with a column list can revert at least one column. */

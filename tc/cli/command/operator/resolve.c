@@ -1,9 +1,12 @@
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
+#include "base/os/clock.h"
+#include "base/status.h"
 #include "tc/cli/client.h"
 #include "tc/cli/command/operator/branch.h"
 #include "tc/cli/command/operator/difference.h"
+#include "tc/cli/command/operator/outcome.h"
 #include "tc/cli/command/operator/undo.h"
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
@@ -11,6 +14,7 @@
 #include "tc/cli/repair/revert_columns.h"
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
+#include "tc/cli/turn.h"
 
 /*
  * treaty tx resolve. An agent's branch is resolved by its agent, through the coordinator.
@@ -24,6 +28,8 @@ struct resolve {
 	const char *columns; /* of --give-back; NULL: all */
 	struct undo_options direct;
 	bool undo, keep, back;
+	const char *incident, *wait;
+	uint64_t wait_ms; /* for the agent's result; 0: not at all */
 	struct buf values;
 	struct buf rows; /* JSON: those that were shown */
 };
@@ -41,6 +47,15 @@ static int check_order(struct resolve *o)
 				 "--keep-current, --values FILE");
 	if (o->columns && !*o->columns)
 		return bad_order("the column list of --give-back is empty");
+	if (o->wait && strcmp(o->wait, "0") == 0)
+		o->wait_ms = 0;
+	else if (o->wait && !parse_span(o->wait, &o->wait_ms))
+		return bad_order(
+			"--wait takes a time such as 500ms, 30s or 5m, or 0");
+	if (o->incident &&
+	    (o->file || o->seen || o->direct.database || o->order.revision))
+		return bad_order(
+			"--values, --undo, --seen and --revision apply to a single branch");
 	return o->file ? read_object(o->file, &o->values) : EXIT_OK;
 }
 
@@ -148,7 +163,8 @@ static int select_columns(const struct resolve *o, cJSON *detail)
 	return rc == E_NOMEM ? EXIT_FAILED : EXIT_REFUSED;
 }
 
-/* What --give-back writes, if the row is still as it was shown. */
+/* What --give-back writes. An agent computes it again if the row has changed since its report;
+ * an older one leaves such a row dirty. */
 static int note_back(struct resolve *o, const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows");
@@ -168,11 +184,31 @@ static int note_back(struct resolve *o, const cJSON *detail)
 		put_json(&j, "seen", json_member(row, "seen"));
 		json_text(&j, "choice", BYTES("values"));
 		put_json(&j, "values", json_member(row, "back"));
+		json_bool(&j, "recompute", true);
 		json_end(&j);
 	}
 	json_end(&j);
 	json_end(&j);
 	return EXIT_OK;
+}
+
+/* Shows what the chosen option will write. Call it after note_back(). */
+static void preview(struct resolve *o, const cJSON *detail)
+{
+	cJSON *resolution;
+
+	if (o->cli->json)
+		return;
+	resolution = cJSON_Parse(o->undo   ? "{\"choice\":\"undo\"}"
+				 : o->keep ? "{\"choice\":\"keep\"}"
+					   : buf_text(&o->values));
+	if (resolution)
+		print_preview(o->cli, detail, resolution);
+	else if (o->back)
+		print_difference(o->cli, detail);
+	else
+		o->cli->out.error = E_NOMEM;
+	cJSON_Delete(resolution);
 }
 
 /* The caller frees *a in any case. */
@@ -220,22 +256,24 @@ static bool lacks_seen(struct buf *values)
 	return lacks;
 }
 
-static int resolve_by_agent(struct resolve *o, const cJSON *tx,
-			    const cJSON *branch)
+/* Shows the preview, and puts the request into o->order. */
+static int prepare_resolution(struct resolve *o, const cJSON *branch)
 {
 	cJSON *detail = cJSON_GetObjectItemCaseSensitive(branch, "detail");
 	const char *seen = cJSON_GetStringValue(json_member(detail, "seen"));
 	struct order *order = &o->order;
-	int rc;
+	int rc = select_columns(o, detail);
 
-	if (o->direct.database || o->seen)
-		return bad_order(
-			"--undo and --seen are for AT branches of Seata's clients; this branch is resolved without them");
-	rc = select_columns(o, detail);
 	if (rc != EXIT_OK)
 		return rc;
-	if (!o->cli->json && has_difference(branch))
-		print_difference(o->cli, detail);
+	if (o->back)
+		rc = note_back(o, detail);
+	else if (!o->file)
+		note_rows(o, branch);
+	if (has_difference(branch))
+		preview(o, detail);
+	if (rc != EXIT_OK)
+		return rc;
 	if ((o->undo || o->keep) && !cJSON_IsObject(detail) &&
 	    bytes_equal(json_string(branch, "mode"), BYTES("AT")))
 		complain(
@@ -244,15 +282,6 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 	if (o->file && lacks_seen(&o->values))
 		complain(
 			"warning: a choice without \"seen\" also applies to rows that have changed since this report; copy \"seen\" from treaty tx show --json");
-	if (o->back)
-		rc = note_back(o, detail);
-	else if (!o->file)
-		note_rows(o, branch);
-	order_saw(order, tx);
-	if (rc == EXIT_OK)
-		rc = confirm(o);
-	if (rc != EXIT_OK)
-		return rc;
 	set_action(o, "resolve");
 	order_text(order, "resolution",
 		   o->undo   ? "use_undo"
@@ -264,12 +293,317 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 		order_json(order, "rows", buf_bytes(&o->rows));
 	else if (seen)
 		order_text(order, "seen", seen);
-	if (buf_error(&o->rows) != OK || buf_error(&o->values) != OK) {
-		complain("out of memory; nothing was sent");
-		return EXIT_FAILED;
+	if (buf_error(&o->rows) == OK && buf_error(&o->values) == OK &&
+	    buf_error(&o->cli->out) == OK)
+		return EXIT_OK;
+	complain("out of memory; nothing was sent");
+	return EXIT_FAILED;
+}
+
+static void explain_give_back(const struct resolve *o)
+{
+	if (o->back && !o->cli->json)
+		buf_put_text(
+			&o->cli->out,
+			"CURRENT is from the last attempt; if a row has changed since, NEW VALUE is computed again under its lock\n");
+}
+
+static int resolve_by_agent(struct resolve *o, const cJSON *tx,
+			    const cJSON *branch)
+{
+	int rc;
+
+	if (o->direct.database || o->seen)
+		return bad_order(
+			"--undo and --seen are for AT branches of Seata's clients; this branch is resolved without them");
+	rc = prepare_resolution(o, branch);
+	if (rc != EXIT_OK)
+		return rc;
+	explain_give_back(o);
+	order_saw(&o->order, tx);
+	rc = confirm(o);
+	if (rc != EXIT_OK)
+		return rc;
+	o->order.care = CARE_ASKED;
+	rc = order_run(&o->order);
+	if (rc != EXIT_OK || o->order.dry_run || o->wait_ms == 0)
+		return rc;
+	return await_resolution(o->cli, o->xid, o->branch,
+				clock_ms() + o->wait_ms);
+}
+
+/* ---- all branches of an incident ---- */
+
+struct incident_branch {
+	struct incident_branch *next;
+	struct resolve resolve;
+	int status; /* an exit status; EXIT_OK also while it is under way */
+};
+
+struct incident_repair {
+	struct resolve *options;
+	struct bytes resource;
+	/* Each branch is tried once. Those from *round on are new. */
+	struct incident_branch *first, **round, **end;
+	size_t n_ready; /* in this round */
+	bool more;      /* the last list was cut off */
+};
+
+static int find_incident(struct incident_repair *r)
+{
+	struct cli *c = r->options->cli;
+	const char *id = r->options->incident;
+	const cJSON *incident, *found = NULL;
+	struct answer a;
+	struct url u;
+	int rc;
+
+	url_init(&u, c, "/api/v1/incidents");
+	rc = ask(c, &u, NULL, &a);
+	cJSON_ArrayForEach(incident, json_member(a.json, "incidents"))
+	{
+		if (bytes_equal(json_string(incident, "id"), bytes_of(id)))
+			found = incident;
 	}
-	order->care = CARE_ASKED;
-	return order_run(order);
+	r->resource = arena_bytes(&c->arena, json_string(found, "resource"));
+	if (rc == EXIT_OK && !found) {
+		complain(
+			"there is no open incident %s; treaty incidents lists them",
+			id);
+		rc = EXIT_NOT_FOUND;
+	} else if (rc == EXIT_OK && !bytes_equal(json_string(found, "cause"),
+						 BYTES("dirty_rows"))) {
+		complain(
+			"incident %s is not about dirty rows; treaty incidents suggests an action",
+			id);
+		rc = EXIT_REFUSED;
+	}
+	answer_free(&a);
+	return rc;
+}
+
+static bool was_tried(const struct incident_repair *r, struct bytes id)
+{
+	for (const struct incident_branch *b = r->first; b; b = b->next)
+		if (bytes_equal(bytes_of(b->resolve.branch), id))
+			return true;
+	return false;
+}
+
+/* Previews the transaction's dirty branches in the incident's database. The rows' fingerprints
+ * guard them; a revision would not outlast the resolution of the first branch. */
+static int add_branches(struct incident_repair *r, const cJSON *tx)
+{
+	struct cli *c = r->options->cli;
+	const cJSON *branch;
+
+	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
+	{
+		struct incident_branch *b;
+		struct resolve *o;
+
+		if (json_count(branch, "status_code") !=
+			    BRANCH_ROLLBACK_UNRETRYABLE ||
+		    !(has_difference(branch) || is_seata_at(branch)) ||
+		    json_flag(branch, "given_up") ||
+		    !bytes_equal(json_string(branch, "resource"),
+				 r->resource) ||
+		    was_tried(r, json_string(branch, "id")))
+			continue;
+		b = arena_alloc(&c->arena, sizeof *b);
+		if (!b)
+			return E_NOMEM;
+		o = &b->resolve;
+		*o = *r->options; /* whose buffers are empty */
+		o->xid = arena_text(&c->arena, json_string(tx, "xid"));
+		o->branch = arena_text(&c->arena, json_string(branch, "id"));
+		if (!o->xid || !o->branch)
+			return E_NOMEM;
+		*r->end = b;
+		r->end = &b->next;
+		if (!c->json) {
+			buf_put_text(&c->out, "branch ");
+			put_safe(&c->out, bytes_of(o->branch));
+			buf_put_text(&c->out, " of ");
+			put_safe(&c->out, bytes_of(o->xid));
+			buf_put_text(&c->out, ":\n");
+		}
+		if (is_seata_at(branch))
+			complain(
+				"branch %s of %s is a Seata client's; resolve it by itself, with --undo DSN",
+				o->branch, o->xid);
+		b->status = is_seata_at(branch) ? EXIT_REFUSED
+						: prepare_resolution(o, branch);
+		r->n_ready += b->status == EXIT_OK;
+	}
+	return OK;
+}
+
+static int collect_round(struct incident_repair *r)
+{
+	struct cli *c = r->options->cli;
+	const cJSON *entry;
+	struct answer list;
+	struct url u;
+	int rc;
+
+	r->round = r->end;
+	r->n_ready = 0;
+	url_init(&u, c, "/api/v1/transactions");
+	url_param(&u, "incident", r->options->incident);
+	url_param(&u, "limit", "1000");
+	rc = ask_patiently(c, &u, NULL, &list);
+	r->more = !json_is_null(list.json, "next");
+	cJSON_ArrayForEach(entry, json_member(list.json, "transactions"))
+	{
+		struct answer a;
+
+		url_init(&u, c, "/api/v1/transactions");
+		url_segment(&u,
+			    cJSON_GetStringValue(json_member(entry, "xid")));
+		rc = ask_patiently(c, &u, NULL, &a);
+		if (rc == EXIT_OK && add_branches(r, a.json) != OK)
+			rc = EXIT_FAILED;
+		answer_free(&a);
+		if (rc != EXIT_OK)
+			break;
+	}
+	answer_free(&list);
+	if (rc != EXIT_OK)
+		complain(
+			"the transactions of incident %s could not be read; run the command again",
+			r->options->incident);
+	return rc;
+}
+
+static int send_resolution(struct resolve *o)
+{
+	struct buf why;
+	struct answer a;
+	int rc;
+
+	o->cli->quiet = true;
+	for (int i = 0;
+	     (rc = order_ask(&o->order, o->order.dry_run, &a)) != EXIT_OK &&
+	     a.status == 429 && i < 20;
+	     i++) {
+		answer_free(&a);
+		pause_ms(500);
+	}
+	o->cli->quiet = false;
+	buf_init(&why, &o->cli->arena.as_mem);
+	put_safe(&why, json_string(a.json, "detail"));
+	if (rc != EXIT_OK)
+		complain("the resolution of branch %s of %s %s: %s", o->branch,
+			 o->xid,
+			 a.unknown ? "may have been accepted"
+				   : "was not accepted",
+			 why.len > 0 ? buf_text(&why) : "no response");
+	rc = rc == EXIT_OK ? rc : a.unknown ? EXIT_FAILED : EXIT_REFUSED;
+	answer_free(&a);
+	return rc;
+}
+
+static int apply_round(struct incident_repair *r)
+{
+	struct resolve *o = r->options;
+	struct buf question;
+	uint64_t until_ms;
+	int rc = EXIT_OK;
+
+	explain_give_back(o);
+	buf_init(&question, &o->cli->arena.as_mem);
+	buf_printf(&question,
+		   "Write the NEW VALUE column for these %zu branches?",
+		   r->n_ready);
+	if (!o->order.dry_run)
+		rc = order_confirm(&o->order, buf_text(&question));
+	if (!o->order.dry_run && rc == EXIT_OK)
+		rc = order_reason(&o->order);
+	if (rc != EXIT_OK)
+		return rc;
+	for (struct incident_branch *b = *r->round; b; b = b->next) {
+		b->resolve.order.reason = o->order.reason;
+		if (b->status == EXIT_OK)
+			b->status = send_resolution(&b->resolve);
+	}
+	/* --wait limits the time until the next result, however many there are. */
+	until_ms = clock_ms() + o->wait_ms;
+	for (struct incident_branch *b = *r->round;
+	     b && !o->order.dry_run && o->wait_ms > 0; b = b->next) {
+		if (b->status != EXIT_OK)
+			continue;
+		b->status = await_resolution(o->cli, b->resolve.xid,
+					     b->resolve.branch, until_ms);
+		if (b->status != EXIT_FAILED && clock_ms() < until_ms)
+			until_ms = clock_ms() + o->wait_ms;
+	}
+	return EXIT_OK;
+}
+
+static int report_incident(const struct incident_repair *r)
+{
+	const struct resolve *o = r->options;
+	const char *done = o->order.dry_run ? "would be resolved"
+			   : o->wait_ms > 0 ? "resolved"
+					    : "accepted";
+	size_t n_done = 0, n_failed = 0, n_unknown = 0;
+	struct json j;
+
+	for (const struct incident_branch *b = r->first; b; b = b->next) {
+		n_done += b->status == EXIT_OK;
+		n_unknown += b->status == EXIT_FAILED;
+		n_failed += b->status != EXIT_OK && b->status != EXIT_FAILED;
+	}
+	if (o->cli->json) {
+		json_init(&j, &o->cli->out);
+		json_object(&j, NULL);
+		json_bool(&j, "dry_run", o->order.dry_run);
+		json_bool(&j, "more", r->more);
+		json_array(&j, "results");
+		for (const struct incident_branch *b = r->first; b;
+		     b = b->next) {
+			json_object(&j, NULL);
+			json_text(&j, "xid", bytes_of(b->resolve.xid));
+			json_text(&j, "branch", bytes_of(b->resolve.branch));
+			json_text(&j, "outcome",
+				  bytes_of(b->status == EXIT_OK ? done
+					   : b->status == EXIT_FAILED
+						   ? "unknown"
+						   : "not resolved"));
+			json_end(&j);
+		}
+		json_end(&j);
+		json_end(&j);
+		buf_put_char(&o->cli->out, '\n');
+	} else {
+		buf_printf(
+			&o->cli->out,
+			"branches: %zu %s, %zu not resolved, %zu unknown%s\n",
+			n_done, done, n_failed, n_unknown,
+			r->more ? "; the incident has more transactions" : "");
+	}
+	return n_unknown > 0             ? EXIT_FAILED
+	       : n_failed > 0 || r->more ? EXIT_PARTIAL
+					 : EXIT_OK;
+}
+
+/* An older branch on the same row is attempted only after the newer one, and may be dirty too.
+ * So it takes rounds, each with its own preview. */
+static int resolve_incident(struct resolve *o)
+{
+	struct incident_repair r = { .options = o, .end = &r.first };
+	int rc = find_incident(&r);
+
+	while (rc == EXIT_OK) {
+		rc = collect_round(&r);
+		if (rc != EXIT_OK || r.n_ready == 0)
+			break;
+		rc = apply_round(&r);
+		if (o->order.dry_run || o->wait_ms == 0)
+			break;
+	}
+	return rc == EXIT_OK ? report_incident(&r) : rc;
 }
 
 /* ---- a Seata client's branch ---- */
@@ -312,6 +646,7 @@ static int check_turn(const struct resolve *o, const cJSON *tx,
 static int review_repair(struct resolve *o, struct repair *r)
 {
 	char seen[REPAIR_SEEN_SIZE];
+	const char *refusal = NULL;
 	cJSON *detail;
 	int rc;
 
@@ -323,24 +658,24 @@ static int review_repair(struct resolve *o, struct repair *r)
 		cJSON_Delete(detail);
 		return rc;
 	}
+	repair_fingerprint(r, seen);
+	if (o->seen && strcmp(o->seen, seen) != 0)
+		refusal = "the rows have changed since they were shown";
+	else if (o->back && r->doubt.len == 0)
+		rc = note_back(o, detail);
 	if (!o->cli->json && r->difference.len == 0)
 		buf_put_text(
 			&o->cli->out,
 			"  no row is dirty: all changes of the branch will be undone\n");
-	else if (!o->cli->json)
-		print_difference(o->cli, detail);
+	else
+		preview(o, detail);
 	if (!o->cli->json && o->file)
 		undo_print_doubt(o->cli, buf_bytes(&r->doubt));
-	repair_fingerprint(r, seen);
-	if (o->seen && strcmp(o->seen, seen) != 0)
-		rc = refuse_repair(
-			o, "the rows have changed since they were shown",
-			BYTES(""));
+	if (refusal)
+		rc = refuse_repair(o, refusal, BYTES(""));
 	else if (r->doubt.len > 0 && !o->file)
 		rc = refuse_repair(o, "only --values is possible while ",
 				   buf_bytes(&r->doubt));
-	else if (o->back)
-		rc = note_back(o, detail);
 	cJSON_Delete(detail);
 	return rc;
 }
@@ -454,13 +789,17 @@ static int resolve_in_database(struct resolve *o, const cJSON *tx,
 
 int command_resolve(struct cli *c, int argc, char **argv)
 {
-	struct resolve o = { .cli = c };
+	struct resolve o = { .cli = c, .wait_ms = 30000 };
+	bool all = false;
 	const struct option options[] = {
 		{ "give-back", 0, &o.columns, &o.back },
 		{ "use-undo", 0, NULL, &o.undo },
 		{ "keep-current", 0, NULL, &o.keep },
 		{ "values", 0, &o.file, NULL },
 		{ "seen", 0, &o.seen, NULL },
+		{ "wait", 0, &o.wait, NULL },
+		{ "all-matching", 0, NULL, &all },
+		{ "incident", 0, &o.incident, NULL },
 		UNDO_OPTIONS(&o.direct),
 		ORDER_OPTIONS(&o.order),
 	};
@@ -469,7 +808,6 @@ int command_resolve(struct cli *c, int argc, char **argv)
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
 			  .lists = "give-back",
-			  .words_min = 2,
 			  .words_max = 2 };
 	const cJSON *branch = NULL;
 	struct answer answer;
@@ -478,13 +816,20 @@ int command_resolve(struct cli *c, int argc, char **argv)
 	order_init(&o.order, c, "tx resolve", CARE_SURE);
 	if (!args_begin(c, "tx resolve", &a, &rc))
 		return rc;
-	o.xid = a.words[0];
-	o.branch = a.words[1];
+	if (all != (o.incident != NULL) || (all && a.n_words > 0))
+		return bad_order(
+			"pass XID and BRANCH, or --all-matching --incident ID");
+	if (!all && a.n_words < 2)
+		return bad_order("missing argument");
 	buf_init(&o.values, &c->arena.as_mem);
 	buf_init(&o.rows, &c->arena.as_mem);
 	rc = check_order(&o);
 	if (rc != EXIT_OK)
 		return rc;
+	if (all)
+		return resolve_incident(&o);
+	o.xid = a.words[0];
+	o.branch = a.words[1];
 	rc = fetch_branch(&o, &answer, &branch);
 	if (rc == EXIT_OK)
 		rc = !branch || is_seata_at(branch)

@@ -93,6 +93,8 @@ const RULES: Rule[] = [
 	[/^unknown: (.*)$/s, (why) => `结果未知${more(why)}`],
 	[/^rows were changed from outside since the branch committed/, '分支提交后，数据行被外部修改；未覆盖任何数据，等待处理'],
 	[/^the row was changed from outside since the branch wrote it$/, '分支写入之后，该行被外部修改'],
+	[/^the row was changed from outside since the branch wrote it, but only in other columns/, '分支写入之后，该行仅有其他列被外部修改；若该表已列入 undo_columns 设置，回滚会保留这些修改并成功'],
+	[/^a write from outside has brought the row back to its before image/, '外部写入使该行恢复为前镜像；若该写入意在撤销此分支，请重试，否则请处理该行'],
 	[/^the row was deleted from outside since the branch/, '分支写入之后，该行被外部删除'],
 	[/^a row with this key was inserted from outside/, '分支删除该行之后，外部又插入了同键的行'],
 	[/^the row was changed again since the operator/, '操作员查看之后，该行再次变化'],

@@ -1,7 +1,7 @@
 /*
  * Selects the columns of "Revert the branch's change". The agent proposes a value for each
- * column, and the resolution carries the selected values, so an agent of any version writes
- * exactly what the preview shows.
+ * column, and the resolution carries the selected values. If a row has changed since the report,
+ * the agent computes those columns again under its lock; an older one leaves the row dirty.
  */
 import { writeJson, type Json } from './json';
 import type { Difference, DirtyRow } from './types';
@@ -59,6 +59,7 @@ export function revertDocument(difference: Difference, picks: Picks): Json {
 	return {
 		rows: difference.rows.map((row) => ({
 			table: row.table, key: row.key, seen: row.seen!, choice: 'values', values: Object.fromEntries(revertedValues(row, columns)),
+			recompute: true,
 		})),
 	};
 }

@@ -70,7 +70,11 @@ function Column({ column: c, back }: { column: DirtyColumn; back?: Map<string, J
 	);
 }
 
-function Row({ row, back }: { row: DirtyRow; back?: Map<string, Json> }) {
+/* What a resolution writes to a row: these values, or 'absent' if there will be no row. */
+type Preview = Map<string, Json> | 'absent';
+
+function Row({ row, preview, heading }: { row: DirtyRow; preview?: Preview; heading: string }) {
+	const back = preview === 'absent' ? undefined : preview;
 	const summary = (['before', 'after', 'now'] as const)
 		.filter((when) => row[when])
 		.map((when) => `${t(`row.${when}`)}: ${word('row', row[when]!)}`)
@@ -93,7 +97,7 @@ function Row({ row, back }: { row: DirtyRow; back?: Map<string, Json> }) {
 							<th scope="col">{t('row.before')}</th>
 							<th scope="col">{t('row.after')}</th>
 							<th scope="col">{t('row.now')}</th>
-							{back && <th scope="col">{t('row.back')}</th>}
+							{back && <th scope="col">{heading}</th>}
 						</tr>
 					</thead>
 					<tbody>
@@ -103,19 +107,32 @@ function Row({ row, back }: { row: DirtyRow; back?: Map<string, Json> }) {
 					</tbody>
 				</table>
 			)}
+			{preview === 'absent' && <p class="reverted">{t(row.now === 'absent' ? 'preview.absent' : 'preview.deleted')}</p>}
 		</div>
 	);
 }
 
-/* With `picks` null, the rows have no preview of a revert. */
-export function DirtyRows({ difference, picks = {} }: { difference: Difference; picks?: Picks | null }) {
-	const columns = picks && canGiveBack(difference) ? revertColumns(difference, picks) : undefined;
+/* For each listed row, what this way will write. Until one is chosen, that is the revert. */
+export function previews(way: Way | undefined, difference: Difference, edits: Edits, picks: Picks): (Preview | undefined)[] {
+	const columns = canGiveBack(difference) ? revertColumns(difference, picks) : undefined;
+	return difference.rows.map((row, i) => {
+		if (!way || way === 'give_back') return columns && revertedValues(row, columns);
+		if (way === 'use_undo') {
+			return row.before === 'absent' ? 'absent' : new Map((row.columns ?? []).map((c) => [c.name, c.before ?? null]));
+		}
+		const values = new Map(way === 'values' ? editedValues(row, edits[i]) : []);
+		return values.size === 0 && row.now === 'absent' ? 'absent' : values;
+	});
+}
+
+export function DirtyRows({ difference, way, edits = {}, picks = {} }: { difference: Difference; way?: Way; edits?: Edits; picks?: Picks }) {
+	const written = previews(way, difference, edits, picks);
 	const more = difference.dirty - difference.rows.length;
 	return (
 		<div class="dirty-rows">
 			<h3>{t('dirty.rows', { n: difference.dirty || difference.rows.length })}</h3>
-			{difference.rows.map((row) => (
-				<Row row={row} back={columns && revertedValues(row, columns)} />
+			{difference.rows.map((row, i) => (
+				<Row row={row} preview={written[i]} heading={t(!way || way === 'give_back' ? 'row.back' : 'row.new')} />
 			))}
 			{more > 0 && <p class="quiet">{t('dirty.more', { n: more })}</p>}
 		</div>
@@ -138,17 +155,20 @@ function cellOf(value: Json | undefined): Cell {
 
 export type Edits = Record<string, Record<string, Cell>>;
 
+function editedValues(row: DirtyRow, cells: Record<string, Cell> | undefined): [string, Json][] {
+	return (row.columns ?? []).flatMap((column): [string, Json][] => {
+		const cell = cells?.[column.name];
+		if (!cell) return [];
+		const value = cell.isNull ? null : cell.text;
+		return differs(value, column.now) ? [[column.name, value]] : [];
+	});
+}
+
 /* The document for "values": only what differs from what is there now. */
 export function valuesOf(difference: Difference, edits: Edits): Json {
 	const rows: Json[] = [];
 	difference.rows.forEach((row, i) => {
-		const values: { [name: string]: Json } = {};
-		for (const column of row.columns ?? []) {
-			const cell = edits[i]?.[column.name];
-			if (!cell) continue;
-			const value = cell.isNull ? null : cell.text;
-			if (differs(value, column.now)) values[column.name] = value;
-		}
+		const values = Object.fromEntries(editedValues(row, edits[i]));
 		const one: { [name: string]: Json } = { table: row.table, key: row.key };
 		if (row.seen) one.seen = row.seen;
 		rows.push(
@@ -297,7 +317,7 @@ export function ResolveDialog({ xid, branch, onClose }: {
 							onPick={(id, selected) => setPicks((old) => ({ ...old, [id]: selected }))}
 						/>
 					)}
-					<DirtyRows difference={difference} picks={!way || way === 'give_back' ? picks : null} />
+					<DirtyRows difference={difference} way={way} edits={edits} picks={picks} />
 					{way === 'values' && (
 						<Values
 							difference={difference}

@@ -37,6 +37,7 @@ struct myproxy {
 	struct mywire_greeting greeting;
 	uint64_t capabilities; /* that both sides have */
 	bool multi_statements;
+	bool connector_j;               /* the client is MySQL Connector/J */
 	uint8_t client_seq, server_seq; /* of each side's next packet */
 
 	uint16_t status; /* of the server's last OK packet */

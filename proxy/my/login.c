@@ -206,6 +206,7 @@ static int authenticate(struct myproxy *c, const struct mywire_login *login)
 
 	session_set_name(user, login->user);
 	session_set_name(program, login->program);
+	c->connector_j = bytes_equal(login->driver, BYTES("MySQL Connector/J"));
 	myproxy_set_database(c, login->database);
 	explicit_bzero(c->request.data, c->request.cap);
 	for (int step = 0; step < AUTH_STEPS_MAX; step++) {

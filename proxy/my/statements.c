@@ -287,9 +287,38 @@ static bool ends_transaction(const struct myproxy *c,
 	return text->kind != MYWIRE_TEXT_SETS_TRANSACTION;
 }
 
-static void note_effects(struct myproxy *c, const struct mywire_text *text,
-			 bool was_open, uint64_t cancel_ticket)
+/* The kind of a statement that Connector/J sends within one JDBC call, ahead of the
+ * application's, or -1. From another client the same text is the application's own. */
+static int prelude_kind(const struct myproxy *c,
+			const struct myproxy_request *request)
 {
+	/* A text that ends with '=' is followed by its value. */
+	static const char *const preludes[] = {
+		"select @@session.transaction_read_only",
+		"select @@session.tx_read_only",
+		"set sql_select_limit=",  /* after setMaxRows() */
+		"set net_write_timeout=", /* for a streamed result */
+	};
+	struct bytes text = request->sql;
+	const uint8_t *sign;
+
+	if (!c->connector_j || request->statement || text.len == 0 ||
+	    memchr(text.data, ';', text.len) || myproxy_last_is_error(c))
+		return -1;
+	sign = memchr(text.data, '=', text.len);
+	if (sign)
+		text.len = (size_t)(sign - text.data) + 1;
+	for (size_t i = 0; i < ARRAY_LEN(preludes); i++)
+		if (mywire_is_word(text, preludes[i]))
+			return (int)i;
+	return -1;
+}
+
+static void note_effects(struct myproxy *c,
+			 const struct myproxy_request *request, bool was_open,
+			 uint64_t cancel_ticket)
+{
+	const struct mywire_text *text = &request->text;
 	const bool failed = myproxy_last_is_error(c);
 	char id[24];
 
@@ -301,8 +330,14 @@ static void note_effects(struct myproxy *c, const struct mywire_text *text,
 			       (unsigned long long)text->connection_id);
 		session_cancel(c->s, bytes_of(id), cancel_ticket);
 	}
-	if (ends_transaction(c, text, was_open))
-		xid_state_transaction_ended(&c->s->xid);
+	if (ends_transaction(c, text, was_open)) {
+		const int prelude = was_open ? -1 : prelude_kind(c, request);
+
+		if (prelude >= 0)
+			xid_state_prelude_ended(&c->s->xid, (unsigned)prelude);
+		else
+			xid_state_transaction_ended(&c->s->xid);
+	}
 	myproxy_note_idle(c);
 }
 
@@ -344,7 +379,7 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 	if (st)
 		mywire_statements_drop_long(&c->statements, st);
 	if (c->broken == OK)
-		note_effects(c, &request->text, was_open, cancel_ticket);
+		note_effects(c, request, was_open, cancel_ticket);
 	myproxy_finish(c);
 	return c->broken;
 }

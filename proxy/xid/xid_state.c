@@ -71,6 +71,7 @@ int xid_state_set(struct xid_state *s, struct bytes value, bool once,
 	s->said = true;
 	s->strict = true;
 	s->once = once;
+	s->preludes = 0;
 	s->unbound = false;
 	copy_xid(s->xid, value);
 	return OK;
@@ -103,4 +104,12 @@ void xid_state_transaction_ended(struct xid_state *s)
 {
 	if (s->once)
 		make_unsaid(s);
+}
+
+void xid_state_prelude_ended(struct xid_state *s, unsigned kind)
+{
+	REQUIRE(kind < 8);
+	if (s->preludes & 1u << kind)
+		xid_state_transaction_ended(s);
+	s->preludes |= 1u << kind;
 }

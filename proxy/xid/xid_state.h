@@ -23,11 +23,12 @@
 #define XID_SQLSTATE "25000"
 
 struct xid_state {
-	bool said;    /* .xid counts; "" is none */
-	bool once;    /* only until the local transaction ends */
-	bool strict;  /* an unsaid connection may not write */
-	bool pinned;  /* .xid never changes */
-	bool unbound; /* with .said: see xid_command.unbound */
+	bool said;         /* .xid counts; "" is none */
+	bool once;         /* only until the local transaction ends */
+	bool strict;       /* an unsaid connection may not write */
+	bool pinned;       /* .xid never changes */
+	bool unbound;      /* with .said: see xid_command.unbound */
+	unsigned preludes; /* a bit for each kind that .once has outlasted */
 	char xid[XID_LEN_MAX + 1];
 };
 
@@ -57,5 +58,9 @@ bool xid_state_may_write(const struct xid_state *s);
 /* The local transaction ended: by COMMIT or ROLLBACK, or with its statement or
  * batch in autocommit. The proxy's own SET is no transaction. */
 void xid_state_transaction_ended(struct xid_state *s);
+/* As that, after a statement that a driver sends by itself ahead of the application's.
+ * A treaty_xid_once outlasts one of each `kind` (below 8). A second one belongs to another
+ * call, and so perhaps to another request. */
+void xid_state_prelude_ended(struct xid_state *s, unsigned kind);
 
 #endif

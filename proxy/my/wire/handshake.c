@@ -77,7 +77,8 @@ static struct bytes read_auth(struct reader *r, uint64_t capabilities)
 }
 
 /* Reads a copy, because only the server may reject a login for its attributes. */
-static struct bytes find_program_name(struct reader r, uint64_t capabilities)
+static struct bytes find_attribute(struct reader r, uint64_t capabilities,
+				   const char *wanted)
 {
 	if (!(capabilities & MYWIRE_CONNECT_ATTRS))
 		return BYTES("");
@@ -86,7 +87,7 @@ static struct bytes find_program_name(struct reader r, uint64_t capabilities)
 		const struct bytes name = mywire_read_string(&r);
 		const struct bytes value = mywire_read_string(&r);
 
-		if (bytes_equal(name, BYTES("program_name")))
+		if (bytes_equal(name, bytes_of(wanted)))
 			return value;
 	}
 	return BYTES("");
@@ -113,7 +114,8 @@ bool mywire_read_login(uint64_t server_capabilities, struct bytes message,
 			out->database = mywire_read_cstring(&r);
 		if (capabilities & MYWIRE_PLUGIN_AUTH)
 			out->plugin = mywire_read_cstring(&r);
-		out->program = find_program_name(r, capabilities);
+		out->program = find_attribute(r, capabilities, "program_name");
+		out->driver = find_attribute(r, capabilities, "_client_name");
 	}
 	return !r.failed && capabilities & MYWIRE_PROTOCOL_41;
 }
@@ -140,7 +142,8 @@ bool mywire_read_change_user(uint64_t capabilities, struct bytes message,
 	if (capabilities & MYWIRE_PLUGIN_AUTH && reader_left(&r) > 2) {
 		(void)read_raw(&r, 2); /* the collation */
 		out->plugin = mywire_read_cstring(&r);
-		out->program = find_program_name(r, capabilities);
+		out->program = find_attribute(r, capabilities, "program_name");
+		out->driver = find_attribute(r, capabilities, "_client_name");
 	}
 	return !r.failed;
 }

@@ -41,6 +41,7 @@ struct mywire_login {
 	bool is_ssl_request; /* then only .capabilities is set */
 	struct bytes user, auth, database, plugin;
 	struct bytes program; /* the connection attribute program_name */
+	struct bytes driver;  /* and _client_name */
 };
 
 /* False for anything but protocol 4.1. */

@@ -10,6 +10,7 @@ MULTI_STATEMENTS, SESSION_TRACK, DEPRECATE_EOF = 1 << 16, 1 << 23, 1 << 24
 QUERY_ATTRIBUTES, BULK, EXTENDED_METADATA, CACHE_METADATA = 1 << 27, 1 << 34, 1 << 35, 1 << 36
 # CONNECT_WITH_DB, PROTOCOL_41, TRANSACTIONS, SECURE_CONNECTION, MULTI_RESULTS, PLUGIN_AUTH
 OLD = 8 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 17 | 1 << 18 | 1 << 19 | LOCAL_FILES | BULK
+CONNECT_ATTRS = 1 << 20
 NEW = (OLD | FOUND_ROWS | SESSION_TRACK | DEPRECATE_EOF | QUERY_ATTRIBUTES | EXTENDED_METADATA
        | CACHE_METADATA)
 IN_TRANSACTION, MORE_RESULTS, CURSOR_EXISTS = 1, 8, 64
@@ -77,7 +78,7 @@ class Result:
 
 
 class Client:
-    def __init__(self, dsn, capabilities=NEW, database=None, unoffered=0):
+    def __init__(self, dsn, capabilities=NEW, database=None, unoffered=0, driver=b""):
         self.url = urlsplit(dsn)
         self.socket = socket.create_connection((self.url.hostname, self.url.port), 90)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -88,9 +89,11 @@ class Client:
         self.id, low, high, extended = struct.unpack("<I9xH3xH7xI", rest[:31])
         self.nonce = rest[4:12] + rest[31:43]
         self.offered = low | high << 16 | (0 if low & 1 else extended << 32)
-        self.capabilities = capabilities & self.offered | unoffered
+        self.capabilities = capabilities & self.offered | unoffered | (CONNECT_ATTRS if driver else 0)
+        attribute = b"\x0c_client_name" + bytes([len(driver)]) + driver
         self.send(struct.pack("<IIB19xI", self.capabilities & 0xffffffff, 1 << 30, 45,
-                              self.capabilities >> 32) + self.login(database, b""), self.seq)
+                              self.capabilities >> 32) + self.login(database, b"")
+                  + (bytes([len(attribute)]) + attribute if driver else b""), self.seq)
         self.verdict = self.authenticate()
         assert unoffered or not self.verdict.error
         self.sent, self.received = b"", bytearray()

@@ -532,6 +532,20 @@ def once_lasts_for_one_local_transaction():
         same("written", table()[0][1], "5")
 
 
+def once_outlasts_only_connector_js_own_statements():
+    java, other = (Client(PROXIED, NEW | MULTI_STATEMENTS, driver=name) for name in (b"MySQL Connector/J", b"pymysql"))
+    read_only = "SELECT @@session." + ("tx_read_only" if java.mariadb else "transaction_read_only")
+    with rolled_back() as xid:
+        once = f"SET treaty_xid_once = '{xid}'"
+        for c, texts in ((java, [read_only, "UPDATE t SET n = 1"]),
+                         (java, [read_only, "SET net_write_timeout=600", "SET sql_select_limit=9", "UPDATE t SET n = 2"]),
+                         (java, [read_only, read_only]), (java, ["SELECT @@version"]), (java, [read_only + ", 1"]),
+                         (java, ["SET sql_select_limit=DEFAULT; UPDATE t SET n = 3"]), (other, [read_only])):
+            c.run(once, *texts)
+            same(f"unsaid after {texts}", c.query("DELETE FROM t").sqlstate, "25000")
+        same("written", table()[0][1], "3")
+
+
 def a_local_transaction_has_one_xid():
     c = Client(PROXIED)
     with rolled_back() as xid, rolled_back() as second:
@@ -758,6 +772,7 @@ ONCE = [
     a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
     session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
+    once_outlasts_only_connector_js_own_statements,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,
     a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,
     a_local_transaction_has_one_xid, an_error_may_have_ended_the_transaction,

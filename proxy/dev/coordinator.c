@@ -22,6 +22,7 @@
 #define WORDS_MAX     24
 #define VARIABLES_MAX 128
 #define PASSWORD_FILE "console-password" /* also marks the directory as ours */
+#define TOKEN_FILE    "dev-token"
 
 /* "" without memory. */
 static const char *format_text(const struct dev_coordinator *c,
@@ -384,6 +385,36 @@ static int start_treatyd(struct dev_coordinator *c, struct buf *why)
 	return E_IO;
 }
 
+/* treatyd's local token changes at each start, which would lock out running services and
+ * .env files. A named directory gets an API token, which is replaced only if it was revoked. */
+static int keep_token(struct dev_coordinator *c, struct buf *why)
+{
+	const char *path = dev_coordinator_file(c, TOKEN_FILE);
+	int rc = E_NOTFOUND;
+
+	if (read_line(c, TOKEN_FILE, ""))
+		rc = dev_coordinator_call(c,
+					  (const char *[]){ "whoami",
+							    "--token-file",
+							    path, NULL },
+					  why);
+	if (rc != OK)
+		rc = dev_coordinator_call(
+			c,
+			(const char *[]){ "token", "create", "treaty-dev",
+					  "--scope", "admin", "--out", path,
+					  NULL },
+			why);
+	if (rc != OK)
+		return rc;
+	buf_clear(why);
+	c->token = read_line(c, TOKEN_FILE, "");
+	if (c->token)
+		return OK;
+	buf_printf(why, "cannot read the token in %s", path);
+	return E_IO;
+}
+
 int dev_coordinator_start(struct dev_coordinator *c, struct proxy *p,
 			  struct buf *why)
 {
@@ -397,6 +428,8 @@ int dev_coordinator_start(struct dev_coordinator *c, struct proxy *p,
 	rc = open_directory(c, why);
 	if (rc == OK)
 		rc = start_treatyd(c, why);
+	if (rc == OK && *config->data_dir)
+		rc = keep_token(c, why);
 	if (rc != OK)
 		return rc;
 	config->key_file = format_text(

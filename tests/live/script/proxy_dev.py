@@ -134,17 +134,21 @@ Dev("""begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
 is_clean("a Unix socket gets no port", 2)
 
 named = Path(w.folder, "named")
-dev = Dev("write orphan; pause", f"--data-dir={named}")
+dev = Dev("echo token $TREATY_TOKEN; write orphan; pause", f"--data-dir={named}")
+token = dev.says(r"(?m)^token (\S+)")
 dev.says("paused")
 os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
 dev.process.wait(120)
 dev.ends(123, "treatyd has died")
 Dev("true").ends(125, "only its own coordinator can finish")
-dev = Dev("write interrupted; pause", f"--data-dir={named}")
+dev = Dev(f"test $TREATY_TOKEN = {token}; write interrupted; pause", f"--data-dir={named}")
 dev.says("paused")
 dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
 is_clean("a named store recovers too", 2)
 check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
+Dev(f"""{w.tc.program} token revoke $({w.tc.program} token list --json | jq -r '.tokens[0].id')""",
+    f"--data-dir={named}", databases=[]).ends(0)
+Dev(f"test $TREATY_TOKEN != {token}; {w.tc.program} user list", f"--data-dir={named}", databases=[]).ends(0, "admin")
 
 Dev("""api messages '{"name": "later", "submit": true,
          "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'

@@ -14,26 +14,17 @@
 
 /* ---- a server's role ---- */
 
-/* Each query returns a row if the server is not the primary. None needs a privilege. */
+/* MySQL: each query returns a row if a writable server is not the primary. None needs a
+ * privilege. */
 static const struct {
-	enum dialect dialect;
 	bool unless_allowed; /* by allow_replica=1 */
 	const char *sql, *reason;
 } replica_signs[] = {
-	/* reset_val, because the agent's sessions override that setting. */
-	{ DIALECT_POSTGRES, false,
-	  "SELECT 1 FROM pg_catalog.pg_settings WHERE name = 'default_transaction_read_only' "
-	  "AND (reset_val = 'on' OR pg_catalog.pg_is_in_recovery())",
-	  "it is a standby, or read-only" },
-	/* From MariaDB 12 on, read_only is a word. */
-	{ DIALECT_MYSQL, false,
-	  "SELECT 1 FROM DUAL WHERE CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')",
-	  "it is read-only" },
-	{ DIALECT_MYSQL, false,
+	{ false,
 	  "SHOW GLOBAL STATUS WHERE Variable_name = 'wsrep_cluster_status' "
 	  "AND Value = 'non-Primary'",
 	  "this Galera node has no quorum" },
-	{ DIALECT_MYSQL, true,
+	{ true,
 	  "SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', "
 	  "'Rpl_semi_sync_slave_status', 'Rpl_semi_sync_replica_status') "
 	  "AND Value NOT IN ('0', 'OFF')",
@@ -44,15 +35,17 @@ static int check_role(const struct proxy_database *d, struct db *db,
 		      struct db_error *error)
 {
 	struct arena arena;
-	int rc = OK;
+	int rc = db_check_writable(db);
 
+	if (rc != OK)
+		*error = *db_error(db);
 	arena_init(&arena, &mem_heap, 0);
 	for (size_t i = 0; i < ARRAY_LEN(replica_signs) && rc == OK; i++) {
 		const struct db_stmt stmt = { .sql = bytes_of(
 						      replica_signs[i].sql) };
 		struct db_result result;
 
-		if (replica_signs[i].dialect != db_dialect(db) ||
+		if (db_dialect(db) != DIALECT_MYSQL ||
 		    (replica_signs[i].unless_allowed && d->url.allow_replica))
 			continue;
 		rc = db_exec(db, &stmt, &arena, &result);

@@ -1,3 +1,5 @@
+#include "base/decimal.h"
+#include "base/writable.h"
 #include "rm-agent/db/alias.h"
 #include "rm-agent/db/driver.h"
 
@@ -22,6 +24,13 @@ static const char *const class_names[DB_CLASSES] = {
 	[DB_ABORTED] = "transaction aborted",
 	[DB_OTHER] = "other",
 };
+
+bool db_table_is_missing(const struct db_error *e)
+{
+	return strcmp(e->sqlstate, "42P01") == 0 ||
+	       strcmp(e->sqlstate, "42S02") == 0 ||
+	       (e->class == DB_SYNTAX && strstr(e->message, "no such table"));
+}
 
 const char *db_class_name(enum db_class class)
 {
@@ -410,7 +419,38 @@ int db_identity(struct db *db, struct arena *arena, struct bytes *out)
 	return rc;
 }
 
+int db_check_writable(struct db *db)
+{
+	const struct db_stmt stmt = {
+		.sql = db_dialect(db) == DIALECT_MYSQL
+			       ? BYTES("SELECT " WRITABLE_MY MY_ALL_ROWS)
+			       : BYTES("SELECT " WRITABLE_PG),
+		.keep = true,
+	};
+	const char *obstacle = NULL;
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	if (db_dialect(db) == DIALECT_SQLITE)
+		return OK;
+	arena_init(&arena, db->mem, 0);
+	rc = db_exec(db, &stmt, &arena, &r);
+	if (rc == OK)
+		obstacle = writable_obstacle(
+			decimal_prefix(db_value(&r, 0, 0).data));
+	arena_fini(&arena);
+	return obstacle ? driver_fail(db, E_UNSUPPORTED, DB_READONLY, "", 0,
+				      obstacle)
+			: rc;
+}
+
 /* ---- transactions ---- */
+
+void db_guard_commits(struct db *db, bool on)
+{
+	db->guards_commits = on;
+}
 
 int db_begin(struct db *db)
 {
@@ -443,6 +483,8 @@ int db_commit(struct db *db)
 		return driver_fail(db, E_STATE, DB_OTHER, "", 0,
 				   "no transaction is open");
 	rc = free_for(db, true);
+	if (rc == OK && db->guards_commits && state == DB_IN_TX)
+		rc = db_check_writable(db);
 	return rc == OK ? db->driver->commit(db) : rc;
 }
 

@@ -73,6 +73,9 @@ struct db_error {
 /* Stable word, e.g. "lock timeout". Never NULL. */
 const char *db_class_name(enum db_class class);
 
+/* Whether the statement named a table that does not exist. */
+bool db_table_is_missing(const struct db_error *e);
+
 /* ---- connections ---- */
 
 /*
@@ -362,6 +365,13 @@ MUST_CHECK int db_commit_after(struct db *db, const struct db_stmt *stmts,
 /* OK also when no transaction is open, and when the connection is lost: the
  * database rolls back then. */
 MUST_CHECK int db_rollback(struct db *db);
+
+/* Whether the server may be written; see base/writable.h. If not: E_UNSUPPORTED with the
+ * class DB_READONLY. Other codes as db_exec(). */
+MUST_CHECK int db_check_writable(struct db *db);
+/* While this is on, db_commit() first makes that check, and leaves the transaction open
+ * if it fails. */
+void db_guard_commits(struct db *db, bool on);
 
 /* PostgreSQL: put an open transaction into the state that follows an error. */
 void db_abort(struct db *db);

@@ -61,6 +61,7 @@ struct db {
 	const struct mem *mem;
 	bool owned;
 	bool mariadb;
+	bool guards_commits; /* db_guard_commits() */
 	bool stale; /* settings must be read again before the next statement */
 	uint64_t lock_releases;
 	uint64_t instance;     /* see instance_cached() */

@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/myclient/myclient.h"
 #include "base/net/dial.h"
+#include "base/writable.h"
 #include "rm-agent/db/driver.h"
 
 #include <errno.h>
@@ -29,7 +30,7 @@ static const char pg_query[] =
 	" pg_catalog.concat_ws('/', s.system_identifier, pg_catalog.inet_server_addr(),"
 	" pg_catalog.current_setting('port')),"
 	PG_EPOCH("clock_timestamp", "1000") ", " PG_EPOCH("pg_postmaster_start_time", "1000") ","
-	" pg_catalog.pg_is_in_recovery()::integer::text,"
+	" (" WRITABLE_PG ")::text,"
 	" (SELECT d.oid::text FROM pg_catalog.pg_database d"
 	" WHERE d.datname = pg_catalog.current_database())"
 	" FROM pg_catalog.pg_control_system() s";
@@ -42,7 +43,7 @@ static const char my_query[] =
 	"SELECT CONCAT_WS('/', " MY_MACHINE ", " MY_STARTED "), HEX(DATABASE()),"
 	" CONCAT_WS('/', " MY_MACHINE "),"
 	" TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000, "
-	MY_STARTED " * 1000, CONCAT(@@global.read_only) NOT IN ('0', 'OFF')" MY_ALL_ROWS;
+	MY_STARTED " * 1000, " WRITABLE_MY MY_ALL_ROWS;
 /* clang-format on */
 
 uint64_t instance_hash(uint64_t seed, struct bytes text)
@@ -208,11 +209,12 @@ bool instance_was_replica(struct db *db)
 	return query_hash(db, db_pg(db) ? pg : my) != 0;
 }
 
-int instance_connect(struct db **out, const char *dsn, struct db_error *error)
+int instance_connect(struct db **out, struct logins *logins,
+		     struct db_error *error)
 {
 	struct instance in;
 	struct db *db;
-	int rc = db_open(&db, &mem_heap, dsn, error);
+	int rc = logins_open(logins, &db, error);
 
 	if (rc != OK)
 		return rc;
@@ -276,6 +278,20 @@ static void read_address(const struct db *db, struct instance *out)
 	out->endpoint = instance_hash(
 		list ? list : instance_hash(0, bytes_of(out->address)),
 		bytes_of(host));
+}
+
+void instance_explain_unwritable(const struct db *db, struct db_error *out)
+{
+	struct instance in;
+
+	*out = *db_error(db);
+	if (out->class != DB_READONLY)
+		return;
+	read_address(db, &in);
+	(void)snprintf(
+		out->message, sizeof out->message,
+		"phase two does not write to the server at %.260s: %.100s. It waits until that server is writable, or the DSN leads to its successor",
+		in.address, db_error(db)->message);
 }
 
 int instance_locate(struct db *db, struct instance *out)

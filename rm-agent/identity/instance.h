@@ -7,7 +7,7 @@
  * so their inputs must not change.
  */
 
-#include "rm-agent/db/db.h"
+#include "rm-agent/db/logins.h"
 
 #define INSTANCE_TEXT_MAX 320
 
@@ -20,7 +20,7 @@ struct instance {
 	uint64_t machine;  /* survives a restart; a clone may have it too */
 	uint64_t now_ms, started_ms; /* by the server's clock */
 	size_t name_len;             /* MySQL: of the database's name */
-	bool read_only;
+	bool read_only;              /* see base/writable.h */
 
 	/* The rest is set by instance_locate(). */
 	char native[INSTANCE_TEXT_MAX];  /* db_identity() */
@@ -53,9 +53,12 @@ uint64_t instance_storage(struct db *db);
 /* Whether the server has replicated from another since it started. */
 bool instance_was_replica(struct db *db);
 
-/* db_open() and instance_read(). */
-MUST_CHECK int instance_connect(struct db **out, const char *dsn,
+/* logins_open() and instance_read(). */
+MUST_CHECK int instance_connect(struct db **out, struct logins *logins,
 				struct db_error *error);
+
+/* The error of a failed db_check_writable(), with the server's address and the remedy. */
+void instance_explain_unwritable(const struct db *db, struct db_error *out);
 
 /* The .id that was last read on this connection; 0: none. */
 uint64_t instance_cached(const struct db *db);

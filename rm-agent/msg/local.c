@@ -1,5 +1,6 @@
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/msg/message.h"
+#include "rm-agent/msg/producer.h"
 
 /*
  * A local transaction and its message in one call. The one thing that must not
@@ -243,6 +244,7 @@ static int finish(struct treaty_msg *m, int rc, struct db *db,
 	if (rc != OK)
 		return agent_fail(rc, "message %s: %s", treaty_msg_xid(m),
 				  error->message);
+	producer_learn_login(m->t, m->producer, db);
 	rc = run(m, db, w);
 	db_free(db);
 	return rc;

@@ -57,6 +57,7 @@ void treaty_msg_free(struct treaty_msg *m)
 	if (!m->refused || m->n > 0 || m->doubtful ||
 	    treaty_release(m->tx) != OK)
 		agent_tx_free(m->tx);
+	mem_free(&mem_heap, m->producer);
 	mem_free(&mem_heap, m->barrier_table);
 	mem_free(&mem_heap, m);
 }
@@ -73,6 +74,9 @@ static int begin(struct treaty *t, const struct treaty_msg_options *o,
 		.ordered = o->ordered,
 	};
 
+	m->t = t;
+	if (o->producer && !(m->producer = mem_text(&mem_heap, begin.check)))
+		return agent_fail(E_NOMEM, "a message: out of memory");
 	return agent_begin_message(t, &begin, &m->tx);
 }
 

@@ -12,6 +12,8 @@
 
 struct treaty_msg {
 	struct treaty_tx *tx;
+	struct treaty *t;
+	char *producer;      /* its resource, or NULL */
 	char *barrier_table; /* NULL: the default */
 	bool answered_for;   /* it has a producer */
 	size_t n;            /* times that something was added */

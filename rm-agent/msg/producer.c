@@ -1,6 +1,9 @@
+#include "rm-agent/msg/producer.h"
+
 #include "base/log.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/barrier/barrier_sql.h"
+#include "rm-agent/db/logins.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/msg/target.h"
 
@@ -18,7 +21,7 @@
 
 struct producer {
 	char *resource;
-	char *dsn;
+	struct logins *logins; /* NULL without .dsn */
 	char *barrier_table;
 	struct treaty_msg_producer p;
 	void *ctx;
@@ -90,7 +93,7 @@ static int ask_own(const struct producer *p, const char *xid,
 {
 	struct db_error error = { 0 };
 	struct db *db = NULL;
-	int rc = db_open(&db, &mem_heap, p->dsn, &error);
+	int rc = logins_open(p->logins, &db, &error);
 
 	if (rc != OK)
 		return agent_fail(rc, "the producer's database: %s",
@@ -154,7 +157,21 @@ static int ask(const struct producer *p, const char *xid,
 		*out = p->p.on_check(p->ctx, xid);
 		return OK;
 	}
-	return p->dsn ? ask_own(p, xid, out) : ask_borrowed(p, xid, out);
+	return p->logins ? ask_own(p, xid, out) : ask_borrowed(p, xid, out);
+}
+
+void producer_learn_login(struct treaty *t, const char *resource,
+			  const struct db *db)
+{
+	const struct producer *p;
+
+	if (!bytes_has_prefix(bytes_of(resource), BYTES(PRODUCER_PREFIX)) ||
+	    handle_enter(t) != OK)
+		return;
+	p = agent_resource_find(t, bytes_of(resource));
+	if (p && p->logins)
+		logins_add_connection(p->logins, db);
+	handle_leave(t);
 }
 
 /* ---- answering ---- */
@@ -218,7 +235,7 @@ static void producer_free(void *ctx)
 	if (!p)
 		return;
 	mem_free(&mem_heap, p->resource);
-	mem_free(&mem_heap, p->dsn);
+	logins_free(p->logins);
 	mem_free(&mem_heap, p->barrier_table);
 	mem_free(&mem_heap, p);
 }
@@ -243,7 +260,8 @@ static struct producer *producer_new(const char *name,
 	p->p = *from;
 	p->ctx = ctx;
 	p->resource = msg_resource(PRODUCER_PREFIX, name);
-	if (p->resource && copy(&p->dsn, from->dsn) &&
+	p->logins = from->dsn ? logins_new(from->dsn) : NULL;
+	if (p->resource && (p->logins || !from->dsn) &&
 	    copy(&p->barrier_table, from->barrier_table))
 		return p;
 	producer_free(p);

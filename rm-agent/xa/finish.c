@@ -1,7 +1,10 @@
 #include "rm-agent/xa/resource.h"
 
+#include "base/myclient/myclient.h"
+
 #include <poll.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 
 /*
  * Phase two of one branch. Where the preparing session must finish it (MySQL)
@@ -167,10 +170,13 @@ static enum branch_status elsewhere(const struct finishing *f)
 	enum branch_status status;
 	struct db_error error;
 	int rc;
-	struct db *db = xa_take(f->r, &error, &rc);
+	struct db *db = xa_take_writable(f->r, &error, &rc);
 
 	if (!db) {
-		buf_printf(f->why, "the agent cannot connect: %s",
+		buf_printf(f->why, "%s%s",
+			   error.class == DB_READONLY
+				   ? ""
+				   : "the agent cannot connect: ",
 			   error.message);
 		return later(f);
 	}
@@ -207,6 +213,22 @@ static enum branch_status disowned(const struct finishing *f)
 				"and the branch looked up");
 }
 
+/* The session's server is fenced, so only a successor may finish the branch. After that
+ * the session is of no use: it still holds the old server's copy of the branch. */
+static enum branch_status beside_session(const struct finishing *f,
+					 struct treaty_xa *xa)
+{
+	const enum branch_status status = elsewhere(f);
+	const bool done = status != later(f);
+
+	if (done)
+		(void)shutdown(myclient_socket(db_mysql(xa->db)), SHUT_RDWR);
+	pthread_mutex_lock(&f->r->lock);
+	(void)xa_move(xa, done ? XA_IDLE : XA_PINNED);
+	pthread_mutex_unlock(&f->r->lock);
+	return status;
+}
+
 static enum branch_status on_session(const struct finishing *f,
 				     struct treaty_xa *xa)
 {
@@ -214,8 +236,12 @@ static enum branch_status on_session(const struct finishing *f,
 	enum xa_answer answer = XA_ANSWER_NOTA;
 	enum branch_status status;
 	bool lost;
-	int rc = r->server->finish(xa->db, f->gid, f->commit, &answer);
+	int rc = db_check_writable(xa->db);
 
+	if (rc != OK && db_error(xa->db)->class == DB_READONLY)
+		return beside_session(f, xa);
+	if (rc == OK)
+		rc = r->server->finish(xa->db, f->gid, f->commit, &answer);
 	if (rc != OK)
 		status = later_db(f, xa->db, rc);
 	else if (answer == XA_ANSWER_NOTA)

@@ -74,6 +74,26 @@ static int durable(const struct asked *a, bool weak)
 	return OK;
 }
 
+/* A replica replays branches in the order of their prepares, which may give statements
+ * other results. MySQL has deprecated the variable. */
+static int no_statement_log(struct db *own, struct arena *arena)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES("SHOW GLOBAL VARIABLES LIKE 'binlog_format'")
+	};
+	struct db_result r;
+	int rc = db_exec(own, &stmt, arena, &r);
+
+	if (rc != OK)
+		return xa_fail_db(own, rc, "asking for binlog_format");
+	if (r.n_rows == 0 ||
+	    !bytes_equal(db_value(&r, 0, 1).data, BYTES("STATEMENT")))
+		return OK;
+	return agent_fail(
+		E_UNSUPPORTED,
+		"XA branches are unsafe in a binary log of statements: set binlog_format = ROW (it is STATEMENT), or accept that with the option weak_durability");
+}
+
 static int no_galera(struct db *own, struct arena *arena)
 {
 	const char *v[1];
@@ -148,7 +168,7 @@ static int engines(struct db *own, struct arena *arena)
 int xa_gate_my(struct db *own, bool weak_durability)
 {
 	struct arena arena;
-	struct asked a = { 0 };
+	struct asked a = { .log_bin = "" };
 	int rc;
 
 	arena_init(&arena, &mem_heap, 0);
@@ -157,6 +177,8 @@ int xa_gate_my(struct db *own, bool weak_durability)
 		rc = right_version(own, a.version);
 	if (rc == OK)
 		rc = durable(&a, weak_durability);
+	if (rc == OK && !weak_durability && strcmp(a.log_bin, "1") == 0)
+		rc = no_statement_log(own, &arena);
 	if (rc == OK)
 		rc = no_galera(own, &arena);
 	if (rc == OK)

@@ -214,13 +214,16 @@ static int purge(struct xa_resource *r)
 	struct db_error error;
 	size_t n = 0;
 	int rc;
-	struct db *db = xa_take(r, &error, &rc);
+	struct db *db = xa_take_writable(r, &error, &rc);
 
 	if (!db)
-		return rc;
+		return agent_fail(rc, "purging old outcomes: %s",
+				  error.message);
 	do {
 		rc = r->server->purge(db, &mark, r->opt.keep_days, &n);
 	} while (rc == OK && n >= 1000 && !stopping(r));
+	if (rc != OK)
+		rc = xa_fail_db(db, rc, "purging old outcomes");
 	xa_give(r, db);
 	return rc;
 }

@@ -32,7 +32,7 @@ struct db *xa_take(struct xa_resource *r, struct db_error *error, int *rc)
 	pthread_mutex_unlock(&r->lock);
 	if (db)
 		return db;
-	*rc = instance_connect(&db, r->opt.dsn, error);
+	*rc = instance_connect(&db, r->logins, error);
 	if (*rc == OK) {
 		*rc = r->server->set_up(db);
 		if (*rc != OK)
@@ -43,6 +43,29 @@ struct db *xa_take(struct xa_resource *r, struct db_error *error, int *rc)
 	if (*rc == OK)
 		return db;
 	db_free(db);
+	return NULL;
+}
+
+struct db *xa_take_writable(struct xa_resource *r, struct db_error *error,
+			    int *rc)
+{
+	/* Idle connections may be lost, and only a new one can reach the successor of a
+	 * fenced server. */
+	for (int attempt = 0; attempt < 2; attempt++) {
+		struct db *db = xa_take(r, error, rc);
+
+		if (!db)
+			return NULL;
+		*rc = db_check_writable(db);
+		if (*rc == OK)
+			return db;
+		instance_explain_unwritable(db, error);
+		db_free(db);
+		pthread_mutex_lock(&r->lock);
+		while (r->n_pool)
+			db_free(r->pool[--r->n_pool]);
+		pthread_mutex_unlock(&r->lock);
+	}
 	return NULL;
 }
 
@@ -99,6 +122,7 @@ static void resource_free(struct xa_resource *r)
 		db_free(r->pool[--r->n_pool]);
 	xa_options_fini(&r->opt);
 	identity_free(r->identity);
+	logins_free(r->logins);
 	mem_free(&mem_heap, r->table);
 	pthread_mutex_destroy(&r->lock);
 	pthread_mutex_destroy(&r->scanning);
@@ -223,6 +247,9 @@ static int set_up(struct xa_resource *r, struct db *app)
 	struct db *own;
 	int rc;
 
+	o.logins = r->logins = logins_new(r->opt.dsn);
+	if (!r->logins)
+		return agent_fail(E_NOMEM, "out of memory");
 	own = xa_take(r, &error, &rc);
 	if (!own)
 		return agent_fail(rc,

@@ -78,6 +78,7 @@ struct xa_resource {
 	struct treaty *t;
 	const struct xa_server *server;
 	struct xa_options opt;
+	struct logins *logins; /* of opt.dsn */
 	struct identity *identity;
 	const char *id; /* the identity's */
 	char *table;    /* MySQL: of traces */
@@ -116,6 +117,10 @@ void xa_resource_drop(struct xa_resource *r);
 
 /* A connection of our own: an idle one or a new one; NULL: *error, *rc. */
 struct db *xa_take(struct xa_resource *r, struct db_error *error, int *rc);
+/* The same, if its server is writable. A fenced server would finish a prepared branch,
+ * and its successor would keep that branch. */
+struct db *xa_take_writable(struct xa_resource *r, struct db_error *error,
+			    int *rc);
 /* Put it back; one that is not idle any more is closed. */
 void xa_give(struct xa_resource *r, struct db *db);
 

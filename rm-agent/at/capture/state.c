@@ -85,7 +85,7 @@ static int read_from_pool(struct at_resource *r, struct capture_state *out)
 
 	/* The server may have closed every idle connection of the pool. */
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
-		struct db *db = resource_take(r, &error, &rc);
+		struct db *db = resource_take_unchecked(r, &error, &rc);
 
 		if (!db)
 			return rc;

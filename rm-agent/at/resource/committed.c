@@ -10,7 +10,7 @@ int at_resource_read_committed(struct at_resource *r,
 
 	/* The server may have closed every idle connection of the pool. */
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
-		struct db *db = resource_take(r, error, &rc);
+		struct db *db = resource_take_unchecked(r, error, &rc);
 
 		if (!db)
 			return rc;
@@ -63,7 +63,7 @@ bool at_resource_read_catalog(struct at_resource *r, struct db *app_db,
 	if (read_catalog_context(app_db, arena, &wanted) != OK)
 		return false;
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
-		struct db *db = resource_take(r, &error, &rc);
+		struct db *db = resource_take_unchecked(r, &error, &rc);
 		bool same;
 
 		if (!db)
@@ -100,7 +100,7 @@ bool at_resource_view_only_reads(struct at_resource *r, struct bytes schema,
 		return false;
 	stmt.sql = buf_bytes(&sql);
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
-		struct db *db = resource_take(r, &error, &rc);
+		struct db *db = resource_take_unchecked(r, &error, &rc);
 
 		if (!db)
 			return false;

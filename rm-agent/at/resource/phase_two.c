@@ -854,7 +854,7 @@ static void commit_captured(struct at_resource *r,
 
 	/* The server may have closed every idle connection of the pool. */
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
-		struct db *db = resource_take(r, &error, &rc);
+		struct db *db = resource_take_unchecked(r, &error, &rc);
 
 		if (!db)
 			break;

@@ -53,7 +53,8 @@ static struct db *idle(struct at_resource *r)
 	return db;
 }
 
-struct db *resource_take(struct at_resource *r, struct db_error *error, int *rc)
+struct db *resource_take_unchecked(struct at_resource *r,
+				   struct db_error *error, int *rc)
 {
 	struct db *db;
 
@@ -63,14 +64,40 @@ struct db *resource_take(struct at_resource *r, struct db_error *error, int *rc)
 	if (db)
 		return db;
 	*error = (struct db_error){ 0 };
-	*rc = instance_connect(&db, r->opt.dsn, error);
+	*rc = instance_connect(&db, r->logins, error);
 	return *rc == OK ? db : NULL;
+}
+
+struct db *resource_take(struct at_resource *r, struct db_error *error, int *rc)
+{
+	/* Idle connections may be lost, and only a new one can reach the successor of a
+	 * fenced server. */
+	for (int attempt = 0; attempt < 2; attempt++) {
+		struct db *db = resource_take_unchecked(r, error, rc);
+
+		if (!db)
+			return NULL;
+		*rc = db_check_writable(db);
+		if (*rc == OK) {
+			db_guard_commits(db, true);
+			return db;
+		}
+		instance_explain_unwritable(db, error);
+		db_free(db);
+		while ((db = idle(r)))
+			db_free(db);
+	}
+	return NULL;
 }
 
 void resource_give(struct at_resource *r, struct db *db)
 {
-	bool good = db_state(db) == DB_IDLE;
+	/* PostgreSQL has refused a write, so the server is fenced. */
+	const bool fenced = db_dialect(db) == DIALECT_POSTGRES &&
+			    db_error(db)->class == DB_READONLY;
+	const bool good = db_state(db) == DB_IDLE && !fenced;
 
+	db_guard_commits(db, false);
 	pthread_mutex_lock(&r->lock);
 	if (good && r->n_pool < POOL_MAX && !r->stopping) {
 		r->pool[r->n_pool++] = db;
@@ -185,6 +212,7 @@ void at_resource_release(struct at_resource *r)
 	if (!last)
 		return;
 	identity_free(r->identity);
+	logins_free(r->logins);
 	shared_catalog_fini(&r->catalog);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
@@ -274,8 +302,12 @@ static int serve_renamed(void *resource)
 	struct db *db = NULL;
 	int rc = at_options_copy(&options, &r->opt);
 
-	if (rc == OK)
-		rc = db_open(&db, &mem_heap, options.dsn, NULL);
+	if (rc == OK) {
+		mem_free(&mem_heap, options.dsn);
+		options.dsn = logins_dsn_dup(r->logins);
+		rc = options.dsn ? db_open(&db, &mem_heap, options.dsn, NULL)
+				 : E_NOMEM;
+	}
 	if (rc == OK)
 		rc = at_resource_get(&r->link, db, &options, &renamed);
 	db_free(db);
@@ -306,6 +338,7 @@ static int identify(struct at_resource *r, struct db *own)
 	int rc;
 
 	o.resource = r;
+	o.logins = r->logins;
 	rc = identity_new(&r->identity, &o, own);
 	if (rc != OK)
 		return rc;
@@ -315,34 +348,24 @@ static int identify(struct at_resource *r, struct db *own)
 	return r->id ? OK : agent_fail(E_NOMEM, "out of memory");
 }
 
-static bool needs_no_undo_table(const struct at_resource *r, struct db *own)
-{
-	struct capture_state state;
-
-	return !r->link.seata && r->sql.text[UNDO_LOG_CREATE] &&
-	       capture_read_state(own, &state) == OK &&
-	       capture_is_in_use(state.mode) && !state.refusal[0];
-}
-
 static int set_up(struct at_resource *r, struct db *db)
 {
 	struct db_error error;
 	struct db *own;
 	int rc = OK;
 
-	own = resource_take(r, &error, &rc);
+	r->logins = logins_new(r->opt.dsn);
+	if (!r->logins)
+		return agent_fail(E_NOMEM, "out of memory");
+	own = resource_take_unchecked(r, &error, &rc);
 	if (!own)
 		return agent_fail(rc,
 				  "the agent cannot connect for the second "
 				  "phase (see treaty_at_options.dsn): %s",
 				  error.message);
 	rc = identity_compare(db, own);
-	if (rc == OK) {
+	if (rc == OK)
 		rc = undo_table_set_up(r, db, own);
-		r->only_capture = rc != OK && rc != E_NOMEM &&
-				  needs_no_undo_table(r, own);
-		rc = r->only_capture ? OK : rc;
-	}
 	if (rc == OK)
 		rc = guard_set_up(r, own);
 	if (rc == OK)

@@ -324,28 +324,25 @@ static int connect_failed(PGconn *conn, struct db_error *error)
 }
 
 /* A host that swallows everything is given up; the DSN may say otherwise. */
-static PGconn *connect_to(const char *dsn)
+static PGconn *connect_to(const char *dsn, const char *target)
 {
 	static const char *const names[] = {
-		"connect_timeout",
-		"keepalives_idle",
-		"keepalives_interval",
-		"keepalives_count",
-		"tcp_user_timeout",
-		"dbname",
-		NULL,
+		"connect_timeout",      "keepalives_idle",
+		"keepalives_interval",  "keepalives_count",
+		"tcp_user_timeout",     "dbname",
+		"target_session_attrs", NULL,
 	};
-	const char *const values[] = {
-		"10", "30", "10", "3", "30000", dsn, NULL
-	};
+	const char *const values[] = { "10",    "30", "10",   "3",
+				       "30000", dsn,  target, NULL };
 
 	return PQconnectdbParams(names, values, 1);
 }
 
-int pg_open(struct db **out, const struct mem *mem, const char *dsn,
-	    struct db_error *error)
+/* `target` overrides the DSN's target_session_attrs, unless it is NULL. */
+static int open_session(struct db **out, const struct mem *mem, const char *dsn,
+			const char *target, struct db_error *error)
 {
-	PGconn *conn = connect_to(dsn);
+	PGconn *conn = connect_to(dsn, target);
 	struct db *db;
 	int rc;
 
@@ -374,4 +371,32 @@ int pg_open(struct db **out, const struct mem *mem, const char *dsn,
 	}
 	*out = db;
 	return OK;
+}
+
+static bool has_host_list(PGconn *conn)
+{
+	PQconninfoOption *options = PQconninfo(conn);
+	bool several = false;
+
+	for (const PQconninfoOption *o = options; o && o->keyword; o++)
+		several |= o->val && strncmp(o->keyword, "host", 4) == 0 &&
+			   strchr(o->val, ',');
+	PQconninfoFree(options);
+	return several;
+}
+
+int pg_open(struct db **out, const struct mem *mem, const char *dsn,
+	    struct db_error *error)
+{
+	struct db *writable;
+	int rc = open_session(out, mem, dsn, NULL, error);
+
+	/* By default libpq takes the first host that responds. */
+	if (rc == OK && has_host_list(db_pg(*out)) &&
+	    db_check_writable(*out) != OK &&
+	    open_session(&writable, mem, dsn, "read-write", NULL) == OK) {
+		db_free(*out);
+		*out = writable;
+	}
+	return rc;
 }

@@ -1,3 +1,4 @@
+#include "base/writable.h"
 #include "rm-agent/db/pg/pg_libpq.h"
 
 /*
@@ -13,7 +14,11 @@
  * a worker for ever: the coordinator tries again. What phase two has reported
  * as done must outlive a crash. Rather an error than some of the rows, where there
  * is row level security. Settings that the server does not know are left
- * out. */
+ * out.
+ *
+ * A read-only default of the role or the DSN is overridden, but not the server's fence.
+ * Where that setting is off it is left alone, or a later fence would not reach the
+ * session. */
 static const char settings[] =
 	"SELECT pg_catalog.set_config(s.name, s.value, %s) FROM (VALUES"
 	" ('client_encoding', 'UTF8'), ('datestyle', 'ISO, YMD'),"
@@ -26,13 +31,18 @@ static const char settings[] =
 	" ('backslash_quote', 'safe_encoding'), ('row_security', 'off'),"
 	" ('default_transaction_isolation', 'read committed'),"
 	" ('default_transaction_read_only', 'off'),"
+	" ('transaction_read_only', 'on'),"
 	" ('default_transaction_deferrable', 'off'),"
 	" ('lock_timeout', '2s'), ('statement_timeout', '0'),"
 	" ('transaction_timeout', '0'), ('synchronous_commit', CASE"
 	" pg_catalog.current_setting('synchronous_commit') WHEN 'off' THEN 'on'"
 	" ELSE pg_catalog.current_setting('synchronous_commit') END))"
 	" s (name, value)"
-	" WHERE pg_catalog.current_setting(s.name, true) IS NOT NULL";
+	" WHERE pg_catalog.current_setting(s.name, true) IS NOT NULL"
+	" AND CASE s.name WHEN 'transaction_read_only' THEN " WRITABLE_PG_IS_FENCED
+	" WHEN 'default_transaction_read_only'"
+	" THEN pg_catalog.current_setting(s.name) = 'on' AND NOT " WRITABLE_PG_IS_FENCED
+	" ELSE true END";
 
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)

@@ -63,7 +63,8 @@ struct treaty_xa_options {
 	const char *table;
 	bool no_create_table;
 	/* Accept innodb_flush_log_at_trx_commit and sync_binlog other than 1:
-	 * a crash of the server's machine may then lose what was promised. */
+	 * a crash of the server's machine may then lose what was promised. Also
+	 * accepts binlog_format = STATEMENT, with which replicas may diverge. */
 	bool weak_durability;
 	/* No recovery thread: the program calls treaty_xa_recover(). */
 	bool no_thread;

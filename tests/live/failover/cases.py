@@ -2,6 +2,7 @@
 
 KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server. With
 OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
+ONLY=NAME,… selects among GROUPS.
 """
 import atexit
 import itertools
@@ -14,10 +15,11 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from urllib.parse import quote
 
-from fleet import (BUILD, COORDINATOR, FOLDER, MYSQL, Proxy, Server, attempt, await_end, begin,
-                   check, decide, start_proxy, tc, until)
-from fixture import free_port
+from fleet import (BUILD, COORDINATOR, FOLDER, MYSQL, Endpoint, Proxy, Server, attempt, await_end,
+                   begin, check, decide, start_proxy, tc, until)
+from fixture import Treatyd, free_port
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
@@ -482,6 +484,108 @@ def another_sqlite_file_at_the_same_path_is_no_answer() -> None:
         check("the file is restored", db.execute("SELECT n FROM acct").fetchall() == [(100,)])
 
 
+def phase_two_follows_a_rotated_password(server: Server) -> None:
+    def rotate(user: str, password: str) -> str:
+        """Ends the sessions of both users, and leaves only this login valid."""
+        for each in "blue", "green":
+            secret = password if each == user else "revoked"
+            if server.pg:
+                server.sql(f"ALTER USER {each} PASSWORD '{secret}'; SELECT pg_terminate_backend(pid, 9000) "
+                           f"FROM pg_stat_activity WHERE usename = '{each}'")
+            else:
+                server.sql(f"ALTER USER {each} IDENTIFIED BY '{secret}'")
+                for session in server.sql(f"SELECT id FROM information_schema.processlist WHERE user = '{each}'").split():
+                    attempt(server.dsn, f"KILL {session}")
+        dsn = f"{server.scheme}://{user}:{quote(password, safe='')}@{server.address}/{server.database}"
+        return dsn + ("?ssl=1" if MYSQL and not server.pg else "")
+
+    if server.pg:
+        rules = server.data / "pg_hba.conf"
+        rules.write_text("host all blue,green 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
+        server.sql("CREATE USER blue SUPERUSER; CREATE USER green SUPERUSER; SELECT pg_reload_conf()")
+    else:
+        server.sql("CREATE USER blue, green; GRANT ALL ON *.* TO blue, green")
+    service = Service(rotate("blue", "first"))
+    for user, password in ("blue", "se&cond?@/"), ("green", "third"):
+        service.call("dsn", "-", rotate(user, password))
+        roll_back(service.debit("at", 0), service.debit("xa", 1))
+        check("both are undone", [server.balance(0), server.balance(1)] == [100, 100])
+    service.kill()
+
+
+def a_read_only_default_of_phase_two_is_no_fence(server: Server) -> None:
+    server.sql("CREATE USER careful SUPERUSER; ALTER USER careful SET default_transaction_read_only = on")
+    listed = server.dsn.replace(server.address, f"127.0.0.1:{free_port()},{server.address}")
+    for url in listed.replace("treaty@", "careful@"), server.dsn + "?options=-cdefault_transaction_read_only%3Don":
+        proxy = start_proxy([server], urls=[url])
+        roll_back(debit(proxy, 2))
+        check("it is undone", server.balance(2) == 100)
+        proxy.stop()
+
+
+def a_fenced_primary_gets_no_phase_two(old: Server) -> None:
+    """As in a managed switchover. The agents' user could override the fence."""
+    (new,) = old.copies(1)
+    new.follow(old)
+    name = Endpoint(old)
+    service = Service(name.dsn)
+    undone, kept, dropped = service.debit("at", 3), service.debit("xa", 4), service.debit("xa", 5)
+    if old.pg:
+        old.sql("ALTER SYSTEM SET default_transaction_read_only = on; ALTER SYSTEM RESET synchronous_standby_names;"
+                "SELECT pg_reload_conf()")
+        until("the fence is up", lambda: old.sql("SHOW default_transaction_read_only") == "on")
+    else:
+        old.sql(f"SET GLOBAL read_only = ON, GLOBAL rpl_semi_sync_{'source' if MYSQL else 'master'}_enabled = OFF")
+    new.promote()
+    for xid, decision in (undone, "rollback"), (kept, "commit"), (dropped, "rollback"):
+        hangs(xid, "it is read-only (", decision)
+    name.server = new
+    check("they end", [await_end(xid) for xid in (undone, kept, dropped)] == ["Rollbacked", "Committed", "Rollbacked"])
+    check("the new primary has the outcomes", [new.balance(i) for i in (3, 4, 5)] == [100, 70, 100])
+    check("the old one was not written", [old.balance(i) for i in (3, 4, 5)] == [70, 100, 100])
+    service.kill()
+    new.kill()
+
+
+def a_reader_with_innodb_read_only_is_passed_over(writer: Server) -> None:
+    writer.sql("SET GLOBAL innodb_fast_shutdown = 0")
+    (reader,) = writer.copies(1)
+    with open(reader.data.parent / "more.cnf", "a", encoding="ascii") as options:
+        options.write("innodb_read_only=1\nskip_log_bin\n")
+    reader.start()
+    beside = start_proxy([reader], application="reports")
+    proxy = start_proxy([writer], urls=[writer.dsn.replace(writer.address, f"{reader.address},{writer.address}")])
+    roll_back(debit(proxy, 6))
+    check("it is undone", writer.balance(6) == 100)
+    check("the reader is no rival", "one resource id" not in beside.log() + proxy.log(), beside.log(), proxy.log())
+    proxy.stop()
+    beside.stop()
+    store = f"mysql://treaty@{reader.address},{writer.address}/test"
+    (password := FOLDER / "store.password").write_text("treaty")
+    password.chmod(0o600)
+    node = Treatyd(BUILD + "/tc/host/treatyd", str(FOLDER / "node"), f"--store={store}", "--coordinator=orders:1",
+                   f"--store-password-file={password}").start().ready()
+    check("the group store is on the writer", writer.sql("SHOW TABLES LIKE 'treaty%'").count("\n") > 2)
+    node.kill()
+    reader.kill()
+
+
+def xa_refuses_a_log_of_statements(server: Server) -> None:
+    server.sql("SET GLOBAL binlog_format = STATEMENT")
+    said = subprocess.run([BUILD + "/tests/live/failover_service", COORDINATOR, server.dsn], text=True,
+                          stdin=subprocess.DEVNULL, capture_output=True, check=False).stdout
+    check("the error says what to set", "set binlog_format = ROW" in said, said)
+
+
+def logins(server: Server) -> None:
+    phase_two_follows_a_rotated_password(server)
+    if server.pg:
+        a_read_only_default_of_phase_two_is_no_fence(server)
+    else:
+        a_reader_with_innodb_read_only_is_passed_over(server)
+        xa_refuses_a_log_of_statements(server)
+
+
 def copies(server: Server) -> None:
     the_coordinator_finds_a_copy_that_has_no_lineage(server, *server.copies(1))
     a_copy_answers_for_no_branch_of_its_original(server)
@@ -514,7 +618,8 @@ def run(kind: str, cases: Callable[[Server], None]) -> None:
 
 
 # The cases mostly wait for servers, so each group has its own and all run at once.
-GROUPS = (copies, failovers, lookalikes)
+GROUPS = [group for group in (copies, failovers, lookalikes, logins, a_fenced_primary_gets_no_phase_two)
+          if group.__name__ in os.environ.get("ONLY", group.__name__)]
 with ThreadPoolExecutor(len(GROUPS) * len(sys.argv[3:])) as pool:
     runs = [pool.submit(run, kind, group)
             for kind in sys.argv[3:] if kind != "sqlite" for group in GROUPS]

@@ -5,10 +5,13 @@ The scripts beside this file take SOURCE and BUILD_DIR as their first arguments.
 import atexit
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -130,6 +133,35 @@ class Server:
 
     def balance(self, account: int) -> int:
         return int(self.sql(f"SELECT n FROM acct WHERE id = {account}"))
+
+
+class Endpoint:
+    """Stands for a DNS name: new connections reach .server, and open ones stay where they are."""
+
+    def __init__(self, server: Server) -> None:
+        self.server, self.listener = server, socket.create_server(("127.0.0.1", 0))
+        self.dsn = server.dsn.replace(server.address, f"127.0.0.1:{self.listener.getsockname()[1]}")
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        while True:
+            near = self.listener.accept()[0]
+            try:
+                far = socket.create_connection(("127.0.0.1", int(self.server.address.split(":")[1])))
+            except OSError:
+                near.close()
+                continue
+            for ends in (near, far), (far, near):
+                ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=self.forward, args=ends, daemon=True).start()
+
+    @staticmethod
+    def forward(source: socket.socket, target: socket.socket) -> None:
+        with suppress(OSError):
+            while chunk := source.recv(1 << 16):
+                target.sendall(chunk)
+        with suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)
 
 
 def start_proxy(servers: list[Server], *options: str, urls: list[str] | None = None,

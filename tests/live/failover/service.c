@@ -2,7 +2,9 @@
  * A service on libtreaty, for cases.py. It serves AT and XA for one DSN, and opens a
  * new connection for each line that it reads:
  *
- *   at XID SQL | xa XID SQL | barrier XID OPERATION
+ *   at XID SQL | xa XID SQL | barrier XID OPERATION | dsn - DSN
+ *
+ * The last replaces the DSN of those connections.
  *
  * usage: service COORDINATOR DSN
  */
@@ -68,7 +70,7 @@ static int pass_barrier(struct db *db, const char *xid, const char *op)
 
 int main(int argc, char **argv)
 {
-	char mode[16], xid[200], text[1000];
+	char mode[16], xid[200], text[1000], dsn[1000];
 	struct treaty_options o;
 	struct treaty *t;
 
@@ -86,17 +88,24 @@ int main(int argc, char **argv)
 	}
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
 	(void)puts("ok");
+	(void)snprintf(dsn, sizeof dsn, "%s", argv[2]);
 	while (scanf("%15s %199s %999[^\n]", mode, xid, text) == 3) {
 		struct treaty_tx *tx = NULL;
 		struct db *db = NULL;
-		int rc = db_open(&db, &mem_heap, argv[2], NULL);
+		int rc;
 
+		if (strcmp(mode, "dsn") == 0) {
+			memcpy(dsn, text, sizeof dsn);
+			(void)puts("ok");
+			continue;
+		}
+		rc = db_open(&db, &mem_heap, dsn, NULL);
 		if (rc == OK)
 			rc = treaty_join(t, xid, &tx);
 		if (rc == OK)
 			rc = strcmp(mode, "at") == 0 ? write_at(t, db, text)
 			     : strcmp(mode, "xa") == 0
-				     ? write_xa(t, argv[2], text)
+				     ? write_xa(t, dsn, text)
 				     : pass_barrier(db, xid, text);
 		if (rc != OK)
 			(void)puts(err_name(rc));

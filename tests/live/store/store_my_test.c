@@ -188,7 +188,7 @@ static void test_what_is_wrong_with_a_server_is_said(void **state)
 	assert_says(f, "store_password_file");
 	f->options.place.password = "treaty";
 	(void)sql_ask(servers.mariadb, "SET GLOBAL read_only = 1");
-	assert_says(f, "it is a replica (read_only)");
+	assert_says(f, "it is read-only (read_only)");
 	(void)sql_ask(servers.mariadb, "SET GLOBAL read_only = 0");
 	set_packet("8388608");
 	assert_says(f, "SET GLOBAL max_allowed_packet = 16777216");

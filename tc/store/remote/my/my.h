@@ -72,7 +72,7 @@ struct bytes my_shown(const struct remote_result *r, const char *name);
 
 /* ---- my_replica.c; on an open connection, with the errors of my_run() ---- */
 
-/* E_AGAIN if the server replicates from another one. */
+/* E_AGAIN if the server is read-only, or replicates from another one. */
 int myreplica_refuse(struct remote_link *l);
 /* Logs a warning if the server might be a replica. */
 int myreplica_warn(struct remote_link *l);

@@ -11,6 +11,7 @@
 #include "tc/store/remote/my/my.h"
 
 #include "base/log.h"
+#include "base/writable.h"
 
 #include <mysqld_error.h>
 
@@ -95,11 +96,28 @@ static int find_role(struct remote_link *l, enum replica_role *role)
 	return list_channels(l, mariadb, role);
 }
 
+static int refuse_read_only(struct remote_link *l)
+{
+	struct remote_statement s = { .sql = "SELECT " WRITABLE_MY };
+	int rc = my_run(l, DOING, &s, 1);
+	const char *obstacle =
+		rc == OK ? writable_obstacle(remote_number(&s.result, 0, 0))
+			 : NULL;
+
+	remote_statements_clear(&s, 1);
+	if (!obstacle)
+		return rc;
+	l->over = true;
+	return remote_link_refuse(l, E_AGAIN, "connecting", obstacle, "");
+}
+
 int myreplica_refuse(struct remote_link *l)
 {
-	enum replica_role role;
-	int rc = find_role(l, &role);
+	enum replica_role role = ROLE_PRIMARY;
+	int rc = refuse_read_only(l);
 
+	if (rc == OK)
+		rc = find_role(l, &role);
 	if (rc != OK || role != ROLE_REPLICA)
 		return rc;
 	l->over = true;

@@ -99,16 +99,14 @@ static bool is_on(const struct remote_statement *s)
 	       bytes_equal(remote_bytes(&s->result, 0, 1), BYTES("ON"));
 }
 
-/* Rejects replicas, Galera nodes without a cluster, and servers whose limits would accept
+/* Rejects Galera nodes without a cluster, and servers whose limits would accept
  * a batch but not its checkpoint. */
 static int check_server(struct remote_link *l, const struct remote_statement *s)
 {
 	const char *wrong = NULL, *advice = "";
 	bool galera = is_on(&s[2]);
 
-	if (remote_number(&s[1].result, 0, 1) != 0) {
-		wrong = "it is a replica (read_only)";
-	} else if (galera && !is_on(&s[3])) {
+	if (galera && !is_on(&s[3])) {
 		wrong = "this Galera node is not part of a cluster "
 			"(wsrep_ready is off)";
 	} else if (remote_number(&s[1].result, 0, 0) < PACKET_LEAST) {
@@ -130,9 +128,7 @@ static int set_up(struct remote_link *l)
 {
 	struct remote_statement s[] = {
 		{ .sql = SET_UP },
-		/* From MariaDB 12 on read_only is a word. */
-		{ .sql = "SELECT @@max_allowed_packet, "
-			 "CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')" },
+		{ .sql = "SELECT @@max_allowed_packet" },
 		{ .sql = "SHOW GLOBAL VARIABLES LIKE 'wsrep_on'" },
 		{ .sql = "SHOW GLOBAL STATUS LIKE 'wsrep_ready'" },
 		{ .sql = "SHOW GLOBAL VARIABLES LIKE 'wsrep_max_ws_size'" },

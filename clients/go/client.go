@@ -39,6 +39,10 @@ type Config struct {
 	// ErrorLog receives failures that no call returns, such as a failed
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
+	// Compat "0.3" restores that release's behaviour: a call or a write that a
+	// block did not wait for cannot fail it, and a repeated saga start returns
+	// the first run whatever its input. The default is TREATY_COMPAT.
+	Compat string
 }
 
 // Client talks to a coordinator or a cluster. It is safe for concurrent use and
@@ -52,6 +56,7 @@ type Client struct {
 	coordinator  http.RoundTripper
 	participants http.RoundTripper
 	errorLog     *log.Logger
+	compat03     bool
 }
 
 // New returns a client. It does not connect yet.
@@ -62,6 +67,10 @@ func New(config Config) (*Client, error) {
 		participants: config.ParticipantTransport,
 		errorLog:     config.ErrorLog,
 		token:        tokenSource(config.Token, config.TokenFile),
+	}
+	var err error
+	if c.compat03, err = isCompat03(config.Compat); err != nil {
+		return nil, err
 	}
 	servers := config.Servers
 	if list := os.Getenv("TREATY_SERVER"); len(servers) == 0 && list != "" {
@@ -82,7 +91,6 @@ func New(config Config) (*Client, error) {
 		c.retryTime = 30 * time.Second
 	}
 	if config.TLS == nil {
-		var err error
 		if config.TLS, err = tlsFromEnvironment(); err != nil {
 			return nil, fmt.Errorf("treaty: %w", err)
 		}

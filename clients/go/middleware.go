@@ -52,12 +52,18 @@ type MiddlewareOptions struct {
 	Required bool
 	// Hold limits a response's wait for uncommitted writes. The default is 10 seconds.
 	Hold time.Duration
+	// Compat is [Config.Compat] for the request's calls and writes.
+	Compat string
 }
 
-// MiddlewareWith is [Middleware] with options.
+// MiddlewareWith is [Middleware] with options. Like Middleware, it panics if Compat or TREATY_COMPAT is invalid.
 func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 	if options.Hold == 0 {
 		options.Hold = holdTime
+	}
+	compat03, err := isCompat03(options.Compat)
+	if err != nil {
+		panic(err)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		xid := ""
@@ -81,7 +87,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 		case xid == s.XID && s.Kind != scope.Explicit: // an outer middleware or block waits for the work
 			next.ServeHTTP(w, r)
 		default:
-			s = &scope.Scope{XID: xid, Kind: scope.Request}
+			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat03: compat03}
 			serveHeld(next, w, r.WithContext(scope.With(r.Context(), s)), s, options.Hold)
 		}
 	})
@@ -127,7 +133,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	s := scope.Of(r.Context())
 	var work *scope.Work
-	if r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+	if !s.Compat03 && r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
 		// Start fails after the block has ended. The callee can then register no write.
 		work, _ = s.Start("a call to a service is still in flight")
 	}

@@ -174,6 +174,9 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
+	if c.compat03 {
+		header.Set("Treaty-Compat", "0.3")
+	}
 	var sends atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { sends.Add(1) },

@@ -14,7 +14,7 @@ import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
 import { isConflict } from './errors.js';
-import { mismatchError, startStatement, type Verb, verbOf } from './hook.js';
+import { mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, type Text } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -101,7 +101,7 @@ export class Issued {
 	/** Makes the scope depend on the statement, which has turned out to write. */
 	countAsWrite(scope: Scope | undefined): void {
 		const earlier = this.#work;
-		this.#work = scope?.start('a write is still in flight');
+		this.#work = startWrite(scope);
 		earlier?.();
 	}
 

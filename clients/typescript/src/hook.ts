@@ -43,10 +43,14 @@ export function mismatchError(xid = 'no global transaction', atBegin = 'no globa
 
 export type Verb = 'write' | 'commit' | 'rollback' | 'other';
 
+export function startWrite(scope: Scope | undefined): Finish | undefined {
+	return scope?.start(scope.compat03 ? undefined : 'a write is still in flight');
+}
+
 /** Adds a statement to the caller's work. A block also waits for a read or a BEGIN, because a write often follows. */
 export function startStatement(verb: Verb): Finish | undefined {
 	const scope = currentScope();
-	if (verb === 'write') return scope?.start('a write is still in flight');
+	if (verb === 'write') return startWrite(scope);
 	return scope?.kind === 'block' ? scope.start() : undefined;
 }
 

@@ -1,7 +1,7 @@
 // Applies each HTTP call once per global transaction, however often its caller retries it.
 import { createHash } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import { currentXid, enterRequest, outside, withScope } from './context.js';
+import { currentScope, currentXid, enterRequest, outside, withScope } from './context.js';
 import { warn } from './errors.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
 import { stringifyJson } from './json.js';
@@ -95,7 +95,7 @@ export class Once {
 				warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
 				return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
 			};
-			const scope = new Scope(xid, 'request');
+			const scope = new Scope(xid, 'request', currentScope()?.compat03);
 			const store = (complete: StoredResponse) =>
 				withScope(scope, () => this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id])).then(() => complete, unknown);
 			void this.#claim(id, xid, fingerprint)

@@ -1,9 +1,11 @@
 // Carries the xid from one service to the next in HTTP headers.
+import { isCompat03 } from './compat.js';
 import { noteResponse } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
+import type { Compat } from './types.js';
 
 // libtreaty and Seata use the first. nginx and other servers drop names with an underscore, but pass the second.
 const XID_HEADERS = ['TX_XID', 'TX-XID'];
@@ -24,8 +26,10 @@ export function publicMiddleware(): Middleware {
  *
  * With an xid, it holds a status below 400 until the request's writes are committed. If they fail, or are still
  * open after `holdMs` (default: 10,000), it responds with 500. An error response after a lock conflict is marked for the caller's `retry()`.
+ * `compat` is the client's option of that name, for the request's calls and writes.
  */
-export function xidMiddleware({ required = false, holdMs = HOLD_MS }: { required?: boolean; holdMs?: number } = {}): Middleware {
+export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
+	const compat03 = isCompat03(compat);
 	return middleware((request, response, next) => {
 		const values = XID_HEADERS.flatMap((name) => request.headers[name.toLowerCase()] ?? []).flatMap((value) => value.split(','));
 		const [xid, ...others] = new Set(values.map((value) => value.trim()));
@@ -34,7 +38,7 @@ export function xidMiddleware({ required = false, holdMs = HOLD_MS }: { required
 			return sendStored(response, errorResponse(400, 'bad_request', message));
 		}
 		if (xid !== undefined && !heldResponses.has(response)) {
-			const scope = new Scope(xid, 'request');
+			const scope = new Scope(xid, 'request', compat03);
 			heldResponses.set(response, scope);
 			holdResponse(response, scope, holdMs);
 		}
@@ -51,7 +55,7 @@ export function xidHeaders(): Record<string, string> {
 /** Makes the caller's block or response wait for a call that may write. */
 async function trackCall(call: Promise<Response>): Promise<Response> {
 	const scope = currentScope();
-	if (!scope || scope.ended) return call;
+	if (!scope || scope.ended || scope.compat03) return call;
 	const finish = scope.start('a call to a service is still in flight');
 	try {
 		const response = watchBody(scope, await call);

@@ -27,6 +27,8 @@ export class Scope {
 	constructor(
 		readonly xid: string,
 		readonly kind: 'block' | 'request',
+		/** Calls and single writes that the code did not await cannot fail the scope. */
+		readonly compat03 = false,
 	) {}
 
 	/** The error for new work, once the block has ended. */

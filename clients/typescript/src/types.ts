@@ -2,6 +2,8 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
+export type Compat = '0.3' | '0.4';
+
 export type TreatyOptions = Optional<{
 	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
 	servers: string | readonly string[];
@@ -16,6 +18,8 @@ export type TreatyOptions = Optional<{
 	application: string;
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
+	/** `0.3` restores that release's behaviour for blocks and saga starts. Default: TREATY_COMPAT. */
+	compat: Compat;
 }>;
 
 export type CallOptions = Optional<{ signal: AbortSignal }>;

@@ -251,6 +251,43 @@ func TestAQueryWithArgumentsIsRepeatedAfterItsHolderRollsBack(t *testing.T) {
 	})
 }
 
+func TestAConflictUnderCaptureIsRetriedThroughTwoCallees(t *testing.T) {
+	eachDriver(t, serverURL, func(t *testing.T, h hook, _ reader) {
+		var id string
+		callee := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if h.transact(r.Context(), func(exec execFunc) error {
+				return exec(r.Context(), "UPDATE items SET n = n + 1 WHERE id = '"+id+"'")
+			}) != nil {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		})))
+		relay := treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if must(callee(r.Context(), "/")).StatusCode != http.StatusOK {
+				panic("the callee failed")
+			}
+		}))
+		call := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer func() {
+				if recover() != nil {
+					w.WriteHeader(http.StatusBadGateway)
+				}
+			}()
+			relay.ServeHTTP(w, r)
+		}))
+		var statuses []int
+		same(t, outlastsHolder(t, func(ctx context.Context, _, item string) error {
+			id = item
+			return newClient().Retry(treaty.Outside(ctx), "case", func(ctx context.Context) error {
+				if statuses = append(statuses, must(call(ctx, "/")).StatusCode); statuses[len(statuses)-1] != http.StatusOK {
+					return errDeclined
+				}
+				return nil
+			})
+		}), nil)
+		same(t, statuses[0], http.StatusBadGateway)
+	})
+}
+
 // losingCommits returns the URL of a relay that closes a connection when the server confirms a COMMIT.
 func losingCommits(t *testing.T) string {
 	listener, target := must(net.Listen("tcp", "127.0.0.1:0")), must(url.Parse(serverURL)).Host

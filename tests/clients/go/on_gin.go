@@ -109,11 +109,11 @@ func changedRow(result sql.Result, err error) error {
 	return err
 }
 
-const insertItem = "INSERT INTO items (id, n) VALUES (?, ?)"
+const insertPriced = "INSERT INTO items (id, n) VALUES (?, ?)"
 
 func buy(ctx context.Context, db *sql.DB, p purchase) error {
 	must(0, treaty.AfterCommit(ctx, func(ctx context.Context) error {
-		return changedRow(db.ExecContext(ctx, insertItem, p.Order+"-mail", 0))
+		return changedRow(db.ExecContext(ctx, insertPriced, p.Order+"-mail", 0))
 	}))
 	for range 2 { // as after a lost response
 		if err := callPay(ctx, p); err != nil {
@@ -132,7 +132,7 @@ func reserve(ctx context.Context, db *sql.DB, p purchase) error {
 		return err
 	}
 	defer tx.Rollback()
-	if _, err := tx.Exec(insertItem, p.Order, p.Price); err != nil {
+	if _, err := tx.Exec(insertPriced, p.Order, p.Price); err != nil {
 		return err
 	}
 	if err := changedRow(tx.Exec("UPDATE items SET n = n - 1 WHERE id = ? AND n > 0", p.Item)); err != nil {

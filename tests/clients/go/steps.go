@@ -56,6 +56,7 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks
 		Client struct {
 			Servers []string
 			Token   string
+			Compat  string
 			RetryMS time.Duration `json:"retry_ms"`
 		}
 	}
@@ -63,7 +64,7 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks
 		panic(err)
 	}
 	options := request.Client
-	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, RetryTime: options.RetryMS * time.Millisecond}))
+	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond}))
 	defer client.Close()
 	run := &run{client: client, hooks: hooks, results: []any{}}
 	err := run.steps(ctx, request.Steps)

@@ -101,6 +101,48 @@ func TestABlockWithACallInFlightRollsBack(t *testing.T) {
 	same(t, items(t, "postgresql", p), "handled")
 }
 
+func TestWithCompatWorkThatIsNotAwaitedLeavesTheOutcomeAlone(t *testing.T) {
+	h, p, admin := pgxHook(openPool()), rand.Text(), direct(t, "postgresql")
+	release := make(chan struct{})
+	defer close(release)
+	call := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.(http.Flusher).Flush()
+		<-release
+	}))
+	// The call's body never ends, and the write fails after the code has returned.
+	forget := func(ctx context.Context) error {
+		must(call(ctx, "/"))
+		id, holder := rand.Text(), must(admin.Begin())
+		must(holder.Exec(insertOf(id)))
+		go h.exec(ctx, insertOf(id))
+		for value(admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'") == "0" {
+			time.Sleep(5 * time.Millisecond)
+		}
+		time.AfterFunc(50*time.Millisecond, func() { must(0, holder.Commit()) })
+		return nil
+	}
+	order := func(config treaty.Config, id string, work func(ctx context.Context) error) error {
+		return must(treaty.New(config)).Transaction(background, "case", func(ctx context.Context) error {
+			must(0, h.exec(ctx, insertOf(p+id)))
+			return work(ctx)
+		})
+	}
+	callee := startServer(t, treaty.MiddlewareWith(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = forget(r.Context())
+	}), treaty.MiddlewareOptions{Compat: "0.3"}))
+	same(t, order(treaty.Config{Compat: "0.3"}, "option", forget), nil)
+	same(t, order(treaty.Config{}, "callee", func(ctx context.Context) error {
+		same(t, must(callee(ctx, "/")).StatusCode, http.StatusOK)
+		return nil
+	}), nil)
+	t.Setenv("TREATY_COMPAT", "0.3")
+	same(t, order(treaty.Config{}, "environment", forget), nil)
+	failsWith(t, order(treaty.Config{Compat: "0.4"}, "overridden", forget), treaty.ErrRolledBack, "has failed")
+	same(t, items(t, "postgresql", p), "callee environment option")
+	_, err := treaty.New(treaty.Config{Compat: "0.3.0"})
+	same(t, err != nil, true)
+}
+
 func TestACallLastsUntilItsBodyEnds(t *testing.T) {
 	h, proceed := pgxHook(openPool()), make(chan string, 1)
 	callee := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -9,19 +9,23 @@ import sys
 import tempfile
 import threading
 import unittest
+from pathlib import Path
 from unittest import mock
 
 import httpx
 import psycopg
 import requests
+import uvicorn
 from django.core.wsgi import get_wsgi_application
 from django.db import models
 from django.test import RequestFactory
 from django.urls import path
-from steps import wsgi_server
+from fastapi import FastAPI
+from steps import ENV, wsgi_server
 from support import ROOT, SQL, URL, example, guides, outcome, until
 
 import treaty
+import treaty.asgi
 import treaty.django
 import treaty.requests
 
@@ -60,7 +64,7 @@ class Guide(unittest.TestCase):
     def test_every_example_is_run(self):
         self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", guides()), [
             "effects.py", "middleware.py", "settings.py", "views.py", "tests.py", "pools.py",
-            "api.py", "wallet.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py",
+            "api.py", "wallet.py", "routes.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py",
             "checkout.py", "version.py"])
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
@@ -72,6 +76,49 @@ class Guide(unittest.TestCase):
             ' --no-build-isolation --target site "git+file://$PWD#subdirectory=clients/python" &&'
             f' cd site && test -f treaty/py.typed && "{sys.executable}" -S -c'
             ' "import treaty, treaty.asgi, treaty.wsgi"', shell=True, cwd=folder, check=True)
+
+    def test_alembics_own_env_py_migrates_through_a_strict_proxy_with_treaty_outside(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+        def alembic(url, *words, **env):
+            ini.write_text(re.sub(r"(?m)^sqlalchemy.url = .*", "sqlalchemy.url = " + url, ini.read_text()))
+            return subprocess.run([sys.executable, "-Bm", "alembic", *words], cwd=folder, env=ENV | env,
+                                  capture_output=True, text=True, check=False)
+
+        for template, db, driver in (("generic", "postgresql", "psycopg"), ("generic", "mysql", "pymysql"), ("async", "postgresql", "asyncpg")):
+            ini = folder / "alembic.ini"
+            ini.unlink(missing_ok=True)
+            subprocess.run([sys.executable, "-Bm", "alembic", "-q", "init", "-t", template, driver], cwd=folder, check=True, capture_output=True)
+            (folder / driver / "versions/first.py").write_text(
+                "from alembic import op\nrevision, down_revision = 'first', None\n"
+                "def upgrade():\n    op.execute('CREATE TABLE migrated (id int PRIMARY KEY)')\n    op.execute('INSERT INTO migrated VALUES (1)')\n"
+                "def downgrade():\n    op.drop_table('migrated')\n")
+            server, proxy = (ENV[db.upper() + name].replace(":", f"+{driver}:", 1) for name in ("_URL", "_PROXY_URL"))
+            if driver == "psycopg":
+                self.assertIn("has not said", alembic(proxy, "upgrade", "head").stderr)
+            done = alembic(proxy, "upgrade", "head", TREATY_OUTSIDE="yes")
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertEqual(SQL[db]("SELECT id, version_num FROM migrated, alembic_version"), [("1", "first")])
+            done = alembic(server, "downgrade", "base", TREATY_OUTSIDE="yes")
+            self.assertEqual((done.returncode, SQL[db]("SELECT * FROM alembic_version")), (0, []), done.stderr)
+
+    def test_a_participant_and_a_check_back_in_fastapi(self):
+        scope, wallet = self.serve_wallet(serves=False)
+        app = scope["app"] = FastAPI()
+        app.add_middleware(treaty.asgi.Middleware, join=["/internal/"])
+        example("routes.py", scope)
+        server = uvicorn.Server(uvicorn.Config(app, port=int(ENV["PORT"]), log_level="error"))
+        (thread := threading.Thread(target=server.run)).start()
+        self.addCleanup(thread.join)
+        self.addCleanup(setattr, server, "should_exit", True)
+        until("uvicorn listens", lambda: server.started)
+        self.assertEqual((example("saga.py", scope)["buy"]("order-9", 30), wallet()), ("Committed", (40, 0)))
+        sent = treaty.message("sale", scope["barrier"], check=URL + "/check", timeout=1,
+                              deliveries=[{"to": URL + "/pay", "data": {"amount": 5}}])
+        real = treaty.AsyncClient._post
+        with mock.patch.object(treaty.AsyncClient, "_post", lambda *args, **kwargs: real(*args[:3], "lost", {})), self.assertLogs("treaty"), sent:
+            pass
+        until("the check-back has sent the message", lambda: wallet() == (35, 0))
 
     def test_outcomes(self):
         checkout = example("outcomes.py", {})["checkout"]
@@ -143,7 +190,7 @@ class Guide(unittest.TestCase):
         self.assertEqual(asyncio.run(take_twice(example("api.py", scope)["app"])), [200, 200])
         self.assertEqual(SQL["mysql"]("SELECT n FROM stock"), [("3",)])
 
-    def serve_wallet(self):
+    def serve_wallet(self, serves=True):
         """Returns the scope of wallet.py, and a function that reads balance and frozen."""
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         db = self.enterContext(contextlib.closing(sqlite3.connect("wallet.db")))
@@ -151,7 +198,8 @@ class Guide(unittest.TestCase):
                          "INSERT INTO wallet VALUES (100, 0);"
                          "CREATE TABLE sales (id integer PRIMARY KEY)")
         scope = example("wallet.py", {})
-        self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
+        if serves:
+            self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
         return scope, lambda: db.execute("SELECT * FROM wallet").fetchall()[0]
 
     def test_tcc_confirms_cancels_and_refuses(self):

@@ -98,6 +98,19 @@ class Hooks(Case):
         self.assert_undone("postgresql", 3, partial(
             self.psycopg(autocommit=True).cursor().executemany, sql, rows))
 
+    def test_callproc_keeps_its_binding_and_leaves_none(self):
+        SQL["mysql"](f"DELIMITER //\nCREATE PROCEDURE p{self.prefix}(name text) BEGIN INSERT INTO items (id) VALUES (name);"
+                     " SELECT 7; END//\nDELIMITER ;\nDO 0")
+        raw = self.enterContext(contextlib.closing(self.engine("mysql", isolation_level="AUTOCOMMIT").raw_connection()))
+        for i, (cursor, driver) in enumerate(((connections["mysql"].cursor(), connections["mysql"].connection),
+                                              (raw.cursor(), raw.driver_connection))):
+            with treaty.outside():
+                cursor.callproc("p" + self.prefix, [f"{self.prefix}{i}"])
+            self.assertEqual(list(cursor.fetchall()), [(7,)])
+            self.assertRaisesRegex(pymysql.Error, "has not said", driver.cursor().execute, INSERT, [self.prefix])
+            self.assertRaisesRegex(Exception, "not bound", cursor.callproc, "p" + self.prefix, [self.prefix])
+        self.assertEqual(self.count("mysql"), 2)
+
     def test_prepared_and_pipelined_statements_are_undone(self):
         db = self.psycopg(autocommit=True, prepare_threshold=1)
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -16,6 +17,7 @@ import celery
 import gevent
 import httpx
 import package_test
+import psycopg
 import requests
 import sqlalchemy
 import uvicorn
@@ -32,7 +34,7 @@ from package_test import INSERT, Failure, connect_mysql, query
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.orm import Session
 from steps import ENV, wsgi_server
-from support import SQL, URL, api, outcome
+from support import SQL, URL, api, outcome, until
 from urllib3.exceptions import ProtocolError
 from urllib3.util import Retry
 from world import LIMIT_S
@@ -763,6 +765,97 @@ class OtherCallees(Case):
                     AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid,
                                                              "Idempotency-Key": "pay"})))
                 self.assertEqual((response.content, self.rows()[""]), (b"paid", 70))
+
+
+class Conflicts(Case):
+    def test_each_hook_shows_a_wsgi_middleware_the_conflict_that_the_application_hides(self):
+        update = f"UPDATE items SET n = n + 1 WHERE id = '{self.prefix}'"
+
+        def with_psycopg():
+            with closing(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"])) as db:
+                db.execute(update)
+                db.commit()
+
+        def with_raw_connection():
+            with closing(wallets.raw_connection()) as db:
+                db.cursor().execute(update)
+                db.commit()
+
+        def app(environ, start_response):
+            try:
+                with_psycopg() if environ["PATH_INFO"] == "/psycopg" else with_raw_connection()
+                start_response("200 OK", [])
+            except Exception:
+                start_response("503 Busy", [])
+            return [b""]
+
+        def work(route, holder):
+            statuses.append(session.get(URL + route, timeout=LIMIT_S).status_code)
+            if statuses[-1] != 200:
+                treaty.commit(holder)
+                raise Failure
+
+        self.open_wallet()
+        self.serve_wsgi(treaty.wsgi.Middleware(app))
+        session, statuses = treaty.requests.Session([URL]), []
+        for route in ("/psycopg", "/raw"):
+            with treaty.bind(holder := treaty.begin("holder")):
+                self.add(10)
+            treaty.retry("test", partial(work, route, holder))
+        self.assertEqual((statuses, self.rows()), ([503, 200, 503, 200], {"": 122}))
+
+
+class Compat(Case):
+    def setUp(self):
+        super().setUp()
+        self.old = treaty.Client(compat="0.3")
+
+    def test_an_error_in_on_commit_undoes_the_block(self):
+        with self.assertRaises(ZeroDivisionError), self.old.transaction("test") as tx, transaction.atomic():
+            self.django_write()
+            transaction.on_commit(lambda: 1 / 0)
+        self.assertEqual((outcome(tx.xid), self.rows()), ("Rollbacked", {}))
+
+    def test_a_callee_follows_the_environment_unless_it_is_configured(self):
+        self.addCleanup(treaty.configure)
+        self.enterContext(mock.patch.dict("os.environ", TREATY_COMPAT="0.3"))
+        for settings, expected in (({}, [True]), ({"compat": "0.4"}, [])):
+            treaty.configure(**settings)
+            with warnings.catch_warnings(record=True) as warned, treaty.bind(treaty.begin("caller")), treaty.transaction("callee"):
+                transaction.on_commit(partial((seen := []).append, True))
+                self.assertEqual((seen, not warned), (expected, bool(expected)))
+        self.assertRaisesRegex(ValueError, "TREATY_COMPAT", treaty.Client(compat="0.3.0").begin, "test")
+
+    def test_work_that_is_not_awaited_leaves_the_outcome_alone(self):
+        arrived, proceed = self.event(), self.event()
+
+        def app(environ, start_response):
+            if environ["PATH_INFO"] == "/slow":
+                arrived.set()
+                proceed.wait(LIMIT_S)
+            start_response("200 OK", [])
+            yield b"a"
+            proceed.wait(LIMIT_S)
+            yield b"b"
+
+        def fail_late():
+            with suppress(IntegrityError), closing(connections["default"]):
+                self.django_write("taken")
+
+        self.serve_wsgi(app)
+        session, pool = treaty.requests.Session([URL]), self.enterContext(ThreadPoolExecutor())
+        holder = self.enterContext(psycopg.connect(ENV["POSTGRESQL_URL"]))
+        holder.execute(INSERT, [self.prefix + "taken"])
+        with self.old.transaction("test") as tx:
+            self.write()
+            streamed = session.post(URL + "/stream", stream=True, timeout=LIMIT_S)
+            pool.submit(contextvars.copy_context().run, treaty.requests.Session([URL]).post, URL + "/slow")
+            pool.submit(contextvars.copy_context().run, fail_late)
+            arrived.wait(LIMIT_S)
+            until("the write waits", lambda: direct("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'"))
+            threading.Timer(0.05, holder.commit).start()
+        proceed.set()
+        self.assertEqual((streamed.content, outcome(tx.xid), self.rows()), (b"ab", "Committed", {"payment": 0, "taken": 0}))
 
 
 class FailedHandler(Case):

@@ -162,8 +162,8 @@ function info() {
 }
 
 async function run(body: unknown) {
-	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number }; steps: Step[] };
-	const treaty = new Treaty({ servers: client?.servers, token: client?.token, retryMs: client?.retry_ms });
+	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: '0.3' }; steps: Step[] };
+	const treaty = new Treaty({ servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat });
 	const results: unknown[] = [];
 	const error = await runSteps(treaty, steps, results).then(() => null, describe);
 	while (tasks.length) await tasks.pop();

@@ -91,6 +91,30 @@ await test('a call that is not awaited is part of the outcome', async (t) => {
 	assert.equal(await stored('postgresql', p), 'handled read');
 });
 
+await test('with compat 0.3, a call or a write that is not awaited leaves the outcome alone', async (t) => {
+	const app = express().post('/down', (request) => void request.socket.destroy()).post('/endless', (_request, response) => void response.write('a'));
+	const url = await listen(t, http.createServer(app.post('/slow', () => {})));
+	const [p, call] = [randomUUID(), xidFetch([url])];
+	const forget = async () => {
+		await call(`${url}/endless`, { method: 'POST' });
+		for (const path of ['/slow', '/down']) call(url + path, { method: 'POST' }).catch(() => {});
+		insert(pools.postgresql, `${p}taken`).catch(() => {});
+	};
+	await insert(direct.postgresql, `${p}taken`);
+	app.post('/callee', xidMiddleware({ compat: '0.3' }), async (_request, response) => void response.json(await forget()));
+	process.env['TREATY_COMPAT'] = '0.3';
+	const clients = { environment: new Treaty(), overridden: new Treaty({ compat: '0.4' }) };
+	process.env['TREATY_COMPAT'] = '0.3.0';
+	assert.throws(() => new Treaty(), /must be 0.3 or 0.4/);
+	delete process.env['TREATY_COMPAT'];
+	const order = (client: Treaty, id: string, work: () => unknown) => client.transaction('case', () => insert(pools.postgresql, p + id).then(work));
+	await order(clients.environment, 'environment', forget);
+	await order(new Treaty({ compat: '0.3' }), 'option', forget);
+	await order(treaty, 'callee', async () => assert.equal((await post(`${url}/callee`)).status, 200));
+	await assert.rejects(order(clients.overridden, 'overridden', forget), { kind: 'rolled_back' });
+	assert.equal(await stored('postgresql', p), 'callee environment option taken');
+});
+
 await test('a call lasts until its body ends, also through a relay', async (t) => {
 	const [app, events] = [express().use(xidMiddleware()), new EventEmitter()];
 	const url = await listen(t, http.createServer(app));

@@ -348,10 +348,10 @@ func (d *Direct) mark(ctx context.Context, conn Conn, outside bool) (err error) 
 
 func (st *Statement) countInFlight() (err error) {
 	if st.Writes {
-		st.inFlight, err = st.scope.Start("a write is still in flight")
+		st.inFlight, err = st.scope.StartWrite("a write is still in flight")
 	} else if st.MayWrite {
 		// After the block's end it may still read.
-		st.inFlight, _ = st.scope.Start("a statement that may write is still in flight")
+		st.inFlight, _ = st.scope.StartWrite("a statement that may write is still in flight")
 	}
 	return err
 }

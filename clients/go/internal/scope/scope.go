@@ -51,6 +51,8 @@ const (
 type Scope struct {
 	XID  string
 	Kind Kind
+	// Compat03 keeps calls and single writes that the code did not wait for from failing the scope.
+	Compat03 bool
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
@@ -133,15 +135,24 @@ type Work struct {
 	scope  *Scope
 	state  string // such as "a try is still in flight"
 	stream bool
+	// optional work is waited for, but cannot fail the scope.
+	optional bool
 }
 
 // Start adds work to the scope. It fails if the scope's block has ended.
-func (s *Scope) Start(state string) (*Work, error) { return s.start(state, false) }
+func (s *Scope) Start(state string) (*Work, error) { return s.start(&Work{scope: s, state: state}) }
+
+// StartWrite is Start for one statement.
+func (s *Scope) StartWrite(state string) (*Work, error) {
+	return s.start(&Work{scope: s, state: state, optional: s.Compat03})
+}
 
 // StartStream is Start for the body of a callee's response.
-func (s *Scope) StartStream(state string) (*Work, error) { return s.start(state, true) }
+func (s *Scope) StartStream(state string) (*Work, error) {
+	return s.start(&Work{scope: s, state: state, stream: true})
+}
 
-func (s *Scope) start(state string, stream bool) (*Work, error) {
+func (s *Scope) start(w *Work) (*Work, error) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if s.ended {
@@ -150,7 +161,6 @@ func (s *Scope) start(state string, stream bool) (*Work, error) {
 	if s.pending == nil {
 		s.pending, s.progress = map[*Work]struct{}{}, make(chan struct{})
 	}
-	w := &Work{s, state, stream}
 	s.pending[w] = struct{}{}
 	return w, nil
 }
@@ -168,7 +178,7 @@ func (w *Work) Finish(err error) {
 	s.NoteError(err)
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if err != nil && s.closed && s.lost == nil {
+	if err != nil && !w.optional && s.closed && s.lost == nil {
 		s.lost = fmt.Errorf("work that was still in flight has failed: %w", err)
 	}
 	delete(s.pending, w)
@@ -213,7 +223,7 @@ func (s *Scope) settle(limit time.Duration, streams bool) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	s.closed = true
-	for deadline := time.Now().Add(limit); s.unfinished(streams) != nil && s.lost == nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(limit); s.unfinished(streams, true) != nil && s.lost == nil && time.Now().Before(deadline); {
 		progress, timer := s.progress, time.NewTimer(time.Until(deadline))
 		s.mutex.Unlock()
 		select {
@@ -227,12 +237,12 @@ func (s *Scope) settle(limit time.Duration, streams bool) error {
 	if s.lost != nil {
 		return s.lost
 	}
-	return s.unfinished(streams)
+	return s.unfinished(streams, false)
 }
 
-func (s *Scope) unfinished(streams bool) error {
+func (s *Scope) unfinished(streams, optional bool) error {
 	for w := range s.pending {
-		if streams || !w.stream {
+		if (streams || !w.stream) && (optional || !w.optional) {
 			return errors.New(w.state)
 		}
 	}

@@ -79,7 +79,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 	}
 	var statement *Work
 	if verb == Write && s.XID != "" {
-		if statement, err = s.Start("a write is still in flight"); err != nil {
+		if statement, err = s.StartWrite("a write is still in flight"); err != nil {
 			return err
 		}
 	}

@@ -38,6 +38,7 @@ __all__ = [
 
 _default = Client()
 aio = AsyncClient()
+Coordinator.default = aio._coordinator
 
 transaction = _default.transaction
 retry = _default.retry
@@ -57,4 +58,4 @@ message = _default.message
 
 def configure(**settings: Unpack[Settings]) -> None:
     """Replaces the settings of the default client. Call it at startup."""
-    aio._coordinator = _default._core._coordinator = Coordinator(settings)
+    Coordinator.default = aio._coordinator = _default._core._coordinator = Coordinator(settings)

@@ -26,6 +26,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 HEADERS = ("TX_XID", "TX-XID")
 # On an error response, with the xid that met a lock conflict. The caller's retry() then runs its block again.
 CONFLICT_HEADER = "TX-Conflict"
+WRITE = "a write"  # the subject of Binding.in_flight() for one statement
 MISSING = "this route runs only in a global transaction, but the header TX-XID is missing"
 
 # No quote, backslash or placeholder, because an xid is written into SQL.
@@ -97,6 +98,15 @@ class Binding:
     streams: set[object] = field(default_factory=set)  # callees' responses that have not ended
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
+    @property
+    def compat_0_3(self) -> bool:
+        """The setting of the block's client, or in a callee that of the default client."""
+        return (self.coordinator or Coordinator.default).compat_0_3
+
+    def _depends_on(self, subject: str) -> bool:
+        """False for a call in flight that a block waits for, but whose failure it ignores."""
+        return subject != WRITE or not self.compat_0_3
+
     def check_open(self, subject: str) -> None:
         if self.ended:
             raise Error(f"{subject} is refused, because the block of {self.xid} has ended; finish"
@@ -122,7 +132,7 @@ class Binding:
             self.check_open(subject)
             yield
         except BaseException as error:
-            if self.closing:
+            if self.closing and self._depends_on(subject):
                 self.watch(key, lambda: True, f"{subject} that the block did not wait for failed"
                            f" with {type(error).__name__}")
             raise
@@ -136,7 +146,7 @@ class Binding:
         """
         if final and self.streams:
             return "the response of a call to a service was cut or has not ended; read it to its end"
-        for subject in self.calls.copy().values():
+        for subject in filter(self._depends_on, self.calls.copy().values()):
             return f"{subject} is still in flight; wait for it"
         return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()),
                     None)
@@ -388,7 +398,7 @@ class Origins:
         def note_conflict(response: Any) -> None:
             if response.status_code >= 400 and response.headers.get(CONFLICT_HEADER) == binding.xid:
                 binding.conflicted = True
-        if binding.ended or method in ("GET", "HEAD", "OPTIONS"):
+        if binding.ended or binding.compat_0_3 or method in ("GET", "HEAD", "OPTIONS"):
             yield note_conflict
             return
 

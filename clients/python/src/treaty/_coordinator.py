@@ -6,7 +6,7 @@ import ssl
 import time
 from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, TypedDict
+from typing import Any, ClassVar, TypedDict
 from urllib.parse import urlsplit
 
 from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
@@ -28,6 +28,7 @@ class Settings(TypedDict, total=False):
     key: str  # TREATY_KEY
     application: str
     retry_time: float  # seconds for which a request is repeated
+    compat: str  # TREATY_COMPAT: "0.3" restores that release's behaviour
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
@@ -53,6 +54,8 @@ def _is_oversized(problem: Mapping[str, Any]) -> bool:
 
 
 class Coordinator:
+    default: ClassVar["Coordinator"]  # that of the module's functions
+
     def __init__(self, settings: Settings) -> None:
         if unknown := settings.keys() - Settings.__annotations__.keys():
             raise TypeError("unknown setting: " + ", ".join(sorted(unknown)))
@@ -60,6 +63,13 @@ class Coordinator:
         self._connections = Connections(partial(_tls_context, settings))
         self._leader: str | None = None
         self.application = settings.get("application")
+
+    @cached_property
+    def compat_0_3(self) -> bool:
+        value = self._settings.get("compat") or os.environ.get("TREATY_COMPAT") or "0.4"
+        if value not in ("0.3", "0.4"):
+            raise ValueError(f'compat (TREATY_COMPAT) must be "0.3" or "0.4", not {value!r}')
+        return value == "0.3"
 
     @cached_property
     def _servers(self) -> list[str]:
@@ -91,6 +101,8 @@ class Coordinator:
             raise NoReply(error, sent=False) from error
         if key:
             headers["Idempotency-Key"] = key
+        if self.compat_0_3:
+            headers["Treaty-Compat"] = "0.3"
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
     async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | bytes | None,

@@ -11,7 +11,7 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, Block, current_binding, noting_errors, use
+from ._context import WRITE, Binding, Block, current_binding, noting_errors, use
 from ._direct.session import BlockingSession, Session, iterate, target_of
 from ._errors import sqlstate
 from ._io import run
@@ -23,6 +23,7 @@ from ._statements import (
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
+    keeping_xid,
     may_write,
     set_xid_sql,
     text_of,
@@ -125,7 +126,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
     connection.validate_no_broken_transaction()
     binding, local, handling = current_binding(), _local(connection), sys.exception()
     writes = binding.xid and may_write(sql)
-    with binding.in_flight("a write") if writes else nullcontext():
+    with binding.in_flight(WRITE) if writes else nullcontext():
         if writes and not local and not connection.autocommit:
             local = _Local(binding, connection)
         try:
@@ -147,7 +148,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
 
 
 @noting_errors()
-def call_method(connection: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """The hook for the cursor methods that bypass Django's execute wrappers."""
     send = partial(method, *args, **kwargs)
     query = args[0] if args else kwargs.get("query", "COPY" if name in UNTRACKED_METHODS else "")
@@ -161,7 +162,8 @@ def call_method(connection: Any, name: str, method: Callable[..., Any], *args: A
         return send()
     # On PostgreSQL, callproc() is a SELECT.
     sql = query if name == "stream" else "" if connection.vendor == "postgresql" else "CALL"
-    return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
+    with keeping_xid(cursor) if name == "callproc" else nullcontext():
+        return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
 
 
 @cache
@@ -169,7 +171,7 @@ def _hooked_cursor(base: Any, is_server_side: bool) -> type:
     def hooked(name: str) -> property:
         def get(cursor: Any) -> Callable[..., Any]:
             method = partial(getattr(base, name), cursor) if hasattr(base, name) else base.__getattr__(cursor, name)
-            return lambda *args, **kwargs: call_method(cursor.db, name, method, *args, **kwargs)
+            return lambda *args, **kwargs: call_method(cursor.db, getattr(cursor.cursor, "cursor", cursor.cursor), name, method, *args, **kwargs)
         return property(get)
 
     members: dict[str, Any] = {name: hooked(name) for name in (
@@ -243,12 +245,13 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
                robust: bool = False) -> None:
     binding = current_binding()
     if binding.xid and not binding.outcome:
-        warnings.warn("on_commit() runs before the global outcome is known, because another"
-                      " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
+        if not binding.compat_0_3:
+            warnings.warn("on_commit() runs before the global outcome is known, because another"
+                          " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
         if callable(func):  # a later rollback must undo the callback's writes
             func = Block(lambda: use(binding))(func)
     outcome = binding.outcome or binding.joined_block
-    if not outcome or not callable(func):
+    if not outcome or not callable(func) or binding.compat_0_3:
         return on_commit(connection, func, robust)
 
     @wraps(func)

@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
-from ._context import current_binding, current_xid, noting_errors
+from ._context import WRITE, current_binding, current_xid, noting_errors
 from ._direct.session import BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -22,6 +22,7 @@ from ._statements import (
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
+    keeping_xid,
     may_write,
     set_xid_sql,
     text_of,
@@ -256,7 +257,8 @@ class _Checkout:
             if ends_transaction(sql) and self.local and self._dialect.name == "postgresql":
                 self.local.aborted = False  # a savepoint undoes the error
             with (self.lock.statement() if self._manual or sets_xid or ends_transaction(sql)
-                  else self._statement(sql, name == "executemany")):
+                  else self._statement(sql, name == "executemany")), (
+                    keeping_xid(cursor) if name == "callproc" and not self._manual else nullcontext()):
                 result = method(cursor, *args, **kwargs)
             self._manual |= sets_xid  # only a proxy accepts it
             return result
@@ -267,7 +269,7 @@ class _Checkout:
         dialect, dbapi, binding = self._dialect, self._dbapi, current_binding()
         writes = bool(binding.xid) and may_write(sql)
         autocommit = dialect.detect_autocommit_setting(dbapi)
-        with binding.in_flight("a write") if writes else nullcontext(), self.lock.statement():
+        with binding.in_flight(WRITE) if writes else nullcontext(), self.lock.statement():
             if writes and not autocommit and not (self.local and self.local.binding is binding):
                 mine: LocalTransaction = LocalTransaction(
                     binding, lambda: self.local is mine and self._in_transaction() is not False)

@@ -4,7 +4,8 @@ A branch registers at its local COMMIT. After the global commit that would be
 refused, and the other branches would stay committed without it.
 """
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from typing import Any
 
@@ -37,6 +38,31 @@ def set_xid_sql() -> str:
     binding = statement_binding()
     return (f"SET treaty_xid_once = '{binding.xid or ''}'"
             + (" /* unbound */" if binding.unbound else ""))
+
+
+@contextmanager
+def keeping_xid(cursor: Any) -> Iterator[None]:
+    """For callproc() of PyMySQL and mysqlclient, which first sets a variable for each argument.
+
+    In autocommit that uses the xid up, so the SET is repeated. A transaction around the call
+    would not do: its COMMIT would discard the procedure's result sets.
+    """
+    if not callable(getattr(type(cursor), "_query", None)):
+        yield
+        return
+    query, is_first = cursor._query, True
+
+    def send(sql: Any) -> Any:
+        nonlocal is_first
+        if not is_first:
+            query(set_xid_sql())
+        is_first = False
+        return query(sql)
+    cursor._query = send
+    try:
+        yield
+    finally:
+        del cursor._query
 
 
 def text_of(query: Any, context: Any) -> str:

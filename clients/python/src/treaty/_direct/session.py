@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from .. import aio
-from .._context import Binding, current_binding
+from .._context import WRITE, Binding, current_binding
 from .._coordinator import Coordinator
 from .._errors import Conflict, Error, can_repeat, sqlstate
 from .._io import BlockingContext, run
@@ -88,7 +88,7 @@ def _is_callee(binding: Binding) -> bool:
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
     """After the end of its block, a call runs, and is refused only if it has written."""
     if binding.xid and (text.kind is Kind.WRITE or text.kind is Kind.CALL and not binding.ended):
-        return binding.in_flight("a write")
+        return binding.in_flight(WRITE)
     return _NO_WORK
 
 
@@ -364,7 +364,7 @@ class Session:
                     await link.command(f"SELECT treaty_at.join('{local.xid}', seal => true)")
                 if body := await link.value(f"treaty_at.seal('{local.xid}')"):
                     for binding in {local.binding, *local.watchers}:
-                        flights.enter_context(binding.in_flight("a write"))
+                        flights.enter_context(binding.in_flight(WRITE))
                     await self._post(local.binding, "branches", body.encode(), uuid.uuid4().hex)
             except BaseException as error:
                 await self._abort(error)

@@ -86,6 +86,7 @@ static int make_outside_probes(struct build *b, const char *name,
 {
 	const char *schema = my_literal(b, b->table->schema);
 	struct buf current, witness;
+	int rc;
 
 	buf_init(&current, &b->arena->as_mem);
 	my_put_sql(&current, current_text, schema, name);
@@ -94,7 +95,9 @@ static int make_outside_probes(struct build *b, const char *name,
 	my_put_sql(&witness, probe_text, schema, name);
 	my_put_sql(&witness, my_foreign_probe(b, sight), schema, name);
 	buf_put_text(&witness, ") FROM DUAL WHERE ");
-	my_put_sees_all(b, &witness, sight);
+	rc = my_put_sees_all(b, &witness, sight);
+	if (rc != OK)
+		return rc;
 	buf_put_text(&witness, MY_ALL_ROWS);
 	b->out->witness_sql = buf_bytes(&witness);
 	return buf_error(&current) == OK ? buf_error(&witness) : E_NOMEM;
@@ -108,9 +111,11 @@ static int make_probe(struct build *b, struct bytes asked_schema,
 				     ? my_literal(b, b->table->schema)
 				     : "DATABASE()";
 	const char *name = my_literal(b, b->table->name);
+	int rc =
+		db_is_mariadb(b->db) ? OK : make_outside_probes(b, name, sight);
 
-	if (!db_is_mariadb(b->db) && make_outside_probes(b, name, sight) != OK)
-		return E_NOMEM;
+	if (rc != OK)
+		return rc;
 	buf_init(&sql, &b->arena->as_mem);
 	my_put_sql(&sql, probe_text, schema, name);
 	my_put_sql(&sql, my_foreign_probe(b, sight), schema, name);

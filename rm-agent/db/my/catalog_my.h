@@ -43,11 +43,13 @@ MUST_CHECK int my_judge_foreign_keys(struct build *b, enum my_sight sight,
 /* Codes as db_exec(). */
 MUST_CHECK int my_judge_triggers(struct build *b);
 
-/* True in *may if the right TRIGGER on the table is this user's own (not by a
- * role). Codes as db_exec(). */
+/* True in *may if the right TRIGGER on the table is this session's, also through a
+ * role. Codes as db_exec(). */
 MUST_CHECK int my_may_trigger(struct build *b, bool *may);
 
-/* Appends a condition: this user sees all triggers, and has that sight of foreign keys. */
-void my_put_sees_all(struct build *b, struct buf *out, enum my_sight sight);
+/* Appends a condition: this user sees all triggers, and has that sight of foreign keys.
+ * Codes as db_exec(). */
+MUST_CHECK int my_put_sees_all(struct build *b, struct buf *out,
+			       enum my_sight sight);
 
 #endif

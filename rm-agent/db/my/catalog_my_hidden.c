@@ -1,6 +1,7 @@
 #include "rm-agent/db/catalog_trigger.h"
 #include "rm-agent/db/my/catalog_my.h"
 #include "rm-agent/db/my/my.h"
+#include "rm-agent/db/my/my_grants.h"
 
 #include <time.h>
 
@@ -71,7 +72,7 @@ static const char listed_sum[] =
 	" FROM information_schema.REFERENTIAL_CONSTRAINTS"
 	" WHERE UNIQUE_CONSTRAINT_SCHEMA = %1 AND REFERENCED_TABLE_NAME = %2)";
 
-/* Of this user as the tables of rights spell it; roles are not looked into. */
+/* Of this user as the tables of rights spell it; for roles, see read_grants(). */
 #define MINE                                                                   \
 	"GRANTEE = CONCAT('''', LEFT(CURRENT_USER(),"                          \
 	" CHAR_LENGTH(CURRENT_USER()) - 1 - CHAR_LENGTH("                      \
@@ -146,23 +147,66 @@ static int ask_whether(struct build *b, const char *sql, bool global, bool *out)
 	return rc != OK && is_silent(b, rc) ? OK : rc;
 }
 
+static int read_grants(struct build *b, struct my_grants *out)
+{
+	bool patterns = true;
+	int rc = ask_whether(b, "SELECT COUNT(*) FROM DUAL WHERE 1 = 1", true,
+			     &patterns);
+
+	out->literal_names = !patterns;
+	return rc == OK ? my_query(my_of(b->db), BYTES("SHOW GRANTS"), b->arena,
+				   &out->lines)
+			: rc;
+}
+
 int my_may_trigger(struct build *b, bool *may)
 {
+	struct my_grants grants;
 	int rc = ask_whether(b, may_trigger_here, false, may);
 
 	if (rc == OK && !*may)
 		rc = ask_whether(b, may_trigger_everywhere, true, may);
+	if (rc != OK || *may)
+		return rc;
+	rc = read_grants(b, &grants);
+	*may = rc == OK && my_grants_allow(&grants, "TRIGGER", b->table->schema,
+					   b->table->name);
 	return rc;
 }
 
-void my_put_sees_all(struct build *b, struct buf *out, enum my_sight sight)
+static int may_write_everywhere(struct build *b, bool *may)
 {
-	buf_put_char(out, '(');
+	static const char *const writes[] = { "INSERT", "UPDATE", "DELETE" };
+	struct my_grants grants;
+	int rc = ask_whether(b, may_everywhere, true, may);
+
+	if (rc != OK || *may)
+		return rc;
+	rc = read_grants(b, &grants);
+	for (size_t i = 0; rc == OK && i < ARRAY_LEN(writes); i++)
+		*may |= my_grants_allow(&grants, writes[i], BYTES(""),
+					BYTES(""));
+	return rc;
+}
+
+#define WHO_I_AM "HEX(CONCAT_WS('/', CURRENT_USER(), CURRENT_ROLE()))"
+
+int my_put_sees_all(struct build *b, struct buf *out, enum my_sight sight)
+{
+	struct db_result me;
+	int rc = ask(b, "SELECT " WHO_I_AM, "", &me);
+
+	if (rc != OK)
+		return rc;
+	/* No query shows the privileges of roles, but the same user with the same roles
+	 * sees what this session does. */
+	buf_printf(out, WHO_I_AM " = '%.*s' OR (", TEXT(db_value(&me, 0, 0)));
 	my_put_sql(out, may_trigger_here, my_literal(b, b->table->schema),
 		   my_literal(b, b->table->name));
 	buf_printf(out, ") + (%s" UNREVOKED ") > 0", may_trigger_everywhere);
 	if (sight == MY_LISTED)
 		buf_printf(out, " AND (%s" UNREVOKED ") > 0", may_everywhere);
+	return OK;
 }
 
 /* ---- foreign keys ---- */
@@ -206,7 +250,7 @@ int my_look(struct build *b, struct value engine, enum my_sight *out)
 		if (rc == OK || !is_silent(b, rc))
 			return rc;
 	}
-	rc = ask_whether(b, may_everywhere, true, &all);
+	rc = may_write_everywhere(b, &all);
 	if (rc == OK)
 		*out = all ? MY_LISTED : MY_BLIND;
 	return rc;

@@ -27,9 +27,10 @@
 #define BATCH_BYTES 65536 /* encoded ahead of one write */
 #define WHY_SIZE    700
 
-/* The connection to one broker. */
+/* The connection to one broker. Behind RocketMQ's proxy, all brokers have one address. */
 struct link {
 	struct broker *broker;
+	char name[ROCKET_NAME_MAX + 1];
 	char address[ROCKET_ADDRESS_MAX + 1];
 	struct rocket_socket socket;
 	struct list waiting, sent;
@@ -144,8 +145,8 @@ static bool link_write(struct link *l)
 				continue;
 			b->opaque = (b->opaque + 1) & INT32_MAX;
 			rocket_put_send(&s->out, &b->credentials, b->opaque,
-					p->target->topic, (uint32_t)p->number,
-					&p->event);
+					p->target->topic, l->name,
+					(uint32_t)p->number, &p->event);
 			p->number = b->opaque;
 			inflight_set_deadline(p, b->c->timeout_ms);
 			list_remove(&p->link);
@@ -198,12 +199,13 @@ static void link_advance(struct link *l)
 }
 
 /* NULL: out of memory, or too many brokers are in use. */
-static struct link *link_to(struct broker *b, const char *address)
+static struct link *link_to(struct broker *b, const struct rocket_broker *to)
 {
 	struct link *l = NULL;
 
 	for (size_t i = 0; i < b->n_links; i++) {
-		if (strcmp(b->links[i]->address, address) == 0)
+		if (strcmp(b->links[i]->address, to->address) == 0 &&
+		    strcmp(b->links[i]->name, to->name) == 0)
 			return b->links[i];
 		if (b->n_links == LINKS_MAX && b->links[i]->socket.fd < 0 &&
 		    list_empty(&b->links[i]->waiting))
@@ -215,7 +217,8 @@ static struct link *link_to(struct broker *b, const char *address)
 	if (!l)
 		return NULL;
 	*l = (struct link){ .broker = b };
-	(void)snprintf(l->address, sizeof l->address, "%s", address);
+	(void)snprintf(l->address, sizeof l->address, "%s", to->address);
+	(void)snprintf(l->name, sizeof l->name, "%s", to->name);
 	rocket_socket_init(&l->socket);
 	list_init(&l->waiting);
 	list_init(&l->sent);
@@ -235,7 +238,7 @@ static void route_delivery(struct broker *b, struct rocket_topic *t,
 		uint32_t queue;
 		const struct rocket_broker *to = rocket_topic_choose(
 			t, p->event.key, &queue, why, sizeof why);
-		struct link *l = to ? link_to(b, to->address) : NULL;
+		struct link *l = to ? link_to(b, to) : NULL;
 
 		if (l && clock_ms() >= l->backoff.until_ms) {
 			p->number = queue;

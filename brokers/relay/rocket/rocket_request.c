@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <strings.h>
 
-#define FIELDS_MAX 9
+#define FIELDS_MAX 10
 #define SHA1_LEN   20
 /* Leaves room in a frame for the header. A server closes the connection on a
  * larger frame, which would fail other deliveries, too, and never end. */
@@ -154,8 +154,8 @@ static void put_properties(struct buf *out, const struct event *e)
 }
 
 void rocket_put_send(struct buf *out, const struct rocket_credentials *c,
-		     uint32_t opaque, const char *topic, uint32_t queue,
-		     const struct event *e)
+		     uint32_t opaque, const char *topic, const char *broker,
+		     uint32_t queue, const struct event *e)
 {
 	char born[24], queue_id[12];
 	struct buf properties;
@@ -167,6 +167,7 @@ void rocket_put_send(struct buf *out, const struct rocket_credentials *c,
 	{
 		/* With the topic as its own template, a broker never creates it. */
 		const struct rocket_field fields[] = {
+			{ "bname", broker },
 			{ "bornTimestamp", born },
 			{ "defaultTopic", topic },
 			{ "defaultTopicQueueNums", "4" },

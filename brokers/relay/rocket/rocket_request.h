@@ -16,8 +16,8 @@ struct rocket_credentials {
 bool rocket_event_fits(const struct event *e, char *why, size_t size);
 
 void rocket_put_send(struct buf *out, const struct rocket_credentials *c,
-		     uint32_t opaque, const char *topic, uint32_t queue,
-		     const struct event *e);
+		     uint32_t opaque, const char *topic, const char *broker,
+		     uint32_t queue, const struct event *e);
 void rocket_put_get_route(struct buf *out, const struct rocket_credentials *c,
 			  uint32_t opaque, const char *topic);
 /* A producer's heartbeat. It stores nothing, but the broker checks its signature. */

@@ -249,6 +249,7 @@ static void test_a_message_has_its_properties_and_its_queue(void **state)
 		"{\"headers\":{\"tags\":\"paid\",\"shop\":\"7\"}}";
 	assert_int_equal(deliver(r, KEY_ON_A, "{}"), BRANCH_COMMITTED);
 	assert_has(last_header(&r->a), "\"queueId\":\"1\"");
+	assert_has(last_header(&r->a), "\"bname\":\"a\"");
 	assert_has(last_header(&r->a), "\"topic\":\"orders\"");
 	assert_has(
 		last_header(&r->a),
@@ -258,6 +259,7 @@ static void test_a_message_has_its_properties_and_its_queue(void **state)
 		"treaty-id\\u0001fake:1:9/1/action\\u0002TAGS\\u0001paid\\u0002shop\\u00017\\u0002");
 	assert_int_equal(deliver(r, KEY_ON_B, "{}"), BRANCH_COMMITTED);
 	assert_has(last_header(&r->b), "\"queueId\":\"2\"");
+	assert_has(last_header(&r->b), "\"bname\":\"b\"");
 	for (int i = 0; i < 4; i++)
 		assert_int_equal(deliver(r, "", "{}"), BRANCH_COMMITTED);
 	assert_int_equal(r->a.requests, 3);

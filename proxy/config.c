@@ -100,7 +100,8 @@ static const struct proxy_setting settings[] = {
 	{ "refuse", { "unprotected", NULL, SET_TEXT, AT(unprotected), 0, 0, false,
 	  "refuse or warn: DDL, TRUNCATE and CALL in a global transaction. They are never undone." } },
 	{ "", { "trust_tables", NULL, SET_WORDS, AT(trust_tables), 0, 0, false,
-	  "Tables whose triggers need no undo: NAME or SCHEMA.NAME, separated by commas." } },
+	  "Tables whose triggers need no undo: NAME or SCHEMA.NAME, separated by commas.\n"
+	  "Those triggers' writes stay after a rollback. SIGHUP reloads it." } },
 	{ "", { "trust_functions", NULL, SET_WORDS, AT(trust_functions), 0, 0, false,
 	  "Functions whose writes need no undo, likewise." } },
 

@@ -80,6 +80,42 @@ static void log_listeners(const struct proxy *p)
 	}
 }
 
+/* The command line, for reload_trust(). */
+static int n_arguments;
+static char **arguments;
+
+/* A session may still read the former lists, so they stay in the arena. */
+static void reload_trust(struct proxy *p)
+{
+	struct proxy_config *c = p->config, fresh;
+	const char *tables = NULL, *functions = NULL;
+	struct buf why;
+
+	buf_init(&why, &mem_heap);
+	if (proxy_config_load(&fresh, n_arguments, arguments, &why) == OK) {
+		tables = arena_text(&c->arena, bytes_of(fresh.trust_tables));
+		functions =
+			arena_text(&c->arena, bytes_of(fresh.trust_functions));
+	}
+	if (tables && functions) {
+		(void)pthread_mutex_lock(&p->lock);
+		c->trust_tables = tables;
+		c->trust_functions = functions;
+		p->trust_version++;
+		(void)pthread_mutex_unlock(&p->lock);
+		LOG_INFO(
+			"trust settings reloaded; other settings need a restart",
+			LOG_S("trust_tables", tables),
+			LOG_S("trust_functions", functions));
+	} else {
+		LOG_ERROR("configuration not reloaded",
+			  LOG_S("error", why.len > 0 ? buf_text(&why)
+						     : "out of memory"));
+	}
+	proxy_config_fini(&fresh);
+	buf_fini(&why);
+}
+
 /* Serves until SIGTERM or SIGINT, which it returns, or the deadline (0: none). */
 static unsigned serve_until(struct proxy *p, int signals, uint64_t deadline_ms)
 {
@@ -90,9 +126,7 @@ static unsigned serve_until(struct proxy *p, int signals, uint64_t deadline_ms)
 			continue;
 		if (info.ssi_signo != SIGHUP)
 			return info.ssi_signo;
-		LOG_WARN(
-			"the proxy does not reload; restart it to apply changed settings",
-			LOG_S("signal", "SIGHUP"));
+		reload_trust(p);
 	}
 	return 0;
 }
@@ -208,6 +242,8 @@ int main(int argc, char *argv[])
 
 	buf_init(&why, &mem_heap);
 	buf_init(&text, &mem_heap);
+	n_arguments = argc;
+	arguments = argv;
 	if (proxy_config_load(&config, argc, argv, &why) != OK)
 		status = proxy_config_wraps(&config) ? RUN_EXIT_NOT_STARTED
 						     : EXIT_CONFIG;

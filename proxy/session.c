@@ -373,12 +373,16 @@ static int trust_names(struct treaty_at *at, const char *list,
 
 static int trust_configured_names(void *session, struct treaty_at *at)
 {
-	const struct proxy_config *c =
-		((struct session *)session)->proxy->config;
-	int rc = trust_names(at, c->trust_tables, treaty_at_trust_table);
+	struct proxy *p = ((struct session *)session)->proxy;
+	const char *tables, *functions;
+	int rc;
 
-	return rc == OK ? trust_names(at, c->trust_functions,
-				      treaty_at_trust_function)
+	(void)pthread_mutex_lock(&p->lock);
+	tables = p->config->trust_tables;
+	functions = p->config->trust_functions;
+	(void)pthread_mutex_unlock(&p->lock);
+	rc = trust_names(at, tables, treaty_at_trust_table);
+	return rc == OK ? trust_names(at, functions, treaty_at_trust_function)
 			: rc;
 }
 
@@ -392,6 +396,7 @@ int session_open_gate(struct session *s,
 		.open = open_session_db,
 		.abandoned = client_has_gone,
 		.wrapped = trust_configured_names,
+		.trust_version = &s->proxy->trust_version,
 		.ctx = s,
 		.client = &s->login,
 	};

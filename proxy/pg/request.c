@@ -324,7 +324,11 @@ static enum pg_step handle_query(struct pg_connection *c,
 static enum pg_step handle_function_call(struct pg_connection *c,
 					 const struct pg_message *m)
 {
-	if (pg_is_judged(c))
+	if (pg_is_judged(c) && !pg_at_rest(c))
+		return PG_STEP_REST;
+	/* pg_dump reads large objects in this way. */
+	if (pg_is_judged(c) && (xid_state_current(&c->s->xid) ||
+				!at_gate_is_read_only(c->s->gate)))
 		return pg_refuse_request(
 			c, m,
 			xid_state_current(&c->s->xid) ? "0A000" : XID_SQLSTATE,

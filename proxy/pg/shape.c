@@ -20,6 +20,7 @@ struct wire_call {
 	bool reported; /* the client has the outcome of a Query's statement */
 	char *repeatable;       /* see pg_bound */
 	const char *unanswered; /* see pg_bound */
+	bool revalidating;      /* the reply to our Describe is being read */
 	char acknowledged; /* the later of the server's '1' and '2', or 0 */
 	/* The statement has run already, with this text and this reply. */
 	const char *stored_text;
@@ -59,6 +60,11 @@ static bool send_statement(struct pg_own *own)
 		       bind.result_formats.len);
 		bind.result_formats = (struct bytes){ formats, len };
 	}
+	/* Another statement runs in place of the client's. The server must still reject
+	 * that one if a migration has changed its result, which the client has cached. */
+	if ((own->kept || call->text) && bind.statement.len > 0)
+		pg_put_target(&w->c->s->server.out, 'D',
+			      (struct pg_target){ .name = bind.statement });
 	if (own->kept) {
 		parse.name = bind.statement = bytes_of(own->kept);
 		if (own->prepare)
@@ -97,6 +103,11 @@ static int keep_reply(struct wire_call *w, const struct pg_message *m)
 	struct pg_connection *c = w->c;
 	struct bytes tag;
 
+	if (m->type == 't' ||
+	    (w->revalidating && (m->type == 'T' || m->type == 'n'))) {
+		w->revalidating = m->type == 't';
+		return OK;
+	}
 	switch (m->type) {
 	case '1':
 		w->acknowledged = '1';
@@ -146,6 +157,7 @@ static int receive_replies(struct wire_call *w, bool alone)
 
 	buf_clear(&w->result);
 	w->tag[0] = '\0';
+	w->revalidating = false;
 	while (!c->closing && pg_trip_next(c, &m)) {
 		if (rc == OK)
 			rc = keep_reply(w, &m);

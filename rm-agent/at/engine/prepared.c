@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/prepared.h"
 
+#include "base/bytes.h"
 #include "rm-agent/at/engine/several.h"
 #include "rm-agent/at/wrap.h"
 
@@ -91,6 +92,32 @@ static int put_text(struct buf *out, const struct sql_script *s,
 	return buf_error(out);
 }
 
+static bool mentions_returning(struct bytes text)
+{
+	for (; text.len > 0; text.data++, text.len--)
+		if (bytes_starts_nocase(text, "RETURNING"))
+			return true;
+	return false;
+}
+
+/* Fails as EXECUTE would if a migration has changed the statement's result. Runs nothing. */
+static int revalidate(struct treaty_at *at, struct bytes execute)
+{
+	struct db_result plan;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &at->call_arena.as_mem);
+	buf_put_text(&sql, "EXPLAIN (COSTS OFF) ");
+	buf_put(&sql, execute);
+	if (buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	rc = db_exec(at->db, &(struct db_stmt){ .sql = buf_bytes(&sql) },
+		     &at->call_arena, &plan);
+	return rc == OK ? OK
+			: at_fail_db(at, rc, "checking a prepared statement");
+}
+
 int prepared_run(struct treaty_at *at, struct at_run *run,
 		 const struct sql_script *script,
 		 const struct sql_statement *execute, bool *declined)
@@ -139,5 +166,7 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 		return at_fail(
 			at, rc,
 			"refused: EXECUTE needs a plain value for each parameter; run the statement directly");
-	return several_run_one(at, run, buf_bytes(&text));
+	if (mentions_returning(buf_bytes(&text)))
+		rc = revalidate(at, sql_text(script, execute->span));
+	return rc == OK ? several_run_one(at, run, buf_bytes(&text)) : rc;
 }

@@ -53,10 +53,15 @@ void trust_forget_functions(struct trust *t)
 	clear_trusted(t, &t->relations);
 }
 
-void trust_fini(struct trust *t)
+void trust_clear(struct trust *t)
 {
 	trust_forget_functions(t);
 	clear_trusted(t, &t->names);
+}
+
+void trust_fini(struct trust *t)
+{
+	trust_clear(t);
 	map_fini(&t->relations);
 	map_fini(&t->functions);
 	map_fini(&t->names);

@@ -42,6 +42,8 @@ struct trust {
 
 MUST_CHECK int trust_init(struct trust *t, const struct mem *mem);
 void trust_fini(struct trust *t);
+/* Withdraws every name. */
+void trust_clear(struct trust *t);
 /* What is known of functions may be wrong by now. */
 void trust_forget_functions(struct trust *t);
 

@@ -33,6 +33,7 @@ struct at_gate {
 	uint64_t routed_after;
 	atomic_uint_fast64_t cancelled_by; /* the highest ticket of a cancel */
 	unsigned reads;                    /* for at_gate_take_reads() */
+	unsigned trust_version; /* of the names that the engine has */
 	struct buf read_check;
 	struct buf message;    /* of at_gate_error() */
 	struct db_error error; /* while there is no engine to hold it */
@@ -225,6 +226,29 @@ static int bind_xid(struct at_gate *g, const char *xid)
 
 /* ---- statements ---- */
 
+static bool trust_is_outdated(const struct at_gate *g)
+{
+	return g->session.trust_version &&
+	       *g->session.trust_version != g->trust_version;
+}
+
+static int load_trust(struct at_gate *g)
+{
+	const unsigned version =
+		g->session.trust_version ? *g->session.trust_version : 0;
+	int rc;
+
+	trust_clear(&g->at->trust);
+	buf_clear(&g->read_check);
+	g->at->stale = true;
+	rc = g->session.wrapped ? g->session.wrapped(g->session.ctx, g->at)
+				: OK;
+	if (rc != OK)
+		return at_fail(g->at, E_NOMEM, "out of memory");
+	g->trust_version = version;
+	return OK;
+}
+
 static int wrap_session(struct at_gate *g)
 {
 	const struct at_link link = at_link_to(g->t);
@@ -236,8 +260,7 @@ static int wrap_session(struct at_gate *g)
 	if (rc != OK)
 		return rc;
 	g->at = at_wrap_proxied(&link, db, g->options, &g->proxy);
-	if (g->at && (!g->session.wrapped ||
-		      g->session.wrapped(g->session.ctx, g->at) == OK))
+	if (g->at && load_trust(g) == OK)
 		return OK;
 	if (!g->at)
 		db_free(db);
@@ -349,7 +372,22 @@ static int check_no_write(struct at_gate *g, struct at_gate_scope scope,
 			"refused: the statement may write, and its code is not bound to a global transaction or to none; run it in a block or behind Treaty's middleware, carry the binding into threads and callbacks with bind() (Go: pass the context), or mark it with outside() (Go: treaty.Outside). For a job or migration, set TREATY_OUTSIDE=yes");
 	return at_fail(
 		g->at, E_STATE,
-		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none");
+		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none. TREATY_OUTSIDE=yes applies only to connections that have a package's hook");
+}
+
+bool at_gate_is_read_only(struct at_gate *g)
+{
+	/* Unlike a SELECT, it takes no snapshot. */
+	const struct db_stmt stmt = { .sql = BYTES(
+					      "SHOW transaction_read_only") };
+	struct treaty_at *at = g->at;
+	struct db_result r;
+
+	return at && at->dialect == DIALECT_POSTGRES && !engine_is_needed(g) &&
+	       db_state(at->db) == DB_IN_TX &&
+	       db_exec(at->db, &stmt, &at->call_arena, &r) == OK &&
+	       r.n_rows == 1 &&
+	       bytes_equal(db_value(&r, 0, 0).data, BYTES("on"));
 }
 
 /* E_UNSUPPORTED if a query that has passed without an xid may have written. */
@@ -470,6 +508,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	struct bytes utf8;
 	int rc = has_xid(scope) ? bind_xid(g, scope.xid) : OK;
 
+	if (rc == OK && trust_is_outdated(g) && db_state(at->db) != DB_FAILED)
+		rc = load_trust(g);
 	if (rc == OK)
 		rc = shape_to_utf8(at, sql, &utf8);
 	if (rc == OK)
@@ -478,8 +518,16 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		rc = check_earlier_writes(g, script);
 	if (rc == OK && !has_xid(scope) && audit_must_precede(script))
 		rc = audit_leave(at);
-	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
+	if (rc == OK && !has_xid(scope) && scope.refuse_writes) {
 		rc = check_no_write(g, scope, script);
+		/* As in pg_dump. Of several statements, one might end the transaction. */
+		if (rc == E_STATE && script->n_statements == 1 &&
+		    at_gate_is_read_only(g)) {
+			at_error_clear(at);
+			*route = pass_unjudged(g, sql);
+			return OK;
+		}
+	}
 	if (rc == OK)
 		rc = capture_choose(at, script, scope.respect_locks);
 	if (rc != OK)
@@ -540,7 +588,7 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 	if (!at_gate_judges(g, scope))
 		return pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	if (!at || at->stale || at->unsettled || g->passed.changed ||
-	    at->dialect != DIALECT_POSTGRES)
+	    at->dialect != DIALECT_POSTGRES || trust_is_outdated(g))
 		return false;
 	arena_reset(&at->call_arena);
 	if (charset_to_utf8(&at->db->charset, &at->call_arena, sql, &utf8) !=

@@ -28,9 +28,10 @@ struct at_gate_session {
 	/* Polled while a statement waits for a global lock: whether the client has
 	 * gone or the proxy is stopping. May be NULL. */
 	bool (*abandoned)(void *ctx);
-	/* Called once, when the engine is made, for example to name trusted tables.
-	 * OK or E_NOMEM. May be NULL. */
+	/* Names the trusted tables and functions: when the engine is made, and again
+	 * after *trust_version has changed. OK or E_NOMEM. Both may be NULL. */
 	int (*wrapped)(void *ctx, struct treaty_at *at);
+	const _Atomic unsigned *trust_version;
 	void *ctx;
 	/* Read whenever a branch registers. May be NULL. */
 	const struct db_client *client;
@@ -90,6 +91,10 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
  */
 bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 		    struct bytes sql);
+
+/* PostgreSQL: whether a transaction is open in which the server refuses every write. It
+ * asks the server, so no answer may be outstanding. */
+bool at_gate_is_read_only(struct at_gate *g);
 
 /* Before at_gate_passes(): whether a transaction block is open. */
 void at_gate_in_block(struct at_gate *g, bool open);

@@ -208,6 +208,33 @@ def a_failing_write_is_acknowledged_as_direct():
     undone(xid, before)
 
 
+def a_migration_invalidates_a_prepared_result():
+    texts = {"u": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING *", "d": "DELETE FROM wide WHERE id = 9 RETURNING *",
+             "i": "INSERT INTO wide (n) VALUES (0) RETURNING *", "l": "SELECT * FROM wide WHERE id = 1 FOR UPDATE",
+             "named": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING n", "none": "UPDATE wide SET n = 0 WHERE id = 1"}
+    uses = [bind(statement=name) + execute() + SYNC for name in texts]
+    uses += [query("EXECUTE u"), query("BEGIN"), uses[0], query("COMMIT")]
+    outcomes = []
+    for xid in None, w.begin():
+        admin.sql("CREATE TABLE wide (id serial PRIMARY KEY, n int); INSERT INTO wide (n) VALUES (0)")
+        client = joined(xid) if xid else Client(DIRECT)
+        client.send(b"".join(parse(sql, name) for name, sql in texts.items()) + SYNC)
+        for use in uses * 3:
+            check("before the migration", not error(client.send(use)), use)
+        admin.sql("ALTER TABLE wide ADD note text")
+        again = close("S", "u") + parse(texts["u"], "u") + uses[0]
+        replies = [client.send(use) for use in (*uses, again)]
+        # Drivers recognize the error by its routine.
+        outcomes.append(([(error(r), status(r), [body for kind, body in r if kind in "CD"]) for r in replies],
+                         [fields(body)["R"] for r in replies[:4] for kind, body in r if kind == "E"],
+                         column(admin.sql("SELECT wide::text FROM wide ORDER BY id"))))
+        client.close()
+        if xid:
+            w.finish(xid, "rollback")
+        admin.sql("DROP TABLE wide")
+    check("it fails as on the server", outcomes[0] == outcomes[1] and len(outcomes[0][1]) == 4, *outcomes)
+
+
 def bytes_pass_untouched():
     client, sent, received = Client(RELAYED), b"", []
     record = relay.of(client)
@@ -609,7 +636,8 @@ for case in (dialogues_are_as_direct, bytes_pass_untouched, nothing_runs_unjudge
              the_xid_lasts_as_it_was_set, the_startup_option_joins, conflicts_and_waits,
              hidden_writes_do_not_commit,
              notifications_arrive, round_trips_are_few, large_messages, pgbench_is_undone,
-             a_failing_write_is_acknowledged_as_direct, authentication_and_tls):
+             a_failing_write_is_acknowledged_as_direct, a_migration_invalidates_a_prepared_result,
+             authentication_and_tls):
     if case.__name__ in sys.argv[5:] or not sys.argv[5:]:
         print(case.__name__, flush=True)
         case()

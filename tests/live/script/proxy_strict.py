@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 sys.dont_write_bytecode = True
 from fixture import check, until  # noqa: E402
@@ -392,6 +393,53 @@ def open_work_outlasts_proxy_and_coordinator(kind: str) -> None:
     balance_is(kind, 100, "the debit is undone")
 
 
+def pg_dump_passes() -> None:
+    def dump(dsn: str, *options: str) -> list[str]:
+        done = subprocess.run(["pg_dump", *options, dsn], capture_output=True, text=True, check=False, timeout=90)
+        check("pg_dump succeeds", done.returncode == 0, done.stderr)
+        return [line for line in done.stdout.splitlines() if "restrict " not in line]
+
+    direct, via = w.dsn["postgresql"], strict.dsn["postgresql"]
+    reset("postgresql")
+    w.sql(direct, "SELECT lo_from_bytea(0, 'scan'); GRANT SELECT (name) ON account TO PUBLIC")
+    xid = holding("postgresql", DEBIT)
+    for options in [], ["--inserts"]:
+        check("it equals a direct dump, and waits for no lock", dump(via, *options) == dump(direct, *options))
+    dump(via, "--format=directory", "--jobs=2", "--file", w.folder + "/dump")
+    w.finish(xid, "rollback")
+    refused(via, "BEGIN READ ONLY; CALL top_up();", "25006")
+    refused(via, "BEGIN READ ONLY; SET TRANSACTION READ WRITE; CALL top_up();", "25000")
+    refused(via, "BEGIN READ ONLY; COMMIT \\; CALL top_up();", "25000")
+    balance_is("postgresql", 100, "a read-only transaction lets no write pass")
+
+
+def trust_is_reloaded() -> None:
+    def reload(text: str, logged: str) -> None:
+        before = proxy.log().count(logged)
+        conf.write_text(text)
+        proxy.process.send_signal(signal.SIGHUP)
+        until(logged, lambda: proxy.log().count(logged) > before)
+
+    conf = Path(w.folder, "trust.conf")
+    conf.write_text("")
+    proxy = w.proxy("--config", str(conf))
+    for kind, dsn in proxy.dsn.items():
+        reset(kind)
+        xid = w.begin()
+        join, deposit = f"SET treaty_xid = '{xid}';", "INSERT INTO deposit VALUES (1);"
+        refused(dsn, join + deposit, "trust_tables", "stay after a rollback")
+        client = Client(dsn).run(join + "UPDATE card SET n = 1;")
+        reload("trust_tables = deposit\n", "trust settings reloaded")
+        reload("nonsense\n", "not reloaded")
+        client.run(deposit)
+        reload("", "trust settings reloaded")
+        said = client.send("INSERT INTO deposit VALUES (2);").close()
+        check("an open connection loses the trust", "refused" in said, said)
+        w.finish(xid, "rollback")
+        balance_is(kind, 150, "the trigger ran once, and its write stays")
+    check("it stops", proxy.stop() == 0)
+
+
 strict = w.proxy("--strict", "--lock-wait=10min")
 hasty = w.proxy("--strict", "--lock-wait=20ms", "--rows-max=10")
 plain = w.proxy("--require-xid")
@@ -406,6 +454,8 @@ for each in w.kinds:
     execute_waits_like_its_statement(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
+pg_dump_passes()
+trust_is_reloaded()
 a_duplicate_after_analyze_is_no_conflict()
 a_locking_read_starts_no_snapshot()
 execute_follows_an_early_snapshot()

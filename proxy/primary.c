@@ -128,6 +128,7 @@ static void adopt_host(struct proxy *p, const struct upstream *u, size_t host,
 	}
 	if (choice->host == host) {
 		choice->chosen = choice->confirmed = true;
+		choice->demoted = false;
 		epoch = choice->epoch;
 	}
 	for (struct list *l = p->sessions.next; former && l != &p->sessions;
@@ -156,7 +157,7 @@ static int open_primary(struct proxy *p, struct proxy_database *d,
 	struct buf reasons;
 	unsigned epoch;
 	size_t first;
-	bool chosen;
+	bool chosen, stays;
 	int rc = E_IO;
 
 	if (u->n_hosts == 1)
@@ -183,12 +184,17 @@ static int open_primary(struct proxy *p, struct proxy_database *d,
 			   failure.message);
 		if (n > 0)
 			continue;
-		if (chosen && is_refused_login(&failure))
-			break;
+		/* A host that refuses our login is up, even if it has just ended one of
+		 * our sessions, as a rotation does. Clients have logins of their own. */
+		stays = chosen && is_refused_login(&failure);
 		(void)pthread_mutex_lock(&p->lock);
-		if (choice->epoch == epoch)
-			choice->confirmed = false;
+		if (choice->epoch == epoch) {
+			choice->demoted |= failure.class == DB_READONLY;
+			choice->confirmed = stays && !choice->demoted;
+		}
 		(void)pthread_mutex_unlock(&p->lock);
+		if (stays)
+			break;
 	}
 	if (rc != OK)
 		rc = error_set(error, E_IO, DB_LOST, "", 0, buf_text(&reasons));

@@ -9,7 +9,7 @@
  *    that returns writable therefore gets no connection, and neither a wrong password
  *    nor a connection limit causes a switch.
  *  - A switch ends all connections to the former host.
- *  - The only host of a URL is used whatever its role is.
+ *  - The only host of a URL is used whatever its role is. Phase two makes its own check.
  */
 
 #include "proxy/upstream.h"
@@ -22,7 +22,8 @@ struct proxy;
 struct primary_choice {
 	size_t host;       /* an index */
 	bool chosen;       /* that host has been the primary */
-	bool confirmed;    /* and has not failed since */
+	bool confirmed;    /* and clients may go there without a check */
+	bool demoted;      /* it was read-only or a replica when last asked */
 	atomic_uint epoch; /* counts the switches */
 };
 

@@ -182,6 +182,8 @@ struct treaty_at_options {
  * two runs on a connection of the agent's own, which .dsn describes:
  * postgresql://…, mysql://user:pass@host:port/db?socket=/path&ssl_ca=/path,
  * sqlite:/file. Without .dsn it is as the wrapped one is, TLS included.
+ * After a rotation, phase two learns the new user and password from the next
+ * wrap or treaty_at_serve().
  * The connection must stay open until treaty_at_unwrap(), and is not closed by
  * it. Wrapping one connection twice is TREATY_E_STATE.
  *

@@ -270,7 +270,8 @@ enum treaty_msg_checked {
 struct treaty_msg_producer {
 	size_t size; /* sizeof(struct treaty_msg_producer) */
 	/* The database of the local transactions, as for
-	 * treaty_at_resource_add(): the agent opens connections of its own. */
+	 * treaty_at_resource_add(): the agent opens connections of its own. It
+	 * learns a rotated password from treaty_msg_local_pg() and _mysql(). */
 	const char *dsn;
 	/* Or give a connection to it, without a local transaction, that nobody
 	 * else uses until .on_done (which must be given, too). NULL: not now,

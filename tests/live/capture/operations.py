@@ -358,6 +358,27 @@ def test_a_second_coordinator_is_refused_and_lists_the_rows_of_the_first_as_orph
 
 # ---- replication ----
 
+def test_phase_two_waits_while_the_server_is_fenced(w):
+    def fence(value):
+        w.root.sql(f"ALTER SYSTEM SET default_transaction_read_only = {value}")
+        w.root.sql("SELECT pg_reload_conf()")
+        until("the server has reloaded", lambda: db.root.sql("SHOW default_transaction_read_only") == value)
+
+    db = shop(w)
+    kept, undone = write(db, debit(5)), write(db, debit(6))
+    fence("on")
+    held = db.undecided()
+    for xid, decision in (kept, "commit"), (undone, "rollback"):
+        w.request(f"/api/v1/transactions/{xid}/{decision}", {"wait_ms": 0})
+        until(f"the {decision} waits", lambda xid=xid: "read-only" in w.tc.good("tx", "show", xid))
+    check_equal("the fenced server's rows", (balance(db, 6), db.undecided()), (70, held))
+    fence("off")
+    await_status(w, undone, "Rollbacked")
+    until("the locks are released", lambda: db.undecided() == 0)
+    check_equal("the balances", (balance(db, 5), balance(db, 6)), (70, 100))
+    db.stop()
+
+
 def test_a_promoted_replica_guards_and_undoes_the_rows_that_it_has(w):
     def servers(command, *names):
         return output(w.source + "/scripts/servers", command, w.folder + "/servers", *names)

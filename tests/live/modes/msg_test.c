@@ -6,6 +6,7 @@
 #include "tests/live/support/live.h"
 #include "tests/live/support/post.h"
 #include "tests/live/support/servers.h"
+#include "tests/live/support/sql.h"
 #include "tests/live/support/wire.h"
 
 #include <stdio.h>
@@ -274,6 +275,34 @@ static void open_while_asked(struct world *w, enum cashier_kind kind,
 			 commit ? TREATY_STATUS_COMMITTED
 				: TREATY_STATUS_ROLLBACKED);
 	treaty_msg_free(m);
+}
+
+static void test_a_check_back_follows_a_rotated_password(void **state)
+{
+	struct world *w = *state;
+	struct post *p = &w->p[CASHIER_MYSQL];
+	const char *server = strchr(servers.mariadb, '@');
+	char xid[TREATY_XID_MAX + 1];
+	struct treaty_msg *m;
+	struct cashier c;
+
+	(void)sql_ask(servers.mariadb,
+		      "GRANT ALL ON test.* TO rotated IDENTIFIED BY 'second'");
+	post_consume(p, w->t);
+	live_print(p->dsn, sizeof p->dsn, "mysql://rotated:first%s", server);
+	post_produce(p, w->t);
+	live_print(p->dsn, sizeof p->dsn, "mysql://rotated:second%s", server);
+	m = post_prepare(p, w->t, 60000, 10);
+	OKAY(post_local(p, m, 10, false));
+	treaty_msg_free(m);
+
+	c = paid_in_time(w, CASHIER_MYSQL, 200, &m);
+	assert_int_equal(cashier_commit(&c), OK);
+	cashier_close(&c);
+	copy_xid(xid, m);
+	treaty_msg_free(m);
+	assert_int_equal(live_settled(w->t, xid), TREATY_STATUS_COMMITTED);
+	assert_int_equal(cashier_left(CASHIER_MYSQL), 20);
 }
 
 static void test_an_open_local_transaction_is_waited_for(void **state)
@@ -1149,6 +1178,7 @@ int main(int argc, char **argv)
 		OPEN(test_what_is_published_arrives),
 		PREPARED(test_a_program_with_its_own_loop_needs_no_thread),
 		OPEN(test_who_never_submits_is_asked),
+		PREPARED(test_a_check_back_follows_a_rotated_password),
 		OPEN(test_an_open_local_transaction_is_waited_for),
 		OPEN(test_without_a_producer_it_is_dropped_in_time),
 		PREPARED(test_the_question_survives_the_coordinator),

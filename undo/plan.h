@@ -120,6 +120,8 @@ struct subject *plan_find(const struct plan *p, size_t table,
 size_t plan_items(const struct plan *p);
 /* Give a verdict to every subject that is not idle. */
 void plan_judge(struct plan *p);
+/* If no row has anything to restore, makes the plan write nothing. */
+void plan_skip_detours(struct plan *p);
 /* Whether every touch starts where the one before it ended. */
 bool plan_is_chain(const struct table *t, const struct subject *s);
 /* Whether the branch only updated the row, and the columns that it changed are as in `image`. */

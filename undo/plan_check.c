@@ -134,7 +134,9 @@ static bool any_to_restore(const struct plan *p)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
-			if (s->verdict == VERDICT_DIRTY)
+			if (s->verdict == VERDICT_DIRTY ||
+			    s->verdict == VERDICT_REPAIR ||
+			    (s->verdict == VERDICT_SET && !s->accepted))
 				return true;
 			if (s->verdict == VERDICT_UNDO &&
 			    !row_equal(p->tables[i].was, s->first->before,
@@ -149,12 +151,8 @@ static bool any_to_restore(const struct plan *p)
  * A row that the branch changed and changed back takes part in the undo, for
  * the sake of unique keys on the way, but only if there is a way to go.
  */
-void plan_judge(struct plan *p)
+void plan_skip_detours(struct plan *p)
 {
-	for (size_t i = 0; i < p->record->n_tables; i++)
-		for (size_t k = 0; k < p->tables[i].n; k++)
-			judge(p, p->tables[i].subjects[k]);
-	plan_spread_dirt(p);
 	if (any_to_restore(p))
 		return;
 	for (size_t i = 0; i < p->record->n_tables; i++)
@@ -162,6 +160,15 @@ void plan_judge(struct plan *p)
 			if (p->tables[i].subjects[k]->verdict == VERDICT_UNDO)
 				p->tables[i].subjects[k]->verdict =
 					VERDICT_DONE;
+}
+
+void plan_judge(struct plan *p)
+{
+	for (size_t i = 0; i < p->record->n_tables; i++)
+		for (size_t k = 0; k < p->tables[i].n; k++)
+			judge(p, p->tables[i].subjects[k]);
+	plan_spread_dirt(p);
+	plan_skip_detours(p);
 }
 
 bool plan_is_undone(const struct plan *p)

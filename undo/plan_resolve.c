@@ -480,6 +480,7 @@ int plan_accept_restored(struct plan *p, struct bytes report)
 			break;
 	}
 	cJSON_Delete(root);
+	plan_skip_detours(p);
 	return rc == E_NOMEM ? rc : OK;
 }
 

@@ -1,5 +1,5 @@
+#include "base/conf/writable.h"
 #include "base/decimal.h"
-#include "base/writable.h"
 #include "rm-agent/db/alias.h"
 #include "rm-agent/db/driver.h"
 

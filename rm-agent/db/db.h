@@ -366,7 +366,7 @@ MUST_CHECK int db_commit_after(struct db *db, const struct db_stmt *stmts,
  * database rolls back then. */
 MUST_CHECK int db_rollback(struct db *db);
 
-/* Whether the server may be written; see base/writable.h. If not: E_UNSUPPORTED with the
+/* Whether the server may be written; see base/conf/writable.h. If not: E_UNSUPPORTED with the
  * class DB_READONLY. Other codes as db_exec(). */
 MUST_CHECK int db_check_writable(struct db *db);
 /* While this is on, db_commit() first makes that check, and leaves the transaction open

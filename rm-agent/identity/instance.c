@@ -1,10 +1,10 @@
 #include "rm-agent/identity/instance.h"
 
+#include "base/conf/writable.h"
 #include "base/decimal.h"
 #include "base/hash.h"
 #include "base/myclient/myclient.h"
 #include "base/net/dial.h"
-#include "base/writable.h"
 #include "rm-agent/db/driver.h"
 
 #include <errno.h>

@@ -20,7 +20,7 @@ struct instance {
 	uint64_t machine;  /* survives a restart; a clone may have it too */
 	uint64_t now_ms, started_ms; /* by the server's clock */
 	size_t name_len;             /* MySQL: of the database's name */
-	bool read_only;              /* see base/writable.h */
+	bool read_only;              /* see base/conf/writable.h */
 
 	/* The rest is set by instance_locate(). */
 	char native[INSTANCE_TEXT_MAX];  /* db_identity() */

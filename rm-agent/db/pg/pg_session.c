@@ -1,4 +1,4 @@
-#include "base/writable.h"
+#include "base/conf/writable.h"
 #include "rm-agent/db/pg/pg_libpq.h"
 
 /*

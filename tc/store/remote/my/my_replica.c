@@ -10,8 +10,8 @@
  */
 #include "tc/store/remote/my/my.h"
 
+#include "base/conf/writable.h"
 #include "base/log.h"
-#include "base/writable.h"
 
 #include <mysqld_error.h>
 

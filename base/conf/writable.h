@@ -1,5 +1,5 @@
-#ifndef BASE_WRITABLE_H
-#define BASE_WRITABLE_H
+#ifndef BASE_CONF_WRITABLE_H
+#define BASE_CONF_WRITABLE_H
 
 /*
  * The test of whether a database server may be written. Phase two, identity claims, host

@@ -4,6 +4,7 @@
 #include "base/os/clock.h"
 #include "base/utf8.h"
 #include "rm-agent/agent.h"
+#include "rm-agent/barrier/barrier_sql.h"
 
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -279,6 +280,26 @@ const char *treaty_barrier_result_ddl(int database)
 	}
 }
 
+int barrier_table_exists(struct db *db, const char *name, bool *exists)
+{
+	struct db_result found;
+	struct arena arena;
+	struct buf sql;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&sql, &arena.as_mem);
+	barrier_sql_exists(&sql, db_dialect(db), name);
+	rc = buf_error(&sql);
+	if (rc == OK)
+		rc = db_exec(db, &(struct db_stmt){ .sql = buf_bytes(&sql) },
+			     &arena, &found);
+	if (rc == OK)
+		*exists = found.n_rows > 0;
+	arena_fini(&arena);
+	return rc;
+}
+
 static int create_table(struct result_table *t)
 {
 	const bool pg = t->dialect == DIALECT_POSTGRES;
@@ -298,12 +319,16 @@ static int create_table(struct result_table *t)
 void barrier_result_create(struct db *db, const char *table)
 {
 	struct result_table t;
-	int rc = E_AGAIN;
+	bool exists = false;
+	int rc;
 
 	table_init(&t, db, table);
+	rc = barrier_table_exists(db, t.name, &exists);
 	/* On PostgreSQL, each of the two statements can lose a race with another session. */
-	for (int attempt = 0; attempt < 3 && rc != OK; attempt++)
+	for (int attempt = 0; attempt < 3 && !exists; attempt++) {
 		rc = create_table(&t);
+		exists = rc == OK;
+	}
 	if (rc != OK)
 		LOG_WARN("cannot create the barrier's result table",
 			 LOG_S("table", t.name),

@@ -20,6 +20,11 @@ MUST_CHECK int barrier_result_store(struct db *db,
 MUST_CHECK int barrier_result_load(struct db *db,
 				   const struct treaty_barrier *b, char **json);
 
+/* Looks in the catalog for a barrier table or a result table, by its full name. DDL for
+ * an existing table would wait for open work, and block all other work meanwhile. */
+MUST_CHECK int barrier_table_exists(struct db *db, const char *name,
+				    bool *exists);
+
 void barrier_result_create(struct db *db, const char *table);
 void barrier_result_purge(struct db *db, const char *table,
 			  uint64_t older_than_s, uint32_t rows_max);

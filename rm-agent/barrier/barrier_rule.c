@@ -479,10 +479,16 @@ int barrier_create(struct db *db, const char *table)
 {
 	struct asking a = { .db = db, .table = table_of(table) };
 	struct buf sql;
+	bool exists;
 	int rc = need_idle(db, "creating the table");
 
+	if (rc != OK)
+		return rc;
+	rc = barrier_table_exists(db, a.table, &exists);
+	if (rc != OK)
+		return db_failed(&a, rc, "looking for it", NULL);
 	buf_init(&sql, &mem_heap);
-	for (unsigned i = 0; rc == OK; i++) {
+	for (unsigned i = 0; rc == OK && !exists; i++) {
 		buf_clear(&sql);
 		if (!barrier_sql_create(&sql, db_dialect(db), a.table, i))
 			break;

@@ -243,6 +243,33 @@ const char *treaty_barrier_ddl(int database)
 		       : NULL;
 }
 
+void barrier_sql_exists(struct buf *out, enum dialect d, const char *table)
+{
+	const char *dot = strchr(table, '.');
+	const char *last = dot ? dot + 1 : table;
+	const int schema_len = dot ? (int)(dot - table) : 0;
+
+	switch (d) {
+	case DIALECT_POSTGRES:
+		buf_printf(out, "SELECT 1 WHERE to_regclass(%s%s') IS NOT NULL",
+			   dot ? "'" : "quote_ident(current_schema()) || '.",
+			   table);
+		break;
+	case DIALECT_MYSQL:
+		buf_printf(
+			out,
+			"SELECT 1 FROM information_schema.tables WHERE "
+			"table_schema = %s%.*s%s AND table_name = '%s'" MY_ALL_ROWS,
+			dot ? "'" : "DATABASE()", schema_len, table,
+			dot ? "'" : "", last);
+		break;
+	case DIALECT_SQLITE:
+		buf_printf(out, "SELECT 1 FROM pragma_table_info('%s', '%.*s')",
+			   last, dot ? schema_len : 4, dot ? table : "main");
+		break;
+	}
+}
+
 bool barrier_sql_create(struct buf *out, enum dialect d, const char *table,
 			unsigned i)
 {

@@ -38,6 +38,9 @@ void barrier_sql_reason(struct buf *out, enum dialect d, const char *table);
 void barrier_sql_purge(struct buf *out, enum dialect d, const char *table,
 		       uint64_t older_than_s, uint32_t rows_max);
 
+/* Returns a row if the table is where CREATE TABLE would put it. */
+void barrier_sql_exists(struct buf *out, enum dialect d, const char *table);
+
 /* The i-th statement that creates the table; false if there are no more. */
 bool barrier_sql_create(struct buf *out, enum dialect d, const char *table,
 			unsigned i);

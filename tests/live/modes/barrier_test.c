@@ -672,6 +672,30 @@ static void *create_run(void *arg)
 	return NULL;
 }
 
+/* DDL would wait for the open transaction, which this thread ends only afterwards. */
+static void test_creating_existing_tables_does_not_wait_for_work(void **state)
+{
+	(void)state;
+	EACH_KIND(kind) {
+		const struct treaty_barrier b = tcc("open", "try", 1);
+		enum treaty_barrier_verdict verdict;
+		struct cashier working, starting;
+
+		open_fresh(&working, kind);
+		cashier_open(&starting, kind, cashier_dsn(kind));
+		if (kind == CASHIER_PG)
+			assert_int_equal(cashier_sql(&starting,
+						     "SET lock_timeout = '5s'"),
+					 OK);
+		assert_int_equal(cashier_begin(&working), OK);
+		assert_int_equal(cashier_barrier(&working, &b, &verdict), OK);
+		assert_int_equal(cashier_create(&starting, NULL), OK);
+		assert_int_equal(cashier_commit(&working), OK);
+		cashier_close(&starting);
+		cashier_close(&working);
+	}
+}
+
 static void test_the_table_may_be_created_by_many(void **state)
 {
 	pthread_t threads[8];
@@ -839,6 +863,8 @@ int main(void)
 		cmocka_unit_test(test_misuse_is_told),
 		cmocka_unit_test(test_without_autocommit_none_need_be_begun),
 		cmocka_unit_test(test_the_table_may_be_created_by_many),
+		cmocka_unit_test(
+			test_creating_existing_tables_does_not_wait_for_work),
 		cmocka_unit_test(test_a_row_of_somebody_else_counts),
 		cmocka_unit_test(test_old_and_new_consumers_share_a_barrier),
 		cmocka_unit_test(test_purge_takes_what_is_old),

@@ -250,6 +250,8 @@ struct branch_done {
 	bool unsent;
 	/* CALL: it reported success, in a response longer than call_answer_max. */
 	bool output_cut;
+	/* CALL: it responded with 500, which comes from its handler and not from a gateway. */
+	bool work_failed;
 	/* The participant's Retry-After: the next attempt, if there is one, waits at
 	 * least this long. At most RETRY_AFTER_MS_MAX; 0: it named no time. */
 	uint64_t retry_after_ms;

@@ -86,7 +86,8 @@ static int file_in_heaps(struct run *r, struct task *t)
 		due = &agenda->calls;
 	else if (t->st == TASK_CALL && t->due_ms)
 		due = &agenda->timeouts;
-	if (hung || (filing->retries && !t->asking))
+	/* A step of code is in progress only after a call of it has failed. */
+	if (hung || (filing->retries && (!t->asking || r->def->code)))
 		hindrance = &agenda->hindered;
 	if (sleeps)
 		until = &agenda->sleeping;

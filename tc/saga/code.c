@@ -5,18 +5,23 @@
  * docs/reference/saga-language.md has the calls.
  *
  *   RESUME --plan--> STEP, UNDOABLE, PIVOT --plan--> ... --plan--> DONE, FAIL
- *     ^              SLEEP, WAIT
+ *     ^              HARMLESS, SLEEP, WAIT, UNDOABLE_WAIT
  *     +-------------- a refusal, a skip, the end of a sleep or wait
  *
  * Rules
  * -----
- *  - The tasks are the journal. A step's task has its name in .label and its
- *    result in .output. The task that received a plan has it in .own.
+ *  - The tasks are the journal. A step's task has its name in .label, its argument
+ *    in .input and its result in .output. The task that received a plan has it in .own.
  *  - A call's body is built from the tasks and never stored, so the stored run
  *    grows linearly. limits.data_max bounds the body.
  *  - The data stays the start's input until the run succeeds.
  *  - A step without a compensation may turn out to be the final one, so it is a
- *    pivot until it is refused or the code goes on.
+ *    pivot until it is refused or the code goes on, unless it is harmless.
+ *  - An attempt of a step with limits may outlast its call. It ends when the service
+ *    reports its failure, or at the step's timeout. Until then, calls only poll.
+ *  - The coordinator never fails a step whose attempts are used up, because the last
+ *    one may have committed or may still commit. It asks the service to give up, which
+ *    answers with the stored result, or stores a refusal that fences that attempt.
  *  - Only the code knows whether it survives the early refusal of a later wait.
  *    It therefore receives that refusal from its point of no return, which is not
  *    called unless the code asks for it again.
@@ -24,17 +29,21 @@
  */
 
 #define NAME_BYTES_MAX 255
+/* Tells the code which members of a plan are understood. 0.4.0 sends none. */
+#define PROTOCOL "2"
 
 enum code_state {
 	CODE_STEP,
 	CODE_UNDOABLE,
 	CODE_PIVOT,
 	CODE_SLEEP,
-	CODE_WAIT, /* up to here, tasks are entries of the journal */
+	CODE_WAIT,
 	CODE_DONE,
-	CODE_FAIL, /* up to here, a plan can name the state */
+	CODE_FAIL,
 	CODE_RESUME,
 	CODE_UNDO,
+	CODE_HARMLESS, /* from here on, unknown to 0.4.0 */
+	CODE_UNDOABLE_WAIT,
 	CODE_STATES,
 };
 
@@ -43,12 +52,34 @@ static const struct {
 	const char *name;
 	enum state_type type;
 } code_states[CODE_STATES] = {
-	{ "step", STATE_SERVICE },  { "undoable", STATE_SERVICE },
-	{ "pivot", STATE_SERVICE }, { "sleep", STATE_SLEEP },
-	{ "wait", STATE_SERVICE },  { "done", STATE_SUCCEED },
-	{ "fail", STATE_FAIL },     { "resume", STATE_SERVICE },
+	{ "step", STATE_SERVICE },
+	{ "undoable", STATE_SERVICE },
+	{ "pivot", STATE_SERVICE },
+	{ "sleep", STATE_SLEEP },
+	{ "wait", STATE_SERVICE },
+	{ "done", STATE_SUCCEED },
+	{ "fail", STATE_FAIL },
+	{ "resume", STATE_SERVICE },
 	{ "undo", STATE_SERVICE },
+	{ "step", STATE_SERVICE },
+	{ "undoable_wait", STATE_SERVICE },
 };
+
+static bool is_wait(uint32_t state)
+{
+	return state == CODE_WAIT || state == CODE_UNDOABLE_WAIT;
+}
+
+static bool is_action(uint32_t state)
+{
+	return state <= CODE_PIVOT || state == CODE_HARMLESS;
+}
+
+/* Are tasks of this state entries of the journal? */
+static bool is_entry(uint32_t state)
+{
+	return is_action(state) || is_wait(state) || state == CODE_SLEEP;
+}
 
 void read_code(struct reading *r, const struct val *v)
 {
@@ -68,21 +99,23 @@ void read_code(struct reading *r, const struct val *v)
 		return;
 	def->n_states = CODE_STATES;
 	def->start = CODE_RESUME;
-	for (size_t i = 0; i < CODE_STATES; i++) {
+	for (uint32_t i = 0; i < CODE_STATES; i++) {
 		struct state *s = &def->states[i];
 
 		s->name = bytes_of(code_states[i].name);
 		s->type = code_states[i].type;
 		s->next = s->compensate = NO_STATE;
 		s->pivot = PIVOT_NO;
-		if (s->type == STATE_SERVICE && i != CODE_WAIT)
+		if (is_wait(i))
+			s->wait_ms = DURATION_MAX_MS;
+		else if (s->type == STATE_SERVICE)
 			s->service = service;
 	}
 	def->states[CODE_STEP].pivot = PIVOT_YES;
 	def->states[CODE_PIVOT].pivot = PIVOT_YES;
 	def->states[CODE_UNDOABLE].compensate = CODE_UNDO;
+	def->states[CODE_UNDOABLE_WAIT].compensate = CODE_UNDO;
 	def->states[CODE_UNDO].compensates = true;
-	def->states[CODE_WAIT].wait_ms = DURATION_MAX_MS;
 }
 
 bool code_is_name(struct bytes name)
@@ -95,14 +128,58 @@ bool code_resumes(const struct run *r, const struct task *t)
 	return r->def->code && t->state == CODE_RESUME;
 }
 
+bool code_has_options(const struct run *r, const struct task *t)
+{
+	return r->def->code &&
+	       (t->state >= CODE_HARMLESS || task_is_limited(t));
+}
+
 /* ---- plans ---- */
+
+/* A whole number from 0 to max; 0 if it is absent. False for any other value. */
+static bool plan_number(const struct val *plan, struct bytes key, uint64_t max,
+			uint64_t *out)
+{
+	const struct val *v = val_member(plan, key);
+
+	*out = 0;
+	if (v->type != JSON_NUMBER)
+		return v->type == JSON_NULL;
+	for (size_t i = 0; i < v->text.len; i++) {
+		uint64_t digit = (uint64_t)v->text.data[i] - '0';
+
+		if (digit > 9 || *out > (max - digit) / 10) {
+			*out = 0;
+			return false;
+		}
+		*out = *out * 10 + digit;
+	}
+	return true;
+}
+
+static bool planned_limits(const struct val *plan, struct step_limits *out)
+{
+	uint64_t timeout_ms, attempts_max;
+
+	if (!plan_number(plan, BYTES("timeout_ms"), DURATION_MAX_MS,
+			 &timeout_ms) ||
+	    !plan_number(plan, BYTES("max_attempts"), UINT32_MAX,
+			 &attempts_max))
+		return false;
+	*out = (struct step_limits){ timeout_ms, (uint32_t)attempts_max, 0 };
+	return true;
+}
 
 static uint32_t planned_state(const struct val *plan)
 {
 	struct bytes kind = val_member(plan, BYTES("kind"))->text;
 
-	for (uint32_t i = 0; i <= CODE_FAIL; i++)
-		if (bytes_equal(kind, bytes_of(code_states[i].name)))
+	if (bytes_equal(kind, BYTES("step")) &&
+	    val_member(plan, BYTES("harmless"))->truth)
+		return CODE_HARMLESS;
+	for (uint32_t i = 0; i < CODE_STATES; i++)
+		if (i != CODE_RESUME && i != CODE_UNDO &&
+		    bytes_equal(kind, bytes_of(code_states[i].name)))
 			return i;
 	return NO_STATE;
 }
@@ -123,11 +200,32 @@ static int latest_plan(struct run *r, const struct val **out)
 	return E_CORRUPT;
 }
 
+/* *out is null if there is none yet. */
+static int first_plan(const struct run *r, const struct val **out)
+{
+	*out = &val_null;
+	for (size_t i = 0; r->def->code && i < r->n_tasks; i++)
+		if (r->tasks[i]->own.len > 0)
+			return val_parse(r->a, r->tasks[i]->own, out);
+	return OK;
+}
+
+int code_version(const struct run *r, uint64_t *out)
+{
+	const struct val *plan;
+	int rc = first_plan(r, &plan);
+
+	if (rc == OK)
+		(void)plan_number(plan, BYTES("version"), INT64_MAX, out);
+	return rc == E_INVALID ? E_CORRUPT : rc;
+}
+
 /* NULL, or what is wrong with the plan. */
 static const char *check_plan(const struct run *r, const struct val *plan)
 {
 	struct bytes name = val_member(plan, BYTES("name"))->text;
 	uint32_t state = planned_state(plan);
+	struct step_limits limits;
 	uint64_t end_ms;
 
 	if (state == NO_STATE)
@@ -135,16 +233,50 @@ static const char *check_plan(const struct run *r, const struct val *plan)
 		       "saga as code?";
 	if (state != CODE_DONE && !code_is_name(name))
 		return "the name of a step or an error must have 1 to 255 bytes";
-	if ((state == CODE_SLEEP || state == CODE_WAIT) &&
+	if (!planned_limits(plan, &limits))
+		return "a step's timeout_ms and max_attempts must be whole numbers, "
+		       "of at most a hundred years and 4294967295";
+	if ((state == CODE_SLEEP || is_wait(state)) &&
 	    planned_end(r, plan, &end_ms))
 		return "a sleep or wait must last from 0 to a hundred years";
-	for (size_t i = 0; state == CODE_WAIT && i < r->n_tasks; i++)
-		if (r->tasks[i]->state == CODE_WAIT &&
+	for (size_t i = 0; is_wait(state) && i < r->n_tasks; i++)
+		if (is_wait(r->tasks[i]->state) &&
 		    (r->tasks[i]->answer || r->tasks[i]->st == TASK_SKIPPED) &&
 		    bytes_equal(r->tasks[i]->label, name))
 			return "the code waits again under a name that has its "
 			       "answer already: number the waits";
 	return NULL;
+}
+
+/* Warns once for each name that does not tell two steps apart. */
+static int note_repeat(struct run *r, const struct task *t)
+{
+	struct bytes kind = bytes_of(code_states[t->state].name);
+	size_t n = 0;
+
+	for (size_t i = 0; i < t->id; i++) {
+		const struct task *earlier = r->tasks[i];
+
+		n += earlier->input.len == 0 &&
+		     bytes_equal(earlier->label, t->label) &&
+		     bytes_equal(bytes_of(code_states[earlier->state].name),
+				 kind);
+	}
+	if (n != 1)
+		return OK;
+	return run_note(
+		r, t,
+		BYTES("warning: the name repeats without an argument, so a replay in "
+		      "another order would take one step for another"));
+}
+
+static int enter_action(struct run *r, struct task *t, const struct val *plan)
+{
+	const struct val *argument = val_find(plan, BYTES("argument"));
+
+	(void)planned_limits(plan, &t->limits);
+	return argument ? val_print(argument, r->a, &t->input)
+			: note_repeat(r, t);
 }
 
 int code_enter(struct run *r, struct task *t)
@@ -159,7 +291,7 @@ int code_enter(struct run *r, struct task *t)
 	if (rc != OK)
 		return rc;
 	name = val_member(plan, BYTES("name"))->text;
-	if (t->state <= CODE_WAIT)
+	if (is_entry(t->state))
 		t->label = name;
 	if (t->state == CODE_FAIL) {
 		t->error = name;
@@ -167,12 +299,12 @@ int code_enter(struct run *r, struct task *t)
 	}
 	if (t->state == CODE_SLEEP)
 		(void)planned_end(r, plan, &t->due_ms);
-	if (t->state == CODE_WAIT) {
+	if (is_wait(t->state)) {
 		(void)planned_end(r, plan, &t->lost_ms);
 		/* A wait of 0 ms still takes an early answer. */
 		t->lost_ms += t->lost_ms == r->now_ms;
 	}
-	return OK;
+	return is_action(t->state) ? enter_action(r, t, plan) : OK;
 }
 
 uint32_t code_route(struct run *r, const struct task *t)
@@ -185,11 +317,24 @@ uint32_t code_route(struct run *r, const struct task *t)
 	return t->state == CODE_FAIL ? NO_STATE : next;
 }
 
+bool code_gives_up(const struct task *t)
+{
+	return t->limits.attempts_max &&
+	       t->limits.attempts_used >= t->limits.attempts_max;
+}
+
+bool code_attempt_lasts(const struct run *r, const struct task *t, bool unsent)
+{
+	return task_is_limited(t) && !code_gives_up(t) &&
+	       (t->asking || !unsent) && r->frames[0]->mode == FRAME_FORWARD &&
+	       !task_is_overdue(r, t);
+}
+
 const struct catch *code_catch(struct run *r, struct task *t)
 {
 	static const struct catch resume = { .next = CODE_RESUME };
 
-	if (!t->refused || t->state > CODE_WAIT)
+	if (!t->refused || !is_entry(t->state))
 		return NULL;
 	if (t->state == CODE_STEP)
 		pivot_set(r, t, false);
@@ -254,6 +399,10 @@ static void put_entry(struct buf *out, const struct task *t)
 	buf_printf(out,
 		   "{\"kind\":\"%s\",\"name\":", code_states[t->state].name);
 	json_put_text(out, t->label);
+	if (t->input.len > 0) {
+		buf_put_text(out, ",\"argument\":");
+		buf_put(out, t->input);
+	}
 	if (t->st == TASK_DONE || t->st == TASK_SKIPPED) {
 		buf_put_text(out, ",\"result\":");
 		buf_put(out, t->output.len > 0 ? t->output : BYTES("null"));
@@ -266,35 +415,47 @@ static void put_entry(struct buf *out, const struct task *t)
 	buf_put_char(out, '}');
 }
 
+void code_put_journal(const struct run *r, size_t end, struct buf *out)
+{
+	size_t entries = 0;
+
+	buf_put_char(out, '[');
+	for (size_t i = 0; i < end; i++) {
+		const struct task *t = r->tasks[i];
+
+		if (!is_entry(t->state) || t->st == TASK_DROPPED)
+			continue;
+		if (entries++ > 0)
+			buf_put_char(out, ',');
+		put_entry(out, t);
+	}
+	buf_put_char(out, ']');
+}
+
 int code_body(struct run *r, const struct task *t, struct bytes *out)
 {
 	const struct task *step = t->of == NONE ? t : r->tasks[t->of];
-	const struct val *first_plan = &val_null;
-	size_t entries = 0;
+	const struct val *plan;
 	struct buf body;
-	int rc = OK;
+	int rc = first_plan(r, &plan);
 
+	if (rc != OK)
+		return rc;
 	buf_init(&body, &r->a->as_mem);
 	buf_put_text(&body, "{\"saga\":");
 	json_put_text(&body, r->def->name);
 	buf_put_text(&body, ",\"input\":");
 	val_write(r->frames[0]->data, &body);
-	buf_put_text(&body, ",\"journal\":[");
-	for (size_t i = 0; rc == OK && i < step->id; i++) {
-		const struct task *earlier = r->tasks[i];
-
-		if (first_plan == &val_null && earlier->own.len > 0)
-			rc = val_parse(r->a, earlier->own, &first_plan);
-		if (earlier->state > CODE_WAIT || earlier->st == TASK_DROPPED)
-			continue;
-		if (entries++ > 0)
-			buf_put_char(&body, ',');
-		put_entry(&body, earlier);
+	buf_put_text(&body, ",\"journal\":");
+	code_put_journal(r, step->id, &body);
+	buf_put_text(&body, ",\"protocol\":" PROTOCOL ",\"version\":");
+	val_write(val_member(plan, BYTES("version")), &body);
+	if (code_gives_up(t)) {
+		buf_put_text(&body, ",\"give_up\":");
+		json_put_text(&body, t->message);
+	} else if (task_is_limited(t) && t->asking) {
+		buf_put_text(&body, ",\"poll\":true");
 	}
-	if (rc != OK)
-		return rc;
-	buf_put_text(&body, "],\"version\":");
-	val_write(val_member(first_plan, BYTES("version")), &body);
 	if (step->state != CODE_RESUME) {
 		buf_put_text(&body, ",\"step\":");
 		put_entry(&body, step);
@@ -340,7 +501,7 @@ int code_keep_response(struct run *r, struct task *t,
 	const struct val *plan = val_member(response, BYTES("next"));
 	const char *wrong = check_plan(r, plan);
 
-	if (t->state == CODE_STEP && planned_state(plan) <= CODE_WAIT)
+	if (t->state == CODE_STEP && is_entry(planned_state(plan)))
 		pivot_set(r, t,
 			  false); /* also if the plan cannot be followed */
 	if (wrong) {

@@ -8,6 +8,9 @@
  * An acknowledged completion is an effect. If its step has a compensation or is a
  * point of no return, and no task can compensate it, a failed run hangs before its
  * next compensation, until an operator skips the completion.
+ *
+ * In a saga as code nothing is known of a wait that was never reached, so every kept
+ * completion counts. That run hangs after its last compensation.
  */
 
 #define EARLY_MAX 256
@@ -192,8 +195,10 @@ static bool is_standing(const struct run *r, const struct early *early)
 	bool last = true;
 	const struct state *s = state_of_way(r->def, early->step, &last);
 
-	return s && !early->refusal && !early->skipped &&
-	       (s->compensate != NO_STATE || state_is_pivot(s, last));
+	if (early->refusal || early->skipped)
+		return false;
+	return r->def->code ||
+	       (s && (s->compensate != NO_STATE || state_is_pivot(s, last)));
 }
 
 const struct early *early_standing(const struct run *r)
@@ -211,10 +216,15 @@ const struct early *early_standing(const struct run *r)
 const struct early *early_blocking(const struct run *r)
 {
 	const struct frame *top = r->frames[0];
+	const struct early *early;
 
-	return top->mode == FRAME_COMPENSATING && top->resume == NO_STATE
-		       ? early_standing(r)
-		       : NULL;
+	if (top->mode != FRAME_COMPENSATING || top->resume != NO_STATE)
+		return NULL;
+	early = early_standing(r);
+	for (size_t i = 0; early && r->def->code && i < r->n_tasks; i++)
+		if (task_undoable(r, r->tasks[i]))
+			return NULL;
+	return early;
 }
 
 int early_explain(const struct run *r, const struct early *early,
@@ -234,7 +244,8 @@ int early_explain(const struct run *r, const struct early *early,
 		"and %s: undo it by hand, then skip",
 		(int)early->step.len, (const char *)early->step.data,
 		n > 1 ? ", among others in early_answers," : "",
-		s && s->compensate != NO_STATE
+		r->def->code ? "the code never waited for it"
+		: s && s->compensate != NO_STATE
 			? "cannot be compensated, because it never ran in "
 			  "its loop or sub-machine"
 			: "is a point of no return");

@@ -404,6 +404,9 @@ static int tasks_advance(struct run *r)
 							  filing.listed));
 	if (rc == OK)
 		rc = agenda_due(r, &r->agenda.calls, &due, &n);
+	/* No timer has fired if a pivot has suspended the deadline until now. */
+	if (rc == OK && n > 0 && run_expire(r))
+		return OK;
 	for (size_t i = 0; rc == OK && i < n; i++)
 		rc = task_call(r, task_edit(r, due[i]));
 	return rc == OK ? agenda_update(r) : rc;

@@ -268,6 +268,12 @@ int saga_live_path(struct saga_live *live, struct buf *out)
 	return put_path(&live->run, out);
 }
 
+int saga_live_journal(struct saga_live *live, struct buf *out)
+{
+	code_put_journal(&live->run, live->run.n_tasks, out);
+	return buf_error(out);
+}
+
 int saga_live_waits(struct saga_live *live, struct buf *out)
 {
 	return wait_put_waits(&live->run, out);

@@ -180,6 +180,13 @@ struct agenda {
 	uint64_t failing; /* XOR of the hashed ids of retrying and hung ones */
 };
 
+/* The limits that a saga's code gave a step (code.c); 0: none. */
+struct step_limits {
+	uint64_t timeout_ms; /* of one attempt, which may take several calls */
+	uint32_t attempts_max;
+	uint32_t attempts_used;
+};
+
 struct task {
 	struct item item;
 	struct list active; /* on run.active; settled ones leave it later … */
@@ -215,7 +222,8 @@ struct task {
 	 * long (but for the last brace); 0: it is .input. */
 	uint32_t seen;
 	struct bytes label; /* the name that a saga's code gave it */
-	struct bytes input;
+	struct step_limits limits;
+	struct bytes input; /* in a saga as code: the step's argument, if any */
 	struct bytes output; /* loop: the collection; element: its Output */
 	struct bytes
 		own; /* JSON object, for its compensation (task_inputs.c) */
@@ -249,6 +257,7 @@ struct run {
 	bool released;      /* a frame has just lost its last pivot */
 	struct list early;  /* answers that are not taken yet */
 	bool extended;      /* an item needs version 3 of the stored form */
+	bool has_options;   /* a task needs version 4 */
 	bool ranked;        /* frame.completed is there */
 	struct page *pages;
 	size_t n_pages;
@@ -289,6 +298,11 @@ static inline bool state_calls(const struct state *s)
 static inline bool task_did_nothing(const struct task *t)
 {
 	return (t->refused || t->unsent) && !t->doubt;
+}
+
+static inline bool task_is_limited(const struct task *t)
+{
+	return t->limits.timeout_ms || t->limits.attempts_max;
 }
 
 /* What an operator may help. */
@@ -415,7 +429,13 @@ bool run_expire(struct run *r);
 bool code_is_name(struct bytes name);
 /* Does the task only ask the code for its next step? False in any other run. */
 bool code_resumes(const struct run *r, const struct task *t);
-/* Gives a new task its planned name, duration or error. */
+/* Is it a step that releases up to 0.4.0 would run by the wrong rules? */
+bool code_has_options(const struct run *r, const struct task *t);
+/* The version of the code that began the run, or 0 before its first plan. */
+MUST_CHECK int code_version(const struct run *r, uint64_t *out);
+/* The journal of the tasks before `end`, as a JSON array. */
+void code_put_journal(const struct run *r, size_t end, struct buf *out);
+/* Gives a new task its planned name, options, duration or error. */
 MUST_CHECK int code_enter(struct run *r, struct task *t);
 /* The body of the task's call, in the turn's arena. */
 MUST_CHECK int code_body(struct run *r, const struct task *t,
@@ -429,6 +449,10 @@ MUST_CHECK int code_keep_result(struct run *r, struct task *t,
 				const struct val *result, struct failure *why);
 /* The state after a task that was completed or skipped; NO_STATE for none. */
 uint32_t code_route(struct run *r, const struct task *t);
+/* May the attempt of a limited step still be running after this failed call? */
+bool code_attempt_lasts(const struct run *r, const struct task *t, bool unsent);
+/* Are the step's attempts used up? Its further calls only settle it. */
+bool code_gives_up(const struct task *t);
 /* The way back into the code after a refusal; NULL after any other failure. */
 const struct catch *code_catch(struct run *r, struct task *t);
 /* Before a pivot is called: settles it as refused if the run keeps an early refusal
@@ -561,6 +585,9 @@ enum how {
 
 MUST_CHECK int task_failed(struct run *r, struct task *t, enum how how,
 			   struct failure why);
+/* A call failed without a word from the participant: HOW_UNKNOWN or HOW_UNSENT. */
+MUST_CHECK int task_unheard(struct run *r, struct task *t, enum how how,
+			    struct failure why);
 /* It says that it is under way: ask again later. */
 MUST_CHECK int task_busy(struct run *r, struct task *t);
 /* Has the time come after which "in progress" is no answer any more? */

@@ -78,7 +78,9 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	if (!list_empty(&r->pivots))
 		turn->pivot = task_name(
 			r, CONTAINER_OF(r->pivots.next, struct task, passed));
-	rc = say_blocked(r, turn);
+	rc = code_version(r, &turn->code_version);
+	if (rc == OK)
+		rc = say_blocked(r, turn);
 	if (rc == OK)
 		rc = compensate_leftovers(r, turn);
 	if (rc == OK)
@@ -199,9 +201,9 @@ static int no_answer(struct run *r, struct task *t, const struct saga_event *e)
 		return wait_noted(r, t, unsent ? SAGA_UNSENT : SAGA_UNKNOWN,
 				  (struct bytes){ 0 }, late);
 	if (!unsent)
-		return task_failed(r, t, HOW_UNKNOWN, late);
+		return task_unheard(r, t, HOW_UNKNOWN, late);
 	late.message = BYTES("nobody was there to take it");
-	return task_failed(r, t, HOW_UNSENT, late);
+	return task_unheard(r, t, HOW_UNSENT, late);
 }
 
 static int on_time(struct run *r, const struct saga_event *e)
@@ -294,8 +296,10 @@ static int on_answer(struct run *r, const struct saga_event *e)
 		rc = wait_noted(r, t, e->answer, e->output, why);
 	else if (e->answer == SAGA_IN_PROGRESS)
 		rc = task_busy(r, t);
-	else
+	else if (e->answer == SAGA_REFUSED || e->work_failed)
 		rc = task_failed(r, t, hows[e->answer], why);
+	else
+		rc = task_unheard(r, t, hows[e->answer], why);
 	postpone(r, t, e->retry_after_ms);
 	return rc;
 }
@@ -328,7 +332,7 @@ static int again(struct run *r, bool compensation, size_t *n)
 		t = task_edit(r, of);
 		++*n;
 		t->st = TASK_WAIT;
-		t->failures = t->polls = 0;
+		t->failures = t->polls = t->limits.attempts_used = 0;
 		t->due_ms = r->now_ms;
 		if (!compensation && !state_calls(task_def(r, t)) &&
 		    !task_sleeps(r, t)) {

@@ -211,6 +211,9 @@ struct saga_event {
 	struct bytes message; /* for people */
 	uint64_t
 		retry_after_ms; /* ANSWER: the least pause before the next call */
+	/* ANSWER, UNKNOWN: the participant says that its work has failed, so that work
+	 * is over. After a timeout or a gateway's error it may still be running. */
+	bool work_failed;
 	bool cancel; /* COMPENSATE: by a service, not by an operator */
 	/* TIME, RESUME: tasks whose call under way never left. */
 	const uint32_t *unsent;
@@ -296,6 +299,7 @@ struct saga_turn {
 	struct bytes hindrance_service; /* of that step; empty if it has none */
 	struct saga_waiting waiting;
 	struct saga_waiting sleeping;
+	uint64_t code_version; /* that began a saga as code; 0: not known */
 	struct bytes pivot; /* a point of no return that is passed; or empty */
 	const struct saga_leftover *uncompensated; /* FAILED, COMPENSATED */
 	size_t n_uncompensated;
@@ -392,6 +396,8 @@ MUST_CHECK int saga_live_path(struct saga_live *live, struct buf *out);
 MUST_CHECK int saga_live_answers(struct saga_live *live, struct buf *out);
 /* The answers that are kept for later, as a JSON array: step, is. */
 MUST_CHECK int saga_live_early(struct saga_live *live, struct buf *out);
+/* The steps of a saga as code, as the JSON array that its calls carry. */
+MUST_CHECK int saga_live_journal(struct saga_live *live, struct buf *out);
 /* What turn.data would be; in the turn's arena. */
 MUST_CHECK int saga_live_data(struct saga_live *live, struct bytes *out);
 /* For tests: does it mean what these say? */

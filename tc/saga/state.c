@@ -20,11 +20,15 @@
  * version from the first such item on. Releases before 0.3.0 then refuse it,
  * as they would compensate it by the wrong rules. In a saga as code, a third flag
  * says that .label follows.
+ *
+ * Version 4 adds a saga as code's harmless steps and waits with an undo, and a fourth
+ * flag, which says that .limits follow. A run has it from the first such task on.
  */
 
 #define OLD_VERSION      1
 #define STATE_VERSION    2
 #define EXTENDED_VERSION 3
+#define OPTIONS_VERSION  4
 
 #define TASK_EXTENDED 0x80
 
@@ -51,6 +55,13 @@ static bool is_extended(const struct item *item)
 	return item->kind == ITEM_EARLY ||
 	       (item->kind == ITEM_TASK &&
 		(t->pivot || t->acted || t->own.len || t->label.len));
+}
+
+static void note_version(struct run *r, const struct item *item)
+{
+	r->extended |= is_extended(item);
+	r->has_options |= item->kind == ITEM_TASK &&
+			  code_has_options(r, (const struct task *)item);
 }
 
 static void put_task(struct buf *b, const struct task *t)
@@ -81,11 +92,17 @@ static void put_task(struct buf *b, const struct task *t)
 		buf_put_u64(b, t->answer);
 	if (is_extended(&t->item)) {
 		buf_put_u8(b, (uint8_t)(t->pivot | t->acted << 1 |
-					(t->label.len > 0) << 2));
+					(t->label.len > 0) << 2 |
+					task_is_limited(t) << 3));
 		buf_put_bytes(b, t->own);
 		buf_put_bytes(b, t->response);
 		if (t->label.len > 0)
 			buf_put_bytes(b, t->label);
+		if (task_is_limited(t)) {
+			buf_put_u64(b, t->limits.timeout_ms);
+			buf_put_u32(b, t->limits.attempts_max);
+			buf_put_u32(b, t->limits.attempts_used);
+		}
 	}
 }
 
@@ -199,7 +216,7 @@ static int write_open(struct run *r, struct saga_turn *turn, struct buf *rest,
 		size_t at = rest->len;
 
 		put_item(rest, r, i);
-		r->extended |= is_extended(i);
+		note_version(r, i);
 		rc = buf_error(rest);
 		if (rc != OK || more < 2 || rest->len < l->part_min)
 			continue;
@@ -229,7 +246,7 @@ static int write_page(struct run *r, struct saga_turn *turn, uint32_t page,
 	buf_init(&b, &r->a->as_mem);
 	for (uint32_t i = 0; i < p->n; i++, item = item->next) {
 		put_item(&b, r, item);
-		r->extended |= is_extended(item);
+		note_version(r, item);
 	}
 	if (buf_error(&b) != OK)
 		return E_NOMEM;
@@ -253,7 +270,9 @@ int run_write(struct run *r, struct saga_turn *turn)
 	if (rc != OK)
 		return rc;
 	buf_init(&b, &r->a->as_mem);
-	version = r->extended ? EXTENDED_VERSION : STATE_VERSION;
+	version = r->has_options ? OPTIONS_VERSION
+		  : r->extended  ? EXTENDED_VERSION
+				 : STATE_VERSION;
 	buf_put_u8(&b, version);
 	buf_put_u64(&b, r->def->fingerprint);
 	buf_put_u64(&b, r->deadline_ms);
@@ -355,6 +374,11 @@ static void get_task(struct task *t, struct reader *in, bool old)
 	t->response = read_bytes(in);
 	if (flags >> 2 & 1)
 		t->label = read_bytes(in);
+	if (flags >> 3 & 1) {
+		t->limits.timeout_ms = read_u64(in);
+		t->limits.attempts_max = read_u32(in);
+		t->limits.attempts_used = read_u32(in);
+	}
 }
 
 static void get_early(struct early *early, struct reader *in)
@@ -503,7 +527,7 @@ static int check_head(const struct run *r, struct bytes head, struct reader *in,
 	*in = reader_of((struct bytes){ head.data, head.len - 8 });
 	tail = reader_of((struct bytes){ in->end, 8 });
 	*version = read_u8(in);
-	if (*version < OLD_VERSION || *version > EXTENDED_VERSION)
+	if (*version < OLD_VERSION || *version > OPTIONS_VERSION)
 		return E_VERSION;
 	head.len -= 8;
 	if (read_u64(&tail) != hash_bytes(*version, head))
@@ -522,7 +546,8 @@ int run_read(struct run *r, struct bytes head, const struct bytes *pages,
 	if (rc != OK)
 		return rc;
 	r->a = r->keep; /* nothing of it is of this turn only */
-	r->extended = version == EXTENDED_VERSION;
+	r->extended = version >= EXTENDED_VERSION;
+	r->has_options = version == OPTIONS_VERSION;
 	r->deadline_ms = read_u64(&in);
 	r->seq = read_u32(&in);
 	if (version == OLD_VERSION) {

@@ -186,8 +186,10 @@ bool task_has_part(const struct run *r, const struct task *t)
 static int call(struct run *r, struct task *t)
 {
 	const struct state *s = task_def(r, t);
-	uint64_t timeout =
-		s->timeout_ms ? s->timeout_ms : r->limits->timeout_ms;
+	uint64_t own_ms = r->def->code && !code_gives_up(t)
+				  ? t->limits.timeout_ms
+				  : s->timeout_ms;
+	uint64_t timeout = own_ms ? own_ms : r->limits->timeout_ms;
 
 	t->unsent = false;
 	if (task_has_part(r, t)) /* another run would do all of it again */
@@ -195,7 +197,7 @@ static int call(struct run *r, struct task *t)
 	if (s->type == STATE_SUB)
 		return frame_new(r, t);
 	if (!t->asking)
-		t->lost_ms = s->timeout_ms ? r->now_ms + s->timeout_ms : 0;
+		t->lost_ms = own_ms ? r->now_ms + own_ms : 0;
 	t->st = TASK_CALL;
 	t->due_ms = timeout ? r->now_ms + timeout : 0;
 	return task_add_call(r, t, timeout);
@@ -647,8 +649,28 @@ static void note_failure(struct task *t, enum how how, struct failure why)
 	t->message = why.message;
 }
 
+int task_unheard(struct run *r, struct task *t, enum how how,
+		 struct failure why)
+{
+	int rc;
+
+	if (!code_attempt_lasts(r, t, how == HOW_UNSENT))
+		return task_failed(r, t, how, why);
+	if (why.error.len == 0)
+		why.error = BYTES("unknown");
+	rc = data_copy(r, why, &why);
+	if (rc != OK)
+		return rc;
+	t->error = why.error;
+	t->message = why.message;
+	t->doubt = true;
+	t->failures++;
+	return task_busy(r, t);
+}
+
 int task_failed(struct run *r, struct task *t, enum how how, struct failure why)
 {
+	const bool gave_up = code_gives_up(t);
 	struct failure kept;
 	enum task_state st;
 	int rc;
@@ -667,11 +689,17 @@ int task_failed(struct run *r, struct task *t, enum how how, struct failure why)
 	}
 	if (task_did_nothing(t) && !task_waits(r, t))
 		pivot_set(r, t, false);
-	if (r->frames[t->frame]->mode == FRAME_FORWARD && how != HOW_OVERDUE &&
+	if (task_is_limited(t) && how != HOW_UNSENT && !t->refused)
+		t->limits.attempts_used++;
+	if (r->frames[t->frame]->mode == FRAME_FORWARD &&
+	    (how != HOW_OVERDUE || t->limits.timeout_ms) &&
 	    (!task_waits(r, t) || wait_may_call(r, t)) &&
 	    retry(r, t, policy_of(r, t), 0)) {
 		if (task_waits(r, t) && t->due_ms > t->lost_ms)
 			t->due_ms = t->lost_ms;
+		/* The call that gives up needs no backoff, unless it has failed too. */
+		if (code_gives_up(t) && !gave_up)
+			t->due_ms = r->now_ms;
 		return OK;
 	}
 	rc = outcome_of(r, t, &st);

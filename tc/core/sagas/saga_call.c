@@ -379,6 +379,7 @@ static struct saga_event event_of(const struct core *c, const struct call *call,
 		.error = model_cut(done->error_name, c->config.text_max),
 		.message = model_cut(done->error, c->config.text_max),
 		.retry_after_ms = done->retry_after_ms,
+		.work_failed = done->work_failed || done->output_cut,
 	};
 
 	if (done->status == BRANCH_COMMITTED) {
@@ -398,6 +399,7 @@ static struct saga_event event_of(const struct core *c, const struct call *call,
 static void distrust(struct saga_event *e, const char *why)
 {
 	e->answer = SAGA_UNKNOWN;
+	e->work_failed = true;
 	e->output = (struct bytes){ 0 };
 	e->error = BYTES("output");
 	e->message = bytes_of(why);

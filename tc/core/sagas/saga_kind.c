@@ -30,6 +30,8 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 		f->key = run->key->key;
 	f->machine = saga_def_name(run->machine->def);
 	f->version = saga_def_version(run->machine->def);
+	if (f->version.len == 0)
+		f->version = bytes_of(run->code_version);
 	f->error = run->error;
 	f->waits = run->waits;
 	f->skipped = run->skipped;

@@ -158,6 +158,7 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	run->failing = turn->failing;
 	run->skipped = (uint32_t)turn->skipped;
 	run->moved_wall_ms = c->wall_ms;
+	saga_take_version(c, run);
 	/* EV_READY comes again if it found no memory. */
 	model_free_bytes(c->mem, run->error);
 	lane_put(&c->peers, run->hindered);

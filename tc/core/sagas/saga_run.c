@@ -179,6 +179,19 @@ static bool is_news(enum gtx_status from, enum gtx_status to)
 
 /* ---- staging ---- */
 
+void saga_take_version(const struct core *c, struct saga_run *run)
+{
+	uint64_t version = c->sagas->turn.code_version;
+	size_t len = 0;
+
+	for (uint64_t rest = version; rest > 0; rest /= 10)
+		len++;
+	REQUIRE(len < sizeof run->code_version);
+	run->code_version[len] = '\0';
+	for (; len > 0; version /= 10)
+		run->code_version[--len] = (char)('0' + version % 10);
+}
+
 int saga_hindrance(struct core *c, struct bytes *error, struct lane **lane)
 {
 	const struct saga_turn *turn = &c->sagas->turn;
@@ -357,6 +370,7 @@ static void take_state(struct core *c, struct saga_run *run,
 	run->failing = c->sagas->turn.failing;
 	run->skipped = (uint32_t)c->sagas->turn.skipped;
 	run->tasks = m->tasks;
+	saga_take_version(c, run);
 }
 
 static void become(struct core *c, struct gtx *g,
@@ -529,6 +543,7 @@ int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
 		rc = saga_detail(c, g, &c->sagas->turn, &e->detail);
 	if (rc != OK)
 		return rc;
+	saga_take_version(c, g->saga); /* its first plan may end it */
 	e->skipped = turn->skipped;
 	e->resources = call_resources(c, machine);
 	if (e->status != GTX_COMMITTED)

@@ -59,6 +59,7 @@ struct saga_run {
 	struct bytes starter;     /* owned; see saga_find.h */
 	struct saga_key *key;     /* NULL: none */
 	struct bytes error;       /* owned; "name: message" of what hinders */
+	char code_version[20];    /* saga_turn.code_version in decimal, or "" */
 	enum saga_status status;
 	bool backward;
 	bool retrying;           /* something failed, and is tried again */
@@ -156,6 +157,8 @@ MUST_CHECK int saga_run_step(struct core *c, const struct gtx *g,
 			     struct saga_event *event);
 /* The same for saga_detail() when nothing happens. OK or E_NOMEM. */
 MUST_CHECK int saga_run_look(struct core *c, struct saga_run *run);
+/* Takes saga_run.code_version from core.sagas.turn. */
+void saga_take_version(const struct core *c, struct saga_run *run);
 /* What hinders the run according to core.sagas.turn, for saga_run.error and
  * .hindered. OK or E_NOMEM; the caller owns what was written in either case. */
 MUST_CHECK int saga_hindrance(struct core *c, struct bytes *error,

@@ -331,13 +331,15 @@ int saga_detail(struct core *c, const struct gtx *g,
 {
 	const struct saga_run *run = g->saga;
 	const struct saga_def *def = run->machine->def;
-	struct bytes path, early, data;
+	struct bytes path, early, data, journal = { 0 };
 	struct buf b;
 	struct json j;
 	int rc = json_of(c, run->live, saga_live_path, &path);
 
 	if (rc == OK)
 		rc = json_of(c, run->live, saga_live_early, &early);
+	if (rc == OK && saga_def_is_code(def))
+		rc = json_of(c, run->live, saga_live_journal, &journal);
 	if (rc == OK)
 		rc = saga_live_data(run->live, &data);
 
@@ -360,6 +362,10 @@ int saga_detail(struct core *c, const struct gtx *g,
 		json_raw(&j, "early_answers", early);
 	if (turn->n_uncompensated > 0)
 		put_uncompensated(&j, turn);
+	if (turn->code_version)
+		json_number(&j, "code_version", turn->code_version);
+	if (journal.len > 0)
+		json_raw(&j, "journal", journal);
 	json_raw(&j, "path", path);
 	put_calls(&j, run, turn->status);
 	/* One that was put can be asked for by its name. */

@@ -254,6 +254,7 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 		m = UNKNOWN;
 	done->status = status_of(done->type, m);
 	done->output_cut = output && answer->cut;
+	done->work_failed = call && answer->http == 500;
 	done->in_progress = m == IN_PROGRESS;
 	if (m == DONE) {
 		if (output)

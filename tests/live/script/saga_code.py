@@ -33,6 +33,10 @@ def serve(request: Any) -> tuple[int, Json, bytes]:
     name = body.get("step", {}).get("name", "")
     if name == "wordy":
         return 409, {}, json.dumps({"error": "Wordy", "message": "🙂é" * 5000}).encode()
+    if "give_up" in body:
+        return 409, {}, json.dumps({"error": "GaveUp", "message": body["give_up"]}).encode()
+    if name == "broken":
+        return 500, {}, b"{}"
     if name in down:
         return 503, {}, b"{}"
     plans = body["input"]["plans"]
@@ -40,8 +44,8 @@ def serve(request: Any) -> tuple[int, Json, bytes]:
     return 200, {}, json.dumps({"result": name * body["input"]["times"], "next": plan}).encode()
 
 
-def plan(kind: str, name: str, ms: int = 600000) -> Json:
-    return {"kind": kind, "name": name, "ms": ms}
+def plan(kind: str, name: str, ms: int = 600000, **options: Any) -> Json:
+    return {"kind": kind, "name": name, "ms": ms, **options}
 
 
 def start(*plans: Json | None, times: int = 1, name: str = "code", **more: Any) -> str:
@@ -50,7 +54,7 @@ def start(*plans: Json | None, times: int = 1, name: str = "code", **more: Any) 
 
 def ended(xid: str, status: str) -> Json:
     same(tc.outcome(xid), status)
-    return until("the run is archived", lambda: tc.api("sagas/" + xid)["run"])
+    return tc.api("sagas/" + xid)["run"]
 
 
 def reaches(xid: str, state: str) -> None:
@@ -101,7 +105,7 @@ def limits_end_an_endless_run() -> None:
 
 def an_unusable_plan_fails_the_run() -> None:
     for plans in ([None], [plan("undo", "x")], [plan("step", "")], [plan("step", "x" * 256)], [plan("sleep", "x", -1)],
-                  [plan("wait", "x", 10 ** 15)]):
+                  [plan("wait", "x", 10 ** 15)], [plan("step", "x", timeout_ms=0.5)], [plan("step", "x", max_attempts=2 ** 32)]):
         xid = start(plan("undoable", "first"), *plans)
         same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("output", 1))
 
@@ -157,6 +161,70 @@ def a_webhook_never_answers_another_saga_of_its_order() -> None:
         ended(second, "Committed")
 
 
+def options_and_the_version_survive_kill_9() -> None:
+    xid = start(plan("undoable", "item", argument=None, version=12), plan("undoable_wait", "paid"),
+                plan("undoable", "broken", argument={"id": 2 ** 70}, max_attempts=4), FAIL)
+    reaches(xid, "awaiting")
+    tc.api(f"sagas/{xid}/complete", {"step": "paid", "result": 30})
+    until("an attempt has failed", lambda: tc.api("sagas/" + xid)["run"]["path"][-1].get("error"))
+    tc.kill()
+    tc.start().ready()
+    same(tc.api("sagas/" + xid)["version"], "12")
+    run = ended(xid, "Rollbacked")
+    same([(step["name"], step.get("argument", "none"), step.get("result")) for step in undone(xid)],
+         [("broken", {"id": 2 ** 70}, None), ("paid", "none", 30), ("item", None, "item")])
+    same((run["code_version"], run["journal"]), (12, undone(xid)[::-1]))
+    attempts = [call for call in calls[xid] if call.get("step", {}).get("name") == "broken" and not call["undo"]]
+    assert len([call for call in attempts if "give_up" not in call]) in (4, 5), attempts  # the restart may repeat one
+    assert "answered 500" in attempts[-1]["give_up"]
+    same([listed["version"] for listed in tc.api("sagas?state=all")["transactions"] if listed["xid"] == xid], ["12"])
+
+
+def a_repeated_name_without_an_argument_is_noted_once() -> None:
+    xid = start(*[plan("step", "same")] * 3, *[plan("step", "item", argument=1)] * 2, *[plan("sleep", "nap", 0)] * 2, DONE)
+    ended(xid, "Committed")
+    same([line["text"].split(":")[0] for line in tc.api("sagas/" + xid)["history"] if "repeats" in line["text"]], ['task 2 "same"'])
+
+
+def a_payment_that_no_wait_took_hangs_the_compensated_run() -> None:
+    for verb, status in (("complete", "RollbackFailed"), ("refuse", "Rollbacked")):
+        xid = start(plan("undoable", "seat"), plan("wait", "gate"), FAIL)
+        tc.api(f"sagas/{xid}/{verb}", {"step": "paid"})
+        tc.api(f"sagas/{xid}/complete", {"step": "gate"})
+        until(status, lambda xid=xid, status=status: tc.status(xid) == status)
+        same([step["name"] for step in undone(xid)], ["seat"])
+        if verb == "complete":
+            assert tc.api("sagas/" + xid)["last_error"].startswith('early_answer: the saga has failed, but step "paid"')
+            tc.api(f"sagas/{xid}/skip", {"reason": "refunded"})
+        same(ended(xid, "Rollbacked")["error"], "NoLuck")
+
+
+def no_step_starts_after_the_deadline_unless_a_pivot_has_run() -> None:
+    down.add("down")
+    runs = {kind: start(plan("undoable", "seat"), plan(kind, "down"), plan("undoable", "card"), DONE, deadline_ms=500)
+            for kind in ("step", "pivot")}
+    time.sleep(0.6)
+    down.clear()
+    for kind, status in (("step", "Rollbacked"), ("pivot", "Committed")):
+        ended(runs[kind], status)
+        same(any(call.get("step", {}).get("name") == "card" for call in calls[runs[kind]]), kind == "pivot")
+
+
+def a_finished_run_always_has_its_result() -> None:
+    for n in range(40):
+        request = {"definition": {"name": "code", "code": url}, "input": {"plans": [DONE | {"version": 3}], "times": 1},
+                   "business_key": f"result-{n}"}
+        xid = tc.api("sagas", request)["xid"]
+        answer: Json = {"finished": False}
+        while not answer["finished"]:
+            answer = tc.api("sagas/" + xid) if n % 2 else tc.api("sagas", request)
+        same(answer["run"]["data"]["result"], 7)
+    same(tc.api("sagas/" + xid)["version"], "3")
+    tc.stop()
+    tc.start().ready()
+    same(tc.api("sagas", request)["run"]["data"]["result"], 7)
+
+
 with tempfile.TemporaryDirectory() as folder:
     peer = Peer()
     url = peer.on(serve)
@@ -171,5 +239,10 @@ with tempfile.TemporaryDirectory() as folder:
         an_early_refusal_stops_the_point_of_no_return()
         a_wait_can_be_repeated_until_it_has_an_answer()
         a_webhook_never_answers_another_saga_of_its_order()
+        options_and_the_version_survive_kill_9()
+        a_repeated_name_without_an_argument_is_noted_once()
+        a_payment_that_no_wait_took_hangs_the_compensated_run()
+        no_step_starts_after_the_deadline_unless_a_pivot_has_run()
+        a_finished_run_always_has_its_result()
     finally:
         tc.kill()

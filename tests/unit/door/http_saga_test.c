@@ -203,7 +203,14 @@ static void test_a_run_is_shown_by_the_core_or_the_archive(void **state)
 	world.archived[0].gtx = 6;
 	expect_get(SAGAS "/6", 200, "\"kind\":\"saga\"");
 	expect_get(SAGAS "/6", 200, "\"run\":{\"a\":1}");
-	expect_get(SAGAS "/3", 200, "\"unconfirmed\":null,\"run\":null");
+	/* A tombstone: the core's reply waits until the end is stored. */
+	ask_core("GET", SAGAS "/3", NULL, RQ_SAGA_SHOW);
+	EXPECT_TOLD(200, "\"unconfirmed\":null,\"run\":null",
+		    .type = RQ_SAGA_SHOW, .err = E_STATE);
+	assert_int_equal(tell((struct reply){ .type = RQ_SAGA_SHOW,
+					      .detail = BYTES("{}") }),
+			 0);
+	end();
 	expect_get(SAGAS "/7", 404, "no record of saga 10.0.0.1:8091:7");
 	expect_get(SAGAS "/99", 404, "transaction_not_found");
 	expect_get("/api/v1/transactions/6", 200, "\"branches\":[]");

@@ -152,7 +152,8 @@ const XID_DIGITS = 8; /* shown in a row; the search box finds an xid by them */
 function Row({ tx, saga, state, selection }: { tx: Tx; saga: boolean; state: State; selection?: Selection }) {
 	const label = labelOf(tx);
 	const kind = !saga && tx.kind && tx.kind !== 'plain' && word('kind', tx.kind);
-	const about = [kind, tx.business_key && (tx.machine ?? tx.name), tx.application].filter(Boolean).join(' · ');
+	const version = tx.version && `${t('version')} ${tx.version}`;
+	const about = [kind, tx.business_key && (tx.machine ?? tx.name), version, tx.application].filter(Boolean).join(' · ');
 	const why = said(tx.last_error ?? tx.rollback_reason ?? tx.why ?? '');
 	return (
 		<tr class={tx.hung || tx.late_ms ? 'hung' : ''} data-xid={tx.xid}>

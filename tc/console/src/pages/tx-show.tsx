@@ -172,7 +172,7 @@ function Head({ tx }: { tx: TxDetail }) {
 				[
 					t('machine'),
 					tx.machine && (
-						<Link to={urlOf(['machines', tx.machine], { version: tx.version ?? '' })}>
+						<Link to={urlOf(['machines', tx.machine], { version: (tx.run ? tx.run.version : tx.version) ?? '' })}>
 							{tx.machine} {tx.version}
 						</Link>
 					),

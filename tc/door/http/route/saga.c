@@ -1,5 +1,6 @@
 #include "tc/door/http/routes.h"
 
+#include "base/xid.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
 #include "tc/door/http/machine_urls.h"
@@ -109,15 +110,23 @@ static bool is_definition(const struct reply *reply)
 	       reply->text.data[0] == '$';
 }
 
+static void put_archived_run(void *ctx, const struct archive *gtx)
+{
+	http_put_run(ctx, gtx->detail);
+}
+
 enum http_verdict http_saga_started(const struct http_api *api,
 				    struct http_call *call,
 				    const struct reply *reply,
 				    struct http_answer *answer,
 				    struct request *request)
 {
+	const struct door_port *port = api->port;
+	struct bytes coordinator;
+	uint64_t number;
 	struct json j;
+	int rc = E_NOTFOUND;
 
-	(void)api;
 	(void)request;
 	if (is_definition(reply)) {
 		http_problem(answer, PROBLEM_BAD_MACHINE, "%.*s",
@@ -132,8 +141,19 @@ enum http_verdict http_saga_started(const struct http_api *api,
 	j = http_put_where(answer, reply->existed ? 200 : 201, reply,
 			   reply->xid);
 	json_bool(&j, "existed", reply->existed);
-	http_put_run(&j, reply->detail);
+	/* The core answers about a finished run only when its archive record is stored. */
+	if (reply->existed && reply->detail.len == 0 &&
+	    gtx_status_finished((int)reply->status) &&
+	    xid_parse(reply->xid, &coordinator, &number) == OK)
+		rc = store_archived_one(port->store(port->ctx), number,
+					put_archived_run, &j);
+	if (rc == E_NOTFOUND)
+		http_put_run(&j, reply->detail);
 	json_end(&j);
+	if (rc == E_NOMEM)
+		return http_no_memory(answer);
+	if (rc != OK && rc != E_NOTFOUND)
+		http_store_problem(api, answer, rc);
 	return HTTP_ANSWERED;
 }
 
@@ -151,17 +171,23 @@ enum http_verdict http_saga_list(const struct http_api *api,
 }
 
 /* Of an unfinished one the core tells the run; of a finished one, the archive
- * does: http_show_kind(). */
+ * does: http_show_kind(). A run's end is stored lazily, so the core is asked about a
+ * tombstone too: its reply waits until the archive has the run. */
 enum http_verdict http_saga_show(const struct http_api *api,
 				 struct http_call *call,
 				 struct http_answer *answer,
 				 struct request *request)
 {
+	const struct door_port *port = api->port;
+	enum gtx_status outcome;
 	struct gtx_view gtx;
 
 	if (!http_about(api, call, answer, RQ_SAGA_SHOW, request))
 		return HTTP_ANSWERED;
-	if (http_look(api, call, &gtx) == OK && gtx.kind == KIND_SAGA)
+	if (http_look(api, call, &gtx) == OK
+		    ? gtx.kind == KIND_SAGA
+		    : core_outcome(port->core(port->ctx), call->number,
+				   &outcome) == OK)
 		return HTTP_ASKED;
 	return http_show_kind(api, call, answer, KIND_SAGA, NULL);
 }
@@ -172,6 +198,11 @@ enum http_verdict http_saga_shown(const struct http_api *api,
 				  struct http_answer *answer,
 				  struct request *request)
 {
+	struct gtx_view gtx;
+
+	/* The run has ended while the reply waited. */
+	if (reply->err == OK && http_look(api, call, &gtx) != OK)
+		return http_saga_show(api, call, answer, request);
 	if (reply->err == OK)
 		return http_show_kind(api, call, answer, KIND_SAGA,
 				      &reply->detail);

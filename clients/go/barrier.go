@@ -50,13 +50,27 @@ func (b *Barrier[T]) CreateTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.runDDL(ctx, statements.create); err != nil {
+	if err := b.createIfMissing(ctx, statements.table, statements.create); err != nil {
 		return fmt.Errorf("treaty: creating the barrier table: %w", err)
 	}
-	if err := b.runDDL(ctx, statements.results.create); err != nil {
+	if err := b.createIfMissing(ctx, statements.results.table, statements.results.create); err != nil {
 		logf(b.ErrorLog, "treaty: cannot create the table %s: %v", statements.results.table, err)
 	}
 	return nil
+}
+
+// createIfMissing looks in the catalog first. DDL for an existing table would wait
+// for open work, and block all other work meanwhile.
+func (b *Barrier[T]) createIfMissing(ctx context.Context, table string, statements []string) error {
+	var exists string
+	err := b.transact(ctx, func(ctx context.Context, tx local[T]) (err error) {
+		exists, err = b.db.QueryString(ctx, tx.tx, b.dialect.existsSQL(table))
+		return err
+	})
+	if err != nil || exists == "yes" {
+		return err
+	}
+	return b.runDDL(ctx, statements)
 }
 
 func (b *Barrier[T]) runDDL(ctx context.Context, statements []string) error {
@@ -197,7 +211,7 @@ func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
 		return fmt.Errorf("%w (did the work ignore an SQL error?)", err)
 	}
 	if reason != c.Op || hasID {
-		return fmt.Errorf("treaty: the local transaction of %s was rolled back in the middle of its work", c.XID)
+		return diagnose("Internal", "treaty: the local transaction of %s was rolled back in the middle of its work", c.XID)
 	}
 	return nil
 }
@@ -220,6 +234,33 @@ func ownRows(c *Call) []*Call {
 		return []*Call{{XID: c.XID, BranchID: c.BranchID, Op: "cancel"}, c}
 	}
 	return []*Call{c}
+}
+
+var errInProgress = errors.New("an earlier call for this branch is still running")
+
+// workKey is the same for calls that never run together. A compensation would only wait for its action.
+func workKey(c *Call) string {
+	op := c.Op
+	if op == "compensate" {
+		op = "action"
+	}
+	return c.XID + " " + c.BranchID + " " + op
+}
+
+// claim returns errInProgress instead of waiting for another process's barrier row.
+// MySQL has no such lock that ends with the transaction, and limits the wait itself.
+func (l local[T]) claim(ctx context.Context, c *Call) error {
+	if l.sql.claim == "" {
+		return nil
+	}
+	state, err := l.db.QueryString(ctx, l.tx, l.sql.claim, workKey(c))
+	if err != nil {
+		return fmt.Errorf("treaty: locking the branch of %s: %w", c.XID, err)
+	}
+	if state == "busy" {
+		return errInProgress
+	}
+	return nil
 }
 
 // enter is the algorithm of docs/reference/barrier.md.

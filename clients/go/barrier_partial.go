@@ -111,7 +111,7 @@ func partialError(c *Call) error {
 	if c.Op == "msg" {
 		remedy = "the message is aborted, so check the data"
 	}
-	return &Error{Kind: ErrUnknown, Op: c.Op, XID: c.XID, Detail: fmt.Sprintf(
+	return &diagnosis{"Internal", &Error{Kind: ErrUnknown, Op: c.Op, XID: c.XID, Detail: fmt.Sprintf(
 		"the work of branch %s committed the barrier's transaction itself (on MySQL, BEGIN and DDL also commit), "+
-			"and may be partly applied; %s", c.BranchID, remedy)}
+			"and may be partly applied; %s", c.BranchID, remedy)}}
 }

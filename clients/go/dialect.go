@@ -18,7 +18,9 @@ const (
 
 // barrierSQL holds the statements for one barrier table.
 type barrierSQL struct {
+	table  string
 	create []string
+	claim  string // PostgreSQL: a work key; locks it for the transaction, or returns "busy"
 	insert string // trans_type, gid, branch_id, op, reason
 	reason string // gid, branch_id, op
 	count  string // MySQL: gid, branch_id, op
@@ -70,6 +72,8 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		key := "gid = $1 AND branch_id = $2 AND op = $3"
 		insert := "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict
 		return barrierSQL{
+			table: table,
+			claim: "SELECT CASE WHEN NOT pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('" + table + "')::oid::bigint)) THEN 'busy' ELSE '' END",
 			create: []string{
 				create("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "UNIQUE "+barrierKey),
 				fmt.Sprintf(timeIndex, name, table),
@@ -86,6 +90,7 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		}, nil
 	case MySQL:
 		return barrierSQL{
+			table: table,
 			create: []string{
 				create("bigint PRIMARY KEY AUTO_INCREMENT", "datetime DEFAULT NULL", "UNIQUE KEY "+barrierKey+",\n  KEY (create_time)") + innoDB,
 			},
@@ -102,6 +107,7 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		}, nil
 	case SQLite:
 		return barrierSQL{
+			table: table,
 			create: []string{
 				create("integer PRIMARY KEY AUTOINCREMENT", "datetime DEFAULT CURRENT_TIMESTAMP", "UNIQUE "+barrierKey),
 				fmt.Sprintf(timeIndex, table, name),
@@ -114,6 +120,27 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		}, nil
 	}
 	return barrierSQL{}, fmt.Errorf("treaty: unknown dialect %d; use PostgreSQL, MySQL or SQLite", d)
+}
+
+// existsSQL returns "yes" if the table is where CREATE TABLE would put it.
+func (d Dialect) existsSQL(table string) string {
+	schema, name, qualified := strings.Cut(table, ".")
+	var found string
+	switch {
+	case d == PostgreSQL && qualified:
+		found = "WHERE to_regclass('" + table + "') IS NOT NULL"
+	case d == PostgreSQL:
+		found = "WHERE to_regclass(quote_ident(current_schema()) || '." + table + "') IS NOT NULL"
+	case d == MySQL && qualified:
+		found = "FROM information_schema.tables WHERE table_schema = '" + schema + "' AND table_name = '" + name + "'"
+	case d == MySQL:
+		found = "FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '" + table + "'"
+	case qualified:
+		found = "FROM pragma_table_info('" + name + "', '" + schema + "')"
+	default:
+		found = "FROM pragma_table_info('" + table + "', 'main')"
+	}
+	return "SELECT COALESCE(MAX('yes'), 'no') " + found
 }
 
 // resultSQL holds the statements for the table of a barrier's results.

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
+	"time"
 )
 
 // Call is a call to a participant.
@@ -52,13 +54,15 @@ type Participant[T any] struct {
 // Handler returns the HTTP handler of a participant: one URL for all its
 // operations. Each operation takes effect once, and a repeated call gets the first result.
 // A cancel or compensation whose try or action never ran does nothing, and
-// makes the handler refuse that try or action if it arrives later.
+// makes the handler refuse that try or action if it arrives later. A repeat of a
+// call that is still running gets 425, "in progress".
 //
 // The handler does not authenticate its callers.
 func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 	operations := map[string]Operation[T]{
 		"try": p.Try, "confirm": p.Confirm, "cancel": p.Cancel, "action": p.Action, "compensate": p.Compensate,
 	}
+	var running runningCalls
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !allowMethod(w, r, http.MethodPost) {
 			return
@@ -71,6 +75,11 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
+		if !running.add(call) {
+			b.respond(w, call, nil, errInProgress)
+			return
+		}
+		defer running.remove(call)
 		call.requireTry = p.RequireTry || p.Try != nil
 		hasResults, err := b.hasResults(r.Context())
 		if err != nil {
@@ -79,6 +88,9 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 		}
 		var response []byte
 		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) error {
+			if err := tx.claim(ctx, call); err != nil {
+				return err
+			}
 			verdict, err := tx.enter(ctx, call)
 			var result any
 			switch {
@@ -119,6 +131,7 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 // local transaction of a [Barrier.Send] committed. The answer is final: it
 // waits for a transaction that is open, and fences out one that has not begun.
 func (b *Barrier[T]) CheckBack() http.Handler {
+	var running runningCalls
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !allowMethod(w, r, http.MethodGet) {
 			return
@@ -129,6 +142,11 @@ func (b *Barrier[T]) CheckBack() http.Handler {
 			return
 		}
 		call, reason := senderCall(xid), ""
+		if !running.add(call) {
+			b.respond(w, call, nil, errInProgress)
+			return
+		}
+		defer running.remove(call)
 		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) (err error) {
 			if _, err = tx.insert(ctx, call, "msg", "rollback"); err == nil {
 				reason, err = tx.reason(ctx, call)
@@ -140,6 +158,50 @@ func (b *Barrier[T]) CheckBack() http.Handler {
 		}
 		b.respond(w, call, nil, err)
 	})
+}
+
+// runningCalls turns away a repeat, which would hold a connection while it waits
+// for the barrier row.
+type runningCalls struct{ began sync.Map }
+
+// A repeat waits for a call that is younger than quickCall, so duplicates of quick work get its result.
+const (
+	quickCall = time.Second
+	quickPoll = 10 * time.Millisecond
+)
+
+func (r *runningCalls) add(c *Call) bool {
+	for {
+		began, found := r.began.LoadOrStore(workKey(c), time.Now())
+		if !found || time.Since(began.(time.Time)) > quickCall {
+			return !found
+		}
+		time.Sleep(quickPoll)
+	}
+}
+
+func (r *runningCalls) remove(c *Call) { r.began.Delete(workKey(c)) }
+
+// diagnosis is a fault that the package has found. Its text has none of the
+// user's data, so operators may see it.
+type diagnosis struct {
+	code string
+	error
+}
+
+func (d *diagnosis) Unwrap() error { return d.error }
+
+func diagnose(code, format string, args ...any) error {
+	return &diagnosis{code, fmt.Errorf(format, args...)}
+}
+
+// errorType names the type of err, or of what fmt.Errorf has wrapped in it.
+func errorType(err error) string {
+	name := fmt.Sprintf("%T", err)
+	if cause := errors.Unwrap(err); cause != nil && strings.HasPrefix(name, "*fmt.") {
+		return errorType(cause)
+	}
+	return name
 }
 
 func allowMethod(w http.ResponseWriter, r *http.Request, method string) bool {
@@ -179,15 +241,24 @@ func barrierValue(r *http.Request, name string, max int) (string, error) {
 func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err error) {
 	status := http.StatusOK
 	var refusal *Refusal
-	if errors.As(err, &refusal) {
+	switch {
+	case errors.As(err, &refusal):
 		status = http.StatusConflict
-		body, _ = json.Marshal(refusal) // two strings always encode
-	} else if err != nil {
-		// Operators see the response, so the error's text goes to the log alone.
+	case errors.Is(err, errInProgress):
+		status, refusal = http.StatusTooEarly, &Refusal{"InProgress", errInProgress.Error()}
+	case err != nil:
+		// Operators see the response, so the text of the user's error goes to the log alone.
 		logf(b.ErrorLog, "treaty: %s of %s, branch %s, failed: %v", c.Op, c.XID, c.BranchID, err)
-		status, body = http.StatusInternalServerError, []byte(`{"error":"Internal","message":"see the participant's log"}`)
-	} else if body == nil {
+		status = http.StatusInternalServerError
+		refusal = &Refusal{"Internal", c.Op + " failed with " + errorType(err) + "; see the participant's log"}
+		if found := (*diagnosis)(nil); errors.As(err, &found) {
+			refusal = &Refusal{found.code, found.Error()}
+		}
+	case body == nil:
 		body = []byte("{}")
+	}
+	if err != nil {
+		body, _ = json.Marshal(refusal) // two strings always encode
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

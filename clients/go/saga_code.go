@@ -11,16 +11,20 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"reflect"
 	"regexp"
+	"runtime"
+	"runtime/debug"
 	"sync"
 	"time"
 	"unicode/utf8"
 )
 
 // ErrPaused tells a saga's function that this pass is over. The function should
-// return it. Every later step returns it too, and does nothing.
+// return it. Every later step returns it too, and does nothing. After a hundred of
+// those, a step ends its goroutine instead, so that a loop cannot spin.
 var ErrPaused = errors.New("treaty: the saga is paused")
 
 // SagaFunc is a saga written as code. T is the driver's transaction type, and In
@@ -33,6 +37,9 @@ type SagaFunc[T, In any] struct {
 	// be deterministic and free of effects. If it returns a [Refusal], the saga is
 	// compensated. After any other error the coordinator retries.
 	Run func(flow *Flow[T], input In) (result any, err error)
+	// Strict makes it an error, instead of a warning, if a step's name repeats
+	// without a [StepOptions.Argument].
+	Strict bool
 }
 
 // At returns the [Saga.Definition], given the URL of the handler.
@@ -41,39 +48,99 @@ func (s SagaFunc[T, In]) At(url string) any { return object{"name": s.Name, "cod
 // Handler returns the HTTP handler that the coordinator calls. It does not
 // authenticate its callers.
 func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
-	if s.Version < 1 {
-		s.Version = 1
-	}
+	var running runningCalls
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !allowMethod(w, r, http.MethodPost) {
 			return
 		}
 		call, err := readCall(w, r)
-		f := &Flow[T]{ctx: r.Context(), barrier: b, call: call}
-		f.request.Version = s.Version
+		// A step may outlast its call: the coordinator hangs up, and asks again.
+		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call}
 		if err != nil || call.Decode(&f.request) != nil || f.request.Journal == nil ||
 			call.Op != "action" && (call.Op != "compensate" || f.request.Step == nil) {
 			http.Error(w, "this URL serves only a saga as code", http.StatusBadRequest)
 			return
 		}
-		s.pass(f)
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		if changed, ok := f.failure.(codeChanged); ok {
-			logf(b.ErrorLog, "treaty: saga %s: %v", call.XID, changed)
-			w.Header().Set("Content-Type", "application/json")
-			w.WriteHeader(http.StatusInternalServerError)
-			json.NewEncoder(w).Encode(object{"error": "CodeChanged", "message": changed.Error()})
-			return
+		if f.request.GiveUp == nil { // giving up overtakes an attempt that hangs
+			if !running.add(call) {
+				b.respond(w, call, nil, errInProgress)
+				return
+			}
+			defer running.remove(call)
 		}
-		b.respond(w, call, f.response, f.failure)
+		response, err := s.pass(f)
+		b.respond(w, call, response, err)
 	})
 }
 
-func (s SagaFunc[T, In]) pass(f *Flow[T]) {
+// Replay is for tests. It returns an error unless this code can replay a stored
+// run, which is the output of `treaty saga show --json`. No action or undo runs.
+func (s SagaFunc[T, In]) Replay(stored []byte) error {
+	type storedRun struct {
+		Machine, Status string
+		CodeVersion     int `json:"code_version"`
+		Data            map[string]json.RawMessage
+		Journal         []journalEntry
+	}
+	document := struct {
+		XID string
+		Run storedRun
+	}{XID: "the run"}
+	if err := json.Unmarshal(stored, &document); err != nil {
+		return fmt.Errorf("treaty: reading the stored run: %w", err)
+	}
+	run := document.Run
+	if run.Journal == nil {
+		return errors.New("treaty: the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it")
+	}
+	if run.Status == "succeeded" {
+		delete(run.Data, "result")
+	}
+	f := &Flow[T]{call: &Call{XID: document.XID, Op: "action"}}
+	f.request = passRequest{Saga: run.Machine, Version: run.CodeVersion, Protocol: sagaProtocol, Journal: run.Journal}
+	f.request.Input, _ = json.Marshal(run.Data) // it was decoded from JSON
+	if last := len(run.Journal) - 1; last >= 0 && run.Journal[last].Result == nil && run.Journal[last].Error == "" {
+		f.request.Journal, f.request.Step = run.Journal[:last], &run.Journal[last]
+	}
+	if _, err := s.pass(f); err != nil {
+		return fmt.Errorf("treaty: saga %s cannot replay %s: %w", s.Name, document.XID, err)
+	}
+	return nil
+}
+
+// pass runs the function in a goroutine, which reach can end if it spins.
+func (s SagaFunc[T, In]) pass(f *Flow[T]) (response []byte, err error) {
+	panicked := make(chan any, 1)
+	go func() {
+		defer func() {
+			value := recover()
+			if value != nil {
+				logf(f.errorLog, "treaty: saga %s panicked: %v\n%s", f.call.XID, value, debug.Stack())
+			}
+			panicked <- value
+		}()
+		s.runFunction(f)
+	}()
+	if value := <-panicked; value != nil {
+		panic(value) // for the server's recovery
+	}
+	f.stop(diagnose("Internal", "the saga's function has ended its goroutine"))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.response, f.failure
+}
+
+func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
+	if s.Version < 1 {
+		s.Version = 1
+	}
+	if f.request.Version == 0 {
+		f.request.Version = s.Version
+	}
+	f.strict, f.compensates = s.Strict, f.call.Op == "compensate"
 	if f.request.Saga != s.Name || f.request.Version > s.Version {
-		f.stop(codeChanged(fmt.Sprintf("the run is %q version %d, but this URL serves %q version %d",
-			f.request.Saga, f.request.Version, s.Name, s.Version)))
+		f.stop(codeChanged("the run is %q version %d, but this URL serves %q version %d",
+			f.request.Saga, f.request.Version, s.Name, s.Version))
 		return
 	}
 	var input In
@@ -92,9 +159,11 @@ func (s SagaFunc[T, In]) pass(f *Flow[T]) {
 	}
 }
 
-type codeChanged string
+func codeChanged(format string, args ...any) error {
+	return diagnose("CodeChanged", format+"; deploy code that can replay this run", args...)
+}
 
-func (c codeChanged) Error() string { return string(c) + "; deploy code that can replay this run" }
+const concurrentSteps = "steps run one at a time: start none in a goroutine or inside an action"
 
 func refusalName(r *Refusal) string {
 	if r.Name == "" {
@@ -111,30 +180,66 @@ type sagaPlan struct {
 	MS      int64  `json:"ms"`
 	Message string `json:"message,omitempty"`
 	Result  any    `json:"result,omitempty"`
+
+	Argument    json.RawMessage `json:"argument,omitempty"`
+	Harmless    bool            `json:"harmless,omitempty"`
+	TimeoutMS   int64           `json:"timeout_ms,omitempty"`
+	MaxAttempts int             `json:"max_attempts,omitempty"`
+
+	invalid error // what is wrong with the step's options
+}
+
+const sagaProtocol = 2
+
+// newOption names an option that a coordinator ignores unless it has sagaProtocol, or is "".
+func (p sagaPlan) newOption() string {
+	switch {
+	case p.Kind == "undoable_wait":
+		return "undo"
+	case p.Argument != nil:
+		return "Argument"
+	case p.Harmless:
+		return "Harmless"
+	case p.TimeoutMS > 0:
+		return "Timeout"
+	case p.MaxAttempts > 0:
+		return "MaxAttempts"
+	}
+	return ""
 }
 
 // journalEntry is a step and, if it has one, its outcome.
 type journalEntry struct {
-	Kind, Name     string
-	Result         json.RawMessage
-	Error, Message string
+	Kind, Name       string
+	Argument, Result json.RawMessage
+	Error, Message   string
+}
+
+// passRequest is the body of the coordinator's call.
+type passRequest struct {
+	Saga              string
+	Version, Protocol int
+	Input             json.RawMessage
+	Journal           []journalEntry
+	Step              *journalEntry
+	Poll              bool
+	GiveUp            *string `json:"give_up"`
 }
 
 // Flow is one pass through a saga's function. Its steps run one at a time.
 type Flow[T any] struct {
-	ctx     context.Context
-	barrier *Barrier[T]
-	call    *Call
-	request struct {
-		Saga    string
-		Version int
-		Input   json.RawMessage
-		Journal []journalEntry
-		Step    *journalEntry
-	}
+	ctx         context.Context
+	barrier     *Barrier[T] // nil in a Replay
+	errorLog    *log.Logger
+	call        *Call
+	request     passRequest
+	strict      bool
+	compensates bool
 
 	mu       sync.Mutex
 	position int
+	unnamed  map[[2]string]int // the steps without an argument, by kind and name
+	pauses   int
 	busy     bool
 	result   json.RawMessage // of request.Step
 	ended    bool
@@ -150,19 +255,35 @@ func (f *Flow[T]) XID() string { return f.call.XID }
 func (f *Flow[T]) Version() int { return f.request.Version }
 
 // Sleep pauses the saga. No process has to stay alive meanwhile.
-func (f *Flow[T]) Sleep(name string, d time.Duration) error { return f.pause("sleep", name, d, nil) }
+func (f *Flow[T]) Sleep(name string, d time.Duration) error {
+	return f.pause(pausePlan("sleep", name, d), nil)
+}
 
 // Wait decodes the result of [Client.CompleteStep] into answer, which may be nil.
 // It returns a [Refusal] after [Client.RefuseStep], or one named "timeout".
 func (f *Flow[T]) Wait(name string, timeout time.Duration, answer any) error {
-	return f.pause("wait", name, timeout, answer)
+	return f.pause(pausePlan("wait", name, timeout), answer)
 }
 
-func (f *Flow[T]) pause(kind, name string, d time.Duration, out any) error {
+// WaitWithUndo is [Flow.Wait] for an answer that has an effect, such as a payment.
+// If the saga fails after a completion, undo runs with that answer.
+func WaitWithUndo[T, R any](f *Flow[T], name string, timeout time.Duration, undo Undo[T, R]) (answer R, err error) {
+	if undo == nil {
+		err = f.Wait(name, timeout, &answer)
+		return answer, err
+	}
+	return doStep(f, pausePlan("undoable_wait", name, timeout), nil, undo)
+}
+
+func pausePlan(kind, name string, d time.Duration) sagaPlan {
 	if d < 0 {
 		d = 0
 	}
-	entry := f.reach(sagaPlan{Kind: kind, Name: name, MS: milliseconds(d)})
+	return sagaPlan{Kind: kind, Name: name, MS: milliseconds(d)}
+}
+
+func (f *Flow[T]) pause(plan sagaPlan, out any) error {
+	entry := f.reach(plan)
 	if entry == nil {
 		return ErrPaused
 	}
@@ -172,28 +293,62 @@ func (f *Flow[T]) pause(kind, name string, d time.Duration, out any) error {
 // Action does a step's work in tx. key is the same in every attempt and in the
 // undo: pass it to outside services as the idempotency key. A [Refusal] is final,
 // and reaches the saga's function. After any other error the coordinator retries.
+// Only [StepOptions.Timeout] ends ctx.
 type Action[T, R any] func(ctx context.Context, tx T, key string) (R, error)
 
 // Undo compensates a step. If result is nil, the action did not complete, but may
 // have reached an outside service; tx is then rolled back, as the action's was.
 type Undo[T, R any] func(ctx context.Context, tx T, key string, result *R) error
 
+// StepOptions configures [DoWith].
+type StepOptions struct {
+	// Argument, if not nil, tells the steps of a loop apart. It is stored as JSON,
+	// and a replay compares it.
+	Argument any
+	// Timeout limits each attempt. The default is no limit.
+	Timeout time.Duration
+	// After MaxAttempts, the step returns a [Refusal] named "attempts_exhausted",
+	// and its undo still runs. The default is no limit.
+	MaxAttempts int
+	// Harmless marks a step that needs no undo, so it does not suspend the deadline.
+	Harmless bool
+	// PointOfNoReturn marks a step after which the saga is never compensated.
+	PointOfNoReturn bool
+}
+
 // Do runs a step, and returns its result as decoded from JSON. undo may be nil.
 // The error is a [Refusal] or [ErrPaused].
 func Do[T, R any](f *Flow[T], name string, action Action[T, R], undo Undo[T, R]) (R, error) {
-	if undo == nil {
-		return doStep(f, "step", name, action, nil)
-	}
-	return doStep(f, "undoable", name, action, undo)
+	return DoWith(f, name, StepOptions{}, action, undo)
 }
 
 // PointOfNoReturn runs a step after which the saga is never compensated.
 func PointOfNoReturn[T, R any](f *Flow[T], name string, action Action[T, R]) (R, error) {
-	return doStep(f, "pivot", name, action, nil)
+	return DoWith(f, name, StepOptions{PointOfNoReturn: true}, action, nil)
 }
 
-func doStep[T, R any](f *Flow[T], kind, name string, action Action[T, R], undo Undo[T, R]) (result R, err error) {
-	entry := f.reach(sagaPlan{Kind: kind, Name: name})
+// DoWith is [Do] with options.
+func DoWith[T, R any](f *Flow[T], name string, options StepOptions, action Action[T, R], undo Undo[T, R]) (R, error) {
+	plan := sagaPlan{Kind: "step", Name: name, Harmless: options.Harmless,
+		TimeoutMS: milliseconds(options.Timeout), MaxAttempts: options.MaxAttempts}
+	if undo != nil {
+		plan.Kind = "undoable"
+	} else if options.PointOfNoReturn {
+		plan.Kind = "pivot"
+	}
+	switch {
+	case options.Harmless && plan.Kind != "step" || options.PointOfNoReturn && undo != nil:
+		plan.invalid = diagnose("BadStep", "step %q can have only one of an undo, PointOfNoReturn and Harmless", name)
+	case options.Timeout < 0 || options.MaxAttempts < 0:
+		plan.invalid = diagnose("BadStep", "step %q has a negative Timeout or MaxAttempts", name)
+	case options.Argument != nil:
+		plan.Argument, plan.invalid = encodeLossless(fmt.Sprintf("the argument of step %q", name), options.Argument)
+	}
+	return doStep(f, plan, action, undo)
+}
+
+func doStep[T, R any](f *Flow[T], plan sagaPlan, action Action[T, R], undo Undo[T, R]) (result R, err error) {
+	entry := f.reach(plan)
 	if entry == nil {
 		return result, ErrPaused
 	}
@@ -202,22 +357,22 @@ func doStep[T, R any](f *Flow[T], kind, name string, action Action[T, R], undo U
 		if ready, err := f.barrier.hasResults(f.ctx); err != nil {
 			return result, f.stop(err)
 		} else if !ready {
-			return result, f.stop(errors.New("a saga as code needs the barrier's result table"))
+			return result, f.stop(diagnose("Internal", "a saga as code needs the barrier's result table"))
 		}
 		key := f.call.XID + "/" + f.call.BranchID
-		if f.call.Op == "compensate" {
+		if f.compensates {
 			return result, f.stop(f.undo(entry, func(ctx context.Context, tx T) error {
 				if entry.Result == nil {
 					return undo(ctx, tx, key, nil)
 				}
 				var stored R
-				if err := f.decode(name, entry.Result, &stored); err != nil {
+				if err := f.decode(plan.Name, entry.Result, &stored); err != nil {
 					return err
 				}
 				return undo(ctx, tx, key, &stored)
 			}))
 		}
-		if err := f.act(entry, new(R), func(ctx context.Context, tx T) (any, error) { return action(ctx, tx, key) }); err != nil {
+		if err := f.act(plan, entry, new(R), func(ctx context.Context, tx T) (any, error) { return action(ctx, tx, key) }); err != nil {
 			return result, f.stop(err)
 		}
 		if entry.Error != "" {
@@ -235,6 +390,9 @@ func doStep[T, R any](f *Flow[T], kind, name string, action Action[T, R], undo U
 func (f *Flow[T]) stop(failure error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if errors.Is(failure, ErrPaused) { // from a step that overlapped an undo
+		failure = diagnose("ConcurrentSteps", concurrentSteps)
+	}
 	if !f.ended {
 		f.ended, f.failure = true, failure
 	}
@@ -247,11 +405,26 @@ func (f *Flow[T]) hasEnded() bool {
 	return f.ended
 }
 
+// pausesMax is how often a pass returns ErrPaused before it ends the caller's goroutine.
+const pausesMax = 100
+
 // reach returns the plan's entry, or nil if the pass has ended. Past the last
 // entry, the plan is the response.
 func (f *Flow[T]) reach(plan sagaPlan) *journalEntry {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.returned {
+		logf(f.errorLog, "treaty: saga %s: step %q never runs, because the function has returned; start no step in a goroutine",
+			f.call.XID, plan.Name)
+	}
+	// Steps that overlap are no reason to withhold an undo.
+	if f.ended || f.busy && f.compensates {
+		if f.pauses++; f.pauses > pausesMax {
+			logf(f.errorLog, "treaty: saga %s: the function ignores ErrPaused at step %q; return that error", f.call.XID, plan.Name)
+			runtime.Goexit()
+		}
+		return nil
+	}
 	var entry *journalEntry
 	if f.position < len(f.request.Journal) {
 		entry = &f.request.Journal[f.position]
@@ -259,26 +432,62 @@ func (f *Flow[T]) reach(plan sagaPlan) *journalEntry {
 		entry = f.request.Step
 	}
 	f.position++
+	count := 0
+	if plan.Argument == nil && (plan.Kind == "step" || plan.Kind == "undoable" || plan.Kind == "pivot") {
+		if f.unnamed == nil {
+			f.unnamed = map[[2]string]int{}
+		}
+		f.unnamed[[2]string{plan.Kind, plan.Name}]++
+		count = f.unnamed[[2]string{plan.Kind, plan.Name}]
+	}
 	switch {
-	case f.returned:
-		logf(f.barrier.ErrorLog, "treaty: saga %s: step %q never runs, because the function has returned; start no step in a goroutine",
-			f.call.XID, plan.Name)
-	case f.ended:
+	case plan.invalid != nil:
+		f.failure = plan.invalid
 	case f.busy:
-		f.failure = errors.New("steps run one at a time: start none in a goroutine or inside an action")
+		f.failure = diagnose("ConcurrentSteps", "step %q is still running; "+concurrentSteps, f.request.Step.Name)
 	case entry == nil:
 		f.returned = plan.Kind == "done"
-		plan.Version = f.request.Version
-		f.response, f.failure = json.Marshal(object{"result": f.result, "next": plan})
+		f.response, f.failure = f.announce(plan, count)
 	case entry.Kind != plan.Kind || entry.Name != plan.Name:
-		f.failure = codeChanged(fmt.Sprintf("step %d was %q (%s), but the code now reaches %q (%s)",
-			f.position, entry.Name, entry.Kind, plan.Name, plan.Kind))
+		f.failure = codeChanged("step %d was %q (%s), but the code now reaches %q (%s)",
+			f.position, entry.Name, entry.Kind, plan.Name, plan.Kind)
+	case entry.Argument != nil && !sameJSON(entry.Argument, plan.Argument):
+		f.failure = codeChanged("step %d, %q, had another argument; a loop needs a fixed order, which a map lacks", f.position, plan.Name)
+	case entry == f.request.Step && f.barrier == nil: // Replay has come as far as the run
 	default:
 		f.busy = entry == f.request.Step
 		return entry
 	}
 	f.ended = true
 	return nil
+}
+
+// announce returns the response. count says how many steps without an argument have the plan's name.
+func (f *Flow[T]) announce(plan sagaPlan, count int) ([]byte, error) {
+	if option := plan.newOption(); option != "" && f.request.Protocol < sagaProtocol {
+		return nil, diagnose("Unsupported", "step %q has the option %s, which treatyd 0.4.0 lacks; upgrade treatyd", plan.Name, option)
+	}
+	const repeats = "step %q repeats without an argument, so a replay in another order would take one step for another; give each an argument"
+	if count > 1 && f.strict {
+		return nil, diagnose("RepeatedStep", repeats, plan.Name)
+	}
+	if count == 2 {
+		logf(f.errorLog, "treaty: saga %s: "+repeats, f.call.XID, plan.Name)
+	}
+	plan.Version = f.request.Version
+	return json.Marshal(object{"result": f.result, "next": plan})
+}
+
+func sameJSON(a, b []byte) bool {
+	var values [2]any
+	for i, text := range [][]byte{a, b} {
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber()
+		if decoder.Decode(&values[i]) != nil {
+			return false
+		}
+	}
+	return reflect.DeepEqual(values[0], values[1])
 }
 
 func (f *Flow[T]) replay(entry *journalEntry, out any) error {
@@ -293,10 +502,10 @@ func (f *Flow[T]) replay(entry *journalEntry, out any) error {
 
 func (f *Flow[T]) decode(what string, stored json.RawMessage, out any) error {
 	if json.Unmarshal(stored, out) != nil {
-		return f.stop(codeChanged(fmt.Sprintf("the stored value of %s does not fit the type %T", what, out)))
+		return f.stop(codeChanged("the stored value of %s does not fit the type %T", what, out))
 	}
 	if roundsInteger(stored, out) {
-		return f.stop(codeChanged(fmt.Sprintf("the type %T rounds a large integer in %s, which needs int64 or json.Number instead of any", out, what)))
+		return f.stop(codeChanged("the type %T rounds a large integer in %s, which needs int64 or json.Number instead of any", out, what))
 	}
 	return nil
 }
@@ -333,7 +542,7 @@ func roundsInteger(stored []byte, out any) bool {
 	return false
 }
 
-var errNoOutcome = errors.New("the step was compensated, or its result was purged")
+var errNoOutcome = diagnose("Internal", "the step was compensated, or its result was purged")
 
 func (l local[T]) loadOutcome(ctx context.Context, c *Call, entry *journalEntry) error {
 	stored, err := l.loadResult(ctx, c)
@@ -351,20 +560,28 @@ func (l local[T]) loadOutcome(ctx context.Context, c *Call, entry *journalEntry)
 // into scratch, a pointer to the step's result type: after the commit, a result that
 // cannot be replayed would block the undo.
 func encodeOutcome(result, scratch any) ([]byte, error) {
-	encoded, err := json.Marshal(result)
+	encoded, err := encodeLossless("a step's result", result)
 	if err != nil {
 		return nil, err
 	}
-	if loss := findLoss(reflect.ValueOf(result), 0, false); loss != "" {
-		return nil, errors.New("a step's result is stored as JSON, which " + loss)
-	}
 	if err := json.Unmarshal(encoded, scratch); err != nil {
-		return nil, fmt.Errorf("a step's result is stored as JSON, which does not decode into its type: %w", err)
+		return nil, fmt.Errorf("%w: %v", diagnose("NotJSON", "a step's result is stored as JSON, which does not decode into its type"), err)
 	}
 	if roundsInteger(encoded, scratch) {
-		return nil, errors.New("a step's result is stored as JSON, which rounds a large integer in an any; use int64 or json.Number")
+		return nil, diagnose("NotJSON", "a step's result is stored as JSON, which rounds a large integer in an any; use int64 or json.Number")
 	}
 	return json.Marshal(object{"result": json.RawMessage(encoded)})
+}
+
+func encodeLossless(what string, value any) ([]byte, error) {
+	encoded, err := json.Marshal(value)
+	if err != nil {
+		return nil, err
+	}
+	if loss := findLoss(reflect.ValueOf(value), 0, false); loss != "" {
+		return nil, diagnose("NotJSON", "%s is stored as JSON, which %s", what, loss)
+	}
+	return encoded, nil
 }
 
 // lossDepthMax ends a cycle through embedded pointers, which json.Marshal accepts.
@@ -428,17 +645,42 @@ func marshalsItself(v reflect.Value) bool {
 }
 
 // act fills in the step's stored outcome. The result table's primary key admits only one.
-func (f *Flow[T]) act(entry *journalEntry, scratch any, action func(context.Context, T) (any, error)) error {
+func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action func(context.Context, T) (any, error)) error {
 	load := func(ctx context.Context, tx local[T]) error { return tx.loadOutcome(ctx, f.call, entry) }
 	// In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
 	if err := f.barrier.transact(f.ctx, load); err != errNoOutcome {
 		return err
 	}
-	err := f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
+	// An attempt that still runs cannot commit after a refusal is stored.
+	refuse := func(name, message string) error {
+		return f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
+			outcome, _ := json.Marshal(Refusal{name, message}) // two strings always encode
+			if _, err := tx.insertResult(ctx, f.call, outcome); err != nil {
+				return err
+			}
+			return load(ctx, tx)
+		})
+	}
+	if f.request.GiveUp != nil {
+		return refuse("attempts_exhausted", fmt.Sprintf("step %q has used up its attempts: %s", plan.Name, *f.request.GiveUp))
+	}
+	ctx := f.ctx
+	if plan.TimeoutMS > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(plan.TimeoutMS)*time.Millisecond)
+		defer cancel()
+	}
+	err := f.barrier.transact(ctx, func(ctx context.Context, tx local[T]) error {
+		if err := tx.claim(ctx, f.call); err != nil {
+			return err
+		}
 		if verdict, err := tx.enter(ctx, f.call); err != nil {
 			return err
 		} else if verdict != verdictRun {
 			return load(ctx, tx)
+		}
+		if f.request.Poll {
+			return diagnose("Internal", "the attempt has ended without a result; see the participant's log")
 		}
 		result, err := action(ctx, tx.tx)
 		if err != nil {
@@ -455,7 +697,7 @@ func (f *Flow[T]) act(entry *journalEntry, scratch any, action func(context.Cont
 			if first, err := tx.insertResult(ctx, f.call, outcome); err != nil {
 				return err
 			} else if !first {
-				return errors.New("a concurrent attempt has refused this step")
+				return diagnose("Internal", "this step was refused or given up while the attempt ran")
 			}
 			return json.Unmarshal(outcome, entry)
 		})
@@ -464,13 +706,7 @@ func (f *Flow[T]) act(entry *journalEntry, scratch any, action func(context.Cont
 	if !errors.As(err, &refusal) {
 		return err
 	}
-	return f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
-		outcome, _ := json.Marshal(Refusal{refusalName(refusal), refusal.Message}) // two strings always encode
-		if _, err := tx.insertResult(ctx, f.call, outcome); err != nil {
-			return err
-		}
-		return load(ctx, tx)
-	})
+	return refuse(refusalName(refusal), refusal.Message)
 }
 
 var errDiscard = errors.New("roll back")
@@ -480,6 +716,9 @@ func (f *Flow[T]) undo(entry *journalEntry, undo func(context.Context, T) error)
 		action := *f.call
 		action.Op = "action"
 		err := f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
+			if err := tx.claim(ctx, &action); err != nil {
+				return err
+			}
 			// This waits for a running action, and fences a late one.
 			if _, err := tx.insert(ctx, &action, "action", "compensate"); err != nil {
 				return err
@@ -494,6 +733,9 @@ func (f *Flow[T]) undo(entry *journalEntry, undo func(context.Context, T) error)
 		}
 	}
 	err := f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
+		if err := tx.claim(ctx, f.call); err != nil {
+			return err
+		}
 		if verdict, err := tx.enter(ctx, f.call); err != nil || verdict == verdictDuplicate {
 			return err
 		}

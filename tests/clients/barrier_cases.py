@@ -1,13 +1,15 @@
 """The shared cases for stored results, and for the order of try, confirm and cancel."""
 import json
 import os
+import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from cases import adapter_case, case, same, unique
-from world import fetch, until
+from replica import replica_of, start_replica
+from world import LIMIT_S, fetch, until
 
 
 @adapter_case
@@ -112,6 +114,28 @@ def barrier_makes_confirm_wait_for_a_running_try_or_cancel(s, db):
     same(confirm_during("cancel", note), (409, ["cancel", "try"]))
 
 
+@adapter_case
+def barrier_is_not_held_up_by_hung_work_when_it_is_repeated_or_a_replica_starts(s):
+    note, entered, release = unique(), threading.Semaphore(0), threading.Event()
+    hang = s.world.peer.on(lambda _: entered.release() or release.wait(3 * LIMIT_S))
+    dbs = [db for db in s.info["barriers"] if db != "sqlite"]
+    with ThreadPoolExecutor(len(dbs)) as pool:
+        try:
+            hung = [pool.submit(s.call, db, note, "action", note=note, call=hang) for db in dbs]
+            assert all(entered.acquire(timeout=LIMIT_S) for _ in dbs)
+            replica = start_replica(s)  # it creates the tables
+            for db in dbs:
+                for service in (s, replica) if db == "postgresql" else (s,):
+                    same({service.call(db, note, op, note=note)[0] for op in ("action", "compensate") * 6}, {425})
+                same([service.call(db, unique(), "action", note="other")[0] for service in (s, replica)], [200, 200])
+            assert not any(call.done() for call in hung)
+        finally:
+            release.set()
+    for db, call in zip(dbs, hung, strict=True):
+        same([call.result(), replica.call(db, note, "action", note=note)], [(200, {"did": "action"})] * 2)
+        same(s.effects(note, db), ["action"])
+
+
 @case
 def barrier_lets_other_branches_work_during_phase_two(s):
     for first, second in (("try", "confirm"), ("try", "cancel"), ("action", "compensate")):
@@ -168,8 +192,10 @@ def barrier_accepts_work_that_committed_and_succeeded(s):
 
 @case
 def barrier_keeps_the_row_of_a_duplicate_that_overtook_failed_work(s):
+    replica = replica_of(s)
     for db in ("postgresql", "mysql"):
         note = unique()
-        duplicate = s.world.peer.on(lambda _, db=db, note=note: s.call(db, note, "try", note=note)[0])
+        duplicate = s.world.peer.on(lambda _, db=db, note=note: replica.call(db, note, "try", note=note)[0])
         same(s.call(db, note, "try", note=note, work=["ROLLBACK"], call=duplicate, fail=["try"])[0], 500)
+        same(s.effects(note, db), ["try"])
         same((s.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))

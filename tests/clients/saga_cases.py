@@ -5,13 +5,16 @@ reaches the service through a relay, which sees every step boundary.
 """
 import json
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache
 from http.client import HTTPException
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from cases import Service, adapter_case, case, same, unique
-from world import LIMIT_S, LONG, fetch, until
+from world import LIMIT_S, LONG, Coordinator, World, fetch, until
 
 Json = dict[str, Any]
 Reply = tuple[int, Json, bytes]
@@ -29,6 +32,7 @@ class Order:
     def __init__(self, s: Service, db: str | None = None, *, refuse: tuple[str, ...] = ("voucher",),
                  fault: Callable[[str], bool] = lambda point: False, **members: Any) -> None:
         self.s, self.db, self.refuse, self.fault, self.note = s, db or s.db, refuse, fault, unique()
+        self.tc = s.tc
         self.ledger: dict[str, Json] = {}
         self.undone: dict[str, Json | None] = {}
         self.points: list[str] = []
@@ -82,7 +86,7 @@ class Order:
         return reply(200, {"fail": True} if self.is_lost("leaving " + name) else answer)
 
     def show(self) -> Json:
-        return self.s.tc.api("sagas/" + self.xid)
+        return self.tc.api("sagas/" + self.xid)
 
     def reaches(self, name: str, state: str) -> None:
         until(f"{name} is {state}", lambda: (name, state) in self.path())
@@ -92,12 +96,12 @@ class Order:
 
     def judge(self, status: str, standing: list[str], undone: tuple[str, ...] = ()) -> Json:
         """`undone` are the steps that committed and were compensated, newest first."""
-        same(self.s.tc.outcome(self.xid), status)
+        same(self.tc.outcome(self.xid), status)
         same([entry["name"] for key, entry in self.ledger.items() if key not in self.undone], standing)
         same(self.s.effects(self.note, self.db), sorted([*standing, *undone, *("undo " + name for name in undone)]))
         same([result for result in self.undone.values() if result],
              [entry for name in undone for entry in self.ledger.values() if entry["name"] == name])
-        return until("the run is archived", lambda: self.show()["run"])
+        return self.show()["run"]
 
     def judge_answer(self, verb: str) -> None:
         if verb == "complete":
@@ -106,6 +110,180 @@ class Order:
         else:
             run = self.judge("Rollbacked", [], ("charge", "reserve"))
             same((run["error"], run["message"], run.get("uncompensated") or []), ("Declined", "no thanks", []))
+
+
+@cache
+def hasty_coordinator(world: World) -> Coordinator:
+    return Coordinator(world, "hasty", "--command-timeout", "1200ms", "--call-timeout", "1200ms", "--saga-ask-again", "50ms").start().ready()
+
+
+class Script(Order):
+    """A run that follows a list of steps. Its coordinator gives up on a call early, and needs no relay."""
+
+    def __init__(self, s: Service, *script: Json, db: str | None = None, relayed: bool = False, **more: Any) -> None:
+        super().__init__(s, db, script=list(script), **more)
+        self.tc = hasty_coordinator(s.world)
+        if not relayed:
+            self.request["definition"]["code"] = f"{s.url}/saga/{self.db}"
+
+    def begin(self, **members: Any) -> "Script":
+        self.xid = self.tc.api("sagas", self.request | members)["xid"]
+        return self
+
+    def fails_with(self, *words: str) -> None:
+        until(f"last_error has {words}", lambda: all(word in str(self.show()["last_error"]) for word in words))
+
+    def order(self, verb: str, **body: Any) -> None:
+        self.tc.api(f"sagas/{self.xid}/{verb}", {"reason": "test", **body})
+
+
+def undoable(name: str, **options: Any) -> Json:
+    return {"name": name, "undo": True, **options}
+
+
+@contextmanager
+def hanging_at(target: str) -> Iterator[Callable[[str], bool]]:
+    """A fault that holds up the bank at that point until the block ends."""
+    release = threading.Event()
+    try:
+        yield lambda point: point == target and not release.wait(3 * LIMIT_S)
+    finally:
+        release.set()
+
+
+@adapter_case
+def saga_code_never_takes_one_step_of_a_loop_for_another(s: Service) -> None:
+    loop = [undoable("reserve", argument=item) for item in "abc"]
+    run = Script(s, *loop, undoable("voucher"), relayed=True)
+    run.rewrite = lambda body: body["journal"] and body["input"].update(script=loop[::-1])
+    run.begin().fails_with('step 1, "reserve", had another argument')
+    same(s.effects(run.note), ["reserve a"])
+    # The journal of a run that began before the code had arguments.
+    run.rewrite = lambda body: [entry.pop("argument", None) for entry in body["journal"]]
+    run.order("forward")
+    run.judge("Rollbacked", [], ("reserve c", "reserve b", "reserve a"))
+
+    run = Script(s, undoable("reserve"), undoable("reserve")).begin()
+    run.fails_with('step "reserve" repeats without an argument')
+    run.order("compensate")
+    run.judge("Rollbacked", [], ("reserve",))
+
+
+@case
+def saga_code_refuses_options_that_its_coordinator_would_ignore(s: Service) -> None:
+    url = f"{s.url}/saga/{s.db}?gid={unique()}&branch_id=0&op=action&trans_type=saga"
+    for item in ({}, {"argument": "a"}, {"harmless": True}, {"timeout_ms": 5}, {"max_attempts": 1},
+                 {"wait": True, "timeout_ms": 5, "undo": True}):
+        status, body = fetch(url, {"saga": "order", "version": None, "journal": [], "input": {"script": [{"name": "x", **item}]}})
+        same((status, "upgrade treatyd" in str(body)), (500, True) if item else (200, False))
+
+
+@adapter_case
+def saga_code_completes_a_step_that_outlasts_its_calls(s: Service) -> None:
+    with hanging_at("entering render") as fault:
+        runs = [Script(s, undoable("render", **limits), fault=fault).begin()
+                for limits in ({}, {"max_attempts": 1}, {"max_attempts": 1, "timeout_ms": 600000})]
+        for run in runs:
+            until("the step is polled", lambda run=run: run.path() and run.show()["run"]["path"][-1]["attempts"] > 2)
+        Script(s, undoable("quick")).begin().judge("Committed", ["quick"])
+    for run in runs:
+        run.judge("Committed", ["render"])
+        same(run.points.count("entering render"), 1)
+
+
+@adapter_case
+def saga_code_catches_a_step_whose_attempts_are_used_up(s: Service, db: str) -> None:
+    charge = undoable("charge", max_attempts=3)
+    run = Script(s, charge | {"catch": True}, undoable("invoice"), db=db, fault="leaving charge".__eq__).begin()
+    error = run.judge("Committed", ["invoice"])["data"]["result"][0]
+    assert "attempts_exhausted" in error and "failed with" in error and "bank is down" not in error, error
+    same((run.points.count("entering charge"), run.points.count("entering undo charge")), (3, 1))
+
+    run = Script(s, undoable("seat"), charge, db=db, fault="leaving charge".__eq__).begin()
+    same(run.judge("Rollbacked", [], ("seat",))["error"], "attempts_exhausted")
+
+    # The last attempt has committed, and only its response is lost.
+    run = Script(s, {"name": "record", "max_attempts": 1, "timeout_ms": 300}, db=db, relayed=True)
+    run.fault = lambda point: point == "after action record" and "give_up" not in run.calls[-1][1]
+    run.begin().judge("Committed", ["record"])
+
+
+@adapter_case
+def saga_code_gives_up_on_a_step_that_hangs(s: Service) -> None:
+    with hanging_at("leaving charge") as fault:
+        run = Script(s, undoable("charge", max_attempts=2, timeout_ms=300, catch=True), undoable("invoice"), fault=fault).begin()
+        run.reaches("invoice", "done")
+    assert "attempts_exhausted" in run.judge("Committed", ["invoice"])["data"]["result"][0]
+
+    # An attempt that fails after its call has ended counts too, and a poll starts no other.
+    run = Script(s, undoable("charge", max_attempts=2), fault=lambda point: point == "leaving charge" and not time.sleep(1.3))
+    run.begin().judge("Rollbacked", [])
+    same(run.points.count("entering charge"), 2)
+
+
+@case
+def saga_code_with_overlapping_steps_says_so_and_is_compensated(s: Service) -> None:
+    trip = [undoable("car"), undoable("hotel")]
+    for style in ("tasks", "promises"):
+        script = [undoable("card"), {"name": style, "together": trip}]
+        run = Script(s, *script).begin()
+        run.fails_with("steps run one at a time", '"hotel"')
+        run.order("compensate")
+        run.judge("Rollbacked", [], ("card",))
+
+        # A run that had begun one of them.
+        run = Script(s, script[0], trip[0], {"name": "go", "wait": True, "timeout_ms": 600000}, relayed=True).begin()
+        run.reaches("go", "awaiting")
+        run.rewrite = lambda body, script=script: body["input"].update(script=script)
+        run.order("compensate")
+        run.judge("Rollbacked", [], ("car", "card"))
+
+
+saga_code_with_overlapping_steps_says_so_and_is_compensated.needs = "shares_connections"
+
+
+@adapter_case
+def saga_code_refunds_every_payment_that_a_wait_has_taken(s: Service, db: str) -> None:
+    for answer, is_early in (("complete", False), ("complete", True), ("refuse", True)):
+        with hanging_at("entering seat" if is_early else "") as fault:
+            run = Script(s, undoable("seat"), undoable("paid", wait=True, timeout_ms=600000), undoable("voucher"),
+                         db=db, fault=fault).begin()
+            if not is_early:
+                run.reaches("paid", "awaiting")
+            run.order(answer, step="paid", **{"result": ANSWER} if answer == "complete" else {})
+        same(run.tc.outcome(run.xid), "Rollbacked")
+        refunds = ["undo paid"] * (answer == "complete")
+        same(s.effects(run.note, db), ["seat", *refunds, "undo seat"])
+        same(list(run.undone.values())[:-1], [ANSWER] * len(refunds))
+
+
+@case
+def saga_code_keeps_its_deadline_at_a_harmless_step(s: Service) -> None:
+    run = Script(s, undoable("seat"), {"name": "mail", "harmless": True}, undoable("card"), fault="entering mail".__eq__)
+    same(run.begin(deadline_ms=700).judge("Rollbacked", [], ("seat",))["error"], "deadline")
+
+
+@adapter_case
+def saga_code_replays_a_stored_run_against_changed_code(s: Service) -> None:
+    script = [undoable("reserve", argument="a"), undoable("voucher", catch=True), {"name": "go", "wait": True, "timeout_ms": 600000}]
+    run = Script(s, *script).begin()
+    run.reaches("go", "awaiting")
+    stored = [run.show()]
+    run.order("complete", step="go", result={})
+    run.judge("Committed", ["reserve a"])
+    stored.append(run.show())
+    points = list(run.points)
+    changes = [(script, None), ([*script, undoable("added")], None), (script[:2], '"go"'), (script[1:], '"reserve"'),
+               ([undoable("reserve", argument="b"), *script[1:]], "another argument"),
+               ([script[0], undoable("voucher"), script[2]], '"go"')]
+    for document in stored:
+        replays = [{"name": "replay", "catch": True,
+                    "replay": document | {"run": document["run"] | {"data": document["run"]["data"] | {"script": changed}}}}
+                   for changed, _ in changes]
+        errors = Script(s, *replays).begin().judge("Committed", [])["data"]["result"]
+        for error, (_, words) in zip(errors, changes, strict=True):
+            assert words in error and run.xid in error if words else error is None, (error, words)
+    same(run.points, points)
 
 
 @adapter_case

@@ -7,6 +7,7 @@ from itertools import cycle, product
 from unittest.mock import ANY
 
 from cases import FAIL, adapter_case, case, check_all, same, unique
+from replica import replica_of
 from world import LIMIT_S, LONG
 
 SQL = {"commit": "COMMIT", "begin": "BEGIN", "rollback": "ROLLBACK",
@@ -68,12 +69,13 @@ def script(note, acts, duplicate=None):
 def check_participant(s, barrier, acts, ending, op, head_start=None):
     db, gid = barrier.partition("-")[0], unique()
 
-    def retry(_=None):
-        return s.call(barrier, gid, op, note=gid + "retry")[0]
+    def retry(service=s):
+        return service.call(barrier, gid, op, note=gid + "retry")[0]
 
     if op in EARLIER:
         same(s.call(barrier, gid, EARLIER[op], note="earlier")[0], 200)
-    body = {"note": "work", "work": script(gid, acts, s.world.peer.on(retry))}
+    replica = "duplicate" in acts and replica_of(s)  # the same process would answer "in progress"
+    body = {"note": "work", "work": script(gid, acts, s.world.peer.on(lambda _: retry(replica)))}
     if ending != "return":
         body["fail" if ending == "fail" else "refuse"] = [op]
     task_ended = threading.Event()

@@ -1,7 +1,11 @@
 // The SQL of the barrier table and its result table, for each dialect.
 
 export interface Statements {
+	/** Returns a row if the table is where `create` would put it. */
+	selectTable: string;
 	create: string[];
+	/** Takes a lock on its argument until the transaction ends. Returns no row if another has it. */
+	claim?: string;
 	insert: string;
 	selectReason: string;
 	/** `selectReason` waits for a transaction that is inserting the row. */
@@ -32,6 +36,8 @@ export function postgresqlStatements(table: string): Statements {
 	const byKey = "WHERE gid = $1 AND branch_id = $2 AND op = $3 AND barrier_id = '01'";
 	const index = (on: string) => `CREATE INDEX IF NOT EXISTS ${on.replace(/.*\./, '')}_create_time ON ${on} (create_time)`;
 	return {
+		selectTable: `SELECT 1 WHERE to_regclass(${table.includes('.') ? "'" : "quote_ident(current_schema()) || '."}${table}') IS NOT NULL`,
+		claim: `SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('${table}')::oid::bigint)) IS NOT FALSE`,
 		create: [
 			`CREATE TABLE IF NOT EXISTS ${table} (id bigserial PRIMARY KEY, ${TEXT_COLUMNS},
 			create_time timestamptz(0) DEFAULT now(), update_time timestamptz(0) DEFAULT now(), UNIQUE (${KEY}))`,
@@ -59,10 +65,12 @@ export function postgresqlStatements(table: string): Statements {
 
 export function mysqlStatements(table: string): Statements {
 	const results = `${table}_result`;
-	const [name, schema] = results.split('.').reverse() as [string, string?];
+	const [name, schema] = table.split('.').reverse() as [string, string?];
+	const inSchema = `table_schema = ${schema ? `'${schema}'` : 'DATABASE()'}`;
 	const byKey = "WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'";
 	const engine = 'ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin';
 	return {
+		selectTable: `SELECT 1 FROM information_schema.tables WHERE ${inSchema} AND table_name = '${name}'`,
 		create: [
 			`CREATE TABLE IF NOT EXISTS ${table} (id bigint PRIMARY KEY AUTO_INCREMENT, ${TEXT_COLUMNS},
 			create_time datetime DEFAULT NULL, update_time datetime DEFAULT NULL, UNIQUE KEY (${KEY}), KEY (create_time)) ${engine}`,
@@ -79,7 +87,7 @@ export function mysqlStatements(table: string): Statements {
 		],
 		selectResultsState: `SELECT CASE WHEN INSTR(privileges, 'select') AND INSTR(privileges, 'insert') THEN 'ready' ELSE 'denied' END
 			FROM information_schema.columns
-			WHERE table_schema = ${schema ? `'${schema}'` : 'DATABASE()'} AND table_name = '${name}' AND column_name = 'result'`,
+			WHERE ${inSchema} AND table_name = '${name}_result' AND column_name = 'result'`,
 		insertResult: `INSERT IGNORE INTO ${results} (${KEY}, result, create_time) VALUES (?, ?, ?, '01', UNHEX(?), UTC_TIMESTAMP())`,
 		selectResult: `SELECT result FROM ${results} ${byKey} LOCK IN SHARE MODE`,
 		deleteResult: `DELETE FROM ${results} ${byKey}`,

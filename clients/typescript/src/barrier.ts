@@ -52,6 +52,27 @@ interface Session<Connection> {
 /** The local COMMIT failed, and may have been applied. */
 export class CommitError extends UnknownOutcomeError {}
 
+/** An earlier call for the same work is still running. */
+export class InProgressError extends Error {}
+
+const diagnoses = new WeakMap<object, string>();
+
+/** Marks a fault that the package has found. Its text has none of the user's data, so operators may see it. */
+export function diagnosis<E extends Error>(error: E, code = 'internal'): E {
+	diagnoses.set(error, code);
+	return error;
+}
+
+/** Returns the code of an error that `diagnosis()` has marked. */
+export function diagnosisCode(error: unknown): string | undefined {
+	return error instanceof Error ? diagnoses.get(error) : undefined;
+}
+
+/** Calls with the same key never run together. A compensation would only wait for its action. */
+export function workKey({ gid, branchId, op }: BarrierKey): string {
+	return `${gid} ${branchId} ${op === 'compensate' ? 'action' : op}`;
+}
+
 const UNDOES = new Map([
 	['cancel', 'try'],
 	['compensate', 'action'],
@@ -70,11 +91,8 @@ function ownRows(op: string): string[] {
 
 function partialError({ gid, branchId, op }: BarrierKey, cause?: unknown): Error {
 	const remedy = op === 'msg' ? 'the message is aborted, so check the data' : "undo its writes, then delete its barrier rows that have the reason 'partial'";
-	return new UnknownOutcomeError(
-		`the work of ${gid}, branch ${branchId}, committed the barrier's transaction itself ` +
-			`(on MySQL, BEGIN and DDL also commit), and may be partly applied; ${remedy}`,
-		{ xid: gid, cause },
-	);
+	const what = `the work of ${gid}, branch ${branchId}, committed the barrier's transaction itself (on MySQL, BEGIN and DDL also commit)`;
+	return diagnosis(new UnknownOutcomeError(`${what}, and may be partly applied; ${remedy}`, { xid: gid, cause }));
 }
 
 function tableName({ table = 'barrier' }: BarrierOptions): string {
@@ -117,9 +135,17 @@ export class BarrierTransaction<Connection> {
 	async reason(op = this.key.op): Promise<string> {
 		const { gid, branchId } = this.key;
 		const { count, value } = await this.session.query(this.sql.selectReason, [gid, branchId, op]);
-		if (count === 0) throw new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`);
+		if (count === 0) throw diagnosis(new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`));
 		if (String(value) === 'partial') throw partialError(this.key);
 		return String(value);
+	}
+
+	/**
+	 * Throws InProgressError instead of waiting for another process's barrier row. MySQL has no such lock
+	 * that ends with the transaction, and limits the wait itself.
+	 */
+	async claim(): Promise<void> {
+		if (this.sql.claim && (await this.session.query(this.sql.claim, [workKey(this.key)])).count === 0) throw new InProgressError();
 	}
 
 	async enter(requireTry = false): Promise<BarrierResult<unknown>['verdict']> {
@@ -166,7 +192,7 @@ export class BarrierTransaction<Connection> {
 			if ((error as { code?: unknown }).code === '25P02') this.#rowId = ownId;
 			throw error;
 		}
-		if ((await this.reason()) !== op || hasId) throw new Error(`the local transaction for ${gid} was rolled back`);
+		if ((await this.reason()) !== op || hasId) throw diagnosis(new Error(`the local transaction for ${gid} was rolled back`));
 	}
 
 	/** Rolls failed work back. A row that survives would make the retry succeed and the compensation run. */
@@ -293,7 +319,9 @@ export class Barrier<Connection> {
 
 	/** Creates the barrier table and its result table unless they exist. A failure to create the latter is a warning. */
 	async createTable(): Promise<void> {
-		await this.#runDdl(this.#sql.create);
+		// DDL for an existing table would wait for open work, and block all other work meanwhile.
+		const { count } = await this.#withSession((session) => session.query(this.#sql.selectTable));
+		if (count === 0) await this.#runDdl(this.#sql.create);
 		await this.hasResults();
 	}
 

@@ -23,5 +23,5 @@ export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
 export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propagation.js';
 export { defineSaga } from './saga.js';
-export type { SagaFunction, SagaRun, StepCall, StepOptions, UndoCall } from './saga.js';
+export type { ActionCall, SagaFunction, SagaRun, StepCall, StepOptions, UndoCall, WaitStepOptions } from './saga.js';
 export type * from './types.js';

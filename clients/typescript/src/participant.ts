@@ -1,6 +1,7 @@
 // HTTP handlers for the coordinator's calls, as docs/guides/http-participants.md specifies them.
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { type Barrier, type BarrierKey, isValidKey } from './barrier.js';
+import { setTimeout } from 'node:timers/promises';
+import { type Barrier, type BarrierKey, diagnosis, diagnosisCode, InProgressError, isValidKey, workKey } from './barrier.js';
 import { RefusedError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
 
@@ -46,19 +47,45 @@ export function respond(response: ServerResponse, status: number, json: string):
 	response.writeHead(status, { 'content-type': 'application/json' }).end(json);
 }
 
-export function serve(options: ParticipantOptions, handle: (request: IncomingMessage) => Promise<string>): RequestHandler {
+/** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
+const QUICK_CALL_MS = 1000;
+const QUICK_POLL_MS = 10;
+
+/** Runs `work`, or throws InProgressError for a repeat, which would hold a connection while it waits for the barrier row. */
+type Alone = (key: BarrierKey, work: () => Promise<string>) => Promise<string>;
+
+export function serve(options: ParticipantOptions, handle: (request: IncomingMessage, alone: Alone) => Promise<string>): RequestHandler {
+	const running = new Map<string, number>(); // when each call began, by its work key
+	const alone: Alone = async (key, work) => {
+		const id = workKey(key);
+		for (let began = running.get(id); began !== undefined; began = running.get(id)) {
+			if (performance.now() - began > QUICK_CALL_MS) throw new InProgressError();
+			await setTimeout(QUICK_POLL_MS);
+		}
+		running.set(id, performance.now());
+		try {
+			return await work();
+		} finally {
+			running.delete(id);
+		}
+	};
 	return (request, response) => {
 		const answer = (status: number, json: string) => {
 			// A timeout middleware may have responded already.
 			if (!response.headersSent) respond(response, status, json);
 		};
-		handle(request).then(
+		handle(request, alone).then(
 			(json) => answer(200, json),
 			(error: unknown) => {
 				if (error instanceof RefusedError) return answer(409, stringifyJson({ error: error.code, message: error.message }));
 				if (error instanceof CallError) return answer(error.status, stringifyJson({ error: error.code, message: error.message }));
-				// Operators see the body, so the error's text stays in this service's log.
-				answer(500, stringifyJson({ error: 'internal', message: "the call failed; see the participant's log" }));
+				if (error instanceof InProgressError)
+					return answer(425, stringifyJson({ error: 'in_progress', message: 'an earlier call for this branch is still running' }));
+				// Operators see the body, so the text of the user's error stays in this service's log.
+				const code = diagnosisCode(error);
+				const type = error instanceof Error ? error.constructor.name : `a thrown ${typeof error}`;
+				const message = code ? (error as Error).message : `the call failed with ${type}; see the participant's log`;
+				answer(500, stringifyJson({ error: code ?? 'internal', message }));
 				(options.onError ?? console.error)(error);
 			},
 		);
@@ -94,9 +121,9 @@ export async function readData(request: IncomingMessage & { body?: unknown }, ma
 	} else if (Buffer.isBuffer(request.body)) {
 		bytes = request.body;
 	} else if (request.body === undefined && (Number(request.headers['content-length']) > 0 || request.headers['transfer-encoding'])) {
-		throw new Error("a body parser has consumed the body; mount the participant before it (in Fastify, in the route's onRequest hook)");
+		throw diagnosis(new Error("a body parser has consumed the body; mount the participant before it (in Fastify, in the route's onRequest hook)"));
 	} else if (hasRoundedInteger(request.body)) {
-		throw new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser');
+		throw diagnosis(new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser'));
 	} else {
 		return request.body;
 	}
@@ -117,16 +144,13 @@ export function participant<Connection, Data = unknown>(
 	handlers: Handlers<Connection, Data>,
 	options: ParticipantOptions = {},
 ): RequestHandler {
-	return serve(options, async (request) => {
-		const key = parseKey(request, 'POST');
-		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
-		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
-		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
+	const apply = async (handler: NonNullable<typeof handlers.action>, key: BarrierKey, data: Data, request: IncomingMessage) => {
 		const duplicate = key.op === 'try' || key.op === 'action' ? handlers.duplicate : undefined;
 		const hasResults = await barrier.hasResults();
 		return barrier.transact(key, async (tx) => {
 			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
 			const call = async (work: typeof handler) => stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
+			await tx.claim();
 			switch (await tx.enter(options.requireTry || handlers.try !== undefined)) {
 				case 'suspended':
 					throw new RefusedError('suspended', `${key.op} arrived after its branch was ${key.op === 'cancel' ? 'confirmed' : 'undone'}`);
@@ -147,14 +171,23 @@ export function participant<Connection, Data = unknown>(
 				}
 			}
 		});
+	};
+	return serve(options, async (request, alone) => {
+		const key = parseKey(request, 'POST');
+		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
+		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
+		return alone(key, () => apply(handler, key, data, request));
 	});
 }
 
 /** Serves the check-backs for messages that `sendOnCommit()` sends with the same barrier. */
 export function checkBack<Connection>(barrier: Barrier<Connection>, options: Pick<ParticipantOptions, 'onError'> = {}): RequestHandler {
-	return serve(options, async (request) => {
-		const { gid } = parseKey(request, 'GET');
-		if (await barrier.isMessageCommitted(gid)) return '{}';
-		throw new RefusedError('rolled_back', 'the local transaction did not commit');
+	return serve(options, async (request, alone) => {
+		const key = parseKey(request, 'GET');
+		return alone(key, async () => {
+			if (await barrier.isMessageCommitted(key.gid)) return '{}';
+			throw new RefusedError('rolled_back', 'the local transaction did not commit');
+		});
 	});
 }

@@ -1,7 +1,8 @@
 // Sagas as code. Each call of the coordinator is one pass through the saga's function. A pass replays the journal,
 // runs or undoes at most one step, and stops at the next one. docs/reference/saga-language.md has the calls.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Barrier, BarrierKey, BarrierTransaction } from './barrier.js';
+import { isDeepStrictEqual } from 'node:util';
+import { type Barrier, type BarrierKey, type BarrierTransaction, diagnosis } from './barrier.js';
 import { outside } from './context.js';
 import { RefusedError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
@@ -13,15 +14,36 @@ export interface StepCall {
 	key: string;
 }
 
+export interface ActionCall extends StepCall {
+	/** Aborts at the step's `timeoutMs`. Pass it to `fetch()` and the like. */
+	signal: AbortSignal;
+}
+
 /**
  * An action that is not `completed` may still have reached an outside service. The undo's local transaction
  * is then rolled back, as the action's was.
  */
 export type UndoCall<Result> = StepCall & ({ completed: true; result: Result } | { completed: false; result: undefined });
 
-export type StepOptions<Connection, Result> =
-	| { undo?: (connection: Connection, step: UndoCall<Result>) => unknown; pointOfNoReturn?: false }
-	| { undo?: never; pointOfNoReturn: true };
+/** A `harmless` step needs no undo, and does not suspend the deadline. */
+export type StepOptions<Connection, Result> = (
+	| { undo?: (connection: Connection, step: UndoCall<Result>) => unknown; pointOfNoReturn?: false; harmless?: false }
+	| { undo?: never; pointOfNoReturn: true; harmless?: false }
+	| { undo?: never; pointOfNoReturn?: false; harmless: boolean }
+) & {
+	/** JSON that tells the steps of a loop apart. A replay compares it. */
+	argument?: unknown;
+	/** Limits each attempt. */
+	timeoutMs?: number | undefined;
+	/** After so many, the step throws RefusedError with the code `attempts_exhausted`, and its undo still runs. */
+	maxAttempts?: number | undefined;
+};
+
+export interface WaitStepOptions<Connection> {
+	timeoutMs: number;
+	/** Runs with the result of `completeStep()` if the saga fails afterwards. */
+	undo?: ((connection: Connection, step: StepCall & { result: unknown }) => unknown) | undefined;
+}
 
 /** The first argument of a saga's function. A promise stays unsettled where a pass ends, so no `finally` runs there. */
 export interface SagaRun<Connection> {
@@ -34,13 +56,13 @@ export interface SagaRun<Connection> {
 	 */
 	step<Result>(
 		name: string,
-		action: (connection: Connection, step: StepCall) => Result | PromiseLike<Result>,
+		action: (connection: Connection, step: ActionCall) => Result | PromiseLike<Result>,
 		options?: StepOptions<Connection, Result>,
 	): Promise<Result>;
 	/** Pauses the saga. No process has to stay alive meanwhile. */
 	sleep(name: string, ms: number): Promise<void>;
 	/** Returns the result of `completeStep()`. Throws RefusedError after `refuseStep()`, or with the code `timeout`. */
-	wait(name: string, options: { timeoutMs: number }): Promise<unknown>;
+	wait(name: string, options: WaitStepOptions<Connection>): Promise<unknown>;
 }
 
 export interface SagaFunction<Connection> {
@@ -48,6 +70,11 @@ export interface SagaFunction<Connection> {
 	handler(barrier: Barrier<Connection>, options?: Omit<ParticipantOptions, 'requireTry'>): RequestHandler;
 	/** The definition for `startSaga()`, given the handler's URL. */
 	at(url: string): { name: string; code: string };
+	/**
+	 * For tests: rejects unless this code can replay a stored run. No action or undo runs.
+	 * `stored` is the output of `treaty saga show --json`, or the result of `saga()`.
+	 */
+	replay(stored: string | object): Promise<void>;
 }
 
 interface Outcome {
@@ -61,6 +88,10 @@ interface Entry extends Outcome {
 	kind: string;
 	name: string;
 	ms?: number;
+	argument?: unknown;
+	harmless?: true;
+	timeout_ms?: number;
+	max_attempts?: number;
 }
 
 interface PassRequest {
@@ -69,7 +100,25 @@ interface PassRequest {
 	input: unknown;
 	journal: Entry[];
 	step?: Entry;
+	protocol?: number;
+	poll?: boolean;
+	give_up?: string;
 }
+
+interface StoredRun {
+	machine: string;
+	status: string;
+	data: Record<string, unknown>;
+	code_version?: number;
+	journal?: Entry[];
+}
+
+const ACTIONS = ['step', 'undoable', 'pivot'];
+/** The members of a plan that a coordinator ignores unless it has PROTOCOL, and their options. */
+const OPTIONS = { argument: 'argument', harmless: 'harmless', timeout_ms: 'timeoutMs', max_attempts: 'maxAttempts' };
+const PROTOCOL = 2;
+/** Node fires a longer timer at once. */
+const TIMER_MAX_MS = 2 ** 31 - 1;
 
 const inAction = new AsyncLocalStorage<object>();
 const unsettled = () => new Promise<never>(() => undefined);
@@ -85,37 +134,62 @@ function isOpaque(item: object): boolean {
 }
 
 /** Rejects a value that the undo and the later steps would receive as `{}` or null. */
-function rejectLoss(item: unknown): void {
-	if (typeof item === 'number' ? !Number.isFinite(item) : typeof item === 'object' && item && isOpaque(item)) {
-		const name = typeof item === 'number' ? item : `an instance of ${(item as object).constructor.name}`;
-		throw new TypeError(`a step's result is stored as JSON, which cannot hold ${name}; convert the value, or return nothing`);
-	}
+function toJson(what: string, value: unknown): string {
+	return stringifyJson(value, (item) => {
+		if (typeof item === 'number' ? !Number.isFinite(item) : typeof item === 'object' && item && isOpaque(item)) {
+			const name = typeof item === 'number' ? item : `an instance of ${(item as object).constructor.name}`;
+			throw diagnosis(new TypeError(`${what} is stored as JSON, which cannot hold ${name}; convert the value, or leave it out`), 'NotJSON');
+		}
+	});
+}
+
+function stepPlan<Connection, Result>(name: string, options: StepOptions<Connection, Result>): Entry {
+	const { undo, pointOfNoReturn, harmless, argument, timeoutMs, maxAttempts } = options;
+	if ([undo, pointOfNoReturn, harmless].filter(Boolean).length > 1)
+		throw diagnosis(new TypeError(`step "${name}" can have only one of undo, pointOfNoReturn and harmless`), 'BadStep');
+	const plan: Entry = { kind: pointOfNoReturn ? 'pivot' : undo ? 'undoable' : 'step', name };
+	if (harmless) plan.harmless = true;
+	if (argument !== undefined) [plan.argument] = parseJson(toJson(`the argument of step "${name}"`, [argument])) as unknown[];
+	if (timeoutMs !== undefined) plan.timeout_ms = Math.ceil(timeoutMs);
+	if (maxAttempts !== undefined) plan.max_attempts = maxAttempts;
+	if (![plan.timeout_ms ?? 1, plan.max_attempts ?? 1].every((limit) => Number.isSafeInteger(limit) && limit > 0))
+		throw diagnosis(new RangeError(`step "${name}" needs a positive timeoutMs, and a positive integer as maxAttempts`), 'BadStep');
+	return plan;
 }
 
 async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>): Promise<string> {
 	const stored = await tx.loadResult();
-	if (stored === undefined) throw new Error('the step was compensated, or its result was purged');
+	if (stored === undefined) throw diagnosis(new Error('the step was compensated, or its result was purged'));
 	return stored;
+}
+
+/** What a pass needs of its surroundings. Without a barrier, it only replays. */
+interface PassHost<Connection> {
+	barrier: Barrier<Connection> | undefined;
+	strict: boolean;
+	respond: (json: string) => void;
+	fail: (error: unknown) => void;
+	report: (error: unknown) => void;
 }
 
 class Pass<Connection> implements SagaRun<Connection> {
 	readonly xid: string;
 	readonly #entries: Entry[];
+	/** How often each step without an argument was reached, by its kind and name. */
+	readonly #unnamed = new Map<string, number>();
 	#position = 0;
 	#busy = false;
+	#undoing = false;
 	#ended = false;
 	/** The function returned before any step ended the pass. */
 	#returned = false;
 	#result: unknown;
 
 	constructor(
-		private readonly barrier: Barrier<Connection>,
+		private readonly host: PassHost<Connection>,
 		private readonly key: BarrierKey,
 		private readonly request: PassRequest,
 		readonly version: number,
-		private readonly respond: (json: string) => void,
-		private readonly fail: (error: unknown) => void,
-		private readonly report: (error: unknown) => void,
 	) {
 		this.xid = key.gid;
 		this.#entries = request.step ? [...request.journal, request.step] : request.journal;
@@ -123,88 +197,144 @@ class Pass<Connection> implements SagaRun<Connection> {
 
 	async step<Result>(
 		name: string,
-		action: (connection: Connection, step: StepCall) => Result | PromiseLike<Result>,
+		action: (connection: Connection, step: ActionCall) => Result | PromiseLike<Result>,
 		options: StepOptions<Connection, Result> = {},
 	): Promise<Result> {
-		const undo = options.undo;
-		if (undo && options.pointOfNoReturn) return this.stop(new TypeError(`step "${name}" is a point of no return, so it cannot have an undo`));
-		const entry = this.reach({ kind: options.pointOfNoReturn ? 'pivot' : undo ? 'undoable' : 'step', name });
-		if (!entry || entry !== this.request.step) return this.#replay(entry) as Promise<Result>;
+		let plan: Entry;
+		try {
+			plan = stepPlan(name, options);
+		} catch (error) {
+			return this.stop(error);
+		}
+		return this.#outcome(plan, action, options.undo) as Promise<Result>;
+	}
+
+	async sleep(name: string, ms: number): Promise<void> {
+		await this.#outcome({ kind: 'sleep', name, ms: Math.max(0, Math.ceil(ms)) });
+	}
+
+	wait(name: string, { timeoutMs, undo }: WaitStepOptions<Connection>): Promise<unknown> {
+		const plan = { kind: undo ? 'undoable_wait' : 'wait', name, ms: Math.max(0, Math.ceil(timeoutMs)) };
+		return this.#outcome(plan, undefined, undo);
+	}
+
+	/** Ends the pass with an error, unless it has ended already, or the undo will end it. */
+	stop(error: unknown): Promise<never> {
+		if (!this.#undoing) {
+			this.#ended = true;
+			this.host.fail(error);
+		}
+		return unsettled();
+	}
+
+	/** Returns the plan's entry, if the pass goes on. Past the last entry, the plan is the response. */
+	reach(plan: Entry): Entry | undefined {
+		const { kind, name } = plan;
+		if (this.#returned) this.host.report(new Error(`saga ${this.xid}: step "${name}" never runs, because the function has returned; await each step`));
+		if (this.#ended || this.#undoing) return undefined;
+		this.#returned = kind === 'done';
+		const entry = this.#entries[this.#position++];
+		const count = ACTIONS.includes(kind) && !('argument' in plan) ? (this.#unnamed.get(`${kind} ${name}`) ?? 0) + 1 : 0;
+		if (count) this.#unnamed.set(`${kind} ${name}`, count);
+		if (this.#busy) {
+			const what = kind === 'done' || kind === 'fail' ? 'the function ends' : `step "${name}" starts`;
+			const rule = 'steps run one at a time: await each one, without Promise.all()';
+			void this.stop(diagnosis(new Error(`${what} while another step is running; ${rule}`), 'ConcurrentSteps'));
+		} else if (!entry) {
+			this.#announce(plan, count);
+		} else if (entry.kind !== kind || entry.name !== name) {
+			void this.stop(codeChanged(`step ${this.#position} was "${entry.name}" (${entry.kind}), but the code now reaches "${name}" (${kind})`));
+		} else if ('argument' in entry && !isDeepStrictEqual(entry.argument, plan.argument)) {
+			void this.stop(codeChanged(`step ${this.#position}, "${name}", had another argument; a loop needs a fixed order`));
+		} else {
+			// Steps that overlap are no reason to withhold an undo.
+			this.#busy = this.key.op === 'action';
+			this.#undoing = !this.#busy && entry === this.request.step;
+			return entry;
+		}
+		return undefined;
+	}
+
+	/** `count` says how many steps without an argument have this name. */
+	#announce(plan: Entry, count: number): void {
+		const option = plan.kind === 'undoable_wait' ? 'undo' : Object.entries(OPTIONS).find(([member]) => member in plan)?.[1];
+		const repeats = `step "${plan.name}" repeats without an argument, so a replay in another order would take one step for another; give each an argument`;
+		if (option && (this.request.protocol ?? 1) < PROTOCOL)
+			return void this.stop(diagnosis(new Error(`step "${plan.name}" has the option ${option}, which treatyd 0.4.0 lacks; upgrade treatyd`), 'Unsupported'));
+		if (count > 1 && this.host.strict) return void this.stop(diagnosis(new Error(repeats), 'RepeatedStep'));
+		if (count === 2) process.emitWarning(`saga ${this.xid}: ${repeats}`, 'TreatyWarning');
+		const json = stringifyJson({ result: this.#result, next: { ...plan, version: this.version } });
+		// Staying busy for one turn of the event loop exposes a Promise.all() before any of its steps runs.
+		this.#busy = true;
+		this.#ended = plan.kind === 'done' || plan.kind === 'fail';
+		setImmediate(() => {
+			this.#ended = true;
+			this.host.respond(json);
+		});
+	}
+
+	async #outcome<Result>(
+		plan: Entry,
+		action?: (connection: Connection, step: ActionCall) => unknown,
+		undo?: (connection: Connection, step: UndoCall<Result>) => unknown,
+	): Promise<unknown> {
+		const entry = this.reach(plan);
+		await new Promise(setImmediate); // likewise
+		if (!entry || this.#ended) return unsettled();
+		if (entry !== this.request.step) {
+			this.#busy = false;
+			if (entry.error !== undefined) throw new RefusedError(entry.error, entry.message, { xid: this.xid });
+			return entry.result;
+		}
+		const { barrier } = this.host;
 		const call = { xid: this.xid, key: `${this.xid}/${this.key.branchId}` };
 		// The function sees only outcomes that a replay will see too.
 		try {
-			if (!(await this.barrier.hasResults())) throw new Error("a saga as code needs the barrier's result table");
-			if (this.key.op === 'action') {
-				const stored = await this.#act((connection) => action(connection, call));
+			if (barrier && !(await barrier.hasResults())) throw diagnosis(new Error("a saga as code needs the barrier's result table"));
+			if (barrier && this.#undoing) {
+				await this.#undo(barrier, entry, (connection, result) => undo?.(connection, { ...call, completed: result !== undefined, result } as UndoCall<Result>));
+			} else if (barrier) {
+				if (!action) throw diagnosis(new Error(`step "${plan.name}" has no action`));
+				const ms = plan.timeout_ms ?? Infinity;
+				const signal = () => (ms <= TIMER_MAX_MS ? AbortSignal.timeout(ms) : new AbortController().signal);
+				const stored = await this.#act(barrier, plan.name, (connection) => action(connection, { ...call, signal: signal() }));
 				const outcome = parseJson(stored) as Outcome;
 				if (outcome.error !== undefined) throw new RefusedError(outcome.error, outcome.message);
 				this.#result = (parseJson(stored) as Outcome).result; // a copy, since the function may change its own
 				this.#busy = false;
-				return outcome.result as Result;
+				return outcome.result;
 			}
-			await this.#undo(entry, (connection, result) => undo?.(connection, { ...call, completed: result !== undefined, result } as UndoCall<Result>));
-			this.respond('{}');
+			this.host.respond('{}');
 		} catch (error) {
-			return this.stop(error);
+			this.host.fail(error);
 		}
+		this.#ended = true;
 		return unsettled();
 	}
 
-	async sleep(name: string, ms: number): Promise<void> {
-		await this.#replay(this.reach({ kind: 'sleep', name, ms: Math.max(0, Math.ceil(ms)) }));
-	}
-
-	wait(name: string, { timeoutMs }: { timeoutMs: number }): Promise<unknown> {
-		return this.#replay(this.reach({ kind: 'wait', name, ms: Math.max(0, Math.ceil(timeoutMs)) }));
-	}
-
-	/** Ends the pass with an error, unless it has ended already. */
-	stop(error: unknown): Promise<never> {
-		this.#ended = true;
-		this.fail(error);
-		return unsettled();
-	}
-
-	/** Returns the plan's entry, unless the pass has ended. Past the last entry, the plan is the response. */
-	reach(plan: Entry): Entry | undefined {
-		if (this.#returned) this.report(new Error(`saga ${this.xid}: step "${plan.name}" never runs, because the function has returned; await each step`));
-		if (this.#ended) return undefined;
-		this.#returned = plan.kind === 'done';
-		const entry = this.#entries[this.#position++];
-		if (this.#busy) {
-			this.fail(new Error('steps run one at a time: await each one'));
-		} else if (!entry) {
-			this.respond(stringifyJson({ result: this.#result, next: { ...plan, version: this.version } }));
-		} else if (entry.kind !== plan.kind || entry.name !== plan.name) {
-			this.fail(codeChanged(`step ${this.#position} was "${entry.name}" (${entry.kind}), but the code now reaches "${plan.name}" (${plan.kind})`));
-		} else {
-			this.#busy = true;
-			return entry;
-		}
-		this.#ended = true;
-		return undefined;
-	}
-
-	async #replay(entry: Entry | undefined): Promise<unknown> {
-		// Staying busy for one turn of the event loop exposes a missing await.
-		await new Promise(setImmediate);
-		if (!entry || this.#ended) return unsettled();
-		this.#busy = false;
-		if (entry.error !== undefined) throw new RefusedError(entry.error, entry.message, { xid: this.xid });
-		return entry.result;
+	/** Stores the refusal, unless the step has an outcome. An attempt that still runs can then not commit. */
+	#refuse(barrier: Barrier<Connection>, error: string, message: string): Promise<string> {
+		return barrier.transact(this.key, async (tx) => {
+			await tx.insertResult(stringifyJson({ error, message }));
+			return storedOutcome(tx);
+		});
 	}
 
 	/** Returns the step's stored outcome. The result table's primary key admits only one. */
-	async #act(action: (connection: Connection) => unknown): Promise<string> {
+	async #act(barrier: Barrier<Connection>, name: string, action: (connection: Connection) => unknown): Promise<string> {
 		// In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
-		const stored = await this.barrier.transact(this.key, (tx) => tx.loadResult());
+		const stored = await barrier.transact(this.key, (tx) => tx.loadResult());
 		if (stored !== undefined) return stored;
+		if (this.request.give_up !== undefined)
+			return this.#refuse(barrier, 'attempts_exhausted', `step "${name}" has used up its attempts: ${this.request.give_up}`);
 		try {
-			return await this.barrier.transact(this.key, async (tx) => {
+			return await barrier.transact(this.key, async (tx) => {
+				await tx.claim();
 				if ((await tx.enter()) !== 'run') return storedOutcome(tx);
-				const outcome = `{"result":${stringifyJson((await action(tx.connection)) ?? null, rejectLoss)}}`;
+				if (this.request.poll) throw diagnosis(new Error("the attempt has ended without a result; see the participant's log"));
+				const outcome = `{"result":${toJson("a step's result", (await action(tx.connection)) ?? null)}}`;
 				await tx.confirmIntact(true);
-				if (!(await tx.insertResult(outcome))) throw new Error('a concurrent attempt has refused this step');
+				if (!(await tx.insertResult(outcome))) throw diagnosis(new Error('this step was refused or given up while the attempt ran'));
 				return outcome;
 			});
 		} catch (error) {
@@ -213,21 +343,20 @@ class Pass<Connection> implements SagaRun<Connection> {
 				const why = `an action threw ${error.constructor.name}, but a replay cannot restore a subclass of RefusedError`;
 				throw new CallError(`${why}; throw RefusedError itself, and compare its code`, 500, 'RefusalSubclass');
 			}
-			return this.barrier.transact(this.key, async (tx) => {
-				await tx.insertResult(stringifyJson({ error: refusalName(error), message: error.message }));
-				return storedOutcome(tx);
-			});
+			return this.#refuse(barrier, refusalName(error), error.message);
 		}
 	}
 
-	async #undo({ result }: Outcome, undo: (connection: Connection, result: unknown) => unknown): Promise<void> {
+	async #undo(barrier: Barrier<Connection>, { result }: Outcome, undo: (connection: Connection, result: unknown) => unknown): Promise<void> {
 		if (result === undefined) {
-			await this.barrier.transact({ ...this.key, op: 'action' }, async (tx) => {
+			await barrier.transact({ ...this.key, op: 'action' }, async (tx) => {
+				await tx.claim();
 				await tx.insert('action', 'compensate'); // waits for a running action, and fences a late one
 				if ((await tx.reason()) === 'action') ({ result } = parseJson(await storedOutcome(tx)) as Outcome);
 			});
 		}
-		await this.barrier.transact(this.key, async (tx) => {
+		await barrier.transact(this.key, async (tx) => {
+			await tx.claim();
 			if ((await tx.enter()) === 'duplicate') return;
 			await undo(tx.connection, result);
 			// If the action's writes were rolled back, only outside effects are undone.
@@ -240,13 +369,13 @@ class Pass<Connection> implements SagaRun<Connection> {
 /** Makes an action's saga methods throw: an unsettled promise would hold its local transaction open. */
 function guardActions<Connection>(pass: Pass<Connection>): SagaRun<Connection> {
 	const unlessInAction = <T>(call: () => T): T => {
-		if (inAction.getStore() === pass) throw new Error('an action or undo cannot start a step, sleep or wait');
-		return call();
+		if (inAction.getStore() === pass) throw diagnosis(new Error('an action or undo cannot start a step, sleep or wait'), 'ConcurrentSteps');
+		return inAction.run(pass, call);
 	};
 	return {
 		xid: pass.xid,
 		version: pass.version,
-		step: (name, action, options) => unlessInAction(() => inAction.run(pass, () => pass.step(name, action, options))),
+		step: (name, action, options) => unlessInAction(() => pass.step(name, action, options)),
 		sleep: (name, ms) => unlessInAction(() => pass.sleep(name, ms)),
 		wait: (name, options) => unlessInAction(() => pass.wait(name, options)),
 	};
@@ -255,9 +384,10 @@ function guardActions<Connection>(pass: Pass<Connection>): SagaRun<Connection> {
 /**
  * Makes a function a saga. It is replayed from its start at every step, so the code between steps must be
  * deterministic and free of effects. `Input` is the caller's promise about the input, and is not checked.
+ * A step's name that repeats without an argument is a warning, or with `strict` an error.
  */
 export function defineSaga<Connection, Input = unknown>(
-	{ name, version = 1 }: { name: string; version?: number },
+	{ name, version = 1, strict = false }: { name: string; version?: number; strict?: boolean },
 	code: (saga: SagaRun<Connection>, input: Input) => Promise<unknown>,
 ): SagaFunction<Connection> {
 	if (!Number.isInteger(version) || version < 1) throw new RangeError("a saga's version must be an integer of at least 1");
@@ -269,21 +399,39 @@ export function defineSaga<Connection, Input = unknown>(
 			pass.reach({ kind: 'fail', name: refusalName(error), message: error.message });
 		}
 	};
+	const runPass = (barrier: Barrier<Connection> | undefined, key: BarrierKey, request: PassRequest, report: (error: unknown) => void) =>
+		new Promise<string>((respond, fail) => {
+			const began = request.version ?? version;
+			if (request.saga !== name || began > version)
+				throw codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`);
+			const pass = new Pass({ barrier, strict, respond, fail, report }, key, request, began);
+			outside(() => run(pass, request.input as Input)).catch((error: unknown) => pass.stop(error));
+		});
 	return {
 		at: (url) => ({ name, code: url }),
 		handler: (barrier, options = {}) =>
-			serve(options, async (http) => {
+			serve(options, async (http, alone) => {
 				const key = parseKey(http, 'POST');
 				const request = (await readData(http, options.maxBodyBytes ?? 1 << 20)) as PassRequest | null | undefined;
 				if (!Array.isArray(request?.journal) || !(key.op === 'action' || (key.op === 'compensate' && request.step)))
 					throw new CallError('this URL serves only a saga as code');
-				const began = request.version ?? version;
-				if (request.saga !== name || began > version)
-					throw codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`);
-				return new Promise((respond, fail) => {
-					const pass = new Pass(barrier, key, request, began, respond, fail, options.onError ?? console.error);
-					outside(() => run(pass, request.input as Input)).catch((error: unknown) => pass.stop(error));
-				});
+				const pass = () => runPass(barrier, key, request, options.onError ?? console.error);
+				// Giving up overtakes an attempt that hangs.
+				return request.give_up === undefined ? alone(key, pass) : pass();
 			}),
+		async replay(stored) {
+			// A copy, since the function may change its input and its results.
+			const document = parseJson(typeof stored === 'string' ? stored : stringifyJson(stored)) as StoredRun & { xid?: string; run?: StoredRun | null };
+			const { machine, status, data, journal, code_version: began = null } = document.run ?? document;
+			if (!journal) throw new Error('the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it');
+			if (status === 'succeeded') delete data['result'];
+			const request: PassRequest = { saga: machine, version: began, protocol: PROTOCOL, input: data, journal };
+			const last = journal.at(-1);
+			if (last && !('result' in last || 'error' in last)) Object.assign(request, { step: journal.pop() });
+			const key = { transType: 'saga', gid: document.xid ?? 'replay', branchId: '0', op: 'action' };
+			await runPass(undefined, key, request, console.error).catch((cause: unknown) => {
+				throw new Error(`saga ${name} cannot replay ${document.xid ?? 'the run'}: ${String(cause)}`, { cause });
+			});
+		},
 	};
 }

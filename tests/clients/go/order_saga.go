@@ -2,14 +2,27 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"treaty.invalid/treaty"
 )
 
+type sagaItem struct {
+	Name                        string
+	Argument                    any
+	Undo, Harmless, Wait, Catch bool
+	TimeoutMS                   time.Duration `json:"timeout_ms"`
+	MaxAttempts                 int           `json:"max_attempts"`
+	Replay                      json.RawMessage
+}
+
 type sagaCart struct {
+	Script     []sagaItem
 	Note, Bank string
 	Extra      []string
 	Timeout    time.Duration
@@ -17,7 +30,8 @@ type sagaCart struct {
 
 // orderSaga returns the saga of ../README.md.
 func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treaty.SagaFunc[T, sagaCart] {
-	run := func(flow *treaty.Flow[T], cart sagaCart) (any, error) {
+	order := treaty.SagaFunc[T, sagaCart]{Name: "order", Version: 2, Strict: true}
+	order.Run = func(flow *treaty.Flow[T], cart sagaCart) (any, error) {
 		work := func(ctx context.Context, tx T, name, key string, result *object) (object, error) {
 			if err := insertEffect(ctx, tx, flow.XID(), name, cart.Note, treaty.XID(ctx)); err != nil {
 				return nil, err
@@ -38,11 +52,41 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 		action := func(name string) treaty.Action[T, object] {
 			return func(ctx context.Context, tx T, key string) (object, error) { return work(ctx, tx, name, key, nil) }
 		}
-		undoable := func(name string) (object, error) {
-			return treaty.Do(flow, name, action(name), func(ctx context.Context, tx T, key string, result *object) error {
+		undoOf := func(name string) treaty.Undo[T, object] {
+			return func(ctx context.Context, tx T, key string, result *object) error {
 				_, err := work(ctx, tx, "undo "+name, key, result)
 				return err
-			})
+			}
+		}
+		undoable := func(name string) (object, error) { return treaty.Do(flow, name, action(name), undoOf(name)) }
+		perform := func(item sagaItem) (any, error) {
+			argument, _ := item.Argument.(string)
+			label, timeout := strings.TrimSpace(item.Name+" "+argument), item.TimeoutMS*time.Millisecond
+			var undo treaty.Undo[T, object]
+			if item.Undo {
+				undo = undoOf(label)
+			}
+			if item.Replay != nil {
+				return nil, order.Replay(item.Replay)
+			}
+			if item.Wait {
+				return treaty.WaitWithUndo(flow, item.Name, timeout, undo)
+			}
+			return treaty.DoWith(flow, item.Name, treaty.StepOptions{
+				Argument: item.Argument, Timeout: timeout, MaxAttempts: item.MaxAttempts, Harmless: item.Harmless}, action(label), undo)
+		}
+
+		if cart.Script != nil {
+			results := make([]any, len(cart.Script))
+			for i, item := range cart.Script {
+				var err error
+				if results[i], err = perform(item); err != nil && !item.Catch {
+					return nil, err
+				} else if err != nil {
+					results[i] = fmt.Sprint(err)
+				}
+			}
+			return results, nil
 		}
 
 		seat, err := undoable("reserve")
@@ -74,5 +118,5 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 		_, err = treaty.Do(flow, "mail", action("mail"), nil)
 		return object{"seat": seat, "answer": answer, "version": flow.Version(), "caught": caught}, err
 	}
-	return treaty.SagaFunc[T, sagaCart]{Name: "order", Version: 2, Run: run}
+	return order
 }

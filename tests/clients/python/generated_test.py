@@ -74,6 +74,13 @@ class Sagas(unittest.TestCase):
                 for value in nested(leaf, 2):
                     self.check_result(value, leaf in plain)
 
+    def test_a_repeated_name_is_logged_once_and_goes_on(self):
+        for n in range(3):
+            with mock.patch("logging.Logger.warning") as warning:
+                response = self.call(lambda saga, _: [saga.step("item", self.fail) for _ in range(3)], "a", "action",
+                                     journal=[{"kind": "step", "name": "item", "result": None}] * n)
+            self.assertEqual((json.loads(response.body)["next"]["name"], warning.called), ("item", n == 1))
+
     def test_any_late_step_is_logged_if_the_run_succeeded_without_it(self):
         steps = (lambda saga: saga.step("late", self.fail), lambda saga: saga.step("late", self.fail, undo=self.fail),
                  lambda saga: saga.sleep("late", 0), lambda saga: saga.wait("late", timeout=0))

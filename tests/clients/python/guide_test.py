@@ -28,6 +28,7 @@ import treaty
 import treaty.asgi
 import treaty.django
 import treaty.requests
+import treaty.wsgi
 
 urlpatterns = []
 
@@ -65,7 +66,7 @@ class Guide(unittest.TestCase):
         self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", guides()), [
             "effects.py", "middleware.py", "settings.py", "views.py", "tests.py", "pools.py",
             "api.py", "wallet.py", "routes.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py",
-            "checkout.py", "version.py"])
+            "checkout.py", "cart.py", "version.py"])
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
@@ -235,6 +236,19 @@ class Guide(unittest.TestCase):
         self.assertEqual([call[0] for call in calls.mock_calls],
                          ["reserve", "redeem", "bank.charge", "ship"])
         self.assertEqual(example("version.py", scope)["checkout"].version, 2)
+
+    def test_a_cart_reserves_each_item_and_its_stored_run_replays(self):
+        calls = mock.Mock(**{name + ".return_value": None for name in ("reserve", "print_label", "mail")})
+        treaty.django.Barrier().create_table()
+        cart = example("cart.py", {"treaty": treaty, **{
+            name: getattr(calls, name) for name in ("reserve", "release", "refund", "print_label", "void_label", "mail")}})["cart"]
+        self.serve(treaty.wsgi.App(cart.endpoint(treaty.django.Barrier())))
+        xid = treaty.start_saga(cart.at(URL), {"items": ["pear", "apple"]}).xid
+        treaty.complete_step("paid", xid=xid)
+        self.assertEqual(outcome(xid), "Committed")
+        cart.replay(treaty.saga_state(xid).run)
+        self.assertEqual([(call[0], call.args[1].argument) for call in calls.mock_calls],
+                         [("reserve", "apple"), ("reserve", "pear"), ("print_label", None), ("mail", None)])
 
     def test_messages(self):
         scope, wallet = self.serve_wallet()

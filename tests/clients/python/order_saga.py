@@ -26,9 +26,19 @@ def call_bank(name: str, step: treaty.Step) -> Json:
     return answer
 
 
+def options(item: Json, undo: Work) -> Json:
+    """Of a step or wait in the script."""
+    given = {key: item[key] for key in ("argument", "harmless", "max_attempts") if key in item}
+    return given | {"undo": undo if item.get("undo") else None, "timeout": item.get("timeout_ms", 0) / 1000 or None}
+
+
+def label(item: Json) -> str:
+    return f"{item['name']} {item.get('argument', '')}".strip()
+
+
 def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
-    @treaty.saga(version=2)
-    def order(saga: treaty.SagaRun, cart: Json) -> Json:
+    @treaty.saga(version=2, strict=True)
+    def order(saga: treaty.SagaRun, cart: Json) -> object:
         def work(name: str) -> Work:
             def run(db: Any, step: treaty.Step) -> Json:
                 execute(db, effect(name, step))
@@ -37,6 +47,20 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
                 return call_bank(name, step)
             return run
 
+        def perform(item: Json) -> object:
+            given = options(item, work("undo " + label(item)))
+            try:
+                if "replay" in item:
+                    order.replay(item["replay"])
+                    return None
+                return saga.wait(item["name"], **given) if "wait" in item else saga.step(item["name"], work(label(item)), **given)
+            except treaty.Error as error:
+                if "catch" not in item:
+                    raise
+                return f"{error.code}: {error}"
+
+        if "script" in cart:
+            return [perform(item) for item in cart["script"]]
         seat, caught = saga.step("reserve", work("reserve"), undo=work("undo reserve")), ""
         for name in cart["extra"]:
             saga.step(name, work(name))
@@ -54,8 +78,8 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
 
 
 def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.SagaFunction:
-    @treaty.saga(version=2)
-    async def order(saga: treaty.AsyncSagaRun, cart: Json) -> Json:
+    @treaty.saga(version=2, strict=True)
+    async def order(saga: treaty.AsyncSagaRun, cart: Json) -> object:
         def work(name: str) -> Work:
             async def run(db: Any, step: treaty.Step) -> Json:
                 await execute(db, effect(name, step))
@@ -64,6 +88,22 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
                 return await asyncio.to_thread(call_bank, name, step)
             return run
 
+        def begin(item: Json) -> Awaitable[object]:
+            given = options(item, work("undo " + label(item)))
+            return saga.wait(item["name"], **given) if "wait" in item else saga.step(item["name"], work(label(item)), **given)
+
+        async def perform(item: Json) -> object:
+            if "together" in item:
+                return await asyncio.gather(*map(perform if item["name"] == "tasks" else begin, item["together"]))
+            try:
+                return await (order.replay_async(item["replay"]) if "replay" in item else begin(item))
+            except treaty.Error as error:
+                if "catch" not in item:
+                    raise
+                return f"{error.code}: {error}"
+
+        if "script" in cart:
+            return [await perform(item) for item in cart["script"]]
         seat, caught = await saga.step("reserve", work("reserve"), undo=work("undo reserve")), ""
         for name in cart["extra"]:
             await saga.step(name, work(name))

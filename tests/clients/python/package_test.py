@@ -192,6 +192,11 @@ class Sagas(Case):
             runs[0].step("ship", mock.Mock())
         self.assertIn('step "ship" never runs', logs.output[0])
 
+    def test_a_finished_run_is_fetched_with_its_data(self) -> None:
+        xid = treaty.start_saga({"name": "nap", "steps": [{"name": "nap", "sleep_ms": 1}]}, {"seat": "14C"}, wait=30).xid
+        state = treaty.saga_state(xid)
+        self.assertEqual((state.status, state.finished, state.run and state.run["data"]["seat"]), ("Committed", True, "14C"))
+
     def test_an_integer_code_is_sent_as_text(self) -> None:
         self.assertEqual(self.refuse(treaty.Refused("declined", code=402)), (409, "402"))
 

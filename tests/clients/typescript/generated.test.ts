@@ -77,6 +77,20 @@ await test("a step can return a driver's result, or a value with a JSON form", a
 	for (const value of values) assert.equal((await replays(value)).length, 2, inspect(value));
 });
 
+await test('a repeated name is a warning once, and goes on', async (t) => {
+	const warnings: Error[] = [];
+	const listener = (warning: Error) => warnings.push(warning);
+	process.on('warning', listener);
+	t.after(() => process.off('warning', listener));
+	const code = async (run: SagaRun<unknown>) => {
+		for (;;) await run.step('item', () => 1);
+	};
+	for (const length of [0, 1, 2]) {
+		const { status } = await pass(code, 'a', 'action', { journal: Array.from({ length }, () => ({ kind: 'step', name: 'item', result: 1 })) });
+		assert.deepEqual([status, warnings.splice(0).filter(({ message }) => message.includes('"item" repeats')).length], [200, Number(length === 1)]);
+	}
+});
+
 await test('any late step is reported if the run succeeded without it', async () => {
 	const steps: ((run: SagaRun<unknown>) => unknown)[] = [
 		(run) => run.step('late', () => 1),

@@ -1,7 +1,21 @@
 // The saga of ../README.md.
-import { defineSaga, RefusedError, type StepCall } from 'treaty';
+import { defineSaga, RefusedError, type SagaFunction, type StepCall } from 'treaty';
+
+interface Item {
+	name: string;
+	argument?: string;
+	undo?: boolean;
+	harmless?: boolean;
+	timeout_ms?: number;
+	max_attempts?: number;
+	wait?: boolean;
+	catch?: boolean;
+	together?: Item[];
+	replay?: object;
+}
 
 interface Cart {
+	script?: Item[];
 	note: string;
 	bank: string;
 	extra: string[];
@@ -9,18 +23,37 @@ interface Cart {
 }
 
 export function orderSaga<Connection>(recordEffect: (connection: Connection, gid: string, op: string, note: string) => Promise<unknown>) {
-	return defineSaga<Connection, Cart>({ name: 'order', version: 2 }, async (saga, cart) => {
-		const work = (name: string) => async (connection: Connection, { xid, key, result = null }: StepCall & { result?: unknown }) => {
+	const order: SagaFunction<Connection> = defineSaga<Connection, Cart>({ name: 'order', version: 2, strict: true }, async (saga, cart) => {
+		const work = (name: string) => async (connection: Connection, { xid, key, result = null, signal }: StepCall & { result?: unknown; signal?: AbortSignal }) => {
 			await recordEffect(connection, xid, name, cart.note);
 			if (name === 'nested') await saga.sleep('inside', 0);
-			const response = await fetch(cart.bank, { method: 'POST', body: JSON.stringify({ name, key, result }) });
+			const response = await fetch(cart.bank, { method: 'POST', body: JSON.stringify({ name, key, result }), signal });
 			const answer = (await response.json()) as object;
 			if ('refuse' in answer) throw new RefusedError('NoMoney', 'too little');
 			if ('fail' in answer) throw new Error('the bank is down');
 			return answer;
 		};
 		const undoable = (name: string) => saga.step(name, work(name), { undo: work(`undo ${name}`) });
+		const perform = async (item: Item): Promise<unknown> => {
+			const { name, argument, timeout_ms: timeoutMs, max_attempts: maxAttempts } = item;
+			const label = `${name} ${argument ?? ''}`.trim();
+			const kind = item.undo ? { undo: work(`undo ${label}`) } : { harmless: item.harmless ?? false };
+			try {
+				if (item.together) return await Promise.all(item.together.map(perform));
+				if (item.replay) return await order.replay(item.replay);
+				if (item.wait) return await saga.wait(name, { timeoutMs: timeoutMs ?? 0, undo: kind.undo });
+				return await saga.step(name, work(label), { ...kind, argument, timeoutMs, maxAttempts });
+			} catch (error) {
+				if (!item.catch) throw error;
+				return `${(error as RefusedError).code ?? ''}: ${(error as Error).message}`;
+			}
+		};
 
+		if (cart.script) {
+			const results = [];
+			for (const item of cart.script) results.push(await perform(item));
+			return results;
+		}
 		const seat = await undoable('reserve');
 		for (const name of cart.extra) await saga.step(name, work(name));
 		let caught = '';
@@ -38,4 +71,5 @@ export function orderSaga<Connection>(recordEffect: (connection: Connection, gid
 		await saga.step('mail', work('mail'));
 		return { seat, answer, version: saga.version, caught };
 	});
+	return order;
 }

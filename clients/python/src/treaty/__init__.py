@@ -32,7 +32,7 @@ __all__ = [
     "SagaRun", "Settings", "Step", "Transaction", "Unavailable", "Unknown", "after_commit",
     "after_rollback", "aio", "begin", "bind", "cancel_message", "commit", "complete_step",
     "configure", "current_xid", "is_conflict", "message", "outside", "publish", "refuse_step",
-    "retry", "rollback", "rollback_hung", "saga", "send", "start_saga", "status", "tcc",
+    "retry", "rollback", "rollback_hung", "saga", "saga_state", "send", "start_saga", "status", "tcc",
     "transaction", "xid_headers",
 ]
 
@@ -48,6 +48,7 @@ rollback = _default.rollback
 status = _default.status
 tcc = _default.tcc
 start_saga = _default.start_saga
+saga_state = _default.saga_state
 complete_step = _default.complete_step
 refuse_step = _default.refuse_step
 cancel_message = _default.cancel_message

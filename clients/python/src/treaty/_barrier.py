@@ -45,6 +45,18 @@ _DIALECTS = {
 }
 
 
+class Diagnosis(Error):
+    """A fault that the package has found. Its text has none of the user's data, so operators may see it."""
+
+
+def is_diagnosis(error: Exception) -> bool:
+    return isinstance(error, Diagnosis) or "treaty_partial" in vars(error)
+
+
+class InProgress(Exception):
+    """An earlier call for the same work is still running."""
+
+
 class Verdict(Enum):
     RUN = auto()
     DUPLICATE = auto()
@@ -62,6 +74,11 @@ class Row(NamedTuple):
 
 def sender_row(xid: str) -> Row:
     return Row("msg", xid, "00", "msg")
+
+
+def work_key(row: Row) -> str:
+    """Calls with the same key never run together. A compensation would only wait for its action."""
+    return f"{row.gid} {row.branch_id} {'action' if row.op == 'compensate' else row.op}"
 
 
 class Result(NamedTuple):
@@ -96,8 +113,10 @@ def _own_rows(row: Row) -> list[Row]:
 def _partial_error(row: Row) -> Unknown:
     remedy = ("the message is aborted, so check the data" if row.op == "msg" else
               "undo its writes, then delete its barrier rows that have the reason 'partial'")
-    return Unknown(f"the work of {row.gid}, branch {row.branch_id}, committed the barrier's transaction itself"
-                   f" (on MySQL, BEGIN and DDL also commit), and may be partly applied; {remedy}", xid=row.gid)
+    error = Unknown(f"the work of {row.gid}, branch {row.branch_id}, committed the barrier's transaction itself"
+                    f" (on MySQL, BEGIN and DDL also commit), and may be partly applied; {remedy}", xid=row.gid)
+    vars(error)["treaty_partial"] = True
+    return error
 
 
 class BaseBarrier(ABC, Generic[DB]):
@@ -154,11 +173,27 @@ class BaseBarrier(ABC, Generic[DB]):
             for statement in statements:
                 await self._query(db, statement, ())
 
+    async def _create_if_missing(self, table: str, statements: list[str]) -> None:
+        """DDL for an existing table would wait for open work, and block all other work meanwhile."""
+        schema, _, name = table.rpartition(".")
+        if self.dialect == "postgresql":
+            prefix = "'" if schema else "quote_ident(current_schema()) || '."
+            found = f"WHERE to_regclass({prefix}{table}') IS NOT NULL"
+        elif self.dialect == "mysql":
+            database = f"'{schema}'" if schema else "DATABASE()"
+            found = f"FROM information_schema.tables WHERE table_schema = {database} AND table_name = '{name}'"
+        else:
+            found = f"FROM pragma_table_info('{name}', '{schema or 'main'}')"
+        async with self._begin() as db:
+            exists = await self._text(db, f"SELECT 1 {found} LIMIT 1", ())
+        if not exists:
+            await self._run_ddl(statements)
+
     async def _create_table(self) -> None:
         with bind(None):
-            await self._run_ddl(self.ddl())
+            await self._create_if_missing(self.table, self.ddl())
             try:
-                await self._run_ddl(self.result_ddl())
+                await self._create_if_missing(self._result_table, self.result_ddl())
             except Exception as error:
                 log.warning("cannot create the table %s: %s", self._result_table, error)
 
@@ -262,8 +297,8 @@ class BaseBarrier(ABC, Generic[DB]):
         """Raises if the row is missing or the local transaction has failed."""
         reason = await self._select(db, "reason", self.table, row)
         if reason is None:
-            raise Error(f"the barrier row of {row.gid} is gone: the local transaction was"
-                        " rolled back in the middle of its work", xid=row.gid)
+            raise Diagnosis(f"the barrier row of {row.gid} is gone: the local transaction was"
+                            " rolled back in the middle of its work", xid=row.gid)
         if reason == "partial":
             raise _partial_error(row)
         return reason
@@ -346,6 +381,14 @@ class BaseBarrier(ABC, Generic[DB]):
             log.warning("cannot check or mark the barrier row of %s after its rollback: %s", row.gid, error)
         return survived
 
+    async def _claim(self, db: DB, row: Row) -> None:
+        """Raises InProgress instead of waiting for another process's barrier row. MySQL has no
+        such lock that ends with the transaction, and limits the wait itself."""
+        if self.dialect == "postgresql" and not await self._text(
+                db, "SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
+                f" CAST(CAST(to_regclass('{self.table}') AS oid) AS bigint))) IS NOT FALSE", [work_key(row)]):
+            raise InProgress
+
     async def _enter(self, db: DB, attempt: Attempt, require_try: bool = False) -> Verdict:
         row = attempt.row
         origin = _UNDOES.get(row.op)
@@ -388,8 +431,8 @@ class BaseBarrier(ABC, Generic[DB]):
                 attempt.row_id = row_id
             raise
         if await self._reason(db, row) != row.op or row_id:
-            raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
-                        " its work", xid=row.gid)
+            raise Diagnosis(f"the local transaction of {row.gid} was rolled back in the middle of"
+                            " its work", xid=row.gid)
 
     async def _confirm_and_store(self, db: DB, attempt: Attempt, store: Callable[[DB], Awaitable[None]]) -> None:
         """As _confirm_intact(), for work with a result. It has not succeeded until that is stored."""

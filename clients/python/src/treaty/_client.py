@@ -106,7 +106,7 @@ class Transaction:
 @dataclass(frozen=True)
 class Saga:
     """`status` is Committed after success, and Rollbacked after compensation.
-    `run` has the data and the error, or is None while the saga is running."""
+    `run` has the data and the error, or is None after a start while the saga is running."""
 
     xid: str
     status: str
@@ -429,6 +429,12 @@ class AsyncClient:
         return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"],
                     answer["run"])
 
+    async def saga_state(self, xid: str) -> Saga:
+        """The state of a saga, always with its `run` while the coordinator's archive has it."""
+        answer = await self._coordinator.request(
+            self._io, f"reading {xid}", "sagas/" + quote(checked(xid), safe=":"), None, xid=xid, harmless=True)
+        return Saga(answer["xid"], answer["status"], answer["finished"], True, answer["run"])
+
     async def complete_step(self, step: str, result: Any = None, *, xid: str | None = None,
                             business_key: str | None = None, machine: str | None = None,
                             reason: str | None = None) -> None:
@@ -551,6 +557,7 @@ class Client:
     status = _blocking(AsyncClient.status)
     tcc = _blocking(AsyncClient.tcc)
     start_saga = _blocking(AsyncClient.start_saga)
+    saga_state = _blocking(AsyncClient.saga_state)
     complete_step = _blocking(AsyncClient.complete_step)
     refuse_step = _blocking(AsyncClient.refuse_step)
     cancel_message = _blocking(AsyncClient.cancel_message)

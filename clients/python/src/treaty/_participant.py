@@ -4,16 +4,19 @@ import inspect
 import json
 import logging
 import re
+import threading
+import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar
 from urllib.parse import parse_qs
 
-from ._barrier import DB, AsyncBarrier, BaseBarrier, Row, Verdict
+from ._barrier import DB, AsyncBarrier, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis, work_key
 from ._context import bind
 from ._errors import Error, Refused, refusal_name
-from ._io import encode, run
+from ._io import AsyncIO, BlockingIO, encode, run
 
 log = logging.getLogger("treaty")
 Handler = TypeVar("Handler", bound=Callable[..., Any])
@@ -21,6 +24,9 @@ Handler = TypeVar("Handler", bound=Callable[..., Any])
 _OPS = ("try", "confirm", "cancel", "action", "compensate")
 # MySQL's INSERT IGNORE would silently cut a longer value.
 _LENGTHS = {"trans_type": 45, "gid": 128, "branch_id": 128, "op": 45}
+# A repeat waits for a call that is younger than this, so duplicates of quick work get its result.
+_QUICK_CALL_S = 1.0
+_QUICK_POLL_S = 0.01
 
 
 class Response(NamedTuple):
@@ -30,6 +36,16 @@ class Response(NamedTuple):
 
 def error_response(status: int, error: str, message: str) -> Response:
     return Response(status, encode({"error": error, "message": message}))
+
+
+def failure_response(row: Row, error: Exception) -> Response:
+    """Operators see the response, so the text of the user's exception goes to the log alone."""
+    if isinstance(error, InProgress):
+        return error_response(425, "InProgress", "an earlier call for this branch is still running")
+    log.error("%s of %s, branch %s, failed", row.op, row.gid, row.branch_id, exc_info=error)
+    if isinstance(error, Error) and is_diagnosis(error):
+        return error_response(500, error.code or "Failed", str(error))
+    return error_response(500, "Failed", f"{row.op} failed with {type(error).__name__}; see the participant's log")
 
 
 @dataclass(frozen=True)
@@ -53,6 +69,8 @@ class Endpoint(ABC, Generic[DB]):
     def __init__(self, barrier: BaseBarrier[DB]) -> None:
         self._barrier = barrier
         self._is_async = isinstance(barrier, AsyncBarrier)
+        self._running: dict[str, float] = {}  # when each call began, by its work key
+        self._running_lock = threading.Lock()
 
     def handle(self, method: str, query: str, body: bytes) -> Response:
         """Answers a request, given its raw query string."""
@@ -82,9 +100,26 @@ class Endpoint(ABC, Generic[DB]):
                 return await self._answer(row, body)
         except Refused as refusal:
             return error_response(409, refusal_name(refusal), str(refusal))
-        except Exception:
-            log.exception("%s of %s, branch %s, failed", row.op, row.gid, row.branch_id)
-            return error_response(500, "Failed", f"{row.op} failed; see the participant's log")
+        except Exception as error:
+            return failure_response(row, error)
+
+    @asynccontextmanager
+    async def _alone(self, row: Row) -> AsyncIterator[None]:
+        """Raises InProgress for a repeat, which would hold a connection while it waits for the barrier row."""
+        key = work_key(row)
+        while True:
+            with self._running_lock:
+                if key not in self._running:
+                    self._running[key] = time.monotonic()
+                    break
+                if time.monotonic() - self._running[key] > _QUICK_CALL_S:
+                    raise InProgress
+            await (AsyncIO if self._is_async else BlockingIO)().sleep(_QUICK_POLL_S)
+        try:
+            yield
+        finally:
+            with self._running_lock:
+                del self._running[key]
 
     @abstractmethod
     async def _answer(self, row: Row, body: bytes) -> Response: ...
@@ -134,9 +169,14 @@ class Participant(Endpoint[DB]):
     async def _answer(self, row: Row, body: bytes) -> Response:
         if row.op not in _OPS or row.op not in self._handlers:
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
+        async with self._alone(row):
+            return await self._apply(row, body)
+
+    async def _apply(self, row: Row, body: bytes) -> Response:
         barrier, output = self._barrier, b"{}"
         has_results = await barrier._has_results()
         async with barrier._attempt(row) as (db, attempt):
+            await barrier._claim(db, row)
             verdict = await barrier._enter(db, attempt, self._require_try or "try" in self._handlers)
             if verdict is Verdict.SUSPENDED:
                 ended = "confirmed" if row.op == "cancel" else "rolled back"
@@ -156,7 +196,7 @@ class Participant(Endpoint[DB]):
                 try:
                     output = await self._call("duplicate", db, row, body)
                 except Refused as refusal:
-                    raise Error("the work is done, so a duplicate cannot be refused") from refusal
+                    raise Diagnosis("the work is done, so a duplicate cannot be refused") from refusal
             elif verdict is Verdict.DUPLICATE and has_results:
                 output = await barrier._load_result(db, row) or output
         return Response(200, output)
@@ -170,6 +210,7 @@ class CheckBack(Endpoint[DB]):
     async def _answer(self, row: Row, body: bytes) -> Response:
         if row.op != "msg":
             return error_response(400, "BadRequest", "this URL answers only check-backs")
-        if await self._barrier._sender_committed(row.gid):
-            return Response(200, b"{}")
+        async with self._alone(row):
+            if await self._barrier._sender_committed(row.gid):
+                return Response(200, b"{}")
         raise Refused(f"the local transaction of {row.gid} did not commit", code="RolledBack")

@@ -3,21 +3,30 @@
 A pass replays the journal, runs or undoes at most one step, and stops at the next
 one. docs/reference/saga-language.md has the calls.
 """
+import asyncio
 import inspect
 import json
 import math
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NoReturn, overload
 
-from ._barrier import DB, BaseBarrier, Row, Verdict
+from ._barrier import DB, BaseBarrier, Diagnosis, Row, Verdict
 from ._errors import Error, Refused, refusal_name
 from ._io import encode, run
-from ._participant import Endpoint, Response, error_response, log
+from ._participant import Endpoint, Response, error_response, failure_response, log
 
 Json = dict[str, Any]
+
+_ACTIONS = ("step", "undoable", "pivot")
+# The members of a plan that a coordinator ignores unless it has this protocol.
+_OPTIONS, _PROTOCOL = ("argument", "harmless", "timeout_ms", "max_attempts"), 2
+_NO_ARGUMENT: Any = object()
+_working: ContextVar[object] = ContextVar("treaty_saga_work", default=None)  # the pass whose action or undo runs
 
 
 @dataclass(frozen=True)
@@ -26,6 +35,7 @@ class Step:
 
     `key` is the same in every attempt and in the undo: pass it to outside services as the
     idempotency key. In an undo, `completed` tells whether the action left a `result`.
+    `argument` is the step's, as decoded from JSON.
     """
 
     xid: str
@@ -33,6 +43,7 @@ class Step:
     input: Any
     result: Any = None
     completed: bool = False
+    argument: Any = None
 
 
 Work = Callable[[Any, Step], Any]
@@ -47,32 +58,61 @@ class _Discard(Exception):
     """Rolls a local transaction back."""
 
 
-def _encode_outcome(result: Any) -> bytes:
-    """Rejects a key that the undo and the later steps would not find, because JSON makes it a string."""
-    outcome = encode({"result": result})  # first, because it rejects cycles
-    pending = [result]
+def _to_json(what: str, value: Any) -> bytes:
+    """Also rejects a key that the undo and the later steps would not find, because JSON makes it a string."""
+    try:
+        encoded = encode(value)  # first, because it rejects cycles
+    except (TypeError, ValueError) as error:
+        raise Diagnosis(f"{what} is stored as JSON: {error}", code="NotJSON") from error
+    pending = [value]
     while pending:
         value = pending.pop()
         if isinstance(value, dict):
             if not all(isinstance(key, str) for key in value):
-                raise TypeError("a step's result is stored as JSON, whose keys are strings; convert the keys")
+                raise Diagnosis(f"{what} is stored as JSON, whose keys are strings; convert the keys", code="NotJSON")
             pending.extend(value.values())
         elif isinstance(value, list | tuple):
             pending.extend(value)
-    return outcome
+    return encoded
+
+
+def _milliseconds(time: float | timedelta) -> int:
+    return max(0, math.ceil((time.total_seconds() if isinstance(time, timedelta) else time) * 1000))
+
+
+def _step_plan(name: str, undo: Work | None, pivot: bool, harmless: bool, argument: Any,
+               timeout: float | timedelta | None, max_attempts: int | None) -> Json:
+    if bool(undo) + bool(pivot) + bool(harmless) > 1:
+        raise Diagnosis(f'step "{name}" can have only one of undo, point_of_no_return and harmless', code="BadStep")
+    plan: Json = {"kind": "pivot" if pivot else "undoable" if undo else "step", "name": name}
+    if harmless:
+        plan["harmless"] = True
+    if argument is not _NO_ARGUMENT:
+        plan["argument"] = json.loads(_to_json(f'the argument of step "{name}"', argument))
+    if timeout is not None:
+        plan["timeout_ms"] = _milliseconds(timeout)
+    if max_attempts is not None:
+        plan["max_attempts"] = max_attempts
+    if not all(type(limit) is int and limit > 0 for limit in (plan.get("timeout_ms", 1), plan.get("max_attempts", 1))):
+        raise Diagnosis(f'step "{name}" needs a positive timeout, and a positive integer as max_attempts', code="BadStep")
+    return plan
 
 
 class _Pass:
-    def __init__(self, barrier: BaseBarrier[Any], row: Row, body: bytes, function: "SagaFunction") -> None:
+    """Without a barrier, it only replays."""
+
+    def __init__(self, barrier: BaseBarrier[Any] | None, row: Row, body: bytes, function: "SagaFunction") -> None:
         self.barrier, self.row, self.body, self.function = barrier, row, body, function
         self.request: Json = json.loads(body)
         self.version: int = self.request["version"] or function.version
         self.current: Json | None = self.request.get("step")
         self.entries: list[Json] = self.request["journal"] + ([self.current] if self.current else [])
         self.position = 0
+        self.unnamed: Counter[tuple[str, str]] = Counter()  # the steps without an argument, by kind and name
         self.busy = False
         self.returned = False  # the function returned before any step ended the pass
         self.result: Any = None
+        self.undoing: asyncio.Task[Any] | None = None
         self.end: Response | Exception | None = None
 
     def stop(self, end: Response | Exception) -> NoReturn:
@@ -82,57 +122,102 @@ class _Pass:
         raise _Stop
 
     def changed(self, why: str) -> NoReturn:
-        message = f"{why}; deploy code that can replay this run"
-        log.error("saga %s: %s", self.row.gid, message)
-        self.stop(error_response(500, "CodeChanged", message))
+        self.stop(Diagnosis(f"{why}; deploy code that can replay this run", code="CodeChanged"))
 
-    def reach(self, plan: Json) -> Json:
+    def reach(self, plan: Json) -> Json | Response:
         """Returns the plan's entry. Past the last entry, the plan is the response."""
+        kind, name = plan["kind"], plan["name"]
         if self.returned:
             log.error('saga %s: step "%s" never runs, because the function has returned; await each step',
-                      self.row.gid, plan["name"])
+                      self.row.gid, name)
         if self.end is not None:
             raise _Stop
-        self.returned = plan["kind"] == "done"
+        self.returned = kind == "done"
         if self.busy:
-            self.stop(Error("steps run one at a time: await each one, and start none inside an action"))
+            what = f'step "{name}" starts' if kind not in ("done", "fail") else "the function ends"
+            self.stop(Diagnosis(f"{what} while another step is running; steps run one at a time: await each one,"
+                                " without gather(), and start none inside an action", code="ConcurrentSteps"))
+        if kind in _ACTIONS and "argument" not in plan:
+            self.unnamed[kind, name] += 1
         if self.position == len(self.entries):
-            try:
-                body = encode({"result": self.result, "next": {**plan, "version": self.version}})
-            except (TypeError, ValueError) as error:
-                self.stop(error)
-            self.stop(Response(200, body))
+            self.busy = True
+            return self.announce(plan)
         entry = self.entries[self.position]
         self.position += 1
-        if (entry["kind"], entry["name"]) != (plan["kind"], plan["name"]):
+        if (entry["kind"], entry["name"]) != (kind, name):
             self.changed(f'step {self.position} was "{entry["name"]}" ({entry["kind"]}), but the code'
-                         f' now reaches "{plan["name"]}" ({plan["kind"]})')
-        self.busy = True
+                         f' now reaches "{name}" ({kind})')
+        if "argument" in entry and entry["argument"] != plan.get("argument", _NO_ARGUMENT):
+            self.changed(f'step {self.position}, "{name}", had another argument; a loop needs a fixed order, which a set lacks')
+        # Steps that overlap are no reason to withhold an undo.
+        self.busy = self.row.op == "action" or entry is self.current
         return entry
 
-    def step(self, name: str, action: Work, undo: Work | None, pivot: bool) -> Coroutine[Any, Any, Any]:
-        if undo and pivot:
-            self.stop(ValueError(f"step {name!r} is a point of no return, so it cannot have an undo"))
-        kind = "pivot" if pivot else "undoable" if undo else "step"
-        return self.outcome(self.reach({"kind": kind, "name": name}),
-                            action if self.row.op == "action" else undo)
+    def announce(self, plan: Json) -> Response:
+        name = plan["name"]
+        option = "undo" if plan["kind"] == "undoable_wait" else next((key for key in _OPTIONS if key in plan), None)
+        if option and self.request.get("protocol", 1) < _PROTOCOL:
+            self.stop(Diagnosis(f'step "{name}" has the option {option.removesuffix("_ms")}, which treatyd 0.4.0'
+                                " lacks; upgrade treatyd", code="Unsupported"))
+        count = 0 if "argument" in plan else self.unnamed[plan["kind"], name]
+        if count > 1:
+            warning = (f'step "{name}" repeats without an argument, so a replay in another order would take one step'
+                       " for another; give each an argument")
+            if self.function.strict:
+                self.stop(Diagnosis(warning, code="RepeatedStep"))
+            if count == 2:
+                log.warning("saga %s: %s", self.row.gid, warning)
+        try:
+            return Response(200, encode({"result": self.result, "next": {**plan, "version": self.version}}))
+        except (TypeError, ValueError) as error:
+            self.stop(Diagnosis(f"the saga's result is stored as JSON: {error}", code="NotJSON"))
 
-    def pause(self, kind: str, name: str, time: float | timedelta) -> Coroutine[Any, Any, Any]:
-        seconds = time.total_seconds() if isinstance(time, timedelta) else time
-        return self.outcome(self.reach({"kind": kind, "name": name, "ms": max(0, math.ceil(seconds * 1000))}), None)
+    def step(self, name: str, action: Work, undo: Work | None, pivot: bool, harmless: bool, argument: Any,
+             timeout: float | timedelta | None, max_attempts: int | None) -> Coroutine[Any, Any, Any]:
+        try:
+            plan = _step_plan(name, undo, pivot, harmless, argument, timeout, max_attempts)
+        except Diagnosis as error:
+            self.stop(error)
+        return self.start(plan, action if self.row.op == "action" else undo)
 
-    async def outcome(self, entry: Json, work: Work | None) -> Any:
+    def pause(self, kind: str, name: str, time: float | timedelta, undo: Work | None = None) -> Coroutine[Any, Any, Any]:
+        return self.start({"kind": "undoable_wait" if undo else kind, "name": name, "ms": _milliseconds(time)},
+                          None if self.row.op == "action" else undo)
+
+    def start(self, plan: Json, work: Work | None) -> Coroutine[Any, Any, Any]:
+        if not self.undoing or _working.get() is self or self.end is not None:
+            entry = self.reach(plan)
+            if entry is not self.current or self.row.op == "action" or not self.function.is_async:
+                return self.outcome(plan, entry, work)
+            # In a task, so that the undo runs whichever of several overlapping steps is awaited.
+            self.undoing = asyncio.create_task(self.outcome(plan, entry, work))
+        return self.await_undo()
+
+    async def await_undo(self) -> None:
+        if self.undoing and not self.undoing.cancelled():
+            await self.undoing
+
+    async def outcome(self, plan: Json, entry: Json | Response, work: Work | None) -> Any:
+        if self.function.is_async and (entry is self.current or isinstance(entry, Response)):
+            await asyncio.sleep(0)  # lets the other tasks of a gather() reach their steps, before anything runs
+            if self.end is not None:
+                raise _Stop
+        if isinstance(entry, Response):
+            self.stop(entry)
         if entry is self.current:
+            barrier = self.barrier
+            if not barrier:
+                self.stop(Response(200, b"{}"))
             # The function sees only outcomes that a replay will see too.
             try:
                 if not work:
-                    raise Error(f"step {entry['name']!r} has nothing to {self.row.op}")
-                if not await self.barrier._has_results():
-                    raise Error(f"a saga as code needs the table {self.barrier._result_table}")
+                    raise Diagnosis(f'step "{entry["name"]}" has nothing to {self.row.op}')
+                if not await barrier._has_results():
+                    raise Diagnosis(f"a saga as code needs the table {barrier._result_table}")
                 if self.row.op == "compensate":
-                    await self.undo(work, entry)
+                    await self.undo(barrier, plan, work, entry)
                     self.stop(Response(200, b"{}"))
-                stored = await self.act(work)
+                stored = await self.act(barrier, plan, work)
             except Exception as error:
                 self.stop(error)
             entry = json.loads(stored)
@@ -144,81 +229,107 @@ class _Pass:
             raise Refused(entry["message"], code=entry["error"], xid=self.row.gid)
         return entry["result"]
 
-    async def call(self, work: Work, db: Any, outcome: Json) -> Any:
-        result = work(db, Step(self.row.gid, f"{self.row.gid}/{self.row.branch_id}", json.loads(self.body)["input"],
-                               outcome.get("result"), "result" in outcome))
-        if not inspect.isawaitable(result):
-            return result
-        if not self.function.is_async:
-            raise TypeError("an `async def` action or undo needs an `async def` saga")
-        return await result
+    async def call(self, plan: Json, work: Work, db: Any, outcome: Json) -> Any:
+        token = _working.set(self)
+        try:
+            result = work(db, Step(self.row.gid, f"{self.row.gid}/{self.row.branch_id}", json.loads(self.body)["input"],
+                                   outcome.get("result"), "result" in outcome, plan.get("argument")))
+            if not inspect.isawaitable(result):
+                return result
+            if not self.function.is_async:
+                raise Diagnosis("an `async def` action or undo needs an `async def` saga")
+            limited = "timeout_ms" in plan and self.row.op == "action"
+            async with asyncio.timeout(plan["timeout_ms"] / 1000 if limited else None):
+                return await result
+        finally:
+            _working.reset(token)
 
-    async def stored(self, db: Any, row: Row) -> bytes:
-        if outcome := await self.barrier._load_result(db, row):
+    async def stored(self, barrier: BaseBarrier[Any], db: Any, row: Row) -> bytes:
+        if outcome := await barrier._load_result(db, row):
             return outcome
-        raise Error(f"step {row.branch_id} of {row.gid} was compensated, or its result was purged")
+        raise Diagnosis(f"step {row.branch_id} of {row.gid} was compensated, or its result was purged")
 
-    async def act(self, action: Work) -> bytes:
+    async def refuse(self, barrier: BaseBarrier[Any], error: str, message: str) -> bytes:
+        """Stores the refusal, unless the step has an outcome. An attempt that still runs can then not commit."""
+        async with barrier._begin() as db:
+            await barrier._insert_result(db, self.row, encode({"error": error, "message": message}))
+            return await self.stored(barrier, db, self.row)
+
+    async def act(self, barrier: BaseBarrier[Any], plan: Json, action: Work) -> bytes:
         """Returns the step's stored outcome. The result table's primary key admits only one."""
-        barrier, row = self.barrier, self.row
+        row = self.row
         # In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
         async with barrier._begin() as db:
             if outcome := await barrier._load_result(db, row):
                 return outcome
+        if "give_up" in self.request:
+            return await self.refuse(barrier, "attempts_exhausted",
+                                     f'step "{plan["name"]}" has used up its attempts: {self.request["give_up"]}')
         try:
             async with barrier._attempt(row) as (db, attempt):
+                await barrier._claim(db, row)
                 if await barrier._enter(db, attempt) is not Verdict.RUN:
-                    return await self.stored(db, row)
-                encoded = _encode_outcome(await self.call(action, db, {}))
+                    return await self.stored(barrier, db, row)
+                if self.request.get("poll"):
+                    raise Diagnosis("the attempt has ended without a result; see the participant's log")
+                encoded = _to_json("a step's result", {"result": await self.call(plan, action, db, {})})
 
                 async def store(db: Any) -> None:
                     if not await barrier._insert_result(db, row, encoded):
-                        raise Error("a concurrent attempt has refused this step")
+                        raise Diagnosis("this step was refused or given up while the attempt ran")
 
                 await barrier._confirm_and_store(db, attempt, store)
             return encoded
         except Refused as refusal:
             if type(refusal) is not Refused:
-                message = (f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"
-                           " Refused; raise Refused itself, and compare its code")
-                log.error("saga %s: %s", row.gid, message)
-                self.stop(error_response(500, "RefusalSubclass", message))
-            async with barrier._begin() as db:
-                await barrier._insert_result(db, row, encode({"error": refusal_name(refusal), "message": str(refusal)}))
-                return await self.stored(db, row)
+                raise Diagnosis(f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"
+                                " Refused; raise Refused itself, and compare its code", code="RefusalSubclass") from refusal
+            return await self.refuse(barrier, refusal_name(refusal), str(refusal))
 
-    async def undo(self, undo: Work, outcome: Json) -> None:
-        barrier, action = self.barrier, self.row._replace(op="action")
+    async def undo(self, barrier: BaseBarrier[Any], plan: Json, undo: Work, outcome: Json) -> None:
+        action = self.row._replace(op="action")
         if "result" not in outcome:
             async with barrier._begin() as db:
+                await barrier._claim(db, action)
                 await barrier._insert(db, action, "compensate")  # waits for a running action, and fences a late one
                 if await barrier._reason(db, action) == "action":
-                    outcome = json.loads(await self.stored(db, action))
+                    outcome = json.loads(await self.stored(barrier, db, action))
         with suppress(_Discard):
             async with barrier._attempt(self.row) as (db, attempt):
+                await barrier._claim(db, self.row)
                 if await barrier._enter(db, attempt) is Verdict.DUPLICATE:
                     return
-                await self.call(undo, db, outcome)
+                await self.call(plan, undo, db, outcome)
                 if "result" not in outcome:
                     raise _Discard  # the action's writes were rolled back, so only outside effects are undone
                 await barrier._confirm_intact(db, attempt)
 
-    async def run_function(self) -> None:
+    def finish(self, plan: Json) -> NoReturn:
+        response = self.reach(plan)
+        assert isinstance(response, Response)  # no entry has the kind of an end
+        self.stop(response)
+
+    async def run_function(self) -> Response | Exception:
         function = self.function
-        if self.request["saga"] != function.name or self.version > function.version:
-            self.changed(f'the run is "{self.request["saga"]}" version {self.version}, but this URL serves'
-                         f' "{function.name}" version {function.version}')
-        try:
-            if function.is_async:
-                result = await function.code(AsyncSagaRun(self), self.request["input"])
-            else:
-                result = function.code(SagaRun(self), self.request["input"])
-        except Refused as refusal:
-            self.reach({"kind": "fail", "name": refusal_name(refusal), "message": str(refusal)})
-        except (Exception, BaseExceptionGroup) as error:
-            self.stop(error if isinstance(error, Exception) else Error(repr(error)))
-        else:
-            self.reach({"kind": "done", "name": "", "result": result})
+        with suppress(_Stop):
+            if self.request["saga"] != function.name or self.version > function.version:
+                self.changed(f'the run is "{self.request["saga"]}" version {self.version}, but this URL serves'
+                             f' "{function.name}" version {function.version}')
+            try:
+                if function.is_async:
+                    try:
+                        result = await function.code(AsyncSagaRun(self), self.request["input"])
+                    finally:
+                        await self.await_undo()
+                else:
+                    result = function.code(SagaRun(self), self.request["input"])
+            except Refused as refusal:
+                self.finish({"kind": "fail", "name": refusal_name(refusal), "message": str(refusal)})
+            except (Exception, BaseExceptionGroup) as error:
+                self.stop(error if isinstance(error, Exception) else Error(repr(error)))
+            self.finish({"kind": "done", "name": "", "result": result})
+        assert self.end is not None
+        return self.end
 
 
 class _BaseRun:
@@ -231,35 +342,46 @@ class _BaseRun:
 class SagaRun(_BaseRun):
     """The first argument of a saga's function. `version` is the version that began the run."""
 
-    def step(self, name: str, action: Work, *, undo: Work | None = None, point_of_no_return: bool = False) -> Any:
+    def step(self, name: str, action: Work, *, undo: Work | None = None, point_of_no_return: bool = False,
+             harmless: bool = False, argument: Any = _NO_ARGUMENT, timeout: float | timedelta | None = None,
+             max_attempts: int | None = None) -> Any:
         """Runs `action(db, step)` in a local transaction, and returns its result as JSON.
 
         The action may raise Refused, which is final and which the saga can catch. After any
         other exception the coordinator retries. If the saga fails, `undo(db, step)` runs.
+
+        `argument` is JSON that tells the steps of a loop apart; a replay compares it. A `harmless`
+        step needs no undo, and does not suspend the deadline. `timeout` limits each attempt, but
+        interrupts only an `async def` action. After `max_attempts`, the step raises Refused with
+        the code "attempts_exhausted", and its undo still runs.
         """
-        return run(self._pass.step(name, action, undo, point_of_no_return))
+        return run(self._pass.step(name, action, undo, point_of_no_return, harmless, argument, timeout, max_attempts))
 
     def sleep(self, name: str, seconds: float | timedelta) -> None:
         """Pauses the saga. No process has to stay alive meanwhile."""
         run(self._pass.pause("sleep", name, seconds))
 
-    def wait(self, name: str, *, timeout: float | timedelta) -> Any:
-        """Returns the result of complete_step(). Raises Refused after refuse_step(), or with the code "timeout"."""
-        return run(self._pass.pause("wait", name, timeout))
+    def wait(self, name: str, *, timeout: float | timedelta, undo: Work | None = None) -> Any:
+        """Returns the result of complete_step(). Raises Refused after refuse_step(), or with the code "timeout".
+
+        If the saga fails after a completion, `undo(db, step)` runs with that result.
+        """
+        return run(self._pass.pause("wait", name, timeout, undo))
 
 
 class AsyncSagaRun(_BaseRun):
     """As SagaRun, for an `async def` saga."""
 
-    def step(self, name: str, action: AsyncWork, *, undo: AsyncWork | None = None,
-             point_of_no_return: bool = False) -> Awaitable[Any]:
-        return self._pass.step(name, action, undo, point_of_no_return)
+    def step(self, name: str, action: AsyncWork, *, undo: AsyncWork | None = None, point_of_no_return: bool = False,
+             harmless: bool = False, argument: Any = _NO_ARGUMENT, timeout: float | timedelta | None = None,
+             max_attempts: int | None = None) -> Awaitable[Any]:
+        return self._pass.step(name, action, undo, point_of_no_return, harmless, argument, timeout, max_attempts)
 
     def sleep(self, name: str, seconds: float | timedelta) -> Awaitable[None]:
         return self._pass.pause("sleep", name, seconds)
 
-    def wait(self, name: str, *, timeout: float | timedelta) -> Awaitable[Any]:
-        return self._pass.pause("wait", name, timeout)
+    def wait(self, name: str, *, timeout: float | timedelta, undo: AsyncWork | None = None) -> Awaitable[Any]:
+        return self._pass.pause("wait", name, timeout, undo)
 
 
 Code = Callable[[Any, Any], Any]
@@ -268,10 +390,10 @@ Code = Callable[[Any, Any], Any]
 class SagaFunction:
     """A function that @treaty.saga has decorated."""
 
-    def __init__(self, code: Code, name: str, version: int) -> None:
+    def __init__(self, code: Code, name: str, version: int, strict: bool = False) -> None:
         if version < 1:
             raise ValueError("a saga's version must be at least 1")
-        self.code, self.name, self.version = code, name, version
+        self.code, self.name, self.version, self.strict = code, name, version, strict
         self.is_async = inspect.iscoroutinefunction(code)
 
     def endpoint(self, barrier: BaseBarrier[DB]) -> Endpoint[DB]:
@@ -281,6 +403,30 @@ class SagaFunction:
     def at(self, url: str) -> dict[str, str]:
         """The definition for start_saga(), given the endpoint's URL."""
         return {"name": self.name, "code": url}
+
+    def replay(self, stored: str | bytes | Mapping[str, Any]) -> None:
+        """For tests: raises Error unless this code can replay a stored run. No action or undo runs.
+
+        `stored` is the output of `treaty saga show --json`, or the `run` of a Saga.
+        """
+        (asyncio.run if self.is_async else run)(self.replay_async(stored))
+
+    async def replay_async(self, stored: str | bytes | Mapping[str, Any]) -> None:
+        """As replay(), inside an event loop."""
+        document = json.loads(stored) if isinstance(stored, str | bytes) else stored
+        found = document.get("run", document) or {}
+        if "journal" not in found:
+            raise Error("the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it")
+        journal = list(found["journal"])
+        current = journal.pop() if journal and not {"result", "error"} & journal[-1].keys() else None
+        data = {key: value for key, value in found["data"].items() if (key, found["status"]) != ("result", "succeeded")}
+        body = encode({"saga": found["machine"], "version": found.get("code_version"), "protocol": _PROTOCOL,
+                       "input": data, "journal": journal, "step": current})
+        row = Row("saga", document.get("xid", "replay"), "0", "action")
+        end = await _Pass(None, row, body, self).run_function()
+        if isinstance(end, Exception):
+            why = end if isinstance(end, Diagnosis) else repr(end)
+            raise Error(f"saga {self.name} cannot replay {document.get('xid', 'the run')}: {why}") from end
 
 
 class _SagaEndpoint(Endpoint[DB]):
@@ -298,21 +444,23 @@ class _SagaEndpoint(Endpoint[DB]):
             this_pass = _Pass(self._barrier, row, body, self._function)
         if not this_pass or row.op not in (("action", "compensate") if this_pass.current else ("action",)):
             return error_response(400, "BadRequest", "this URL serves only a saga as code")
-        with suppress(_Stop):
-            await this_pass.run_function()
-        if isinstance(this_pass.end, Response):
-            return this_pass.end
-        raise Error(f"the saga {self._function.name} failed") from this_pass.end
+        # Giving up overtakes an attempt that hangs.
+        async with nullcontext() if "give_up" in this_pass.request else self._alone(row):
+            end = await this_pass.run_function()
+        return end if isinstance(end, Response) else failure_response(row, end)
 
 
 @overload
 def saga(code: Code, /) -> SagaFunction: ...
 @overload
-def saga(*, name: str | None = None, version: int = 1) -> Callable[[Code], SagaFunction]: ...
-def saga(code: Code | None = None, /, *, name: str | None = None,
-         version: int = 1) -> SagaFunction | Callable[[Code], SagaFunction]:
+def saga(*, name: str | None = None, version: int = 1, strict: bool = False) -> Callable[[Code], SagaFunction]: ...
+def saga(code: Code | None = None, /, *, name: str | None = None, version: int = 1,
+         strict: bool = False) -> SagaFunction | Callable[[Code], SagaFunction]:
     """Makes `function(saga, input)` a saga. It is replayed from its start at every step, so
-    the code between steps must be deterministic and free of effects."""
+    the code between steps must be deterministic and free of effects.
+
+    A step's name that repeats without an argument is a warning, or with `strict` an error.
+    """
     def decorate(function: Code) -> SagaFunction:
-        return SagaFunction(function, name or function.__name__, version)
+        return SagaFunction(function, name or function.__name__, version, strict)
     return decorate(code) if code else decorate

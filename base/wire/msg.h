@@ -104,6 +104,7 @@ enum msg_level {
 	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
 	LEVEL_REMAINING = LEVEL_WORK,  /* MSG_CANCEL with .remaining */
 	LEVEL_CLAIMS = LEVEL_WORK,     /* MSG_CLAIM */
+	LEVEL_COMPARES = LEVEL_WORK,   /* a repeated saga start must be equal */
 	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
 	LEVEL_OURS = LEVEL_WORK,
 };

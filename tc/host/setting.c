@@ -106,6 +106,10 @@ const struct setting settings[] = {
 	{ "saga_ask_again", NULL, SET_TIME, AT(core.saga_ask_again_ms),
 	  1, HOUR, true,
 	  "Delay before a step that reported \"in progress\" is polled again." },
+	{ "saga_compare_starts", NULL, SET_YES_NO, AT(saga_compare_starts),
+	  0, 1, true,
+	  "Refuse a start that repeats a business key with another input or definition.\n"
+	  "With no, it returns the first run, as in 0.3.0." },
 
 	{ "delay_max", "Messages", SET_TIME, AT(core.delay_ms_max),
 	  0, 10 * YEAR, true,

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from world import LIMIT_S, LONG, Relay, fetch, until
+from world import LIMIT_S, LONG, Coordinator, Relay, fetch, until
 
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
@@ -582,6 +582,24 @@ def a_saga_runs_once_for_a_business_key(s):
     first, second = s.run(*[s.saga(note, business_key=note)] * 2)
     same((second, s.tc.outcome(first["xid"])), (first, "Committed"))
     same(s.effects(note), ["action"])
+
+
+@case
+def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
+    note = unique()
+    start = s.saga(note, business_key=note)
+    first, = s.run(start)
+    for other in (start | {"input": {"note": note, "at": 2}}, s.saga(note, s.info["barriers"][1], business_key=note)):
+        s.run(other, error="rejected")
+        same(s.error["code"], "idempotency_key_reused")
+        same(s.run(other, compat="0.3"), [first])
+    same(s.effects(note), ["action"])
+
+    lenient = Coordinator(s.world, note, "--saga-compare-starts=no").start().ready()
+    start = s.saga(note, business_key=note)
+    first, second = s.run(start, start | {"input": {"note": note, "at": 2}}, servers=[lenient.url], token=lenient.service_token())
+    lenient.stop()
+    same((second, s.effects(note)), (first, ["action"] * 2))
 
 
 @also_direct

@@ -222,6 +222,7 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 	struct buf why;
 	int rc;
 
+	ev->request.skip_comparison = a->level < LEVEL_COMPARES;
 	buf_init(&why, &d->base.arena.as_mem);
 	rc = check_limits(a, &ev->request, &why);
 	if (rc == OK)

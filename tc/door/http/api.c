@@ -350,6 +350,8 @@ enum http_verdict http_handle(const struct http_api *api,
 	verdict =
 		checked(api, kept,
 			call->route->serve(api, call, answer, request), answer);
+	if (verdict == HTTP_ASKED && bytes_equal(call->compat, BYTES("0.3")))
+		request->skip_comparison = true;
 	/* What changed something waits for the store, which is proof enough. */
 	if (verdict == HTTP_ANSWERED && door_kept(api->port).all == kept)
 		http_doubt(api, call, answer);

@@ -242,6 +242,21 @@ static void test_a_hello_waits_until_it_is_known_who_leads(void **state)
 	assert_sent_to(f, "tcp://c:7090");
 }
 
+static void test_only_an_old_agents_saga_start_is_not_compared(void **state)
+{
+	struct fixture *f = *state;
+
+	for (uint64_t level = 6; level <= 7; level++) {
+		struct msg m = { .type = MSG_SAGA_START, .id = 100 };
+
+		greet(f, level);
+		assert_int_equal(hear(f).type, MSG_WELCOME);
+		say(f, &m);
+		assert_int_equal(f->last.request.type, RQ_SAGA_START);
+		assert_int_equal(f->last.request.skip_comparison, level == 6);
+	}
+}
+
 static void test_each_request_becomes_the_event_it_means(void **state)
 {
 	static const struct {
@@ -914,6 +929,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		T(test_each_request_becomes_the_event_it_means),
+		T(test_only_an_old_agents_saga_start_is_not_compared),
 		T(test_a_standby_names_the_leader),
 		T(test_a_hello_waits_until_it_is_known_who_leads),
 		T(test_a_services_request_is_whole),

@@ -846,9 +846,9 @@ int identity_judge(struct identity *id, struct db *own,
 	}
 	out->other_machine = stamp.machine != s.in.machine;
 	out->other_timeline = stamp.timeline != s.timeline;
-	out->other_catalog = id->dialect == DIALECT_POSTGRES
-				     ? stamp.oid != s.in.oid
-				     : out->other_machine;
+	/* MariaDB's creation times are those of files, which a start script may chown. */
+	out->other_catalog =
+		id->dialect == DIALECT_MYSQL || stamp.oid != s.in.oid;
 	judge_successor(id, &s, &stamp, out);
 	return OK;
 }

@@ -16,17 +16,21 @@
 
 #define DATA_PREFIX "{\"undo_table\":\""
 
-/* The agent puts a random comment into the definition on MySQL and SQLite. */
+/* The half of a generation that holds on every server and after a restart. */
+#define PORTABLE_BITS ((uint64_t)UINT32_MAX)
+
+/* The local half, and the portable one: a random comment that the agent puts into the
+ * definition on MySQL and SQLite. */
 static const char *generation_query(enum dialect dialect)
 {
 	if (dialect == DIALECT_POSTGRES)
-		return "SELECT pg_catalog.concat(c.oid, '.', c.relfilenode) FROM pg_catalog.pg_class c"
+		return "SELECT pg_catalog.concat(c.oid, '.', c.relfilenode), '' FROM pg_catalog.pg_class c"
 		       " JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 		       " WHERE c.relname = $1::pg_catalog.name AND n.nspname = $2::pg_catalog.name AND c.relkind <> 'c'";
 	if (dialect == DIALECT_MYSQL)
-		return "SELECT CONCAT_WS('.', UNIX_TIMESTAMP(CREATE_TIME), TABLE_COMMENT)"
+		return "SELECT CONCAT('', UNIX_TIMESTAMP(CREATE_TIME)), TABLE_COMMENT"
 		       " FROM information_schema.TABLES WHERE TABLE_NAME = ? AND TABLE_SCHEMA = ? LIMIT 1";
-	return "SELECT sql FROM main.sqlite_master WHERE name = ? COLLATE NOCASE AND ? = 'main'";
+	return "SELECT '', sql FROM main.sqlite_master WHERE name = ? COLLATE NOCASE AND ? = 'main'";
 }
 
 int generation_read(const struct at_resource *r, struct db *db,
@@ -50,10 +54,14 @@ int generation_read(const struct at_resource *r, struct db *db,
 	params[0] = (struct value){ VALUE_TEXT, buf_bytes(&name) };
 	rc = buf_error(&name) == OK ? db_exec(db, &stmt, &arena, &found)
 				    : E_NOMEM;
-	if (rc == OK)
-		*out = found.n_rows
-			       ? instance_hash(0, db_value(&found, 0, 0).data)
-			       : 0;
+	if (rc == OK && found.n_rows == 0)
+		*out = 0;
+	else if (rc == OK)
+		*out = (instance_hash(0, db_value(&found, 0, 0).data) &
+			~PORTABLE_BITS) |
+		       (instance_hash(0, db_value(&found, 0, 1).data) &
+			PORTABLE_BITS) |
+		       1;
 	arena_fini(&arena);
 	return rc;
 }
@@ -112,7 +120,8 @@ int generation_check(struct undoing *u)
 		u->result->status = BRANCH_ROLLBACK_RETRYABLE;
 		return E_UNKNOWN;
 	}
-	if (u->standing.other_catalog)
+	if (u->standing.other_catalog &&
+	    ((current ^ stamped) & PORTABLE_BITS) == 0)
 		return OK;
 	at_resource_suspect_tables(u->r);
 	return generation_lost(u);

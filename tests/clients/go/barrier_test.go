@@ -55,6 +55,9 @@ func (l *statementLog) Exec(_ context.Context, _ int, query string, _ ...any) (i
 	l.text += query + ";\n"
 	return 0, nil
 }
+func (*statementLog) QueryString(context.Context, int, string, ...any) (string, error) {
+	return "no", nil
+}
 
 func TestTheTableIsTheManuals(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```sql\n(CREATE.*?)```").FindAllStringSubmatch(string(must(os.ReadFile(os.Getenv("BARRIER_PAGE")))), -1)

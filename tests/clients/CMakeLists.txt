@@ -5,6 +5,10 @@ foreach(language python go typescript)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py
                    ${treaty_BINARY_DIR} ${language})
   set_tests_properties(clients/${language} PROPERTIES LABELS clients TIMEOUT 1500)
+  add_test(NAME clients/released_${language}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/released.py
+                   ${treaty_BINARY_DIR} ${language})
+  set_tests_properties(clients/released_${language} PROPERTIES LABELS clients TIMEOUT 1500)
 endforeach()
 
 add_test(NAME lint/python_package

@@ -128,7 +128,7 @@ class Session:
             await link.command("RELEASE treaty_probe")
         if is_direct and not await link.ask_aside(
                 link.test("pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")):
-            raise link.error("42704", NEITHER)
+            raise link.error("42704", f"{NEITHER} (the server rejects SET treaty_xid_once)")
         self.is_direct = self._target.is_direct = is_direct
         return is_direct
 

@@ -553,8 +553,9 @@ static void test_the_command_shows_and_repairs(void **state)
 	assert_non_null(strstr(text, "amount  int   10      9      5\n"));
 	assert_non_null(strstr(text, "--use-undo --reason TEXT\n"));
 	(void)snprintf(line, sizeof line,
-		       TREATY_BINARY " --data-dir %s tx resolve %.*s %llu "
-				     "--keep-current -r counted -y",
+		       TREATY_BINARY
+		       " --data-dir %s tx resolve --wait 0 %.*s %llu "
+		       "--keep-current -r counted -y",
 		       d.data, (int)tx.xid.len, (const char *)tx.xid.data,
 		       (unsigned long long)tx.branch);
 	f = popen(line, "r");

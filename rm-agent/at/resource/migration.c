@@ -272,8 +272,9 @@ static int adapt_column(struct table_migration *m, size_t i, struct buf *why)
 			    (m->updated[i] && !c.generated && !c.stamped);
 
 	if (looks_renamed(m, i) &&
-	    (needed || m->reinserts || is_proven_rename(m, i))) {
-		if (!is_proven_rename(m, i))
+	    (needed || m->reinserts || m->inserted || is_proven_rename(m, i))) {
+		/* An inserted row's value is only compared, which is safe either way. */
+		if ((needed || m->reinserts) && !is_proven_rename(m, i))
 			doubt_rename(m, i);
 		c.name = m->now->columns[i].name;
 		m->sources[m->n_columns] = i;

@@ -332,6 +332,33 @@ static void test_a_renamed_column_is_followed(void **state)
 	}
 }
 
+static void test_a_rename_hides_no_outside_edit_of_an_inserted_row(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	for (unsigned edited = 0; edited <= 1; edited++)
+		EACH_WORLD(w, 3, NULL) {
+			struct treaty_tx *tx;
+
+			create_tables(&w, "a int", "7");
+			tx = at_desk_begin(&w.desk);
+			world_exec(&w,
+				   "INSERT INTO m (id, n, a) VALUES (9, 0, 0)",
+				   OK);
+			run_on_both(&w, "ALTER TABLE @ RENAME COLUMN a TO z");
+			if (edited)
+				world_sql(&w,
+					  "UPDATE m SET z = 500 WHERE id = 9");
+			assert_int_equal(at_desk_rollback(&w.desk, tx), edited);
+			assert_int_equal(
+				world_count(
+					&w,
+					"SELECT count(*) FROM m WHERE id = 9"),
+				edited);
+		}
+}
+
 static void test_undo_columns_survive_an_outside_edit_and_a_new_type(
 	void **state)
 {
@@ -644,6 +671,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_renamed_column_is_followed),
+		cmocka_unit_test(
+			test_a_rename_hides_no_outside_edit_of_an_inserted_row),
 		cmocka_unit_test(
 			test_undo_columns_survive_an_outside_edit_and_a_new_type),
 		cmocka_unit_test(

@@ -12,16 +12,20 @@
 	" WHERE t.oid = pg_catalog.to_regclass($1) AND (r.oid IS NULL OR r.rolname <> current_user" \
 	" AND NOT pg_catalog.pg_has_role(r.oid, t.relowner, 'USAGE') AND (" condition "))"
 
-#define MISSES_ROWS \
+#define ANY_TABLE(condition) \
 	"EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384" \
 	" AND c.relpersistence <> 't' AND NOT c.relispartition AND c.relname !~ '^(treaty_)?undo_log' AND c.oid <> t.oid" \
-	" AND CASE WHEN c.relnamespace = t.relnamespace AND c.relowner = t.relowner" \
-	" AND NOT pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT') THEN true" \
-	" ELSE c.relrowsecurity AND NOT r.rolbypassrls AND pg_catalog.has_table_privilege(t.relowner, c.oid, 'UPDATE, DELETE')" \
-	" AND NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE') END)"
+	" AND " condition ")"
 
-#define IS_NO_SERVICE \
-	"NOT g.inserts OR NOT EXISTS (SELECT FROM pg_catalog.pg_roles l WHERE l.rolcanlogin" \
+#define LACKS_SELECT ANY_TABLE("c.relnamespace = t.relnamespace AND c.relowner = t.relowner" \
+	" AND NOT pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT')")
+
+#define HAS_HIDDEN_ROWS ANY_TABLE("c.relrowsecurity AND NOT r.rolbypassrls" \
+	" AND pg_catalog.has_table_privilege(t.relowner, c.oid, 'UPDATE, DELETE')" \
+	" AND NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')")
+
+#define HAS_NO_LOGIN \
+	"NOT EXISTS (SELECT FROM pg_catalog.pg_roles l WHERE l.rolcanlogin" \
 	" AND pg_catalog.pg_has_role(l.oid, r.oid, 'USAGE') AND NOT pg_catalog.pg_has_role(l.oid, t.relowner, 'USAGE'))"
 /* clang-format on */
 
@@ -43,7 +47,8 @@ static int list_roles(struct db *db, const char *sql, struct bytes table,
 int pg_grants_find_exposed(struct db *db, struct bytes table,
 			   struct arena *arena, struct bytes *roles)
 {
-	return list_roles(db, GRANTEES(MISSES_ROWS), table, arena, roles);
+	return list_roles(db, GRANTEES(LACKS_SELECT " OR " HAS_HIDDEN_ROWS),
+			  table, arena, roles);
 }
 
 int pg_grants_revoke_defaults(struct db *db, struct bytes table)
@@ -55,8 +60,11 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);
-	rc = list_roles(db, GRANTEES(IS_NO_SERVICE " OR " MISSES_ROWS), table,
-			&arena, &roles);
+	rc = list_roles(db,
+			GRANTEES(HAS_NO_LOGIN
+				 " OR " HAS_HIDDEN_ROWS
+				 " OR NOT g.inserts AND " LACKS_SELECT),
+			table, &arena, &roles);
 	if (rc == OK && roles.len > 0) {
 		buf_put_text(&sql, "REVOKE ALL ON ");
 		buf_put(&sql, table);

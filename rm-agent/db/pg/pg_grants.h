@@ -16,8 +16,8 @@ MUST_CHECK int pg_grants_find_exposed(struct db *db, struct bytes table,
 				      struct arena *arena, struct bytes *roles);
 
 /* For a table that the open transaction has created. Revokes what default privileges
- * gave to those roles, and to all that cannot be a service's: PUBLIC, roles that may not
- * insert, and roles that no login inherits. */
+ * gave to PUBLIC, to roles that no login inherits, to those under row-level security, and
+ * to readers that lack another table. Other services and backups keep their access. */
 MUST_CHECK int pg_grants_revoke_defaults(struct db *db, struct bytes table);
 
 #endif

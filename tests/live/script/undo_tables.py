@@ -182,10 +182,12 @@ def test_default_privileges_open_the_images_only_to_services():
     check_equal("the exposed roles after the fix", exposed(), None)
 
 
-def test_a_group_of_services_keeps_its_default_privileges():
-    shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO services, anon;")
+def test_services_and_backups_keep_their_default_privileges():
+    shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports; CREATE TABLE schema_version (n int);"
+                "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO services, anon; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO web;")
     shop.serve().proxy.stop()
-    check_equal("anon may read", shop.sql("SELECT has_table_privilege('anon', 'undo_log', 'SELECT')"), "f")
+    for role, reads in ("anon", "f"), ("web", "f"), ("reports", "t"):
+        check_equal(f"{role} may read", shop.sql(f"SELECT has_table_privilege('{role}', 'undo_log', 'SELECT')"), reads)
     shop.serve(dsn=shop.dsn_of("billing")).rolls_back(1)
     shop.proxy.stop()
 

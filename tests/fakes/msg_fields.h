@@ -16,7 +16,7 @@
 			&(m)->heartbeat_ms, &(m)->level, &(m)->kind,           \
 			&(m)->call_timeout_ms, &(m)->deliver_after_ms,         \
 			&(m)->move, &(m)->task, &(m)->lock_keys_max,           \
-			&(m)->application_data_max                             \
+			&(m)->application_data_max, &(m)->intervention         \
 	}
 #define MSG_TEXTS(m)                                                           \
 	{                                                                      \
@@ -34,9 +34,9 @@
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
-			&(m)->maybe_crash, &(m)->remaining                     \
+			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung  \
 	}
-#define MSG_N_NUMBERS 22
+#define MSG_N_NUMBERS 23
 #define MSG_N_TEXTS   29
 
 #endif

@@ -96,10 +96,10 @@ static void test_the_field_lists_of_this_test_are_complete(void **state)
 	size_t bytes = MSG_N_TEXTS * sizeof(struct bytes) + MSG_N_NUMBERS * 8;
 
 	(void)state;
-	/* type, id, and the flags (all but id padded to 8): ordered; topic;
+	/* type, id, and the flags (all but id padded to 8): ordered; holder_hung; topic;
 	 * existed, generated_key, maybe_crash and in_progress; compensation; signs. List, how many of it are shared, and
 	 * schedule. */
-	assert_int_equal(sizeof(struct msg), bytes + 12 * 8);
+	assert_int_equal(sizeof(struct msg), bytes + 13 * 8);
 }
 
 static void test_random_messages_come_back_as_they_went(void **state)

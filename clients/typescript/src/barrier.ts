@@ -1,7 +1,7 @@
 // The barrier of docs/reference/barrier.md, on node-pg and mysql2 pools.
 import { mysqlStatements, postgresqlStatements, type Statements } from './barrier-sql.js';
 import { withXid } from './context.js';
-import { RefusedError, UnknownOutcomeError } from './errors.js';
+import { RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
 import { guardWork } from './work-guard.js';
 
@@ -55,7 +55,10 @@ export class CommitError extends UnknownOutcomeError {}
 /** An earlier call for the same work is still running. */
 export class InProgressError extends Error {}
 
-const diagnoses = new WeakMap<object, string>();
+shareAcrossCopies({ CommitError, InProgressError });
+
+const DIAGNOSES = Symbol.for('treaty.diagnoses');
+const diagnoses = ((globalThis as { [DIAGNOSES]?: WeakMap<object, string> })[DIAGNOSES] ??= new WeakMap<object, string>());
 
 /** Marks a fault that the package has found. Its text has none of the user's data, so operators may see it. */
 export function diagnosis<E extends Error>(error: E, code = 'internal'): E {

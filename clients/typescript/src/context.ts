@@ -13,8 +13,9 @@ const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | unde
 const SCOPES = Symbol.for('treaty.scope');
 const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??= new AsyncLocalStorage());
 
+const BLOCKS = Symbol.for('treaty.blocks');
 /** The running blocks that began their transactions, by xid. */
-export const openBlocks = new Map<string, Scope>();
+export const openBlocks = ((globalThis as { [BLOCKS]?: Map<string, Scope> })[BLOCKS] ??= new Map<string, Scope>());
 
 /** Tells whether the text is an xid. Such text is safe in an SQL string and in a header. */
 export function isXid(text: unknown): text is string {
@@ -41,7 +42,10 @@ export function withXid<T>(xid: string | undefined, work: () => T): T {
 
 /** Ties a query builder, such as Knex's or Prisma's, to the caller's xid. It starts only when other code awaits it. */
 function bindLazy<T>(result: T): T {
-	if (typeof result !== 'object' || result === null || result instanceof Promise || typeof Reflect.get(result, 'then') !== 'function') return result;
+	if (typeof result !== 'object' || result === null) return result;
+	// A query of postgres.js is a Promise with a then() of its own.
+	const then: unknown = Reflect.get(result, 'then');
+	if (typeof then !== 'function' || then === Promise.prototype.then) return result;
 	const methods = ['then', 'catch', 'finally']
 		.map((name) => [name, Reflect.get(result, name) as (...args: unknown[]) => unknown] as const)
 		.filter(([, method]) => typeof method === 'function');

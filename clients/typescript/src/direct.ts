@@ -95,7 +95,7 @@ export class Issued {
 	}
 
 	get text(): Text {
-		return (this.#text ??= this.sql === undefined ? { kind: 'query', chains: false, mayWrite: true, mayWriteRows: false } : classify(this.sql));
+		return (this.#text ??= this.sql === undefined ? { kind: 'query', chains: false, opens: false, mayWrite: true, mayWriteRows: false } : classify(this.sql));
 	}
 
 	/** Makes the scope depend on the statement, which has turned out to write. */
@@ -129,17 +129,17 @@ interface Local {
 /** Runs the statements of one connection, one at a time. */
 export class DirectSession {
 	#local: Local | undefined;
-	#strict: boolean | undefined;
 
-	/** `onUninstalled` runs when capture turns out to be gone. */
+	/** `onUninstalled` runs when capture turns out to be gone. Sessions of one pool may share `role`. */
 	constructor(
 		private readonly wire: Wire,
 		private readonly onUninstalled: () => void,
+		private readonly role: { strict?: boolean } = {},
 	) {}
 
 	/** Tells whether the driver may send the statement by itself, without waiting for earlier ones of that kind. */
 	passes({ xid, unbound }: Issued): boolean {
-		return xid === undefined && !this.#local && (unbound || this.#strict === false);
+		return xid === undefined && !this.#local && (unbound || this.role.strict === false);
 	}
 
 	/** Runs a statement on a connection that is not busy, delivers its result, and leaves the connection not busy. */
@@ -319,8 +319,8 @@ export class DirectSession {
 	/** Tells whether the caller is outside on purpose, and the role is strict. */
 	async #needsMark({ xid, unbound }: Issued): Promise<boolean> {
 		if (xid !== undefined || unbound) return false;
-		this.#strict ??= /^\s*(?:on|t|y|1)/i.test((await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '');
-		return this.#strict;
+		this.role.strict ??= /^\s*(?:on|t|y|1)/i.test((await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '');
+		return this.role.strict;
 	}
 
 	/** A transaction that stayed open without the application's knowledge would swallow its later writes. */

@@ -65,6 +65,28 @@ export class RefusedError extends TreatyError {
 	}
 }
 
+const brandOf = (name: string) => Symbol.for(`treaty.error.${name}`);
+
+/** Makes `instanceof` accept these classes' errors from any copy of the package. A bundler may give each route its own. */
+export function shareAcrossCopies(classes: Record<string, { prototype: Error }>): void {
+	for (const [name, type] of Object.entries(classes)) {
+		const brand = brandOf(name);
+		Object.defineProperty(type.prototype, brand, { value: true });
+		Object.defineProperty(type, Symbol.hasInstance, {
+			// Subclasses inherit this method.
+			value(this: unknown, error: unknown) {
+				return this === type ? brand in Object(error) : Function.prototype[Symbol.hasInstance].call(this, error);
+			},
+		});
+	}
+}
+shareAcrossCopies({ TreatyError, RolledBackError, UnknownOutcomeError, UnavailableError, ConflictError, RejectedError, RefusedError });
+
+/** Tells whether the refusal's class is the application's own. */
+export function isRefusalSubclass(error: RefusedError): boolean {
+	return !Object.hasOwn(Object.getPrototypeOf(error) as object, brandOf('RefusedError'));
+}
+
 /** Lists an error and its causes. Sequelize calls the cause `original`. */
 function causesOf(error: unknown): Record<string, unknown>[] {
 	const chain: Record<string, unknown>[] = [];
@@ -80,8 +102,9 @@ export function isConflict(error: unknown): boolean {
 	);
 }
 
+const HUNG = Symbol.for('treaty.hung');
 /** The errors of blocks whose rollback is hung. The errors are the application's, and stay unchanged. */
-export const hungErrors = new WeakSet<object>();
+export const hungErrors = ((globalThis as { [HUNG]?: WeakSet<object> })[HUNG] ??= new WeakSet());
 
 /** Tells whether the block that threw this error waits for an operator. Some of its writes are then still in place. */
 export function rollbackHung(error: unknown): boolean {

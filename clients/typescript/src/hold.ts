@@ -6,7 +6,7 @@ import { warn } from './errors.js';
 import type { Scope } from './scope.js';
 
 export const HOLD_MS = 10_000;
-const HOLD_MAX_BYTES = 1 << 20;
+export const HOLD_MAX_BYTES = 1 << 20;
 const METHODS = ['writeHead', 'flushHeaders', 'write', 'end'] as const;
 type Method = (typeof METHODS)[number];
 
@@ -17,10 +17,18 @@ export type Middleware = (
 	next: () => void,
 ) => void;
 
+/** Throws if a function for Node's objects got a `Request` or Hono's context. `instead` names its counterpart. */
+export function requireNode(response: unknown, instead: string): void {
+	if (!('writeHead' in Object(response) || 'raw' in Object(response)))
+		throw new TypeError(`this function takes Node's request and response; in Hono, Next.js and others with Request and Response, use ${instead}`);
+}
+
 /** Gives `handle` Node's own objects in any framework, and the parsed body if there is one. */
-export function middleware(handle: (request: IncomingMessage, response: ServerResponse, next: () => void, body: unknown) => void): Middleware {
-	return (request, response, next) =>
+export function middleware(instead: string, handle: (request: IncomingMessage, response: ServerResponse, next: () => void, body: unknown) => void): Middleware {
+	return (request, response, next) => {
+		requireNode(response, instead);
 		handle('rawHeaders' in request ? request : request.raw, 'writeHead' in response ? response : response.raw, next, Reflect.get(request, 'body'));
+	};
 }
 
 /** A complete response, in the form that the table treaty_calls stores. */
@@ -34,6 +42,14 @@ export interface StoredResponse {
 export function errorResponse(status: number, error: string, message: string): StoredResponse {
 	return { status, headers: [['content-type', 'application/json']], body: Buffer.from(JSON.stringify({ error, message })).toString('base64') };
 }
+
+/** Logs why a request must not report success, and returns its response. An SQL error may hold private data, so that has no cause. */
+export function unfinishedResponse({ xid }: Scope, failure: Error): StoredResponse {
+	warn(`failing a response in ${xid}: ${failure.message}; commit before responding`);
+	return errorResponse(500, 'Unfinished', `the request's work in ${xid} is still open or has failed; roll back, and see the service's log`);
+}
+
+export const TOO_LARGE = errorResponse(500, 'TooLarge', 'the response exceeds the 1 MiB that can be stored; roll back');
 
 export function sendStored(response: ServerResponse, { status, headers, body }: StoredResponse, end: (body: Buffer) => unknown = response.end.bind(response)): void {
 	response.statusCode = status;
@@ -75,18 +91,11 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 
 	async function release(): Promise<void> {
 		const failure = head.status < 400 ? await scope.settle(limitMs, () => ended) : undefined;
-		let replacement: StoredResponse | undefined;
-		if (failure) {
-			// The cause stays in the log, because an SQL error may hold private data.
-			warn(`failing a response in ${scope.xid}: ${failure.message}; commit before responding`);
-			if (streamed) return void response.destroy();
-			replacement = errorResponse(500, 'Unfinished', `the request's work in ${scope.xid} is still open or has failed; roll back, and see the service's log`);
-		}
+		let replacement = failure && unfinishedResponse(scope, failure);
+		if (failure && streamed) return void response.destroy();
 		if (store) {
-			if (size > HOLD_MAX_BYTES) replacement ??= errorResponse(500, 'TooLarge', 'the response exceeds the 1 MiB that can be stored; roll back');
-			// A repeated call gets the mark too.
-			const complete = replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') };
-			replacement = await store({ ...complete, headers: [...complete.headers, ...conflictHeaders(scope, complete.status)] });
+			if (size > HOLD_MAX_BYTES) replacement ??= TOO_LARGE;
+			replacement = await store(replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') });
 		}
 		for (const name of ['headersSent', 'writableEnded']) Reflect.deleteProperty(response, name);
 		state = ended ? 'released' : 'streaming';

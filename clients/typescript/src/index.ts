@@ -18,6 +18,7 @@ export type { ErrorKind } from './errors.js';
 export type { Middleware } from './hold.js';
 export { hookMysql2 } from './hook-mysql2.js';
 export { hookPg } from './hook-pg.js';
+export { hookPostgres } from './hook-postgres.js';
 export { Once } from './once.js';
 export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
@@ -25,3 +26,4 @@ export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propaga
 export { defineSaga } from './saga.js';
 export type { ActionCall, SagaFunction, SagaRun, StepCall, StepOptions, UndoCall, WaitStepOptions } from './saga.js';
 export type * from './types.js';
+export * as web from './web.js';

@@ -1,6 +1,7 @@
 // Applies each HTTP call once per global transaction, however often its caller retries it.
 import { createHash } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
+import { conflictHeaders } from './conflict.js';
 import { currentScope, currentXid, enterRequest, outside, withScope } from './context.js';
 import { warn } from './errors.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
@@ -14,6 +15,17 @@ const REPLAY_WAIT_MS = 30_000;
 type Values = (string | number)[];
 type Row = { request: string; response: string | null };
 type Query = (sql: string, values: Values) => Promise<{ count: number; row: Row | undefined }>;
+
+type PgPool = { query(text: string, values: Values): Promise<{ rows: unknown[]; rowCount: number | null }> };
+type PostgresJs = { unsafe(text: string, values: Values): PromiseLike<readonly unknown[] & { count: number }> };
+
+/** The first call with its key. It runs in `scope`, and `store` returns the response to send. */
+interface FirstCall {
+	scope: Scope;
+	store: (complete: StoredResponse) => Promise<StoredResponse>;
+}
+
+export const NO_KEY = errorResponse(400, 'BadRequest', 'this route needs a global transaction and an Idempotency-Key header');
 
 const digest = (...lines: string[]) => createHash('sha256').update(lines.join('\n')).digest('hex');
 
@@ -32,11 +44,13 @@ export class Once {
 			`request varchar(64) NOT NULL, response ${isMysql ? 'mediumtext' : 'text'}, created bigint NOT NULL)`;
 	}
 
-	/** On a Pool of node-pg. */
-	static postgresql(pool: { query(text: string, values: Values): Promise<{ rows: unknown[]; rowCount: number | null }> }): Once {
+	/** On a Pool of node-pg, or on the `sql` of postgres.js. */
+	static postgresql(pool: PgPool | PostgresJs): Once {
 		return new Once(false, async (sql, values) => {
 			let position = 0;
-			const { rows, rowCount } = await pool.query(sql.replaceAll('?', () => `$${++position}`), values);
+			const text = sql.replaceAll('?', () => `$${++position}`);
+			if ('unsafe' in pool) return pool.unsafe(text, values).then((rows) => ({ count: rows.count, row: rows[0] as Row | undefined }));
+			const { rows, rowCount } = await pool.query(text, values);
 			return { count: rowCount ?? 0, row: rows[0] as Row | undefined };
 		});
 	}
@@ -72,15 +86,14 @@ export class Once {
 	 * a different request, and 503 if the first call's result is unknown. A response over 1 MiB becomes a 500.
 	 */
 	middleware(): Middleware {
-		return middleware((request, response, next, body) => {
+		return middleware('web.once()', (request, response, next, body) => {
 			const answer = (stored: StoredResponse) => {
 				// A timeout middleware may have responded already.
 				if (!response.headersSent) sendStored(response, stored);
 			};
 			const xid = currentXid();
 			const key = request.headers['idempotency-key'];
-			if (xid === undefined || typeof key !== 'string' || key === '')
-				return answer(errorResponse(400, 'BadRequest', 'this route needs a global transaction and an Idempotency-Key header'));
+			if (xid === undefined || typeof key !== 'string' || key === '') return answer(NO_KEY);
 			const hasBody = Number(request.headers['content-length']) > 0 || 'transfer-encoding' in request.headers;
 			if (hasBody && (body === undefined || !request.readableEnded))
 				return answer(errorResponse(415, 'Unparsed', 'no parser has read the body; check its content type, and mount Once after the parser'));
@@ -88,24 +101,31 @@ export class Once {
 			if (content === undefined) return answer(errorResponse(415, 'Unparsed', 'the upload was read too early; mount xidMiddleware() before its parser'));
 
 			// Express strips the path of a mounted router from `url`.
-			const [path = '', ...query] = String(Reflect.get(request, 'originalUrl') ?? request.url).split('?');
-			const id = digest(xid, path, key);
-			const fingerprint = digest(request.method ?? '', query.join('?'), content);
-			const unknown = (error: Error) => {
-				warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
-				return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
-			};
-			const scope = new Scope(xid, 'request', currentScope()?.compat03);
-			const store = (complete: StoredResponse) =>
-				withScope(scope, () => this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id])).then(() => complete, unknown);
-			void this.#claim(id, xid, fingerprint)
-				.catch(unknown)
-				.then((earlier) => {
-					if (earlier) return answer(earlier);
-					holdResponse(response, scope, HOLD_MS, store);
-					enterRequest(scope, [request, response], next);
-				});
+			const target = String(Reflect.get(request, 'originalUrl') ?? request.url);
+			void this.enter(xid, key, request.method ?? '', target, content).then((call) => {
+				if ('status' in call) return answer(call);
+				holdResponse(response, call.scope, HOLD_MS, call.store);
+				enterRequest(call.scope, [request, response], next);
+			});
 		});
+	}
+
+	/** @internal Returns the response to a repeat, or to a call that cannot be recorded. `target` is the path with its query. */
+	async enter(xid: string, key: string, method: string, target: string, content: string): Promise<FirstCall | StoredResponse> {
+		const [path = '', ...query] = target.split('?');
+		const id = digest(xid, path, key);
+		const unknown = (error: Error) => {
+			warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
+			return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
+		};
+		const scope = new Scope(xid, 'request', currentScope()?.compat03);
+		const store = (response: StoredResponse) => {
+			// A repeated call gets the mark too.
+			const complete = { ...response, headers: [...response.headers, ...conflictHeaders(scope, response.status)] };
+			const update = () => this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id]);
+			return withScope(scope, update).then(() => complete, unknown);
+		};
+		return (await this.#claim(id, xid, digest(method, query.join('?'), content)).catch(unknown)) ?? { scope, store };
 	}
 
 	/** Records the first call. For a repeat, it waits for the first call's response and returns it. */

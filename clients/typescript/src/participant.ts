@@ -3,21 +3,22 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout } from 'node:timers/promises';
 import { type Barrier, type BarrierKey, diagnosis, diagnosisCode, InProgressError, isValidKey, workKey } from './barrier.js';
 import { RefusedError } from './errors.js';
+import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
 
 /** `action` is a saga's step or a message's delivery. */
 export type Operation = 'try' | 'confirm' | 'cancel' | 'action' | 'compensate';
 
-export interface Call extends BarrierKey {
-	request: IncomingMessage;
+export interface Call<Incoming = IncomingMessage> extends BarrierKey {
+	request: Incoming;
 }
 
 /**
  * A handler runs in a local transaction on `connection`. Its result is the JSON response, also to a repeated call.
  * `duplicate`, if given, answers a repeated try or action in place of the stored result, and must change nothing.
  */
-export type Handlers<Connection, Data> = {
-	[Op in Operation | 'duplicate']?: (connection: Connection, data: Data, call: Call) => unknown;
+export type Handlers<Connection, Data, Incoming = IncomingMessage> = {
+	[Op in Operation | 'duplicate']?: (connection: Connection, data: Data, call: Call<Incoming>) => unknown;
 };
 
 export interface ParticipantOptions {
@@ -31,6 +32,12 @@ export interface ParticipantOptions {
 
 /** A handler for Express or `node:http`. */
 export type RequestHandler = (request: IncomingMessage, response: ServerResponse) => void;
+
+type AnyRequest = IncomingMessage | Request;
+
+/** The key of a RequestHandler's Endpoint, which web.ts serves too. */
+export const ENDPOINT = Symbol.for('treaty.endpoint');
+export type Endpoint = (request: AnyRequest, answer: (status: number, json: string) => void) => void;
 
 /** An error whose text may be shown to the caller. */
 export class CallError extends Error {
@@ -54,7 +61,8 @@ const QUICK_POLL_MS = 10;
 /** Runs `work`, or throws InProgressError for a repeat, which would hold a connection while it waits for the barrier row. */
 type Alone = (key: BarrierKey, work: () => Promise<string>) => Promise<string>;
 
-export function serve(options: ParticipantOptions, handle: (request: IncomingMessage, alone: Alone) => Promise<string>): RequestHandler {
+/** `instead` names the function that takes a `Request`. */
+export function serve(instead: string, options: ParticipantOptions, handle: (request: AnyRequest, alone: Alone) => Promise<string>): RequestHandler {
 	const running = new Map<string, number>(); // when each call began, by its work key
 	const alone: Alone = async (key, work) => {
 		const id = workKey(key);
@@ -69,11 +77,7 @@ export function serve(options: ParticipantOptions, handle: (request: IncomingMes
 			running.delete(id);
 		}
 	};
-	return (request, response) => {
-		const answer = (status: number, json: string) => {
-			// A timeout middleware may have responded already.
-			if (!response.headersSent) respond(response, status, json);
-		};
+	const endpoint: Endpoint = (request, answer) => {
 		handle(request, alone).then(
 			(json) => answer(200, json),
 			(error: unknown) => {
@@ -90,9 +94,17 @@ export function serve(options: ParticipantOptions, handle: (request: IncomingMes
 			},
 		);
 	};
+	const handler: RequestHandler = (request, response) => {
+		requireNode(response, instead);
+		endpoint(request, (status, json) => {
+			// A timeout middleware may have responded already.
+			if (!response.headersSent) respond(response, status, json);
+		});
+	};
+	return Object.assign(handler, { [ENDPOINT]: endpoint });
 }
 
-export function parseKey(request: IncomingMessage, method: string): BarrierKey {
+export function parseKey(request: AnyRequest, method: string): BarrierKey {
 	if (request.method !== method) throw new CallError(`the method must be ${method}`, 405);
 	const query = new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
 	const only = (name: string) => (query.getAll(name).length === 1 && query.get(name)) || '';
@@ -107,17 +119,24 @@ function hasRoundedInteger(value: unknown): boolean {
 	return typeof value === 'object' && value !== null && Object.values(value).some(hasRoundedInteger);
 }
 
-export async function readData(request: IncomingMessage & { body?: unknown }, maxBytes: number): Promise<unknown> {
+async function readBytes(body: AsyncIterable<Uint8Array> | null, maxBytes: number): Promise<Buffer> {
+	const chunks: Uint8Array[] = [];
+	let size = 0;
+	for await (const chunk of body ?? []) {
+		size += chunk.length;
+		if (size <= maxBytes) chunks.push(chunk);
+	}
+	if (size > maxBytes) throw new CallError(`the body is longer than ${maxBytes} bytes`, 413);
+	return Buffer.concat(chunks);
+}
+
+export async function readData(request: (IncomingMessage & { body?: unknown }) | Request, maxBytes: number): Promise<unknown> {
 	let bytes: Buffer;
-	if (!request.readableEnded) {
-		const chunks: Buffer[] = [];
-		let size = 0;
-		for await (const chunk of request as AsyncIterable<Buffer>) {
-			size += chunk.length;
-			if (size <= maxBytes) chunks.push(chunk);
-		}
-		if (size > maxBytes) throw new CallError(`the body is longer than ${maxBytes} bytes`, 413);
-		bytes = Buffer.concat(chunks);
+	if ('bodyUsed' in request) {
+		if (request.bodyUsed) throw diagnosis(new Error('the body was read before the participant; read a clone() of the request instead'));
+		bytes = await readBytes(request.body, maxBytes);
+	} else if (!request.readableEnded) {
+		bytes = await readBytes(request, maxBytes);
 	} else if (Buffer.isBuffer(request.body)) {
 		bytes = request.body;
 	} else if (request.body === undefined && (Number(request.headers['content-length']) > 0 || request.headers['transfer-encoding'])) {
@@ -172,18 +191,19 @@ export function participant<Connection, Data = unknown>(
 			}
 		});
 	};
-	return serve(options, async (request, alone) => {
+	return serve('web.participant()', options, async (request, alone) => {
 		const key = parseKey(request, 'POST');
 		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
-		return alone(key, () => apply(handler, key, data, request));
+		// web.participant() gives its handlers the other type.
+		return alone(key, () => apply(handler, key, data, request as IncomingMessage));
 	});
 }
 
 /** Serves the check-backs for messages that `sendOnCommit()` sends with the same barrier. */
 export function checkBack<Connection>(barrier: Barrier<Connection>, options: Pick<ParticipantOptions, 'onError'> = {}): RequestHandler {
-	return serve(options, async (request, alone) => {
+	return serve('web.checkBack()', options, async (request, alone) => {
 		const key = parseKey(request, 'GET');
 		return alone(key, async () => {
 			if (await barrier.isMessageCommitted(key.gid)) return '{}';

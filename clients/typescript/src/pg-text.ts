@@ -11,6 +11,8 @@ export interface Text {
 	kind: Kind;
 	/** COMMIT or ROLLBACK has AND CHAIN. */
 	chains: boolean;
+	/** It begins a transaction, and does not end it. */
+	opens: boolean;
 	/** It starts with a verb that writes or runs code, or has a parenthesis and so may call a function. */
 	mayWrite: boolean;
 	/** It may write, and has a statement that is neither DDL nor maintenance, so it can run in a transaction block. */
@@ -92,8 +94,10 @@ export function classify(sql: string, backslashEscapes = false): Text {
 	if (statements.length > 1 && statements.some(({ head }) => CONTROL.test(head))) kind = 'script';
 	else if (statements.every(({ head }) => /^(?:SET|SHOW|LOCK) /.test(head))) kind = 'setting';
 	const writers = kind === 'query' ? statements.filter(({ head, hasParenthesis }) => hasParenthesis || WRITES.test(head)) : [];
+	const last = statements.filter(({ head }) => CONTROL.test(head) && !/^(?:SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO) /.test(head)).at(-1)?.head ?? '';
 	return {
 		kind,
+		opens: /^(?:BEGIN|START) | AND CHAIN $/.test(last),
 		chains: (kind === 'commit' || kind === 'rollback') && first.endsWith(' AND CHAIN '),
 		mayWrite: writers.length > 0,
 		mayWriteRows: writers.some(({ head }) => WRITES.test(head) || READS.test(head)),

@@ -2,7 +2,7 @@
 import { isCompat03 } from './compat.js';
 import { noteResponse } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
-import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
+import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
 import type { Compat } from './types.js';
@@ -12,12 +12,22 @@ const XID_HEADERS = ['TX_XID', 'TX-XID'];
 const CREDENTIAL_HEADERS = ['authorization', 'cookie', 'host', 'proxy-authorization'];
 const BODY_HEADERS = ['content-encoding', 'content-language', 'content-length', 'content-location', 'content-type'];
 
+export const NO_XID = errorResponse(400, 'bad_request', 'this route needs an xid in TX_XID or TX-XID');
+
+/** Returns the xid in a request's headers, if any, or the response to invalid ones. */
+export function readXid(header: (name: string) => string | string[] | null | undefined): string | StoredResponse | undefined {
+	const values = XID_HEADERS.flatMap((name) => header(name.toLowerCase()) ?? []).flatMap((value) => value.split(','));
+	const [xid, ...others] = new Set(values.map((value) => value.trim()));
+	if (xid === undefined || (others.length === 0 && isXid(xid))) return xid;
+	return errorResponse(400, 'bad_request', 'TX_XID and TX-XID must hold one valid xid');
+}
+
 /** The scope of each response that is held, since a request may pass `xidMiddleware()` twice. */
 const heldResponses = new WeakMap<object, Scope>();
 
 /** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
 export function publicMiddleware(): Middleware {
-	return middleware((request, response, next) => enterRequest(heldResponses.get(response), [request, response], next));
+	return middleware('web.publicRoute()', (request, response, next) => enterRequest(heldResponses.get(response), [request, response], next));
 }
 
 /**
@@ -30,13 +40,9 @@ export function publicMiddleware(): Middleware {
  */
 export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
 	const compat03 = isCompat03(compat);
-	return middleware((request, response, next) => {
-		const values = XID_HEADERS.flatMap((name) => request.headers[name.toLowerCase()] ?? []).flatMap((value) => value.split(','));
-		const [xid, ...others] = new Set(values.map((value) => value.trim()));
-		if (xid === undefined ? required : others.length > 0 || !isXid(xid)) {
-			const message = xid === undefined ? 'this route needs an xid in TX_XID or TX-XID' : 'TX_XID and TX-XID must hold one valid xid';
-			return sendStored(response, errorResponse(400, 'bad_request', message));
-		}
+	return middleware('web.join()', (request, response, next) => {
+		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
+		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
 			const scope = new Scope(xid, 'request', compat03);
 			heldResponses.set(response, scope);

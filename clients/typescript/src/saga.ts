@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { isDeepStrictEqual } from 'node:util';
 import { type Barrier, type BarrierKey, type BarrierTransaction, diagnosis } from './barrier.js';
 import { outside } from './context.js';
-import { RefusedError } from './errors.js';
+import { isRefusalSubclass, RefusedError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
 import { CallError, parseKey, type ParticipantOptions, readData, type RequestHandler, serve } from './participant.js';
 
@@ -339,7 +339,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 			});
 		} catch (error) {
 			if (!(error instanceof RefusedError)) throw error;
-			if (error.constructor !== RefusedError) {
+			if (isRefusalSubclass(error)) {
 				const why = `an action threw ${error.constructor.name}, but a replay cannot restore a subclass of RefusedError`;
 				throw new CallError(`${why}; throw RefusedError itself, and compare its code`, 500, 'RefusalSubclass');
 			}
@@ -410,7 +410,7 @@ export function defineSaga<Connection, Input = unknown>(
 	return {
 		at: (url) => ({ name, code: url }),
 		handler: (barrier, options = {}) =>
-			serve(options, async (http, alone) => {
+			serve('web.saga()', options, async (http, alone) => {
 				const key = parseKey(http, 'POST');
 				const request = (await readData(http, options.maxBodyBytes ?? 1 << 20)) as PassRequest | null | undefined;
 				if (!Array.isArray(request?.journal) || !(key.op === 'action' || (key.op === 'compensate' && request.step)))

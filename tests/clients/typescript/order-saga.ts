@@ -1,4 +1,5 @@
 // The saga of ../README.md.
+import { setTimeout } from 'node:timers/promises';
 import { defineSaga, RefusedError, type SagaFunction, type StepCall } from 'treaty';
 
 interface Item {
@@ -12,6 +13,9 @@ interface Item {
 	catch?: boolean;
 	together?: Item[];
 	replay?: object;
+	pivot?: true;
+	bug?: string;
+	race?: Item;
 }
 
 interface Cart {
@@ -20,6 +24,7 @@ interface Cart {
 	bank: string;
 	extra: string[];
 	timeout: number;
+	deaf?: boolean;
 }
 
 export function orderSaga<Connection>(recordEffect: (connection: Connection, gid: string, op: string, note: string) => Promise<unknown>) {
@@ -27,7 +32,7 @@ export function orderSaga<Connection>(recordEffect: (connection: Connection, gid
 		const work = (name: string) => async (connection: Connection, { xid, key, result = null, signal }: StepCall & { result?: unknown; signal?: AbortSignal }) => {
 			await recordEffect(connection, xid, name, cart.note);
 			if (name === 'nested') await saga.sleep('inside', 0);
-			const response = await fetch(cart.bank, { method: 'POST', body: JSON.stringify({ name, key, result }), signal });
+			const response = await fetch(cart.bank, { method: 'POST', body: JSON.stringify({ name, key, result }), signal: cart.deaf ? undefined : signal });
 			const answer = (await response.json()) as object;
 			if ('refuse' in answer) throw new RefusedError('NoMoney', 'too little');
 			if ('fail' in answer) throw new Error('the bank is down');
@@ -38,7 +43,10 @@ export function orderSaga<Connection>(recordEffect: (connection: Connection, gid
 			const { name, argument, timeout_ms: timeoutMs, max_attempts: maxAttempts } = item;
 			const label = `${name} ${argument ?? ''}`.trim();
 			const kind = item.undo ? { undo: work(`undo ${label}`) } : { harmless: item.harmless ?? false };
+			if (item.bug) throw new RangeError(item.bug);
+			if (item.race) return (await Promise.race([perform(item.race), setTimeout(200)])) ?? undoable(name);
 			try {
+				if (item.pivot) return await saga.step(name, work(label), { pointOfNoReturn: true, maxAttempts });
 				if (item.together) return await Promise.all(item.together.map(perform));
 				if (item.replay) return await order.replay(item.replay);
 				if (item.wait) return await saga.wait(name, { timeoutMs: timeoutMs ?? 0, undo: kind.undo });

@@ -1,13 +1,18 @@
-// The test service of ../README.md, on the installed package and Express, or with the argument `fastify` on Fastify.
+// The test service of ../README.md, on the installed package and Express, or with the argument `fastify` or `hono` on that framework.
 import type { RequestListener } from 'node:http';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { serve } from '@hono/node-server';
 import axios from 'axios';
 import express from 'express';
 import Fastify, { type RouteHandler } from 'fastify';
+import { type Context, Hono, type MiddlewareHandler } from 'hono';
+import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
-import { Barrier, bind, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
-import { publicMiddleware, RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
+import postgres from 'postgres';
+import postgres3 from 'postgres3';
+import { Barrier, bind, type BarrierKey, checkBack, currentXid, type Delivery, participant } from 'treaty';
+import { publicMiddleware, RefusedError, Treaty, TreatyError, web, xidFetch, xidMiddleware } from 'treaty';
 import { orderSaga } from './order-saga.js';
 import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
@@ -60,6 +65,7 @@ interface Queryable {
 class ApplicationError extends Error {}
 
 const env = (name: string) => process.env[name]!;
+const onHono = process.argv.includes('hono');
 const peerFetch = xidFetch(env('PEERS').split(','));
 const peerAxios = axios.create({ adapter: 'fetch', env: { fetch: peerFetch } });
 const openers = styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL'));
@@ -150,14 +156,17 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 function describe(error: Error) {
 	const text = error.stack;
 	if (error instanceof TreatyError) return { kind: error.kind, code: error.code ?? null, xid: error.xid ?? null, text };
-	if (error instanceof pg.DatabaseError) return { kind: 'database', code: error.code, xid: null, text };
+	if (error instanceof pg.DatabaseError || error instanceof postgres.PostgresError || error instanceof postgres3.PostgresError)
+		return { kind: 'database', code: error.code, xid: null, text };
 	if ('sqlState' in error && 'errno' in error) return { kind: 'database', code: String(error.errno), xid: null, text };
 	return { kind: error instanceof ApplicationError ? 'application' : 'other', code: null, xid: null, text };
 }
 
 function info() {
-	const offered = env('LONG') ? Object.keys(openers) : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
-	const names = offered.map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
+	// In the long form too, postgres.js runs only in the service on Hono.
+	const all = Object.keys(openers).filter((name) => name.startsWith('postgres') === onHono);
+	const offered = env('LONG') ? all : onHono ? ['postgres'] : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
+	const names = offered.map((name) => [name, name.startsWith('mysql') ? 'mysql' : 'postgresql']);
 	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true, unbound: true };
 }
 
@@ -172,8 +181,9 @@ async function run(body: unknown) {
 
 /** The routes that read their own bodies. */
 const endpoints = new Map<string, RequestListener>();
+const webEndpoints = new Map<string, web.Handler>();
 for (const [db, barrier] of Object.entries(barriers)) {
-	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: Call) => {
+	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: BarrierKey) => {
 		await recordEffect(db, connection, gid, op, order?.note);
 		await runScript(connection, order?.work);
 		void runScript(connection, order?.task);
@@ -184,12 +194,30 @@ for (const [db, barrier] of Object.entries(barriers)) {
 		return order?.result ?? { did: op };
 	};
 	await barrier.createTable();
-	endpoints.set(`/participant/${db}`, participant(barrier, { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle }));
-	endpoints.set(`/saga/${db}`, orderSaga<Queryable>((...effect) => recordEffect(db, ...effect)).handler(barrier));
-	endpoints.set(`/check/${db}`, checkBack(barrier));
+	const handlers = { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle };
+	const saga = orderSaga<Queryable>((...effect) => recordEffect(db, ...effect));
+	endpoints.set(`/participant/${db}`, participant(barrier, handlers)).set(`/saga/${db}`, saga.handler(barrier)).set(`/check/${db}`, checkBack(barrier));
+	webEndpoints.set(`/participant/${db}`, web.participant(barrier, handlers)).set(`/saga/${db}`, web.saga(saga, barrier)).set(`/check/${db}`, web.checkBack(barrier));
 }
 
-if (process.argv.includes('fastify')) {
+if (onHono) {
+	const shop = (work: typeof buy) => async (c: Context) => {
+		const [status, body] = await work(await c.req.json<Purchase>());
+		return c.json(body, status as ContentfulStatusCode);
+	};
+	const join = web.join();
+	const mayJoin: MiddlewareHandler = (c, next) => ((c.req.header('TX_XID') ?? c.req.header('TX-XID')) === undefined ? next() : join(c, next));
+	const app = new Hono().use(web.publicRoute());
+	for (const [path, handler] of webEndpoints) app.all(path, handler);
+	app.get('/info', (c) => c.json(info()));
+	app.post('/required', join, (c) => c.json({ xid: currentXid() }));
+	app.post('/run', mayJoin, async (c) => Response.json(await run(await c.req.json())));
+	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
+	app.post('/shop/order', shop(order)).post('/shop/reserve', join, shop(reserve));
+	app.post('/shop/pay/reserve', join, web.once(once), shop(reserve));
+	app.post('/shop/pay', join, web.once(once), shop(pay));
+	serve({ fetch: app.fetch, port: Number(env('PORT')), hostname: '127.0.0.1' });
+} else if (process.argv.includes('fastify')) {
 	const shop = (work: typeof buy): RouteHandler => async (request, reply) => {
 		const [status, body] = await work(request.body as Purchase);
 		return reply.code(status).send(body);

@@ -1,4 +1,4 @@
-// The shop of the shared cases. Each function returns a status and a body, for Express and Fastify alike.
+// The shop of the shared cases. Each function returns a status and a body, for any framework.
 import { randomUUID } from 'node:crypto';
 import axios from 'axios';
 import pg from 'pg';

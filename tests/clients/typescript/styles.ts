@@ -1,9 +1,11 @@
-// Every way to run statements with node-pg and mysql2. The callback styles issue each statement from the
+// Every way to run statements with node-pg, postgres.js and mysql2. The callback styles issue each statement from the
 // previous one's callback, because a promise in between would restore the context and hide a fault.
 import mysql from 'mysql2';
 import mysqlPromise from 'mysql2/promise';
 import pg from 'pg';
-import { hookMysql2, hookPg } from 'treaty';
+import postgres from 'postgres';
+import postgres3 from 'postgres3';
+import { hookMysql2, hookPg, hookPostgres } from 'treaty';
 
 export type Local = 'auto' | 'commit' | 'rollback';
 export interface Style {
@@ -147,7 +149,34 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 	};
 }
 
+function postgresStyles(name: string, connect: typeof postgres, url: string): Record<string, () => Style> {
+	const style = (inLocal: (sql: postgres.Sql, statements: string[], local: Local) => Promise<void>) => (): Style => {
+		const sql = hookPostgres(connect(url, { max: 2, prepare: !process.env.POOLER, onnotice() {} }));
+		const run: Style['run'] = (statements, local) => (local === 'auto' ? awaitEach((text) => sql.unsafe(text), statements, local) : inLocal(sql, statements, local));
+		return { db: 'postgresql', run, end: () => sql.end() };
+	};
+	return {
+		[name]: style(async (sql, statements, local) => {
+			const wanted = new Error('roll back');
+			const work = async (tx: postgres.TransactionSql) => {
+				for (const text of statements) await tx.unsafe(text);
+				if (local === 'rollback') throw wanted;
+			};
+			await sql.begin(work).catch((error: Error) => (error === wanted ? undefined : Promise.reject(error)));
+		}),
+		[`${name}-reserved`]: style(async (sql, statements, local) => {
+			const reserved = await sql.reserve();
+			await awaitEach((text) => reserved.unsafe(text), statements, local).finally(() => reserved.release());
+		}),
+	};
+}
+
 /** Returns, by name, the functions that open each style. */
 export function styles(postgresqlUrl: string, mysqlUrl: string) {
-	return { ...pgStyles(postgresqlUrl), ...mysqlStyles(mysqlUrl) };
+	return {
+		...pgStyles(postgresqlUrl),
+		...postgresStyles('postgres', postgres, postgresqlUrl),
+		...postgresStyles('postgres3', postgres3 as unknown as typeof postgres, postgresqlUrl),
+		...mysqlStyles(mysqlUrl),
+	};
 }

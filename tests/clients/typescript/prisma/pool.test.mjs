@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
-import { hookPg, Treaty, withXid } from 'treaty';
+import { hookPg, isConflict, Treaty, withXid } from 'treaty';
 
 const treaty = new Treaty();
 const direct = new pg.Pool({ connectionString: process.env.POSTGRESQL_URL });
@@ -68,6 +68,18 @@ await test('without the extension, a misplaced statement of an interactive trans
 	const errors = await runRequests(prisma, forms.interactive);
 	assert.notEqual(errors.length, 0);
 	for (const error of errors) assert.match(error.message, /local transaction began/);
+});
+
+await test("Prisma's errors for a lock conflict are recognised", async () => {
+	const [prisma, id] = [clientOfTheGuide(), randomUUID()];
+	await direct.query('INSERT INTO items (id) VALUES ($1)', [id]);
+	// The older transaction waits only briefly.
+	const [waiter, holder] = [await treaty.begin('waiter'), await treaty.begin('holder')];
+	const update = (db) => db.items.update({ where: { id }, data: { n: { increment: 1 } } });
+	await withXid(holder, () => update(prisma));
+	for (const write of [update, (db) => db.$executeRaw`UPDATE items SET n = 7 WHERE id = ${id}`])
+		await assert.rejects(withXid(waiter, () => prisma.$transaction(write, patient)), isConflict);
+	for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
 });
 
 await direct.end();

@@ -1,0 +1,275 @@
+// Adapts a reserved connection of postgres.js 3 or 4, and its queries, to the state machine of direct.ts.
+//
+// The application's query is never sent. Each attempt sends a copy, so the result can be withheld and the query repeated.
+import { PassThrough, Readable, Writable } from 'node:stream';
+import { finished } from 'node:stream/promises';
+import { bindCallback } from './context.js';
+import type { Call, Wire } from './direct.js';
+import { hasMethod } from './hook.js';
+import { classify } from './pg-text.js';
+
+type Result = unknown[] & { command?: string | null; count?: number | null };
+type DriverError = Error & { code?: string; severity?: string };
+
+/** Version 3 has `terminate()` and `onclose`, and version 4 `destroy()`. */
+interface Connection {
+	terminate?(): unknown;
+	destroy?(): unknown;
+	onclose?: (() => void) | null;
+}
+
+export interface Query extends PromiseLike<unknown> {
+	strings: readonly string[];
+	args: unknown[];
+	options: object;
+	handler: object;
+	executed: boolean;
+	active: boolean;
+	cancelled?: unknown;
+	streaming?: boolean;
+	cursorFn?: (rows: unknown) => unknown;
+	forEachFn?: (row: unknown, result: unknown) => unknown;
+	/** Only version 4 has these three. `parts` are those of a batch. */
+	text?: string;
+	parts?: Query[];
+	connection?: Connection;
+	handle(): unknown;
+	raw(): Query;
+	cancel(): unknown;
+	resolve(result: unknown): void;
+	reject(error: unknown): void;
+}
+
+export interface Sql {
+	(...args: unknown[]): unknown;
+	unsafe(text: string, ...rest: unknown[]): Query;
+	release(): void;
+}
+
+const COPIED = ['strings', 'args', 'tagged', 'built', 'isRaw', 'untransformed', 'ownParsers', 'onlyDescribe', 'cursorRows', 'streaming'];
+/** True only in a transaction's first statement. */
+const IS_IDLE = 'SELECT pg_catalog.now() = pg_catalog.statement_timestamp()';
+
+export function driverError(code: string, message: string): Error {
+	return Object.assign(new Error(`${code}: ${message}`), { code });
+}
+
+/** Returns a query's SQL, with that of its fragments. */
+export function textOf(query: Query): string {
+	const argument = (value: unknown): string => {
+		if (value instanceof query.constructor) return textOf(value as Query);
+		return Array.isArray(value) && value[0] instanceof query.constructor ? value.map(argument).join(' ') : '$1';
+	};
+	return query.text ?? query.strings.map((part, i) => (i ? argument(query.args[i - 1]) : '') + part).join('');
+}
+
+export interface PoolSql extends Sql {
+	reserve(): Promise<Sql>;
+	options: { database?: string; fetch_types?: boolean; onclose?: ((id: number) => void) | undefined };
+}
+
+/** Returns the pool's own `reserve()`. Version 3 forgets a waiting call when a connection closes, so there it is called again. */
+export function reserveOf(sql: PoolSql): () => Promise<Sql> {
+	const reserve = sql.reserve.bind(sql);
+	if (hasMethod(sql, 'batch')) return reserve;
+	if (sql.options.fetch_types === false) throw new TypeError('in postgres.js 3, reserve() hangs with fetch_types: false; remove that option, or use version 4');
+	const waiting: { resolve(reserved: Sql): void; reject(error: unknown): void }[] = [];
+	const grant = (reserved: Sql) => (waiting.length ? waiting.shift()?.resolve(reserved) : reserved.release());
+	const request = () => void reserve().then(grant, (error: unknown) => waiting.shift()?.reject(error));
+	const { onclose } = sql.options;
+	sql.options.onclose = (id) => {
+		queueMicrotask(() => waiting.length && request());
+		onclose?.(id);
+	};
+	return () => new Promise((resolve, reject) => (waiting.push({ resolve, reject }), request()));
+}
+
+export class PostgresWire implements Wire {
+	/** The driver hides the server's transaction status. It follows from a single statement's kind and result; otherwise the wire asks. */
+	status: 'idle' | 'open' | 'failed' | 'lost' = 'idle';
+	#connection: Connection | undefined;
+
+	constructor(
+		private readonly sql: Sql,
+		readonly database: string | undefined,
+		private readonly onLost: () => void,
+	) {}
+
+	get inTransaction(): boolean {
+		return this.status === 'open' || this.status === 'failed';
+	}
+
+	ready(): Promise<void> {
+		return Promise.resolve();
+	}
+
+	query(text: string): Promise<string | null> {
+		// The hook's only texts with several statements begin a transaction.
+		return this.track(text.startsWith('BEGIN;') ? 'BEGIN' : text, () => this.#value(text));
+	}
+
+	async #value(text: string): Promise<string | null> {
+		const query = this.create({}, text).raw();
+		Reflect.set(query, 'untransformed', true);
+		const value = ((await this.execute(query)) as unknown[][])[0]?.[0];
+		return value instanceof Uint8Array ? Buffer.from(value).toString() : null;
+	}
+
+	create(options: object, text = ''): Query {
+		// Version 3 would send a closed connection's query after its next caller has reconnected it.
+		if (this.status === 'lost') throw driverError('CONNECTION_CLOSED', 'the connection was lost');
+		const onexecute = (connection: Connection) => {
+			this.#connection = connection;
+			connection.onclose = () => this.#lose();
+			return true;
+		};
+		const query = this.sql.unsafe(text);
+		query.options = { ...(text && query.options), ...options, onexecute };
+		return query;
+	}
+
+	async execute(query: Query): Promise<unknown> {
+		try {
+			return await query;
+		} finally {
+			this.#connection ??= query.connection;
+		}
+	}
+
+	/** Runs `send`, which sends the text, and updates the status. */
+	async track<T>(text: string, send: () => Promise<T>): Promise<T> {
+		const { kind, chains } = classify(text);
+		let result: T;
+		try {
+			result = await send();
+		} catch (error) {
+			if (isFatal(error)) this.destroy();
+			else if (kind !== 'query' || (error as DriverError).severity !== 'ERROR') await this.#askStatus();
+			else if (this.status === 'open') this.status = 'failed';
+			throw error;
+		}
+		if (this.status === 'lost') return result;
+		if (kind === 'begin' || kind === 'rollback to' || chains) this.status = 'open';
+		else if (kind === 'commit' || kind === 'rollback') this.status = 'idle';
+		else if (kind === 'script' || (text.includes('\\') && classify(text, true).kind === 'script')) await this.#askStatus();
+		return result;
+	}
+
+	async #askStatus(): Promise<void> {
+		try {
+			this.status = (await this.#value(IS_IDLE)) === 't' ? 'idle' : 'open';
+		} catch (error) {
+			if ((error as DriverError).code === '25P02') this.status = 'failed';
+			else this.destroy();
+		}
+	}
+
+	destroy(): void {
+		if (this.status === 'lost') return;
+		this.#lose();
+		if (this.#connection?.terminate) this.#connection.terminate();
+		else this.#connection?.destroy?.();
+	}
+
+	#lose(): void {
+		this.status = 'lost';
+		this.onLost();
+	}
+
+	/** Gives the connection back, unless it is lost: version 3 would hand a closed one out. */
+	release(): void {
+		if (this.status === 'lost') return;
+		if (this.#connection?.terminate) this.#connection.onclose = null;
+		this.sql.release();
+	}
+}
+
+function isFatal(error: unknown): boolean {
+	const { code, severity } = Object(error) as DriverError;
+	return severity === 'FATAL' || /^(?:CONNECTION_|ECONN|EPIPE|ETIMEDOUT)/.test(String(code));
+}
+
+/** One query of the application. Create it in the caller's context. */
+export class PostgresCall implements Call {
+	repeatable = true;
+	detached = false;
+	/** The lease sets it before `send()`. */
+	wire!: PostgresWire;
+	#attempt: Query | undefined;
+	#result: unknown;
+	/** Ends the COPY stream that the application has. */
+	#endStream: ((error?: Error) => void) | undefined;
+	readonly #inCaller = bindCallback((work: () => unknown) => work());
+
+	/** `onError` learns of a failure before the application does. */
+	constructor(
+		readonly query: Query,
+		readonly text: string,
+		private readonly inXid: boolean,
+		private readonly onError: (error: Error) => void,
+	) {
+		query.active = true;
+		query.cancel = () => {
+			query.cancelled = true;
+			return Promise.resolve(this.#attempt?.cancel());
+		};
+	}
+
+	async send(): Promise<string> {
+		const { query, wire, text } = this;
+		if (query.cancelled) throw driverError('57014', 'canceling statement due to user request');
+		// The driver repeats a prepared statement whose plan is stale. That would lack its SET, or find its transaction failed.
+		const attempt = wire.create({ ...query.options, ...(this.inXid && { prepare: false }) });
+		for (const name of COPIED) if (name in query) Reflect.set(attempt, name, Reflect.get(query, name));
+		const forward = (callback: () => unknown) => {
+			this.repeatable = false;
+			return this.#inCaller(callback);
+		};
+		let lastPage: Promise<unknown> | undefined;
+		if (query.forEachFn) attempt.forEachFn = (row, result) => forward(() => query.forEachFn?.(row, result));
+		// An iterator replaces cursorFn for each page.
+		if (query.cursorFn) attempt.cursorFn = (rows) => (lastPage = Promise.resolve(forward(() => query.cursorFn?.(rows))));
+		const run = async () => {
+			const result = await wire.execute((this.#attempt = attempt)).finally(() => (this.#attempt = undefined));
+			if (result instanceof Readable || result instanceof Writable) await this.#relay(result);
+			return result;
+		};
+		const result = await wire.track(text, run);
+		// An iterator sees an error only while it waits for a page. One that has ended early returns the driver's CLOSE.
+		if (lastPage) this.detached = (await lastPage) !== undefined;
+		this.#result = result;
+		const { command, count } = Object(result) as Result;
+		// Several statements have no one tag.
+		return /;\s*\S/.test(text) ? '' : [command, count].join(' ').trim();
+	}
+
+	/** Gives the application a stream that ends only at `deliver()`, and waits for the end of the COPY. */
+	async #relay(copy: Readable | Writable): Promise<void> {
+		this.repeatable = false;
+		let stream: Writable;
+		if (copy instanceof Readable) {
+			stream = copy.pipe(new PassThrough(), { end: false }).once('close', () => {
+				this.detached = true;
+				copy.resume();
+			});
+			this.#endStream = (error) => (error ? stream.destroy(error) : stream.end());
+		} else {
+			let finish: (() => void) | undefined;
+			stream = new Writable({
+				write: (chunk, encoding, done) => void copy.write(chunk, encoding, () => done()),
+				final: (done) => void ((finish = done), copy.end()),
+				destroy: (error, done) => (copy.writableFinished || copy.destroy(error ?? new Error('the COPY was destroyed')), done(error)),
+			});
+			this.#endStream = (error) => (error ? stream.destroy(error) : finish?.());
+		}
+		this.query.resolve(stream);
+		await finished(copy);
+	}
+
+	deliver(error?: Error): void {
+		if (error) this.onError(error);
+		if (this.#endStream) this.#endStream(error);
+		else if (error) this.query.reject(error);
+		else this.query.resolve(this.#result);
+	}
+}

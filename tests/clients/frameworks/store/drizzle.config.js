@@ -1,0 +1,8 @@
+import { defineConfig } from 'drizzle-kit';
+
+export default defineConfig({
+	dialect: 'postgresql',
+	schema: './schema.js',
+	dbCredentials: { url: process.env.DATABASE_URL },
+	tablesFilter: ['!{undo_log,barrier,treaty_}*'],
+});

@@ -226,6 +226,16 @@ def failing_saga(key: str) -> str:
     return str(xid)
 
 
+def act(*command: str) -> None:
+    """A step cannot be skipped while its retry is in flight."""
+    def is_done() -> bool:
+        done = w.treaty(*command, "-r", "test", "--yes")
+        check(" ".join(command), done.returncode == 0 or "no matching task is failing" in done.stderr, done.stderr)
+        return bool(done.returncode == 0)
+
+    until(" ".join(command), is_done)
+
+
 def await_error(xid: str, text: str) -> None:
     until("it fails", lambda: xid in listed("--error", text))
 
@@ -277,7 +287,7 @@ def skipped_steps_and_abandoned_deliveries_are_marked() -> None:
 
     saga, (message, letters) = failing_saga("forced-saga"), dead_message("forced-message")
     check("not marked yet", "(" not in w.good("find", "forced-"))
-    w.good("saga", "skip", saga, "-r", "test", "--yes")
+    act("saga", "skip", saga)
     w.good("message", "give-up", message, letters[0], "-r", "test", "--yes")
     for restart in False, True:
         if restart:
@@ -286,7 +296,7 @@ def skipped_steps_and_abandoned_deliveries_are_marked() -> None:
         expect("saga", "(step skipped)")
         expect("message", "(partly force-completed)")
     await_error(saga, "/second")
-    w.good("saga", "skip", saga, "-r", "test", "--yes")
+    act("saga", "skip", saga)
     w.answers["/dead"] = 200
     w.good("message", "replay", message, letters[1], "-r", "test", "--yes")
     await_archive(saga, message)
@@ -310,7 +320,7 @@ def the_local_token_decides_nothing_unaudited() -> None:
         for no_reason in [], ["--reason="]:
             done = w.treaty(*command, *no_reason, "--yes")
             check("a reason is required", done.returncode == 2 and "--reason" in done.stderr, done)
-        w.good(*command, "-r", "test", "--yes")
+        act(*command)
         same(str(command), actors(command[2]), [*before, "local"])
     xid = w.api("messages", {"name": "mail", "submit": True,
                              "deliveries": [{"to": w.url + "/mail", "deliver_after_ms": 600000}]})["xid"]

@@ -87,10 +87,11 @@ export function isRefusalSubclass(error: RefusedError): boolean {
 	return !Object.hasOwn(Object.getPrototypeOf(error) as object, brandOf('RefusedError'));
 }
 
-/** Lists an error and its causes. Sequelize calls the cause `original`. */
+/** Lists an error and its causes. Sequelize calls the cause `original`, and Prisma keeps it in `meta`. */
 function causesOf(error: unknown): Record<string, unknown>[] {
-	const chain: Record<string, unknown>[] = [];
-	for (let link = error as Record<string, unknown>; Object(link) === link && !chain.includes(link); link = (link['cause'] ?? link['original']) as typeof link)
+	type Link = Record<string, unknown> & { meta?: { driverAdapterError?: unknown } | null };
+	const chain: Link[] = [];
+	for (let link = error as Link; Object(link) === link && !chain.includes(link); link = (link['cause'] ?? link['original'] ?? link.meta?.driverAdapterError) as Link)
 		chain.push(link);
 	return chain;
 }
@@ -98,7 +99,11 @@ function causesOf(error: unknown): Record<string, unknown>[] {
 /** Tells whether the error or a cause of it is a lock conflict: a ConflictError, SQLSTATE 40001 or 40P01, MySQL's 1213 or 1205, or Prisma's P2034. */
 export function isConflict(error: unknown): boolean {
 	return causesOf(error).some(
-		(link) => link instanceof ConflictError || ['40001', '40P01', 'P2034'].includes(link['code'] as string) || [1213, 1205].includes(link['errno'] as number),
+		(link) =>
+			link instanceof ConflictError ||
+			// Prisma passes its adapter's error on after a COMMIT or a raw query.
+			['40001', '40P01', 'P2034'].includes((link['originalCode'] ?? link['code']) as string) ||
+			[1213, 1205].includes(link['errno'] as number),
 	);
 }
 

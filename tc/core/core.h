@@ -252,6 +252,8 @@ struct branch_done {
 	bool output_cut;
 	/* CALL: it responded with 500, which comes from its handler and not from a gateway. */
 	bool work_failed;
+	/* CALL: if it serves a saga as code, this call has not started the step's action. */
+	bool not_started;
 	/* The participant's Retry-After: the next attempt, if there is one, waits at
 	 * least this long. At most RETRY_AFTER_MS_MAX; 0: it named no time. */
 	uint64_t retry_after_ms;

@@ -35,6 +35,7 @@ struct gtx_facts {
 	struct bytes machine, version; /* of a saga's definition */
 	struct bytes error;            /* last error, branches aside */
 	struct saga_waits waits;
+	bool outlasts_deadline; /* a saga retries a step, and its deadline is suspended */
 	size_t skipped;     /* a saga's steps that an operator has skipped */
 	struct lane *asked; /* the participant it waits for, branches aside */
 	struct lane

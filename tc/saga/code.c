@@ -22,6 +22,8 @@
  *  - The coordinator never fails a step whose attempts are used up, because the last
  *    one may have committed or may still commit. It asks the service to give up, which
  *    answers with the stored result, or stores a refusal that fences that attempt.
+ *  - That refusal stays stored. An operator's forward therefore begins a new round of
+ *    the same task: it keeps its idempotency key, and has a stored outcome of its own.
  *  - Only the code knows whether it survives the early refusal of a later wait.
  *    It therefore receives that refusal from its point of no return, which is not
  *    called unless the code asks for it again.
@@ -166,7 +168,7 @@ static bool planned_limits(const struct val *plan, struct step_limits *out)
 	    !plan_number(plan, BYTES("max_attempts"), UINT32_MAX,
 			 &attempts_max))
 		return false;
-	*out = (struct step_limits){ timeout_ms, (uint32_t)attempts_max, 0 };
+	*out = (struct step_limits){ timeout_ms, (uint32_t)attempts_max, 0, 0 };
 	return true;
 }
 
@@ -392,6 +394,124 @@ int code_finish(struct run *r)
 		       : rc;
 }
 
+/* ---- operators ---- */
+
+/* The task at which a refusal has left the function past a pivot; NULL if none. */
+static const struct task *hung_failure(const struct run *r)
+{
+	const struct task *t = active_after(r, NULL);
+
+	return t && t->state == CODE_FAIL && t->st == TASK_STUCK ? t : NULL;
+}
+
+/* The journal's last entry, if it is a refusal. The function has run nothing since,
+ * so another outcome contradicts no later entry. */
+static const struct task *last_refusal(const struct run *r)
+{
+	for (size_t i = r->n_tasks; i > 0; i--) {
+		const struct task *t = r->tasks[i - 1];
+
+		if (is_entry(t->state) && t->st != TASK_DROPPED)
+			return t->lost && t->refused ? t : NULL;
+	}
+	return NULL;
+}
+
+/* Lets the refused step hang in place of the function's failure. */
+static void reopen_step(struct run *r, const struct task *step,
+			const struct task *failure)
+{
+	struct task *t = task_edit(r, step);
+
+	task_drop(r, task_edit(r, failure));
+	/* Their plans followed from the refusal, and would hide the step's next one. */
+	for (size_t i = t->id + 1; i < r->n_tasks; i++)
+		task_edit(r, r->tasks[i])->own = (struct bytes){ 0 };
+	t->st = TASK_STUCK;
+	t->lost = false;
+	t->seq = 0;
+	list_remove(&t->completed);
+	list_append(&r->active, &t->active);
+}
+
+static bool is_exhausted(const struct task *t)
+{
+	return t->refused && t->limits.attempts_max &&
+	       bytes_equal(t->error, BYTES("attempts_exhausted"));
+}
+
+void code_renew(struct task *t)
+{
+	if (!is_exhausted(t))
+		return;
+	t->limits.round++;
+	t->refused = false;
+	t->error = t->message = (struct bytes){ 0 };
+}
+
+bool code_forward(struct run *r)
+{
+	const struct task *failure = hung_failure(r), *step = last_refusal(r);
+
+	if (!failure)
+		return false;
+	if (step && is_exhausted(step)) {
+		reopen_step(r, step, failure);
+		return false;
+	}
+	/* Any other refusal is final, but newer code may catch it. */
+	task_drop(r, task_edit(r, failure));
+	frame_edit(r, r->frames[0])->next = CODE_RESUME;
+	return true;
+}
+
+/* Makes the operator's result that of the function. */
+static int end_with_result(struct run *r, struct task *t, struct bytes json)
+{
+	const struct val *result, *plan = &val_empty;
+	struct failure why = { .message = BYTES(
+				       "the supplied value is not JSON") };
+	int rc = val_parse(r->a, json, &result);
+
+	if (rc == OK)
+		rc = val_set(r->a, &plan, BYTES("result"), result);
+	if (rc == OK)
+		rc = data_print(r, plan, &t->own, &why);
+	if (rc == E_INVALID)
+		r->no = why.message;
+	return rc == OK
+		       ? run_note(
+				 r, t,
+				 BYTES("an operator has ended the run without the rest of its function"))
+		       : rc;
+}
+
+int code_skip(struct run *r, struct saga_event *e)
+{
+	const struct task *failure = hung_failure(r), *step = last_refusal(r);
+
+	if (!failure)
+		return OK;
+	if (step) {
+		if (e->task == failure->id)
+			e->task = step->id;
+		if (e->task == step->id || e->task == SAGA_NO_TASK)
+			reopen_step(r, step, failure);
+		return OK;
+	}
+	if (e->task == failure->id && e->output.len > 0) {
+		struct bytes result = e->output;
+
+		e->output = (struct bytes){ 0 };
+		return end_with_result(r, task_edit(r, failure), result);
+	}
+	r->no = BYTES(
+		"the saga's function has failed, and not at its last step, so no step can be skipped: "
+		"deploy code that goes on, and resume. To commit the run without the rest of its "
+		"function, skip the task \"fail\" by its number, and supply the run's result");
+	return E_STATE;
+}
+
 /* ---- calls ---- */
 
 static void put_entry(struct buf *out, const struct task *t)
@@ -450,6 +570,9 @@ int code_body(struct run *r, const struct task *t, struct bytes *out)
 	code_put_journal(r, step->id, &body);
 	buf_put_text(&body, ",\"protocol\":" PROTOCOL ",\"version\":");
 	val_write(val_member(plan, BYTES("version")), &body);
+	if (step->limits.round)
+		buf_printf(&body, ",\"round\":%u",
+			   (unsigned)step->limits.round);
 	if (code_gives_up(t)) {
 		buf_put_text(&body, ",\"give_up\":");
 		json_put_text(&body, t->message);

@@ -202,9 +202,7 @@ int frame_enter(struct run *r, uint32_t frame, uint32_t state)
 
 int frame_reenter(struct run *r, struct task *t)
 {
-	t->st = TASK_DROPPED;
-	t->settled_ = r->settled;
-	r->settled = t;
+	task_drop(r, t);
 	return frame_enter(r, t->frame, t->state);
 }
 

@@ -228,6 +228,7 @@ static void put_task(struct json *j, const struct run *r, const struct task *t)
 		"waiting", "calling", "sub-machine", "loop",    "hung",
 		"done",    "refused", "unknown",     "skipped", "dropped"
 	};
+	const struct task *step = t->of == NONE ? t : r->tasks[t->of];
 
 	if (code_resumes(r, t) && t->st == TASK_DONE)
 		return;
@@ -235,6 +236,8 @@ static void put_task(struct json *j, const struct run *r, const struct task *t)
 	json_number(j, "task", t->id);
 	json_text(j, "machine", r->frames[t->frame]->def->name);
 	json_text(j, "state", task_name(r, t));
+	if (r->def->code && step->input.len > 0)
+		json_raw(j, "argument", step->input);
 	if (t->of != NONE)
 		json_number(j, "of", t->of);
 	if (t->loop != NONE)

@@ -22,7 +22,8 @@
  *          COMPENSATING --nothing left--> FORWARD again (trigger) or ENDED
  *
  *   task   WAIT <-> CALL, SUB, LOOP, STUCK (active)
- *          DONE, FAILED, UNKNOWN, SKIPPED, DROPPED (settled, for good)
+ *          DONE, FAILED, UNKNOWN, SKIPPED, DROPPED (settled; only an operator
+ *          reopens one, in code.c)
  */
 
 #include "base/heap.h"
@@ -185,6 +186,7 @@ struct step_limits {
 	uint64_t timeout_ms; /* of one attempt, which may take several calls */
 	uint32_t attempts_max;
 	uint32_t attempts_used;
+	uint32_t round; /* how often an operator has given it new attempts */
 };
 
 struct task {
@@ -458,6 +460,13 @@ const struct catch *code_catch(struct run *r, struct task *t);
 /* Before a pivot is called: settles it as refused if the run keeps an early refusal
  * that the code has not received from this step yet. E_NOMEM. */
 MUST_CHECK int code_admit(struct run *r, struct task *t);
+/* Before an operator's forward. Returns whether it has set the run going itself. */
+bool code_forward(struct run *r);
+/* Gives a step a new round if the service has stored that its attempts are used up. */
+void code_renew(struct task *t);
+/* Before an operator's skip, whose task or result it may change in *e.
+ * E_STATE, E_INVALID: r->no says why. */
+MUST_CHECK int code_skip(struct run *r, struct saga_event *e);
 /* Adds the function's return value to the data. */
 MUST_CHECK int code_finish(struct run *r);
 
@@ -579,8 +588,9 @@ MUST_CHECK int task_done(struct run *r, struct task *t,
 enum how {
 	HOW_REFUSED, /* definitely not done */
 	HOW_UNKNOWN,
-	HOW_UNSENT,  /* it never left */
-	HOW_OVERDUE, /* in progress until its time was over */
+	HOW_UNSENT,    /* it never left */
+	HOW_OVERDUE,   /* in progress until its time was over */
+	HOW_UNSTARTED, /* as HOW_UNKNOWN, but it uses up no attempt */
 };
 
 MUST_CHECK int task_failed(struct run *r, struct task *t, enum how how,
@@ -600,6 +610,8 @@ const struct catch *state_catch(const struct state *s, struct bytes error);
 /* It cannot be retried: catch, or fail the frame. */
 MUST_CHECK int task_give_up(struct run *r, struct task *t, enum task_state st);
 void task_settle(struct run *r, struct task *t, enum task_state st);
+/* A hung task that calls nothing leaves the run. */
+void task_drop(struct run *r, struct task *t);
 /* It cannot go on, and cannot fail its frame: it waits for an operator. */
 void task_hang(struct task *t, struct failure why);
 /* What an output assigns in the data; t as for data_form(). */

@@ -74,6 +74,7 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	turn->repeated = r->repeated;
 	turn->notes = r->notes;
 	turn->n_notes = r->n_notes;
+	turn->deadline_suspended = r->deadline_ms && !run_deadline(r);
 	turn->pivot = (struct bytes){ 0 };
 	if (!list_empty(&r->pivots))
 		turn->pivot = task_name(
@@ -266,6 +267,14 @@ static void postpone(const struct run *r, struct task *t, uint64_t pause_ms)
 		t->due_ms = due_ms;
 }
 
+/* Was a call that should begin an attempt turned away, because an earlier one runs on? */
+static bool finds_earlier_attempt(const struct task *t,
+				  const struct saga_event *e)
+{
+	return e->answer == SAGA_IN_PROGRESS && t->limits.timeout_ms &&
+	       !t->asking && t->attempt > 1;
+}
+
 static int on_answer(struct run *r, const struct saga_event *e)
 {
 	static const enum how hows[SAGA_ANSWERS] = {
@@ -294,8 +303,17 @@ static int on_answer(struct run *r, const struct saga_event *e)
 		return OK;
 	if (task_waits(r, t))
 		rc = wait_noted(r, t, e->answer, e->output, why);
+	else if (finds_earlier_attempt(t, e))
+		rc = task_failed(
+			r, t, HOW_UNSTARTED,
+			(struct failure){
+				BYTES("in_progress"),
+				BYTES("an attempt that has timed out is still running, and the next one waits for it") });
 	else if (e->answer == SAGA_IN_PROGRESS)
 		rc = task_busy(r, t);
+	else if (e->not_started && task_is_limited(t))
+		rc = t->asking ? task_unheard(r, t, HOW_UNKNOWN, why)
+			       : task_failed(r, t, HOW_UNSTARTED, why);
 	else if (e->answer == SAGA_REFUSED || e->work_failed)
 		rc = task_failed(r, t, hows[e->answer], why);
 	else
@@ -331,6 +349,7 @@ static int again(struct run *r, bool compensation, size_t *n)
 			continue; /* who said no is not asked again */
 		t = task_edit(r, of);
 		++*n;
+		code_renew(t);
 		t->st = TASK_WAIT;
 		t->failures = t->polls = t->limits.attempts_used = 0;
 		t->due_ms = r->now_ms;
@@ -431,6 +450,7 @@ static int on_skip(struct run *r, const struct saga_event *e)
 
 static int on_event(struct run *r, const struct saga_event *e)
 {
+	struct saga_event skip;
 	size_t n = 0;
 	int rc;
 
@@ -443,6 +463,8 @@ static int on_event(struct run *r, const struct saga_event *e)
 		return on_answer(r, e);
 	case SAGA_EV_FORWARD:
 		rc = e->input.len ? repair_input(r, e) : OK;
+		if (rc == OK && r->def->code && code_forward(r))
+			return OK;
 		if (rc == OK)
 			rc = again(r, false, &n);
 		if (rc == OK)
@@ -454,7 +476,9 @@ static int on_event(struct run *r, const struct saga_event *e)
 	case SAGA_EV_COMPENSATE:
 		return on_compensate(r, e);
 	case SAGA_EV_SKIP:
-		return on_skip(r, e);
+		skip = *e;
+		rc = r->def->code ? code_skip(r, &skip) : OK;
+		return rc == OK ? on_skip(r, &skip) : rc;
 	case SAGA_EV_OUTSIDE:
 		return wait_answer(r, e);
 	default:

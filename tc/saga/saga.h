@@ -214,6 +214,8 @@ struct saga_event {
 	/* ANSWER, UNKNOWN: the participant says that its work has failed, so that work
 	 * is over. After a timeout or a gateway's error it may still be running. */
 	bool work_failed;
+	/* ANSWER, UNKNOWN: the response shows that this call has not started the work. */
+	bool not_started;
 	bool cancel; /* COMPENSATE: by a service, not by an operator */
 	/* TIME, RESUME: tasks whose call under way never left. */
 	const uint32_t *unsent;
@@ -301,6 +303,7 @@ struct saga_turn {
 	struct saga_waiting sleeping;
 	uint64_t code_version; /* that began a saga as code; 0: not known */
 	struct bytes pivot; /* a point of no return that is passed; or empty */
+	bool deadline_suspended; /* the run has one, and a pivot holds it off */
 	const struct saga_leftover *uncompensated; /* FAILED, COMPENSATED */
 	size_t n_uncompensated;
 	const struct saga_note *notes;

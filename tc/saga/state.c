@@ -102,6 +102,7 @@ static void put_task(struct buf *b, const struct task *t)
 			buf_put_u64(b, t->limits.timeout_ms);
 			buf_put_u32(b, t->limits.attempts_max);
 			buf_put_u32(b, t->limits.attempts_used);
+			buf_put_u32(b, t->limits.round);
 		}
 	}
 }
@@ -378,6 +379,7 @@ static void get_task(struct task *t, struct reader *in, bool old)
 		t->limits.timeout_ms = read_u64(in);
 		t->limits.attempts_max = read_u32(in);
 		t->limits.attempts_used = read_u32(in);
+		t->limits.round = read_u32(in);
 	}
 }
 

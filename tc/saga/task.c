@@ -263,6 +263,13 @@ void task_settle(struct run *r, struct task *t, enum task_state st)
 		t->input = (struct bytes){ 0 };
 }
 
+void task_drop(struct run *r, struct task *t)
+{
+	t->st = TASK_DROPPED;
+	t->settled_ = r->settled;
+	r->settled = t;
+}
+
 void task_hang(struct task *t, struct failure why)
 {
 	t->st = TASK_STUCK;
@@ -642,7 +649,7 @@ static void note_failure(struct task *t, enum how how, struct failure why)
 	t->refused = how == HOW_REFUSED;
 	t->unsent = how == HOW_UNSENT;
 	t->doubt |= how == HOW_UNKNOWN || how == HOW_OVERDUE ||
-		    (how == HOW_UNSENT && t->asking);
+		    how == HOW_UNSTARTED || (how == HOW_UNSENT && t->asking);
 	t->asking = false;
 	t->polls = 0;
 	t->error = why.error;
@@ -671,6 +678,9 @@ int task_unheard(struct run *r, struct task *t, enum how how,
 int task_failed(struct run *r, struct task *t, enum how how, struct failure why)
 {
 	const bool gave_up = code_gives_up(t);
+	/* A poll that fails ends an attempt which an earlier call has begun. */
+	const bool attempted =
+		t->asking || (how != HOW_UNSENT && how != HOW_UNSTARTED);
 	struct failure kept;
 	enum task_state st;
 	int rc;
@@ -689,7 +699,7 @@ int task_failed(struct run *r, struct task *t, enum how how, struct failure why)
 	}
 	if (task_did_nothing(t) && !task_waits(r, t))
 		pivot_set(r, t, false);
-	if (task_is_limited(t) && how != HOW_UNSENT && !t->refused)
+	if (task_is_limited(t) && attempted && !t->refused)
 		t->limits.attempts_used++;
 	if (r->frames[t->frame]->mode == FRAME_FORWARD &&
 	    (how != HOW_OVERDUE || t->limits.timeout_ms) &&

@@ -152,6 +152,9 @@ static const char *why_gtx(const struct gtx *g, const struct gtx_facts *f)
 					   : why_check(&g->inquiry->job);
 	if (f->waits.why.len > 0)
 		return (const char *)f->waits.why.data;
+	if (f->outlasts_deadline)
+		return "a step keeps failing, and the deadline is suspended: a point of no return, "
+		       "or a step with neither an undo nor the mark harmless, may have run";
 	return g->kind == KIND_SAGA ? "the saga is running"
 				    : "waiting for commit or rollback";
 }

@@ -380,6 +380,7 @@ static struct saga_event event_of(const struct core *c, const struct call *call,
 		.message = model_cut(done->error, c->config.text_max),
 		.retry_after_ms = done->retry_after_ms,
 		.work_failed = done->work_failed || done->output_cut,
+		.not_started = done->not_started,
 	};
 
 	if (done->status == BRANCH_COMMITTED) {

@@ -34,6 +34,7 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 		f->version = bytes_of(run->code_version);
 	f->error = run->error;
 	f->waits = run->waits;
+	f->outlasts_deadline = run->retrying && run->deadline_suspended;
 	f->skipped = run->skipped;
 	f->hindered = run->hindered;
 	f->moved_wall_ms = run->moved_wall_ms;

@@ -155,6 +155,7 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	run->status = turn->status;
 	run->backward = turn->backward;
 	run->retrying = turn->retrying;
+	run->deadline_suspended = turn->deadline_suspended;
 	run->failing = turn->failing;
 	run->skipped = (uint32_t)turn->skipped;
 	run->moved_wall_ms = c->wall_ms;

@@ -367,6 +367,7 @@ static void take_state(struct core *c, struct saga_run *run,
 	run->status = c->sagas->turn.status;
 	run->backward = c->sagas->turn.backward;
 	run->retrying = c->sagas->turn.retrying;
+	run->deadline_suspended = c->sagas->turn.deadline_suspended;
 	run->failing = c->sagas->turn.failing;
 	run->skipped = (uint32_t)c->sagas->turn.skipped;
 	run->tasks = m->tasks;

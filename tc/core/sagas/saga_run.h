@@ -63,6 +63,7 @@ struct saga_run {
 	enum saga_status status;
 	bool backward;
 	bool retrying;           /* something failed, and is tried again */
+	bool deadline_suspended; /* as in saga_turn */
 	struct saga_waits waits; /* its texts are owned */
 	uint64_t failing;        /* saga_turn.failing */
 	uint32_t skipped;        /* steps, by an operator */

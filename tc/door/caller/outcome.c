@@ -160,6 +160,28 @@ static int member(struct arena *arena, const struct caller_answer *a,
 	return OK;
 }
 
+/* The packages say so, and those of 0.4.0 name the error of an old replica. A 4xx
+ * rejects the request, unless it is a timeout or a gateway's own code. */
+static bool shows_no_start(const struct caller_answer *a)
+{
+	struct json_walk walk;
+	struct bytes key, value;
+
+	if (a->http >= 400 && a->http <= 431)
+		return a->http != 408;
+	if (a->http != 500 || a->cut || !json_valid(a->body) ||
+	    json_type(a->body) != JSON_OBJECT)
+		return false;
+	json_walk_init(&walk, a->body);
+	while (json_walk(&walk, &key, &value))
+		if ((is_key(key, "started") &&
+		     bytes_equal(value, BYTES("false"))) ||
+		    (is_key(key, "error") &&
+		     bytes_equal(value, BYTES("\"CodeChanged\""))))
+			return true;
+	return false;
+}
+
 /* ---- sentences ---- */
 
 static const char *hint(int http, bool broken)
@@ -255,6 +277,8 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 	done->status = status_of(done->type, m);
 	done->output_cut = output && answer->cut;
 	done->work_failed = call && answer->http == 500;
+	done->not_started = call && m == UNKNOWN && !answer->resent &&
+			    shows_no_start(answer);
 	done->in_progress = m == IN_PROGRESS;
 	if (m == DONE) {
 		if (output)

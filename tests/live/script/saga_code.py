@@ -204,10 +204,35 @@ def no_step_starts_after_the_deadline_unless_a_pivot_has_run() -> None:
     runs = {kind: start(plan("undoable", "seat"), plan(kind, "down"), plan("undoable", "card"), DONE, deadline_ms=500)
             for kind in ("step", "pivot")}
     time.sleep(0.6)
+    assert "the deadline is suspended" in tc.api("sagas/" + runs["step"])["why"]
     down.clear()
     for kind, status in (("step", "Rollbacked"), ("pivot", "Committed")):
         ended(runs[kind], status)
         same(any(call.get("step", {}).get("name") == "card" for call in calls[runs[kind]]), kind == "pivot")
+
+
+def a_function_that_fails_past_a_pivot_is_committed_only_on_request() -> None:
+    xid = start(plan("pivot", "ship"), FAIL)
+    reaches(xid, "hung")
+    tc.api(f"sagas/{xid}/forward", {"reason": "test"})
+    until("the code is asked again", lambda: len(calls[xid]) == 3)
+    reaches(xid, "hung")
+    task = {"task": tc.api("sagas/" + xid)["run"]["path"][-1]["task"]}
+    for body in ({}, task, {"result": 1}):
+        same(status_of(f"sagas/{xid}/skip", body | {"reason": "test"}), 409)
+    tc.api(f"sagas/{xid}/skip", task | {"result": [5], "reason": "test"})
+    same(ended(xid, "Committed")["data"]["result"], [5])
+
+
+def a_skipped_wait_past_a_pivot_survives_kill_9() -> None:
+    xid = start(plan("pivot", "ship", argument=[1]), plan("wait", "paid", 0), FAIL)
+    reaches(xid, "hung")
+    same(tc.api("sagas/" + xid)["run"]["path"][0]["argument"], [1])
+    tc.api(f"sagas/{xid}/skip", {"result": 30, "reason": "test"})
+    until("the code receives the result", lambda: calls[xid][-1]["journal"][-1].get("result") == 30)
+    tc.kill()
+    tc.start().ready()
+    same(tc.api("sagas/" + xid)["run"]["journal"][-1], {"kind": "wait", "name": "paid", "result": 30})
 
 
 def a_finished_run_always_has_its_result() -> None:
@@ -243,6 +268,8 @@ with tempfile.TemporaryDirectory() as folder:
         a_repeated_name_without_an_argument_is_noted_once()
         a_payment_that_no_wait_took_hangs_the_compensated_run()
         no_step_starts_after_the_deadline_unless_a_pivot_has_run()
+        a_function_that_fails_past_a_pivot_is_committed_only_on_request()
+        a_skipped_wait_past_a_pivot_survives_kill_9()
         a_finished_run_always_has_its_result()
     finally:
         tc.kill()

@@ -39,6 +39,21 @@ static void cell_task(struct table *t, const cJSON *entry, const char *member)
 		table_cell(t, json_string(entry, member));
 }
 
+/* The step's name, and the argument that a saga's code gave it. */
+static void cell_state(struct table *t, const cJSON *entry)
+{
+	const cJSON *argument = json_member(entry, "argument");
+	char *json = argument ? cJSON_PrintUnformatted(argument) : NULL;
+	struct buf text;
+
+	buf_init(&text, &t->cli->arena.as_mem);
+	buf_put(&text, json_string(entry, "state"));
+	if (json)
+		buf_printf(&text, "(%s)", json);
+	cJSON_free(json);
+	table_cell(t, buf_bytes(&text));
+}
+
 static void cell_error(struct table *t, const cJSON *entry)
 {
 	struct bytes error = json_string(entry, "error");
@@ -67,7 +82,7 @@ static void print_path(struct cli *c, const cJSON *path)
 	cJSON_ArrayForEach(entry, path)
 	{
 		cell_task(&t, entry, "task");
-		table_cell(&t, json_string(entry, "state"));
+		cell_state(&t, entry);
 		cell_task(&t, entry, "of");
 		table_cell(&t, json_string(entry, "is"));
 		cell_task(&t, entry, "attempts");

@@ -77,6 +77,7 @@ const RULES: Rule[] = [
 	[/^waiting for commit or rollback$/, '等待提交或回滚'],
 	[/^in doubt: the coordinator is on hold/, '存疑：存储恢复后协调器处于挂起状态'],
 	[/^the saga is running$/, 'Saga 正在执行'],
+	[/^a step keeps failing, and the deadline is suspended/, '某个步骤持续失败，且截止时间已暂停：不可回退点，或既无补偿也未标记 harmless 的步骤可能已执行'],
 	[/^dead letter: /, '死信：等待操作员重试'],
 	[/^the producer did not commit or roll back, and no agent/, '生产者未提交也未回滚，且没有可供回查的客户端连接'],
 	[/^the producer did not commit or roll back; check-back/, '生产者未提交也未回滚，正在回查'],

@@ -195,6 +195,9 @@ func diagnose(code, format string, args ...any) error {
 	return &diagnosis{code, fmt.Errorf(format, args...)}
 }
 
+// notStarted marks the failure of a call that has not started its saga's step, and so is no attempt.
+type notStarted struct{ error }
+
 // errorType names the type of err, or of what fmt.Errorf has wrapped in it.
 func errorType(err error) string {
 	name := fmt.Sprintf("%T", err)
@@ -240,6 +243,10 @@ func barrierValue(r *http.Request, name string, max int) (string, error) {
 
 func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err error) {
 	status := http.StatusOK
+	unstarted, isUnstarted := err.(notStarted)
+	if isUnstarted {
+		err = unstarted.error
+	}
 	var refusal *Refusal
 	switch {
 	case errors.As(err, &refusal):
@@ -257,7 +264,9 @@ func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err er
 	case body == nil:
 		body = []byte("{}")
 	}
-	if err != nil {
+	if isUnstarted && status == http.StatusInternalServerError {
+		body, _ = json.Marshal(object{"error": refusal.Name, "message": refusal.Message, "started": false})
+	} else if err != nil {
 		body, _ = json.Marshal(refusal) // two strings always encode
 	}
 	w.Header().Set("Content-Type", "application/json")

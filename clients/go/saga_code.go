@@ -17,7 +17,9 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 )
@@ -55,7 +57,7 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 		}
 		call, err := readCall(w, r)
 		// A step may outlast its call: the coordinator hangs up, and asks again.
-		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call}
+		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
 		if err != nil || call.Decode(&f.request) != nil || f.request.Journal == nil ||
 			call.Op != "action" && (call.Op != "compensate" || f.request.Step == nil) {
 			http.Error(w, "this URL serves only a saga as code", http.StatusBadRequest)
@@ -69,6 +71,9 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 			defer running.remove(call)
 		}
 		response, err := s.pass(f)
+		if err != nil && call.Op == "action" && !f.attempted.Load() {
+			err = notStarted{err}
+		}
 		b.respond(w, call, response, err)
 	})
 }
@@ -110,20 +115,18 @@ func (s SagaFunc[T, In]) Replay(stored []byte) error {
 
 // pass runs the function in a goroutine, which reach can end if it spins.
 func (s SagaFunc[T, In]) pass(f *Flow[T]) (response []byte, err error) {
-	panicked := make(chan any, 1)
+	done := make(chan struct{})
 	go func() {
+		defer close(done)
 		defer func() {
-			value := recover()
-			if value != nil {
+			if value := recover(); value != nil {
 				logf(f.errorLog, "treaty: saga %s panicked: %v\n%s", f.call.XID, value, debug.Stack())
+				f.stop(diagnose("Panic", "the saga's function or one of its steps panicked with %T; see the participant's log", value))
 			}
-			panicked <- value
 		}()
 		s.runFunction(f)
 	}()
-	if value := <-panicked; value != nil {
-		panic(value) // for the server's recovery
-	}
+	<-done
 	f.stop(diagnose("Internal", "the saga's function has ended its goroutine"))
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -152,8 +155,11 @@ func (s SagaFunc[T, In]) runFunction(f *Flow[T]) {
 	switch {
 	case errors.As(err, &refusal):
 		f.reach(sagaPlan{Kind: "fail", Name: refusalName(refusal), Message: refusal.Message})
-	case err != nil:
+	case err != nil && (f.barrier == nil || errors.Is(err, ErrPaused)):
 		f.stop(err)
+	case err != nil:
+		f.stop(fmt.Errorf("%w: %v", diagnose("Internal",
+			"the saga's function failed with %s outside its steps; see the participant's log", errorType(err)), err))
 	default:
 		f.reach(sagaPlan{Kind: "done", Result: result})
 	}
@@ -163,7 +169,7 @@ func codeChanged(format string, args ...any) error {
 	return diagnose("CodeChanged", format+"; deploy code that can replay this run", args...)
 }
 
-const concurrentSteps = "steps run one at a time: start none in a goroutine or inside an action"
+const concurrentSteps = "steps run one at a time: start none in a goroutine or inside an action, and limit one with its Timeout option"
 
 func refusalName(r *Refusal) string {
 	if r.Name == "" {
@@ -222,6 +228,7 @@ type passRequest struct {
 	Input             json.RawMessage
 	Journal           []journalEntry
 	Step              *journalEntry
+	Round             int
 	Poll              bool
 	GiveUp            *string `json:"give_up"`
 }
@@ -235,6 +242,8 @@ type Flow[T any] struct {
 	request     passRequest
 	strict      bool
 	compensates bool
+	began       time.Time
+	attempted   atomic.Bool // this call has started the action, or found that its attempt is over
 
 	mu       sync.Mutex
 	position int
@@ -305,7 +314,7 @@ type StepOptions struct {
 	// Argument, if not nil, tells the steps of a loop apart. It is stored as JSON,
 	// and a replay compares it.
 	Argument any
-	// Timeout limits each attempt. The default is no limit.
+	// An attempt cannot commit after Timeout. The default is no limit.
 	Timeout time.Duration
 	// After MaxAttempts, the step returns a [Refusal] named "attempts_exhausted",
 	// and its undo still runs. The default is no limit.
@@ -644,18 +653,60 @@ func marshalsItself(v reflect.Value) bool {
 	return t.Implements(reflect.TypeOf(new(json.Marshaler)).Elem()) || t.Implements(reflect.TypeOf(new(encoding.TextMarshaler)).Elem())
 }
 
+// outcomeCall is the key of the step's stored outcome. Each round of attempts has
+// its own, so that the refusal of an earlier one stays a fence.
+func (f *Flow[T]) outcomeCall() *Call {
+	call := *f.call
+	call.Op = "action"
+	if f.request.Round > 0 {
+		call.Op += "-" + strconv.Itoa(f.request.Round)
+	}
+	return &call
+}
+
+// A call waits for the pool for half of the step's timeout, within these bounds.
+const (
+	poolWaitMin = 500 * time.Millisecond
+	poolWaitMax = 5 * time.Second
+)
+
+// transactSoon runs work unless the pool keeps it waiting.
+func (f *Flow[T]) transactSoon(timeout time.Duration, work func(context.Context, local[T]) error) error {
+	wait := timeout / 2
+	if timeout == 0 || wait > poolWaitMax {
+		wait = poolWaitMax
+	} else if wait < poolWaitMin {
+		wait = poolWaitMin
+	}
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	timer, connected := time.AfterFunc(wait, cancel), false
+	defer timer.Stop()
+	err := f.barrier.transact(ctx, func(ctx context.Context, tx local[T]) error {
+		connected = true
+		timer.Stop()
+		return work(ctx, tx)
+	})
+	if connected || ctx.Err() == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %v", diagnose("NoConnection",
+		"the barrier's pool gave no connection in time: steps that hang may hold them all, or the database is down"), err)
+}
+
 // act fills in the step's stored outcome. The result table's primary key admits only one.
 func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action func(context.Context, T) (any, error)) error {
-	load := func(ctx context.Context, tx local[T]) error { return tx.loadOutcome(ctx, f.call, entry) }
+	timeout, outcomeCall := time.Duration(plan.TimeoutMS)*time.Millisecond, f.outcomeCall()
+	load := func(ctx context.Context, tx local[T]) error { return tx.loadOutcome(ctx, outcomeCall, entry) }
 	// In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
-	if err := f.barrier.transact(f.ctx, load); err != errNoOutcome {
+	if err := f.transactSoon(timeout, load); err != errNoOutcome {
 		return err
 	}
 	// An attempt that still runs cannot commit after a refusal is stored.
 	refuse := func(name, message string) error {
 		return f.barrier.transact(f.ctx, func(ctx context.Context, tx local[T]) error {
 			outcome, _ := json.Marshal(Refusal{name, message}) // two strings always encode
-			if _, err := tx.insertResult(ctx, f.call, outcome); err != nil {
+			if _, err := tx.insertResult(ctx, outcomeCall, outcome); err != nil {
 				return err
 			}
 			return load(ctx, tx)
@@ -667,7 +718,7 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 	ctx := f.ctx
 	if plan.TimeoutMS > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(plan.TimeoutMS)*time.Millisecond)
+		ctx, cancel = context.WithDeadline(ctx, f.began.Add(timeout))
 		defer cancel()
 	}
 	err := f.barrier.transact(ctx, func(ctx context.Context, tx local[T]) error {
@@ -679,6 +730,10 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 		} else if verdict != verdictRun {
 			return load(ctx, tx)
 		}
+		if f.hasEnded() { // another goroutine has reached a step, and would at every retry
+			return ErrPaused
+		}
+		f.attempted.Store(true)
 		if f.request.Poll {
 			return diagnose("Internal", "the attempt has ended without a result; see the participant's log")
 		}
@@ -689,12 +744,15 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 		if f.hasEnded() { // the action ignored the error of a nested step
 			return ErrPaused
 		}
+		if ctx.Err() != nil { // the action has ignored it
+			return diagnose("StepTimeout", "step %q has exceeded its timeout, and is rolled back", plan.Name)
+		}
 		outcome, err := encodeOutcome(result, scratch)
 		if err != nil {
 			return err
 		}
 		return tx.confirmAndStore(ctx, f.call, func(ctx context.Context, tx local[T]) error {
-			if first, err := tx.insertResult(ctx, f.call, outcome); err != nil {
+			if first, err := tx.insertResult(ctx, outcomeCall, outcome); err != nil {
 				return err
 			} else if !first {
 				return diagnose("Internal", "this step was refused or given up while the attempt ran")
@@ -726,7 +784,7 @@ func (f *Flow[T]) undo(entry *journalEntry, undo func(context.Context, T) error)
 			if reason, err := tx.reason(ctx, &action); err != nil || reason != "action" {
 				return err
 			}
-			return tx.loadOutcome(ctx, &action, entry)
+			return tx.loadOutcome(ctx, f.outcomeCall(), entry)
 		})
 		if err != nil {
 			return err

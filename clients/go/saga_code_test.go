@@ -100,13 +100,11 @@ func TestALoopThatIgnoresErrPausedEnds(t *testing.T) {
 	}
 }
 
-func TestAPanicOfTheFunctionReachesTheServer(t *testing.T) {
-	defer func() {
-		if value := recover(); value != "broken" {
-			t.Errorf("recovered %v", value)
-		}
-	}()
-	resume("", func(*Flow[int], any) (any, error) { panic("broken") })
+func TestAPanicOfTheFunctionIsReportedWithoutItsText(t *testing.T) {
+	response, logged := resume("", func(*Flow[int], any) (any, error) { panic("secret") })
+	if !strings.Contains(response, "panicked with string") || strings.Contains(response, "secret") || !strings.Contains(logged, "secret") {
+		t.Errorf("response %s, log %q", response, logged)
+	}
 }
 
 func TestARepeatedNameIsLoggedOnceAndGoesOn(t *testing.T) {

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from http.client import HTTPException
+from itertools import cycle
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -203,7 +204,7 @@ def saga_code_catches_a_step_whose_attempts_are_used_up(s: Service, db: str) -> 
     same(run.judge("Rollbacked", [], ("seat",))["error"], "attempts_exhausted")
 
     # The last attempt has committed, and only its response is lost.
-    run = Script(s, {"name": "record", "max_attempts": 1, "timeout_ms": 300}, db=db, relayed=True)
+    run = Script(s, {"name": "record", "max_attempts": 1, "timeout_ms": 700}, db=db, relayed=True)
     run.fault = lambda point: point == "after action record" and "give_up" not in run.calls[-1][1]
     run.begin().judge("Committed", ["record"])
 
@@ -211,7 +212,7 @@ def saga_code_catches_a_step_whose_attempts_are_used_up(s: Service, db: str) -> 
 @adapter_case
 def saga_code_gives_up_on_a_step_that_hangs(s: Service) -> None:
     with hanging_at("leaving charge") as fault:
-        run = Script(s, undoable("charge", max_attempts=2, timeout_ms=300, catch=True), undoable("invoice"), fault=fault).begin()
+        run = Script(s, undoable("charge", max_attempts=1, timeout_ms=300, catch=True), undoable("invoice"), fault=fault).begin()
         run.reaches("invoice", "done")
     assert "attempts_exhausted" in run.judge("Committed", ["invoice"])["data"]["result"][0]
 
@@ -219,6 +220,113 @@ def saga_code_gives_up_on_a_step_that_hangs(s: Service) -> None:
     run = Script(s, undoable("charge", max_attempts=2), fault=lambda point: point == "leaving charge" and not time.sleep(1.3))
     run.begin().judge("Rollbacked", [])
     same(run.points.count("entering charge"), 2)
+
+
+@adapter_case
+def saga_code_counts_only_calls_that_start_the_action(s: Service) -> None:
+    # Old replicas take two calls in three. The first attempt fails, and so both are needed.
+    run = Script(s, undoable("charge", max_attempts=2), relayed=True)
+    run.rewrite = lambda body: "step" in body and len(run.calls) % 3 and body.update(version=3)
+    run.fault = lambda point: point == "entering charge" and run.points.count(point) == 1
+    run.begin().judge("Committed", ["charge"])
+
+    # An action that ignores its timeout is one attempt however long it runs, and cannot commit.
+    with hanging_at("leaving charge") as fault:
+        run = Script(s, undoable("charge", max_attempts=2, timeout_ms=1100), deaf=True)
+        run.fault = lambda point: run.points.count(point) == 1 and fault(point)
+        run.begin()
+        until("calls are turned away, or the action was cancelled", lambda: run.show()["finished"] or (
+            run.path() and run.show()["run"]["path"][-1]["attempts"] > 3))
+    run.judge("Committed", ["charge"])
+    same(run.points.count("entering charge"), 2)
+
+
+@adapter_case
+def saga_code_keeps_its_limits_when_hung_steps_fill_the_pool(s: Service) -> None:
+    script = undoable("hang", timeout_ms=500, max_attempts=1, catch=True), undoable("fallback")
+    with hanging_at("entering hang") as fault:
+        runs = [Script(s, *script, fault=fault, deaf=True).begin() for _ in range(11)]
+        for run in runs:
+            run.reaches("fallback", "done")
+    for run in runs:
+        run.judge("Committed", ["fallback"])
+
+    # Steps without a timeout keep their connections, and a run that waits for one says so.
+    runs = []
+    with hanging_at("entering hang") as fault:
+        while not runs or runs[-1].show()["finished"]:
+            assert len(runs) < 100, "the pool has no limit"
+            hung = Script(s, undoable("hang"), fault=fault).begin()
+            until("the step holds a connection", lambda hung=hung: hung.points)
+            runs += [hung, probe := Script(s, undoable("probe", timeout_ms=1000, max_attempts=1)).begin()]
+            until("the probe ends or fails", lambda probe=probe: probe.show()["finished"] or probe.show()["last_error"])
+        runs[-1].fails_with("pool gave no connection")
+    for run, name in zip(runs, cycle(("hang", "probe"))):
+        run.judge("Committed", [name])
+
+
+saga_code_keeps_its_limits_when_hung_steps_fill_the_pool.needs = "shares_connections"
+
+
+@adapter_case
+def saga_code_does_not_repeat_an_action_that_the_function_overtakes(s: Service) -> None:
+    run = Script(s, {"name": "ups", "race": undoable("dhl")}, fault=lambda point: point == "entering dhl" and bool(time.sleep(0.4))).begin()
+    until("the run ends or is retried", lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 2)
+    assert run.points.count("entering dhl") <= 1, run.points
+    if not run.show()["finished"]:
+        run.order("compensate")
+    run.tc.outcome(run.xid)
+
+
+@case
+def saga_code_tells_a_bug_between_steps_from_a_failed_action(s: Service) -> None:
+    run = Script(s, undoable("seat"), {"name": "bug", "bug": "a secret"}).begin()
+    run.fails_with("the saga's function failed with", "outside its steps")
+    assert "a secret" not in json.dumps(run.show()["history"])
+    run.order("compensate")
+    run.judge("Rollbacked", [], ("seat",))
+
+
+@case
+def saga_code_resumes_a_step_whose_attempts_are_used_up(s: Service, db: str) -> None:
+    ship, mail = {"name": "ship", "pivot": True, "max_attempts": 1}, undoable("mail", max_attempts=1)
+    for name, hung in (("ship", "ship"), ("mail", "fail")):
+        # The bank books each attempt under its key, so a new key would show as a second entry.
+        run = Script(s, ship, mail, undoable("invoice"), db=db, relayed=True, fault=f"leaving {name}".__eq__).begin()
+        for attempts in (1, 2):
+            run.reaches(hung, "hung")
+            same(run.points.count("entering " + name), attempts)
+            if attempts == 2:
+                run.fault = lambda point: False
+            run.order("forward")
+        run.judge("Committed", ["ship", "mail", "invoice"])
+        for url, body, _ in run.calls:  # late duplicates from every round
+            fetch(url, body)
+        same(run.points.count("entering " + name), 3)
+        run.judge("Committed", ["ship", "mail", "invoice"])
+
+
+@case
+def saga_code_undoes_a_resumed_step_whose_response_was_lost(s: Service) -> None:
+    run = Script(s, {"name": "ship", "pivot": True}, undoable("mail", max_attempts=1), relayed=True, fault="entering mail".__eq__).begin()
+    run.reaches("fail", "hung")
+    run.fault = "after action mail".__eq__
+    run.order("forward")
+    until("the response is lost", lambda: "leaving mail" in run.points and run.show()["run"]["path"][1].get("error"))
+    run.order("compensate")
+    run.judge("Rollbacked", ["ship"], ("mail",))
+
+
+@case
+def saga_code_goes_on_after_a_skipped_step_past_its_point_of_no_return(s: Service) -> None:
+    script = {"name": "ship", "pivot": True}, {"name": "mail", "harmless": True, "max_attempts": 1}, undoable("invoice")
+    for cause in ({"refuse": ("mail",)}, {"fault": "entering mail".__eq__}):
+        for task in (None, "mail", "fail"):
+            run = Script(s, *script, **cause).begin()
+            run.reaches("fail", "hung")
+            tasks = {entry["state"]: {"task": entry["task"]} for entry in run.show()["run"]["path"]}
+            run.order("skip", result={"by": "hand"}, **tasks.get(task, {}))
+            same(run.judge("Committed", ["ship", "invoice"])["data"]["result"][1], {"by": "hand"})
 
 
 @case
@@ -403,9 +511,10 @@ def saga_code_only_goes_forward_past_its_point_of_no_return(s: Service) -> None:
     order.reaches("fail", "hung")
     same((order.show()["status"], order.show()["run"]["point_of_no_return"]), ("CommitFailed", "ship"))
     s.tc.api(f"sagas/{order.xid}/forward", {"reason": "test"})
+    order.reaches("fail", "hung")
     same(order.show()["run"]["error"], "NoMoney")
     s.tc.api(f"sagas/{order.xid}/skip", {"reason": "mailed by hand"})
-    order.judge("Committed", ["reserve", "voucher", "ship"])
+    same(order.judge("Committed", ["reserve", "voucher", "ship"])["data"]["result"]["answer"], ANSWER)
 
 
 @case

@@ -50,8 +50,15 @@ export class CallError extends Error {
 	}
 }
 
+/** Wraps the failure of a call that has not started its saga's step, and so is no attempt. */
+export class NotStarted extends Error {}
+
 export function respond(response: ServerResponse, status: number, json: string): void {
 	response.writeHead(status, { 'content-type': 'application/json' }).end(json);
+}
+
+export function errorType(error: unknown): string {
+	return error instanceof Error ? error.constructor.name : `a thrown ${typeof error}`;
 }
 
 /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
@@ -80,16 +87,16 @@ export function serve(instead: string, options: ParticipantOptions, handle: (req
 	const endpoint: Endpoint = (request, answer) => {
 		handle(request, alone).then(
 			(json) => answer(200, json),
-			(error: unknown) => {
+			(thrown: unknown) => {
+				const [error, started] = thrown instanceof NotStarted ? [thrown.cause, false] : [thrown, undefined];
 				if (error instanceof RefusedError) return answer(409, stringifyJson({ error: error.code, message: error.message }));
-				if (error instanceof CallError) return answer(error.status, stringifyJson({ error: error.code, message: error.message }));
+				if (error instanceof CallError) return answer(error.status, stringifyJson({ error: error.code, message: error.message, started }));
 				if (error instanceof InProgressError)
 					return answer(425, stringifyJson({ error: 'in_progress', message: 'an earlier call for this branch is still running' }));
 				// Operators see the body, so the text of the user's error stays in this service's log.
 				const code = diagnosisCode(error);
-				const type = error instanceof Error ? error.constructor.name : `a thrown ${typeof error}`;
-				const message = code ? (error as Error).message : `the call failed with ${type}; see the participant's log`;
-				answer(500, stringifyJson({ error: code ?? 'internal', message }));
+				const message = code ? (error as Error).message : `the call failed with ${errorType(error)}; see the participant's log`;
+				answer(500, stringifyJson({ error: code ?? 'internal', message, started }));
 				(options.onError ?? console.error)(error);
 			},
 		);

@@ -2,11 +2,11 @@
 // runs or undoes at most one step, and stops at the next one. docs/reference/saga-language.md has the calls.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isDeepStrictEqual } from 'node:util';
-import { type Barrier, type BarrierKey, type BarrierTransaction, diagnosis } from './barrier.js';
+import { type Barrier, type BarrierKey, type BarrierTransaction, diagnosis, diagnosisCode } from './barrier.js';
 import { outside } from './context.js';
 import { isRefusalSubclass, RefusedError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
-import { CallError, parseKey, type ParticipantOptions, readData, type RequestHandler, serve } from './participant.js';
+import { CallError, errorType, NotStarted, parseKey, type ParticipantOptions, readData, type RequestHandler, serve } from './participant.js';
 
 export interface StepCall {
 	xid: string;
@@ -33,7 +33,7 @@ export type StepOptions<Connection, Result> = (
 ) & {
 	/** JSON that tells the steps of a loop apart. A replay compares it. */
 	argument?: unknown;
-	/** Limits each attempt. */
+	/** After this time an attempt is rolled back, and gives up its connection. */
 	timeoutMs?: number | undefined;
 	/** After so many, the step throws RefusedError with the code `attempts_exhausted`, and its undo still runs. */
 	maxAttempts?: number | undefined;
@@ -101,6 +101,7 @@ interface PassRequest {
 	journal: Entry[];
 	step?: Entry;
 	protocol?: number;
+	round?: number;
 	poll?: boolean;
 	give_up?: string;
 }
@@ -119,6 +120,9 @@ const OPTIONS = { argument: 'argument', harmless: 'harmless', timeout_ms: 'timeo
 const PROTOCOL = 2;
 /** Node fires a longer timer at once. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
+/** A call waits for the pool for half of the step's timeout, within these bounds. */
+const POOL_WAIT_MIN_MS = 500;
+const POOL_WAIT_MAX_MS = 5000;
 
 const inAction = new AsyncLocalStorage<object>();
 const unsettled = () => new Promise<never>(() => undefined);
@@ -157,8 +161,8 @@ function stepPlan<Connection, Result>(name: string, options: StepOptions<Connect
 	return plan;
 }
 
-async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>): Promise<string> {
-	const stored = await tx.loadResult();
+async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>, op: string): Promise<string> {
+	const stored = await tx.loadResult(op);
 	if (stored === undefined) throw diagnosis(new Error('the step was compensated, or its result was purged'));
 	return stored;
 }
@@ -177,6 +181,11 @@ class Pass<Connection> implements SagaRun<Connection> {
 	readonly #entries: Entry[];
 	/** How often each step without an argument was reached, by its kind and name. */
 	readonly #unnamed = new Map<string, number>();
+	/** Each round of attempts stores its own outcome, so that the refusal of an earlier one stays a fence. */
+	readonly #outcomeOp: string;
+	readonly #began = performance.now();
+	/** This call has started the action, or found that its attempt is over. */
+	attempted = false;
 	#position = 0;
 	#busy = false;
 	#undoing = false;
@@ -192,6 +201,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 		readonly version: number,
 	) {
 		this.xid = key.gid;
+		this.#outcomeOp = request.round ? `action-${request.round}` : 'action';
 		this.#entries = request.step ? [...request.journal, request.step] : request.journal;
 	}
 
@@ -238,7 +248,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 		if (count) this.#unnamed.set(`${kind} ${name}`, count);
 		if (this.#busy) {
 			const what = kind === 'done' || kind === 'fail' ? 'the function ends' : `step "${name}" starts`;
-			const rule = 'steps run one at a time: await each one, without Promise.all()';
+			const rule = 'steps run one at a time: await each one, without Promise.all(), and limit one with its timeoutMs option';
 			void this.stop(diagnosis(new Error(`${what} while another step is running; ${rule}`), 'ConcurrentSteps'));
 		} else if (!entry) {
 			this.#announce(plan, count);
@@ -295,9 +305,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 				await this.#undo(barrier, entry, (connection, result) => undo?.(connection, { ...call, completed: result !== undefined, result } as UndoCall<Result>));
 			} else if (barrier) {
 				if (!action) throw diagnosis(new Error(`step "${plan.name}" has no action`));
-				const ms = plan.timeout_ms ?? Infinity;
-				const signal = () => (ms <= TIMER_MAX_MS ? AbortSignal.timeout(ms) : new AbortController().signal);
-				const stored = await this.#act(barrier, plan.name, (connection) => action(connection, { ...call, signal: signal() }));
+				const stored = await this.#act(barrier, plan, (connection, signal) => action(connection, { ...call, signal }));
 				const outcome = parseJson(stored) as Outcome;
 				if (outcome.error !== undefined) throw new RefusedError(outcome.error, outcome.message);
 				this.#result = (parseJson(stored) as Outcome).result; // a copy, since the function may change its own
@@ -315,29 +323,65 @@ class Pass<Connection> implements SagaRun<Connection> {
 	/** Stores the refusal, unless the step has an outcome. An attempt that still runs can then not commit. */
 	#refuse(barrier: Barrier<Connection>, error: string, message: string): Promise<string> {
 		return barrier.transact(this.key, async (tx) => {
-			await tx.insertResult(stringifyJson({ error, message }));
-			return storedOutcome(tx);
+			await tx.insertResult(stringifyJson({ error, message }), this.#outcomeOp);
+			return storedOutcome(tx, this.#outcomeOp);
+		});
+	}
+
+	/** In a transaction of its own, because InnoDB's gap lock would deadlock two steps. */
+	#load(barrier: Barrier<Connection>, timeoutMs: number): Promise<string | undefined> {
+		return new Promise((resolve, reject) => {
+			const why = "the barrier's pool gave no connection in time: steps that hang may hold them all, or the database is down";
+			const waitMs = Math.min(Math.max(timeoutMs / 2, POOL_WAIT_MIN_MS), POOL_WAIT_MAX_MS);
+			const timer = setTimeout(() => reject(diagnosis(new Error(why), 'NoConnection')), waitMs).unref();
+			const load = (tx: BarrierTransaction<Connection>) => {
+				clearTimeout(timer);
+				return tx.loadResult(this.#outcomeOp);
+			};
+			barrier.transact(this.key, load).then(resolve, reject);
 		});
 	}
 
 	/** Returns the step's stored outcome. The result table's primary key admits only one. */
-	async #act(barrier: Barrier<Connection>, name: string, action: (connection: Connection) => unknown): Promise<string> {
-		// In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
-		const stored = await barrier.transact(this.key, (tx) => tx.loadResult());
+	async #act(barrier: Barrier<Connection>, plan: Entry, action: (connection: Connection, signal: AbortSignal) => unknown): Promise<string> {
+		const { name, timeout_ms: timeoutMs = Infinity } = plan;
+		const stored = await this.#load(barrier, timeoutMs);
 		if (stored !== undefined) return stored;
 		if (this.request.give_up !== undefined)
 			return this.#refuse(barrier, 'attempts_exhausted', `step "${name}" has used up its attempts: ${this.request.give_up}`);
+		const timedOut = () => diagnosis(new Error(`step "${name}" has exceeded its timeout, and is rolled back`), 'StepTimeout');
+		const timeLeft = () => {
+			const ms = Math.ceil(this.#began + timeoutMs - performance.now());
+			if (ms <= 0) throw timedOut();
+			return ms;
+		};
+		let running: Promise<unknown> | undefined;
 		try {
 			return await barrier.transact(this.key, async (tx) => {
 				await tx.claim();
-				if ((await tx.enter()) !== 'run') return storedOutcome(tx);
+				if ((await tx.enter()) !== 'run') return storedOutcome(tx, this.#outcomeOp);
+				if (this.#ended) throw new Error('the call has been answered as not started');
+				const ms = timeLeft();
+				this.attempted = true;
 				if (this.request.poll) throw diagnosis(new Error("the attempt has ended without a result; see the participant's log"));
-				const outcome = `{"result":${toJson("a step's result", (await action(tx.connection)) ?? null)}}`;
+				const signal = ms <= TIMER_MAX_MS ? AbortSignal.timeout(ms) : new AbortController().signal;
+				// An action that ignores the signal loses its connection, which refuses its further statements.
+				const result = await new Promise((resolve, reject) => {
+					const abandon = () => reject(timedOut());
+					signal.addEventListener('abort', abandon);
+					running = Promise.resolve()
+						.then(() => action(tx.connection, signal))
+						.then(resolve, reject)
+						.finally(() => signal.removeEventListener('abort', abandon));
+				});
+				timeLeft(); // the action may have blocked the timer
+				const outcome = `{"result":${toJson("a step's result", result ?? null)}}`;
 				await tx.confirmIntact(true);
-				if (!(await tx.insertResult(outcome))) throw diagnosis(new Error('this step was refused or given up while the attempt ran'));
+				if (!(await tx.insertResult(outcome, this.#outcomeOp))) throw diagnosis(new Error('this step was refused or given up while the attempt ran'));
 				return outcome;
 			});
 		} catch (error) {
+			await running; // the next attempt and the undo wait for this call
 			if (!(error instanceof RefusedError)) throw error;
 			if (isRefusalSubclass(error)) {
 				const why = `an action threw ${error.constructor.name}, but a replay cannot restore a subclass of RefusedError`;
@@ -352,7 +396,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 			await barrier.transact({ ...this.key, op: 'action' }, async (tx) => {
 				await tx.claim();
 				await tx.insert('action', 'compensate'); // waits for a running action, and fences a late one
-				if ((await tx.reason()) === 'action') ({ result } = parseJson(await storedOutcome(tx)) as Outcome);
+				if ((await tx.reason()) === 'action') ({ result } = parseJson(await storedOutcome(tx, this.#outcomeOp)) as Outcome);
 			});
 		}
 		await barrier.transact(this.key, async (tx) => {
@@ -400,12 +444,17 @@ export function defineSaga<Connection, Input = unknown>(
 		}
 	};
 	const runPass = (barrier: Barrier<Connection> | undefined, key: BarrierKey, request: PassRequest, report: (error: unknown) => void) =>
-		new Promise<string>((respond, fail) => {
+		new Promise<string>((respond, reject: (error: unknown) => void) => {
 			const began = request.version ?? version;
+			const fail = (cause: unknown) => reject(barrier && key.op === 'action' && !pass.attempted ? new NotStarted('', { cause }) : cause);
+			const pass: Pass<Connection> = new Pass({ barrier, strict, respond, fail, report }, key, request, began);
 			if (request.saga !== name || began > version)
-				throw codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`);
-			const pass = new Pass({ barrier, strict, respond, fail, report }, key, request, began);
-			outside(() => run(pass, request.input as Input)).catch((error: unknown) => pass.stop(error));
+				return fail(codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`));
+			outside(() => run(pass, request.input as Input)).catch((error: unknown) => {
+				if (!barrier || diagnosisCode(error)) return pass.stop(error);
+				void pass.stop(new CallError(`the saga's function failed with ${errorType(error)} outside its steps; see the participant's log`, 500, 'internal'));
+				return report(error);
+			});
 		});
 	return {
 		at: (url) => ({ name, code: url }),

@@ -19,6 +19,9 @@ type sagaItem struct {
 	TimeoutMS                   time.Duration `json:"timeout_ms"`
 	MaxAttempts                 int           `json:"max_attempts"`
 	Replay                      json.RawMessage
+	Pivot                       bool
+	Bug                         string
+	Race                        *sagaItem
 }
 
 type sagaCart struct {
@@ -26,6 +29,7 @@ type sagaCart struct {
 	Note, Bank string
 	Extra      []string
 	Timeout    time.Duration
+	Deaf       bool
 }
 
 // orderSaga returns the saga of ../README.md.
@@ -39,6 +43,9 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 			if name == "nested" {
 				_ = flow.Sleep("inside", 0) // the step must fail even so
 				return nil, nil
+			}
+			if cart.Deaf {
+				ctx = context.WithoutCancel(ctx)
 			}
 			response, err := post(ctx, http.DefaultClient, cart.Bank, object{"name": name, "key": key, "result": result})
 			answer, _ := response.(object)
@@ -66,6 +73,19 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 			if item.Undo {
 				undo = undoOf(label)
 			}
+			if item.Bug != "" {
+				return nil, errors.New(item.Bug)
+			}
+			if item.Race != nil {
+				ended := make(chan error)
+				for range 2 {
+					go func() {
+						_, err := undoable(item.Race.Name)
+						ended <- err
+					}()
+				}
+				return nil, errors.Join(<-ended, <-ended)
+			}
 			if item.Replay != nil {
 				return nil, order.Replay(item.Replay)
 			}
@@ -73,7 +93,8 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 				return treaty.WaitWithUndo(flow, item.Name, timeout, undo)
 			}
 			return treaty.DoWith(flow, item.Name, treaty.StepOptions{
-				Argument: item.Argument, Timeout: timeout, MaxAttempts: item.MaxAttempts, Harmless: item.Harmless}, action(label), undo)
+				Argument: item.Argument, Timeout: timeout, MaxAttempts: item.MaxAttempts, Harmless: item.Harmless,
+				PointOfNoReturn: item.Pivot}, action(label), undo)
 		}
 
 		if cart.Script != nil {

@@ -3,6 +3,7 @@ import asyncio
 import json
 import urllib.request
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import treaty
@@ -10,6 +11,7 @@ import treaty
 Json = dict[str, Any]
 Work = Callable[[Any, treaty.Step], Any]
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+bank_threads = ThreadPoolExecutor(64)  # calls that hang would fill the default executor
 
 
 def effect(name: str, step: treaty.Step) -> str:
@@ -29,6 +31,7 @@ def call_bank(name: str, step: treaty.Step) -> Json:
 def options(item: Json, undo: Work) -> Json:
     """Of a step or wait in the script."""
     given = {key: item[key] for key in ("argument", "harmless", "max_attempts") if key in item}
+    given |= {"point_of_no_return": True} if "pivot" in item else {}
     return given | {"undo": undo if item.get("undo") else None, "timeout": item.get("timeout_ms", 0) / 1000 or None}
 
 
@@ -48,6 +51,9 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
             return run
 
         def perform(item: Json) -> object:
+            if "bug" in item:
+                raise LookupError(item["bug"])
+            item = item.get("race", item)  # nothing can overtake a synchronous step
             given = options(item, work("undo " + label(item)))
             try:
                 if "replay" in item:
@@ -85,7 +91,7 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
                 await execute(db, effect(name, step))
                 if name == "nested":
                     await saga.sleep("inside", 0)
-                return await asyncio.to_thread(call_bank, name, step)
+                return await asyncio.get_running_loop().run_in_executor(bank_threads, call_bank, name, step)
             return run
 
         def begin(item: Json) -> Awaitable[object]:
@@ -93,6 +99,13 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
             return saga.wait(item["name"], **given) if "wait" in item else saga.step(item["name"], work(label(item)), **given)
 
         async def perform(item: Json) -> object:
+            if "bug" in item:
+                raise LookupError(item["bug"])
+            if "race" in item:
+                try:
+                    return await asyncio.wait_for(begin(item["race"]), 0.2)
+                except TimeoutError:
+                    return await begin(item)
             if "together" in item:
                 return await asyncio.gather(*map(perform if item["name"] == "tasks" else begin, item["together"]))
             try:

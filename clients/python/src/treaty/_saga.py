@@ -7,15 +7,16 @@ import asyncio
 import inspect
 import json
 import math
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import AsyncExitStack, nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NoReturn, overload
 
-from ._barrier import DB, BaseBarrier, Diagnosis, Row, Verdict
+from ._barrier import DB, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis
 from ._errors import Error, Refused, refusal_name
 from ._io import encode, run
 from ._participant import Endpoint, Response, error_response, failure_response, log
@@ -25,6 +26,8 @@ Json = dict[str, Any]
 _ACTIONS = ("step", "undoable", "pivot")
 # The members of a plan that a coordinator ignores unless it has this protocol.
 _OPTIONS, _PROTOCOL = ("argument", "harmless", "timeout_ms", "max_attempts"), 2
+# How long a call waits for the pool: half of the step's timeout, within these bounds.
+_POOL_WAIT_MIN_S, _POOL_WAIT_MAX_S = 0.5, 5.0
 _NO_ARGUMENT: Any = object()
 _working: ContextVar[object] = ContextVar("treaty_saga_work", default=None)  # the pass whose action or undo runs
 
@@ -76,8 +79,8 @@ def _to_json(what: str, value: Any) -> bytes:
     return encoded
 
 
-def _milliseconds(time: float | timedelta) -> int:
-    return max(0, math.ceil((time.total_seconds() if isinstance(time, timedelta) else time) * 1000))
+def _milliseconds(span: float | timedelta) -> int:
+    return max(0, math.ceil((span.total_seconds() if isinstance(span, timedelta) else span) * 1000))
 
 
 def _step_plan(name: str, undo: Work | None, pivot: bool, harmless: bool, argument: Any,
@@ -107,11 +110,16 @@ class _Pass:
         self.version: int = self.request["version"] or function.version
         self.current: Json | None = self.request.get("step")
         self.entries: list[Json] = self.request["journal"] + ([self.current] if self.current else [])
+        # Each round of attempts has its own outcome, so that the refusal of an earlier one stays a fence.
+        self.outcome_row = row._replace(op=f"action-{self.request['round']}" if "round" in self.request else "action")
+        self.began = time.monotonic()
+        self.attempted = False  # this call has started the action, or found that its attempt is over
         self.position = 0
         self.unnamed: Counter[tuple[str, str]] = Counter()  # the steps without an argument, by kind and name
         self.busy = False
         self.returned = False  # the function returned before any step ended the pass
         self.result: Any = None
+        self.acting: asyncio.Task[bytes] | None = None
         self.undoing: asyncio.Task[Any] | None = None
         self.end: Response | Exception | None = None
 
@@ -136,7 +144,8 @@ class _Pass:
         if self.busy:
             what = f'step "{name}" starts' if kind not in ("done", "fail") else "the function ends"
             self.stop(Diagnosis(f"{what} while another step is running; steps run one at a time: await each one,"
-                                " without gather(), and start none inside an action", code="ConcurrentSteps"))
+                                " without gather(), start none inside an action, and limit one with its timeout option",
+                                code="ConcurrentSteps"))
         if kind in _ACTIONS and "argument" not in plan:
             self.unnamed[kind, name] += 1
         if self.position == len(self.entries):
@@ -180,8 +189,8 @@ class _Pass:
             self.stop(error)
         return self.start(plan, action if self.row.op == "action" else undo)
 
-    def pause(self, kind: str, name: str, time: float | timedelta, undo: Work | None = None) -> Coroutine[Any, Any, Any]:
-        return self.start({"kind": "undoable_wait" if undo else kind, "name": name, "ms": _milliseconds(time)},
+    def pause(self, kind: str, name: str, span: float | timedelta, undo: Work | None = None) -> Coroutine[Any, Any, Any]:
+        return self.start({"kind": "undoable_wait" if undo else kind, "name": name, "ms": _milliseconds(span)},
                           None if self.row.op == "action" else undo)
 
     def start(self, plan: Json, work: Work | None) -> Coroutine[Any, Any, Any]:
@@ -217,7 +226,12 @@ class _Pass:
                 if self.row.op == "compensate":
                     await self.undo(barrier, plan, work, entry)
                     self.stop(Response(200, b"{}"))
-                stored = await self.act(barrier, plan, work)
+                if self.function.is_async:
+                    # If the function cancelled the action, as wait_for() does, every retry would run it again.
+                    self.acting = asyncio.create_task(self.act(barrier, plan, work))
+                    stored = await asyncio.shield(self.acting)
+                else:
+                    stored = await self.act(barrier, plan, work)
             except Exception as error:
                 self.stop(error)
             entry = json.loads(stored)
@@ -238,30 +252,50 @@ class _Pass:
                 return result
             if not self.function.is_async:
                 raise Diagnosis("an `async def` action or undo needs an `async def` saga")
-            limited = "timeout_ms" in plan and self.row.op == "action"
-            async with asyncio.timeout(plan["timeout_ms"] / 1000 if limited else None):
+            async with asyncio.timeout(self.time_left(plan) if self.row.op == "action" else None):
                 return await result
         finally:
             _working.reset(token)
 
-    async def stored(self, barrier: BaseBarrier[Any], db: Any, row: Row) -> bytes:
-        if outcome := await barrier._load_result(db, row):
+    def time_left(self, plan: Json) -> float | None:
+        """Raises once the step's timeout has passed."""
+        if "timeout_ms" not in plan:
+            return None
+        left: float = self.began + plan["timeout_ms"] / 1000 - time.monotonic()
+        if left <= 0:
+            raise Diagnosis(f'step "{plan["name"]}" has exceeded its timeout, and is rolled back', code="StepTimeout")
+        return left
+
+    async def stored(self, barrier: BaseBarrier[Any], db: Any) -> bytes:
+        if outcome := await barrier._load_result(db, self.outcome_row):
             return outcome
-        raise Diagnosis(f"step {row.branch_id} of {row.gid} was compensated, or its result was purged")
+        raise Diagnosis(f"step {self.row.branch_id} of {self.row.gid} was compensated, or its result was purged")
+
+    async def load(self, barrier: BaseBarrier[Any], plan: Json) -> bytes | None:
+        """In a transaction of its own, because InnoDB's gap lock would deadlock two steps."""
+        wait_s = min(max(plan.get("timeout_ms", math.inf) / 2000, _POOL_WAIT_MIN_S), _POOL_WAIT_MAX_S)
+        async with AsyncExitStack() as stack:
+            try:
+                async with asyncio.timeout(wait_s) if self.function.is_async else nullcontext():
+                    db = await stack.enter_async_context(barrier._begin())
+            except Exception as error:
+                if "Timeout" not in type(error).__name__:  # each pool has its own class
+                    raise
+                raise Diagnosis("the barrier's pool gave no connection in time: steps that hang may hold them all,"
+                                " or the database is down", code="NoConnection") from error
+            return await barrier._load_result(db, self.outcome_row)
 
     async def refuse(self, barrier: BaseBarrier[Any], error: str, message: str) -> bytes:
         """Stores the refusal, unless the step has an outcome. An attempt that still runs can then not commit."""
         async with barrier._begin() as db:
-            await barrier._insert_result(db, self.row, encode({"error": error, "message": message}))
-            return await self.stored(barrier, db, self.row)
+            await barrier._insert_result(db, self.outcome_row, encode({"error": error, "message": message}))
+            return await self.stored(barrier, db)
 
     async def act(self, barrier: BaseBarrier[Any], plan: Json, action: Work) -> bytes:
         """Returns the step's stored outcome. The result table's primary key admits only one."""
         row = self.row
-        # In a transaction of its own, because InnoDB's gap lock would deadlock two steps.
-        async with barrier._begin() as db:
-            if outcome := await barrier._load_result(db, row):
-                return outcome
+        if outcome := await self.load(barrier, plan):
+            return outcome
         if "give_up" in self.request:
             return await self.refuse(barrier, "attempts_exhausted",
                                      f'step "{plan["name"]}" has used up its attempts: {self.request["give_up"]}')
@@ -269,13 +303,16 @@ class _Pass:
             async with barrier._attempt(row) as (db, attempt):
                 await barrier._claim(db, row)
                 if await barrier._enter(db, attempt) is not Verdict.RUN:
-                    return await self.stored(barrier, db, row)
+                    return await self.stored(barrier, db)
+                self.time_left(plan)
+                self.attempted = True
                 if self.request.get("poll"):
                     raise Diagnosis("the attempt has ended without a result; see the participant's log")
                 encoded = _to_json("a step's result", {"result": await self.call(plan, action, db, {})})
+                self.time_left(plan)  # the action may have ignored it
 
                 async def store(db: Any) -> None:
-                    if not await barrier._insert_result(db, row, encoded):
+                    if not await barrier._insert_result(db, self.outcome_row, encoded):
                         raise Diagnosis("this step was refused or given up while the attempt ran")
 
                 await barrier._confirm_and_store(db, attempt, store)
@@ -293,7 +330,7 @@ class _Pass:
                 await barrier._claim(db, action)
                 await barrier._insert(db, action, "compensate")  # waits for a running action, and fences a late one
                 if await barrier._reason(db, action) == "action":
-                    outcome = json.loads(await self.stored(barrier, db, action))
+                    outcome = json.loads(await self.stored(barrier, db))
         with suppress(_Discard):
             async with barrier._attempt(self.row) as (db, attempt):
                 await barrier._claim(db, self.row)
@@ -320,13 +357,21 @@ class _Pass:
                     try:
                         result = await function.code(AsyncSagaRun(self), self.request["input"])
                     finally:
+                        if self.acting:
+                            await asyncio.gather(self.acting, return_exceptions=True)
                         await self.await_undo()
                 else:
                     result = function.code(SagaRun(self), self.request["input"])
             except Refused as refusal:
                 self.finish({"kind": "fail", "name": refusal_name(refusal), "message": str(refusal)})
             except (Exception, BaseExceptionGroup) as error:
-                self.stop(error if isinstance(error, Exception) else Error(repr(error)))
+                cause = error if isinstance(error, Exception) else Error(repr(error))
+                if not self.barrier or is_diagnosis(cause):
+                    self.stop(cause)
+                failure = Diagnosis(f"the saga's function failed with {type(error).__name__} outside its steps;"
+                                    " see the participant's log")
+                failure.__cause__ = cause
+                self.stop(failure)
             self.finish({"kind": "done", "name": "", "result": result})
         assert self.end is not None
         return self.end
@@ -351,9 +396,9 @@ class SagaRun(_BaseRun):
         other exception the coordinator retries. If the saga fails, `undo(db, step)` runs.
 
         `argument` is JSON that tells the steps of a loop apart; a replay compares it. A `harmless`
-        step needs no undo, and does not suspend the deadline. `timeout` limits each attempt, but
-        interrupts only an `async def` action. After `max_attempts`, the step raises Refused with
-        the code "attempts_exhausted", and its undo still runs.
+        step needs no undo, and does not suspend the deadline. An attempt cannot commit after `timeout`,
+        which interrupts only an `async def` action. After `max_attempts`, the step raises Refused
+        with the code "attempts_exhausted", and its undo still runs.
         """
         return run(self._pass.step(name, action, undo, point_of_no_return, harmless, argument, timeout, max_attempts))
 
@@ -447,7 +492,12 @@ class _SagaEndpoint(Endpoint[DB]):
         # Giving up overtakes an attempt that hangs.
         async with nullcontext() if "give_up" in this_pass.request else self._alone(row):
             end = await this_pass.run_function()
-        return end if isinstance(end, Response) else failure_response(row, end)
+        if isinstance(end, Response):
+            return end
+        response = failure_response(row, end)
+        if this_pass.attempted or row.op != "action" or isinstance(end, InProgress):
+            return response
+        return response._replace(body=encode({**json.loads(response.body), "started": False}))
 
 
 @overload

@@ -120,15 +120,18 @@ def sell(world, goods, money, url, with_cron):
                 for product in random.sample(list(PRICES), ROUNDS)]
 
     stop = threading.Event()
-    with ThreadPoolExecutor(BUYERS + 2) as pool:
-        # They add what a purchase takes, which a comparison of values alone would not notice.
-        jobs = [pool.submit(cron, goods, "UPDATE products SET stock = stock + (id = 1)::int, synced_at = now()", stop),
-                pool.submit(cron, money, "UPDATE account SET balance = balance - 10 WHERE id = 'merchant'", stop)] if with_cron else []
+    with ThreadPoolExecutor(BUYERS + 3) as pool:
+        # The first two reverse what a purchase does, which a comparison of values alone would not notice.
+        # The third needs all three rows at once, and may never get them during the rush.
+        jobs = [pool.submit(cron, db, statement, stop) for db, statement in (
+            (goods, "UPDATE products SET stock = stock + 1 WHERE id = 1"),
+            (money, "UPDATE account SET balance = balance - 10 WHERE id = 'merchant'"),
+            (goods, "UPDATE products SET synced_at = now()")) if with_cron]
         try:
             answers = [answer for answers in pool.map(buy, funds) for answer in answers]
         finally:
             stop.set()
-    restocked, payouts = [job.result() for job in jobs] or (0, 0)
+    restocked, payouts, syncs = [job.result() for job in jobs] or (0, 0, 0)
     assert not with_cron or (restocked and payouts), "a cron job never succeeded"
     until("all transactions have finished", lambda: not world.tc.api("transactions")["transactions"])
 
@@ -152,7 +155,7 @@ def sell(world, goods, money, url, with_cron):
     statuses = Counter((product, status) for _, product, status, _ in answers)
     for product, left in stock.items():
         assert not statuses[product, 409] or left <= statuses[product, 402] + restocked * (product == 1), (stock, statuses)
-    return f"{len(sales)} sales, refusals {dict(refusals)}, {restocked + payouts} runs of jobs"
+    return f"{len(sales)} sales, refusals {dict(refusals)}, runs of the jobs {restocked, payouts, syncs}"
 
 
 def main(build, *parts):

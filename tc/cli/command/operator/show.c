@@ -182,7 +182,9 @@ static void print_data(struct cli *c, const cJSON *branch)
 			   (unsigned long long)json_count(
 				   branch, "application_data_len"));
 	}
-	if (data.len == 0)
+	/* An AT branch's data only tells its agent where the images are. */
+	if (data.len == 0 ||
+	    bytes_equal(json_string(branch, "mode"), BYTES("AT")))
 		return;
 	buf_init(&safe, &c->arena.as_mem);
 	put_safe(&safe, data);

@@ -236,30 +236,31 @@ static void count_prepared(struct app *app, struct exchange *x)
 	database_give(app->plain, c);
 }
 
-/* Under capture, undo images are in treaty_at.change and not in undo_log. */
-static void count_captured(struct app *app, struct exchange *x)
+/* Under capture, undo images are in treaty_at.change, and there is no undo_log. */
+static void count_undo_rows(struct app *app, struct exchange *x)
 {
 	struct treaty_result *installed = NULL;
+	bool captured = false;
 
-	if (database_kind_of(app->dsn) != POSTGRESQL ||
-	    !app_exec(app, x,
-		      "SELECT count(*) FROM pg_namespace "
-		      "WHERE nspname = 'treaty_at'",
-		      NULL, 0, &installed))
-		return;
-	if (treaty_result_int(installed, 0, 0) > 0)
-		app_count_left(app, x, "undo rows",
-			       "SELECT count(*) FROM treaty_at.change");
+	if (database_kind_of(app->dsn) == POSTGRESQL &&
+	    app_exec(app, x,
+		     "SELECT count(*) FROM pg_namespace "
+		     "WHERE nspname = 'treaty_at'",
+		     NULL, 0, &installed))
+		captured = treaty_result_int(installed, 0, 0) > 0;
 	treaty_result_free(installed);
+	/* status 1 is a defence row: nothing is left to undo there */
+	app_count_left(
+		app, x, "undo rows",
+		captured
+			? "SELECT count(*) FROM treaty_at.change"
+			: "SELECT count(*) FROM undo_log WHERE log_status = 0");
 }
 
 void app_count_all_left(struct app *app, struct exchange *x)
 {
 	count_prepared(app, x);
-	count_captured(app, x);
-	/* status 1 is a defence row: nothing is left to undo there */
-	app_count_left(app, x, "undo rows",
-		       "SELECT count(*) FROM undo_log WHERE log_status = 0");
+	count_undo_rows(app, x);
 	app_count_left(
 		app, x, "branches both done and undone",
 		"SELECT count(*) FROM (SELECT gid FROM barrier "

@@ -1,6 +1,7 @@
 #include "tests/live/support/captured.h"
 
 #include "base/base.h"
+#include "undo/undo_log.h"
 
 #include <fcntl.h>
 #include <libpq-fe.h>
@@ -60,6 +61,21 @@ static bool run_install(const char *admin_dsn)
 	return status == 0;
 }
 
+/* Under capture no agent creates it. With it, tests can see that the parser stays out. */
+static bool create_undo_table(const char *dsn)
+{
+	const struct undo_log log = { .dialect = DIALECT_POSTGRES,
+				      .name = BYTES("undo_log") };
+	struct buf sql;
+	bool created;
+
+	buf_init(&sql, &mem_heap);
+	undo_log_put(&sql, &log, UNDO_LOG_CREATE);
+	created = run_on_new_connection(dsn, buf_text(&sql));
+	buf_fini(&sql);
+	return created;
+}
+
 bool captured_install(const char *dsn, enum captured how)
 {
 	static const char demote[] =
@@ -68,8 +84,12 @@ bool captured_install(const char *dsn, enum captured how)
 		"WHERE p.oid = 'treaty_at.undo'::regproc); END $$";
 	char admin_dsn[300];
 
+	if (how == CAPTURED_NOT)
+		return true;
+	if (!create_undo_table(dsn))
+		return false;
 	if (how != CAPTURED_MANAGED)
-		return how == CAPTURED_NOT || run_install(dsn);
+		return run_install(dsn);
 	(void)snprintf(admin_dsn, sizeof admin_dsn, "postgresql://managed%s",
 		       strchr(dsn, '@'));
 	/* A managed service lets its admin create event triggers; PostgreSQL itself does not. */

@@ -41,9 +41,9 @@ static bool run_on_new_connection(const char *dsn, const char *sql)
 	return ok;
 }
 
-static bool run_install(const char *admin_dsn)
+static bool run_cli(const char *noun, const char *verb, const char *dsn)
 {
-	const char *args[] = { CLI_BINARY, "at", "install", admin_dsn, NULL };
+	const char *args[] = { CLI_BINARY, noun, verb, dsn, NULL };
 	posix_spawn_file_actions_t quiet;
 	int status = -1;
 	pid_t pid;
@@ -56,12 +56,12 @@ static bool run_install(const char *admin_dsn)
 		REQUIRE(waitpid(pid, &status, 0) == pid);
 	(void)posix_spawn_file_actions_destroy(&quiet);
 	if (status != 0)
-		(void)fprintf(stderr, "%s at install fails: status %#x\n",
-			      args[0], (unsigned)status);
+		(void)fprintf(stderr, "%s %s %s fails: status %#x\n", args[0],
+			      noun, verb, (unsigned)status);
 	return status == 0;
 }
 
-/* Under capture no agent creates it. With it, tests can see that the parser stays out. */
+/* As in a database that has used the parser, so that tests can see that it stays out. */
 static bool create_undo_table(const char *dsn)
 {
 	const struct undo_log log = { .dialect = DIALECT_POSTGRES,
@@ -86,17 +86,18 @@ bool captured_install(const char *dsn, enum captured how)
 
 	if (how == CAPTURED_NOT)
 		return true;
-	if (!create_undo_table(dsn))
+	if (!create_undo_table(dsn) || !run_cli("database", "init", dsn))
 		return false;
 	if (how != CAPTURED_MANAGED)
-		return run_install(dsn);
+		return run_cli("at", "install", dsn);
 	(void)snprintf(admin_dsn, sizeof admin_dsn, "postgresql://managed%s",
 		       strchr(dsn, '@'));
 	/* A managed service lets its admin create event triggers; PostgreSQL itself does not. */
 	return run_on_new_connection(
 		       dsn,
 		       "CREATE ROLE managed LOGIN SUPERUSER IN ROLE treaty") &&
-	       run_install(admin_dsn) && run_on_new_connection(dsn, demote);
+	       run_cli("at", "install", admin_dsn) &&
+	       run_on_new_connection(dsn, demote);
 }
 
 #define STATEMENT "(^|;)[[:space:]]*"

@@ -1,7 +1,7 @@
 // The adapter for `Request` and `Response`: Hono, Next.js route handlers and the like. The rules are those of
 // propagation.ts, hold.ts, once.ts and participant.ts, and two more:
 //
-// - A handler that throws never gets a status below 400, whatever the framework's error handler returns.
+// - A handler that throws, or returns no Response, never gets a status below 400, whatever the framework's error handler returns.
 // - A route that joins always requires an xid.
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
@@ -21,6 +21,7 @@ import type { Compat } from './types.js';
 export interface Context {
 	req: { raw: Request; arrayBuffer(): Promise<ArrayBuffer> };
 	res: Response;
+	finalized: boolean;
 	error: Error | undefined;
 }
 
@@ -48,7 +49,8 @@ export interface JoinOptions extends RouteOptions {
 }
 
 type Source = Context | Request;
-type Next = () => Promise<Response>;
+/** Runs the handler, which may return anything in spite of its type. */
+type Next = () => Promise<unknown>;
 
 const requestOf = (source: Source) => ('req' in source ? source.req.raw : source);
 
@@ -71,13 +73,22 @@ function failBlocksOnError(context: Context): void {
 	});
 }
 
+/** Runs the handler, and throws unless it returns a Response. Servers replace the global class, so `instanceof` cannot tell. */
+async function responseOf(next: Next): Promise<Response> {
+	const response = (await next()) as Partial<Response> | null | undefined;
+	// Response.error() has the status 0.
+	if (response?.status && typeof response.headers?.get === 'function') return response as Response;
+	throw new TypeError(`the handler in ${currentXid()} returned no Response; check for a missing \`return\` or \`await next()\``);
+}
+
 function middleware(name: string, around: (source: Source, next: Next) => Promise<Response>): Middleware {
 	const forHono = (context: Context, next: () => Promise<void>) => {
 		if (typeof next !== 'function' || !('req' in context))
 			throw new TypeError(`${name} is middleware for Hono; wrap a handler of Request with its wrap(), and in Express use xidMiddleware() and its kin`);
 		failBlocksOnError(context);
 		let inner: Response | undefined;
-		return around(context, async () => (await next(), (inner = context.res))).then((response) => {
+		// Until a handler has responded, `res` makes up an empty 200.
+		return around(context, async () => (await next(), (inner = context.finalized ? context.res : undefined))).then((response) => {
 			if (response === inner) return;
 			// Hono would copy the old response's headers into the new one.
 			if (inner) Reflect.set(context, 'res', undefined);
@@ -109,7 +120,7 @@ function discard(response: Response): void {
 async function respondIn(scope: Scope, source: Source, work: Next, { onError = console.error }: RouteOptions): Promise<Response> {
 	const earlier = 'req' in source ? source.error : undefined;
 	try {
-		const response = await withScope(scope, work);
+		const response = await withScope(scope, () => responseOf(work));
 		const caught = 'req' in source ? source.error : undefined;
 		if (caught === undefined || caught === earlier) return response;
 		noteError(scope, caught);
@@ -120,7 +131,7 @@ async function respondIn(scope: Scope, source: Source, work: Next, { onError = c
 		noteError(scope, error);
 		onError(error);
 	}
-	return toResponse(errorResponse(500, 'Failed', `the handler in ${scope.xid} threw an error; roll back, and see the service's log`));
+	return toResponse(errorResponse(500, 'Failed', `the handler in ${scope.xid} threw an error or returned no response; roll back, and see the service's log`));
 }
 
 /** Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller gets a 500, or a cut stream. */
@@ -155,9 +166,12 @@ async function hold(scope: Scope, response: Response, limitMs: number): Promise<
 	return new Response(body, { status: response.status, statusText: response.statusText, headers });
 }
 
+/** Runs the handler in the scope that the request has, if any. An outer `join()` or the framework checks the result. */
+const passOn = (source: Source, next: Next) => withScope(joined.get(source), next) as Promise<Response>;
+
 /** Binds a request to no transaction, and ignores its xid headers. In Hono, use it for the whole application. */
 export function publicRoute(): Middleware {
-	return middleware('web.publicRoute()', (source, next) => withScope(joined.get(source), next));
+	return middleware('web.publicRoute()', passOn);
 }
 
 /**
@@ -167,7 +181,7 @@ export function publicRoute(): Middleware {
 export function join(options: JoinOptions = {}): Middleware {
 	const compat03 = isCompat03(options.compat);
 	return middleware('web.join()', async (source, next) => {
-		if (joined.has(source)) return withScope(joined.get(source), next);
+		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
 		if (typeof xid === 'object') return toResponse(xid);
 		const scope = new Scope(xid, 'request', compat03);
@@ -208,7 +222,7 @@ export function once(calls: Once, options: RouteOptions = {}): Middleware {
 		const { scope, store } = call;
 		joined.set(source, scope);
 		// An error of the body's stream is an error of the handler.
-		const buffered = async () => toResponse(await toStored(await next()));
+		const buffered = async () => toResponse(await toStored(await responseOf(next)));
 		const complete = await toStored(await respondIn(scope, source, buffered, options));
 		const failure = complete.status < 400 ? await scope.settle(HOLD_MS) : undefined;
 		return marked(scope, toResponse(await store(failure ? unfinishedResponse(scope, failure) : complete)));

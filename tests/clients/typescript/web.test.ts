@@ -73,6 +73,46 @@ await test('a callee that throws does not commit, even if the error handler answ
 	}
 });
 
+await test('a callee that returns no Response answers 500 and does not commit, also to a repeat', async (t) => {
+	const results: Record<string, unknown> = { nothing: undefined, null: null, text: 'sold out', object: { status: 200 }, error: Response.error() };
+	const forget = async (url: string) => {
+		const { searchParams } = new URL(url);
+		await insert(searchParams.get('id')!);
+		return results[searchParams.get('kind')!] as Response;
+	};
+	const errors: unknown[] = [];
+	const options = { onError: (error: unknown) => void errors.push(error) };
+	const [join, once, open] = [web.join(options), web.once(calls, options), web.publicRoute()];
+	const chains = { join: [join], once: [join, once], nested: [open, join, join, open], all: [open, join, once, open] };
+	const app = new Hono().onError((_error, c) => c.text('fine'));
+	for (const [name, chain] of Object.entries(chains)) {
+		for (const layer of chain) app.use(`/hono/${name}`, layer);
+		const wrapped = chain.reduceRight((inner, layer) => layer.wrap(inner), (request: Request) => forget(request.url));
+		app.post(`/hono/${name}`, (c) => forget(c.req.url)).post(`/wrap/${name}`, (c) => wrapped(c.req.raw));
+	}
+	const post = await listen(t, app);
+	for (const name of Object.keys(chains)) {
+		for (const style of ['hono', 'wrap']) {
+			for (const kind of Object.keys(results)) {
+				const id = randomUUID();
+				const path = `/${style}/${name}?id=${id}&kind=${kind}`;
+				const statuses: number[] = [];
+				const committed = await commits(async () => {
+					if (name === 'once') statuses.push((await post(path)).status);
+					const response = await post(path);
+					statuses.push(response.status);
+					return response;
+				});
+				assert.deepEqual([[...new Set(statuses)], committed, await isStored(id)], [[500], false, false], path);
+				assert.match(errors.splice(0).join('\n'), /^TypeError: the handler in \S+ returned no Response.*$/, path);
+			}
+		}
+	}
+	// A public route leaves the mistake to the framework.
+	const shop = new Hono().onError((_error, c) => c.text('failed', 500)).post('/', open, () => undefined as never);
+	assert.equal((await shop.request('/', { method: 'POST' })).status, 500);
+});
+
 await test("a block around Hono's next() rolls back if the handler throws", async () => {
 	const app = new Hono().use(web.publicRoute()).onError((error, c) => c.text(error.name, 500));
 	app.use((_c, next) => treaty.transaction('around', next));

@@ -7,6 +7,7 @@ import re
 import sqlite3
 import ssl
 import subprocess
+import sys
 import tempfile
 import unittest
 import uuid
@@ -372,6 +373,23 @@ class Blocks(Case):
         server.answer = lambda *_: (307, {"Location": ENV["TREATY_SERVER"]}, b"")
         with self.assertRaisesRegex(treaty.Unavailable, "307"):
             client(ca_file=pem).begin("test")
+
+
+class Imports(unittest.TestCase):
+    def test_aio_can_be_imported_and_stays_a_client(self):
+        program = """
+import asyncio, treaty
+assert isinstance(treaty.aio, treaty.AsyncClient)
+async def main():
+    async with begin("imported"):
+        print(treaty.current_xid())
+asyncio.run(main())
+"""
+        for first in ("import treaty.aio; begin = treaty.aio.transaction", "import treaty.aio as aio; begin = aio.transaction",
+                      "from treaty.aio import transaction as begin", "from treaty import aio; begin = aio.transaction"):
+            with self.subTest(first):
+                xid = subprocess.check_output([sys.executable, "-c", first + program], text=True).strip()
+                self.assertEqual(outcome(xid), "Committed")
 
 
 class DjangoMiddleware(unittest.TestCase):

@@ -3,6 +3,7 @@
 The functions of this module use a default client, which takes its settings from
 the environment or from configure(). `treaty.aio` is the same client for asyncio.
 """
+import sys as _sys
 from typing import Unpack
 
 from ._barrier import AsyncBarrier, Barrier, DBAPIBarrier
@@ -39,6 +40,8 @@ __all__ = [
 _default = Client()
 aio = AsyncClient()
 Coordinator.default = aio._coordinator
+# Makes `import treaty.aio` work, while `aio` stays an AsyncClient.
+_sys.modules[__name__ + ".aio"] = aio  # type: ignore[assignment]
 
 transaction = _default.transaction
 retry = _default.retry

@@ -14,6 +14,7 @@ import Fastify from 'fastify';
 import mysql from 'mysql2/promise';
 import PQueue from 'p-queue';
 import pg from 'pg';
+import postgres from 'postgres';
 import { afterCommit, afterRollback, Barrier, bind, ConflictError, currentXid, hookMysql2, hookPg, Once, outside } from 'treaty';
 import { publicMiddleware, rollbackHung, Treaty, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 import { styles } from './styles.js';
@@ -81,14 +82,15 @@ await test('a block rolls back while a local transaction is open or a try is in 
 	assert.deepEqual(operations, ['try', 'cancel']);
 });
 
-await test('a call that is not awaited is part of the outcome', async (t) => {
+await test('a call that is not awaited is part of the outcome, unless it fails before the block ends', async (t) => {
 	const url = await listen(t, http.createServer((_request, response) => response.writeHead(402).end()));
 	const [p, call] = [randomUUID(), xidFetch([url])];
 	const order = (id: string, pay: () => unknown) => block(() => insert(pools.postgresql, p + id).then(pay));
 	await assert.rejects(order('unpaid', () => void call(url, { method: 'POST' })), { kind: 'rolled_back', message: /a call to a service/ });
 	await order('handled', () => call(url, { method: 'POST' }));
 	await order('read', () => void call(url).catch(() => {}));
-	assert.equal(await stored('postgresql', p), 'handled read');
+	await order('early', () => new Promise((resolve) => void call(url, { method: 'POST' }).finally(() => resolve(undefined))));
+	assert.equal(await stored('postgresql', p), 'early handled read');
 });
 
 await test('with compat 0.3, a call or a write that is not awaited leaves the outcome alone', async (t) => {
@@ -261,6 +263,22 @@ for (const db of DATABASES) {
 		assert.equal(await once.purge(86_400_000), 1);
 	});
 }
+
+await test("a migration tool without a hook writes with the manual's URL options", async (t) => {
+	for (const [url, refusal, options] of [[env('POSTGRESQL_PROXY_URL'), '25000', '-ctreaty_xid%3D'], [env('POSTGRESQL_DIRECT_URL'), '0A000', '-ctreaty.strict%3Doff']] as const) {
+		const drivers = (address: string): Db[] => {
+			const [pool, sql] = [new pg.Pool({ connectionString: address }), postgres(address)];
+			t.after(() => Promise.all([pool.end(), sql.end()]));
+			return [pool, { query: (text) => sql.unsafe(text) }];
+		};
+		for (const db of drivers(url)) await assert.rejects(insert(db, randomUUID()), { code: refusal });
+		for (const db of drivers(`${url}${url.includes('?') ? '&' : '?'}options=${options}`)) {
+			const id = randomUUID();
+			await insert(db, id);
+			await assert.rejects(insert(db, id), { code: '23505' });
+		}
+	}
+});
 
 await test('a COMMIT that PostgreSQL turns into a rollback fails the block', async () => {
 	const [p, db] = [randomUUID(), await connect('postgresql')];

@@ -36,7 +36,8 @@ struct treaty_at {
 	const struct at_proxy *proxy;
 	/* Set by the gate for a statement that lock/outside.h must run; else NULL. */
 	struct treaty_tx *outside;
-	bool outside_has_read; /* with it: the open transaction has run a query */
+	/* With it: the open transaction has run LOCK TABLE, or on MySQL a query. */
+	bool outside_has_locks;
 	bool database_changed; /* MySQL: since the resource was found */
 	/* MySQL: how often a PREPARE may have bypassed the engine. */
 	uint64_t unseen_prepares;

@@ -54,6 +54,7 @@ static void note_parsed(struct passed *p, struct bytes sql)
 
 		p->wrote |= st->verdict != SQL_PASS && st->kind != SQL_TXN &&
 			    st->kind != SQL_SELECT_LOCK;
+		p->locked |= st->kind == SQL_LOCK_TABLES;
 		p->saved |= st->kind == SQL_TXN &&
 			    st->txn.sort == SQL_TXN_SAVEPOINT;
 		if (st->n_calls > 0 || st->n_reads > 0)
@@ -108,7 +109,7 @@ void passed_unknown(struct passed *p)
 void passed_idle(struct passed *p)
 {
 	p->changed |= p->set;
-	p->wrote = p->saved = p->set = false;
+	p->wrote = p->locked = p->saved = p->set = false;
 	if (p->queries.len > QUERIES_IDLE || buf_error(&p->queries) != OK) {
 		const struct mem *mem = p->queries.mem;
 

@@ -16,7 +16,8 @@ struct passed {
 	enum dialect dialect;
 	/* About the open transaction: */
 	bool wrote;
-	bool saved; /* a savepoint was set */
+	bool locked; /* the open transaction has run LOCK TABLE */
+	bool saved;  /* a savepoint was set */
 	/* Its queries, by buf_put_bytes(). Only the catalog can tell whether
 	 * their functions write. Too many of them count as a write. */
 	struct buf queries;

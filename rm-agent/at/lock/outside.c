@@ -90,13 +90,12 @@ static uint64_t wait_left_ms(const struct at_wait *wait, uint64_t max_ms)
 	return left_ms < max_ms ? left_ms : max_ms;
 }
 
-/* Whether row locks would outlast a rollback of the statement. InnoDB releases them
- * only if the savepoint precedes the transaction's first use of a table. */
+/* Whether row or table locks would outlast a rollback of the statement. DDL counts as a
+ * write. InnoDB releases row locks only if the savepoint precedes the transaction's first
+ * use of a table. */
 static bool keeps_row_locks(const struct treaty_at *at)
 {
-	return at->local.open &&
-	       (at->local.wrote ||
-		(at->dialect == DIALECT_MYSQL && at->outside_has_read));
+	return at->local.open && (at->local.wrote || at->outside_has_locks);
 }
 
 /* OK only if the keys in at->local.keys have been free. */
@@ -155,10 +154,14 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	do
-		rc = at_wait_for_keys(&wait, wait_left_ms(&wait, UINT64_MAX),
-				      BACKOFF_MS, &c);
-	while (rc == OK && !wait.granted);
+	if (keeps_row_locks(at))
+		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
+	else
+		do
+			rc = at_wait_for_keys(&wait,
+					      wait_left_ms(&wait, UINT64_MAX),
+					      BACKOFF_MS, &c);
+		while (rc == OK && !wait.granted);
 	if (rc != OK)
 		return end_conflict(&wait, rc);
 	at_error_clear(at);

@@ -11,7 +11,7 @@
  *    checked while the database locks the rows, and the images are dropped.
  *  - If the engine cannot image a write, any row may be affected. The write then waits
  *    for every holder of a global lock in the database, before and after it runs.
- *  - A wait with row locks is short, and ends at once if the holder rolls back.
+ *  - A wait with row or table locks is short, and ends at once if the holder rolls back.
  */
 
 #include "rm-agent/at/engine/work.h"

@@ -174,6 +174,27 @@ def outside_writes_wait(kind: str) -> None:
             balance_is(kind, expected, f"{text} after a {decision}")
 
 
+def table_locks_shorten_the_wait() -> None:
+    kind = "postgresql"
+    alter, new_key = "ALTER TABLE account ADD note text;", "UPDATE card SET id = 2;"
+    blocked = "SELECT 1 FROM pg_stat_activity WHERE query LIKE '%pg_sleep(0.%' AND pid <> pg_backend_pid()"
+    reset(kind)
+    xid = holding(kind, DEBIT)
+    for text in (alter + new_key, alter + TOP_UP, alter + "COPY deposit FROM STDIN;\n1\n\\.\n",
+                 "LOCK TABLE account;" + new_key):
+        refused(strict.dsn[kind], f"{OUTSIDE} BEGIN; {text}", "40001", xid)
+    # An earlier transaction's locks do not count.
+    patient = Client(strict.dsn[kind]).run(f"{OUTSIDE} BEGIN; LOCK TABLE account; COMMIT; BEGIN;").send(new_key)
+    until("it waits longer", lambda: w.sql(w.dsn[kind], blocked + " AND now() - xact_start > '2 s'"))
+    migration = Client(strict.dsn[kind]).run(f"{OUTSIDE} BEGIN; {alter}")
+    w.tc.decide(xid, "rollback")
+    said = migration.send(new_key).close()
+    check("a migration gives way to the undo", "40001" in said, said)
+    until("the rollback ends", lambda: w.tc.status(xid) == "Rollbacked")
+    patient.run("COMMIT;").close()
+    balance_is(kind, 100, "the undo is not blocked")
+
+
 def unsupported_locking_reads_wait(kind: str) -> None:
     texts = ["SELECT balance FROM accounts WHERE id = 1 FOR UPDATE;",
              "BEGIN; SELECT a.balance FROM account a JOIN accounts USING (id) WHERE id = 1 FOR UPDATE; COMMIT;",
@@ -454,6 +475,7 @@ for each in w.kinds:
     execute_waits_like_its_statement(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
+table_locks_shorten_the_wait()
 pg_dump_passes()
 trust_is_reloaded()
 a_duplicate_after_analyze_is_no_conflict()

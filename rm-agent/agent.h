@@ -104,6 +104,9 @@ void agent_branch_print(char out[24], uint64_t branch_id);
 
 #define AGENT_KEY_MAX 512 /* bytes of a lock key that are kept of a conflict */
 
+/* The name of the transaction in which a caller without one waits for locks. */
+#define AGENT_LOCK_PROBE_NAME "look at row locks"
+
 /* Who is in the way, after E_CONFLICT, E_DEADLOCK or E_TIMEOUT. */
 struct agent_conflict {
 	char holder[XID_LEN_MAX + 1]; /* xid; "": not known; or MSG_SOMEBODY */

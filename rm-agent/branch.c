@@ -326,7 +326,7 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 {
 	const uint64_t timeout_ms = t->agent->options.request_timeout_ms;
 	const struct msg begin = { .type = MSG_BEGIN,
-				   .name = BYTES("look at row locks"),
+				   .name = BYTES(AGENT_LOCK_PROBE_NAME),
 				   .timeout_ms = timeout_ms + m->wait_ms };
 	struct msg end = { .type = MSG_ROLLBACK,
 			   .text = BYTES("only looked at row locks") };

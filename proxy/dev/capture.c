@@ -104,22 +104,45 @@ void dev_put_direct_url(struct buf *out, const struct database_url *url,
 
 /* ---- the install ---- */
 
+/* Undo tables have several names, so this looks for their column. */
+static int find_undo_table(struct db *db, bool *found)
+{
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = capture_query(
+		db,
+		"SELECT 1 FROM pg_catalog.pg_attribute WHERE attname = 'rollback_info' LIMIT 1",
+		NULL, &arena, &r);
+	if (rc == OK)
+		*found = r.n_rows > 0;
+	arena_fini(&arena);
+	return rc;
+}
+
 static int install_in(const struct dev_coordinator *c,
-		      const struct database_url *url, struct buf *why)
+		      const struct database_url *url, bool only_new,
+		      struct buf *why)
 {
 	struct capture_state state = { .mode = CAPTURE_ABSENT };
 	struct buf dsn, argument, output;
 	struct db_error error = { 0 };
 	struct db *db = NULL;
+	bool skip = false;
 	int rc = db_open(&db, &mem_heap, url->dsn, &error);
 
 	if (rc == OK)
 		rc = capture_read_state(db, &state);
+	if (rc == OK && only_new)
+		rc = find_undo_table(db, &skip);
+	skip |= only_new && capture_is_in_use(state.mode);
 	if (rc != OK)
 		buf_printf(why, "cannot look for capture in database %s: %s",
 			   url->name, (db ? db_error(db) : &error)->message);
 	db_free(db);
-	if (rc != OK || state.mode == CAPTURE_ON)
+	if (rc != OK || skip || state.mode == CAPTURE_ON)
 		return rc;
 
 	/* In a file, because other users can read a command line. */
@@ -147,7 +170,7 @@ static int install_in(const struct dev_coordinator *c,
 }
 
 int dev_capture_install(const struct proxy *p, const struct dev_coordinator *c,
-			struct buf *why)
+			bool only_new, struct buf *why)
 {
 	size_t n_postgres = 0;
 	int rc = OK;
@@ -156,7 +179,7 @@ int dev_capture_install(const struct proxy *p, const struct dev_coordinator *c,
 		if (p->databases[i].upstream->dialect != DIALECT_POSTGRES)
 			continue;
 		n_postgres++;
-		rc = install_in(c, &p->databases[i].url, why);
+		rc = install_in(c, &p->databases[i].url, only_new, why);
 	}
 	if (n_postgres > 0)
 		return rc;

@@ -9,11 +9,11 @@
 #include "proxy/dev/coordinator.h"
 #include "rm-agent/db/db.h"
 
-/* Runs `treaty at install` on each PostgreSQL database that lacks capture. Errors come
- * with *why. */
+/* Runs `treaty at install` on each PostgreSQL database that lacks capture. `only_new`
+ * skips those that may hold another coordinator's records. Errors come with *why. */
 MUST_CHECK int dev_capture_install(const struct proxy *p,
 				   const struct dev_coordinator *c,
-				   struct buf *why);
+				   bool only_new, struct buf *why);
 
 /* Whether the database has capture. If so, logs its problems, and waits until it accepts
  * the branches of direct clients. */

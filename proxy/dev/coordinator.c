@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/os/clock.h"
 #include "proxy/dev/dev.h"
+#include "rm-agent/agent.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -307,7 +308,7 @@ int dev_coordinator_call_libpq(const struct dev_coordinator *c,
 	return call_cli(c, words, true, output);
 }
 
-/* Shows the ends of transactions and the warnings in treatyd's debug log. */
+/* Shows the ends of the user's transactions and the warnings in treatyd's debug log. */
 static void *follow_log(void *log)
 {
 	struct buf line;
@@ -323,9 +324,10 @@ static void *follow_log(void *log)
 			continue;
 		text = buf_text(&line);
 		level = bytes_of(strchr(text, ' '));
-		if (bytes_has_prefix(
-			    level,
-			    BYTES(" level=debug msg=\"transaction finished\"")) ||
+		if ((bytes_has_prefix(
+			     level,
+			     BYTES(" level=debug msg=\"transaction finished\"")) &&
+		     !strstr(text, " name=\"" AGENT_LOCK_PROBE_NAME "\" ")) ||
 		    (!bytes_has_prefix(level, BYTES(" level=debug ")) &&
 		     !bytes_has_prefix(level, BYTES(" level=info "))))
 			dev_print_log_line(NULL, text, strlen(text));

@@ -79,6 +79,14 @@ static bool member_is(const cJSON *object, const char *name, const char *text)
 			   bytes_of(text));
 }
 
+static bool is_finished_branch(const cJSON *branch)
+{
+	return member_is(branch, "status", "PhaseTwo_Committed") ||
+	       member_is(branch, "status", "PhaseTwo_Rollbacked") ||
+	       member_is(branch, "status", "PhaseOne_RDONLY") ||
+	       member_is(branch, "status", "PhaseOne_Failed");
+}
+
 static bool is_sleeping(const cJSON *transaction)
 {
 	return bytes_has_prefix(
@@ -87,7 +95,44 @@ static bool is_sleeping(const cJSON *transaction)
 		BYTES("sleeping "));
 }
 
-/* Counts the active transactions, and rolls back the undecided ones. Errors come with *why. */
+/* Whether an AT branch of the transaction can finish before the command starts. A rollback
+ * runs newest first, so an undo waits for the cancel of each later participant. That may be
+ * the command, so only a call in flight is worth waiting for. */
+static bool at_can_finish(struct dev_session *s, const cJSON *transaction,
+			  struct buf *output)
+{
+	const char *xid =
+		cJSON_GetStringValue(cJSON_GetObjectItem(transaction, "xid"));
+	const char *const show[] = { "tx", "show", "--json", xid, NULL };
+	cJSON *shown = dev_coordinator_call(&s->coordinator, show, output) == OK
+			       ? cJSON_Parse(buf_text(output))
+			       : NULL;
+	const cJSON *branches = cJSON_GetObjectItem(shown, "branches");
+	const char *status =
+		cJSON_GetStringValue(cJSON_GetObjectItem(shown, "status"));
+	const bool rolls_back = status && strstr(status, "Rollback");
+	bool has_at = false, blocked = false;
+
+	for (const cJSON *b = branches ? branches->child : NULL; b;
+	     b = b->next) {
+		if (is_finished_branch(b))
+			continue;
+		if (member_is(b, "mode", "AT")) {
+			has_at = true;
+			blocked = false;
+		} else if (rolls_back && !member_is(b, "mode", "XA") &&
+			   !member_is(b, "mode", "MSG")) {
+			blocked |= !cJSON_IsTrue(
+				cJSON_GetObjectItem(b, "in_flight"));
+		}
+	}
+	cJSON_Delete(shown);
+	/* Without an answer, the next count tells. */
+	return !branches || (has_at && !blocked);
+}
+
+/* Counts the active transactions, and rolls back the undecided ones. With `only_at`, only
+ * AT branches that need no command are moving. Errors come with *why. */
 static int push_backlog(struct dev_session *s, bool only_at,
 			struct dev_backlog *out, struct buf *why)
 {
@@ -124,7 +169,7 @@ static int push_backlog(struct dev_session *s, bool only_at,
 			 (begun &&
 			  (member_is(t, "kind", "message") || is_sleeping(t))))
 			out->parked++;
-		else
+		else if (!only_at || begun || at_can_finish(s, t, why))
 			out->moving++;
 	}
 	cJSON_Delete(page);
@@ -285,6 +330,9 @@ static int start_session(struct dev_session *s, struct buf *why)
 		return E_IO;
 	}
 	rc = dev_coordinator_start(c, p, why);
+	/* Before the agent, which would create its undo table. */
+	if (rc == OK && p->config->capture)
+		rc = dev_capture_install(p, c, true, why);
 	if (rc == OK && p->n_databases > 0)
 		rc = proxy_open_agent(p, why);
 	if (rc == OK)
@@ -302,8 +350,8 @@ static int start_session(struct dev_session *s, struct buf *why)
 		LOG_WARN("an earlier run is unfinished; see the console",
 			 LOG_B("reason", buf_bytes(why)));
 	buf_clear(why);
-	/* Only now: a database of another coordinator must stay as it is. */
-	rc = p->config->capture ? dev_capture_install(p, c, why) : OK;
+	/* The others only now: a database of another coordinator must stay as it is. */
+	rc = p->config->capture ? dev_capture_install(p, c, false, why) : OK;
 	if (rc != OK)
 		return rc;
 	s->captured = arena_array(&p->config->arena, p->n_databases + 1,

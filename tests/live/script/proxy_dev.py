@@ -16,7 +16,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 sys.dont_write_bytecode = True
-from fixture import check, until  # noqa: E402
+from fixture import check, free_port, until  # noqa: E402
 from proxy_world import ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -120,6 +120,29 @@ Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-di
 Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
 is_clean("the next run recovers before its command starts", 2)
 
+# The command is a TCC participant. Only the write after its try can be undone without it.
+port = free_port()
+wallet = f"http://127.0.0.1:{port}/"
+PARTICIPANT = f"""
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(200)
+        self.end_headers()
+HTTPServer(("127.0.0.1", {port}), Handler).handle_request()"""
+dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
+              api transactions/$xid/branches '{{"mode": "TCC", "confirm": "{wallet}", "cancel": "{wallet}", "data": {{}}}}'
+              mariadb -e "SET treaty_xid = '$xid'; $add"; pause""")
+dev.says("paused")
+dev.stop(signal.SIGKILL)
+said = Dev(f"""echo sees $(psql -XAtc 'SELECT balance FROM account') $(mariadb -Ne 'SELECT balance FROM account')
+               PGOPTIONS='-c treaty_xid= -c lock_timeout=200' psql -qXc "$add" || true
+               {sys.executable} -c '{PARTICIPANT}'""", "--finish-timeout=10min").ends(0, "sees 3 2")
+check("a lock wait is not shown as a transaction",
+      "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"], said)
+is_clean("the command starts, and its cancel lets the rollback finish", 2)
+
 dev = Dev("write dirty; pause")
 xid = dev.says(r"paused (\S+)")
 w.sql(direct[0], "UPDATE account SET balance = 50")
@@ -140,7 +163,8 @@ dev.says("paused")
 os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
 dev.process.wait(120)
 dev.ends(123, "treatyd has died")
-Dev("true").ends(125, "only its own coordinator can finish")
+Dev("true", "--capture").ends(125, "only its own coordinator can finish")
+check("another coordinator's database gets no capture", w.sql(direct[0], "SELECT to_regnamespace('treaty_at')") == "")
 dev = Dev(f"test $TREATY_TOKEN = {token}; write interrupted; pause", f"--data-dir={named}")
 dev.says("paused")
 dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
@@ -234,6 +258,14 @@ Dev("true", f"--data-dir={w.folder}/other", databases=[shop]).ends(125, "dev-[0-
 said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", "--capture", databases=[shop]).ends(0, "sees 4")
 check("capture is installed once", "installed capture" not in said, said)
 is_settled("the next run recovers under capture too", 4)
+
+w.sql(direct[0], "CREATE DATABASE fresh")
+fresh = f"postgresql://boss@{server}/fresh"
+w.sql(fresh, "CREATE TABLE account (balance int); INSERT INTO account VALUES (0)")
+Dev("""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
+    "--capture", databases=[fresh]).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
+tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+check("--capture creates no table among the user's", tables == "account", tables)
 
 w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
 hosts = f"postgresql://boss@{server},{server}/shop"

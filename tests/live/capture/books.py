@@ -303,11 +303,12 @@ class Books:
     def settle(self):
         """Returns, for each xid, whether it has committed."""
         statuses = {xid: self.coordinator.outcome(xid) for xid in self.decisions}
-        for xid, (decision, accepted) in self.decisions.items():
-            check(f"{xid} ends as it was decided", (statuses[xid] in COMMITTED) == (decision == "commit")
-                  or decision == "commit" and not accepted, decision, accepted, statuses[xid])
         for local in self.locals:
             check("no transaction with a branch is forgotten", statuses.get(local.xid) != FORGOTTEN or not local.wrote(), local)
+        for xid, (decision, accepted) in self.decisions.items():
+            # A commit without branches is not flushed.
+            check(f"{xid} ends as it was decided", (statuses[xid] in COMMITTED) == (decision == "commit") or statuses[xid] == FORGOTTEN
+                  or decision == "commit" and not accepted, decision, accepted, statuses[xid])
         return {xid: status in COMMITTED for xid, status in statuses.items()}
 
     def check_database(self, db, committed):

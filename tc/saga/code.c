@@ -455,11 +455,12 @@ bool code_forward(struct run *r)
 
 	if (!failure)
 		return false;
-	if (step && is_exhausted(step)) {
-		reopen_step(r, step, failure);
+	if (step) { /* any other refusal is final */
+		if (is_exhausted(step))
+			reopen_step(r, step, failure);
 		return false;
 	}
-	/* Any other refusal is final, but newer code may catch it. */
+	/* No step can be skipped, but newer code may go on. */
 	task_drop(r, task_edit(r, failure));
 	frame_edit(r, r->frames[0])->next = CODE_RESUME;
 	return true;

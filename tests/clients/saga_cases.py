@@ -511,7 +511,6 @@ def saga_code_only_goes_forward_past_its_point_of_no_return(s: Service) -> None:
     order.reaches("fail", "hung")
     same((order.show()["status"], order.show()["run"]["point_of_no_return"]), ("CommitFailed", "ship"))
     s.tc.api(f"sagas/{order.xid}/forward", {"reason": "test"})
-    order.reaches("fail", "hung")
     same(order.show()["run"]["error"], "NoMoney")
     s.tc.api(f"sagas/{order.xid}/skip", {"reason": "mailed by hand"})
     same(order.judge("Committed", ["reserve", "voucher", "ship"])["data"]["result"]["answer"], ANSWER)

@@ -56,7 +56,10 @@ def main(build: str, language: str) -> int:
     for path, text in ADDITIONS.items():
         with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
             file.write(f"\n{text}\n")
-    return run("today's package", language, *SLOW) or status
+    if language != "python" or env.get("WHOLE"):
+        return run("today's package", language, *SLOW) or status
+    # The cases leave retries behind, which would reach the servers that Python's extras start on the same port.
+    return run("today's package", language, *SLOW, "-extras") | run("today's package", language, "extras") | status
 
 
 if __name__ == "__main__":

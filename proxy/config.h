@@ -37,11 +37,10 @@ struct proxy_config {
 	const char *coordinator_ca_file, *coordinator_cert_file,
 		*coordinator_key_file;
 	uint32_t request_timeout_ms;
-	bool require_xid;
+	bool require_xid, require_tls;
 	bool strict;
 	const char *socket_mode;
 	const char *tls_cert_file, *tls_key_file;
-	bool require_tls;
 	uint64_t connections_max, message_max;
 	uint64_t login_timeout_ms, stop_delay_ms, stop_timeout_ms;
 	const char *metrics_listen;

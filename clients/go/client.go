@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // Config configures a [Client]. Each field is optional.
@@ -39,9 +41,10 @@ type Config struct {
 	// ErrorLog receives failures that no call returns, such as a failed
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
-	// Compat "0.3" restores that release's behaviour: a call or a write that a
-	// block did not wait for cannot fail it, and a repeated saga start returns
-	// the first run whatever its input. The default is TREATY_COMPAT.
+	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5" or
+	// "0.6", which new programs should set. The default is TREATY_COMPAT, or
+	// else "0.5". "0.6" also applies to the process's code that belongs to no
+	// client, such as the database hooks and [WithXID].
 	Compat string
 }
 
@@ -56,7 +59,7 @@ type Client struct {
 	coordinator  http.RoundTripper
 	participants http.RoundTripper
 	errorLog     *log.Logger
-	compat03     bool
+	compat       scope.Compat
 }
 
 // New returns a client. It does not connect yet.
@@ -69,7 +72,7 @@ func New(config Config) (*Client, error) {
 		token:        tokenSource(config.Token, config.TokenFile),
 	}
 	var err error
-	if c.compat03, err = isCompat03(config.Compat); err != nil {
+	if c.compat, err = scope.SelectCompat(config.Compat); err != nil {
 		return nil, err
 	}
 	servers := config.Servers

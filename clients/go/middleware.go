@@ -61,7 +61,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 	if options.Hold == 0 {
 		options.Hold = holdTime
 	}
-	compat03, err := isCompat03(options.Compat)
+	compat, err := scope.SelectCompat(options.Compat)
 	if err != nil {
 		panic(err)
 	}
@@ -87,7 +87,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 		case xid == s.XID && s.Kind != scope.Explicit: // an outer middleware or block waits for the work
 			next.ServeHTTP(w, r)
 		default:
-			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat03: compat03}
+			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat: compat}
 			serveHeld(next, w, r.WithContext(scope.With(r.Context(), s)), s, options.Hold)
 		}
 	})
@@ -133,7 +133,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	s := scope.Of(r.Context())
 	var work *scope.Work
-	if !s.Compat03 && r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+	if s.Compat != scope.Compat03 && r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
 		// Start fails after the block has ended. The callee can then register no write.
 		work, _ = s.Start("a call to a service is still in flight")
 	}

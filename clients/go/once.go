@@ -132,7 +132,7 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		if err == nil && inserted == 0 || scope.MySQLNumber(err) == mysqlDuplicateKey {
 			response, err = o.replay(r.Context(), id, request)
 		} else if err == nil {
-			outer, s := scope.Of(ctx), &scope.Scope{XID: xid, Kind: scope.Request, Compat03: scope.Of(ctx).Compat03}
+			outer, s := scope.Of(ctx), &scope.Scope{XID: xid, Kind: scope.Request, Compat: scope.Of(ctx).Compat}
 			r = r.WithContext(scope.With(ctx, s))
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			response = recordResponse(next, recorder, r, s)

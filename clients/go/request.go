@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 const (
@@ -174,7 +176,7 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
-	if c.compat03 {
+	if c.compat == scope.Compat03 {
 		header.Set("Treaty-Compat", "0.3")
 	}
 	var sends atomic.Int32

@@ -92,7 +92,7 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 	}
 	endBlock := outer.BeginBlock()
 	defer endBlock()
-	return c.runBlock(scope.With(ctx, &scope.Scope{XID: xid, Kind: scope.Block, Compat03: c.compat03}), true, options, body)
+	return c.runBlock(scope.With(ctx, &scope.Scope{XID: xid, Kind: scope.Block, Compat: c.compat}), true, options, body)
 }
 
 // runBlock runs body in the transaction of ctx. Only the block that began it commits.

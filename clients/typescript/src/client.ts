@@ -67,7 +67,7 @@ export class Treaty {
 		}
 
 		const xid = await this.begin(name, begin);
-		const block = new Scope(xid, 'block', this.#transport.compat03);
+		const block = new Scope(xid, 'block', this.#transport.compat);
 		openBlocks.set(xid, block);
 		const takeBack = lendTransport(xid, this.#transport);
 		let committing = false;

@@ -121,7 +121,7 @@ export class Once {
 			warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
 			return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
 		};
-		const scope = new Scope(xid, 'request', currentScope()?.compat03);
+		const scope = new Scope(xid, 'request', currentScope()?.compat);
 		const store = (response: StoredResponse) => {
 			// A repeated call gets the mark too.
 			const complete = { ...response, headers: [...response.headers, ...conflictHeaders(scope, response.status)] };

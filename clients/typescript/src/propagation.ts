@@ -1,5 +1,5 @@
 // Carries the xid from one service to the next in HTTP headers.
-import { isCompat03 } from './compat.js';
+import { selectCompat } from './compat.js';
 import { noteResponse } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
@@ -39,12 +39,12 @@ export function publicMiddleware(): Middleware {
  * `compat` is the client's option of that name, for the request's calls and writes.
  */
 export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
-	const compat03 = isCompat03(compat);
+	const level = selectCompat(compat);
 	return middleware('web.join()', (request, response, next) => {
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
-			const scope = new Scope(xid, 'request', compat03);
+			const scope = new Scope(xid, 'request', level);
 			heldResponses.set(response, scope);
 			holdResponse(response, scope, holdMs);
 		}

@@ -1,5 +1,6 @@
 // The unfinished work of a block, or of a request that joined a transaction.
 import { setImmediate } from 'node:timers/promises';
+import { COMPAT, type CompatLevel } from './compat.js';
 import { isConflict, RejectedError } from './errors.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
@@ -27,9 +28,14 @@ export class Scope {
 	constructor(
 		readonly xid: string,
 		readonly kind: 'block' | 'request',
-		/** Calls and single writes that the code did not await cannot fail the scope. */
-		readonly compat03 = false,
+		/** The level of the block's client, or of the middleware. */
+		readonly compat: CompatLevel = COMPAT['0.5'],
 	) {}
+
+	/** Calls and single writes that the code did not await cannot fail the scope. */
+	get compat03(): boolean {
+		return this.compat === COMPAT['0.3'];
+	}
 
 	/** The error for new work, once the block has ended. */
 	refusal(): Error | undefined {

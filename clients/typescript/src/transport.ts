@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isCompat03 } from './compat.js';
+import { COMPAT, type CompatLevel, selectCompat } from './compat.js';
 import {
 	ConflictError,
 	type ErrorDetails,
@@ -98,7 +98,7 @@ function isFinal(attempt: Attempt): boolean {
 }
 
 export class Transport {
-	readonly compat03: boolean;
+	readonly compat: CompatLevel;
 	readonly #servers: string[];
 	readonly #token: string | undefined;
 	readonly #tokenFile: string | undefined;
@@ -115,7 +115,7 @@ export class Transport {
 		this.#servers = parseServers(options.servers ?? env('TREATY_SERVER') ?? 'http://127.0.0.1:7091');
 		this.#token = options.token ?? (options.tokenFile === undefined ? env('TREATY_TOKEN') : undefined);
 		this.#tokenFile = options.tokenFile ?? env('TREATY_TOKEN_FILE');
-		this.compat03 = isCompat03(options.compat);
+		this.compat = selectCompat(options.compat);
 		this.#retryMs = options.retryMs ?? 30_000;
 		if (!(this.#retryMs >= 0)) throw new TypeError('retryMs must be zero or more');
 		const certFile = options.certFile ?? env('TREATY_CERT');
@@ -190,7 +190,7 @@ export class Transport {
 		}
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
-		if (this.compat03) headers['treaty-compat'] = '0.3';
+		if (this.compat === COMPAT['0.3']) headers['treaty-compat'] = '0.3';
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',

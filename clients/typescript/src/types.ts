@@ -2,7 +2,7 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
-export type Compat = '0.3' | '0.4';
+export type Compat = '0.3' | '0.4' | '0.5' | '0.6';
 
 export type TreatyOptions = Optional<{
 	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
@@ -18,7 +18,10 @@ export type TreatyOptions = Optional<{
 	application: string;
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
-	/** `0.3` restores that release's behaviour for blocks and saga starts. Default: TREATY_COMPAT. */
+	/**
+	 * The release whose behaviour applies; new programs should set `0.6`. Default: TREATY_COMPAT, or else `0.5`.
+	 * `0.6` also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
+	 */
 	compat: Compat;
 }>;
 

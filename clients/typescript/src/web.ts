@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
-import { isCompat03 } from './compat.js';
+import { selectCompat } from './compat.js';
 import { conflictHeaders, noteError } from './conflict.js';
 import { currentScope, currentXid, withScope } from './context.js';
 import { errorResponse, HOLD_MAX_BYTES, HOLD_MS, type StoredResponse, TOO_LARGE, unfinishedResponse } from './hold.js';
@@ -179,12 +179,12 @@ export function publicRoute(): Middleware {
  * It holds the response and marks a lock conflict as `xidMiddleware()` does.
  */
 export function join(options: JoinOptions = {}): Middleware {
-	const compat03 = isCompat03(options.compat);
+	const level = selectCompat(options.compat);
 	return middleware('web.join()', async (source, next) => {
 		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
 		if (typeof xid === 'object') return toResponse(xid);
-		const scope = new Scope(xid, 'request', compat03);
+		const scope = new Scope(xid, 'request', level);
 		joined.set(source, scope);
 		return marked(scope, await hold(scope, await respondIn(scope, source, next, options), options.holdMs ?? HOLD_MS));
 	});

@@ -51,8 +51,9 @@ const (
 type Scope struct {
 	XID  string
 	Kind Kind
-	// Compat03 keeps calls and single writes that the code did not wait for from failing the scope.
-	Compat03 bool
+	// Compat is the level of the block's client or of the middleware. With 0.3,
+	// calls and single writes that the code did not wait for cannot fail the scope.
+	Compat Compat
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
@@ -144,7 +145,7 @@ func (s *Scope) Start(state string) (*Work, error) { return s.start(&Work{scope:
 
 // StartWrite is Start for one statement.
 func (s *Scope) StartWrite(state string) (*Work, error) {
-	return s.start(&Work{scope: s, state: state, optional: s.Compat03})
+	return s.start(&Work{scope: s, state: state, optional: s.Compat == Compat03})
 }
 
 // StartStream is Start for the body of a callee's response.

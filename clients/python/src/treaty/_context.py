@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
+from ._compat import Compat
 from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid, is_conflict
@@ -99,9 +100,13 @@ class Binding:
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
     @property
+    def compat(self) -> Compat:
+        """The level of the block's client, or in a callee that of the default client."""
+        return (self.coordinator or Coordinator.default).compat
+
+    @property
     def compat_0_3(self) -> bool:
-        """The setting of the block's client, or in a callee that of the default client."""
-        return (self.coordinator or Coordinator.default).compat_0_3
+        return self.compat == Compat.V0_3
 
     def _depends_on(self, subject: str) -> bool:
         """False for a call in flight that a block waits for, but whose failure it ignores."""

@@ -9,6 +9,7 @@ from functools import cached_property, partial
 from typing import Any, ClassVar, TypedDict
 from urllib.parse import urlsplit
 
+from ._compat import Compat, parse_compat
 from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
 from ._io import AsyncIO, Connections, NoReply, Reply, encode
 
@@ -28,7 +29,7 @@ class Settings(TypedDict, total=False):
     key: str  # TREATY_KEY
     application: str
     retry_time: float  # seconds for which a request is repeated
-    compat: str  # TREATY_COMPAT: "0.3" restores that release's behaviour
+    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.6"
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
@@ -55,6 +56,7 @@ def _is_oversized(problem: Mapping[str, Any]) -> bool:
 
 class Coordinator:
     default: ClassVar["Coordinator"]  # that of the module's functions
+    opted_in: ClassVar[bool] = False  # a client of this process has the option 0.6
 
     def __init__(self, settings: Settings) -> None:
         if unknown := settings.keys() - Settings.__annotations__.keys():
@@ -63,13 +65,12 @@ class Coordinator:
         self._connections = Connections(partial(_tls_context, settings))
         self._leader: str | None = None
         self.application = settings.get("application")
+        if settings.get("compat") == str(Compat.V0_6):
+            Coordinator.opted_in = True
 
     @cached_property
-    def compat_0_3(self) -> bool:
-        value = self._settings.get("compat") or os.environ.get("TREATY_COMPAT") or "0.4"
-        if value not in ("0.3", "0.4"):
-            raise ValueError(f'compat (TREATY_COMPAT) must be "0.3" or "0.4", not {value!r}')
-        return value == "0.3"
+    def compat(self) -> Compat:
+        return parse_compat(self._settings.get("compat"))
 
     @cached_property
     def _servers(self) -> list[str]:
@@ -101,7 +102,7 @@ class Coordinator:
             raise NoReply(error, sent=False) from error
         if key:
             headers["Idempotency-Key"] = key
-        if self.compat_0_3:
+        if self.compat == Compat.V0_3:
             headers["Treaty-Compat"] = "0.3"
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
@@ -158,6 +159,14 @@ class Coordinator:
                                   xid=xid, idempotency_key=key)
             await io.sleep(pause)
             backoff = min(2 * backoff, BACKOFF_MAX)
+
+
+def process_compat() -> Compat:
+    """The level of code that belongs to no client, such as a write without a context.
+
+    It is 0.6 once any option has asked for it, and otherwise that of the default client.
+    """
+    return Compat.V0_6 if Coordinator.opted_in else Coordinator.default.compat
 
 
 def _rejection(action: str, status: int, problem: Mapping[str, Any], maybe_applied: bool,

@@ -11,6 +11,7 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.sql.DataSource;
+import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
@@ -311,6 +312,7 @@ public final class Treaty implements AutoCloseable {
         private JsonMapper json = JsonMapper.BASIC;
         private Framework framework = new Framework() { };
         private boolean outside;
+        private String compat;
 
         private Builder() { }
 
@@ -368,6 +370,15 @@ public final class Treaty implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Names the release whose behaviour applies; new programs should set "0.6". The default is
+         * {@code TREATY_COMPAT}, or else "0.5". In Java, "0.3" and "0.4" mean "0.5".
+         */
+        public Builder compat(String release) {
+            compat = release;
+            return this;
+        }
+
         /** Returns the client, which does not connect yet. */
         public Treaty build() {
             List<String> urls = servers != null && !servers.isEmpty() ? servers
@@ -376,7 +387,8 @@ public final class Treaty implements AutoCloseable {
             return new Treaty(this, new Coordinator(Origins.parse("the coordinator's servers", urls),
                     given ? token : variable("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
                     tls != null ? tls : Tls.context(file("TREATY_CA_FILE"), file("TREATY_CERT"), file("TREATY_KEY")),
-                    Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30))));
+                    Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30)),
+                    Compat.parse(compat == null || compat.isEmpty() ? variable("TREATY_COMPAT") : compat)));
         }
 
         private static String variable(String name) {

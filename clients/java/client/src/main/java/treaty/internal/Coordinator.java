@@ -44,6 +44,7 @@ public final class Coordinator {
     private final String token;
     private final Path tokenFile;
     private final Duration retryTime;
+    private final Compat compat;
     private final HttpClient http;
     private final ExecutorService reports = Executors.newCachedThreadPool(task -> {
         var thread = new Thread(task, "treaty-report");
@@ -106,13 +107,19 @@ public final class Coordinator {
     }
 
     /** The token and its file may be null. */
-    public Coordinator(List<String> servers, String token, Path tokenFile, SSLContext tls, Duration retryTime) {
+    public Coordinator(List<String> servers, String token, Path tokenFile, SSLContext tls, Duration retryTime,
+            Compat compat) {
         this.servers = servers;
         this.token = token;
         this.tokenFile = tokenFile;
         this.retryTime = retryTime;
+        this.compat = compat;
         this.http = Http.client().sslContext(tls).build();
         this.answeredLast = servers.get(0);
+    }
+
+    public Compat compat() {
+        return compat;
     }
 
     /** Once an attempt may have been applied, only an answer that states the outcome prevents "unknown". */

@@ -43,7 +43,7 @@ public class TreatyAutoConfiguration {
                 .token(properties.token() == null || properties.token().isEmpty() ? null : properties.token())
                 .tokenFile(path(properties.tokenFile()))
                 .tls(Tls.context(path(properties.caFile()), path(properties.cert()), path(properties.key())))
-                .retryTime(properties.retryTime()).outside(properties.outside())
+                .retryTime(properties.retryTime()).outside(properties.outside()).compat(properties.compat())
                 .application(environment.getProperty("spring.application.name"))
                 .json(new JacksonMapper(beans)).framework(new SpringFramework()).build();
     }

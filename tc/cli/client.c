@@ -1,5 +1,6 @@
 #include "tc/cli/client.h"
 
+#include "base/conf/compat.h"
 #include "tc/cli/interrupt.h"
 #include "tc/cli/parse.h"
 #include "tc/cli/say.h"
@@ -139,11 +140,15 @@ static CURLcode set_up_tls(CURL *curl, const struct cli *c)
 
 static struct curl_slist *headers(struct cli *c)
 {
+	const enum compat compat = compat_from_env();
 	struct curl_slist *list =
 		with(NULL, "Content-Type", "application/json");
 	struct buf value;
 
 	list = list ? with(list, "Accept", "application/json") : NULL;
+	if (list && compat <= COMPAT_0_4)
+		list = with(list, "Treaty-Compat",
+			    compat == COMPAT_0_3 ? "0.3" : "0.4");
 	buf_init(&value, &c->arena.as_mem);
 	if (c->token) {
 		buf_printf(&value, "Bearer %s", c->token);

@@ -37,6 +37,7 @@ void core_config_default(struct core_config *config)
 		.retry_ms_max = 60 * 1000,
 		.attempts_max = 0,
 		.saga_attempts = 5,
+		.saga_early_answers_hang = true,
 		.saga_ask_again_ms = 1000,
 		.delay_ms_max = UINT64_C(366) * 24 * 60 * 60 * 1000,
 		.tombstone_keep_ms = 24 * 60 * 60 * 1000,

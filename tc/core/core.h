@@ -116,7 +116,8 @@ struct core_config {
 	/* Retries of a saga's call of which it is not known whether it is done,
 	 * where the definition says nothing; then it is undone. 0: no end */
 	uint32_t saga_attempts;
-	uint64_t saga_ask_again_ms; /* after a call that is in progress */
+	bool saga_early_answers_hang; /* no: saga_limits.ignores_early */
+	uint64_t saga_ask_again_ms;   /* after a call that is in progress */
 	uint64_t delay_ms_max; /* of a delivery, and between its attempts */
 	uint64_t tombstone_keep_ms;
 	uint64_t id_block; /* numbers reserved by one stored row */
@@ -256,6 +257,8 @@ struct branch_done {
 	bool work_failed;
 	/* CALL: if it serves a saga as code, this call has not started the step's action. */
 	bool not_started;
+	/* CALL: it is in progress because an earlier call holds the branch's barrier. */
+	bool barrier_held;
 	/* The participant's Retry-After: the next attempt, if there is one, waits at
 	 * least this long. At most RETRY_AFTER_MS_MAX; 0: it named no time. */
 	uint64_t retry_after_ms;

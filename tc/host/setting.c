@@ -114,6 +114,11 @@ const struct setting settings[] = {
 	  0, 1, true,
 	  "Refuse a start that repeats a business key with another input or definition.\n"
 	  "With no, it returns the first run, as in 0.3.0." },
+	{ "saga_early_answers_hang", NULL, SET_YES_NO, AT(core.saga_early_answers_hang),
+	  0, 1, true,
+	  "Hang a failed saga as code after its undos if no wait took an early\n"
+	  "completion. With no, the run ends as rolled back, as in 0.4.0. That holds\n"
+	  "for each run that makes progress while this is no." },
 
 	{ "delay_max", "Messages", SET_TIME, AT(core.delay_ms_max),
 	  0, 10 * YEAR, true,

@@ -60,6 +60,7 @@ static void file_in_lists(struct run *r, struct task *t)
 
 	recount(&r->agenda.moving, &filing->moves, moves);
 	recount(&r->agenda.retrying, &filing->retries, moves && t->failures);
+	recount(&r->agenda.blocked, &filing->blocked, task_is_blocked(t));
 	recount(&r->agenda.hung, &filing->hung, t->st == TASK_STUCK);
 	if (was_failing != (filing->retries || filing->hung))
 		r->agenda.failing ^= hash_u64(1, t->id);
@@ -87,7 +88,8 @@ static int file_in_heaps(struct run *r, struct task *t)
 	else if (t->st == TASK_CALL && t->due_ms)
 		due = &agenda->timeouts;
 	/* A step of code is in progress only after a call of it has failed. */
-	if (hung || (filing->retries && (!t->asking || r->def->code)))
+	if (hung || filing->blocked ||
+	    (filing->retries && (!t->asking || r->def->code)))
 		hindrance = &agenda->hindered;
 	if (sleeps)
 		until = &agenda->sleeping;

@@ -326,6 +326,36 @@ int compensate_advance(struct run *r, uint32_t frame)
 	return of ? compensate_one(r, of) : all_undone(r, frame);
 }
 
+int compensate_check_blocked(struct run *r, struct task *t, bool barrier_held)
+{
+	/* The grace period lets a step end that is only slow, or that is being cancelled. */
+	const uint64_t overdue_ms = run_deadline(r) + r->limits->timeout_ms;
+	struct bytes step;
+	struct buf text;
+
+	if (task_is_blocked(t))
+		t->error = t->message = (struct bytes){ 0 };
+	/* After a failure, the running call may be an earlier one of the compensation. */
+	if (!barrier_held || t->of == NONE || t->failures > 0 ||
+	    r->tasks[t->of]->st == TASK_DONE || !run_deadline(r))
+		return OK;
+	if (r->now_ms < overdue_ms) {
+		if (t->due_ms > overdue_ms)
+			t->due_ms = overdue_ms;
+		return OK;
+	}
+	step = task_name(r, r->tasks[t->of]);
+	buf_init(&text, &r->a->as_mem);
+	buf_printf(
+		&text,
+		"step \"%.*s\" has outlasted the saga's deadline and blocks its compensation: "
+		"end it, for example by restarting its service, and the rollback continues by itself",
+		(int)step.len, (const char *)step.data);
+	t->error = ERROR_STILL_RUNNING;
+	t->message = buf_bytes(&text);
+	return buf_error(&text);
+}
+
 void compensate_done(struct run *r, struct task *t, enum task_state st)
 {
 	task_settle(r, t, st);

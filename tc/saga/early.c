@@ -10,7 +10,8 @@
  * next compensation, until an operator skips the completion.
  *
  * In a saga as code nothing is known of a wait that was never reached, so every kept
- * completion counts. That run hangs after its last compensation.
+ * completion counts. That run hangs after its last compensation, unless it has the
+ * mark IGNORES_EARLY.
  */
 
 #define EARLY_MAX 256
@@ -197,8 +198,18 @@ static bool is_standing(const struct run *r, const struct early *early)
 
 	if (early->refusal || early->skipped)
 		return false;
-	return r->def->code ||
-	       (s && (s->compensate != NO_STATE || state_is_pivot(s, last)));
+	if (r->def->code)
+		return r->frames[0]->up_state != IGNORES_EARLY;
+	return s && (s->compensate != NO_STATE || state_is_pivot(s, last));
+}
+
+void early_ignore(struct run *r)
+{
+	const struct frame *top = r->frames[0];
+
+	if (r->def->code && top->mode == FRAME_FORWARD &&
+	    top->up_state != IGNORES_EARLY)
+		frame_edit(r, top)->up_state = IGNORES_EARLY;
 }
 
 const struct early *early_standing(const struct run *r)

@@ -39,6 +39,9 @@
 /* Of the outermost frame: no step of the graph is called like an input, so what
  * a step saw is still there later, and need not be kept for its compensation. */
 #define DATA_ONLY_GROWS 0
+/* Of the outermost frame of a saga as code: saga_start.ignores_early. Earlier
+ * releases load a run with this value, and disregard it. */
+#define IGNORES_EARLY 1
 
 enum frame_mode {
 	FRAME_FORWARD,
@@ -115,8 +118,9 @@ struct frame {
 	uint32_t id;
 	struct list moving; /* on run.moving, unless it ended */
 	const struct saga_def *def;
-	uint32_t up;       /* frame that this is in; NONE for the outermost */
-	uint32_t up_state; /* and the state of it; or DATA_ONLY_GROWS */
+	uint32_t up; /* frame that this is in; NONE for the outermost */
+	uint32_t
+		up_state; /* and the state of it; or one of the two marks above */
 	enum frame_mode mode;
 	enum frame_end end;
 	enum saga_status result; /* ENDED */
@@ -161,7 +165,7 @@ struct filing {
 	struct heap_node due, hindrance, until;
 	struct heap *due_in, *hindrance_in, *until_in;
 	bool moves, retries, acts, undoes, skipped; /* it is counted as such */
-	bool hung;                                  /* likewise */
+	bool hung, blocked;                         /* likewise */
 };
 
 /* An index of the active tasks (agenda.c). */
@@ -177,6 +181,7 @@ struct agenda {
 	size_t skipped;       /* in TASK_SKIPPED */
 	size_t moving;        /* in TASK_WAIT or TASK_CALL … */
 	size_t retrying;      /* … after a failure */
+	size_t blocked;       /* … and task_is_blocked() */
 	size_t hung;          /* in TASK_STUCK */
 	uint64_t failing; /* XOR of the hashed ids of retrying and hung ones */
 };
@@ -305,6 +310,15 @@ static inline bool task_did_nothing(const struct task *t)
 static inline bool task_is_limited(const struct task *t)
 {
 	return t->limits.timeout_ms || t->limits.attempts_max;
+}
+
+#define ERROR_STILL_RUNNING BYTES("still_running")
+
+/* Is it a compensation that polls for the end of an overdue step? */
+static inline bool task_is_blocked(const struct task *t)
+{
+	return t->of != NONE && t->st <= TASK_CALL && t->asking &&
+	       t->failures == 0 && bytes_equal(t->error, ERROR_STILL_RUNNING);
 }
 
 /* What an operator may help. */
@@ -507,6 +521,8 @@ MUST_CHECK int early_keep(struct run *r, struct bytes step, uint64_t number,
 			  const struct saga_event *e);
 /* The answer is not kept any longer; returns it as an event. */
 struct saga_event early_take(struct run *r, const struct early *early);
+/* Marks a saga as code with IGNORES_EARLY, unless it has failed already. */
+void early_ignore(struct run *r);
 /* The first kept completion of a step that has a compensation or is a point of no
  * return; NULL if there is none. The run must not end as compensated with one. */
 const struct early *early_standing(const struct run *r);
@@ -708,6 +724,9 @@ MUST_CHECK int compensate_leftovers(const struct run *r,
 				    struct saga_turn *turn);
 /* It may be undone later. */
 void compensate_note(struct run *r, struct task *t);
+/* After task_busy(): decides task_is_blocked(). `barrier_held` as in saga_event. E_NOMEM. */
+MUST_CHECK int compensate_check_blocked(struct run *r, struct task *t,
+					bool barrier_held);
 void compensate_done(struct run *r, struct task *t, enum task_state st);
 MUST_CHECK int frame_ended(struct run *r, uint32_t frame,
 			   enum saga_status result);

@@ -49,7 +49,9 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	const struct frame *f = r->frames[0];
 	const struct task *worst = agenda_first(r, &r->agenda.hindered);
 	const struct task *stuck =
-		worst && worst->st == TASK_STUCK ? worst : NULL;
+		worst && (worst->st == TASK_STUCK || task_is_blocked(worst))
+			? worst
+			: NULL;
 	int rc;
 
 	turn->retrying = r->agenda.retrying > 0;
@@ -57,7 +59,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 		r->agenda.moving + r->agenda.hung > 1 ? r->agenda.failing : 0;
 	turn->skipped = r->agenda.skipped + early_count_skipped(r);
 	turn->due_ms = next_due(r);
-	turn->status = status_of(f, stuck != NULL, r->agenda.moving > 0);
+	turn->status = status_of(f, stuck != NULL,
+				 r->agenda.moving > r->agenda.blocked);
 	turn->backward = f->mode != FRAME_FORWARD && f->resume == NO_STATE &&
 			 turn->status != SAGA_SUCCEEDED;
 	/* A failure that hangs is what people want to see first. */
@@ -180,6 +183,8 @@ int run_begin(struct run *r, const struct saga_start *start,
 		rc = check_needs(r, f, turn);
 	if (rc == OK && data_only_grows(f))
 		f->up_state = DATA_ONLY_GROWS;
+	if (rc == OK && (start->ignores_early || r->limits->ignores_early))
+		early_ignore(r);
 	return rc == OK ? finish(r, turn) : rc;
 }
 
@@ -318,6 +323,8 @@ static int on_answer(struct run *r, const struct saga_event *e)
 		rc = task_failed(r, t, hows[e->answer], why);
 	else
 		rc = task_unheard(r, t, hows[e->answer], why);
+	if (rc == OK && e->answer == SAGA_IN_PROGRESS)
+		rc = compensate_check_blocked(r, t, e->barrier_held);
 	postpone(r, t, e->retry_after_ms);
 	return rc;
 }
@@ -498,6 +505,8 @@ int run_step(struct run *r, const struct saga_event *event,
 	r->answered_step = (struct bytes){ 0 };
 	r->repeated = false;
 	r->no = (struct bytes){ 0 };
+	if (r->limits->ignores_early)
+		early_ignore(r);
 	rc = on_event(r, event);
 	turn->no = r->no;
 	return rc == OK ? finish(r, turn) : rc;

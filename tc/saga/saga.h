@@ -85,6 +85,8 @@
  *    of one parallel loop.
  *  - A compensation is never given up: it is retried whatever it answers. Where
  *    the attempts of a policy end, the saga hangs until an operator acts.
+ *  - A step that is still running limits.timeout_ms after the deadline blocks its
+ *    compensation. The saga then hangs too, but keeps polling, and goes on by itself.
  *  - A Fail state undoes what is done and not yet compensated. A failed
  *    sub-machine undoes itself and then counts as refused in its parent, where
  *    a retry rule that names its error runs it anew; one that succeeded is
@@ -157,6 +159,7 @@ struct saga_limits {
 	uint64_t timeout_ms;   /* of a call that names none; 0: none */
 	struct saga_policy unknown;  /* where no retry rule is given */
 	struct saga_policy recovery; /* forward, and of compensations */
+	bool ignores_early; /* as in saga_start, for each run that has not failed */
 	/* Of a run that is kept: a part has at least so many bytes, and there
 	 * may be so many more of them after this turn. */
 	size_t part_min;
@@ -170,6 +173,8 @@ struct saga_start {
 	struct bytes business_key; /* may be empty; [businessKey] */
 	struct bytes input;        /* JSON object; empty: {} */
 	uint64_t deadline_ms;      /* absolute; 0: the definition's, if any */
+	/* A saga as code does not hang for a completion that no wait took, as in 0.4.0. */
+	bool ignores_early;
 };
 
 enum saga_event_type {
@@ -216,6 +221,8 @@ struct saga_event {
 	bool work_failed;
 	/* ANSWER, UNKNOWN: the response shows that this call has not started the work. */
 	bool not_started;
+	/* ANSWER, IN_PROGRESS: an earlier call of the step, or of its compensation, still runs. */
+	bool barrier_held;
 	bool cancel; /* COMPENSATE: by a service, not by an operator */
 	/* TIME, RESUME: tasks whose call under way never left. */
 	const uint32_t *unsent;
@@ -229,7 +236,7 @@ struct saga_event {
 enum saga_status {
 	SAGA_RUNNING,
 	SAGA_COMPENSATING, /* or waiting for what is under way to do so */
-	SAGA_HUNG,         /* nothing moves until an operator acts */
+	SAGA_HUNG, /* it needs an operator, or the end of an overdue step */
 	SAGA_SUCCEEDED,
 	SAGA_FAILED,      /* nothing was done that needed undoing */
 	SAGA_COMPENSATED, /* all that was done is undone */

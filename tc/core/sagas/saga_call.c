@@ -381,6 +381,7 @@ static struct saga_event event_of(const struct core *c, const struct call *call,
 		.retry_after_ms = done->retry_after_ms,
 		.work_failed = done->work_failed || done->output_cut,
 		.not_started = done->not_started,
+		.barrier_held = done->barrier_held,
 	};
 
 	if (done->status == BRANCH_COMMITTED) {

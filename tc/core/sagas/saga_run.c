@@ -88,6 +88,7 @@ static struct saga_limits limits_of(const struct core *c)
 
 	limits.unknown.attempts = k->saga_attempts;
 	limits.recovery.attempts = k->attempts_max;
+	limits.ignores_early = !k->saga_early_answers_hang;
 	limits.part_min = k->saga_part_min;
 	/* Others want numbers, too. With fewer parts the state is longer. */
 	limits.parts_more = (uint32_t)((c->ids.end - c->ids.next) / 2);
@@ -108,6 +109,7 @@ int saga_run_begin(struct core *c, const struct gtx *g,
 		.now_ms = saga_now(c),
 		.business_key = rq->business_key,
 		.input = rq->input,
+		.ignores_early = rq->ignores_early,
 	};
 	int rc;
 

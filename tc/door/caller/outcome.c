@@ -182,6 +182,18 @@ static bool shows_no_start(const struct caller_answer *a)
 	return false;
 }
 
+/* Tells the 425 of a package's barrier from that of a participant that works asynchronously. */
+static bool shows_held_barrier(struct arena *arena,
+			       const struct caller_answer *a)
+{
+	struct bytes message;
+
+	return member(arena, a, "message", MESSAGE_MAX, &message) == OK &&
+	       bytes_equal(
+		       message,
+		       BYTES("an earlier call for this branch is still running"));
+}
+
 /* ---- sentences ---- */
 
 static const char *hint(int http, bool broken)
@@ -280,6 +292,8 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 	done->not_started = call && m == UNKNOWN && !answer->resent &&
 			    shows_no_start(answer);
 	done->in_progress = m == IN_PROGRESS;
+	done->barrier_held =
+		call && m == IN_PROGRESS && shows_held_barrier(arena, answer);
 	if (m == DONE) {
 		if (output)
 			done->detail = answer->body;

@@ -1,5 +1,6 @@
 #include "tc/door/http/api.h"
 
+#include "base/conf/compat.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/base_path.h"
 #include "tc/door/http/query.h"
@@ -350,8 +351,12 @@ enum http_verdict http_handle(const struct http_api *api,
 	verdict =
 		checked(api, kept,
 			call->route->serve(api, call, answer, request), answer);
-	if (verdict == HTTP_ASKED && bytes_equal(call->compat, BYTES("0.3")))
-		request->skip_comparison = true;
+	if (verdict == HTTP_ASKED) {
+		const enum compat compat = compat_parse(call->compat);
+
+		request->skip_comparison = compat <= COMPAT_0_3;
+		request->ignores_early = compat <= COMPAT_0_4;
+	}
 	/* What changed something waits for the store, which is proof enough. */
 	if (verdict == HTTP_ANSWERED && door_kept(api->port).all == kept)
 		http_doubt(api, call, answer);

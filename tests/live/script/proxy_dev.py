@@ -84,6 +84,7 @@ def http_status(*arguments: str) -> str:
 said = Dev("""write kept; api transactions/$xid/commit {}
               for i in $(seq 12); do echo "$add;"; done | psql -qX 2> /dev/null
               echo "$TREATY_DATABASE_2" | grep -q treaty:treaty@
+              test -z "${TREATY_COMPAT+set}"
               write abandoned; exit 7""").ends(7, "cannot protect.* table=legacy")
 check("each transaction and refusal has one line", said.count("statement refused") == 12 and re.findall(
     r"finished: xid=\S+ name=(\w+) status=(\w+)", said) == [("kept", "Committed"), ("abandoned", "Rollbacked")], said)

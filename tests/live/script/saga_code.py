@@ -6,6 +6,7 @@ usage: saga_code.py BUILD_DIR
 The service follows a list of plans in the run's input. The oracle is its log of calls.
 """
 import json
+import subprocess
 import sys
 import tempfile
 import time
@@ -23,11 +24,17 @@ DONE = {"kind": "done", "result": 7}
 FAIL = {"kind": "fail", "name": "NoLuck"}
 calls: dict[str, list[Json]] = {}
 down = {"down"}
+running: dict[str, str] = {}  # the message of the 425 that a service answers, by the run's input "busy"
+BARRIER_HELD = "an earlier call for this branch is still running"
 
 
 def serve(request: Any) -> tuple[int, Json, bytes]:
     body = json.loads(request.body)
     calls.setdefault(request.headers["TX_XID"], []).append(body | {"undo": "op=compensate" in request.path, "at": time.time()})
+    is_graph = "journal" not in body
+    message = running.get((body if is_graph else body["input"]).get("busy"))
+    if message and (is_graph or body.get("step", {}).get("name") == "charge"):
+        return 425, {}, json.dumps({"error": "InProgress", "message": message}).encode()
     if "op=compensate" in request.path:
         return 200, {}, b"{}"
     name = body.get("step", {}).get("name", "")
@@ -61,9 +68,19 @@ def reaches(xid: str, state: str) -> None:
     until(state, lambda: tc.api("sagas/" + xid)["run"]["path"][-1]["is"] == state)
 
 
-def status_of(path: str, body: Json) -> int:
+def post(path: str, body: Json, **headers: str) -> tuple[int, Any]:
     token = Path(tc.data, "token").read_text().strip()
-    return fetch(f"{tc.url}/api/v1/{path}", body, {"Authorization": "Bearer " + token})[0]
+    return fetch(f"{tc.url}/api/v1/{path}", body, {"Authorization": "Bearer " + token, **headers})
+
+
+def status_of(path: str, body: Json) -> int:
+    return post(path, body)[0]
+
+
+def restart(*flags: str) -> None:
+    tc.kill()
+    tc.argv += flags
+    tc.start().ready()
 
 
 def undone(xid: str) -> list[Json]:
@@ -199,6 +216,70 @@ def a_payment_that_no_wait_took_hangs_the_compensated_run() -> None:
         same(ended(xid, "Rollbacked")["error"], "NoLuck")
 
 
+def fails_after_an_early_completion(xid: str, status: str) -> None:
+    tc.api(f"sagas/{xid}/complete", {"step": "confirmed"})
+    tc.api(f"sagas/{xid}/complete", {"step": "gate"})
+    until("the run has failed", lambda: tc.status(xid) in ("Rollbacked", "RollbackFailed"))
+    found = tc.api("sagas/" + xid)
+    same((found["status"], [step["name"] for step in undone(xid)]), (status, ["seat"]))
+    same([early["step"] for early in found["run"]["early_answers"]], ["confirmed"])
+
+
+def the_starter_or_a_setting_restores_the_early_completions_of_0_4() -> None:
+    request = {"definition": {"name": "code", "code": url}, "input": {"plans": [plan("undoable", "seat"), plan("wait", "gate"), FAIL], "times": 1}}
+    for name, value in request.items():
+        Path(tc.data + name).write_text(json.dumps(value))
+    runs = {}
+    for compat in ("0.3", "0.4", "0.5", "0.6", "0.4.0"):
+        by_cli = subprocess.run([sys.argv[1] + "/bin/treaty", "--data-dir", tc.data, "saga", "start", "--json", "--definition", tc.data + "definition",
+                                 "--input", tc.data + "input"], env={"TREATY_COMPAT": compat}, stdout=subprocess.PIPE, check=True).stdout
+        for started in (json.loads(by_cli), post("sagas", request, **{"Treaty-Compat": compat})[1]):
+            runs[started["xid"]] = "Rollbacked" if compat in ("0.3", "0.4") else "RollbackFailed"
+    in_flight = tc.api("sagas", request)["xid"]
+    for xid in (*runs, in_flight):
+        reaches(xid, "awaiting")
+    tc.api(f"sagas/{in_flight}/complete", {"step": "confirmed"})
+    restart()
+    for xid, status in runs.items():
+        fails_after_an_early_completion(xid, status)
+
+    restart("--saga-early-answers-hang=no")
+    for xid in (in_flight, tc.api("sagas", request)["xid"]):
+        fails_after_an_early_completion(xid, "Rollbacked")
+    same({xid: tc.status(xid) for xid in runs}, runs)  # a hung run still needs its operator
+
+
+def a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends() -> None:
+    restart("--command-timeout=1s", "--saga-ask-again=50ms")
+    running.update(held=BARRIER_HELD, asynchronous="the bank has not answered yet")
+    code = {"name": "code", "code": url}
+    graph = {"name": "graph", "steps": [{"name": "charge", "action": url, "compensation": url}]}
+    plans = [plan("undoable", "seat"), plan("undoable", "charge"), DONE]
+
+    def begin(definition: Json, busy: str) -> str:
+        return tc.api("sagas", {"definition": definition, "input": {"plans": plans, "times": 1, "busy": busy}, "deadline_ms": 1000})["xid"]
+
+    patient = begin(graph, "asynchronous")
+    runs = [begin(code, "held"), begin(graph, "held")]
+    for _ in ("before a restart", "after it"):
+        for xid in runs:
+            until("the run hangs", lambda xid=xid: tc.api("sagas/" + xid)["hung"])
+            found = tc.api("sagas/" + xid)
+            same(found["status"], "RollbackFailed")
+            assert found["last_error"].startswith('still_running: step "charge" has outlasted'), found
+            same(status_of(f"sagas/{xid}/skip", {"reason": "test"}), 409)
+            polls = len(calls[xid])
+            until("it polls on", lambda xid=xid, polls=polls: len(calls[xid]) > polls)
+        same(tc.status(patient), "Rollbacking")
+        restart()
+    same({step["name"] for step in undone(runs[0])}, {"charge"})
+    running.clear()
+    for xid in (*runs, patient):
+        until("the run ends by itself", lambda xid=xid: tc.status(xid) == "Rollbacked")
+        same(ended(xid, "Rollbacked")["error"], "deadline")
+    same(undone(runs[0])[-1]["name"], "seat")
+
+
 def no_step_starts_after_the_deadline_unless_a_pivot_has_run() -> None:
     down.add("down")
     runs = {kind: start(plan("undoable", "seat"), plan(kind, "down"), plan("undoable", "card"), DONE, deadline_ms=500)
@@ -271,5 +352,7 @@ with tempfile.TemporaryDirectory() as folder:
         a_function_that_fails_past_a_pivot_is_committed_only_on_request()
         a_skipped_wait_past_a_pivot_survives_kill_9()
         a_finished_run_always_has_its_result()
+        the_starter_or_a_setting_restores_the_early_completions_of_0_4()
+        a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends()
     finally:
         tc.kill()

@@ -1,0 +1,23 @@
+#include "base/conf/compat.h"
+
+#include <stdlib.h>
+
+enum compat compat_parse(struct bytes value)
+{
+	static const char *const names[] = { [COMPAT_0_3] = "0.3",
+					     [COMPAT_0_4] = "0.4",
+					     [COMPAT_0_5] = "0.5",
+					     [COMPAT_0_6] = "0.6" };
+
+	for (size_t i = 0; i < ARRAY_LEN(names); i++)
+		if (bytes_equal(value, bytes_of(names[i])))
+			return (enum compat)i;
+	return COMPAT_0_5;
+}
+
+enum compat compat_from_env(void)
+{
+	const char *value = getenv("TREATY_COMPAT");
+
+	return compat_parse(bytes_of(value ? value : ""));
+}

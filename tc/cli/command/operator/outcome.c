@@ -85,7 +85,7 @@ static const char *judge_branch(const cJSON *tx, const char *id, int *rc,
 		return "was not resolved, and needs attention again";
 	}
 	*final = false;
-	return "has not completed yet, and the resolution stays in force";
+	return "has not completed yet, and the resolution stays in force (if its service is stopped on purpose, pass --wait 0)";
 }
 
 static void report_outcome(struct cli *c, const cJSON *tx, const char *xid,

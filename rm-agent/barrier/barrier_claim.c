@@ -1,6 +1,7 @@
 #include "rm-agent/barrier/barrier_claim.h"
 
 #include "base/buf.h"
+#include "base/conf/compat.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/barrier/barrier_rule.h"
 
@@ -82,7 +83,7 @@ int barrier_claim(struct db *db, const struct treaty_barrier *b,
 	if (rc != OK)
 		return rc;
 	/* The coordinator does not repeat a try, so a try waits. */
-	if (strcmp(b->op, "try") == 0)
+	if (strcmp(b->op, "try") == 0 || compat_from_env() <= COMPAT_0_4)
 		return enter(db, b, verdict);
 	if (db_dialect(db) == DIALECT_POSTGRES) {
 		rc = lock_work(db, b);

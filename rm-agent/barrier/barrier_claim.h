@@ -11,7 +11,8 @@
 
 #include <treaty/barrier.h>
 
-/* As barrier_call() or barrier_call_tried(), but E_TIMEOUT after about a second. */
+/* As barrier_call() or barrier_call_tried(), but E_TIMEOUT after about a second.
+ * With TREATY_COMPAT=0.4 there is no limit. */
 MUST_CHECK int barrier_claim(struct db *db, const struct treaty_barrier *b,
 			     bool require_try,
 			     enum treaty_barrier_verdict *verdict);

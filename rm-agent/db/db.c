@@ -1,3 +1,4 @@
+#include "base/conf/compat.h"
 #include "base/conf/writable.h"
 #include "base/decimal.h"
 #include "rm-agent/db/alias.h"
@@ -436,7 +437,7 @@ int db_identity(struct db *db, struct arena *arena, struct bytes *out)
 	return rc;
 }
 
-int db_check_writable(struct db *db)
+static int check_fences(struct db *db, bool overrides)
 {
 	const struct db_stmt stmt = {
 		.sql = db_dialect(db) == DIALECT_MYSQL
@@ -444,7 +445,8 @@ int db_check_writable(struct db *db)
 			       : BYTES("SELECT " WRITABLE_PG),
 		.keep = true,
 	};
-	const char *obstacle = NULL;
+	const char *obstacle;
+	uint64_t fence = 0;
 	struct db_result r;
 	struct arena arena;
 	int rc;
@@ -454,12 +456,25 @@ int db_check_writable(struct db *db)
 	arena_init(&arena, db->mem, 0);
 	rc = db_exec(db, &stmt, &arena, &r);
 	if (rc == OK)
-		obstacle = writable_obstacle(
-			decimal_prefix(db_value(&r, 0, 0).data));
+		fence = decimal_prefix(db_value(&r, 0, 0).data);
 	arena_fini(&arena);
+	if (overrides &&
+	    (fence == WRITABLE_PG_DEFAULT || fence == WRITABLE_MY_READ_ONLY))
+		return OK;
+	obstacle = writable_obstacle(fence);
 	return obstacle ? driver_fail(db, E_UNSUPPORTED, DB_READONLY, "", 0,
 				      obstacle)
 			: rc;
+}
+
+int db_check_writable(struct db *db)
+{
+	return check_fences(db, compat_from_env() <= COMPAT_0_4);
+}
+
+int db_check_unfenced(struct db *db)
+{
+	return check_fences(db, false);
 }
 
 /* ---- transactions ---- */

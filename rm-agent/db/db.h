@@ -381,6 +381,9 @@ MUST_CHECK int db_rollback(struct db *db);
 /* Whether the server may be written; see base/conf/writable.h. If not: E_UNSUPPORTED with the
  * class DB_READONLY. Other codes as db_exec(). */
 MUST_CHECK int db_check_writable(struct db *db);
+/* With TREATY_COMPAT=0.4, db_check_writable() accepts the fences that a session can override.
+ * This never does, so it serves to choose among hosts. */
+MUST_CHECK int db_check_unfenced(struct db *db);
 /* While this is on, db_commit() first makes that check, and leaves the transaction open
  * if it fails. */
 void db_guard_commits(struct db *db, bool on);

@@ -1,5 +1,6 @@
 #include "rm-agent/identity/instance.h"
 
+#include "base/conf/compat.h"
 #include "base/conf/writable.h"
 #include "base/decimal.h"
 #include "base/hash.h"
@@ -66,6 +67,13 @@ static uint64_t number_at(const struct db_result *r, size_t column)
 	return decimal_prefix(db_value(r, 0, column).data);
 }
 
+/* MySQL's read_only kept a server from claiming an id in 0.4.0 too. */
+static bool is_read_only(uint64_t fence)
+{
+	return fence == WRITABLE_PG_DEFAULT ? compat_from_env() > COMPAT_0_4
+					    : fence != 0;
+}
+
 /* The device number is left out, because it changes when a volume is mounted again. */
 static int read_file_instance(struct db *db, struct instance *out)
 {
@@ -123,7 +131,7 @@ int instance_read(struct db *db, struct instance *out)
 			.name_len = db_value(&r, 0, DATABASE).data.len / 2,
 			.now_ms = number_at(&r, NOW),
 			.started_ms = number_at(&r, STARTED),
-			.read_only = number_at(&r, READ_ONLY) != 0,
+			.read_only = is_read_only(number_at(&r, READ_ONLY)),
 		};
 		if (dialect == DIALECT_POSTGRES)
 			out->oid = number_at(&r, PG_OID);
@@ -290,8 +298,11 @@ void instance_explain_unwritable(const struct db *db, struct db_error *out)
 	read_address(db, &in);
 	(void)snprintf(
 		out->message, sizeof out->message,
-		"phase two does not write to the server at %.260s: %.100s. It waits until that server is writable, or the DSN leads to its successor",
-		in.address, db_error(db)->message);
+		"phase two does not write to the server at %.160s: %.100s. It waits until that server is writable, or the DSN leads to its successor%s",
+		in.address, db_error(db)->message,
+		strstr(db_error(db)->message, "default_transaction_read_only")
+			? ". If that is on purpose, run ALTER ROLE ... SET default_transaction_read_only = off for phase two's role"
+			: "");
 }
 
 int instance_locate(struct db *db, struct instance *out)

@@ -1,5 +1,6 @@
 #include "rm-agent/at/gate/gate.h"
 
+#include "base/conf/compat.h"
 #include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/mysql/isolation.h"
@@ -431,9 +432,10 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	for (size_t i = 0; i < script->n_statements; i++)
 		g->passed.locked |=
 			script->statements[i].kind == SQL_LOCK_TABLES;
-	at->outside_has_locks = at->dialect == DIALECT_MYSQL
-					? g->passed.queries.len > 0
-					: g->passed.locked;
+	at->outside_has_locks =
+		at->dialect == DIALECT_MYSQL
+			? g->passed.queries.len > 0
+			: g->passed.locked && compat_from_env() > COMPAT_0_4;
 	checked |= db_state(at->db) == DB_FAILED;
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];

@@ -1,6 +1,7 @@
 #include "rm-agent/at/protect/outside.h"
 
 #include "base/bytes.h"
+#include "base/conf/compat.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/protect/protect.h"
 #include "rm-agent/at/read/lock_rows.h"
@@ -152,7 +153,7 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	if (keeps_row_locks(at))
+	if (keeps_row_locks(at) && compat_from_env() > COMPAT_0_4)
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	else
 		do

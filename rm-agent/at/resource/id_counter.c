@@ -1,6 +1,7 @@
 #include "rm-agent/at/resource/id_counter.h"
 
 #include "base/bytes.h"
+#include "base/conf/compat.h"
 #include "undo/table.h"
 
 #define VALUE_COLUMN "next_val"
@@ -25,7 +26,7 @@ bool id_counter_is_table(const struct catalog_table *t)
 				      !bytes_is_nocase(c->name, VALUE_COLUMN))
 			return false;
 	}
-	return true;
+	return compat_from_env() > COMPAT_0_4;
 }
 
 bool id_counter_may_be_read(const struct sql_statement *st)

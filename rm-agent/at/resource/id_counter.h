@@ -14,7 +14,8 @@
 #include "sqlparse/sql.h"
 
 /* True for an integer column next_val, alone or beside a primary key that is an integer or
- * named sequence_name, in a table without triggers and foreign keys. */
+ * named sequence_name, in a table without triggers and foreign keys. Never true with
+ * TREATY_COMPAT=0.4. */
 bool id_counter_is_table(const struct catalog_table *t);
 
 /* True for SELECT next_val AS id_val FROM t FOR UPDATE, whatever t is. */

@@ -137,6 +137,11 @@ void at_resource_suspect_tables(struct at_resource *r);
 bool at_resource_put_problem(struct at_resource *r, struct buf *out);
 /* The undo table's name. */
 struct bytes at_resource_undo_table(const struct at_resource *r);
+/* Appends the statements that let a service use the agent's tables, with ROLE for its name. */
+void at_resource_put_grant(const struct at_resource *r, struct buf *out);
+/* True only if it is certain that the user may not write undo records under any of
+ * its roles. It asks on another connection, and only PostgreSQL. `user` may be NULL. */
+bool at_resource_denies_undo(struct at_resource *r, const char *user);
 uint64_t at_resource_deleted(const struct at_resource *r);
 
 /*

@@ -251,6 +251,53 @@ static int check_privileges(struct at_resource *r, struct db *db)
 #undef COLUMNS
 }
 
+void at_resource_put_grant(const struct at_resource *r, struct buf *out)
+{
+	struct buf home;
+
+	buf_init(&home, &mem_heap);
+	buf_put(&home, r->log.name);
+	buf_put_text(&home, "_home");
+	buf_put_text(out, "GRANT SELECT, INSERT, UPDATE, DELETE ON ");
+	quote_table(out, r->log.dialect, r->log.schema, r->log.name);
+	buf_put_text(out, " TO ROLE; GRANT SELECT, INSERT, UPDATE ON ");
+	quote_table(out, r->log.dialect, r->log.schema, buf_bytes(&home));
+	buf_put_text(out, " TO ROLE");
+	buf_fini(&home);
+}
+
+bool at_resource_denies_undo(struct at_resource *r, const char *user)
+{
+	struct value params[2];
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_roles r"
+			" WHERE pg_catalog.pg_has_role($1::name, r.oid, 'MEMBER')"
+			" AND pg_catalog.has_table_privilege(r.oid, $2::text, 'INSERT'))"),
+		.params = params,
+		.n_params = ARRAY_LEN(params),
+	};
+	struct db_result found;
+	struct db_error error;
+	struct arena arena;
+	struct buf table;
+	bool denies;
+
+	if (r->log.dialect != DIALECT_POSTGRES || !user)
+		return false;
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&table, &arena.as_mem);
+	quote_table(&table, r->log.dialect, r->log.schema, r->log.name);
+	params[0] = (struct value){ VALUE_TEXT, bytes_of(user) };
+	params[1] = (struct value){ VALUE_TEXT, buf_bytes(&table) };
+	denies = buf_error(&table) == OK &&
+		 at_resource_read_committed(r, &stmt, &arena, &found, &error) ==
+			 OK &&
+		 found.n_rows > 0;
+	arena_fini(&arena);
+	return denies;
+}
+
 int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 {
 	enum undo_table_owner owner = OWNER_NONE;

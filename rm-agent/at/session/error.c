@@ -40,10 +40,10 @@ int at_fail(struct treaty_at *at, int code, const char *fmt, ...)
 }
 
 /* Also true for the table of the owner, whose name starts alike. */
-static bool lacks_undo_table(const struct treaty_at *at,
+static bool names_undo_table(const struct treaty_at *at,
 			     const struct db_error *d)
 {
-	return at->resource && db_table_is_missing(d) &&
+	return at->resource &&
 	       strstr(d->message,
 		      (const char *)at_resource_undo_table(at->resource).data);
 }
@@ -60,11 +60,16 @@ static int fail_as(struct treaty_at *at, int code, const struct db_error *d,
 	memcpy(e->sqlstate, d->sqlstate, sizeof d->sqlstate);
 	e->shown.native = d->native;
 	e->class = d->class;
-	if (lacks_undo_table(at, d)) {
+	if (db_table_is_missing(d) && names_undo_table(at, d)) {
 		at_resource_suspect_tables(at->resource);
 		buf_put_text(
 			&e->text,
 			"; that is a table of Treaty, which a migration may have dropped; try again, and the agent creates it if it may");
+	} else if (d->class == DB_PERMISSION && names_undo_table(at, d)) {
+		buf_put_text(
+			&e->text,
+			"; that is a table of Treaty, which the service's role needs: ");
+		at_resource_put_grant(at->resource, &e->text);
 	} else if (d == db_error(at->db))
 		buf_put(&e->fields, db_facts(at->db).error_fields);
 	(void)show(at, code);

@@ -168,6 +168,13 @@ int home_failed(struct treaty_at *at)
 		return OK;
 	/* The agent's own user may have more rights. */
 	if (db_error(at->db)->class == DB_PERMISSION) {
+		const char *user = at->proxy && at->proxy->client
+					   ? at->proxy->client->user
+					   : db_client(at->db).user;
+
+		/* Then no retry helps, and the other users keep their check. */
+		if (at_resource_denies_undo(at->resource, user))
+			return OK;
 		at_resource_without_home(at->resource,
 					 db_error(at->db)->message);
 		return fail_retryable(

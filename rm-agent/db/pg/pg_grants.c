@@ -1,5 +1,6 @@
 #include "rm-agent/db/pg/pg_grants.h"
 
+#include "base/conf/compat.h"
 #include "base/log.h"
 
 /* clang-format off */
@@ -58,6 +59,8 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 	struct buf sql;
 	int rc;
 
+	if (compat_from_env() <= COMPAT_0_4)
+		return OK;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);
 	rc = list_roles(db,

@@ -393,7 +393,7 @@ int pg_open(struct db **out, const struct mem *mem, const char *dsn,
 
 	/* By default libpq takes the first host that responds. */
 	if (rc == OK && has_host_list(db_pg(*out)) &&
-	    db_check_writable(*out) != OK &&
+	    db_check_unfenced(*out) != OK &&
 	    open_session(&writable, mem, dsn, "read-write", NULL) == OK) {
 		db_free(*out);
 		*out = writable;

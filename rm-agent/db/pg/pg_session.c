@@ -1,3 +1,4 @@
+#include "base/conf/compat.h"
 #include "base/conf/writable.h"
 #include "rm-agent/db/pg/pg_libpq.h"
 
@@ -16,7 +17,8 @@
  * is row level security. Settings that the server does not know are left
  * out.
  *
- * A read-only default of the role or the DSN is overridden, but not the server's fence.
+ * A read-only default of the role or the DSN is overridden, but not the server's fence,
+ * except with TREATY_COMPAT=0.4.
  * Where that setting is off it is left alone, or a later fence would not reach the
  * session. */
 static const char settings[] =
@@ -39,21 +41,24 @@ static const char settings[] =
 	" ELSE pg_catalog.current_setting('synchronous_commit') END))"
 	" s (name, value)"
 	" WHERE pg_catalog.current_setting(s.name, true) IS NOT NULL"
-	" AND CASE s.name WHEN 'transaction_read_only' THEN " WRITABLE_PG_IS_FENCED
+	" AND CASE s.name WHEN 'transaction_read_only' THEN %s"
 	" WHEN 'default_transaction_read_only'"
-	" THEN pg_catalog.current_setting(s.name) = 'on' AND NOT " WRITABLE_PG_IS_FENCED
+	" THEN pg_catalog.current_setting(s.name) = 'on' AND NOT %s"
 	" ELSE true END";
 
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
+	const char *fenced = compat_from_env() <= COMPAT_0_4
+				     ? "false"
+				     : WRITABLE_PG_IS_FENCED;
 	struct buf text;
 	PGresult *r;
 	int rc;
 
 	buf_init(&text, p->db.mem);
 	buf_put_text(&text, sql);
-	buf_printf(&text, settings, local ? "true" : "false");
+	buf_printf(&text, settings, local ? "true" : "false", fenced, fenced);
 	if (buf_error(&text) != OK) {
 		buf_fini(&text);
 		return driver_nomem(&p->db);

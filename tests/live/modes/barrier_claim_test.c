@@ -2,8 +2,11 @@
 #include "tests/live/support/cashier.h"
 #include "tests/live/support/servers.h"
 
+#include <poll.h>
+#include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include <cmocka.h>
 
@@ -68,10 +71,41 @@ static void test_a_repeat_does_not_wait_for_a_hung_call(void **state)
 	check_repeats(CASHIER_MYSQL);
 }
 
+static void *commit_late(void *cashier)
+{
+	(void)poll(NULL, 0, 1500); /* longer than the default's wait */
+	return cashier_commit(cashier) == OK ? cashier : NULL;
+}
+
+static void test_with_compat_0_4_a_repeat_waits(void **state)
+{
+	enum treaty_barrier_verdict verdict;
+	struct cashier slow, other;
+	pthread_t thread;
+	void *committed;
+
+	(void)state;
+	assert_int_equal(setenv("TREATY_COMPAT", "0.4", 1), 0);
+	cashier_open(&slow, CASHIER_PG, cashier_dsn(CASHIER_PG));
+	cashier_open(&other, CASHIER_PG, cashier_dsn(CASHIER_PG));
+	cashier_tables(&slow);
+	assert_int_equal(claim(&slow, "c", "action", &verdict), OK);
+	assert_int_equal(pthread_create(&thread, NULL, commit_late, &slow), 0);
+	assert_int_equal(claim(&other, "c", "action", &verdict), OK);
+	assert_int_equal(verdict, TREATY_BARRIER_DUPLICATE);
+	assert_int_equal(pthread_join(thread, &committed), 0);
+	assert_non_null(committed);
+	cashier_rollback(&other);
+	cashier_close(&other);
+	cashier_close(&slow);
+	assert_int_equal(unsetenv("TREATY_COMPAT"), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_repeat_does_not_wait_for_a_hung_call),
+		cmocka_unit_test(test_with_compat_0_4_a_repeat_waits),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -4,6 +4,7 @@ usage: undo_tables.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 """
 import itertools
 import json
+import os
 import sys
 from urllib.parse import urlsplit
 
@@ -33,8 +34,8 @@ class Shop:
     def sql(self, text):
         return w.sql(self.dsn, text)
 
-    def serve(self, *options, dsn=None):
-        self.proxy = w.proxy(*options, databases=[dsn or self.dsn])
+    def serve(self, *options, dsn=None, compat=""):
+        self.proxy = w.proxy(*options, databases=[dsn or self.dsn], env=os.environ | {"TREATY_COMPAT": compat})
         self.proxied = with_port(dsn or self.dsn, self.proxy.ports[self.kind])
         until("the proxy is ready", lambda: self.proxy.get("/readyz")[0] == 200)
         return self
@@ -190,6 +191,44 @@ def test_services_and_backups_keep_their_default_privileges():
         check_equal(f"{role} may read", shop.sql(f"SELECT has_table_privilege('{role}', 'undo_log', 'SELECT')"), reads)
     shop.serve(dsn=shop.dsn_of("billing")).rolls_back(1)
     shop.proxy.stop()
+
+
+def test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it():
+    for compat in "0.6", "0.4":
+        shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
+                    "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;").serve(compat=compat)
+        shop.proxied = with_port(shop.dsn_of("web"), shop.proxy.ports["postgresql"])
+        if compat == "0.6":
+            for write in "UPDATE product SET stock = 0", "BEGIN; INSERT INTO product VALUES (4, 0); COMMIT":
+                xid = w.begin()
+                error = w.attempt(shop.proxied, f"SET treaty_xid = '{xid}';\n{write}").stderr
+                check("the error asks for no retry, but for a grant", "42501" in error and "GRANT" in error, error)
+                w.finish(xid, "rollback")
+            check("the owning coordinator is still checked", "no second coordinator" not in shop.proxy.log(), shop.proxy.log())
+            shop.sql(error[error.index("GRANT"):].splitlines()[0].replace("ROLE", "web"))
+        shop.rolls_back(1)
+        shop.proxy.stop()
+
+
+def test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose():
+    shop = Shop().serve()
+    shop.proxy.stop()
+    shop.sql(f"ALTER DATABASE {shop.name} SET default_transaction_read_only = on")
+    overriding = "?options=-cdefault_transaction_read_only%3Doff"
+    shop.serve().proxied += overriding
+    error = shop.try_to_sell(1)[1].stderr
+    check("by default the write is refused, with the cure", "ALTER ROLE" in error, error)
+    shop.proxy.stop()
+    shop.serve(compat="0.4").proxied += overriding
+    shop.rolls_back(1)
+    shop.proxy.stop()
+
+    shop = Shop("mysql").serve()
+    shop.proxy.stop()
+    shop.sql("SET GLOBAL read_only = ON")
+    shop.serve(compat="0.3").rolls_back(1)
+    shop.proxy.stop()
+    shop.sql("SET GLOBAL read_only = OFF")
 
 
 for name, test in list(globals().items()):

@@ -1,13 +1,19 @@
--- The stored format of capture, version 1. An existing installation keeps its tables.
+-- The stored format of capture. An existing installation keeps its tables.
+--
+-- The setting `format` is FORMAT.VERSION: the stored format, and the version of the functions.
+-- Version 1 has only FORMAT there, and its script refuses any other text.
 DO $$
+DECLARE
+  installed int[];
 BEGIN
   IF pg_catalog.current_setting('server_version_num')::int < 140000 THEN
     RAISE 'capture needs PostgreSQL 14 or later; keep using the parser on this server';
   END IF;
   IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN
-    IF treaty_at.settings() ->> 'format' <> '1' THEN
-      RAISE 'the schema treaty_at has format %, and this script installs format 1; use a newer treaty',
-        treaty_at.settings() ->> 'format';
+    installed := pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.');
+    IF installed > '{1,2}' THEN
+      RAISE 'the schema treaty_at has format %, and this script installs the older 1.2; use a newer treaty',
+        treaty_at.settings() ->> 'format' USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN;
   END IF;
@@ -26,7 +32,7 @@ BEGIN
     new_key text COLLATE "C",
     old_image text COLLATE "C",
     new_image text COLLATE "C",
-    place tid -- of the new row; a hint for tables without a key
+    place tid -- of the new row; only a hint, because a rewrite or a restore moves rows
   );
   CREATE INDEX ON treaty_at.change (lock);
   CREATE INDEX ON treaty_at.change (xid, local_xact, changed);
@@ -83,7 +89,7 @@ BEGIN
     tells_lsn boolean NOT NULL
   );
 
-  -- The relations that a global transaction must not write; see treaty_at.check_coverage().
+  -- The relations that a global transaction must not write; see treaty_at.may_have_escaped().
   -- Each DDL adds an empty row, which voids the list until an agent has made a new one.
   CREATE UNLOGGED TABLE treaty_at.uncovered (relations oid[], watchers xid[], listed timestamptz);
 
@@ -114,4 +120,12 @@ BEGIN
     pg_catalog.format('SELECT %L::pg_catalog.jsonb', pg_catalog.jsonb_build_object(
       'format', 1, 'id', pg_catalog.gen_random_uuid(), 'mode', 'off',
       'exclude', '[]'::jsonb, 'version_columns', '[]'::jsonb)));
+END $$;
+
+-- Counts the rollbacks, outside any snapshot; see treaty_at.check_insert().
+DO $$
+BEGIN
+  IF pg_catalog.to_regclass('treaty_at.rollbacks') IS NULL THEN
+    CREATE SEQUENCE treaty_at.rollbacks;
+  END IF;
 END $$;

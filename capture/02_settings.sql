@@ -8,6 +8,14 @@ BEGIN
   INSERT INTO treaty_at.uncovered DEFAULT VALUES;
 END $$;
 
+-- The stored format. An agent refuses one that it does not know.
+CREATE OR REPLACE FUNCTION treaty_at.stored_format() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.split_part(treaty_at.settings() ->> 'format', '.', 1)
+$$;
+
+-- The version of these functions. Every agent of the stored format works with every version.
+CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 2';
+
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and 'stopping'.
 -- A switch that was interrupted ends by itself.
 CREATE OR REPLACE FUNCTION treaty_at.mode() RETURNS text LANGUAGE sql AS $$
@@ -39,10 +47,28 @@ CREATE OR REPLACE FUNCTION treaty_at.may_run_phase_two() RETURNS boolean LANGUAG
      AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass, 'DELETE')
 $$;
 
+-- Whether the admin can read all rows of a table, without running the application's policies.
+CREATE OR REPLACE FUNCTION treaty_at.admin_can_read(rel regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.has_table_privilege(rel, 'SELECT') AND NOT pg_catalog.row_security_active(rel)
+$$;
+
+-- False if a session of this role cannot change a row by any route.
+CREATE OR REPLACE FUNCTION treaty_at.may_write(login oid) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT EXISTS (
+    SELECT FROM pg_catalog.pg_roles r
+    WHERE pg_has_role(login, r.oid, 'MEMBER') AND (
+      EXISTS (SELECT FROM pg_catalog.pg_class c
+              WHERE c.relkind IN ('r', 'p', 'v') AND c.relpersistence <> 't' AND c.relnamespace <> 'pg_catalog'::regnamespace
+                AND (has_any_column_privilege(r.oid, c.oid, 'INSERT, UPDATE') OR has_table_privilege(r.oid, c.oid, 'DELETE')))
+      OR EXISTS (SELECT FROM pg_catalog.pg_proc p
+                 WHERE p.prosecdef AND p.pronamespace <> 'treaty_at'::regnamespace
+                   AND has_function_privilege(r.oid, p.oid, 'EXECUTE'))))
+$$;
+
 -- What an agent must know. `missing_grant` is NULL if the caller may run phase two.
 CREATE OR REPLACE FUNCTION treaty_at.state(OUT format text, OUT mode text, OUT id text, OUT missing_grant text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT s ->> 'format', treaty_at.mode(), s ->> 'id',
+  SELECT treaty_at.stored_format(), treaty_at.mode(), s ->> 'id',
          CASE WHEN NOT treaty_at.may_run_phase_two()
               THEN format('GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO %I', treaty_at.caller()) END
   FROM treaty_at.settings() s

@@ -3,8 +3,8 @@
 -- `me` is the writer's xid, or ''. A global transaction has three advisory locks, each on the
 -- hash of its xid:
 --   7090  shared, by each session that has joined it
---   7091  exclusive, by its rollback
---   7092  shared from a seal to the local commit, and exclusive by phase two
+--   7091  shared, by its rollback
+--   7092  shared from a seal to the local commit, and exclusive by phase two; see treaty_at.await_seal_lock()
 
 -- An old snapshot still shows a lock that phase two has deleted, but its xmax tells.
 CREATE OR REPLACE FUNCTION treaty_at.is_live(deleter xid) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -197,24 +197,4 @@ BEGIN
   END LOOP;
   DELETE FROM treaty_at.recheck WHERE ctid = NEW.ctid;
   RETURN NULL;
-END $$;
-
--- For locking reads: SELECT … FROM account a WHERE id = 1 AND treaty_at.wait(a) FOR UPDATE.
--- Its cost makes the planner test it last.
-CREATE OR REPLACE FUNCTION treaty_at.wait(table_row anyelement) RETURNS boolean
-LANGUAGE plpgsql STRICT SECURITY DEFINER COST 10000 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
-DECLARE
-  rel regclass;
-  need bigint;
-BEGIN
-  SELECT c.oid INTO rel FROM pg_class c
-  WHERE c.reltype = pg_typeof(table_row)
-    AND (c.relkind = 'p' OR c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid));
-  IF rel IS NULL THEN
-    RAISE 'treaty_at.wait() needs the row of a table without child tables, and got a %; pass the table''s alias',
-      pg_typeof(table_row) USING ERRCODE = 'invalid_parameter_value';
-  END IF;
-  EXECUTE format('SELECT %s FROM (SELECT ($1).*) OLD', treaty_at.row_lock_sql(rel, 'OLD')) INTO need USING table_row;
-  PERFORM treaty_at.guard(coalesce(current_setting('treaty.xid', true), ''), rel, need);
-  RETURN true;
 END $$;

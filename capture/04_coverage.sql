@@ -1,10 +1,29 @@
 -- Finds the writes of a local transaction that have no images.
 
+-- Whether this transaction has granted a right on a database, a tablespace or a parameter.
+-- Such a GRANT fires no event trigger and keeps no lock.
+CREATE OR REPLACE FUNCTION treaty_at.has_changed_shared_rights() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  catalog regclass;
+  changed boolean;
+BEGIN
+  FOREACH catalog IN ARRAY ARRAY['pg_database', 'pg_tablespace', to_regclass('pg_parameter_acl')] LOOP
+    -- The counters may include earlier transactions. A visible row that is not committed is our own.
+    IF pg_stat_get_xact_tuples_inserted(catalog) + pg_stat_get_xact_tuples_updated(catalog) > 0 THEN
+      EXECUTE format('SELECT bool_or(treaty_at.is_live(xmin)) FROM %s WHERE age(xmin) <= age($1)', catalog)
+        INTO changed USING pg_current_xact_id_if_assigned()::xid;
+      EXIT WHEN changed;
+    END IF;
+  END LOOP;
+  RETURN coalesce(changed, false);
+END $$;
+
 -- Refuses a local transaction that may have written something without images. A writer keeps its
 -- table lock until it ends, so no trigger can have been off in the meantime.
 CREATE OR REPLACE FUNCTION treaty_at.check_locked_tables() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
+  written oid[];
   missed record;
 BEGIN
   -- Only a write to a foreign table needs no transaction id.
@@ -15,14 +34,28 @@ BEGIN
     RAISE 'refused: the event triggers of capture are missing or disabled; run "treaty at install" again'
       USING ERRCODE = 'feature_not_supported';
   END IF;
+  written := ARRAY(
+    SELECT CASE WHEN l.classid = 'pg_largeobject'::regclass AND l.locktype = 'object' THEN l.classid ELSE l.relation END
+    FROM pg_lock_status() l WHERE l.pid = pg_backend_pid() AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock'));
+  IF treaty_at.has_changed_shared_rights() THEN
+    written := written || 'pg_database'::regclass::oid;
+  END IF;
+  -- An old snapshot shows neither a newer table nor its trigger.
+  IF current_setting('transaction_isolation') NOT LIKE 'read %' THEN
+    FOR missed IN
+      SELECT w.rel::regclass FROM unnest(written) w (rel)
+      WHERE CASE WHEN NOT EXISTS (SELECT FROM pg_class WHERE oid = w.rel)
+                 THEN (pg_identify_object('pg_class'::regclass, w.rel, 0)).type IN ('table', 'foreign table') END
+        AND NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.rel = w.rel)
+    LOOP
+      RAISE 'the table % is newer than the snapshot, so capture may not cover it; roll back and try again', missed.rel
+        USING ERRCODE = '40001';
+    END LOOP;
+  END IF;
   FOR missed IN
     SELECT c.oid::regclass AS rel, c.relkind, c.relisshared
-    FROM pg_lock_status() l,
-         LATERAL (SELECT * FROM pg_class
-                  WHERE oid = CASE WHEN l.classid = 'pg_largeobject'::regclass AND l.locktype = 'object'
-                                   THEN l.classid ELSE l.relation END OFFSET 0) c
-    WHERE l.pid = pg_backend_pid() AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
-      AND c.relkind IN ('r', 'f') AND c.relpersistence <> 't' AND c.relnamespace <> 'treaty_at'::regnamespace
+    FROM unnest(written) w (rel), LATERAL (SELECT * FROM pg_class WHERE oid = w.rel OFFSET 0) c
+    WHERE c.relkind IN ('r', 'f') AND c.relpersistence <> 't' AND c.relnamespace <> 'treaty_at'::regnamespace
       AND (c.relnamespace <> 'pg_catalog'::regnamespace OR c.relisshared OR c.relname = 'pg_largeobject')
       AND c.oid <> 'pg_shdepend'::regclass AND NOT treaty_at.is_captured(c.oid)
   LOOP
@@ -73,6 +106,8 @@ BEGIN
   -- A standby writes nothing, and cannot read an unlogged table.
   IF pg_is_in_recovery() THEN
     RETURN false;
+  ELSIF current_setting('transaction_isolation') NOT LIKE 'read %' THEN
+    RETURN true; -- the snapshot hides newer DDL
   END IF;
   FOR list IN SELECT u.relations, u.listed > statement_timestamp() - interval '1min'
                      AND u.watchers = ARRAY(SELECT xmin FROM pg_event_trigger) AS valid FROM treaty_at.uncovered u LOOP

@@ -106,6 +106,52 @@ CREATE OR REPLACE FUNCTION treaty_at.names_of(rel regclass) RETURNS text[] LANGU
   SELECT (pg_catalog.pg_identify_object_as_address('pg_catalog.pg_class'::regclass, coalesce(pg_catalog.pg_partition_root(rel), rel), 0)).object_names
 $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.take_seal_lock(me text, shared boolean) RETURNS void LANGUAGE sql AS $$
+  SELECT CASE WHEN shared THEN pg_catalog.pg_advisory_xact_lock_shared(7092, pg_catalog.hashtext(me))
+              ELSE pg_catalog.pg_advisory_xact_lock(7092, pg_catalog.hashtext(me)) END
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.take_seal_lock_soon(me text, shared boolean) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '20ms' AS $$
+BEGIN
+  PERFORM treaty_at.take_seal_lock(me, shared);
+  RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+  RETURN false;
+END $$;
+
+-- For a seal (`shared`) or phase two that has found the lock taken. Any role can take an advisory
+-- lock, but one that cannot write has no branch to wait for. If only such roles are in the way, a
+-- lock on treaty_at.overruled takes its place. Phase two always has a lock there that conflicts.
+CREATE OR REPLACE FUNCTION treaty_at.await_seal_lock(me text, shared boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  has_bystander boolean;
+  has_writer boolean;
+BEGIN
+  IF treaty_at.take_seal_lock_soon(me, shared) THEN
+    RETURN;
+  END IF;
+  WITH lock AS (SELECT * FROM pg_lock_status() WHERE pid IS DISTINCT FROM pg_backend_pid()),
+  rival AS (
+    SELECT l.granted AND (l.mode = 'ExclusiveLock' OR NOT shared) AS conflicts,
+           l.pid IN (SELECT pid FROM lock WHERE relation = 'treaty_at.change'::regclass AND mode = 'RowExclusiveLock')
+           OR a.usesysid IS NULL OR treaty_at.may_write(a.usesysid) AS writes
+    FROM lock l LEFT JOIN pg_stat_activity a USING (pid)
+    WHERE (l.locktype, l.classid, l.objid, l.objsubid) = ('advisory', 7092, hashtext(me)::oid, 2)
+      AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()))
+  SELECT bool_or(NOT writes), bool_or(writes AND conflicts) INTO has_bystander, has_writer FROM rival;
+
+  IF has_bystander IS NOT TRUE THEN
+    PERFORM treaty_at.take_seal_lock(me, shared);
+  ELSIF has_writer THEN
+    RAISE 'another local transaction of % has not ended; try again', me USING ERRCODE = 'lock_not_available';
+  ELSIF shared THEN
+    LOCK TABLE treaty_at.overruled IN SHARE MODE;
+  ELSE
+    LOCK TABLE treaty_at.overruled IN EXCLUSIVE MODE;
+  END IF;
+END $$;
+
 -- The last statement before the COMMIT. If it returns rows, the caller must register a branch
 -- before it commits. The first `keys_max` changes get a row each, and the rest are counted.
 CREATE OR REPLACE FUNCTION treaty_at.close_branch(me text, rows_max bigint, keys_max bigint, sealed boolean)
@@ -119,7 +165,6 @@ DECLARE
   tables regclass[];
   names text[];
   readable boolean;
-  stranger text;
 BEGIN
   IF current_setting('treaty.xid', true) IS DISTINCT FROM me THEN
     RAISE 'refused: treaty.xid was changed or reset in a local transaction of %, so a write may have escaped; leave that setting alone',
@@ -162,13 +207,8 @@ BEGIN
   IF n_rows > rows_max OR n_bytes > 2048 OR treaty_at.settings() ->> 'mode' <> 'on' THEN
     PERFORM treaty_at.check_branch(me, n_rows, rows_max, n_bytes);
   END IF;
-  INSERT INTO treaty_at.branch VALUES (me, pg_current_xact_id(), n_bytes, sealed, tables)
-  RETURNING coalesce((SELECT b.xid FROM treaty_at.branch b WHERE b.xid < rtrim(me, '0123456789') LIMIT 1),
-                     (SELECT b.xid FROM treaty_at.branch b WHERE b.xid > rtrim(me, '0123456789') || ':' LIMIT 1)),
-            pg_advisory_xact_lock_shared(7092, hashtext(me))
-  INTO stranger;
-  IF stranger IS NOT NULL THEN
-    RAISE 'refused: this database belongs to the coordinator of %, which has undecided rows here; let it finish, or on a copy run "treaty database rename"',
-      stranger USING ERRCODE = 'insufficient_privilege';
+  INSERT INTO treaty_at.branch VALUES (me, pg_current_xact_id(), n_bytes, sealed, tables);
+  IF NOT pg_try_advisory_xact_lock_shared(7092, hashtext(me)) THEN
+    PERFORM treaty_at.await_seal_lock(me, shared => true);
   END IF;
 END $$;

@@ -28,6 +28,18 @@ BEGIN
   RETURN (SELECT CASE typtype WHEN 'd' THEN treaty_at.base_type(typbasetype) ELSE type::regtype END FROM pg_type WHERE oid = type);
 END $$;
 
+CREATE OR REPLACE FUNCTION treaty_at.operator_sql(operator oid) RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_catalog.pg_operator WHERE oid = operator
+$$;
+
+-- The operator by which the k-th column of a unique index or exclusion constraint finds a conflict.
+CREATE OR REPLACE FUNCTION treaty_at.index_operator(i pg_index, k int) RETURNS oid LANGUAGE sql STABLE AS $$
+  SELECT coalesce(
+    (SELECT conexclop[k] FROM pg_catalog.pg_constraint WHERE conrelid = i.indrelid AND conindid = i.indexrelid AND contype <> 'f'),
+    (SELECT o.amopopr FROM pg_catalog.pg_opclass p JOIN pg_catalog.pg_amop o ON o.amopfamily = p.opcfamily
+     WHERE p.oid = i.indclass[k - 1] AND o.amopstrategy = 3 AND o.amoplefttype = p.opcintype AND o.amoprighttype = p.opcintype))
+$$;
+
 -- `value` if its type has a hash function, which knows that 1.0 equals 1.00. Otherwise `fallback`.
 CREATE OR REPLACE FUNCTION treaty_at.hashable_sql(rel regclass, side text, value text, fallback text) RETURNS text
 LANGUAGE plpgsql AS $$
@@ -131,29 +143,39 @@ RETURNS text LANGUAGE sql AS $$
                     AS comparable) w
 $$;
 
+-- The unique indexes and exclusion constraints that the server enforces.
+CREATE OR REPLACE FUNCTION treaty_at.unique_indexes(rel regclass) RETURNS SETOF pg_index LANGUAGE sql STABLE AS $$
+  SELECT * FROM pg_catalog.pg_index WHERE indrelid = rel AND (indisunique OR indisexclusion) AND indisready
+$$;
+
+-- The columns that an index's key and predicate use.
+CREATE OR REPLACE FUNCTION treaty_at.index_columns(i pg_index) RETURNS name[] LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(
+    SELECT attname FROM pg_catalog.pg_attribute
+    WHERE attrelid = i.indrelid AND attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1] || ARRAY(
+      SELECT refobjsubid::int2 FROM pg_catalog.pg_depend
+      WHERE classid = 'pg_class'::regclass AND objid = i.indexrelid AND refobjid = i.indrelid))
+    ORDER BY attname)
+$$;
+
 -- The locks of a table's constraints. If one of `columns` changes, a global transaction holds the
 -- lock, or else any writer needs it to be free. README.md explains the pairs.
 CREATE OR REPLACE FUNCTION treaty_at.lock_rules(rel regclass)
 RETURNS TABLE (side text, held boolean, lock_sql text, columns name[], is_deferrable boolean) LANGUAGE sql AS $$
   WITH rule AS (
     SELECT side, side = 'OLD' AS held, treaty_at.index_lock_sql(i.indexrelid, side) AS lock_sql,
-           (i.indkey::int2[])[0:i.indnkeyatts - 1] || ARRAY(
-             SELECT refobjsubid::int2 FROM pg_catalog.pg_depend
-             WHERE classid = 'pg_class'::regclass AND objid = i.indexrelid AND refobjid = rel) AS attnums,
-           NOT i.indimmediate AS is_deferrable
-    FROM pg_catalog.pg_index i, unnest('{OLD,NEW}'::text[]) side
-    WHERE i.indrelid = rel AND (i.indisunique OR i.indisexclusion) AND i.indisready
+           treaty_at.index_columns(i) AS columns, NOT i.indimmediate AS is_deferrable
+    FROM treaty_at.unique_indexes(rel) i, unnest('{OLD,NEW}'::text[]) side
     UNION ALL
     SELECT side, held, treaty_at.reference_lock_sql(fk, of_parent, side, purpose),
-           CASE WHEN of_parent THEN fk.confkey ELSE fk.conkey END, fk.condeferrable
+           ARRAY(SELECT attname FROM pg_catalog.pg_attribute
+                 WHERE attrelid = rel AND attnum = ANY (CASE WHEN of_parent THEN fk.confkey ELSE fk.conkey END) ORDER BY attname),
+           fk.condeferrable
     FROM pg_catalog.pg_constraint fk
     JOIN (VALUES (true, 'NEW', true, 'new parent'), (false, 'NEW', false, 'new parent'),
                  (false, 'OLD', true, 'lost child'), (true, 'OLD', false, 'lost child')) r (of_parent, side, held, purpose)
       ON rel = CASE WHEN of_parent THEN fk.confrelid ELSE fk.conrelid END
     WHERE fk.contype = 'f' AND (fk.conrelid = rel OR fk.confrelid = rel)
   )
-  SELECT side, held, lock_sql,
-         ARRAY(SELECT attname FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum = ANY (attnums) ORDER BY attname),
-         bool_or(is_deferrable) AND NOT held
-  FROM rule GROUP BY 1, 2, 3, 4
+  SELECT side, held, lock_sql, columns, bool_or(is_deferrable) AND NOT held FROM rule GROUP BY 1, 2, 3, 4
 $$;

@@ -48,6 +48,46 @@ CREATE OR REPLACE FUNCTION treaty_at.steps_of(me text) RETURNS treaty_at.step[] 
                              WHERE c.xid = me AND num_nonnulls(c.old_image, c.new_image) > 0))
 $$;
 
+-- The tables in which these steps may restore a row in another place than where it is now.
+CREATE OR REPLACE FUNCTION treaty_at.tables_with_moves(me text, steps treaty_at.step[]) RETURNS regclass[] LANGUAGE sql AS $$
+  WITH part AS (
+    SELECT rel, pg_catalog.pg_partition_root(rel) AS root, bool_or(target IS NULL) AS deletes,
+           bool_or(expected IS NULL) AS inserts, count(target) AS n_restored
+    FROM pg_catalog.unnest(steps) GROUP BY rel
+  ), rekeyed AS (
+    -- No key connects the images of these updates, so net() may pair those of different rows.
+    SELECT rel, coalesce(new_key, '') AS key, old_image, new_image FROM treaty_at.change
+    WHERE xid = me AND num_nonnulls(old_image, new_image) = 2 AND (new_key = old_key) IS NOT TRUE
+  ), guessed AS (
+    SELECT rel, target, expected FROM pg_catalog.unnest(steps) s
+    WHERE num_nonnulls(target, expected) = 2 AND (rel, coalesce(expected_key, '')) IN (SELECT rel, key FROM rekeyed)
+    EXCEPT SELECT rel, old_image, new_image FROM rekeyed
+  )
+  SELECT ARRAY(
+    -- Triggers see a move between partitions as a DELETE and an INSERT.
+    SELECT unnest(ARRAY[a.rel, b.rel]) FROM part a JOIN part b ON b.root = a.root AND b.rel <> a.rel WHERE a.deletes AND b.inserts
+    UNION SELECT rel FROM guessed JOIN part USING (rel) WHERE n_restored > 1)
+$$;
+
+-- The rollback's DDL is no change of the schema, so it hides from the application's event
+-- triggers in the replica role, if the admin may set that.
+CREATE OR REPLACE FUNCTION treaty_at.run_ddl(statements text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  previous text := current_setting('session_replication_role');
+BEGIN
+  IF statements <> '' AND previous <> 'replica' AND EXISTS (SELECT FROM pg_event_trigger WHERE evtenabled = 'O') THEN
+    BEGIN
+      SET LOCAL session_replication_role = replica;
+    EXCEPTION WHEN insufficient_privilege THEN
+      NULL;
+    END;
+  END IF;
+  EXECUTE statements;
+  IF current_setting('session_replication_role') <> previous THEN
+    PERFORM set_config('session_replication_role', previous, true);
+  END IF;
+END $$;
+
 -- Runs a statement, with the steps as $1, with the rights of a table's owner. Reading an image
 -- or writing a row runs the application's checks, which must never get the admin's rights. Only a
 -- SECURITY DEFINER function can change the role here, so each owner gets one when it is first needed.
@@ -72,14 +112,14 @@ BEGIN
   IF routine IS NULL THEN
     was_internal := treaty_at.set_internal(true);
     routine := 'treaty_at.run_as_' || left(md5(gen_random_uuid()::text), 16);
-    EXECUTE format($$CREATE FUNCTION %s(statement text, path text, steps treaty_at.step[])
+    PERFORM treaty_at.run_ddl(format($$CREATE FUNCTION %1$s(statement text, path text, steps treaty_at.step[])
       RETURNS TABLE (n int, place tid, image text) LANGUAGE plpgsql SECURITY DEFINER
       SET search_path = pg_catalog SET row_security = off SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres
-      SET lc_monetary = 'C' SET xmloption = content SET array_nulls = on AS %L$$, routine, source);
-    PERFORM treaty_at.make_private(to_regproc(routine));
+      SET lc_monetary = 'C' SET xmloption = content SET array_nulls = on AS %2$L;
+      SELECT treaty_at.make_private(to_regproc(%1$L))$$, routine, source));
     IF target.relowner::regrole::text <> quote_ident(current_user) THEN
-      EXECUTE format('GRANT CREATE ON SCHEMA treaty_at TO %2$s; ALTER FUNCTION %1$s OWNER TO %2$s;'
-                     'REVOKE CREATE ON SCHEMA treaty_at FROM %2$s', routine, target.relowner::regrole);
+      PERFORM treaty_at.run_ddl(format('GRANT CREATE ON SCHEMA treaty_at TO %2$s; ALTER FUNCTION %1$s OWNER TO %2$s;'
+                                       'REVOKE CREATE ON SCHEMA treaty_at FROM %2$s', routine, target.relowner::regrole));
     END IF;
     PERFORM treaty_at.set_internal(was_internal);
   END IF;
@@ -88,10 +128,6 @@ BEGIN
   -- A SET in the application's code outlives the call, and would decide what the admin's code calls.
   PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 END $function$;
-
-CREATE OR REPLACE FUNCTION treaty_at.operator_sql(operator oid) RETURNS text LANGUAGE sql STABLE AS $$
-  SELECT pg_catalog.format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_catalog.pg_operator WHERE oid = operator
-$$;
 
 -- Locks the rows of one table's steps, and returns where and what they are now.
 CREATE OR REPLACE FUNCTION treaty_at.find_rows(rel regclass, steps treaty_at.step[])
@@ -102,9 +138,7 @@ DECLARE
   condition text;
   copies treaty_at.step[];
 BEGIN
-  SELECT string_agg(format('t.%I %s (s.r).%1$I', a.attname, treaty_at.operator_sql(coalesce(c.conexclop[k], (
-           SELECT o.amopopr FROM pg_opclass p JOIN pg_amop o ON o.amopfamily = p.opcfamily
-           WHERE p.oid = i.indclass[k - 1] AND o.amopstrategy = 3 AND o.amoplefttype = p.opcintype AND o.amoprighttype = p.opcintype)))), ' AND ')
+  SELECT string_agg(format('t.%I %s (s.r).%1$I', a.attname, treaty_at.operator_sql(treaty_at.index_operator(i, k))), ' AND ')
   INTO same_key FROM pg_constraint c JOIN pg_index i ON i.indexrelid = c.conindid, generate_subscripts(c.conkey, 1) k, pg_attribute a
   WHERE c.conrelid = rel AND c.contype = 'p' AND a.attrelid = rel AND a.attnum = c.conkey[k];
   IF same_key IS NOT NULL THEN

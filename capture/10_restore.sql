@@ -7,7 +7,7 @@ DECLARE
   resume text := '';
 BEGIN
   FOR i IN 1..coalesce(array_length(pairs, 1), 0) LOOP
-    EXECUTE pairs[i][1];
+    PERFORM treaty_at.run_ddl(pairs[i][1]);
     resume := pairs[i][2] || ';' || resume;
   END LOOP;
   RETURN resume;
@@ -89,6 +89,35 @@ CREATE OR REPLACE FUNCTION treaty_at.lift_unvalidated(steps treaty_at.step[], as
     ORDER BY rel))
 $$;
 
+-- Defers the foreign keys to the end of the rollback. Other constraints are checked with each
+-- statement, and so as the table's owner, because their index may call the application's functions.
+CREATE OR REPLACE FUNCTION treaty_at.defer_foreign_keys(as_replica boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  names text;
+BEGIN
+  IF as_replica THEN
+    RETURN; -- that role is used only where nothing is left to defer
+  END IF;
+  SET CONSTRAINTS ALL DEFERRED;
+  SELECT string_agg(format('%s.%I', connamespace::regnamespace, conname), ', ') INTO names FROM pg_constraint
+  WHERE condeferrable AND contype IN ('p', 'u', 'x') AND has_schema_privilege(connamespace, 'USAGE')
+    AND NOT pg_is_other_temp_schema(connamespace) AND NOT treaty_at.is_safe_to_evaluate(conindid);
+  IF names IS NOT NULL THEN
+    EXECUTE format('SET CONSTRAINTS %s IMMEDIATE', names);
+  END IF;
+END $$;
+
+-- A statement that waits for a row cannot follow it to another place, and would pass over it. So
+-- no writer may be under way in a table where that happens. undo() catches this error, and begins
+-- again with the locks.
+CREATE OR REPLACE FUNCTION treaty_at.require_exclusive(tables regclass[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF tables <> '{}' AND NOT tables::oid[] <@ ARRAY(
+       SELECT relation FROM pg_lock_status() WHERE pid = pg_backend_pid() AND mode = 'ExclusiveLock') THEN
+    RAISE 'the rollback must lock its tables first' USING ERRCODE = '55T01', DETAIL = tables::oid[];
+  END IF;
+END $$;
+
 -- One statement for the steps of all tables, so that foreign keys are checked after the last row.
 -- It deletes first and inserts last, which frees unique values before they are needed.
 CREATE OR REPLACE FUNCTION treaty_at.write_sql(tables regclass[]) RETURNS text LANGUAGE sql STABLE AS $$
@@ -146,6 +175,8 @@ DECLARE
   method int := 1; -- 1: all at once; 2: row by row; 3: all at once, by DELETE and INSERT
   written treaty_at.step[];
   batch treaty_at.step[];
+  missing regclass[] := ARRAY(SELECT rel FROM unnest(steps) WHERE place IS NULL AND target IS NOT NULL);
+  inserted regclass[] := '{}';
   seen text[] := '{}';
   state text;
   error text;
@@ -167,6 +198,7 @@ BEGIN
     IF as_replica THEN
       PERFORM treaty_at.lock_parents(written);
     END IF;
+    inserted := inserted || ARRAY(SELECT rel FROM unnest(written) WHERE target IS NULL);
     steps := treaty_at.net(steps || written);
     EXIT WHEN cardinality(steps) = 0;
 
@@ -182,5 +214,8 @@ BEGIN
     RAISE 'rows of % cannot be restored, and nothing is undone: %; remove the obstacle and retry', (steps[1]).rel,
       coalesce(error, 'the database would store other values') USING ERRCODE = 'integrity_constraint_violation';
   END IF;
+  -- Beyond the missing rows, it has inserted only rows that it had deleted.
+  PERFORM treaty_at.require_exclusive(ARRAY(
+    SELECT DISTINCT rel FROM (SELECT unnest(inserted) EXCEPT ALL SELECT unnest(missing)) again (rel)));
   PERFORM set_config('treaty.xid', '', true);
 END $$;

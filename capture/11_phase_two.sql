@@ -1,13 +1,22 @@
 -- Phase two. It ends all of a global transaction's branches in this database at once.
 
 -- Waits for a branch that is registered and has not committed yet.
+CREATE OR REPLACE FUNCTION treaty_at.await_branches(me text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF NOT pg_try_advisory_xact_lock(7092, hashtext(me)) THEN
+    PERFORM treaty_at.await_seal_lock(me, shared => false);
+  END IF;
+  LOCK TABLE treaty_at.overruled IN ROW EXCLUSIVE MODE;
+  RETURN true;
+END $$;
+
 CREATE OR REPLACE FUNCTION treaty_at.begin_phase_two(me text, keep boolean) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
   IF NOT keep THEN
-    PERFORM pg_advisory_xact_lock(7091, hashtext(me));
+    PERFORM pg_try_advisory_xact_lock_shared(7091, hashtext(me)); -- it only tells waiters to give way
   END IF;
-  PERFORM pg_advisory_xact_lock(7092, hashtext(me));
+  PERFORM treaty_at.await_branches(me);
   IF EXISTS (SELECT FROM treaty_at.overruled WHERE xid = me AND kept <> keep)
      AND current_setting('treaty.internal', true) IS DISTINCT FROM 'true' THEN
     RAISE 'an operator has % the rows of % with "treaty at resolve", against its outcome; correct them by hand, then run "treaty tx give-up --branch"',
@@ -27,7 +36,7 @@ BEGIN
   IF NOT treaty_at.may_run_phase_two() THEN
     PERFORM treaty_at.require_phase_two();
   END IF;
-  ignored := pg_advisory_xact_lock(7092, hashtext(me));
+  ignored := treaty_at.await_branches(me);
   WITH changes AS (DELETE FROM treaty_at.change WHERE xid = me RETURNING lock),
        branches AS (DELETE FROM treaty_at.branch b WHERE xid = me RETURNING b.sealed)
   SELECT true = ALL (TABLE branches),
@@ -102,6 +111,9 @@ DECLARE
   resume text := treaty_at.open_tables(tables);
   as_replica boolean;
 BEGIN
+  IF cardinality(steps) > 1 THEN
+    PERFORM treaty_at.require_exclusive(treaty_at.tables_with_moves(me, steps));
+  END IF;
   as_replica := cardinality(resolved) = 0 AND NOT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = me)
                 AND treaty_at.enter_replica_role(tables);
   resume := treaty_at.silence(tables, as_replica) || resume;
@@ -112,7 +124,7 @@ BEGIN
                dirty OR (rel, coalesce(target_key, '')) IN (TABLE mark) OR (rel, coalesce(expected_key, '')) IN (TABLE mark))::treaty_at.step
     FROM unnest(treaty_at.locate(steps)) s);
   IF EXISTS (SELECT n FROM unnest(steps) WHERE dirty EXCEPT SELECT unnest(resolved)) THEN
-    EXECUTE resume;
+    PERFORM treaty_at.run_ddl(resume);
     RETURN steps;
   END IF;
 
@@ -121,11 +133,11 @@ BEGIN
   END IF;
 
   resume := treaty_at.lift_unvalidated(steps, as_replica) || resume;
-  SET CONSTRAINTS ALL DEFERRED;
+  PERFORM treaty_at.defer_foreign_keys(as_replica);
   PERFORM treaty_at.restore(me, steps, as_replica);
   SET CONSTRAINTS ALL IMMEDIATE;
-  EXECUTE resume;
-  PERFORM treaty_at.release(me);
+  PERFORM treaty_at.run_ddl(resume);
+  PERFORM treaty_at.release(me), nextval('treaty_at.rollbacks');
   RETURN NULL;
 END $$;
 
@@ -142,19 +154,34 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enab
 DECLARE
   lock_timeout text := current_setting('lock_timeout');
   brief_ms int := greatest(1, extract(epoch FROM current_setting('deadlock_timeout')::interval) * 1000 / 8);
+  attempts_left int := 15;
+  exclusive regclass[] := '{}';
+  needed text;
+  rel regclass;
   steps treaty_at.step[];
 BEGIN
   PERFORM treaty_at.begin_phase_two(me, false), treaty_at.set_internal(true);
-  FOR attempts_left IN REVERSE 15..0 LOOP
+  LOOP
     BEGIN
       PERFORM set_config('lock_timeout', CASE attempts_left WHEN 0 THEN lock_timeout ELSE brief_ms::text END, true);
+      FOREACH rel IN ARRAY exclusive LOOP
+        EXECUTE format('LOCK TABLE ONLY %s IN EXCLUSIVE MODE', rel);
+      END LOOP;
       steps := treaty_at.try_undo(me, resolved, targets, by_columns);
       EXIT;
-    EXCEPTION WHEN lock_not_available THEN
-      IF attempts_left = 0 THEN
-        RAISE;
-      END IF;
-      PERFORM pg_sleep(brief_ms / 4000.0);
+    EXCEPTION
+      WHEN SQLSTATE '55T01' THEN -- from require_exclusive()
+        GET STACKED DIAGNOSTICS needed = PG_EXCEPTION_DETAIL;
+        IF needed::regclass[] <@ exclusive THEN
+          RAISE;
+        END IF;
+        exclusive := ARRAY(SELECT DISTINCT unnest(exclusive || needed::regclass[]) ORDER BY 1);
+      WHEN lock_not_available THEN
+        IF attempts_left = 0 THEN
+          RAISE;
+        END IF;
+        attempts_left := attempts_left - 1;
+        PERFORM pg_sleep(brief_ms / 4000.0);
     END;
   END LOOP;
   PERFORM set_config('lock_timeout', lock_timeout, true), treaty_at.set_internal(false);
@@ -165,7 +192,7 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.mark_hung(me text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  PERFORM treaty_at.require_phase_two(), pg_advisory_xact_lock(7092, hashtext(me));
+  PERFORM treaty_at.require_phase_two(), treaty_at.await_branches(me);
   INSERT INTO treaty_at.bypassed SELECT me, 0, NULL
   WHERE EXISTS (SELECT FROM treaty_at.change WHERE xid = me) AND NOT treaty_at.is_hung(me);
 END $$;

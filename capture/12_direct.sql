@@ -30,7 +30,7 @@ BEGIN
   IF pg_is_in_recovery() THEN
     RETURN false;
   END IF;
-  RETURN EXISTS (SELECT FROM treaty_at.this_server() s WHERE s.refusal IS NULL);
+  RETURN EXISTS (SELECT FROM treaty_at.this_server() s WHERE s.refusal IS NULL) AND treaty_at.stored_format() = '1';
 END $$;
 
 -- The body of a registration. There is none until an agent has checked the server.
@@ -38,6 +38,10 @@ CREATE OR REPLACE FUNCTION treaty_at.registration(changes json) RETURNS text LAN
 DECLARE
   s treaty_at.server;
 BEGIN
+  IF treaty_at.stored_format() <> '1' THEN
+    RAISE 'refused: the schema treaty_at has format %, which its agents cannot undo; run "treaty at install" with a newer treaty, and upgrade them',
+      treaty_at.stored_format() USING ERRCODE = 'object_not_in_prerequisite_state';
+  END IF;
   FOR attempt IN 1..60 LOOP
     SELECT * INTO s FROM treaty_at.this_server();
     EXIT WHEN FOUND;
@@ -102,7 +106,9 @@ BEGIN
   IF seal THEN
     RETURN NULL;
   END IF;
-  PERFORM pg_advisory_xact_lock_shared(7092, hashtext(xid));
+  IF NOT pg_try_advisory_xact_lock_shared(7092, hashtext(xid)) THEN
+    PERFORM treaty_at.await_seal_lock(xid, shared => true);
+  END IF;
   RETURN treaty_at.registration(NULL);
 END $$;
 

@@ -1,5 +1,6 @@
 #include "rm-agent/at/capture/statement.h"
 
+#include "base/bytes.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/resource/capture_state.h"
@@ -185,6 +186,47 @@ static int announce(struct treaty_at *at, struct treaty_tx *tx)
 	return rc;
 }
 
+/* ---- locking reads ---- */
+
+static enum row_locks both_locks(enum row_locks a, enum row_locks b)
+{
+	return a > b ? a : b;
+}
+
+static bool begins_with(struct bytes text, const char *word)
+{
+	return bytes_starts_nocase(glance_skip(DIALECT_POSTGRES, text), word);
+}
+
+/* The row locks that a text may take or, as a DECLARE, leave to FETCH. */
+static enum row_locks locks_of(const struct treaty_at *at, struct bytes text)
+{
+	const enum row_locks own = glance_row_locks(text);
+
+	if (begins_with(text, "EXECUTE"))
+		return both_locks(own, ROW_LOCKS_STRONG);
+	if (begins_with(text, "FETCH") || begins_with(text, "MOVE"))
+		return both_locks(own, at->local.capture.cursors);
+	return own;
+}
+
+/* Appends the wait for the holders of the locked rows, if capture's functions have it. */
+static void add_wait(struct treaty_at *at, enum row_locks locks,
+		     struct db_stmt *stmts, size_t *n)
+{
+	if (locks == ROW_LOCKS_NONE)
+		return;
+	if (capture_state_of(at->resource, false).version <
+	    CAPTURE_VERSION_READS_WAIT)
+		return;
+	stmts[(*n)++] = (struct db_stmt){
+		.sql = locks == ROW_LOCKS_KEY_SHARE
+			       ? BYTES("SELECT treaty_at.wait_for_locked_rows(true)::pg_catalog.text")
+			       : BYTES("SELECT treaty_at.wait_for_locked_rows(false)::pg_catalog.text"),
+		.keep = !local_is_open(at),
+	};
+}
+
 /* ---- one statement ---- */
 
 /* The parser may not have found the end of such a statement, so a COMMIT could follow it.
@@ -221,12 +263,13 @@ static int run_among(struct treaty_at *at, struct at_run *run,
 	rc = run->run(run, may_hide_more(st) ? run->sql : BYTES(""), false,
 		      &at->call_arena, &done);
 	run->request.ahead = NULL;
-	if (rc != OK && a->done != a->n)
-		return fail_own(at, rc, "running the statement");
-	if (rc != OK) {
+	if (rc == OK)
+		return OK;
+	if (a->done != a->n)
+		rc = fail_own(at, rc, "running the statement");
+	else
 		(void)at_fail_db(at, rc, "running the statement");
-		read_holder(at, at->error.holder);
-	}
+	read_holder(at, at->error.holder);
 	return rc;
 }
 
@@ -235,10 +278,12 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 			      struct treaty_tx *tx)
 {
 	const struct sql_statement *st = script->statements;
-	const bool copies =
-		glance_copies_with_client(sql_text(script, st->span));
-	struct at_ahead a = { .n_behind = tx && !at->local.capture.wrote &&
-					  !copies };
+	const struct bytes text = sql_text(script, st->span);
+	const bool copies = glance_copies_with_client(text);
+	const enum row_locks locks = locks_of(at, text);
+	struct capture_local *c = &at->local.capture;
+	const bool asks_if_written = tx && !c->wrote && !copies;
+	struct at_ahead a = { .n = 0 };
 	int rc = tx ? enter(at, tx) : OK;
 
 	/* libpq cannot copy in a pipeline. */
@@ -248,15 +293,20 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 				       &a.n);
 	if (rc != OK)
 		return rc;
-	a.stmts[a.n + 1] = (struct db_stmt){
-		.sql = BYTES(
-			"SELECT pg_catalog.current_setting('treaty.branch', true)")
-	};
+	if (begins_with(text, "DECLARE"))
+		c->cursors = both_locks(c->cursors, locks);
+	else if (tx && !copies)
+		add_wait(at, locks, &a.stmts[a.n + 1], &a.n_behind);
+	if (asks_if_written)
+		a.stmts[a.n + 1 + a.n_behind++] = (struct db_stmt){
+			.sql = BYTES(
+				"SELECT pg_catalog.current_setting('treaty.branch', true)")
+		};
 	if (!tx && st->kind != SQL_READ && st->kind != SQL_SELECT_LOCK)
 		local_note_write(at);
 	rc = run_among(at, run, st, &a);
-	if (rc != OK || a.n_behind == 0 ||
-	    db_value(&a.results[a.n + 1], 0, 0).data.len == 0)
+	if (rc != OK || !asks_if_written ||
+	    db_value(&a.results[a.n + a.n_behind], 0, 0).data.len == 0)
 		return rc;
 	rc = announce(at, tx);
 	if (rc != OK)
@@ -270,9 +320,7 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	const uint32_t wait_ms = at->opt.lock_wait_ms < AUTOCOMMIT_WAIT_MS
 					 ? at->opt.lock_wait_ms
 					 : AUTOCOMMIT_WAIT_MS;
-	struct at_ahead a = { .stmts = { { .sql = BYTES("BEGIN") } },
-			      .n = 1,
-			      .n_behind = CAPTURE_SEAL_STMTS };
+	struct at_ahead a = { .stmts = { { .sql = BYTES("BEGIN") } }, .n = 1 };
 	int rc;
 
 	local_reset(at);
@@ -280,8 +328,13 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	rc = enter(at, tx);
 	if (rc == OK)
 		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
-	if (rc == OK)
-		rc = capture_branch_seal(at, tx, &a.stmts[a.n + 1]);
+	if (rc == OK) {
+		add_wait(at, locks_of(at, run->sql), &a.stmts[a.n + 1],
+			 &a.n_behind);
+		rc = capture_branch_seal(at, tx,
+					 &a.stmts[a.n + 1 + a.n_behind]);
+		a.n_behind += CAPTURE_SEAL_STMTS;
+	}
 	if (rc == OK)
 		rc = run_among(at, run, st, &a);
 	if (rc != OK) {
@@ -391,30 +444,33 @@ static bool looks_like_a_read(const struct sql_statement *st)
 	return st->kind == SQL_READ;
 }
 
-/* Until the first write is announced, the engine asks after each likely one. */
+/* Until the first write is announced, the engine asks after each likely one. It also holds
+ * back the rows of a locking read. */
 bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 		      bool at_once)
 {
 	const struct local *l = &at->local;
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
-	bool copies = false, reads = true;
+	bool copies = false, locks = false, reads = true, passes;
 
 	if (local_is_failed(at) || db_state(at->db) == DB_FAILED ||
 	    (l->serial && (!tx || l->serial != at->link.serial(tx))))
 		return false;
 	for (size_t i = 0; i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];
+		const struct bytes text = sql_text(script, st->span);
 
 		if (st->kind == SQL_TXN || may_hide_more(st) ||
 		    st->changes_syntax ||
 		    (only_controls(st) && script->n_statements == 1))
 			return false;
-		copies |= glance_copies_with_client(sql_text(script, st->span));
+		copies |= glance_copies_with_client(text);
+		locks |= locks_of(at, text) != ROW_LOCKS_NONE;
 		reads &= looks_like_a_read(st);
 	}
-	if (at_once)
-		return is_joined(at, tx) && (reads || l->capture.wrote);
-	return copies || (local_is_open(at) && (reads || l->capture.wrote));
+	passes = !locks && (reads || l->capture.wrote);
+	return at_once ? passes && is_joined(at, tx)
+		       : copies || (passes && local_is_open(at));
 }
 
 int capture_admit(struct treaty_at *at, const struct sql_script *script)
@@ -435,6 +491,9 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = enter(at, tx);
 	if (rc == OK)
 		rc = join_now(at, tx);
+	if (tx)
+		l->capture.copied = both_locks(l->capture.copied,
+					       glance_row_locks(script->text));
 	if (!tx && !reads)
 		local_note_write(at);
 	if (rc == OK && tx && !reads && !l->capture.wrote)
@@ -451,13 +510,14 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 	struct treaty_tx *tx =
 		bound && at->link.serial(bound) == at->local.serial ? bound
 								    : NULL;
-	struct db_stmt stmts[1 + CAPTURE_SEAL_STMTS];
+	struct db_stmt stmts[2 + CAPTURE_SEAL_STMTS];
 	struct db_result results[ARRAY_LEN(stmts)] = { 0 };
 	size_t n = 0, done;
 	/* The server refuses to leave a global transaction in which rows were written. */
 	int rc = add_join(at, tx, at->opt.lock_wait_ms, stmts, &n);
 
 	if (rc == OK && tx) {
+		add_wait(at, at->local.capture.copied, stmts, &n);
 		rc = capture_branch_seal(at, tx, &stmts[n]);
 		n += CAPTURE_SEAL_STMTS;
 	}

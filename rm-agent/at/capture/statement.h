@@ -10,6 +10,7 @@
  *  - Any statement may write, so each one in autocommit gets a local transaction.
  *  - The engine still handles transaction control, because it must see the COMMIT.
  *    Otherwise a statement's kind only decides how its result travels.
+ *  - The rows of a locking read reach the application only after their holders have ended.
  *  - A local transaction that has joined commits only through capture_commit().
  *
  * All codes are those of at_run_statement().

@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/capture_state.h"
 
+#include "base/decimal.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/resource/resource_impl.h"
 
@@ -34,6 +35,8 @@ static void take_state(const struct db_result *r, struct capture_state *out)
 	if (bytes_equal(mode, BYTES("stopping")))
 		out->mode = CAPTURE_STOPPING;
 	(void)snprintf(out->id, sizeof out->id, "%.*s", (int)id.len, id.data);
+	(void)snprintf(out->format, sizeof out->format, "%.*s", SPAN(format));
+	out->version = (unsigned)decimal_prefix(db_value(r, 0, 4).data);
 	if (!bytes_equal(format, BYTES(CAPTURE_FORMAT)))
 		(void)snprintf(
 			out->refusal, sizeof out->refusal,
@@ -47,6 +50,18 @@ static void take_state(const struct db_result *r, struct capture_state *out)
 			(int)grant.len, grant.data);
 }
 
+/* `found` says whether the schema may be used, and whether it has treaty_at.version(). */
+static const char *state_query(const struct db_result *found)
+{
+	/* A dump without privileges was restored. */
+	if (!bytes_equal(db_value(found, 0, 0).data, BYTES("t")))
+		return "SELECT '" CAPTURE_FORMAT
+		       "', 'on', '', 'treaty at install DSN --grant ' || current_user, 0";
+	if (!bytes_equal(db_value(found, 0, 1).data, BYTES("t")))
+		return "SELECT format, mode, id, missing_grant, 1 FROM treaty_at.state()";
+	return "SELECT format, mode, id, missing_grant, treaty_at.version() FROM treaty_at.state()";
+}
+
 int capture_read_state(struct db *db, struct capture_state *out)
 {
 	struct capture_state state = { .mode = CAPTURE_ABSENT };
@@ -58,18 +73,13 @@ int capture_read_state(struct db *db, struct capture_state *out)
 	if (db_dialect(db) == DIALECT_POSTGRES)
 		rc = capture_query(
 			db,
-			"SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE') FROM pg_catalog.pg_namespace n, pg_catalog.pg_proc p"
+			"SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE'),"
+			" EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = n.oid AND proname = 'version')"
+			" FROM pg_catalog.pg_namespace n, pg_catalog.pg_proc p"
 			" WHERE n.nspname = 'treaty_at' AND p.pronamespace = n.oid AND p.proname = 'state'",
 			NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
-		rc = capture_query(
-			db,
-			bytes_equal(db_value(&r, 0, 0).data, BYTES("t"))
-				? "SELECT format, mode, id, missing_grant FROM treaty_at.state()"
-				/* A dump without privileges was restored. */
-				: "SELECT '" CAPTURE_FORMAT
-				  "', 'on', '', 'treaty at install DSN --grant ' || current_user",
-			NULL, &arena, &r);
+		rc = capture_query(db, state_query(&r), NULL, &arena, &r);
 	if (rc == OK && r.n_rows > 0)
 		take_state(&r, &state);
 	if (rc == OK)
@@ -131,6 +141,11 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 				 ? "the database uses capture"
 				 : "the database uses the parser again",
 			 LOG_S("resource", r->id));
+	if (reads && capture_is_outdated(&state) &&
+	    !capture_is_outdated(&c->state))
+		LOG_WARN(
+			"capture's functions are outdated, so locking reads and skipped inserts do not wait; run \"treaty at install\" again",
+			LOG_S("resource", r->id));
 	if (reads)
 		c->state = state;
 	c->read_ms = clock_ms();

@@ -15,6 +15,10 @@
 #define CAPTURE_FORMAT  "1"
 #define CAPTURE_POLL_MS 1000
 
+/* Versions of the database's functions: this release's, and the first with a feature. */
+#define CAPTURE_VERSION            2
+#define CAPTURE_VERSION_READS_WAIT 2
+
 enum capture_mode {
 	CAPTURE_ABSENT,
 	CAPTURE_OFF, /* installed, and the parser is in use */
@@ -25,6 +29,8 @@ enum capture_mode {
 struct capture_state {
 	enum capture_mode mode;
 	char id[40]; /* of the installation */
+	char format[12];
+	unsigned version; /* of its functions; 0 if unknown */
 	/* Why this user must not write or run phase two; "" if it may. */
 	char refusal[320];
 };
@@ -32,6 +38,11 @@ struct capture_state {
 static inline bool capture_is_in_use(enum capture_mode mode)
 {
 	return mode == CAPTURE_ON || mode == CAPTURE_STOPPING;
+}
+
+static inline bool capture_is_outdated(const struct capture_state *s)
+{
+	return s->version > 0 && s->version < CAPTURE_VERSION;
 }
 
 /* Another kind of database has CAPTURE_ABSENT. Codes as db_exec(). */

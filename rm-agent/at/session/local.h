@@ -10,6 +10,7 @@
 
 #include "rm-agent/agent.h"
 #include "rm-agent/at/session/local_state.h"
+#include "rm-agent/at/text/glance.h"
 #include "rm-agent/pending.h"
 #include "undo/lock_keys.h"
 #include "undo/record.h"
@@ -38,7 +39,9 @@ struct capture_local {
 	bool has_joined; /* at any time since it began */
 	bool is_current; /* it is in the global transaction .serial, or with 0 in none */
 	uint64_t serial;
-	bool wrote; /* false: not known to have written */
+	bool wrote;             /* false: not known to have written */
+	enum row_locks cursors; /* of those that it has declared */
+	enum row_locks copied;  /* of a COPY, whose wait is due at the commit */
 };
 
 struct local {

@@ -190,6 +190,40 @@ bool glance_copies_with_client(struct bytes sql)
 		glance_contains(sql, "STDIN"));
 }
 
+/* Moves *sql behind the word and the blanks and comments that follow it. */
+static bool take_word(struct bytes *sql, const char *word)
+{
+	const size_t len = strlen(word);
+
+	if (!bytes_starts_nocase(*sql, word) ||
+	    (sql->len > len && is_name_byte(sql->data[len])))
+		return false;
+	*sql = glance_skip(DIALECT_POSTGRES, bytes_from(*sql, len));
+	return true;
+}
+
+enum row_locks glance_row_locks(struct bytes sql)
+{
+	enum row_locks found = ROW_LOCKS_NONE;
+
+	for (size_t i = 0; i < sql.len; i++) {
+		struct bytes rest = bytes_from(sql, i);
+		bool key;
+
+		if ((sql.data[i] | 0x20) != 'f' || !take_word(&rest, "FOR"))
+			continue;
+		(void)take_word(&rest, "NO");
+		key = take_word(&rest, "KEY");
+		if (take_word(&rest, "UPDATE"))
+			found = ROW_LOCKS_STRONG;
+		else if (take_word(&rest, "SHARE"))
+			found = key ? ROW_LOCKS_KEY_SHARE : ROW_LOCKS_STRONG;
+		if (found == ROW_LOCKS_KEY_SHARE)
+			break;
+	}
+	return found;
+}
+
 /* A pool's reset is short, and the search below is quadratic. */
 #define ONLY_SETS_MAX 2048
 

@@ -26,6 +26,14 @@ bool glance_mentions(struct bytes sql, struct bytes name);
 /* PostgreSQL: whether the statement is a COPY that transfers data to or from the client. */
 bool glance_copies_with_client(struct bytes sql);
 
+/* PostgreSQL's locking clauses. A foreign key's check locks as FOR KEY SHARE does. */
+enum row_locks {
+	ROW_LOCKS_NONE,
+	ROW_LOCKS_STRONG,    /* FOR UPDATE, FOR NO KEY UPDATE or FOR SHARE */
+	ROW_LOCKS_KEY_SHARE, /* FOR KEY SHARE, and maybe the others */
+};
+enum row_locks glance_row_locks(struct bytes sql);
+
 /* False if the text is certain to leave alone what names mean, how SQL is
  * parsed and which constraints and triggers apply. */
 bool glance_may_change_session(enum dialect dialect, struct bytes sql);

@@ -29,8 +29,7 @@ static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
-	"  - Locking reads do not wait. Add \"AND treaty_at.wait(alias)\" to their WHERE.\n"
-	"  - ON CONFLICT DO NOTHING does not wait for an undecided duplicate.\n"
+	"  - A locking read in a function or view waits only with \"AND treaty_at.wait(alias)\".\n"
 	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
 	"  - A rollback fires no trigger, so it restores updated_at and version counters too;\n"
@@ -106,7 +105,7 @@ static void print_script(struct cli *c, const struct install_options *o)
 	put_schema(&c->out, o);
 	buf_put_text(
 		&c->out,
-		"SELECT pg_catalog.count(treaty_at.enrol(rel)) FROM treaty_at.coverage();\n"
+		"SELECT pg_catalog.count(treaty_at.update_triggers(rel, upgrading => true)) FROM treaty_at.tables() rel;\n"
 		"SELECT treaty_at.switch('on');\n");
 }
 
@@ -142,6 +141,11 @@ static int print_result(struct admin *a, const struct install_options *o)
 			&c->out,
 			"Only this admin may run phase two. For an agent with another user, run:\n"
 			"  GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO ROLE\n");
+	if (capture_is_outdated(&a->state))
+		buf_printf(
+			&c->out,
+			"Its functions are upgraded from version %u to %d.\n",
+			a->state.version, CAPTURE_VERSION);
 	buf_put_text(&c->out, changed_promises);
 	return EXIT_OK;
 }
@@ -194,8 +198,8 @@ static int install(struct admin *a, const struct install_options *o)
 	if (rc == EXIT_OK)
 		rc = admin_run_each(
 			a,
-			"SELECT pg_catalog.format('SELECT treaty_at.enrol(%s)', rel::pg_catalog.oid),"
-			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.coverage()");
+			"SELECT pg_catalog.format('SELECT treaty_at.update_triggers(%s, upgrading => true)', rel::pg_catalog.oid),"
+			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.tables() rel");
 	if (rc == EXIT_OK && !capture_is_in_use(a->state.mode)) {
 		admin_await_agents(a);
 		rc = admin_switch(a, true);

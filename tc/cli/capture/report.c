@@ -10,6 +10,11 @@ enum { XID, ROWS, IDLE_MS };
 
 #define HOLDERS_SHOWN 20
 
+#define PROBLEMS "SELECT * FROM treaty_at.problems()"
+#define OUTDATED                                                                                                                   \
+	"SELECT false, 'the functions of capture are older than this program, so locking reads and skipped inserts may not wait'," \
+	" 'run \"treaty at install\" again, which is safe under load'"
+
 /* The treatments that leave a table out on purpose. */
 static const struct omission {
 	const char *code, *what;
@@ -40,7 +45,10 @@ int capture_report_read(struct capture_report *out, struct db *db,
 		" WHERE treatment NOT IN ('internal', 'undo log') OR problem IS NOT NULL",
 		NULL, arena, &r.tables);
 	if (rc == OK)
-		rc = capture_query(db, "SELECT * FROM treaty_at.problems()",
+		rc = capture_query(db,
+				   capture_is_outdated(&r.state) ? PROBLEMS
+					   " UNION ALL " OUTDATED
+								 : PROBLEMS,
 				   NULL, arena, &r.problems);
 	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
@@ -200,9 +208,8 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 	else
 		buf_printf(
 			&c->out,
-			"Capture (format " CAPTURE_FORMAT
-			") covers %zu of %zu tables, and will cover later ones.\n",
-			covered, verdicts->n_tables);
+			"Capture (format %s) covers %zu of %zu tables, and will cover later ones.\n",
+			r->state.format, covered, verdicts->n_tables);
 	for (size_t i = 0; i < verdicts->n_tables; i++) {
 		const struct check_table *t = &verdicts->tables[i];
 
@@ -237,6 +244,8 @@ void capture_report_put_json(struct json *j, const struct capture_report *r)
 	json_object(j, "capture");
 	json_bool(j, "installed", r->state.mode != CAPTURE_ABSENT);
 	json_bool(j, "in_use", r->in_use);
+	if (r->state.version > 0)
+		json_number(j, "version", r->state.version);
 	json_array(j, "warnings");
 	for (size_t i = 0; i < r->problems.n_rows; i++) {
 		if (is_fatal(r, i))

@@ -174,7 +174,7 @@ def test_every_route_is_undone(w):
             db = w.database(schema, managed=managed)
             before = db.dump()
             rewind = db.root.sql("SELECT format('SELECT setval(%L, %s, %L);', sequencename, coalesce(last_value, 1), last_value IS NOT NULL)"
-                                 " FROM pg_sequences")
+                                 " FROM pg_sequences WHERE schemaname <> 'treaty_at'")
             xid = w.begin()
             check_equal(name, play(db.joined(xid), statements), expected)
             check(f"{name} changes rows", db.dump() != before)

@@ -1,4 +1,4 @@
--- Turns capture on and off, and reports what it does not cover.
+-- Turns capture on and off, and completes an install or upgrade.
 
 -- The transactions of the mode that a switch would end: capture's while it is in use, else the parser's.
 CREATE OR REPLACE FUNCTION treaty_at.undecided() RETURNS SETOF text
@@ -35,56 +35,9 @@ BEGIN
   END IF;
 END $$;
 
--- Every table of the application, with the reason if capture should cover it and does not.
-CREATE OR REPLACE FUNCTION treaty_at.coverage()
-RETURNS TABLE (rel regclass, schema_name text, table_name text, treatment text, problem text, remedy text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT c.oid, n.nspname, c.relname, coalesce(t, 'foreign'), p.*
-  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, treaty_at.treatment(c.oid) t
-  LEFT JOIN LATERAL (
-    SELECT format('the admin %I lacks the rights of its owner', current_user),
-           format('GRANT %s TO %I, and run "treaty at install" again; or exclude the table', c.relowner::regrole, current_user)
-    WHERE t IN ('captured', 'undo log') AND NOT pg_has_role(c.relowner, 'USAGE')
-    UNION ALL
-    SELECT 'its trigger is missing or disabled', 'run "treaty at install" again'
-    WHERE t = 'captured' AND NOT treaty_at.is_captured(c.oid)
-       OR t = 'undo log' AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'treaty_capture_only' AND tgenabled = 'A')
-    LIMIT 1) p ON true
-  WHERE c.relkind IN ('r', 'f') AND (t IS NOT NULL OR c.relkind = 'f')
-  ORDER BY 2, 3
-$$;
-
--- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
-CREATE OR REPLACE FUNCTION treaty_at.problems() RETURNS TABLE (fatal boolean, problem text, remedy text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT true, 'the event triggers of capture are missing or disabled, so global transactions cannot write',
-         'run "treaty at install" again' WHERE NOT treaty_at.watches_ddl()
-  UNION ALL
-  SELECT true, 'a restore has left out the privileges of treaty_at, or changed its trigger', 'run "treaty at install" again'
-  WHERE NOT has_schema_privilege('public', 'treaty_at', 'USAGE')
-     OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A')
-  UNION ALL
-  SELECT false, format('the role %I can write on a direct connection, but cannot run a proxy, libtreaty''s phase two or pg_dump', treaty_at.caller()),
-         format('none, or for pg_dump: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I; for the others, grant DELETE too', treaty_at.caller())
-  WHERE NOT treaty_at.may_run_phase_two() AND treaty_at.has_agent()
-  UNION ALL
-  SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers, which stop unless they have capture with every table excluded', pubname),
-         'publish the application''s tables or schemas instead of ALL TABLES' FROM pg_publication WHERE puballtables
-  UNION ALL
-  SELECT false, format('the foreign key %I links %s and %s, of which one is excluded, so a write there can make a rollback hang',
-                       conname, conrelid::regclass, confrelid::regclass), 'exclude both tables or neither'
-  FROM pg_constraint WHERE contype = 'f' AND ARRAY[treaty_at.treatment(conrelid), treaty_at.treatment(confrelid)] @> '{captured,excluded}'
-  UNION ALL
-  SELECT false, format('the %s %s matches nothing', CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'integer version column' END, entry),
-         'check its spelling, unless the table comes later'
-  FROM unnest('{exclude,version_columns}'::text[]) list, jsonb_array_elements_text(treaty_at.settings() -> list) entry
-  WHERE NOT EXISTS (
-    SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
-         LATERAL (SELECT '' WHERE list = 'exclude' UNION ALL SELECT '.' || attname FROM pg_attribute
-                  WHERE list <> 'exclude' AND attrelid = c.oid AND attnum > 0 AND entry LIKE '%' || attname
-                    AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])) s (suffix)
-    WHERE c.relkind IN ('r', 'p', 'f')
-      AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix, n.nspname || '.*' || suffix))
+-- The tables that an install passes to update_triggers().
+CREATE OR REPLACE FUNCTION treaty_at.tables() RETURNS SETOF regclass LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+  SELECT oid FROM pg_class WHERE relkind = 'p' UNION ALL SELECT rel FROM treaty_at.coverage()
 $$;
 
 -- Creates what the schema's functions need around them, and sets their privileges.
@@ -113,12 +66,15 @@ BEGIN
   PERFORM treaty_at.make_private(oid) FROM pg_proc
   WHERE pronamespace = 'treaty_at'::regnamespace AND (proname !~ '^(capture|run_as)_' OR proacl IS NULL);
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
+  GRANT SELECT ON SEQUENCE treaty_at.rollbacks TO PUBLIC; -- for pg_dump
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
     treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
-    treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems TO PUBLIC;
+    treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.version,
+    treaty_at.wait_for_locked_rows, treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
+    treaty_at.may_be_locked_sql, treaty_at.subxact_id, treaty_at.wait_for_holder TO PUBLIC;
 
   FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite'),
                                     ('schema', 'ddl_command_start')) e (name, event) LOOP
@@ -127,6 +83,11 @@ BEGIN
     END IF;
     EXECUTE format('ALTER EVENT TRIGGER treaty_at_%s ENABLE ALWAYS', item.name);
   END LOOP;
+  PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
+  -- Last, because in an upgrade it blocks the global transactions' writes until the commit.
+  IF to_regclass('treaty_at.change_rel_idx') IS NULL THEN
+    CREATE INDEX change_rel_idx ON treaty_at.change (rel);
+  END IF;
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 

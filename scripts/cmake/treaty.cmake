@@ -86,6 +86,10 @@ set(TREATY_TSAN unit/agent_test unit/watch_test unit/msg_later_test unit/hasher_
                 live/crash_test live/store_pg_test live/seata_join_test)
 add_custom_target(tsan_tests)
 
+# The suite asan runs the tests with these labels, and the live tests of the listeners.
+set(TREATY_ASAN_LABELS unit fault sim)
+add_custom_target(asan_tests)
+
 # Those that take long begin first, so that nobody waits for one alone.
 set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_test
                 unit/caller_test unit/msg_test live/openapi live/msg_test
@@ -143,6 +147,9 @@ function(treaty_tests)
     if(${arg_LABEL}/${name} IN_LIST TREATY_TSAN)
       list(APPEND labels tsan)
       add_dependencies(tsan_tests ${target})
+    endif()
+    if(arg_LABEL IN_LIST TREATY_ASAN_LABELS)
+      add_dependencies(asan_tests ${target})
     endif()
     set_tests_properties(${arg_LABEL}/${name} PROPERTIES
                          LABELS "${labels}" TIMEOUT 600)

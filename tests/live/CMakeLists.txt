@@ -231,9 +231,13 @@ add_subdirectory(capture)
 add_subdirectory(redis)
 
 # The listeners for agents, Seata's clients and HTTP: the suite asan runs these, too.
-set_property(TEST live/agent_test live/agent_tls_test live/key_test live/treatyd_test live/seata_test
-                  live/seata_join_test live/seata_repair live/credentials live/proxy_daemon live/proxy_pg
-                  live/operator_test live/http_abuse live/http_tls live/login live/openapi
-             APPEND PROPERTY LABELS listeners)
+foreach(name agent_test agent_tls_test key_test treatyd_test seata_test seata_join_test operator_test
+             seata_repair credentials proxy_daemon proxy_pg http_abuse http_tls login openapi)
+  set_property(TEST live/${name} APPEND PROPERTY LABELS listeners)
+  if(name MATCHES "_test$")
+    add_dependencies(asan_tests live_${name})
+  endif()
+endforeach()
+add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
 treaty_label_slow()

@@ -137,7 +137,7 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 	if err != nil {
 		return err
 	}
-	ctx = WithXID(ctx, "")
+	ctx = Outside(ctx)
 	tx, err := b.db.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("treaty: beginning the local transaction: %w", err)

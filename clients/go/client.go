@@ -180,7 +180,7 @@ const cleanupTime = 15 * time.Second
 
 // cleanup sends such a request even if the caller's context is cancelled, and
 // logs a failure, after which the state is empty.
-func (c *Client) cleanup(r request, otherwise string) (state State) {
+func (c *Client) cleanup(r request, otherwise string) (state ending) {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
 	defer cancel()
 	if err := c.do(ctx, r, &state); err != nil {

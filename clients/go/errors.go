@@ -34,19 +34,20 @@ var (
 var ErrCommitUnknown = errors.New("outcome of the commit unknown")
 
 // ErrRollbackHung marks a block's error if the rollback waits for an operator,
-// for example because of a dirty row. Some of the block's writes are still in
-// place, so do not start again. The error still wraps its cause.
+// for example because of a dirty row, or if [Client.Retry] gave up waiting for
+// it. Some of the block's writes are still in place, so do not start again. The
+// error still wraps its cause.
 var ErrRollbackHung = errors.New("rollback hung")
 
 type hungError struct {
-	xid   string
-	cause error
+	xid, why string
+	cause    error
 }
 
 func (e *hungError) Is(target error) bool { return target == ErrRollbackHung }
 func (e *hungError) Unwrap() error        { return e.cause }
 func (e *hungError) Error() string {
-	return fmt.Sprintf("%v (the rollback is hung; see `treaty tx show %s`)", e.cause, e.xid)
+	return fmt.Sprintf("%v (%s; see `treaty tx show %s`)", e.cause, e.why, e.xid)
 }
 
 // IsConflict reports whether err is or wraps a lock conflict: [ErrConflict],

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // Call is a call to a participant.
@@ -55,7 +57,8 @@ type Participant[T any] struct {
 // operations. Each operation takes effect once, and a repeated call gets the first result.
 // A cancel or compensation whose try or action never ran does nothing, and
 // makes the handler refuse that try or action if it arrives later. A repeat of a
-// call that is still running gets 425, "in progress".
+// call that is still running gets 425, "in progress"; with TREATY_COMPAT=0.3 or
+// 0.4, it first waits up to a minute for that call.
 //
 // The handler does not authenticate its callers.
 func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
@@ -63,31 +66,17 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 		"try": p.Try, "confirm": p.Confirm, "cancel": p.Cancel, "action": p.Action, "compensate": p.Compensate,
 	}
 	var running runningCalls
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !allowMethod(w, r, http.MethodPost) {
-			return
-		}
-		call, err := readCall(w, r)
-		if err == nil && operations[call.Op] == nil {
-			err = errors.New("this participant has no such operation")
-		}
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
+	apply := func(ctx context.Context, call *Call) (response []byte, err error) {
 		if !running.add(call) {
-			b.respond(w, call, nil, errInProgress)
-			return
+			return nil, errInProgress
 		}
 		defer running.remove(call)
 		call.requireTry = p.RequireTry || p.Try != nil
-		hasResults, err := b.hasResults(r.Context())
+		hasResults, err := b.hasResults(ctx)
 		if err != nil {
-			b.respond(w, call, nil, err)
-			return
+			return nil, err
 		}
-		var response []byte
-		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) error {
+		err = b.transact(ctx, func(ctx context.Context, tx local[T]) error {
 			verdict, err := tx.enterAlone(ctx, call)
 			var result any
 			switch {
@@ -120,6 +109,31 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 				return tx.storeResult(ctx, call, response)
 			})
 		})
+		return response, err
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !allowMethod(w, r, http.MethodPost) {
+			return
+		}
+		call, err := readCall(w, r)
+		if err == nil && operations[call.Op] == nil {
+			err = errors.New("this participant has no such operation")
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		level, err := scope.ProcessCompat()
+		if err != nil {
+			b.respond(w, call, nil, err)
+			return
+		}
+		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
+		waits, deadline := level < scope.Compat05 && call.Op != "compensate", time.Now().Add(repeatWait)
+		response, err := apply(r.Context(), call)
+		for waits && errors.Is(err, errInProgress) && time.Now().Before(deadline) && sleep(r.Context(), repeatPoll) {
+			response, err = apply(r.Context(), call)
+		}
 		b.respond(w, call, response, err)
 	})
 }
@@ -165,6 +179,12 @@ type runningCalls struct{ began sync.Map }
 const (
 	quickCall = time.Second
 	quickPoll = 10 * time.Millisecond
+)
+
+// With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up.
+const (
+	repeatWait = time.Minute
+	repeatPoll = 200 * time.Millisecond
 )
 
 func (r *runningCalls) add(c *Call) bool {

@@ -176,8 +176,8 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
-	if c.compat == scope.Compat03 {
-		header.Set("Treaty-Compat", "0.3")
+	if c.compat < scope.Compat05 {
+		header.Set("Treaty-Compat", c.compat.String())
 	}
 	var sends atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

@@ -22,6 +22,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // ErrPaused tells a saga's function that this pass is over. The function should
@@ -56,12 +58,17 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 			return
 		}
 		call, err := readCall(w, r)
-		// A step may outlast its call: the coordinator hangs up, and asks again.
-		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
+		f := &Flow[T]{ctx: r.Context(), barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
 		if err != nil || call.Decode(&f.request) != nil || f.request.Journal == nil ||
 			call.Op != "action" && (call.Op != "compensate" || f.request.Step == nil) {
 			http.Error(w, "this URL serves only a saga as code", http.StatusBadRequest)
 			return
+		}
+		if level, err := scope.ProcessCompat(); err != nil {
+			b.respond(w, call, nil, notStarted{err})
+			return
+		} else if level >= scope.Compat05 {
+			f.ctx = uncancelled{f.ctx} // a step may outlast its call: the coordinator hangs up, and asks again
 		}
 		if f.request.GiveUp == nil { // giving up overtakes an attempt that hangs
 			if !running.add(call) {
@@ -302,7 +309,8 @@ func (f *Flow[T]) pause(plan sagaPlan, out any) error {
 // Action does a step's work in tx. key is the same in every attempt and in the
 // undo: pass it to outside services as the idempotency key. A [Refusal] is final,
 // and reaches the saga's function. After any other error the coordinator retries.
-// Only [StepOptions.Timeout] ends ctx.
+// Only [StepOptions.Timeout] ends ctx. With TREATY_COMPAT=0.3 or 0.4, so does the
+// end of the coordinator's call.
 type Action[T, R any] func(ctx context.Context, tx T, key string) (R, error)
 
 // Undo compensates a step. If result is nil, the action did not complete, but may
@@ -740,6 +748,9 @@ func (f *Flow[T]) act(plan sagaPlan, entry *journalEntry, scratch any, action fu
 		}
 		if f.hasEnded() { // the action ignored the error of a nested step
 			return ErrPaused
+		}
+		if err := f.ctx.Err(); err != nil {
+			return err
 		}
 		if ctx.Err() != nil { // the action has ignored it
 			return diagnose("StepTimeout", "step %q has exceeded its timeout, and is rolled back", plan.Name)

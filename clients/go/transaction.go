@@ -15,6 +15,7 @@ import (
 const (
 	settleTime      = 2 * time.Second // a block's wait for unfinished work
 	retryBackoffMax = 2 * time.Second
+	undoPoll        = 250 * time.Millisecond
 )
 
 // Status is a transaction's status in the HTTP API, such as "Begin" or "Committed".
@@ -32,6 +33,12 @@ type State struct {
 	Status   Status `json:"status"`
 	Finished bool   `json:"finished"` // nothing will change any more
 	Hung     bool   `json:"hung"`     // it waits for an operator
+}
+
+// ending is a State with the HTTP API's member "ended", such as "given_up".
+type ending struct {
+	State
+	Ended string
 }
 
 // TxOptions configures a global transaction.
@@ -108,7 +115,7 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 			callbacks = s.End()
 		}
 		if why != "" && c.abandon(ctx, why).Hung && !errors.Is(err, ErrRollbackHung) {
-			err = &hungError{xid, err}
+			err = &hungError{xid, "the rollback is hung", err}
 		}
 		for _, callback := range callbacks {
 			if callback.OnCommit && why == "" && err == nil || !callback.OnCommit && why != "" {
@@ -160,12 +167,13 @@ func (c *Client) abandon(ctx context.Context, why string) State {
 	s := scope.Of(ctx)
 	s.Failed.Store(true)
 	state := c.cleanup(rollbackRequest(s.XID, why), "an undecided transaction rolls back at its timeout")
+	s.Undone.Store(state.Finished && state.Ended == "")
 	if state.Status == "" {
 		s.Lose(errors.New(why + ", and the rollback request failed"))
 	} else if state.Hung {
 		logf(c.errorLog, "treaty: the rollback of %s is hung; see `treaty tx show %[1]s`", s.XID)
 	}
-	return state
+	return state.State
 }
 
 // AfterCommit registers a side effect, such as a mail, that runs once the block
@@ -216,8 +224,12 @@ type RetryOptions struct {
 // Retry is like [Client.Transaction], but after a lock conflict (see
 // [IsConflict]) it runs body again in a new transaction, with exponential
 // backoff. So it does after any failure of a block whose callee has reported a
-// conflict. It never retries after an unknown outcome or a hung rollback, or if
-// the block only joined a transaction.
+// conflict, except with [Config.Compat] 0.3 or 0.4. It never retries after an
+// unknown outcome, or if the block only joined a transaction.
+//
+// An attempt starts once the last one's AT branches are undone. If they hang or
+// outlast its timeout, Retry returns that attempt's error with the reason, and
+// that also matches [ErrRollbackHung].
 func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
 	return c.RetryWith(ctx, name, RetryOptions{}, body)
 }
@@ -236,12 +248,70 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 			block = scope.Of(ctx)
 			return body(ctx)
 		})
-		conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load()
-		if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) || !sleep(ctx, jitter(backoff)) {
+		conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load() && c.compat >= scope.Compat05
+		if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
+			return err
+		}
+		if block != nil && !block.Undone.Load() {
+			if why := c.awaitUndo(ctx, block.XID); ctx.Err() != nil {
+				return err
+			} else if why != "" {
+				why = fmt.Sprintf("retry gave up, because the rollback of %s %s", block.XID, why)
+				logf(c.errorLog, "treaty: %s; some of its changes may remain, see `treaty tx show %s`", why, block.XID)
+				return &hungError{block.XID, why, err}
+			}
+		}
+		if !sleep(ctx, jitter(backoff)) {
 			return err
 		}
 		if backoff *= 2; backoff > retryBackoffMax {
 			backoff = retryBackoffMax
+		}
+	}
+}
+
+// awaitUndo waits until the AT branches are undone, or returns why it stopped waiting.
+// An attempt that started sooner would see rows that the undo then takes away.
+func (c *Client) awaitUndo(ctx context.Context, xid string) string {
+	for {
+		var found struct {
+			ending
+			AgeMS     int64 `json:"age_ms"`
+			TimeoutMS int64 `json:"timeout_ms"`
+			Branches  []struct {
+				Mode, Status string
+				GivenUp      bool `json:"given_up"`
+			}
+		}
+		err := c.do(ctx, stateRequest(xid), &found)
+		if err == nil && found.Status == "Begin" { // the block's rollback request was lost
+			if err = c.Rollback(ctx, xid, ""); err == nil {
+				err = c.do(ctx, stateRequest(xid), &found)
+			}
+		}
+		if e := (*Error)(nil); errors.As(err, &e) && e.Code == "transaction_not_found" {
+			return "" // a transaction without a record has no undo to come
+		} else if err != nil {
+			return fmt.Sprintf("is in an unknown state (%v)", err)
+		}
+		undone, overruled := true, !found.Status.RolledBack() || found.Ended == "deleted"
+		for _, b := range found.Branches {
+			if b.Mode == "AT" {
+				undone = undone && (b.Status == "PhaseTwo_Rollbacked" || b.Status == "PhaseOne_Failed" || b.Status == "PhaseOne_RDONLY")
+				overruled = overruled || b.GivenUp
+			}
+		}
+		switch {
+		case found.Hung:
+			return "is hung"
+		case overruled:
+			return "was overruled"
+		case found.Finished || undone:
+			return ""
+		case found.AgeMS > found.TimeoutMS:
+			return "has outlasted the transaction's timeout"
+		case !sleep(ctx, undoPoll):
+			return "was still running when the context ended"
 		}
 	}
 }

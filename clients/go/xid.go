@@ -17,11 +17,18 @@ func XID(ctx context.Context) string {
 }
 
 // WithXID returns a context that is in the global transaction xid, for example
-// one that arrived through gRPC. With "" it is [Outside].
-// A malformed xid makes each call that uses the context fail with [ErrInvalidXID].
+// one that arrived through gRPC. A malformed xid makes each call that uses the
+// context fail with [ErrInvalidXID]. So does "" with [Config.Compat] 0.6;
+// otherwise it means [Outside].
 func WithXID(ctx context.Context, xid string) context.Context {
+	if xid == "" {
+		if level, err := scope.ProcessCompat(); err == nil && level < scope.Compat06 {
+			return Outside(ctx)
+		}
+		xid = scope.MissingXID
+	}
 	s := scope.Of(ctx)
-	if s.XID != xid || xid == "" {
+	if s.XID != xid {
 		s = &scope.Scope{XID: xid}
 	}
 	return scope.With(ctx, s)
@@ -30,7 +37,7 @@ func WithXID(ctx context.Context, xid string) context.Context {
 // Outside returns a context that is deliberately in no global transaction, for
 // a job or a migration. A strict proxy or role refuses writes with a context
 // that was never bound, unless the process has TREATY_OUTSIDE=yes.
-func Outside(ctx context.Context) context.Context { return WithXID(ctx, "") }
+func Outside(ctx context.Context) context.Context { return scope.With(ctx, &scope.Scope{}) }
 
 // uncancelled is context.WithoutCancel, which Go 1.19 lacks.
 type uncancelled struct{ context.Context }

@@ -144,8 +144,8 @@ def problem(status, code, applied=False, **headers):
 class Service:
     """The test service, and the oracles."""
 
-    def __init__(self, world, way="proxy"):
-        self.world, self.tc, self.url = world, world.tc, world.service_url
+    def __init__(self, world, way="proxy", language=None):
+        self.world, self.tc, self.url, self.language = world, world.tc, world.service_url, language
         self.info = fetch(self.url + "/info")[1]
         if way != "proxy":  # only PostgreSQL has capture
             self.info |= {"hooks": {name: db for name, db in self.info["hooks"].items() if db == "postgresql"},
@@ -594,7 +594,7 @@ def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
     for other in (start | {"input": {"note": note, "at": 2}}, s.saga(note, s.info["barriers"][1], business_key=note)):
         s.run(other, error="rejected")
         same(s.error["code"], "idempotency_key_reused")
-        if "compat" not in s.info.get("lacks", []):
+        if s.language != "java":
             same(s.run(other, compat="0.3"), [first])
     same(s.effects(note), ["action"])
 

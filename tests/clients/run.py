@@ -20,6 +20,7 @@ import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import cases  # noqa: E402
 import direct_cases  # noqa: E402, F401
+import retry_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
@@ -52,7 +53,7 @@ def run_cases(world, way, program, hook_sets, words):
     process = Process([program], f"{world.folder}/{os.path.basename(program)}.log",
                       world.service_env()).start().listening(world.service_port)
     world.service = process
-    service = cases.Service(world, way)
+    service = cases.Service(world, way, os.path.basename(os.path.dirname(program)))
     hooks = set(service.info["hooks"])
     chosen = list(cases.all_for(service, way, not hook_sets, hooks not in hook_sets))
     hook_sets.append(hooks)

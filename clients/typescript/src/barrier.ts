@@ -1,6 +1,6 @@
 // The barrier of docs/reference/barrier.md, on node-pg and mysql2 pools.
 import { mysqlStatements, postgresqlStatements, type Statements } from './barrier-sql.js';
-import { withXid } from './context.js';
+import { outside } from './context.js';
 import { isConflict, RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
 import { guardWork } from './work-guard.js';
@@ -442,7 +442,7 @@ export class Barrier<Connection> {
 	}
 
 	#withSession<T>(work: (session: Session<Connection>) => Promise<T>): Promise<T> {
-		return withXid(undefined, async () => {
+		return outside(async () => {
 			const session = await this.#connect();
 			let broken = false;
 			try {

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
 import { lendTransport } from './branch.js';
+import { COMPAT } from './compat.js';
 import { noteError } from './conflict.js';
 import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withScope } from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
@@ -31,6 +32,25 @@ function pathOf(collection: string, xid: string): string {
 
 /** How long a block waits for work that its function left unfinished. */
 const SETTLE_MS = 2000;
+const UNDO_POLL_MS = 250;
+/** The statuses of a branch that has left no write. */
+const UNDONE = ['PhaseTwo_Rollbacked', 'PhaseOne_Failed', 'PhaseOne_RDONLY'];
+
+/** The members of a transaction's full state that `retry()` reads. */
+interface Progress extends api.TransactionState {
+	ended: string | null;
+	age_ms: number;
+	timeout_ms: number;
+	branches: { mode: string; status: string; given_up: boolean }[];
+}
+
+/** Logs `text`, and returns the error to throw, for which `rollbackHung()` is true. */
+function markHung(error: unknown, text: string): object {
+	warn(text);
+	const marked = typeof error === 'object' && error !== null ? error : new Error(text, { cause: error });
+	hungErrors.add(marked);
+	return marked;
+}
 
 /** A client of one coordinator or group. Create one and share it; it needs no closing. */
 export class Treaty {
@@ -103,8 +123,11 @@ export class Treaty {
 
 	/**
 	 * Like `transaction()`, but after a lock conflict (see `isConflict()`) it runs `work` again in a new transaction,
-	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict.
-	 * It never retries after an unknown outcome or a hung rollback, or if it only joined.
+	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict, except
+	 * with compat 0.3 or 0.4. It never retries after an unknown outcome, or if it only joined.
+	 *
+	 * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, this throws that
+	 * attempt's error, with the reason at the end of its `stack`, and `rollbackHung()` is true for it.
 	 */
 	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
@@ -113,10 +136,40 @@ export class Treaty {
 			try {
 				return await this.transaction(name, (xid) => ((block = currentScope()), work(xid)), options);
 			} catch (error) {
-				const conflicted = isConflict(error) || (block?.conflicted && block.failed);
+				const conflicted = isConflict(error) || (block?.conflicted && block.failed && block.compat >= COMPAT['0.5']);
 				if (!(begins && attempt < attempts && conflicted) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
+				const why = block && !block.undone && (await this.#awaitUndo(block.xid, options.signal));
+				if (block && why) {
+					const text = `retry gave up, because the rollback of ${block.xid} ${why}; some of its changes may remain, see \`treaty tx show ${block.xid}\``;
+					if (error instanceof Error) Reflect.set(error, 'stack', `${error.stack}\n${text}`);
+					throw markHung(error, text);
+				}
 			}
 			await sleep(Math.min(25 * 2 ** attempt, 2000) * (0.5 + Math.random() / 2), undefined, { signal: options.signal });
+		}
+	}
+
+	/** Waits until the AT branches are undone, or returns why it stopped. An attempt that started sooner would see rows that the undo then takes away. */
+	async #awaitUndo(xid: string, signal: AbortSignal | undefined): Promise<string | undefined> {
+		for (; ; await sleep(UNDO_POLL_MS, undefined, { signal })) {
+			let found: Progress;
+			try {
+				found = (await this.status(xid, { signal })) as Progress;
+				if (found.status === 'Begin') {
+					// The block's rollback request was lost.
+					await this.rollback(xid, { signal });
+					found = (await this.status(xid, { signal })) as Progress;
+				}
+			} catch (error) {
+				signal?.throwIfAborted();
+				// A transaction without a record has no undo to come.
+				return error instanceof RejectedError && error.code === 'transaction_not_found' ? undefined : `is in an unknown state (${String(error)})`;
+			}
+			const branches = found.branches.filter((branch) => branch.mode === 'AT');
+			if (found.hung) return 'is hung';
+			if (!found.status.includes('Rollback') || found.ended === 'deleted' || branches.some((branch) => branch.given_up)) return 'was overruled';
+			if (found.finished || branches.every((branch) => UNDONE.includes(branch.status))) return undefined;
+			if (found.age_ms > found.timeout_ms) return "has outlasted the transaction's timeout";
 		}
 	}
 
@@ -295,12 +348,8 @@ export class Treaty {
 		const state = await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
 		const scope = currentScope();
 		if (!state && scope?.xid === xid) scope.lost ??= new Error('a part of the transaction failed, and so did the rollback request');
-		if (!state?.hung) return error;
-		const text = `the rollback of ${xid} is hung; see \`treaty tx show ${xid}\``;
-		warn(text);
-		const marked = typeof error === 'object' && error !== null ? error : new Error(text, { cause: error });
-		hungErrors.add(marked);
-		return marked;
+		if (block) block.undone = state?.finished === true && !('ended' in state);
+		return state?.hung ? markHung(error, `the rollback of ${xid} is hung; see \`treaty tx show ${xid}\``) : error;
 	}
 
 	/** Sends a request that begins something, with one idempotency key for all attempts. */

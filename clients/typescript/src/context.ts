@@ -2,6 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
 import type { IncomingMessage } from 'node:http';
+import { COMPAT, processCompat } from './compat.js';
 import type { Scope } from './scope.js';
 import { watchUpload } from './upload.js';
 
@@ -35,8 +36,14 @@ export function currentXid(): string | undefined {
 	return inherited ? checkXid(inherited, 'TREATY_XID') : undefined;
 }
 
-/** Runs `work` and everything that it starts in the given transaction, or in none. */
+/** Runs `work` and everything that it starts in the given transaction. `undefined` is an error with compat 0.6, and otherwise means `outside()`. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
+	if (xid === undefined && processCompat() >= COMPAT['0.6'])
+		throw new TypeError("withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction");
+	return runIn(xid, work);
+}
+
+function runIn<T>(xid: string | undefined, work: () => T): T {
 	return store.run(xid === undefined ? null : checkXid(xid), () => bindLazy(work()));
 }
 
@@ -62,7 +69,7 @@ function bindLazy<T>(result: T): T {
 
 /** Runs `work` deliberately in no global transaction, as a job or a migration does. */
 export function outside<T>(work: () => T): T {
-	return withXid(undefined, work);
+	return runIn(undefined, work);
 }
 
 /** Tells whether the caller was bound neither to a transaction nor deliberately to none. */
@@ -77,7 +84,7 @@ export function currentScope(): Scope | undefined {
 }
 
 export function withScope<T>(scope: Scope | undefined, work: () => T): T {
-	return scopes.run(scope, () => withXid(scope?.xid, work));
+	return scopes.run(scope, () => runIn(scope?.xid, work));
 }
 
 /** Runs the rest of a request in the scope, or outside. */

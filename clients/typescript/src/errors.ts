@@ -108,10 +108,10 @@ export function isConflict(error: unknown): boolean {
 }
 
 const HUNG = Symbol.for('treaty.hung');
-/** The errors of blocks whose rollback is hung. The errors are the application's, and stay unchanged. */
+/** The errors of blocks whose rollback is hung. The errors are the application's, so they get no property. */
 export const hungErrors = ((globalThis as { [HUNG]?: WeakSet<object> })[HUNG] ??= new WeakSet());
 
-/** Tells whether the block that threw this error waits for an operator. Some of its writes are then still in place. */
+/** Tells whether writes of the error's block are still in place: its rollback waits for an operator, or `retry()` gave up waiting for it. */
 export function rollbackHung(error: unknown): boolean {
 	return causesOf(error).some((link) => hungErrors.has(link));
 }

@@ -2,6 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout } from 'node:timers/promises';
 import { type Barrier, type BarrierKey, diagnosis, diagnosisCode, InProgressError, isValidKey, workKey } from './barrier.js';
+import { COMPAT, processCompat } from './compat.js';
 import { RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
@@ -64,6 +65,9 @@ export function errorType(error: unknown): string {
 /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
 const QUICK_CALL_MS = 1000;
 const QUICK_POLL_MS = 10;
+/** With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up. */
+const REPEAT_WAIT_MS = 60_000;
+const REPEAT_POLL_MS = 200;
 
 /** Runs `work`, or throws InProgressError for a repeat, which would hold a connection while it waits for the barrier row. */
 type Alone = (key: BarrierKey, work: () => Promise<string>) => Promise<string>;
@@ -202,8 +206,16 @@ export function participant<Connection, Data = unknown>(
 		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
-		// web.participant() gives its handlers the other type.
-		return alone(key, () => apply(handler, key, data, request as IncomingMessage));
+		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
+		const waits = processCompat() < COMPAT['0.5'] && key.op !== 'compensate';
+		for (const deadline = performance.now() + REPEAT_WAIT_MS; ; await setTimeout(REPEAT_POLL_MS)) {
+			try {
+				// web.participant() gives its handlers the other type.
+				return await alone(key, () => apply(handler, key, data, request as IncomingMessage));
+			} catch (error) {
+				if (!(waits && error instanceof InProgressError && performance.now() < deadline)) throw error;
+			}
+		}
 	});
 }
 

@@ -15,6 +15,8 @@ export class Scope {
 	failed = false;
 	/** The request or a callee has met a lock conflict; see conflict.ts. */
 	conflicted = false;
+	/** The rollback is known to be complete. */
+	undone = false;
 	closed = false;
 	/** The block has ended, and takes no more work. */
 	ended = false;

@@ -190,7 +190,7 @@ export class Transport {
 		}
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
-		if (this.compat === COMPAT['0.3']) headers['treaty-compat'] = '0.3';
+		if (this.compat < COMPAT['0.5']) headers['treaty-compat'] = `0.${this.compat}`;
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',

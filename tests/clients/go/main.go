@@ -152,7 +152,7 @@ func main() {
 	for name, h := range hooks {
 		databases[name] = h.database
 	}
-	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "unbound": true}
+	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "unbound": true, "cancels": true}
 	handle("/info", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { reply(w, info) }))
 	if slices.Contains(os.Args, "gin") {
 		info["shop"] = "mysql"

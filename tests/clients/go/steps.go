@@ -22,6 +22,8 @@ type step struct {
 	Remaining                                        bool
 
 	New            bool
+	Attempts       int
+	CancelMS       time.Duration `json:"cancel_ms"`
 	Steps          []step
 	Statements     []string
 	Delivery       treaty.Delivery
@@ -64,10 +66,14 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks
 		panic(err)
 	}
 	options := request.Client
-	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond}))
+	client, err := treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond})
+	if err != nil {
+		reply(w, object{"results": []any{}, "error": describe(err)})
+		return
+	}
 	defer client.Close()
 	run := &run{client: client, hooks: hooks, results: []any{}}
-	err := run.steps(ctx, request.Steps)
+	err = run.steps(ctx, request.Steps)
 	run.tasks.Wait()
 	reply(w, object{"results": run.results, "error": describe(err)})
 }
@@ -103,9 +109,20 @@ func (r *run) step(ctx context.Context, s step) error {
 	switch s.Do {
 	case "xid":
 		return r.push(treaty.XID(ctx), nil)
+	case "bind":
+		return r.steps(treaty.WithXID(ctx, ""), s.Steps)
 	case "transaction":
-		return r.client.TransactionWith(ctx, s.Name, treaty.TxOptions{Timeout: timeout, New: s.New, BusinessKey: s.BusinessKey},
-			func(ctx context.Context) error { return enter(ctx, treaty.XID(ctx)) })
+		options := treaty.TxOptions{Timeout: timeout, New: s.New, BusinessKey: s.BusinessKey}
+		body := func(ctx context.Context) error { return enter(ctx, treaty.XID(ctx)) }
+		if s.Attempts == 0 {
+			return r.client.TransactionWith(ctx, s.Name, options, body)
+		}
+		if s.CancelMS > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, s.CancelMS*time.Millisecond)
+			defer cancel()
+		}
+		return r.client.RetryWith(ctx, s.Name, treaty.RetryOptions{TxOptions: options, Attempts: s.Attempts}, body)
 	case "commit":
 		return r.client.Commit(ctx, s.XID, 0)
 	case "fail":

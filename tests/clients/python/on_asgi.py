@@ -2,6 +2,7 @@
 import asyncio
 import contextvars
 from contextlib import suppress
+from functools import partial
 
 import fastapi_shop
 import httpx
@@ -86,6 +87,13 @@ class Service(steps.Service):
     async def steps(self, client, todo, results):
         for step in todo:
             match step["do"]:
+                case "bind":
+                    with treaty.bind(None):
+                        await self.steps(client, step["steps"], results)
+                case "transaction" if "attempts" in step:
+                    async with asyncio.timeout(seconds(step, "cancel_ms")):
+                        await client.retry(step["name"], partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
+                                           attempts=step["attempts"], timeout=seconds(step, "timeout_ms"))
                 case "transaction":
                     async with client.transaction(step["name"], new=step.get("new", False),
                                                   business_key=step.get("business_key"),
@@ -151,7 +159,7 @@ def application(service):
 
     @app.get("/info")
     def info():
-        return service.info | {"shop": "postgresql", "shares_connections": True}
+        return service.info | {"shop": "postgresql", "shares_connections": True, "cancels": True}
 
     @app.post("/required")
     def required():

@@ -7,6 +7,7 @@ import time
 import urllib.request
 import uuid
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
@@ -33,7 +34,7 @@ class ApplicationError(Exception):
 
 
 def describe(error):
-    found = {"kind": KINDS.get(type(error), "other"), "text": repr(error),
+    found = {"kind": KINDS.get(type(error), "other"), "text": "\n".join([repr(error), *getattr(error, "__notes__", ())]),
              "code": getattr(error, "code", None), "xid": getattr(error, "xid", None)}
     if isinstance(error, ApplicationError):
         found["kind"] = "application"
@@ -118,6 +119,12 @@ class Service:
             match step["do"]:
                 case "xid":
                     results.append(treaty.current_xid())
+                case "bind":
+                    with treaty.bind(None):
+                        self.steps(client, step["steps"], results)
+                case "transaction" if "attempts" in step:
+                    client.retry(step["name"], partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
+                                 attempts=step["attempts"], timeout=seconds(step, "timeout_ms"))
                 case "transaction":
                     with client.transaction(step["name"], timeout=seconds(step, "timeout_ms"),
                                             business_key=step.get("business_key"),

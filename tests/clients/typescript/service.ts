@@ -11,8 +11,8 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
-import { Barrier, bind, type BarrierKey, checkBack, currentXid, type Delivery, participant } from 'treaty';
-import { publicMiddleware, RefusedError, Treaty, TreatyError, web, xidFetch, xidMiddleware } from 'treaty';
+import { Barrier, bind, type BarrierKey, checkBack, type Compat, currentXid, type Delivery, participant } from 'treaty';
+import { publicMiddleware, RefusedError, Treaty, TreatyError, web, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { orderSaga } from './order-saga.js';
 import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
@@ -37,6 +37,8 @@ interface Step {
 	input: object;
 	business_key?: string;
 	wait_ms?: number;
+	attempts?: number;
+	cancel_ms?: number;
 	deliveries: Delivery[];
 	delivery: Delivery;
 	idempotency_key?: string;
@@ -105,7 +107,11 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 	switch (step.do) {
 		case 'xid':
 			return results.push(currentXid() ?? null);
+		case 'bind':
+			return withXid(undefined, () => runSteps(treaty, step.steps, results));
 		case 'transaction':
+			if (step.attempts)
+				return treaty.retry(step.name, enter, { attempts: step.attempts, timeoutMs: step.timeout_ms, signal: step.cancel_ms ? AbortSignal.timeout(step.cancel_ms) : undefined });
 			return treaty.transaction(step.name, enter, { timeoutMs: step.timeout_ms, independent: step.new, businessKey: step.business_key });
 		case 'commit':
 			return treaty.commit(step.xid);
@@ -167,14 +173,14 @@ function info() {
 	const all = Object.keys(openers).filter((name) => name.startsWith('postgres') === onHono);
 	const offered = env('LONG') ? all : onHono ? ['postgres'] : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
 	const names = offered.map((name) => [name, name.startsWith('mysql') ? 'mysql' : 'postgresql']);
-	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true, unbound: true };
+	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true, unbound: true, cancels: true };
 }
 
 async function run(body: unknown) {
-	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: '0.3' }; steps: Step[] };
-	const treaty = new Treaty({ servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat });
+	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: Compat }; steps: Step[] };
+	const options = { servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat };
 	const results: unknown[] = [];
-	const error = await runSteps(treaty, steps, results).then(() => null, describe);
+	const error = await (async () => runSteps(new Treaty(options), steps, results))().then(() => null, describe);
 	while (tasks.length) await tasks.pop();
 	return { results, error };
 }

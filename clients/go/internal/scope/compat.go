@@ -18,6 +18,9 @@ const (
 
 var compatLevels = map[string]Compat{"": Compat05, "0.3": Compat03, "0.4": Compat04, "0.5": Compat05, "0.6": Compat06}
 
+// String returns the value of TREATY_COMPAT for the level.
+func (c Compat) String() string { return fmt.Sprint("0.", 5+int(c)) }
+
 // optedIn records that a client or a middleware of this process has the option 0.6.
 var optedIn atomic.Bool
 

@@ -25,8 +25,15 @@ var (
 // The pattern admits no character that has a meaning in an SQL string or a header.
 var xidPattern = regexp.MustCompile(`^[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}$`)
 
+// MissingXID stands in for the empty xid that WithXID got. It is malformed, so every use of that context fails.
+const MissingXID = "(missing xid)"
+
 // CheckXID returns an ErrInvalidXID if xid is malformed.
 func CheckXID(xid string) error {
+	if xid == MissingXID {
+		return fmt.Errorf("%w: WithXID got no xid, so the work would escape its caller's rollback;"+
+			" pass the xid on, or use treaty.Outside(ctx) for work in no global transaction", ErrInvalidXID)
+	}
 	if !xidPattern.MatchString(xid) {
 		return fmt.Errorf("%w: %.140q is not of the form host:port:number", ErrInvalidXID, xid)
 	}
@@ -57,6 +64,8 @@ type Scope struct {
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
+	// Undone records that the rollback is known to be complete.
+	Undone atomic.Bool
 	// Conflicted records that the request or a callee has met a lock conflict.
 	Conflicted atomic.Bool
 

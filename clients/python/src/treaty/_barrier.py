@@ -21,7 +21,7 @@ from enum import Enum, auto
 from time import monotonic
 from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
-from ._context import bind
+from ._context import outside
 from ._errors import Error, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
 
@@ -200,7 +200,7 @@ class BaseBarrier(ABC, Generic[DB]):
             await self._run_ddl(statements)
 
     async def _create_table(self) -> None:
-        with bind(None):
+        with outside():
             await self._create_if_missing(self.table, self.ddl())
             try:
                 await self._create_if_missing(self._result_table, self.result_ddl())
@@ -266,7 +266,7 @@ class BaseBarrier(ABC, Generic[DB]):
             async with self._begin() as db:
                 return (await self._query(db, f"DELETE FROM {table} WHERE {rows}", ())).rowcount
 
-        with bind(None):
+        with outside():
             deleted = await delete(self.table)
             try:
                 if await self._result_table_state() != "missing":

@@ -22,15 +22,16 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unp
 from urllib.parse import quote, urlencode
 
 from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
+from ._compat import Compat
 from ._context import (
     Binding,
     Block,
     Outcome,
-    bind,
     blocks,
     checked,
     current_binding,
     enter,
+    outside,
     xid_headers,
 )
 from ._coordinator import Coordinator, Settings
@@ -53,6 +54,8 @@ T = TypeVar("T")
 
 ROLLBACK_WAIT = 3.0
 IN_FLIGHT_WAIT = 2.0
+UNDO_POLL = 0.25
+_UNDONE = ("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY")  # a branch that has left no write
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
 _participants = Connections(ssl.create_default_context)
 
@@ -154,13 +157,16 @@ def _hold_response(request: Binding, block: Binding, outcome: Outcome) -> None:
     request.watch(block, is_unfinished, f"the block of {block.xid} in a dependency has not committed")
 
 
-def _report_hung(binding: Binding, error: BaseException) -> None:
+def _mark_hung(error: BaseException, note: str) -> None:
     """Marks the caller's own exception, which its `except` clauses must still match."""
+    log.error("%s", note)
+    vars(error).update(treaty_hung=True, __notes__=[*getattr(error, "__notes__", ()), note])
+
+
+def _report_hung(binding: Binding, error: BaseException) -> None:
     if binding.hung and not rollback_hung(error):
-        note = (f"the rollback of {binding.xid} is hung, so some of its changes remain; see"
-                f" `treaty tx show {binding.xid}`")
-        log.error("%s", note)
-        vars(error).update(treaty_hung=True, __notes__=[*getattr(error, "__notes__", ()), note])
+        _mark_hung(error, f"the rollback of {binding.xid} is hung, so some of its changes remain; see"
+                   f" `treaty tx show {binding.xid}`")
 
 
 class AsyncClient:
@@ -212,6 +218,7 @@ class AsyncClient:
                 binding.outcome = None
             raise
         binding.hung = bool(answer.get("hung"))
+        binding.undone = bool(answer.get("finished")) and not answer.get("ended")
 
     async def begin(self, name: str, *, timeout: float | None = None,
                     ordered: bool = False, business_key: str | None = None) -> str:
@@ -346,8 +353,11 @@ class AsyncClient:
                     **options: Unpack[BlockOptions]) -> T:
         """Runs `work` in a block, and again in a new transaction after each lock conflict.
 
-        Any failure of a block whose callee has reported a conflict counts as one.
-        A block that only joins is not repeated, nor one whose rollback is hung.
+        Any failure of a block whose callee has reported a conflict counts as one, except with
+        compat 0.3 or 0.4. A block that only joins is not repeated.
+
+        An attempt starts once the last one's AT branches are undone. If they hang or outlast its
+        timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
         """
         if attempts < 1:
             raise ValueError("attempts must be at least 1")
@@ -361,10 +371,38 @@ class AsyncClient:
                     return await work()
             except Exception as error:
                 failures += 1
-                if (joins or failures >= attempts or not (is_conflict(error) or block.conflicted and block.failed)
-                        or isinstance(error, Unknown) or rollback_hung(error)):
+                conflicted = is_conflict(error) or block.conflicted and block.failed and block.compat >= Compat.V0_5
+                if joins or failures >= attempts or not conflicted or isinstance(error, Unknown) or rollback_hung(error):
+                    raise
+                if block.xid and not block.undone and (why := await self._await_undo(block.xid)):
+                    _mark_hung(error, f"retry gave up, because the rollback of {block.xid} {why}; some of its"
+                               f" changes may remain, see `treaty tx show {block.xid}`")
                     raise
             await self._io.sleep(backoff(failures))
+
+    async def _await_undo(self, xid: str) -> str | None:
+        """Waits until the AT branches are undone, or returns why it stopped waiting.
+
+        An attempt that started sooner would see rows that the undo then takes away.
+        """
+        while True:
+            try:
+                if (found := await self._read(xid))["status"] == "Begin":  # the block's rollback request was lost
+                    await self.rollback(xid, wait=0)
+                    found = await self._read(xid)
+            except Error as error:  # a transaction without a record has no undo to come
+                return None if error.code == "transaction_not_found" else f"is in an unknown state ({error})"
+            branches = [branch for branch in found["branches"] if branch["mode"] == "AT"]
+            if found["hung"]:
+                return "is hung"
+            if ("Rollback" not in found["status"] or found["ended"] == "deleted"
+                    or any(branch["given_up"] for branch in branches)):
+                return "was overruled"
+            if found["finished"] or all(branch["status"] in _UNDONE for branch in branches):
+                return None
+            if found["age_ms"] > found["timeout_ms"]:
+                return "has outlasted the transaction's timeout"
+            await self._io.sleep(UNDO_POLL)
 
     async def _register(self, binding: Binding, xid: str, branch: Mapping[str, Any]) -> str:
         try:
@@ -509,7 +547,7 @@ class AsyncClient:
         }, _new_key(), harmless=True))["xid"]
         committing = False
         try:
-            with bind(None):
+            with outside():
                 async with barrier._attempt(sender_row(xid)) as (db, attempt):
                     if await barrier._enter(db, attempt) is not Verdict.RUN:
                         raise RolledBack(f"message {xid} timed out before its local transaction"

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
 from ._compat import Compat
-from ._coordinator import Coordinator
+from ._coordinator import Coordinator, process_compat
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid, is_conflict
 from ._generator import is_on_stack, thread_or_task, yielding_frame
@@ -90,6 +90,7 @@ class Binding:
     joined_block: Outcome | None = None  # the end of the outermost block that only joined
     failed: bool = False  # a part of the transaction failed, so the block must not commit
     hung: bool = False
+    undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
@@ -330,9 +331,13 @@ def bind(xid: Function) -> Function: ...
 def bind(xid: str | Callable[..., Any] | None) -> Any:
     """Given a function, returns one that runs in the caller's transaction from any thread.
 
-    Given an xid or None, runs a block in that global transaction or in none, and decides nothing.
+    Given an xid, runs a block in that global transaction, and decides nothing. None raises
+    InvalidXid with compat 0.6, and otherwise means outside().
     """
     if xid is None:
+        if process_compat() >= Compat.V0_6:
+            raise InvalidXid("bind() got no xid, so the work would escape its caller's rollback; pass"
+                             " the xid on, or use treaty.outside() for work in no global transaction")
         return outside()
     if isinstance(xid, str):
         known = checked(xid)

@@ -102,8 +102,8 @@ class Coordinator:
             raise NoReply(error, sent=False) from error
         if key:
             headers["Idempotency-Key"] = key
-        if self.compat == Compat.V0_3:
-            headers["Treaty-Compat"] = "0.3"
+        if self.compat < Compat.V0_5:
+            headers["Treaty-Compat"] = str(self.compat)
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
     async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | bytes | None,

@@ -101,5 +101,5 @@ def is_mysql_duplicate(error: BaseException) -> bool:
 
 
 def rollback_hung(error: BaseException) -> bool:
-    """True if the error left a block whose rollback is hung, so that changes remain."""
+    """True if changes of the error's block remain: its rollback is hung, or retry() gave up waiting for it."""
     return any("treaty_hung" in vars(cause) for cause in _causes(error))

@@ -14,7 +14,9 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from urllib.parse import parse_qs
 
 from ._barrier import DB, AsyncBarrier, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis, work_key
-from ._context import bind
+from ._compat import Compat
+from ._context import outside
+from ._coordinator import process_compat
 from ._errors import Error, Refused, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 
@@ -27,6 +29,9 @@ _LENGTHS = {"trans_type": 45, "gid": 128, "branch_id": 128, "op": 45}
 # A repeat waits for a call that is younger than this, so duplicates of quick work get its result.
 _QUICK_CALL_S = 1.0
 _QUICK_POLL_S = 0.01
+# With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up.
+_REPEAT_WAIT_S = 60.0
+_REPEAT_POLL_S = 0.2
 
 
 class Response(NamedTuple):
@@ -69,6 +74,7 @@ class Endpoint(ABC, Generic[DB]):
     def __init__(self, barrier: BaseBarrier[DB]) -> None:
         self._barrier = barrier
         self._is_async = isinstance(barrier, AsyncBarrier)
+        self._io = AsyncIO() if self._is_async else BlockingIO()
         self._running: dict[str, float] = {}  # when each call began, by its work key
         self._running_lock = threading.Lock()
 
@@ -96,7 +102,7 @@ class Endpoint(ABC, Generic[DB]):
         row = Row(*(given[name][0] for name in Row._fields))
         try:
             # The request has the header TX_XID, but AT mode must not undo this work too.
-            with bind(None):
+            with outside():
                 return await self._answer(row, body)
         except Refused as refusal:
             return error_response(409, refusal_name(refusal), str(refusal))
@@ -114,7 +120,7 @@ class Endpoint(ABC, Generic[DB]):
                     break
                 if time.monotonic() - self._running[key] > _QUICK_CALL_S:
                     raise InProgress
-            await (AsyncIO if self._is_async else BlockingIO)().sleep(_QUICK_POLL_S)
+            await self._io.sleep(_QUICK_POLL_S)
         try:
             yield
         finally:
@@ -169,8 +175,17 @@ class Participant(Endpoint[DB]):
     async def _answer(self, row: Row, body: bytes) -> Response:
         if row.op not in _OPS or row.op not in self._handlers:
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
-        async with self._alone(row):
-            return await self._apply(row, body)
+        # A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
+        waits = process_compat() < Compat.V0_5 and row.op != "compensate"
+        deadline = time.monotonic() + _REPEAT_WAIT_S
+        while True:
+            try:
+                async with self._alone(row):
+                    return await self._apply(row, body)
+            except InProgress:
+                if not waits or time.monotonic() > deadline:
+                    raise
+            await self._io.sleep(_REPEAT_POLL_S)
 
     async def _apply(self, row: Row, body: bytes) -> Response:
         barrier, output = self._barrier, b"{}"

@@ -4,6 +4,7 @@ import java.net.URI;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
@@ -23,6 +24,7 @@ import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
+import treaty.Action;
 import treaty.ConflictException;
 import treaty.Delivery;
 import treaty.Message;
@@ -59,8 +61,8 @@ class Steps {
     Map<String, Object> info() {
         return Map.of("hooks", Map.of("postgresql", "postgresql", "mysql", "mysql"),
                 "barriers", List.of("postgresql", "mysql"), "variants", Service.VARIANTS,
-                "callers", List.of("RestClient", "RestTemplate", "Feign"), "unbound", true,
-                "shop", Service.SHOP_DATABASE, "lacks", List.of("saga_code", "compat"));
+                "callers", List.of("RestClient", "RestTemplate", "Feign"), "unbound", true, "cancels", true,
+                "shop", Service.SHOP_DATABASE, "lacks", List.of("saga_code"));
     }
 
     @PostMapping("/required")
@@ -74,9 +76,15 @@ class Steps {
     Map<String, Object> run(@RequestBody Map<String, Object> body) throws InterruptedException {
         var request = new Step(body);
         Step options = request.object("client");
-        var run = new Run(options.members().isEmpty() ? shared : Treaty.builder().servers(options.texts("servers"))
-                .token(options.text("token")).retryTime(options.time("retry_ms")).json(shared.json()).build());
         Map<String, Object> answer = new HashMap<>();
+        Run run;
+        try {
+            run = new Run(options.members().isEmpty() ? shared : Treaty.builder().servers(options.texts("servers"))
+                    .token(options.text("token")).retryTime(options.time("retry_ms")).compat(options.text("compat"))
+                    .json(shared.json()).build());
+        } catch (IllegalArgumentException e) {
+            return Map.of("results", List.of(), "error", describe(e));
+        }
         answer.put("error", null);
         try {
             run.all(request);
@@ -97,7 +105,7 @@ class Steps {
         String kind = null;
         var text = new StringBuilder();
         for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-            text.append(cause).append('\n');
+            text.append(cause).append(Arrays.toString(cause.getSuppressed())).append('\n');
             for (Class<?> type : KINDS.keySet()) {
                 if (kind == null && type.isInstance(cause)) {
                     kind = KINDS.get(type);
@@ -137,11 +145,17 @@ class Steps {
         private void one(Step step) throws Exception {
             switch (step.text("do")) {
                 case "xid" -> results.add(Treaty.xid());
-                case "transaction" -> treaty.transaction(step.text("name")).businessKey(step.text("business_key"))
-                        .timeout(step.time("timeout_ms")).requiresNew(step.flag("new")).run(() -> {
-                            results.add(Treaty.xid());
-                            all(step);
-                        });
+                case "bind" -> Treaty.join(null, () -> {
+                    all(step);
+                    return null;
+                });
+                case "transaction" -> {
+                    if (step.time("cancel_ms") == null) {
+                        transaction(step);
+                    } else {
+                        inThread(() -> transaction(step), step.time("cancel_ms"));
+                    }
+                }
                 case "commit" -> treaty.commit(step.text("xid"));
                 case "fail" -> throw new ApplicationException();
                 case "catch" -> ignoreErrors(step);
@@ -150,7 +164,7 @@ class Steps {
                     task.start();
                     tasks.add(task);
                 }
-                case "unbound" -> unbound(step);
+                case "unbound" -> inThread(() -> all(step), Duration.ofDays(1));
                 case "sleep" -> Thread.sleep(step.time("wait_ms").toMillis());
                 case "call" -> results.add(call(step));
                 case "sql" -> sql(step);
@@ -186,12 +200,25 @@ class Steps {
             }
         }
 
-        private void unbound(Step step) throws Exception {
+        private void transaction(Step step) throws Exception {
+            treaty.transaction(step.text("name")).businessKey(step.text("business_key"))
+                    .attempts(step.get("attempts") instanceof Number count ? count.intValue() : 1)
+                    .timeout(step.time("timeout_ms")).requiresNew(step.flag("new")).run(() -> {
+                        results.add(Treaty.xid());
+                        all(step);
+                    });
+        }
+
+        /** Runs the code in a thread without a context, and interrupts it after the limit. */
+        private void inThread(Action<Exception> code, Duration limit) throws Exception {
             var task = new FutureTask<>(() -> {
-                all(step);
+                code.run();
                 return null;
             });
-            new Thread(task).start();
+            var thread = new Thread(task);
+            thread.start();
+            thread.join(limit.toMillis());
+            thread.interrupt();
             try {
                 task.get();
             } catch (ExecutionException e) {

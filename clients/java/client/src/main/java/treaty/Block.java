@@ -4,6 +4,8 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
+import java.util.Set;
 import treaty.internal.Backoff;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
@@ -20,6 +22,9 @@ import treaty.internal.Scope;
  */
 public final class Block {
     private static final Duration SETTLE_TIME = Duration.ofSeconds(2);
+    private static final long UNDO_POLL_MS = 250;
+    /** The statuses of a branch that has left no write. */
+    private static final Set<String> UNDONE = Set.of("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY");
 
     private final Treaty treaty;
     private final String name;
@@ -53,7 +58,11 @@ public final class Block {
         return this;
     }
 
-    /** Runs the code again in a new transaction after a lock conflict, also a callee's, up to this many times in all. */
+    /**
+     * Runs the code again in a new transaction after a lock conflict, also a callee's, up to this many times in all.
+     * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, the block
+     * throws that attempt's exception, with the reason in a suppressed {@link RollbackHungException}.
+     */
     public Block attempts(int count) {
         if (count < 1) {
             throw new IllegalArgumentException("attempts must be at least 1");
@@ -98,12 +107,56 @@ public final class Block {
                 return runAndDecide(scope, code);
             } catch (Throwable error) {
                 boolean conflict = Treaty.isConflict(error) || scope.hasConflict();
-                if (attempt == attempts || !conflict || !scope.hasFailed() || isUnsettled(error)
-                        || !Backoff.sleep(backoff.nextMs())) {
+                if (attempt == attempts || !conflict || !scope.hasFailed() || isUnsettled(error)) {
+                    throw error;
+                }
+                String why = scope.isUndone() ? null : awaitUndo(scope.xid());
+                if (why != null && !Thread.currentThread().isInterrupted()) {
+                    var gaveUp = new RollbackHungException(scope.xid(), "retry gave up, because the rollback of "
+                            + scope.xid() + " " + why);
+                    Coordinator.LOG.log(Level.ERROR, gaveUp.getMessage());
+                    error.addSuppressed(gaveUp);
+                }
+                if (why != null || !Backoff.sleep(backoff.nextMs())) {
                     throw error;
                 }
             }
         }
+    }
+
+    /**
+     * Waits until the AT branches are undone and returns null, or returns why it stopped waiting. An attempt that
+     * started sooner would see rows that the undo then takes away.
+     */
+    private String awaitUndo(String xid) {
+        do {
+            Map<String, Object> found;
+            try {
+                found = treaty.coordinator().send(Treaty.stateRequest(xid));
+                if ("Begin".equals(found.get("status"))) { // the block's rollback request was lost
+                    treaty.rollback(xid, null);
+                    found = treaty.coordinator().send(Treaty.stateRequest(xid));
+                }
+            } catch (TreatyException e) { // a transaction without a record has no undo to come
+                return "transaction_not_found".equals(e.code()) ? null
+                        : "is in an unknown state (" + e.getMessage() + ")";
+            }
+            State state = State.of(found);
+            List<Map<String, Object>> branches = ((List<?>) found.get("branches")).stream().map(Json::members)
+                    .filter(branch -> "AT".equals(branch.get("mode"))).toList();
+            if (state.hung()) {
+                return "is hung";
+            } else if (!state.rolledBack() || "deleted".equals(found.get("ended"))
+                    || branches.stream().anyMatch(branch -> Boolean.TRUE.equals(branch.get("given_up")))) {
+                return "was overruled";
+            } else if (state.finished()
+                    || branches.stream().allMatch(branch -> UNDONE.contains(Json.text(branch, "status")))) {
+                return null;
+            } else if (((Number) found.get("age_ms")).longValue() > ((Number) found.get("timeout_ms")).longValue()) {
+                return "has outlasted the transaction's timeout";
+            }
+        } while (Backoff.sleep(UNDO_POLL_MS));
+        return "was still running when the thread was interrupted";
     }
 
     private static boolean isUnsettled(Throwable error) {

@@ -193,6 +193,9 @@ public final class Treaty implements AutoCloseable {
             scope.lose(why + ", and the rollback request failed", null);
             return false;
         }
+        if (State.of(answer).finished() && answer.get("ended") == null) {
+            scope.markUndone();
+        }
         boolean hung = State.of(answer).hung();
         if (hung) {
             Coordinator.LOG.log(Level.ERROR, new RollbackHungException(scope.xid()).getMessage());
@@ -210,7 +213,7 @@ public final class Treaty implements AutoCloseable {
         return State.of(coordinator.send(stateRequest(xid)));
     }
 
-    private static Request stateRequest(String xid) {
+    static Request stateRequest(String xid) {
         return new Request("status", "transactions/{xid}", xid, null).harmless();
     }
 

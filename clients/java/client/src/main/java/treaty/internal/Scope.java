@@ -28,6 +28,7 @@ public final class Scope {
     private final String xid;
     private final boolean block;
     private volatile boolean failed;
+    private volatile boolean undone;
     private volatile boolean conflicted;
 
     // Not a monitor, which would pin a waiting virtual thread.
@@ -87,6 +88,15 @@ public final class Scope {
 
     public boolean hasFailed() {
         return failed;
+    }
+
+    /** Records that the rollback is known to be complete. */
+    public void markUndone() {
+        undone = true;
+    }
+
+    public boolean isUndone() {
+        return undone;
     }
 
     /** Records that the request or a callee has met a lock conflict. */

@@ -294,7 +294,7 @@ func (c *Client) awaitUndo(ctx context.Context, xid string) string {
 		} else if err != nil {
 			return fmt.Sprintf("is in an unknown state (%v)", err)
 		}
-		undone, overruled := true, !found.Status.RolledBack() || found.Ended == "deleted"
+		undone, overruled := true, found.Status.Committed() || found.Ended == "deleted"
 		for _, b := range found.Branches {
 			if b.Mode == "AT" {
 				undone = undone && (b.Status == "PhaseTwo_Rollbacked" || b.Status == "PhaseOne_Failed" || b.Status == "PhaseOne_RDONLY")

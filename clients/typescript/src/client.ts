@@ -41,7 +41,7 @@ interface Progress extends api.TransactionState {
 	ended: string | null;
 	age_ms: number;
 	timeout_ms: number;
-	branches: { mode: string; status: string; given_up: boolean }[];
+	branches?: { mode: string; status: string; given_up: boolean }[];
 }
 
 /** Logs `text`, and returns the error to throw, for which `rollbackHung()` is true. */
@@ -165,9 +165,9 @@ export class Treaty {
 				// A transaction without a record has no undo to come.
 				return error instanceof RejectedError && error.code === 'transaction_not_found' ? undefined : `is in an unknown state (${String(error)})`;
 			}
-			const branches = found.branches.filter((branch) => branch.mode === 'AT');
+			const branches = found.branches?.filter((branch) => branch.mode === 'AT') ?? [];
 			if (found.hung) return 'is hung';
-			if (!found.status.includes('Rollback') || found.ended === 'deleted' || branches.some((branch) => branch.given_up)) return 'was overruled';
+			if (found.status.includes('Commit') || found.ended === 'deleted' || branches.some((branch) => branch.given_up)) return 'was overruled';
 			if (found.finished || branches.every((branch) => UNDONE.includes(branch.status))) return undefined;
 			if (found.age_ms > found.timeout_ms) return "has outlasted the transaction's timeout";
 		}

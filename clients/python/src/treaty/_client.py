@@ -392,13 +392,13 @@ class AsyncClient:
                     found = await self._read(xid)
             except Error as error:  # a transaction without a record has no undo to come
                 return None if error.code == "transaction_not_found" else f"is in an unknown state ({error})"
-            branches = [branch for branch in found["branches"] if branch["mode"] == "AT"]
-            if found["hung"]:
+            branches = [branch for branch in found.get("branches", ()) if branch["mode"] == "AT"]
+            if found.get("hung"):
                 return "is hung"
-            if ("Rollback" not in found["status"] or found["ended"] == "deleted"
+            if ("Commit" in found["status"] or found.get("ended") == "deleted"
                     or any(branch["given_up"] for branch in branches)):
                 return "was overruled"
-            if found["finished"] or all(branch["status"] in _UNDONE for branch in branches):
+            if found.get("finished") or all(branch["status"] in _UNDONE for branch in branches):
                 return None
             if found["age_ms"] > found["timeout_ms"]:
                 return "has outlasted the transaction's timeout"

@@ -142,11 +142,12 @@ public final class Block {
                         : "is in an unknown state (" + e.getMessage() + ")";
             }
             State state = State.of(found);
-            List<Map<String, Object>> branches = ((List<?>) found.get("branches")).stream().map(Json::members)
+            List<?> all = found.get("branches") instanceof List<?> list ? list : List.of();
+            List<Map<String, Object>> branches = all.stream().map(Json::members)
                     .filter(branch -> "AT".equals(branch.get("mode"))).toList();
             if (state.hung()) {
                 return "is hung";
-            } else if (!state.rolledBack() || "deleted".equals(found.get("ended"))
+            } else if (state.committed() || "deleted".equals(found.get("ended"))
                     || branches.stream().anyMatch(branch -> Boolean.TRUE.equals(branch.get("given_up")))) {
                 return "was overruled";
             } else if (state.finished()

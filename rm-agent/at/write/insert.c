@@ -601,6 +601,26 @@ static int explain_missed_row(struct work *w, const struct insert *in,
 	return E_AGAIN;
 }
 
+/* A skipped row's duplicate may have been committed after the before image was read. It joins
+ * both images, so that the branch needs its global lock too. */
+static int add_late_duplicates(struct work *w, const struct insert *in)
+{
+	struct image late;
+	size_t loose;
+	int rc;
+
+	if (w->at->dialect != DIALECT_POSTGRES || w->run->shape.in_with ||
+	    (in->n_rows > 0 ? w->after.n_rows >= in->n_rows : reads_itself(w)))
+		return OK;
+	image_init(&late, w->arena, w->target->table);
+	rc = read_conflicts(w, in, true, &late, &loose);
+	if (rc == OK)
+		rc = image_read_move(w->at, &late, &w->after, NULL);
+	if (rc == OK)
+		rc = image_read_merge(w->at, &w->before, &late);
+	return rc == OK ? image_read_merge(w->at, &w->after, &late) : rc;
+}
+
 /* PostgreSQL and SQLite can tell by RETURNING which rows it wrote. */
 static int run_conflict_returning(struct work *w, const struct insert *in)
 {
@@ -619,7 +639,9 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 			"the database generated a key that already exists; advance the sequence past the highest key, or give the key");
 	if (rc == E_AGAIN)
 		return explain_missed_row(w, in, &returned);
-	return rc == OK ? after_returned(w, &returned) : rc;
+	if (rc == OK)
+		rc = after_returned(w, &returned);
+	return rc == OK ? add_late_duplicates(w, in) : rc;
 }
 
 /* Whether the `loose` rows, which can meet no other, can be found by the numbers that the

@@ -74,7 +74,7 @@ BEGIN
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.version,
     treaty_at.wait_for_locked_rows, treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
-    treaty_at.may_be_locked_sql, treaty_at.subxact_id, treaty_at.wait_for_holder TO PUBLIC;
+    treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.wait_for_holder TO PUBLIC;
 
   FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite'),
                                     ('schema', 'ddl_command_start')) e (name, event) LOOP

@@ -291,7 +291,7 @@ def test_the_guard_follows_migrations(w):
                  "ALTER TABLE shop.mother DISABLE TRIGGER USER", "DROP TRIGGER treaty_capture_needs_0_5 ON shop.child", "DROP TABLE first",
                  "INSERT INTO shop.mother VALUES (1, 1)"):
         migrator.sql(text)
-    check_equal("two functions for each table", db.root.sql("SELECT count(*) FROM pg_proc WHERE proname LIKE 'capture\\_%'"), "6")
+    check_equal("three functions for each table", db.root.sql("SELECT count(*) FROM pg_proc WHERE proname LIKE 'capture\\_%'"), "9")
     before = db.dump()
     xid = hold(w, db, "UPDATE shop.mother SET code = 2; INSERT INTO shop.mother VALUES (2); INSERT INTO shop.child VALUES (1);"
                       "DELETE FROM shop.parent", rows="")

@@ -163,6 +163,7 @@ def test_the_code_of_an_application_runs_only_as_its_owner(w):
         CREATE TABLE t (id checked PRIMARY KEY, n int CHECK (as_app(n)), g bool GENERATED ALWAYS AS (as_app(n)) STORED, version int);
         CREATE UNIQUE INDEX ON t (as_app(n), n) WHERE as_app(id); CREATE UNIQUE INDEX ON t ((n::checked));
         CREATE FUNCTION as_text(t) RETURNS text LANGUAGE sql AS 'SELECT as_app(1)::text'; CREATE CAST (t AS text) WITH FUNCTION as_text;
+        CREATE TABLE seat (id int PRIMARY KEY, n int, EXCLUDE ((n + as_app(n)::int) WITH =) DEFERRABLE); INSERT INTO seat VALUES (1, 1), (2, 2);
         CREATE TABLE child (t checked REFERENCES t); ALTER TABLE child ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
         CREATE POLICY own ON child USING (as_app(t)); INSERT INTO t (id, n, version) VALUES (1, 1, 1), (2, 2, 1); INSERT INTO child VALUES (2)"""
     for managed in (False, True):
@@ -171,7 +172,51 @@ def test_the_code_of_an_application_runs_only_as_its_owner(w):
         db.joined(xid).sql("UPDATE t SET n = 5 WHERE id = 1; DELETE FROM child; DELETE FROM t WHERE id = 2; SELECT treaty_at.wait(t) FROM t")
         w.finish(xid, "rollback")
         check_equal("the rows", db.root.sql("SELECT id, n FROM t, child ORDER BY 1"), "1|1\n2|2")
+        xid = w.begin()
+        db.joined(xid).sql("UPDATE seat SET n = 3 - n")
+        w.finish(xid, "rollback")
+        check_equal("the seats", db.root.sql("SELECT n FROM seat ORDER BY id"), "1\n2")
         db.stop()
+
+
+def test_one_role_cannot_stop_the_others(w):
+    w.root.sql("CREATE ROLE analyst LOGIN; CREATE ROLE visitor LOGIN")
+    db = w.database(ACCOUNT + ROWS + "; GRANT INSERT ON log TO visitor")
+    Session(w.dsn_of("visitor", db.name)).sql("SELECT treaty_at.enter('laptop:7:1'); INSERT INTO log VALUES (2);"
+                                              "SELECT FROM treaty_at.close_branch('laptop:7:1', 9, 9, true)")
+    analyst = Session(w.dsn_of("analyst", db.name))
+    for squat in ("pg_advisory_xact_lock(7092, hashtext('{0}')), pg_advisory_xact_lock(7091, hashtext('{0}'))",
+                  "pg_advisory_xact_lock_shared(7092, hashtext('{0}'))"):
+        for decision in "rollback", "commit":
+            xid = w.begin()
+            analyst.sql("BEGIN; SELECT " + squat.format(xid))
+            db.joined(xid).sql(DEBIT)
+            check("at check names the stranger", "laptop:7" in report(w, db.dsn)["capture"]["warnings"][0]["what"])
+            # Phase two still waits for a branch that is about to commit.
+            slow = db.direct()
+            slow.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO card VALUES (1, 1); SELECT treaty_at.seal('{xid}')")
+            db.root.fails(f"SET LOCAL lock_timeout = '50ms'; SELECT treaty_at.release('{xid}')", "55P03")
+            slow.sql("ROLLBACK")
+            w.finish(xid, decision)
+            analyst.sql("ROLLBACK")
+    check_equal("the balances", db.root.sql("SELECT balance FROM account ORDER BY id"), "40.00\n160.00")
+    db.stop()
+
+
+def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
+    db = w.database("CREATE TABLE t (n int)", managed=True)
+    session, grant = db.joined(w.begin()), f"GRANT CREATE ON DATABASE {db.name} TO managed"
+    session.fails(grant, "0A000", "role or database")
+    session.sql("SET treaty_xid = ''")
+    session.sql(grant)
+    session.sql(f"SET treaty_xid = '{w.begin()}'")
+    session.sql("INSERT INTO t VALUES (1)")
+    for table, owner, state in ("covered", "app", None), ("uncovered", "treaty", "40001"):
+        session.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
+        db.root.sql(f"CREATE TABLE {table} (id int); ALTER TABLE {table} OWNER TO {owner}; GRANT INSERT ON {table} TO app")
+        session.sql(f"INSERT INTO {table} VALUES (1)")
+        check_equal(f"the commit of a write to a newer table that is {table}", session.attempt("COMMIT").state, state)
+    db.stop()
 
 
 def test_a_table_without_a_working_trigger_is_never_missed(w):

@@ -23,7 +23,7 @@ import pg_wire  # noqa: E402
 from fixture import check, check_equal, fetch, output, until  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
-__all__ = ["ENVIRONMENT", "Agent", "Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "until"]
+__all__ = ["ENVIRONMENT", "Agent", "Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "threads", "until"]
 
 ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 threads = ThreadPoolExecutor(32)

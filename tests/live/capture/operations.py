@@ -322,7 +322,7 @@ def test_a_mistaken_rename_after_a_restart_never_fakes_a_rollback(w):
     db.stop()
 
 
-def test_a_second_coordinator_is_refused_and_lists_the_rows_of_the_first_as_orphans(w):
+def test_a_second_coordinator_respects_the_rows_of_the_first_and_lists_them_as_orphans(w):
     def serve_for_second(database):
         database.proxy = Proxy(w, (), [database.dsn])
         database.proxy.argv[database.proxy.argv.index(w.coordinator)] = second.address
@@ -338,8 +338,12 @@ def test_a_second_coordinator_is_refused_and_lists_the_rows_of_the_first_as_orph
     copy, shared = restore(db), Database(w, db.name, "treaty")
     for each in (copy, shared):
         serve_for_second(each)
-        each.joined(begin()).fails(debit(5), "42501", "coordinator", held)
-        check_equal("the refused write", balance(each, 5), 100)
+        xid = begin()
+        each.joined(xid).fails("BEGIN; SET LOCAL lock_timeout = '50ms'; " + WORK[0], "55P03", held)
+        each.joined(xid).sql(debit(5))
+        second.api(f"transactions/{xid}/rollback", {})
+        until("the second coordinator's rollback", lambda xid=xid: second.status(xid) == "Rollbacked")
+        check_equal("its own row", balance(each, 5), 100)
     shared.stop()
     await_orphans(second.cli, held)
     w.finish(held, "rollback")
@@ -624,7 +628,7 @@ def test_treaty_run_undoes_a_data_only_dump_that_fails_at_its_end(w):
 
 # These mostly wait, so they run beside the others on a server of their own. The last one ends that server.
 apart = {test.__name__: test for test in (
-    test_a_second_coordinator_is_refused_and_lists_the_rows_of_the_first_as_orphans,
+    test_a_second_coordinator_respects_the_rows_of_the_first_and_lists_them_as_orphans,
     test_a_mistaken_rename_after_a_restart_never_fakes_a_rollback,
     test_a_promoted_replica_guards_and_undoes_the_rows_that_it_has)}
 with ThreadPoolExecutor(1) as pool:

@@ -1,4 +1,5 @@
 """The cases of a hook that reaches PostgreSQL without a proxy. direct_world.py has their tables and functions."""
+import itertools
 import threading
 import time
 from collections.abc import Callable
@@ -26,7 +27,7 @@ from cases import (
     sql,
     unique,
 )
-from world import Relay, fetch, until
+from world import LONG, Relay, fetch, until
 
 Step = dict[str, Any]
 Forward = Callable[[], Any]
@@ -194,6 +195,88 @@ def a_held_row_is_a_conflict_and_autocommit_outlasts_its_rollback(s: Service, ho
         same(s.tc.decide(holder, "rollback"), "Rollbacked")
         same(s.tc.outcome(waiter.result()[0]), "Committed")
     same(s.world.admin(f"SELECT n FROM items WHERE id = '{p}'"), [("1",)])
+
+
+# Locking reads
+
+
+def deposit(s: Service, hook: str) -> tuple[str, str]:
+    """Returns an item whose n has gone from 100 to 1000, and the undecided transaction that did that."""
+    p, holder = unique(), s.tc.begin()
+    s.world.admin(f"INSERT INTO items VALUES ('{p}', 100)")
+    s.run(sql(hook, "auto", f"UPDATE items SET n = n + 900 WHERE id = '{p}'"), xid=holder)
+    return p, holder
+
+
+def meets_conflict(s: Service, step: Step) -> bool:
+    """Runs a block. Several threads may call this."""
+    error = fetch(s.url + "/run", {"steps": [block(step)]})[1]["error"]
+    assert not error or error["kind"] == "conflict" or error["code"] == "40001", error
+    return bool(error)
+
+
+@pooled_case
+def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
+    def check_rival(s: Service, clause: str, level: str, decision: str) -> None:
+        p, holder = deposit(s, hook)
+        source = f"FROM items WHERE id = '{p}' {clause}"
+        lend = sql(hook, "auto", f"INSERT INTO items SELECT '{p}loan', n {source}") if level == "auto" else sql(
+            hook, "commit", f"SET TRANSACTION ISOLATION LEVEL {level}", f"SELECT set_config('shop.n', n || '', true) {source}",
+            f"INSERT INTO items VALUES ('{p}loan', CAST(current_setting('shop.n') AS int))")
+        with ThreadPoolExecutor(1) as pool:
+            rival = pool.submit(meets_conflict, s, lend)
+            until("the rival waits", lambda: rival.done() or s.world.admin(
+                "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND usename = 'shop'"))
+            s.tc.decide(holder, decision)
+        # The rival alone would lend the balance. Only one that must give way to an undo, and is not repeated, may fail.
+        balance = [("1000" if decision == "commit" else "100",)]
+        assert not rival.result() or (decision == "rollback" and level != "auto"), "a needless conflict"
+        same(s.world.admin(f"SELECT n FROM items WHERE id LIKE '{p}%'"), balance * (1 if rival.result() else 2))
+
+    rivals = list(itertools.product(("FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"),
+                                    ("auto", "READ COMMITTED", "REPEATABLE READ"), ("rollback", "commit")))
+    check_all(check_rival, s, rivals if LONG else rivals[::7])
+
+
+@direct_case
+def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) -> None:
+    """A function has locked the undecided row, so each wait that the hook sends is a conflict."""
+    def check_texts(s: Service, waits: bool, *texts: str) -> None:
+        same(meets_conflict(s, sql(hook, "commit", "SET LOCAL treaty.lock_wait = '1ms'", *texts)), waits)
+
+    p, holder = deposit(s, hook)
+    hidden, none, row = f"SELECT lock_item('{p}')", "SELECT n FROM items WHERE false", f"SELECT n FROM items WHERE id = '{p}'"
+    check_all(check_texts, s, [
+        *((True, hidden, text) for text in (
+            none + " for/* /* */ */no--\nKey\tupdate OF items nowait", f"WITH a AS ({none} FOR SHARE SKIP LOCKED) TABLE a",
+            f"DO $$ BEGIN PERFORM FROM ({none} FOR -- x\n UPDATE) a; END $$")),
+        (True, f"PREPARE s{p} AS {none}", hidden, f"EXECUTE s{p}"),
+        (True, f"DECLARE c CURSOR FOR {row} FOR KEY SHARE", "MOVE c"),
+        (True, "SAVEPOINT one", f"DECLARE c CURSOR FOR {row} FOR UPDATE", "RELEASE one", "FETCH c"),
+        (False, f"DECLARE c CURSOR FOR {row} FOR UPDATE", hidden),
+        (False, hidden, f"DECLARE c CURSOR FOR {row}", "FETCH c", "DO $$ BEGIN END $$", insert(p + "a"),
+         "SELECT 'FOR UPDATE', $$ FOR SHARE $$ AS \"FOR UPDATE\" /* FOR UPDATE */ -- FOR UPDATE", "SELECT 1 AS for_update")])
+    s.run(sql(hook, "commit", row + " FOR UPDATE"))  # outside
+    s.run(sql(hook, "commit", row + " FOR UPDATE"), xid=holder)
+    same(s.tc.decide(holder, "rollback"), "Rollbacked")
+    check_pool_is_usable(s, hook)
+
+
+@direct_case
+def with_older_functions_a_locking_read_warns_once_and_waits_after_the_upgrade(s: Service, hook: str) -> None:
+    def warnings() -> int:
+        return s.world.service.log_text().count("are from 0.5.0, so locking reads do not wait for undecided rows")
+
+    p, holder = deposit(s, hook)
+    read = sql(hook, "commit", "SET LOCAL treaty.lock_wait = '1ms'", f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE")
+    before = warnings()
+    s.world.admin("ALTER FUNCTION treaty_at.wait_for_locked_rows(boolean) RENAME TO hidden")
+    try:
+        s.run(catch(block(read)), block(read), block(read))  # the first fails if the hook has seen the function
+    finally:
+        s.world.admin("ALTER FUNCTION treaty_at.hidden(boolean) RENAME TO wait_for_locked_rows")
+    same((meets_conflict(s, read), s.tc.decide(holder, "rollback")), (True, "Rollbacked"))
+    same(warnings(), before + 1)
 
 
 # The registration

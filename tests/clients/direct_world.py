@@ -20,6 +20,7 @@ SCHEMA = [
     ("CREATE CONSTRAINT TRIGGER put AFTER INSERT ON postponed DEFERRABLE INITIALLY DEFERRED"
      " FOR EACH ROW EXECUTE FUNCTION put_new()"),
     f"CREATE FUNCTION gate() RETURNS int LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared({GATE}); SELECT 0'",
+    "CREATE FUNCTION lock_item(id text) RETURNS int LANGUAGE sql AS 'SELECT n FROM items WHERE id = $1 FOR UPDATE'",
     "CREATE VIEW gated AS SELECT gate()"]
 
 

@@ -30,6 +30,7 @@ const (
 // It passes all bytes on, except during a watched statement. Then it holds the response back
 // until the server's ReadyForQuery, and finishes the statement with queries of its own. If that
 // fails, pgx gets an ErrorResponse, as it does from a deferred constraint in autocommit.
+// The response to a statement that waits for locked rows is held whatever its size.
 type wire struct {
 	in     *bufio.Reader
 	socket io.Writer
@@ -58,6 +59,7 @@ type response struct {
 	streaming bool // pgx has had a part of it
 	completed bool // a statement has run
 	changed   bool
+	unchecked bool // held has rows whose holders the statement has not waited for
 	err       error
 }
 
@@ -150,8 +152,13 @@ func (w *wire) receive() (kind byte, message []byte, err error) {
 	return kind, message, nil
 }
 
+// release passes the held messages on. Of a response with unchecked rows, pgx gets only the error.
 func (w *wire) release(s *watch) {
-	w.ready.Write(s.held)
+	if !s.unchecked {
+		w.ready.Write(s.held)
+	} else if s.err != nil {
+		w.deliver(errorResponse(asPgError(s.err)))
+	}
 	s.held, s.streaming = nil, true
 }
 
@@ -161,9 +168,10 @@ func (w *wire) examine(s *watch) error {
 	if err != nil {
 		return err
 	}
-	if s.copies || kind == 'G' || len(s.held)+size > scope.ReadAheadMax { // after CopyInResponse the server waits
+	if s.copies || kind == 'G' || len(s.held)+size > scope.ReadAheadMax && !s.statement.Waits { // after CopyInResponse the server waits
 		w.release(s)
 	}
+	s.unchecked = s.unchecked || s.statement.Waits && !s.streaming && (kind == 'D' || kind == 'd')
 	if s.streaming && (kind == 'D' || kind == 'd') {
 		w.rest = size
 		return nil
@@ -212,6 +220,7 @@ func (w *wire) finish(s *watch) {
 		return
 	}
 	if err == s.err {
+		s.unchecked = s.unchecked && err != nil
 		w.release(s)
 	} else {
 		if s.streaming && !s.copies {
@@ -314,7 +323,7 @@ func asPgError(err error) *pgconn.PgError {
 func errorResponse(e *pgconn.PgError) *pgproto3.ErrorResponse {
 	return &pgproto3.ErrorResponse{
 		Severity: e.Severity, SeverityUnlocalized: e.SeverityUnlocalized, Code: e.Code, Message: e.Message, Detail: e.Detail, Hint: e.Hint,
-		InternalPosition: e.InternalPosition, InternalQuery: e.InternalQuery, Where: e.Where,
+		Position: e.Position, InternalPosition: e.InternalPosition, InternalQuery: e.InternalQuery, Where: e.Where,
 		SchemaName: e.SchemaName, TableName: e.TableName, ColumnName: e.ColumnName, DataTypeName: e.DataTypeName, ConstraintName: e.ConstraintName,
 		File: e.File, Line: e.Line, Routine: e.Routine,
 	}

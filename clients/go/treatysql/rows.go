@@ -11,16 +11,22 @@ import (
 // rows is the result of a statement that can still fail after its last row, when it is sealed,
 // registered and committed. A result that fits into scope.ReadAheadMax has been through all
 // that before the application sees a row. A larger one goes through it at its end.
+// A statement that waits for locked rows is always read to its end first, with all its result sets.
 type rows struct {
 	inner     driver.Rows // nil once it is closed
 	conn      ownConn
 	statement *scope.Statement
 
+	resultSet
+	later []resultSet // that were read ahead
+	atEnd bool        // inner is at the end of a result set that is not its last
+	err   error       // the result of the statement
+}
+
+type resultSet struct {
 	names   []string
 	columns []column
 	ahead   [][]driver.Value
-	atEnd   bool  // inner is at the end of a result set that is not its last
-	err     error // the result of the statement
 }
 
 // column outlives the driver's rows. It has database/sql's defaults for what the driver does not tell.
@@ -58,12 +64,30 @@ func (r *rows) describe() {
 
 // readAhead closes inner if it reaches the end or fails.
 func (r *rows) readAhead() error {
+	var sets []resultSet
+	for {
+		r.readSetAhead()
+		sets = append(sets, r.resultSet)
+		if !r.statement.Waits || r.inner == nil {
+			break
+		}
+		if err := r.inner.(driver.RowsNextResultSet).NextResultSet(); err != nil {
+			r.closeInner(err)
+			break
+		}
+		r.resultSet, r.atEnd = resultSet{}, false
+	}
+	r.resultSet, r.later = sets[0], sets[1:]
+	return r.err
+}
+
+func (r *rows) readSetAhead() {
 	const valueSize = 16
 	r.describe()
-	for size := 0; size < scope.ReadAheadMax; size += valueSize * (1 + len(r.names)) {
+	for size := 0; size < scope.ReadAheadMax || r.statement.Waits; size += valueSize * (1 + len(r.names)) {
 		row := make([]driver.Value, len(r.names))
-		if err := r.read(row); err != nil {
-			return r.err
+		if r.read(row) != nil {
+			return
 		}
 		for i, value := range row {
 			switch v := value.(type) {
@@ -77,7 +101,6 @@ func (r *rows) readAhead() error {
 		}
 		r.ahead = append(r.ahead, row)
 	}
-	return nil
 }
 
 // read gets the driver's next row, and closes inner after the last one.
@@ -133,9 +156,13 @@ func (r *rows) Close() error {
 	return r.err
 }
 
-func (r *rows) HasNextResultSet() bool { return r.atEnd }
+func (r *rows) HasNextResultSet() bool { return r.atEnd || len(r.later) > 0 }
 
 func (r *rows) NextResultSet() error {
+	if len(r.later) > 0 {
+		r.resultSet, r.later = r.later[0], r.later[1:]
+		return nil
+	}
 	sets, ok := r.inner.(driver.RowsNextResultSet)
 	if !ok {
 		return io.EOF

@@ -6,6 +6,8 @@
 // - It joins before its first SAVEPOINT, so no ROLLBACK TO can undo the join.
 // - Any statement may write, so one in autocommit gets a local transaction of its own, and its result is withheld
 //   until that has committed.
+// - After a locking statement it waits for the global transactions that hold the locked rows. The application gets no
+//   row before that.
 // - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
 //   session, which PgBouncer may replace.
 // - A scope learns of a result before the application does.
@@ -13,9 +15,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
-import { isConflict } from './errors.js';
+import { isConflict, warn } from './errors.js';
 import { mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
-import { classify, type Text } from './pg-text.js';
+import { classify, Lock, type Text } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
@@ -32,14 +34,25 @@ export interface Wire {
 
 /** One statement of the application, whose end the driver withholds. */
 export interface Call {
-	/** Sends it, and returns its last command tag, or undefined if the application has withdrawn it. */
-	send(): Promise<string | undefined>;
+	/**
+	 * Sends it, and returns its last command tag, or undefined if the application has withdrawn it.
+	 * With `wait`, it holds all rows back, except those after which it has run that statement itself.
+	 */
+	send(wait?: string): Promise<string | undefined>;
+	/** The wait has succeeded. A driver whose callbacks can fail the statement runs them now, and not in `deliver()`. */
+	releaseRows?(): Promise<void>;
 	/** The application has seen nothing of it, so it can be sent again. */
 	readonly repeatable: boolean;
 	/** The application has closed its stream, and may not notice an error. */
 	readonly detached: boolean;
 	/** Gives the application the result, or the error. It is called once, and does not throw. */
 	deliver(error?: Error): void;
+}
+
+/** What the connections to one database know about its functions. */
+export interface Target {
+	/** Capture has wait_for_locked_rows(). Only `true` is trusted. */
+	canWait?: boolean | undefined;
 }
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
@@ -63,6 +76,11 @@ function lacksCapture(error: Error): Error {
 	const advice = 'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy';
 	const message = `${advice} (${error.message})`;
 	return Object.assign(error, { message, stack: error.stack?.replace(error.message, () => message) });
+}
+
+/** Tells whether the server lacks a schema or a function. */
+function isMissing(error: unknown): boolean {
+	return ['3F000', '42883'].includes((Object(error) as ServerError).code ?? '');
 }
 
 function unsupported(message: string): Error {
@@ -95,7 +113,7 @@ export class Issued {
 	}
 
 	get text(): Text {
-		return (this.#text ??= this.sql === undefined ? { kind: 'query', chains: false, opens: false, mayWrite: true, mayWriteRows: false } : classify(this.sql));
+		return (this.#text ??= this.sql === undefined ? { ...classify('SELECT'), mayWrite: true } : classify(this.sql));
 	}
 
 	/** Makes the scope depend on the statement, which has turned out to write. */
@@ -120,6 +138,8 @@ interface Local {
 	coordinator?: Coordinator | undefined;
 	/** It is known to have written. */
 	written?: { finish: Finish | undefined; work: OpenWork | undefined };
+	/** Of the cursors that it has declared. */
+	cursorLock?: number;
 	/** Why it must not commit. */
 	doomed?: Error;
 	/** Its COMMIT was issued, and ends it even if that fails. */
@@ -133,6 +153,7 @@ export class DirectSession {
 	/** `onUninstalled` runs when capture turns out to be gone. Sessions of one pool may share `role`. */
 	constructor(
 		private readonly wire: Wire,
+		private readonly target: Target,
 		private readonly onUninstalled: () => void,
 		private readonly role: { strict?: boolean } = {},
 	) {}
@@ -154,6 +175,8 @@ export class DirectSession {
 			else await this.#runInAutocommit(issued, call);
 		} catch (error) {
 			failure = error as Error;
+			// A cursor sends its own waits, so a missing function can surface anywhere.
+			if (isMissing(error)) this.target.canWait &&= undefined;
 		}
 		const settle = async () => {
 			// A query in autocommit can leave only the hook's own transaction open.
@@ -210,8 +233,10 @@ export class DirectSession {
 			let step: 'statement' | 'seal' | 'commit' = 'statement';
 			try {
 				await this.#join(xid, 'BEGIN; ');
-				await call.send();
+				const wait = await this.#waitFor(issued.text.lock);
+				const tag = await call.send(wait);
 				step = 'seal';
+				if (tag !== undefined && wait) await this.#wait(wait, call);
 				const registered = await this.#seal(xid, issued, issued);
 				if (registered) step = 'commit';
 				await this.wire.query('COMMIT');
@@ -248,7 +273,10 @@ export class DirectSession {
 		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
 		if (!local.joined) await this.#join(xid);
 		local.joined = true;
-		const tag = await call.send();
+		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
+		const wait = await this.#waitFor(text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock);
+		const tag = await call.send(wait);
+		if (tag !== undefined && wait) await this.#wait(wait, call);
 		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
 		try {
 			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
@@ -258,6 +286,24 @@ export class DirectSession {
 			if (this.wire.status === 'open') await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
 			throw error;
 		}
+	}
+
+	/** Returns the statement that waits for locked rows, unless capture lacks its function, whose call would abort the transaction. */
+	async #waitFor(lock: number): Promise<string | undefined> {
+		if (lock === Lock.NONE) return undefined;
+		if (!this.target.canWait) {
+			const found = (await this.wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL")) === 't';
+			if (!found && this.target.canWait === undefined)
+				warn(`capture's functions in the database ${this.wire.database} are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`);
+			this.target.canWait = found;
+			if (!found) return undefined;
+		}
+		return `SELECT treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
+	}
+
+	async #wait(wait: string, call: Call): Promise<void> {
+		await this.wire.query(wait);
+		await call.releaseRows?.();
 	}
 
 	/** Makes the scope, and in a callee the coordinator, wait for a local transaction once it has written. */
@@ -294,7 +340,7 @@ export class DirectSession {
 		try {
 			await this.wire.query(`${before}SELECT treaty_at.join('${xid}', seal => true)`);
 		} catch (error) {
-			if (!['3F000', '42883'].includes((error as ServerError).code ?? '')) throw error;
+			if (!isMissing(error)) throw error;
 			this.onUninstalled();
 			throw lacksCapture(error as Error);
 		}

@@ -2,12 +2,13 @@
 // direct.ts those for a server with capture. The answer to a connection's first SET tells the two apart.
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { DirectSession, directVerbOf, isRealServer, Issued, requireCapture } from './direct.js';
+import { DirectSession, directVerbOf, isRealServer, Issued, requireCapture, type Target } from './direct.js';
 import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, verbOf, WorkTracker } from './hook.js';
 import { type Callback, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
 const peers = new Map<string, 'proxy' | 'capture'>();
+const targets = new Map<string, Target>();
 const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([host, port, database, user]);
 
 /**
@@ -36,7 +37,9 @@ export function hookPg<T extends { query: unknown; connect: unknown }>(target: T
 function hookClient(client: Client): void {
 	const address = addressOf(client);
 	const wire: PgWire = new PgWire(client, () => session.lost());
-	const session = new DirectSession(wire, () => {
+	const target = targets.get(address) ?? {};
+	targets.set(address, target);
+	const session = new DirectSession(wire, target, () => {
 		peers.delete(address);
 		peer = undefined;
 	});

@@ -4,7 +4,7 @@
 // reach. So each statement gets a reserved connection, and the hook has its own begin() on top of that.
 import { readFileSync } from 'node:fs';
 import { bindCallback, currentXid } from './context.js';
-import { DirectSession, isRealServer, Issued, requireCapture } from './direct.js';
+import { DirectSession, isRealServer, Issued, requireCapture, type Target } from './direct.js';
 import { hasMethod, markHooked, setStatementFor, startStatement, transactionGuard, verbOf, WorkTracker } from './hook.js';
 import { classify } from './pg-text.js';
 import { driverError, type PoolSql, PostgresCall, PostgresWire, type Query, reserveOf, type Sql, textOf } from './postgres-wire.js';
@@ -17,7 +17,7 @@ const ROLE_MS = 10_000;
 type Route = (query: Query) => void;
 type Work = (sql: Sql) => unknown;
 
-interface Pool {
+interface Pool extends Target {
 	sql: Sql;
 	reserve(): Promise<Sql>;
 	database: string | undefined;
@@ -205,7 +205,7 @@ class Lease {
 				this.#tracker.rolledBack();
 				session.lost();
 			});
-			const session = new DirectSession(wire, () => (pool.peer = undefined), pool.role);
+			const session = new DirectSession(wire, pool, () => (pool.peer = undefined), pool.role);
 			return { wire, session };
 		});
 		this.#previous = this.connected.catch(() => undefined);
@@ -223,7 +223,7 @@ class Lease {
 			onError(error as Error);
 			return query.reject(error);
 		}
-		const call = new PostgresCall(query, text, currentXid() !== undefined, onError);
+		const call = new PostgresCall(query, text, currentXid() !== undefined, this.pool.sql.CLOSE, onError);
 		const set = setStatementFor(text);
 		const inCaller = bindCallback(<T>(work: () => T) => work());
 		// The statement is work of its scope while it waits, too.

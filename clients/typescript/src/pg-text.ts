@@ -7,6 +7,9 @@
  */
 export type Kind = 'begin' | 'commit' | 'rollback' | 'rollback to' | 'savepoint' | 'setting' | 'script' | 'query';
 
+/** A text's locking clauses. A foreign key's check takes the lock `KEY_SHARE` too, so the wait ignores that one unless told. */
+export const Lock = { NONE: 0, ROWS: 1, KEY_SHARE: 2 } as const;
+
 export interface Text {
 	kind: Kind;
 	/** COMMIT or ROLLBACK has AND CHAIN. */
@@ -17,18 +20,31 @@ export interface Text {
 	mayWrite: boolean;
 	/** It may write, and has a statement that is neither DDL nor maintenance, so it can run in a transaction block. */
 	mayWriteRows: boolean;
+	/** The highest `Lock` of its statements. An EXECUTE may have a locking clause. */
+	lock: number;
+	/** The same for the cursors that it declares, which lock rows as they are read. */
+	cursorLock: number;
+	/** It has a FETCH or MOVE. */
+	fetches: boolean;
 }
 
 interface Statement {
 	/** The first words, in upper case, each followed by a space. */
 	head: string;
 	hasParenthesis: boolean;
+	/** The words since the last FOR, while they may become a locking clause. */
+	clause: string;
+	lock: number;
 }
 
 const HEAD_MAX = 40;
 const TOKEN = /--[^\n\r]*|\/\*|[eE]?'|"[^"]*"|\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*|[;(]/g;
 /** Two strings with a line break between them are one, and the second keeps the escapes of the first. */
 const CONTINUATION = /[ \t\f]*(?:--[^\n\r]*)?[\n\r](?:\s|--[^\n\r]*[\n\r])*'/y;
+
+const GAP = String.raw`(?:\s|--[^\n\r]*[\n\r]|/\*(?:[^*]|\*(?!/))*\*/)+`;
+/** The body of a DO is a string, and still has its comments. */
+const LOCKING_CLAUSE = new RegExp(String.raw`\bFOR${GAP}(?:(KEY${GAP})?SHARE|(?:NO${GAP}KEY${GAP})?UPDATE)\b`, 'gi');
 
 const CONTROL = /^(?:BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|PREPARE TRANSACTION) /;
 const WRITES = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH|MOVE|EXPLAIN) /;
@@ -67,21 +83,38 @@ function endOfComment(sql: string, start: number): number {
 	return sql.length;
 }
 
+function lockOf(words: string): number {
+	return [...words.matchAll(LOCKING_CLAUSE)].reduce<number>((lock, [, key]) => Math.max(lock, key ? Lock.KEY_SHARE : Lock.ROWS), Lock.NONE);
+}
+
+function addWord(statement: Statement, word: string, sql: string): void {
+	if (statement.head === '') statement.lock = word === 'DO' ? lockOf(sql) : word === 'EXECUTE' ? Lock.ROWS : Lock.NONE;
+	if (statement.head.length < HEAD_MAX) statement.head += `${word} `;
+	if (word === 'FOR') {
+		statement.clause = word;
+	} else if (statement.clause) {
+		statement.clause += ` ${word}`;
+		statement.lock = Math.max(statement.lock, lockOf(statement.clause));
+		if (word !== 'NO' && word !== 'KEY') statement.clause = '';
+	}
+}
+
 function split(sql: string, backslashEscapes: boolean): Statement[] {
-	let last: Statement = { head: '', hasParenthesis: false };
+	const empty = (): Statement => ({ head: '', hasParenthesis: false, clause: '', lock: Lock.NONE });
+	let last = empty();
 	const statements = [last];
 	TOKEN.lastIndex = 0;
 	for (let match; (match = TOKEN.exec(sql)); ) {
 		const [token, next] = [match[0], TOKEN.lastIndex];
 		if (token.startsWith('--') || token.startsWith('"')) continue;
-		if (token === ';') statements.push((last = { head: '', hasParenthesis: false }));
+		if (token === ';') statements.push((last = empty()));
 		else if (token === '(') last.hasParenthesis = true;
 		else if (token === '/*') TOKEN.lastIndex = endOfComment(sql, next);
 		else if (token.endsWith("'")) TOKEN.lastIndex = endOfString(sql, next, backslashEscapes || token !== "'");
 		else if (token.startsWith('$')) {
 			const end = sql.indexOf(token, next);
 			TOKEN.lastIndex = end < 0 ? sql.length : end + token.length;
-		} else if (last.head.length < HEAD_MAX) last.head += `${token.toUpperCase()} `;
+		} else addWord(last, token.toUpperCase(), sql);
 	}
 	return statements.filter(({ head }) => head !== '');
 }
@@ -101,5 +134,8 @@ export function classify(sql: string, backslashEscapes = false): Text {
 		chains: (kind === 'commit' || kind === 'rollback') && first.endsWith(' AND CHAIN '),
 		mayWrite: writers.length > 0,
 		mayWriteRows: writers.some(({ head }) => WRITES.test(head) || READS.test(head)),
+		lock: statements.reduce<number>((highest, { lock }) => Math.max(highest, lock), Lock.NONE),
+		cursorLock: statements.reduce<number>((highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest), Lock.NONE),
+		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),
 	};
 }

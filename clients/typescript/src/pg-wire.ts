@@ -36,6 +36,9 @@ export interface Client extends EventEmitter {
 	query(config: unknown, values?: unknown, callback?: unknown): unknown;
 }
 
+/** The messages of the extended protocol. */
+type Protocol = EventEmitter & Record<'parse' | 'bind' | 'execute' | 'flush', (message?: object) => void>;
+
 type Rows = { rows: (string | null)[][] };
 
 const STATUSES: Record<string, Wire['status']> = { T: 'open', E: 'failed' };
@@ -119,6 +122,8 @@ export class PgCall implements Call {
 	readonly #restores: (() => void)[] = [];
 	/** The withheld calls that tell the application of a success, in order. */
 	#success: (() => void)[] = [];
+	/** The withheld calls that give it the rows of a locking statement, in order. */
+	#rows: (() => void)[] = [];
 	#attempt: { resolve(tag: string): void; reject(error: Error): void; tag: string } | undefined;
 	#sent = false;
 	#rowsSeen = false;
@@ -145,13 +150,15 @@ export class PgCall implements Call {
 		return this.query instanceof this.wire.client.constructor.Query && !this.query.rows;
 	}
 
-	async send(): Promise<string | undefined> {
+	async send(wait?: string): Promise<string | undefined> {
 		const { query, wire } = this;
 		if (this.isAbandoned()) return undefined;
 		if (this.#sent) forgetResult(query);
-		else this.#intercept();
+		this.dispose();
+		this.#intercept(wait);
 		this.#sent = true;
 		this.#success = [];
+		this.#rows = [];
 		// node-pg reports a timeout to the callback directly, and then again to handleError().
 		const { callback } = query;
 		query.callback &&= () => undefined;
@@ -192,13 +199,13 @@ export class PgCall implements Call {
 
 	/** Call it when the connection is not busy any more. Until then, messages may follow an error. */
 	dispose(): void {
-		for (const restore of this.#restores.splice(0)) restore();
+		for (const restore of this.#restores.splice(0).reverse()) restore();
 	}
 
 	#release(): void {
 		// A Query whose type parser threw turns to its handleError() now.
 		this.dispose();
-		for (const call of this.#success) call();
+		for (const call of [...this.#rows, ...this.#success]) call();
 	}
 
 	#replace<A extends unknown[]>(name: string, replacement: (original: (...args: A) => unknown, ...args: A) => unknown): void {
@@ -208,7 +215,7 @@ export class PgCall implements Call {
 		this.#restores.push(() => Reflect.set(this.query, name, original));
 	}
 
-	#intercept(): void {
+	#intercept(wait: string | undefined): void {
 		const { query } = this;
 		const take = () => {
 			const attempt = this.#attempt;
@@ -226,9 +233,35 @@ export class PgCall implements Call {
 			if (this.#attempt) this.#attempt.tag += this.#attempt.tag ? ' and more' : message.text;
 			return original(message, connection);
 		});
-		if (query.listenerCount?.('row')) this.#replace<[unknown]>('handleDataRow', (original, row) => ((this.#rowsSeen = true), original(row)));
+		if (wait) {
+			this.#replace<unknown[]>('emit', (original, ...args) => (args[0] === 'row' ? this.#rows.push(() => original(...args)) > 0 : original(...args)));
+			if (this.#cursor) this.#waitAfterEachPage(wait);
+		} else if (query.listenerCount?.('row')) {
+			this.#replace<[unknown]>('handleDataRow', (original, row) => ((this.#rowsSeen = true), original(row)));
+		}
 		if (this.#cursor) this.#holdClose(this.#cursor);
-		else if (query instanceof Readable) this.#holdEndOfData();
+		else if (query instanceof Readable) this.#holdData(wait !== undefined);
+	}
+
+	/** A cursor locks rows as it is read. Its portal has a name, so the wait can use the unnamed one, and fails as the cursor would. */
+	#waitAfterEachPage(wait: string): void {
+		let sendPage: (() => void) | undefined;
+		this.#replace<[Protocol]>('handlePortalSuspended', (original, connection) => {
+			// After close() and its Sync, the session's own wait follows.
+			if (this.#cursor?.state === 'done') return;
+			connection.once('bindComplete', () => (sendPage = () => original(connection)));
+			connection.parse({ text: wait });
+			connection.bind({});
+			connection.execute({});
+			connection.flush();
+		});
+		this.#replace<unknown[]>('handleDataRow', (original, ...args) => sendPage ?? original(...args));
+		this.#replace<unknown[]>('handleCommandComplete', (original, ...args) => {
+			if (!sendPage) return original(...args);
+			const calls = [...this.#rows.splice(0), sendPage];
+			sendPage = undefined;
+			return calls.forEach((call) => call());
+		});
 	}
 
 	/** Closing a cursor ends its statement, so `close()` waits for the COMMIT, and reports its failure. */
@@ -246,11 +279,11 @@ export class PgCall implements Call {
 		};
 	}
 
-	/** The stream of a COPY TO would end at its last row, although its query may have written. */
-	#holdEndOfData(): void {
+	/** The stream of a COPY TO would end at its last row, although its query may have written. One that `locks` gets no data until then. */
+	#holdData(locks: boolean): void {
 		let ended = false;
 		this.#replace<[unknown]>('push', (original, chunk) => {
-			if (chunk !== null) return original(chunk);
+			if (chunk !== null) return locks ? this.#rows.push(() => original(chunk)) > 0 : original(chunk);
 			ended = true;
 			this.#success.push(() => original(null));
 			return false;

@@ -44,6 +44,7 @@ export interface Sql {
 	(...args: unknown[]): unknown;
 	unsafe(text: string, ...rest: unknown[]): Query;
 	release(): void;
+	CLOSE?: unknown;
 }
 
 const COPIED = ['strings', 'args', 'tagged', 'built', 'isRaw', 'untransformed', 'ownParsers', 'onlyDescribe', 'cursorRows', 'streaming'];
@@ -189,6 +190,15 @@ function isFatal(error: unknown): boolean {
 	return severity === 'FATAL' || /^(?:CONNECTION_|ECONN|EPIPE|ETIMEDOUT)/.test(String(code));
 }
 
+const cancelled = () => driverError('57014', 'canceling statement due to user request');
+
+/** The rows of a locking statement, in the form that the application has asked for. */
+interface Held {
+	rows: [row: unknown, result: unknown][];
+	pages: unknown[];
+	chunks?: unknown[];
+}
+
 /** One query of the application. Create it in the caller's context. */
 export class PostgresCall implements Call {
 	repeatable = true;
@@ -199,6 +209,8 @@ export class PostgresCall implements Call {
 	#result: unknown;
 	/** Ends the COPY stream that the application has. */
 	#endStream: ((error?: Error) => void) | undefined;
+	/** What the last attempt has held back. */
+	#held: Held = { rows: [], pages: [] };
 	readonly #inCaller = bindCallback((work: () => unknown) => work());
 
 	/** `onError` learns of a failure before the application does. */
@@ -206,6 +218,8 @@ export class PostgresCall implements Call {
 		readonly query: Query,
 		readonly text: string,
 		private readonly inXid: boolean,
+		/** The driver's `sql.CLOSE`, with which a callback ends its cursor. */
+		private readonly close: unknown,
 		private readonly onError: (error: Error) => void,
 	) {
 		query.active = true;
@@ -215,23 +229,21 @@ export class PostgresCall implements Call {
 		};
 	}
 
-	async send(): Promise<string> {
+	/** No statement can run between a cursor's pages, so with `wait` it is read to its end. */
+	async send(wait?: string): Promise<string> {
 		const { query, wire, text } = this;
-		if (query.cancelled) throw driverError('57014', 'canceling statement due to user request');
+		if (query.cancelled) throw cancelled();
 		// The driver repeats a prepared statement whose plan is stale. That would lack its SET, or find its transaction failed.
 		const attempt = wire.create({ ...query.options, ...(this.inXid && { prepare: false }) });
 		for (const name of COPIED) if (name in query) Reflect.set(attempt, name, Reflect.get(query, name));
-		const forward = (callback: () => unknown) => {
-			this.repeatable = false;
-			return this.#inCaller(callback);
-		};
+		const held: Held = (this.#held = { rows: [], pages: [] });
 		let lastPage: Promise<unknown> | undefined;
-		if (query.forEachFn) attempt.forEachFn = (row, result) => forward(() => query.forEachFn?.(row, result));
-		// An iterator replaces cursorFn for each page.
-		if (query.cursorFn) attempt.cursorFn = (rows) => (lastPage = Promise.resolve(forward(() => query.cursorFn?.(rows))));
+		if (query.forEachFn) attempt.forEachFn = (row, result) => (wait ? held.rows.push([row, result]) : this.#giveRow(row, result));
+		if (query.cursorFn) attempt.cursorFn = (rows) => (wait ? void held.pages.push(rows) : (lastPage = this.#givePage(rows)));
 		const run = async () => {
 			const result = await wire.execute((this.#attempt = attempt)).finally(() => (this.#attempt = undefined));
-			if (result instanceof Readable || result instanceof Writable) await this.#relay(result);
+			if (wait && result instanceof Readable && !(result instanceof Writable)) held.chunks = await result.toArray();
+			else if (result instanceof Readable || result instanceof Writable) await this.#relay(result);
 			return result;
 		};
 		const result = await wire.track(text, run);
@@ -241,6 +253,27 @@ export class PostgresCall implements Call {
 		const { command, count } = Object(result) as Result;
 		// Several statements have no one tag.
 		return /;\s*\S/.test(text) ? '' : [command, count].join(' ').trim();
+	}
+
+	async releaseRows(): Promise<void> {
+		const { rows, pages, chunks } = this.#held;
+		for (const [row, result] of rows) this.#giveRow(row, result);
+		for (const page of pages) {
+			if (this.query.cancelled) throw cancelled();
+			if ((this.detached = (await this.#givePage(page)) === this.close)) break;
+		}
+		if (chunks) await this.#relay(Readable.from(chunks, { objectMode: false }));
+	}
+
+	#giveRow(row: unknown, result: unknown): unknown {
+		this.repeatable = false;
+		return this.#inCaller(() => this.query.forEachFn?.(row, result));
+	}
+
+	/** An iterator replaces cursorFn for each page. */
+	#givePage(rows: unknown): Promise<unknown> {
+		this.repeatable = false;
+		return Promise.resolve(this.#inCaller(() => this.query.cursorFn?.(rows)));
 	}
 
 	/** Gives the application a stream that ends only at `deliver()`, and waits for the end of the COPY. */

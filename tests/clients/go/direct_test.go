@@ -26,6 +26,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
+	"gorm.io/gorm/clause"
 
 	"treaty.invalid/treaty"
 	"treaty.invalid/treaty/treatypgx"
@@ -249,6 +250,108 @@ func TestAQueryWithArgumentsIsRepeatedAfterItsHolderRollsBack(t *testing.T) {
 			return db.QueryRowContext(ctx, query, id).Scan(new(int))
 		}), nil)
 	})
+}
+
+// impatient makes each wait for an undecided row fail at once.
+const impatient = "&treaty.lock_wait=1ms"
+
+// checkLockingReads gives each reader a query for 3 MB of rows, of which the last is undecided at first.
+// A reader returns the number of rows that it has seen.
+func checkLockingReads(t *testing.T, readers ...func(ctx context.Context, query string) (int, error)) {
+	p, client := rand.Text(), newClient()
+	must(direct(t, captured).Exec("INSERT INTO items SELECT $1::text || i, i FROM generate_series(1, 3) i", p))
+	holder := must(client.Begin(background, "holder", treaty.TxOptions{}))
+	must(connect(t, serverURL).Exec(treaty.WithXID(background, holder), "UPDATE items SET n = 50 WHERE id = $1", p+"3"))
+	for _, expected := range []int{0, 3} {
+		for _, read := range readers {
+			err := ended(t, func(ctx context.Context) error {
+				n, err := read(ctx, "SELECT repeat('x', 1000000) FROM items WHERE id LIKE '"+p+"%' ORDER BY n FOR UPDATE")
+				same(t, n, expected)
+				return err
+			})
+			same(t, err == nil && expected > 0 || treaty.IsConflict(err) && expected == 0, true)
+		}
+		must(0, client.Rollback(background, holder, "test"))
+		awaitEnd(t, holder)
+	}
+}
+
+func TestNoPgxCallGetsTheRowsOfALockingReadBeforeItsWait(t *testing.T) {
+	count := func(rows pgx.Rows, _ error) (n int, err error) {
+		for rows.Next() {
+			n++
+		}
+		return n, rows.Err()
+	}
+	eachMode(t, func(t *testing.T, conn *pgx.Conn) {
+		limit := func(ctx context.Context) pgx.Tx {
+			tx := must(conn.Begin(ctx))
+			must(tx.Exec(ctx, "SET LOCAL treaty.lock_wait = '1ms'"))
+			return tx
+		}
+		checkLockingReads(t, func(ctx context.Context, query string) (int, error) {
+			tx := limit(ctx)
+			nested := must(tx.Begin(ctx))
+			n, err := count(nested.Query(ctx, query))
+			same(t, conn.PgConn().TxStatus() == 'E', err != nil)
+			must(0, nested.Rollback(ctx))
+			must(0, tx.Commit(ctx))
+			return n, err
+		}, func(ctx context.Context, query string) (int, error) {
+			defer limit(ctx).Rollback(ctx)
+			batch := &pgx.Batch{}
+			batch.Queue(query)
+			results := conn.SendBatch(ctx, batch)
+			defer results.Close()
+			return count(results.Query())
+		})
+
+		// No wait can follow a batch that fails.
+		rolledBack(t, func(ctx context.Context) {
+			batch := &pgx.Batch{}
+			batch.Queue("SELECT FROM items LIMIT 1 FOR SHARE")
+			batch.Queue("SELECT 1 / (random() * 0)::int")
+			results := conn.SendBatch(ctx, batch)
+			defer results.Close()
+			n, err := count(results.Query())
+			same(t, fmt.Sprint(n, " ", describe(err)["code"]), "0 22012")
+		})
+	})
+}
+
+func TestNoRowsOfDatabaseSQLPrecedeTheWaitOfALockingRead(t *testing.T) {
+	count := func(rows *sql.Rows, err error) (n int, _ error) {
+		if err != nil {
+			return 0, err
+		}
+		defer rows.Close()
+		for more := true; more; more = rows.NextResultSet() {
+			for rows.Next() {
+				n++
+			}
+		}
+		return n, rows.Err()
+	}
+	for _, driver := range []string{"pgx", "postgres"} {
+		db := must(treatysql.Open(driver, serverURL+"?sslmode=disable"+impatient))
+		defer db.Close()
+		checkLockingReads(t, func(ctx context.Context, query string) (int, error) {
+			if driver == "postgres" {
+				query = "SELECT 1 WHERE false; " + query + "; SELECT 1 WHERE false"
+			}
+			return count(db.QueryContext(ctx, query))
+		}, func(ctx context.Context, query string) (int, error) {
+			tx := must(db.BeginTx(ctx, nil))
+			defer tx.Rollback()
+			return count(must(tx.Prepare(query)).Query())
+		}, func(ctx context.Context, query string) (int, error) {
+			var found []int
+			_, condition, _ := strings.Cut(strings.TrimSuffix(query, " ORDER BY n FOR UPDATE"), "WHERE")
+			err := must(gorm.Open(postgres.New(postgres.Config{Conn: db}))).WithContext(ctx).
+				Table("items").Where(condition).Clauses(clause.Locking{Strength: "UPDATE"}).Pluck("n", &found).Error
+			return len(found), err
+		})
+	}
 }
 
 func TestAConflictUnderCaptureIsRetriedThroughTwoCallees(t *testing.T) {

@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -25,7 +25,8 @@ if C_DRIVERS:
     sys.modules["psycopg"] = None  # type: ignore[assignment]
 
 import sqlalchemy  # noqa: E402
-from django.db import IntegrityError, connections, transaction  # noqa: E402
+import sqlalchemy.orm  # noqa: E402
+from django.db import IntegrityError, connections, models, transaction  # noqa: E402
 from django.db.backends.signals import connection_created  # noqa: E402
 from django.http import HttpResponse  # noqa: E402
 from django.test import Client, TestCase  # noqa: E402
@@ -254,6 +255,136 @@ class EveryHook(Case):
                     copy.write_row([self.p + "copied"])
             else:
                 self.assertRaises((treaty.Error, AttributeError), lambda: cursor.copy)
+
+
+def read_copy(db: Db, sql: str) -> Iterator[Any]:
+    if C_DRIVERS:
+        file = io.StringIO()
+        try:
+            db.cursor().copy_expert(f"COPY ({sql}) TO STDOUT", file)
+        finally:
+            yield from ((line,) for line in file.getvalue().split())
+    else:
+        with db.cursor().copy(f"COPY ({sql}) TO STDOUT") as copy:
+            yield from copy.rows()
+
+
+def read_after_failure(db: Db, sql: str) -> Iterator[Any]:
+    cursor = db.cursor()
+    try:
+        cursor.execute(sql)
+    except Exception:
+        with suppress(Exception):
+            if "async" not in db.name:
+                cursor.scroll(0, "absolute")
+        with suppress(Exception):
+            yield from cursor.fetchall()
+        raise
+    yield from cursor.fetchall()
+
+
+class LockingReads(Case):
+    """The items 1 to 150 are read in order, and another transaction holds the last."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        admin(f"INSERT INTO items SELECT '{self.p}' || i, i FROM generate_series(1, 150) i")
+        self.sql = f"SELECT n FROM items WHERE starts_with(id, '{self.p}') ORDER BY n FOR UPDATE"
+        self.holder = treaty.begin("holder")
+        with connect("django", DIRECT, True) as db:
+            treaty.bind(self.holder)(db.execute)(f"UPDATE items SET n = 1000 WHERE id = '{self.p}150'")
+
+    def check(self, transaction: Callable[[], AbstractContextManager[Any]], readers: list[Callable[[], Iterable[Any]]]) -> None:
+        for read in readers:
+            seen: list[int] = []
+            with self.assertRaises(Exception) as caught, treaty.transaction("rival"), transaction():
+                for row in read():
+                    seen.append(int(row[0]))
+            self.assertTrue(treaty.is_conflict(caught.exception) and self.holder in str(caught.exception), caught.exception)
+            self.assertNotIn(1000, seen)
+        treaty.rollback(self.holder)
+        self.assertEqual(outcome(self.holder), "Rollbacked")
+        for read in readers:
+            with treaty.transaction("rival"), transaction():
+                self.assertEqual([int(row[0]) for row in read()], list(range(1, 151)))
+
+    def run(self, result: Any = None) -> Any:
+        admin("ALTER ROLE shop SET treaty.lock_wait = '1ms'")
+        try:
+            return super().run(result)
+        finally:
+            connections.close_all()
+            admin("ALTER ROLE shop RESET treaty.lock_wait")
+
+    def test_no_reader_gets_an_undecided_row(self) -> None:
+        def check(case: Any, db: Db) -> None:
+            readers: list[Callable[[], Any]] = [lambda: db.execute(self.sql).fetchall(), partial(read_after_failure, db, self.sql)]
+            if db.transaction is not nullcontext:
+                readers.append(partial(db.server_rows, self.sql))
+            if "async" not in db.name:
+                readers.append(partial(read_copy, db, self.sql))
+                readers += [] if C_DRIVERS else [lambda: db.cursor().stream(self.sql)]
+            self.check(db.transaction, readers)
+        on_each_hook("auto", "explicit")(check)(self)
+
+    def test_select_for_update_and_with_for_update_wait(self) -> None:
+        class Item(models.Model):
+            id, n = models.TextField(primary_key=True), models.IntegerField()
+
+            class Meta:
+                app_label, db_table = "shop", "items"
+
+        rows = Item.objects.using("direct").filter(id__startswith=self.p).order_by("n").select_for_update().values_list("n")
+        self.check(partial(transaction.atomic, "direct"), [rows.all, partial(rows.iterator, 7)])
+        self.setUp()
+        items = sqlalchemy.table("items", sqlalchemy.column("id"), sqlalchemy.column("n"))
+        query = sqlalchemy.select(items.c.n).where(items.c.id.startswith(self.p)).order_by("n").with_for_update(key_share=True, read=True)
+        engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(DIRECT.replace(":", f"+{DRIVERS[0]}:", 1)))
+        self.addCleanup(engine.dispose)
+        with sqlalchemy.orm.Session(engine) as session:
+            self.check(session.begin, [partial(session.execute, each) for each in (query, query.execution_options(yield_per=7))])
+
+    def test_a_savepoint_recovers_from_the_conflict(self) -> None:
+        def check(case: Any, db: Db) -> None:
+            with treaty.transaction("rival"), db.transaction():
+                db.execute("SAVEPOINT one")
+                self.assertRaisesRegex(Exception, "is locked by", db.execute, self.sql)
+                self.assertRaisesRegex(Exception, "aborted", db.execute, "SELECT 1")
+                db.execute("ROLLBACK TO one")
+                db.execute(self.insert("x"))
+            treaty.rollback(self.holder)
+            self.assertIn("x", self.items())
+        on_each_hook("explicit")(check)(self)
+
+    @unittest.skipIf(C_DRIVERS, "it is about psycopg 3")
+    def test_pipelines_batches_and_asynchronous_readers_of_psycopg_wait(self) -> None:
+        def pipelined() -> Any:
+            with db.pipeline():
+                yield from db.execute(self.sql)
+
+        def batched() -> Any:
+            (cursor := db.cursor()).executemany(self.sql.replace("ORDER", "AND n > %s ORDER"), [[0]], returning=True)
+            return cursor
+
+        async def stream(connection: Any) -> AsyncIterator[Any]:
+            async for row in connection.cursor().stream(self.sql):
+                yield row
+
+        async def copy(connection: Any) -> AsyncIterator[Any]:
+            async with connection.cursor().copy(f"COPY ({self.sql}) TO STDOUT (FORMAT binary)") as copy:
+                copy.set_types(["int4"])
+                async for row in copy.rows():
+                    yield row
+
+        async def collect(rows: Callable[[Any], AsyncIterator[Any]]) -> list[Any]:
+            async with await treaty.psycopg.AsyncConnection.connect(DIRECT, autocommit=True) as connection:
+                read = rows(connection)
+                first = await anext(read)
+                self.assertTrue(api("transactions/" + self.holder)["finished"])
+                return [first, *[row async for row in read]]
+
+        with treaty.psycopg.Connection.connect(DIRECT, autocommit=True) as db:
+            self.check(nullcontext, [pipelined, batched, lambda: asyncio.run(collect(stream)), lambda: asyncio.run(collect(copy))])
 
 
 class Django(Case):

@@ -191,6 +191,54 @@ for (const [way, url] of Object.entries(URLS)) {
 	});
 }
 
+/** Each way to read a query's rows. It gives `see` each value as soon as it has one. */
+const READERS: Record<string, (client: pg.Client, text: string, see: (n: unknown) => void) => Promise<unknown>> = {
+	'a promise': async (client, text, see) => (await client.query<{ n: number }>(text)).rows.forEach(({ n }) => see(n)),
+	'row events': (client, text, see) => event(client.query(new pg.Query<{ n: number }>(`SELECT WHERE false; ${text}`)).on('row', ({ n }) => see(n)), 'end'),
+	'pages of a Query': (client, text, see) => event(client.query(new pg.Query<{ n: number }>({ text, ...{ rows: 2 } })).on('row', ({ n }) => see(n)), 'end'),
+	...Object.fromEntries([1, 2].map((size) => [`a cursor with pages of ${size}`, async (client: pg.Client, text: string, see: (n: unknown) => void) => {
+		const cursor = client.query(new Cursor<{ n: number }>(text));
+		if (size === 1) cursor.on('row', ({ n }: { n: number }) => see(n));
+		try {
+			for (let rows; (rows = await cursor.read(size)).length; ) if (size > 1) rows.forEach(({ n }) => see(n));
+		} finally {
+			await cursor.close();
+		}
+	}])),
+	'a QueryStream': async (client, text, see) => {
+		for await (const { n } of client.query(new QueryStream(text, [], { batchSize: 1 }))) see(n);
+	},
+	'COPY TO': (client, text, see) =>
+		event(client.query(copy.to(`COPY (${text}) TO STDOUT`)).on('data', (chunk) => String(chunk).match(/\d+/g)?.map(Number).forEach((n) => see(n))), 'end'),
+};
+
+for (const [name, read] of Object.entries(READERS)) {
+	await test(`a locking read gives no undecided row to ${name}`, async (t) => {
+		const [client, p, holder] = [await connect(t), randomUUID(), await treaty.begin('holder')];
+		await admin.query(`INSERT INTO items SELECT '${p}' || i, i FROM generate_series(1, 3) i`);
+		await withXid(holder, () => client.query(`UPDATE items SET n = 1000 WHERE id = '${p}3'`));
+		await client.query("SET treaty.lock_wait = '1ms'");
+		const seen: unknown[] = [];
+		const lock = () => read(client, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
+		await block(async () => {
+			await assert.rejects(lock(), { code: '40001', detail: `Holder: ${holder}` });
+			await client.query('BEGIN');
+			await client.query('SAVEPOINT one');
+			await assert.rejects(lock(), { code: '40001' });
+			await assert.rejects(client.query('SELECT 1'), { code: '25P02' });
+			for (const text of ['ROLLBACK TO one', insert(`x${p}`), 'COMMIT']) await client.query(text);
+		});
+		assert.deepEqual([seen.splice(0).includes(1000), await stored('x' + p.slice(0, -1))], [false, p.slice(-1)]);
+
+		// The second attempt of a repeated statement has the rows.
+		await client.query('RESET treaty.lock_wait');
+		const rollback = () => treaty.rollback(holder, { waitMs: 60_000 });
+		if (name === 'row events') await Promise.all([block(lock), awaitSession("wait_event = 'PgSleep'").then(rollback)]);
+		else await rollback().then(() => block(lock));
+		assert.deepEqual(seen, [1, 2, 3]);
+	});
+}
+
 await test('only the statements that need it cost a round trip', async (t) => {
 	await outside(async () => (await connect(t)).query('SELECT 1'));
 	await outside(async () => (await connect(t, env('POSTGRESQL_ADMIN_URL'))).query('SELECT 1'));

@@ -53,6 +53,18 @@ const WRITERS: Record<string, (sql: Sql, p: string) => Promise<unknown>> = {
 	},
 };
 
+/** Each way to read a query's rows. It gives `see` each value as soon as it has one. */
+const READERS: Record<string, (sql: postgres.ISql, text: string, see: (n: unknown) => void) => Promise<unknown>> = {
+	'forEach()': (sql, text, see) => sql.unsafe(text).forEach(({ n }) => see(n)),
+	'a cursor with a callback': (sql, text, see) => sql.unsafe(text).cursor(2, (rows) => rows.forEach(({ n }) => see(n))),
+	'a cursor that ends early': async (sql, text, see) => {
+		for await (const [{ n }] of sql.unsafe(text).cursor()) if ((see(n), n === 3)) break;
+	},
+	'COPY TO': async (sql, text, see) => {
+		for await (const chunk of await sql.unsafe(`COPY (${text}) TO STDOUT`).readable()) String(chunk).match(/\d+/g)?.forEach((n) => see(Number(n)));
+	},
+};
+
 for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typeof postgres]] as const) {
 	if (version === 3 && !env('LONG')) continue;
 	for (const [way, url, adminUrl] of [['proxy', 'POSTGRESQL_PROXY_URL', 'POSTGRESQL_URL'], ['capture', 'POSTGRESQL_DIRECT_URL', 'POSTGRESQL_ADMIN_URL']]) {
@@ -83,6 +95,25 @@ for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typ
 			await check(`outside() stores ${name}`, async (p) => {
 				await outside(() => write(sql, p));
 				assert.deepEqual(await stored(p), ids(p));
+			});
+		}
+
+		for (const [name, read] of way === 'capture' ? Object.entries(READERS) : []) {
+			await check(`a locking read gives no undecided row to ${name}`, async (p) => {
+				const [holder, seen] = [await treaty.begin('holder'), [] as unknown[]];
+				const lock = (db: postgres.ISql) => read(db, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
+				await admin.query(`INSERT INTO items SELECT '${p}' || i, i FROM generate_series(1, 3) i`);
+				await withXid(holder, () => sql`UPDATE items SET n = 1000 WHERE id = ${`${p}3`}`);
+				await treaty.transaction('impatient', () => sql.begin(async (tx) => {
+					await tx`SET LOCAL treaty.lock_wait = '1ms'`;
+					await assert.rejects(tx.savepoint(lock), { code: '40001' });
+				}));
+				const rollback = async () => {
+					while (!(await admin.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).rowCount) await sleep(5);
+					await treaty.rollback(holder, { waitMs: 60_000 });
+				};
+				await Promise.all([treaty.transaction('repeated', () => lock(sql)), rollback()]);
+				assert.deepEqual(seen, [1, 2, 3]);
 			});
 		}
 

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log"
 	"reflect"
 	"strings"
 	"sync/atomic"
@@ -13,7 +14,8 @@ import (
 )
 
 const (
-	// ReadAheadMax is how many bytes of a result a hook holds back until its statement has ended.
+	// ReadAheadMax is how many bytes of a result a hook holds back until its statement has ended,
+	// unless the statement Waits.
 	ReadAheadMax = 1 << 20
 	// RollbackTimeout bounds a hook's own ROLLBACK, which ignores the caller's context.
 	RollbackTimeout = 5 * time.Second
@@ -24,6 +26,8 @@ const (
 	repeatTime         = 10 * time.Second
 
 	noCapture = `treaty: this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy: %w`
+
+	oldFunctions = `treaty: capture's functions in the database %s are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`
 )
 
 // Coordinator is what a hook needs of a treaty.Client.
@@ -73,14 +77,19 @@ type Conn interface {
 }
 
 // Target is what the connections of one pool know about their server.
-type Target struct{ direct atomic.Bool }
+type Target struct {
+	direct  atomic.Bool
+	canWait atomic.Bool // capture has wait_for_locked_rows()
+	warned  atomic.Bool // that it has not
+}
 
 // Direct does the proxy's job for one connection to a PostgreSQL server with
 // capture. While it is not Active, the hook uses a Session, and shows its errors to Detect.
 //
 // A local transaction joins before its first statement that can write, and is
 // sealed and registered before its COMMIT. A statement in autocommit is wrapped
-// in a local transaction of its own.
+// in a local transaction of its own. After a locking statement, the local transaction
+// waits for the global transactions that hold the locked rows.
 type Direct struct {
 	target  *Target
 	status  Status // as far as the statements tell
@@ -97,6 +106,7 @@ type local struct {
 	rejoin       bool        // a ROLLBACK TO may have undone that
 	mark         string      // the last SET LOCAL treaty.strict, or "?" after a ROLLBACK TO
 	wroteOutside bool
+	cursorLock   Lock   // of the cursors that it has declared
 	open         *Work  // once it has written, or is about to register
 	key          string // of its open work at the coordinator
 	refusal      error  // it has written, and must not commit
@@ -143,13 +153,17 @@ type Statement struct {
 	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped.
 	// The hook must then call it before the application learns of a success.
 	Watched bool
+	// Waits is true if Finish waits for the holders of the rows that the statement has locked.
+	// The application must get no row unless that succeeds. It implies Watched.
+	Waits bool
 
-	direct   *Direct
-	ctx      context.Context
-	scope    *Scope
-	inFlight *Work
-	backoff  time.Duration
-	deadline time.Time // for repeats
+	direct          *Direct
+	ctx             context.Context
+	scope           *Scope
+	inFlight        *Work
+	mayBeFirstWrite bool // in the application's own local transaction
+	backoff         time.Duration
+	deadline        time.Time // for repeats
 }
 
 // Start prepares the connection for the application's queries. Unless it fails,
@@ -228,6 +242,9 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 			if err = st.countInFlight(); err == nil {
 				err = st.wrap(conn)
 			}
+			if err == nil {
+				err = st.planWait(conn)
+			}
 		case outside && st.Rows:
 			if outside, err = d.isStrict(ctx, conn); outside {
 				err = st.wrap(conn)
@@ -257,9 +274,45 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	}
 	if l.open == nil {
 		l.adopt(ctx, s)
-		st.Watched = st.MayWrite
+		st.Watched, st.mayBeFirstWrite = st.MayWrite, st.MayWrite
 	}
+	return st.planWait(conn)
+}
+
+// planWait decides whether the statement Waits. Calling a function that capture lacks would abort the transaction.
+func (st *Statement) planWait(conn Conn) error {
+	l, target := &st.direct.local, st.direct.target
+	if l.cursorLock.raise(st.CursorLock); st.Fetches {
+		st.Lock.raise(l.cursorLock)
+	}
+	if st.Lock == NoLock {
+		return nil
+	}
+	if !target.canWait.Load() {
+		database, err := conn.Query(st.ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NULL"+
+			" THEN pg_catalog.current_database()::text END")
+		if database != "" && !target.warned.Swap(true) {
+			log.Printf(oldFunctions, database)
+		}
+		if err != nil || database != "" {
+			return err
+		}
+		target.canWait.Store(true)
+	}
+	st.Watched, st.Waits = true, true
 	return nil
+}
+
+func (st *Statement) waitForLockedRows(conn Conn) error {
+	err := conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
+	if state := SQLState(err); state == "3F000" || state == "42883" {
+		st.direct.target.canWait.Store(false)
+		st.direct.target.warned.Store(false)
+	} else if err != nil && state == "" {
+		// The server may not have failed the transaction, although the statement has failed for the application.
+		st.direct.local.refusal = fmt.Errorf("treaty: the wait for locked rows was interrupted, so the local transaction cannot commit: %v", err)
+	}
+	return err
 }
 
 func (l *local) adopt(ctx context.Context, s *Scope) {
@@ -416,6 +469,9 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 	if d.current != st {
 		return false, err
 	}
+	if err == nil && st.Waits {
+		err = st.waitForLockedRows(conn)
+	}
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {
@@ -516,7 +572,7 @@ func (st *Statement) record(conn Conn, changed bool, err error) error {
 		if st.Control == Tangled {
 			d.status = Unknown
 		}
-	case err == nil && st.Watched:
+	case err == nil && st.mayBeFirstWrite:
 		err = st.noteWrite(conn, changed)
 	case err == nil && d.status == Open && st.scope.XID == "":
 		l.wroteOutside = l.wroteOutside || st.Writes && changed

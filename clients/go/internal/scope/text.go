@@ -1,6 +1,9 @@
 package scope
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
 
 // Control is a PostgreSQL statement's effect on its local transaction.
 type Control int
@@ -15,6 +18,26 @@ const (
 	Tangled             // PREPARE TRANSACTION, or any of the above among several statements
 )
 
+// Lock describes the locking clauses of a text. A higher value needs a wider wait.
+type Lock int
+
+const (
+	NoLock   Lock = iota
+	RowLock       // FOR UPDATE, FOR NO KEY UPDATE, FOR SHARE, or an EXECUTE, which may have one
+	KeyShare      // a foreign key's check takes this lock too, so the wait ignores it unless told
+)
+
+func (l *Lock) raise(other Lock) {
+	if other > *l {
+		*l = other
+	}
+}
+
+const gap = `(?:\s|--.*|/\*(?s:.*?)\*/)+`
+
+// lockingClause finds the clauses in the body of a DO, which is a string to the lexer.
+var lockingClause = regexp.MustCompile(`(?i)\bFOR` + gap + `(?:(KEY` + gap + `)?SHARE|(?:NO` + gap + `KEY` + gap + `)?UPDATE)\b`)
+
 // Text describes the PostgreSQL statements of one call.
 type Text struct {
 	Control  Control
@@ -24,6 +47,10 @@ type Text struct {
 	MayWrite bool // one has that keyword, or can call a function
 	Rows     bool // one that may write is neither DDL nor a command that cannot run in a transaction
 	CopiesIn bool // one is COPY FROM STDIN
+
+	Lock       Lock
+	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
+	Fetches    bool // one is FETCH or MOVE
 }
 
 // Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
@@ -57,7 +84,22 @@ func (t *Text) add(l *lexer) bool {
 	var words int
 	var previous string
 	var parenthesis, writes, chains, stdin bool
+	var lock Lock
+	source, sinceFor := l.rest, -1 // sinceFor counts the words NO and KEY after a FOR
 	for token := l.next(); token != "" && token != ";"; previous, token = token, l.next() {
+		switch {
+		case oneOf(token, "FOR"):
+			sinceFor = 0
+		case sinceFor >= 0 && oneOf(token, "NO", "KEY"):
+			sinceFor++
+		case sinceFor > 0 && oneOf(token, "SHARE"):
+			lock, sinceFor = KeyShare, -1
+		case sinceFor >= 0 && oneOf(token, "UPDATE", "SHARE"):
+			lock.raise(RowLock)
+			fallthrough
+		default:
+			sinceFor = -1
+		}
 		if token == "(" {
 			parenthesis = true
 			continue
@@ -72,6 +114,21 @@ func (t *Text) add(l *lexer) bool {
 		}
 		words++
 	}
+	switch first := head[0]; {
+	case oneOf(first, "DO"):
+		for _, clause := range lockingClause.FindAllStringSubmatch(source[:len(source)-len(l.rest)], -1) {
+			if lock.raise(RowLock); clause[1] != "" {
+				lock = KeyShare
+			}
+		}
+	case oneOf(first, "EXECUTE"):
+		lock.raise(RowLock)
+	case oneOf(first, "DECLARE"):
+		t.CursorLock.raise(lock)
+	case oneOf(first, "FETCH", "MOVE"):
+		t.Fetches = true
+	}
+	t.Lock.raise(lock)
 	switch first := head[0]; {
 	case words == 0:
 		return false

@@ -109,9 +109,10 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
     text = text_of(sql, connection.connection) if _session(connection) else ""
     if session := _direct(connection, text):
         connection.validate_no_broken_transaction()
-        repeatable = (not many or isinstance(params, Sequence)) and not getattr(context["cursor"].cursor, "name", None)
+        cursor = context["cursor"].cursor
+        repeatable = (not many or isinstance(params, Sequence)) and not getattr(cursor, "name", None)
         return _run_direct(connection, session, partial(
-            session.execute, text, partial(execute, sql, params, many, context), repeatable))
+            session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor))
     return _execute_proxied(execute, sql, params, many, context)
 
 
@@ -155,9 +156,9 @@ def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., A
     text = text_of(query, connection.connection) if _session(connection) and name not in FETCH_METHODS else ""
     if session := _direct(connection, text):
         if name in FETCH_METHODS:
-            return _run_direct(connection, session, partial(session.fetch, send))
+            return _run_direct(connection, session, partial(session.fetch, send, cursor))
         connection.validate_no_broken_transaction()
-        return _run_direct(connection, session, partial(session.call, name, text, send, name == "callproc"))
+        return _run_direct(connection, session, partial(session.call, name, text, send, name == "callproc", cursor))
     if name in FETCH_METHODS:
         return send()
     # On PostgreSQL, callproc() is a SELECT.

@@ -12,6 +12,7 @@ from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
 from ._context import WRITE, current_binding, current_xid, noting_errors
+from ._direct.rows import is_server_side
 from ._direct.session import BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -107,13 +108,13 @@ class ConnectionLock:
                 self.session.core.note_proxy_error(error)
             raise
 
-    def fetch(self, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+    def fetch(self, cursor: Any, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Reads from a server-side cursor."""
         send = partial(method, *args, **kwargs)
         if not self.session or not self.session.core.is_direct:
             return send()
         with self.statement():
-            return self.session.fetch(send)
+            return self.session.fetch(send, cursor)
 
     @contextmanager
     def held(self) -> Iterator[None]:
@@ -174,6 +175,16 @@ def one_transaction(dialect: Dialect, dbapi: Any) -> Iterator[None]:
     run_unprepared(dialect, dbapi, "COMMIT")
 
 
+class _Unhooked:
+    """A view of a hooked cursor with the methods of the driver's class."""
+
+    def __init__(self, cursor: Any) -> None:
+        self._cursor = cursor
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(super(type(self._cursor), self._cursor) if name in ("execute", "fetchone") else self._cursor, name)
+
+
 class _Checkout:
     """One use of a pooled connection."""
 
@@ -192,9 +203,10 @@ class _Checkout:
                                    for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
                                    if hasattr(base, name)}
         if self.lock.session:
-            if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
+            if is_server_side(cursor):
                 members |= {name: partialmethod(lambda cursor, method, *args, **kwargs: self.lock.fetch(
-                    method, cursor, *args, **kwargs), getattr(base, name)) for name in FETCH_METHODS if hasattr(base, name)}
+                    _Unhooked(cursor), method, cursor, *args, **kwargs), getattr(base, name))
+                    for name in FETCH_METHODS if hasattr(base, name)}
                 members |= {"__iter__": iterate, "__next__": lambda cursor: next(iter(cursor.fetchone, None))}
             if self._dialect.is_async and hasattr(base, "__getattr__"):
                 members |= {name: property(partial(self._forward, name)) for name in ("copy", "stream")}
@@ -247,7 +259,7 @@ class _Checkout:
                 repeatable = (name in ("execute", "executemany", "callproc") and not getattr(cursor, "name", None)
                               and all(isinstance(value, Sequence | bool) for value in rows))
                 with self.lock.statement():
-                    return session.call(name, sql, partial(method, cursor, *args, **kwargs), repeatable)
+                    return session.call(name, sql, partial(method, cursor, *args, **kwargs), repeatable, _Unhooked(cursor))
             if name in UNTRACKED_METHODS:
                 sql = ""
             if self.local and (end := _ENDS.match(sql)):

@@ -4,10 +4,11 @@ Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 `connection_class`, with the address of a database that has capture, or of treaty-proxy.
 """
 import sys
+from collections import deque
 from collections.abc import AsyncIterator, Generator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import proxy
 
 import psycopg
@@ -21,6 +22,7 @@ from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
 from ._direct.links import PsycopgLink, Status
+from ._direct.rows import replay_copy
 from ._direct.sql import Kind, classify
 from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
 
@@ -40,6 +42,7 @@ if not all(hasattr(psycopg.BaseConnection, name) for name in ("_start_query", "_
 # psycopg passes each operation to wait() as a generator, also under the lock. These are their names.
 _STATEMENTS = {"_execute_gen", "_executemany_gen_pipeline", "_executemany_gen_no_pipeline", "_declare_gen"}
 _STREAMS = {"_stream_send_gen", "_start_copy_gen"}
+_STREAM_READS = {"_stream_fetchone_gen", "_read_gen", "_read_row_gen"}
 _FETCHES = {"ServerCursorMixin._fetch_gen", "ServerCursorMixin._scroll_gen"}
 _CONTROLS = {"BaseConnection._commit_gen", "BaseConnection._rollback_gen", "BaseTransaction._enter_gen",
              "BaseTransaction._exit_gen", "BaseConnection._tpc_begin_gen", "BaseConnection._tpc_prepare_gen",
@@ -57,6 +60,7 @@ class _Hook(psycopg.BaseConnection[Any]):
     _recorded: list[str] | None = None  # the commands of a generator that controls the transaction
     _stream: tuple[AbstractAsyncContextManager[Stream], Stream] | None = None  # of an unfinished copy() or stream()
     _stream_error: BaseException | None = None
+    _held: deque[Any] | None = None  # the results that the stream() of a locking statement has not yielded yet
     _batch: Binding | None = None  # of the transaction around a pipeline's statements in autocommit
 
     async def _send(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
@@ -74,13 +78,20 @@ class _Hook(psycopg.BaseConnection[Any]):
 
     async def _dispatch(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         session, name = self._treaty, getattr(gen, "__qualname__", "")
+        method = name.rpartition(".")[2]
         if self._stream:
+            if self._stream[1].holds_rows and method in _STREAM_READS:
+                return await self._read_ahead(gen)
             return await self._continue_stream(gen, *args, **kwargs)
+        if self._held is not None:
+            if method == "_stream_fetchone_gen":
+                return self._next_held(gen)
+            self._held = None
         if name in _CONTROLS:
             return await self._control(gen)
         if name in _SYNCS:
             await self._end_batch()
-        elif (method := name.rpartition(".")[2]) in _STATEMENTS or method in _STREAMS or name in _FETCHES:
+        elif method in _STATEMENTS or method in _STREAMS or name in _FETCHES:
             arguments = dict(gen.gi_frame.f_locals)  # type: ignore[attr-defined]
             cursor = arguments.pop("self")
             sql = "FETCH" if name in _FETCHES else text_of(arguments.get("query", arguments.get("statement")), cursor)
@@ -101,7 +112,7 @@ class _Hook(psycopg.BaseConnection[Any]):
                         await self._begin_batch(sql)
                     result: T = await session.execute(
                         sql, lambda: self._send(getattr(cursor, method)(**arguments)),
-                        isinstance(arguments.get("params_seq", ()), Sequence))
+                        isinstance(arguments.get("params_seq", ()), Sequence), method == "_declare_gen", cursor._reset)
                     return result
                 finally:
                     self._in_statement = False
@@ -148,6 +159,40 @@ class _Hook(psycopg.BaseConnection[Any]):
             if self.pgconn.transaction_status != TransactionStatus.ACTIVE:
                 failure, self._stream, self._stream_error = self._stream_error, None, None
                 await manager.__aexit__(type(failure) if failure else None, failure, None)
+
+    async def _read_ahead(self, gen: _Gen[T]) -> T:
+        """Answers the first read of a locking statement's stream() or copy() after the statement has ended."""
+        assert self._stream
+        self._stream[1].holds_rows = False
+        reader, method = _owner(gen), gen.__name__  # type: ignore[attr-defined]
+        is_copy = method != "_stream_fetchone_gen"
+
+        def read_all() -> _Gen[deque[Any]]:
+            parts: deque[Any] = deque()
+            while part := (yield from reader._read_gen() if is_copy else reader._stream_fetchone_gen(not parts)):
+                parts.append(part)
+            return parts
+        try:
+            parts = await self._continue_stream(read_all())
+        except BaseException:
+            if not is_copy:
+                reader._reset()
+            raise
+        if is_copy:
+            replay_copy(reader, parts)
+            result: T = await self._send(getattr(reader, method)())
+            return result
+        self._held = parts
+        return self._next_held(gen)
+
+    def _next_held(self, gen: _Gen[T]) -> T:
+        """Leaves the cursor as `gen` would after it has read the next result."""
+        cursor = _owner(gen)
+        result: Any = self._held.popleft() if self._held else None
+        if result:
+            cursor.pgresult = result
+            cursor._tx.set_pgresult(result, set_loaders=False)
+        return cast(T, result)
 
     async def _begin_batch(self, sql: str) -> None:
         """In autocommit, a pipeline's statements up to its next sync are one transaction."""
@@ -212,6 +257,10 @@ class _Hook(psycopg.BaseConnection[Any]):
                     binding, lambda: self.pgconn.transaction_status not in (
                         TransactionStatus.IDLE, TransactionStatus.UNKNOWN) and self._local is mine)
                 self._local = mine
+
+
+def _owner(gen: _Gen[Any]) -> Any:
+    return gen.gi_frame.f_locals["self"]  # type: ignore[attr-defined]
 
 
 def _nothing() -> PQGen[None]:

@@ -69,7 +69,7 @@ class _ServerCursor:
 
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._cursor, name)
-        return partial(self._lock.fetch, member) if name in FETCH_METHODS else member
+        return partial(self._lock.fetch, self._cursor, member) if name in FETCH_METHODS else member
 
     __iter__ = iterate
 
@@ -90,7 +90,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
 
     if session := lock.direct(statement):
         with lock.statement():
-            session.execute(statement, send, repeatable=not context._is_server_side)
+            session.execute(statement, send, repeatable=not context._is_server_side, declares=context._is_server_side)
         if context._is_server_side and context.cursor is cursor:
             context.cursor = _ServerCursor(cursor, lock)
         return True

@@ -5,6 +5,9 @@ branch is registered. A statement in autocommit gets a local transaction of its 
 
 Invariant: a sealed local transaction is committed only after its registration has succeeded.
 Otherwise it is rolled back, or its connection is closed.
+
+After a locking statement, and before the application sees its result, the local transaction
+waits for the global transactions that hold the locked rows.
 """
 import logging
 import os
@@ -13,6 +16,7 @@ import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar
 
 from .. import aio
@@ -21,7 +25,8 @@ from .._coordinator import Coordinator
 from .._errors import Conflict, Error, can_repeat, sqlstate
 from .._io import BlockingContext, run
 from .links import Link, Status
-from .sql import Kind, Text, classify
+from .rows import discard_rows, is_server_side, replay_copy, spool_copy
+from .sql import Kind, Lock, Text, classify
 from .._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
 
 log = logging.getLogger("treaty")
@@ -33,6 +38,8 @@ NEITHER = ('this database has neither capture nor a proxy: run "treaty at instal
            " or connect through treaty-proxy")
 _ESCAPES = ("refused: in a global transaction, a text with several statements must not control the local"
             " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself")
+_OLD_FUNCTIONS = ("capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
+                  ' undecided rows; run "treaty at install" again')
 _RUNS_SQL = (Kind.READ, Kind.CALL, Kind.WRITE)
 # For the cursor methods whose first argument is no SQL.
 _METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
@@ -46,6 +53,7 @@ class Target:
     is_direct: bool | None = None
     is_strict: bool = False
     strict_until: float = 0.0  # new connections may reuse is_strict until then
+    can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
 
 
 _targets: dict[object, Target] = {}
@@ -67,6 +75,7 @@ class _Local:
     joined: str | None = ""
     marked: bool | None = False  # as deliberately outside
     writes: int = 0
+    cursor_lock: Lock = Lock.NONE  # of the cursors that it has declared
     watchers: list[Binding] = field(default_factory=list)
     work_key: str | None = None  # the coordinator may have it as open work
     refusal: BaseException | None = None  # why it must not commit
@@ -75,6 +84,7 @@ class _Local:
 
 class Stream:
     is_dropped = False  # before its end, so that the application sees no further error
+    holds_rows = False  # the application must get no row until the statement's context has ended
 
 
 def _coordinator(binding: Binding) -> Coordinator:
@@ -190,17 +200,24 @@ class Session:
         text = await self._inspect(current_binding(), sql)
         return bool(text and self._needs_wrapper(text))
 
-    async def execute(self, sql: str, send: Callable[[], Awaitable[T]], repeatable: bool = False) -> T:
-        """Runs a statement of the application. If it is `repeatable`, `send` may be called again."""
+    async def execute(self, sql: str, send: Callable[[], Awaitable[T]], repeatable: bool = False,
+                      declares: bool = False, discard: Callable[[], None] | None = None) -> T:
+        """Runs a statement of the application. If it is `repeatable`, `send` may be called again.
+
+        `declares` says that the driver makes it a server-side cursor. `discard` empties the
+        driver's cursor if the wait for locked rows fails.
+        """
         binding = statement_binding()
         if not (text := await self._inspect(binding, sql)):
             return await send()
+        if declares:
+            text = text._replace(cursor_lock=text.lock)
         repeatable = repeatable and bool(binding.xid) and self._needs_wrapper(text)
         pause, deadline = REPEAT_FIRST, time.monotonic() + REPEAT_TIME
         with _in_flight(binding, text):
             while True:
                 try:
-                    async with self._step(binding, text):
+                    async with self._step(binding, text, discard):
                         return await send()
                 except Exception as error:
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
@@ -217,7 +234,7 @@ class Session:
             return
         with _in_flight(binding, text):
             try:
-                async with self._step(binding, text):
+                async with self._step(binding, text) as stream.holds_rows:
                     yield stream
                     succeeded = True
             except BaseException:
@@ -226,7 +243,8 @@ class Session:
                 raise
 
     @asynccontextmanager
-    async def _step(self, binding: Binding, text: Text) -> AsyncIterator[None]:
+    async def _step(self, binding: Binding, text: Text, discard: Callable[[], None] | None = None) -> AsyncIterator[bool]:
+        """Surrounds one attempt at a statement. Yields whether a wait for locked rows will follow."""
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
         if self._local and self._local.is_wrapper and kind not in (Kind.PASSIVE, *_RUNS_SQL) or (
@@ -237,7 +255,7 @@ class Session:
         try:
             if kind is Kind.COMMIT:
                 async with self._committing():
-                    yield
+                    yield False
                     await link.flush()
                 return
             if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
@@ -247,14 +265,17 @@ class Session:
                      or kind is Kind.SAVEPOINT and link.in_transaction())
             if joins:
                 await self._enter(binding, text, wraps)
+            lock = await self._lock_to_wait_for(text) if joins and binding.xid else Lock.NONE
             try:
-                yield
+                yield bool(lock)
             except Exception as error:
                 await link.note_failure(error)
                 if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
                     self._is_strict, self._target.strict_until = None, 0
                 raise
             await link.note_success(kind)
+            if lock:
+                await self._wait_for_locked_rows(lock, discard)
             if wraps:
                 async with self._committing():
                     await link.command("COMMIT")
@@ -304,6 +325,32 @@ class Session:
             local.binding = binding
             if text.kind is Kind.WRITE and not local.is_wrapper:
                 self._watch(local, binding)
+
+    async def _lock_to_wait_for(self, text: Text) -> Lock:
+        """NONE also if capture's functions are too old to wait. Calling a missing one would abort the transaction."""
+        local, target = self._local, self._target
+        assert local
+        local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
+        lock = max(text.lock, local.cursor_lock) if text.fetches else text.lock
+        if lock and not target.can_wait:
+            found = await self.link.test("pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL")
+            if not found and target.can_wait is None:
+                log.warning(_OLD_FUNCTIONS, self.link.database())
+            target.can_wait = found
+            return lock if found else Lock.NONE
+        return lock
+
+    async def _wait_for_locked_rows(self, lock: Lock, discard: Callable[[], None] | None) -> None:
+        try:
+            await self.link.command(f"SELECT treaty_at.wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})")
+        except BaseException as error:
+            if sqlstate(error) in ("3F000", "42883"):
+                self._target.can_wait = None
+            if self._local and self.link.status() is Status.OPEN:  # the statement has failed only for the application
+                self._local.refusal = self.link.error("25000", "the wait for locked rows was interrupted; roll back")
+            if discard and isinstance(error, Exception):
+                discard()
+            raise
 
     def _watch(self, local: _Local, binding: Binding) -> None:
         if binding not in local.watchers:
@@ -461,38 +508,49 @@ class BlockingSession:
             run(self.core.detect())
         return bool(self.core.is_direct)
 
-    def execute(self, sql: str, send: Callable[[], T], repeatable: bool = False) -> T:
-        return run(self.core.execute(sql, _awaitable(send), repeatable))
+    def execute(self, sql: str, send: Callable[[], T], repeatable: bool = False, cursor: Any = None,
+                declares: bool = False) -> T:
+        """`cursor` is the driver's, if the application has it. Its methods must not lead back to the hook."""
+        return run(self.core.execute(sql, _awaitable(send), repeatable, declares or is_server_side(cursor),
+                                     None if cursor is None else partial(discard_rows, cursor)))
 
     def end(self, verb: str, send: Callable[[], None]) -> None:
         if not self.core.is_involved:
             return send()
         run((self.core.commit if verb == "commit" else self.core.rollback)(_awaitable(send)))
 
-    def fetch(self, send: Callable[[], T]) -> T:
+    def fetch(self, send: Callable[[], T], cursor: Any) -> T:
         """A server-side cursor runs its query as it is read. After a COMMIT, it has only stored rows."""
-        return send() if self.core.link.status() is Status.IDLE else self.execute("FETCH", send)
+        return send() if self.core.link.status() is Status.IDLE else self.execute("FETCH", send, cursor=cursor)
 
-    def call(self, name: str, sql: str, send: Callable[[], Any], repeatable: bool = False) -> Any:
+    def call(self, name: str, sql: str, send: "partial[Any]", repeatable: bool, cursor: Any) -> Any:
         """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
         sql = _METHOD_TEXTS.get(name, sql)
         if name == "copy":
             return self._copy(sql, send())
-        return self._stream(sql, send()) if name == "stream" else self.execute(sql, send, repeatable)
+        if name == "copy_expert" and current_binding().xid and classify(sql).lock:
+            return spool_copy(send, partial(self.execute, sql))
+        return self._stream(sql, send()) if name == "stream" else self.execute(sql, send, repeatable, cursor)
 
     @contextmanager
-    def _copy(self, sql: str, manager: AbstractContextManager[T]) -> Iterator[T]:
-        with BlockingContext(self.core.statement(sql)), manager as copy:
-            yield copy
+    def _copy(self, sql: str, manager: AbstractContextManager[Any]) -> Iterator[Any]:
+        with BlockingContext(self.core.statement(sql)) as stream, manager as copy:
+            if not stream.holds_rows:
+                yield copy
+                return
+            replay_copy(copy, list(copy))
+        yield copy
 
     def _stream(self, sql: str, rows: Iterator[T]) -> Iterator[T]:
         with BlockingContext(self.core.statement(sql)) as stream:
+            held = list(rows) if stream.holds_rows else []
             try:
                 yield from rows
             except GeneratorExit:
                 stream.is_dropped = True
                 if self.core.link.status() is not Status.OPEN:  # else it ended before psycopg could cancel it
                     raise
+        yield from held
 
 
 def iterate(cursor: Any) -> Iterator[Any]:

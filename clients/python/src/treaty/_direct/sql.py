@@ -1,7 +1,7 @@
 """Classifies a PostgreSQL text by what it does to the local transaction."""
 import re
 from collections.abc import Iterator
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -22,9 +22,20 @@ class Kind(Enum):
     ESCAPE = auto()  # would end a local transaction where no hook can see it
 
 
+class Lock(IntEnum):
+    """The locking clauses of a text. A higher value needs a wider wait."""
+
+    NONE = 0
+    ROWS = 1
+    KEY_SHARE = 2  # a foreign key's check takes this lock too, so the wait ignores it unless told
+
+
 class Text(NamedTuple):
     kind: Kind
     changes_rows: bool  # it may, and it can run in a transaction block
+    lock: Lock = Lock.NONE
+    cursor_lock: Lock = Lock.NONE  # of the cursors that it declares, which lock rows as they are read
+    fetches: bool = False
 
 
 _DATA = (Kind.PASSIVE, Kind.READ, Kind.CALL, Kind.WRITE)  # by rising effect
@@ -45,6 +56,9 @@ _TOKENS = {False: re.compile(_OTHER_TOKENS + "|'[^']*+'?", re.DOTALL),
            True: re.compile(_OTHER_TOKENS + "|" + _ESCAPED, re.DOTALL)}
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _WORDS = re.compile(r"[\s(]*+(\w*)\s*(\w*)\s*(\w*)")
+_GAP = r"(?:\s|--[^\n\r]*+|/\*.*?\*/)++"  # the body of a DO still has its comments
+_LOCKING_CLAUSE = re.compile(rf"(?<![\w$])FOR{_GAP}(?:(KEY{_GAP})?SHARE|(?:NO{_GAP}KEY{_GAP})?UPDATE)(?![\w$])",
+                             re.IGNORECASE | re.DOTALL)
 
 
 def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
@@ -65,7 +79,8 @@ def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
     yield "".join(parts) + sql[position:]
 
 
-def _classify_statement(sql: str) -> Text:
+def _classify_statement(sql: str, source: str) -> Text:
+    """`source` is the whole text, with its strings."""
     words = _WORDS.match(sql)
     assert words
     first, second, third = map(str.upper, words.groups())
@@ -79,17 +94,23 @@ def _classify_statement(sql: str) -> Text:
     elif not kind:
         reads = first in ("DECLARE", "CLOSE") or not may_write(sql)
         kind = Kind.WRITE if not reads else Kind.CALL if "(" in sql else Kind.READ
-    return Text(kind, first in _ROW_WRITERS and kind is not Kind.READ)
+    clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
+    lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
+    return Text(kind, first in _ROW_WRITERS and kind is not Kind.READ, lock,
+                lock if first == "DECLARE" else Lock.NONE, first in ("FETCH", "MOVE"))
 
 
 def _classify(sql: str, backslash_escapes: bool) -> Text:
-    texts = [_classify_statement(part) for part in _split(sql, backslash_escapes) if part.strip()]
+    texts = [_classify_statement(part, sql) for part in _split(sql, backslash_escapes) if part.strip()]
     if len(texts) == 1:
         return texts[0]
     if any(text.kind not in _DATA for text in texts):
         return Text(Kind.ESCAPE, False)
     return Text(max((text.kind for text in texts), key=_DATA.index, default=Kind.PASSIVE),
-                any(text.changes_rows for text in texts))
+                any(text.changes_rows for text in texts),
+                max((text.lock for text in texts), default=Lock.NONE),
+                max((text.cursor_lock for text in texts), default=Lock.NONE),
+                any(text.fetches for text in texts))
 
 
 _classify_cached = lru_cache(1024)(_classify)

@@ -3,6 +3,7 @@ package defaults;
 import com.zaxxer.hikari.HikariDataSource;
 import io.micrometer.core.instrument.MeterRegistry;
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.LockModeType;
 import java.io.EOFException;
 import java.io.StringReader;
 import java.lang.reflect.InvocationTargetException;
@@ -44,6 +45,7 @@ import org.postgresql.PGConnection;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
 import org.springframework.http.MediaType;
+import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.web.client.HttpServerErrorException;
@@ -570,6 +572,53 @@ final class Checks {
                 List.of(prefix + "new"));
         same(oracle.queryForList("SELECT gid FROM barrier WHERE gid LIKE ?", String.class, prefix + "%"),
                 List.of(prefix + "new"));
+    }
+
+    public void aLockingReadUnderCaptureGetsNoUndecidedRow() throws Exception {
+        if (!postgres || oracle.queryForObject("SELECT to_regnamespace('treaty_at') IS NULL", Boolean.class)) {
+            return;
+        }
+        oracle.update("INSERT INTO items SELECT ? || i, i FROM generate_series(1, 5) i", prefix);
+        List<Integer> seen = new ArrayList<>();
+        List<Action<Exception>> readers = new ArrayList<>();
+        readers.add(() -> seen.add(entities.find(Item.class, prefix + "5", LockModeType.PESSIMISTIC_WRITE).n));
+        for (int fetchSize : List.of(0, 1, 2)) {
+            readers.add(() -> db.execute((ConnectionCallback<Object>) connection -> lockAll(connection, fetchSize, seen)));
+        }
+        declined(() -> {
+            db.update("UPDATE items SET n = 1000 WHERE id = ?", prefix + "5");
+            for (Action<Exception> read : readers) {
+                expect("a conflict", () -> treaty.transaction("rival").requiresNew(true).run(() -> work.local(() -> {
+                    db.execute("SET LOCAL treaty.lock_wait = '1ms'");
+                    read.run();
+                })), error -> error instanceof SQLException e && "40001".equals(e.getSQLState()));
+            }
+        });
+        same(seen, List.of(1, 2, 3, 4, 1, 2, 3, 4));
+        seen.clear();
+        for (Action<Exception> read : readers) {
+            work.global(() -> work.local(read));
+        }
+        same(seen, List.of(5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5));
+    }
+
+    /** Reads whatever it can get, also after an error. */
+    private Object lockAll(Connection connection, int fetchSize, List<Integer> seen) throws SQLException {
+        try (PreparedStatement statement = connection.prepareStatement(
+                "SELECT n FROM items WHERE id LIKE '" + prefix + "%' ORDER BY n FOR UPDATE")) {
+            statement.setFetchSize(fetchSize);
+            try {
+                statement.execute();
+                while (statement.getResultSet().next()) {
+                    seen.add(statement.getResultSet().getInt(1));
+                }
+                return null;
+            } catch (SQLException e) {
+                errorOf(() -> seen.add(statement.getResultSet().getInt(1)));
+                errorOf(() -> seen.add(statement.getResultSet().next() ? -1 : -2));
+                throw e;
+            }
+        }
     }
 
     public void jpaWorksBehindTheBarrier() {

@@ -1,5 +1,6 @@
 package treaty.jdbc;
 
+import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -11,18 +12,24 @@ import treaty.TreatyException;
 import treaty.UnavailableException;
 import treaty.internal.Backoff;
 import treaty.internal.Context;
+import treaty.internal.Coordinator;
 import treaty.internal.Scope;
 import treaty.jdbc.SqlText.Control;
+import treaty.jdbc.SqlText.Lock;
 
 /**
  * A checkout of a connection to PostgreSQL with capture. It does the proxy's job: a local transaction joins before its
  * first statement that can write, and is sealed and registered before its COMMIT. A statement in autocommit is wrapped
- * in a local transaction of its own.
+ * in a local transaction of its own. After a locking statement, the local transaction waits for the global
+ * transactions that hold the locked rows.
  */
 final class DirectSession extends Session {
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
 
+    private final String url;
     private Membership membership = Membership.NONE;
+    /** Of the cursors that the local transaction has declared. */
+    private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
     private String strictMark;
     /** Of the open work at the coordinator. */
@@ -36,8 +43,9 @@ final class DirectSession extends Session {
         MUST_REJOIN
     }
 
-    DirectSession(Hook hook, Connection connection, Postgres postgres) {
+    DirectSession(Hook hook, Connection connection, Postgres postgres, String url) {
         super(hook, connection, postgres);
+        this.url = url;
     }
 
     static SQLException noCapture(SQLException cause) {
@@ -67,7 +75,7 @@ final class DirectSession extends Session {
         }
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && text.control() == Control.NONE && (xid != null ? !text.isInert() : text.touchesRows())) {
-            return runWrapped(context, repeatable, call);
+            return runWrapped(context, repeatable, () -> callAndWait(context, text, call));
         }
         try {
             return autocommit ? call.call() : runInTransaction(context, text, call);
@@ -90,7 +98,7 @@ final class DirectSession extends Session {
             return call.call();
         }
         enter(context, "");
-        Object result = call.call();
+        Object result = callAndWait(context, text, call);
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
             membership = wrote && membership == Membership.NONE ? Membership.WROTE_OUTSIDE : membership;
@@ -98,6 +106,54 @@ final class DirectSession extends Session {
             noteWrite(wrote);
         }
         return result;
+    }
+
+    private Object callAndWait(Context context, SqlText text, Computation<Object, SQLException> call)
+            throws SQLException {
+        cursorLock = cursorLock.or(text.cursorLock());
+        Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
+        boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
+        Object result = call.call();
+        if (waits) {
+            lockWait = () -> waitForLockedRows(context.scope(), lock);
+            lockWait.call();
+        }
+        return result;
+    }
+
+    /** Calling a function that capture lacks would abort the transaction. */
+    private boolean canWait() throws SQLException {
+        if (hook.canWait().getOrDefault(url, false)) {
+            return true;
+        }
+        boolean found = query("SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)')") != null;
+        if (hook.canWait().put(url, found) == null && !found) {
+            Coordinator.LOG.log(Level.WARNING, "capture's functions in the database " + connection.getCatalog()
+                    + " are from 0.5.0, so locking reads do not wait for undecided rows;"
+                    + " run \"treaty at install\" again");
+        }
+        return found;
+    }
+
+    private Object waitForLockedRows(Scope scope, Lock lock) throws SQLException {
+        try {
+            send("SELECT treaty_at.wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
+            return null;
+        } catch (SQLException e) {
+            if (isMissing(e)) {
+                hook.canWait().remove(url);
+            }
+            if (!postgres.isAborted()) { // the driver's autosave has undone the wait, but not the statement
+                refusal = e;
+            }
+            scope.note(e);
+            throw e;
+        }
+    }
+
+    /** The server lacks a schema or a function. */
+    private static boolean isMissing(SQLException error) {
+        return "3F000".equals(error.getSQLState()) || "42883".equals(error.getSQLState());
     }
 
     /** Joins the context's global transaction, or says whether code without one may write. */
@@ -130,7 +186,7 @@ final class DirectSession extends Session {
             send(begin + "SELECT treaty_at.join('" + xid + "', seal => true)");
             membership = Membership.JOINED;
         } catch (SQLException e) {
-            if ("3F000".equals(e.getSQLState()) || "42883".equals(e.getSQLState())) { // no such schema or function
+            if (isMissing(e)) {
                 hook.direct().clear();
                 throw noCapture(e);
             }
@@ -266,6 +322,7 @@ final class DirectSession extends Session {
         open = null;
         local = null;
         membership = Membership.NONE;
+        cursorLock = Lock.NONE;
         strictMark = null;
         workKey = null;
         refusal = null;

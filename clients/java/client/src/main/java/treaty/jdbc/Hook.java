@@ -4,6 +4,7 @@ import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
@@ -17,6 +18,8 @@ public final class Hook {
     private final boolean outsideByDefault;
     /** The JDBC URLs that lead to PostgreSQL with capture. A routing DataSource has several. */
     private final Set<String> direct = ConcurrentHashMap.newKeySet();
+    /** For those URLs, whether capture has wait_for_locked_rows(). Only true is trusted. */
+    private final Map<String, Boolean> canWait = new ConcurrentHashMap<>();
 
     /** Marks a hooked connection, so that a second hook around it leaves it alone. */
     public interface Hooked { }
@@ -41,6 +44,10 @@ public final class Hook {
 
     Set<String> direct() {
         return direct;
+    }
+
+    Map<String, Boolean> canWait() {
+        return canWait;
     }
 
     /** Returns the thread's context, with this hook's defaults. */

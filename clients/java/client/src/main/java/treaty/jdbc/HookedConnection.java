@@ -7,7 +7,9 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
+import java.util.IdentityHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import treaty.Computation;
 
@@ -117,6 +119,10 @@ final class HookedConnection extends Forwarder {
         private final Statement statement;
         private final String prepared;
         private final List<String> batch = new ArrayList<>();
+        /** The wait that each further fetch of the last execution needs, or null. */
+        private Computation<Object, SQLException> lockWait;
+        private int firstFetchSize;
+        private final Map<ResultSet, ResultSet> hookedRows = new IdentityHashMap<>();
 
         HookedStatement(Statement statement, String prepared) {
             super(statement);
@@ -129,12 +135,12 @@ final class HookedConnection extends Forwarder {
             String name = method.getName();
             Object result;
             if (name.equals("executeBatch") || name.equals("executeLargeBatch")) {
-                result = run(List.copyOf(batch), false, () -> {
+                result = execute(List.copyOf(batch), false, () -> {
                     batch.clear();
                     return forward(method, arguments);
                 });
             } else if (name.startsWith("execute")) {
-                result = run(List.of(textOf(arguments)), true, () -> forward(method, arguments));
+                result = execute(List.of(textOf(arguments)), true, () -> forward(method, arguments));
             } else {
                 result = super.call(proxy, method, arguments);
             }
@@ -143,10 +149,46 @@ final class HookedConnection extends Forwarder {
             } else if (name.equals("clearBatch")) {
                 batch.clear();
             } else if (result instanceof ResultSet rows
-                    && statement.getResultSetConcurrency() == ResultSet.CONCUR_UPDATABLE) {
-                return proxy(new UpdatableRows(rows, proxy), ResultSet.class);
+                    && (lockWait != null || statement.getResultSetConcurrency() == ResultSet.CONCUR_UPDATABLE)) {
+                return hookedRows.computeIfAbsent(rows,
+                        own -> proxy(new HookedRows(own, proxy, lockWait, firstFetchSize), ResultSet.class));
             }
             return result;
+        }
+
+        private Object execute(List<String> sql, boolean repeatable, Computation<Object, SQLException> call)
+                throws SQLException {
+            lockWait = null;
+            hookedRows.clear();
+            Object result;
+            try {
+                result = run(sql, repeatable, call);
+            } catch (SQLException e) {
+                if (session != null && session.lockWait != null) {
+                    discardResults(e);
+                }
+                throw e;
+            }
+            // In all other cases pgJDBC has read every row.
+            if (session != null && session.lockWait != null && statement.getFetchSize() > 0 && !inner.getAutoCommit()
+                    && statement.getResultSetType() == ResultSet.TYPE_FORWARD_ONLY) {
+                lockWait = session.lockWait;
+                firstFetchSize = statement.getFetchSize();
+            }
+            return result;
+        }
+
+        private void discardResults(SQLException failure) {
+            try {
+                statement.getGeneratedKeys().close();
+                boolean hasMore = true;
+                while (hasMore) {
+                    hasMore = statement.getMoreResults(Statement.CLOSE_ALL_RESULTS)
+                            || statement.getLargeUpdateCount() != -1;
+                }
+            } catch (SQLException e) {
+                failure.addSuppressed(e);
+            }
         }
 
         private String textOf(Object[] arguments) {
@@ -154,18 +196,50 @@ final class HookedConnection extends Forwarder {
         }
     }
 
-    private final class UpdatableRows extends Forwarder {
+    /** Rows that can be updated, or that a locking statement fetches in batches. */
+    private final class HookedRows extends Forwarder {
+        private final ResultSet rows;
         private final Object statement;
+        private final Computation<Object, SQLException> lockWait;
+        /** The rows ahead for which the wait has succeeded. */
+        private long rowsLeft;
 
-        UpdatableRows(ResultSet rows, Object statement) {
+        HookedRows(ResultSet rows, Object statement, Computation<Object, SQLException> lockWait, int fetchSize) {
             super(rows);
+            this.rows = rows;
             this.statement = statement;
+            this.lockWait = lockWait;
+            rowsLeft = lockWait == null ? 0 : rowsOfFetch(fetchSize);
+        }
+
+        /** A lower bound, unless the result ends earlier. */
+        private long rowsOfFetch(int fetchSize) {
+            return session == null || session.postgres.adaptsFetchSize() ? 1
+                    : fetchSize == 0 ? Long.MAX_VALUE : fetchSize;
+        }
+
+        private boolean next() throws SQLException {
+            if (!rows.next()) {
+                return false;
+            } else if (rowsLeft == 0 && session != null && !session.postgres.isIdle()) {
+                try {
+                    lockWait.call();
+                } catch (SQLException e) {
+                    rows.close();
+                    throw e;
+                }
+                rowsLeft = rowsOfFetch(rows.getFetchSize());
+            }
+            rowsLeft--;
+            return true;
         }
 
         @Override
         Object call(Object proxy, Method method, Object[] arguments) throws SQLException {
             if (ROW_WRITES.contains(method.getName())) {
                 return run(List.of("UPDATE"), false, () -> forward(method, arguments));
+            } else if (lockWait != null && method.getName().equals("next")) {
+                return next();
             }
             return method.getName().equals("getStatement") ? statement : forward(method, arguments);
         }

@@ -27,6 +27,11 @@ final class Postgres {
         return !driver.getStandardConformingStrings();
     }
 
+    /** The driver chooses the size of each fetch itself. */
+    boolean adaptsFetchSize() {
+        return driver.getAdaptiveFetch();
+    }
+
     /** Capture says so after a conflict with a transaction that has rolled back, or after a short wait. */
     static boolean mayRepeat(SQLException error) {
         return error instanceof PSQLException e && e.getServerErrorMessage() != null

@@ -25,6 +25,8 @@ abstract class Session {
     Context local;
     /** The local transaction, once it has written in a global one. */
     Scope.Work open;
+    /** If the last call was a locking statement that ran: the wait for the holders of the locked rows. Else null. */
+    Computation<Object, SQLException> lockWait;
 
     Session(Hook hook, Connection connection, Postgres postgres) {
         this.hook = hook;
@@ -41,7 +43,7 @@ abstract class Session {
         }
         Postgres postgres = product.equals("PostgreSQL") ? new Postgres(connection) : null;
         if (hook.direct().contains(server.getURL())) {
-            return new DirectSession(hook, connection, postgres);
+            return new DirectSession(hook, connection, postgres, server.getURL());
         }
         var proxy = new ProxySession(hook, connection, postgres);
         try {
@@ -61,7 +63,7 @@ abstract class Session {
             proxy.rollBack();
         }
         hook.direct().add(server.getURL());
-        return new DirectSession(hook, connection, postgres);
+        return new DirectSession(hook, connection, postgres, server.getURL());
     }
 
     /** Runs a call of the application. It may be `repeatable` after a conflict. */
@@ -70,6 +72,7 @@ abstract class Session {
         Context context = contextOf(text);
         Scope scope = context.scope();
         Scope.Work inFlight = null;
+        lockWait = null;
         if (scope == Scope.UNBOUND && (text.writes() || text.calls())) {
             throw refuseUnbound();
         } else if (scope.xid() != null && text.writes()) {

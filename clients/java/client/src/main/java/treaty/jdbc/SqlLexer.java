@@ -19,6 +19,10 @@ final class SqlLexer {
         return at >= text.length();
     }
 
+    String text() {
+        return text;
+    }
+
     /** Returns "" at the end. */
     String next() {
         skipSpace();

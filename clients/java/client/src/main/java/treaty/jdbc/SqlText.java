@@ -3,6 +3,8 @@ package treaty.jdbc;
 import java.util.List;
 import java.util.Locale;
 import java.util.Set;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /** Classifies the statements of one JDBC call by their keywords. The proxy or the database covers what this misses. */
 final class SqlText {
@@ -11,6 +13,9 @@ final class SqlText {
             Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "EXPLAIN", "TRUNCATE", "{");
     private static final Set<String> INERT = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
     private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES");
+    /** The body of a DO is a string, and still has its comments. */
+    private static final Pattern LOCKING_CLAUSE = Pattern.compile(
+            "(?i)\\bFOR_(?:(KEY_)?SHARE|(?:NO_KEY_)?UPDATE)\\b".replace("_", "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)++"));
 
     private Control control = Control.NONE;
     private boolean inert = true;
@@ -19,12 +24,34 @@ final class SqlText {
     private boolean mayWrite;
     private boolean touchesRows;
     private boolean chains;
+    private Lock lock = Lock.NONE;
+    private Lock cursorLock = Lock.NONE;
+    private boolean fetches;
 
     /** A statement's effect on its local transaction. */
     enum Control {
         NONE, BEGIN, COMMIT, ROLLBACK, SAVEPOINT, ROLLBACK_TO,
         /** PREPARE TRANSACTION, or any of the above among several statements. */
         TANGLED
+    }
+
+    /** The locking clauses of a text. A later constant needs a wider wait. */
+    enum Lock {
+        NONE, ROWS,
+        /** A foreign key's check takes this lock too, so the wait ignores it unless told. */
+        KEY_SHARE;
+
+        Lock or(Lock other) {
+            return compareTo(other) < 0 ? other : this;
+        }
+
+        static Lock in(String words) {
+            Lock found = NONE;
+            for (Matcher clause = LOCKING_CLAUSE.matcher(words); clause.find();) {
+                found = found.or(clause.group(1) == null ? ROWS : KEY_SHARE);
+            }
+            return found;
+        }
     }
 
     /** `backslashes` says whether a backslash escapes in any string. */
@@ -78,6 +105,21 @@ final class SqlText {
         return touchesRows;
     }
 
+    /** An EXECUTE may have a locking clause. */
+    Lock lock() {
+        return lock;
+    }
+
+    /** Of the cursors that it declares, which lock rows as they are read. */
+    Lock cursorLock() {
+        return cursorLock;
+    }
+
+    /** A statement is a FETCH or MOVE. */
+    boolean fetches() {
+        return fetches;
+    }
+
     /** Reads a statement, and returns whether it has any token. */
     private boolean add(SqlLexer lexer) {
         String[] head = {"", "", ""};
@@ -85,8 +127,17 @@ final class SqlText {
         String previous = "";
         boolean parenthesis = false;
         boolean write = false;
+        String clause = ""; // the words since the last FOR, while they may become a locking clause
+        Lock locks = Lock.NONE;
         for (String raw = lexer.next(); !raw.isEmpty() && !raw.equals(";"); raw = lexer.next()) {
             String token = raw.toUpperCase(Locale.ROOT);
+            if (token.equals("FOR")) {
+                clause = token;
+            } else if (!clause.isEmpty()) {
+                clause += " " + token;
+                locks = locks.or(Lock.in(clause));
+                clause = token.equals("NO") || token.equals("KEY") ? clause : "";
+            }
             if (token.equals("(")) {
                 parenthesis = true;
             } else {
@@ -99,6 +150,14 @@ final class SqlText {
                 words++;
             }
             previous = token;
+        }
+        lock = lock.or(locks);
+        switch (head[0]) {
+            case "DO" -> lock = lock.or(Lock.in(lexer.text()));
+            case "EXECUTE" -> lock = lock.or(Lock.ROWS);
+            case "DECLARE" -> cursorLock = cursorLock.or(locks);
+            case "FETCH", "MOVE" -> fetches = true;
+            default -> { }
         }
         Control found = controlOf(head);
         if (found != Control.NONE) {

@@ -1,4 +1,5 @@
 """The cases of a hook that reaches PostgreSQL without a proxy. direct_world.py has their tables and functions."""
+import copy
 import itertools
 import threading
 import time
@@ -11,6 +12,7 @@ from cases import (
     BRIEFLY_MS,
     FAIL,
     Service,
+    adapter_case,
     block,
     catch,
     check_all,
@@ -27,7 +29,7 @@ from cases import (
     sql,
     unique,
 )
-from world import LONG, Relay, fetch, until
+from world import LONG, Process, Relay, fetch, free_port, until
 
 Step = dict[str, Any]
 Forward = Callable[[], Any]
@@ -459,6 +461,38 @@ def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) 
             s.run(outside, block({"do": "unbound", "steps": [sql(hook, local, write(p))]}), error="database")
             same((s.error["code"], s.items(hook, p)), ("0A000", set()))
         s.run({"do": "unbound", "steps": [sql(hook, local, "SELECT count(*) FROM items")]})
+
+
+@needs("unbound")
+@adapter_case
+@runs_in("proxy", "direct")
+def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
+    """The text of the error tells its refusal from that of the strict role or proxy."""
+    def check_hook(s: Service, hook: str, local: str) -> None:
+        p = unique()
+        for write in (insert(p), f"/* a */ update items SET n = 1 WHERE id = '{p}'", f"CALL store('{p}')", "TRUNCATE effects",
+                      f"WITH a AS (SELECT 1) DELETE FROM items WHERE id = '{p}'", f"SELECT 1; {insert(p)}"):
+            s.run({"do": "unbound", "steps": [sql(hook, local, write)]}, error=ANY)
+            assert s.error and "nor deliberately outside" in s.error["text"], (write, s.error)
+        s.run({"do": "unbound", "steps": [sql(hook, local, "WITH a AS (SELECT '; DELETE (UPDATE ' AS b) SELECT count(*) FROM a",
+                                              f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE")]},
+              sql(hook, local, insert(p + "outside")), block(sql(hook, local, insert(p + "joined"))))
+        same(s.items(hook, p), {p + "outside", p + "joined"})
+
+    first, other, port = s.world.service, copy.copy(s), free_port()
+    if "/java/" in first.argv[0] and not LONG:  # it refuses at every level, and starts slowly
+        return
+    other.url = f"http://127.0.0.1:{port}"
+    for hook in s.info["hooks"]:
+        s.need_proxy(hook)
+    process = Process(first.argv, first.log + ".compat", first.env | {"PORT": str(port), "TREATY_COMPAT": "0.6"}).start().listening(port)
+    try:
+        check_all(check_hook, other, list(itertools.product(s.info["hooks"], LOCALS)))
+        for db in s.info["barriers"]:
+            note = unique()
+            same((other.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))
+    finally:
+        process.kill()
 
 
 @runs_in("direct")

@@ -179,12 +179,7 @@ func (c *connection) start(ctx context.Context, kind callKind, queries ...string
 	} else if c.wire == nil {
 		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
 	}
-	for i, name := range queries {
-		if sql, ok := c.prepared[name]; ok {
-			queries[i] = sql
-		}
-	}
-	statement, err := c.direct.Start(ctx, c, queries...)
+	statement, err := c.direct.Start(ctx, c, c.texts(queries)...)
 	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Control == scope.Commits && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
 		c.wire.refusal.Store(pgErr)
@@ -196,6 +191,17 @@ func (c *connection) start(ctx context.Context, kind callKind, queries ...string
 	return context.WithValue(ctx, callKey{}, &call{connection: c, statement: statement, kind: kind})
 }
 
+// texts replaces the names of prepared statements with their SQL.
+func (c *connection) texts(queries []string) []string {
+	texts := slices.Clone(queries)
+	for i, name := range queries {
+		if sql, ok := c.prepared[name]; ok {
+			texts[i] = sql
+		}
+	}
+	return texts
+}
+
 // tellProxy sends the xid of ctx.
 func (c *connection) tellProxy(ctx context.Context, queries []string) error {
 	verb := scope.Other
@@ -204,15 +210,15 @@ func (c *connection) tellProxy(ctx context.Context, queries []string) error {
 			verb = own
 		}
 	}
-	bound := ctx
+	bound, texts := ctx, c.texts(queries)
 	if c.Status() == scope.Failed {
 		// A failed transaction accepts only a rollback, which must get through without a SET.
-		bound = scope.With(ctx, &scope.Scope{Kind: scope.Unbound})
+		bound, texts = scope.With(ctx, &scope.Scope{Kind: scope.Unbound}), nil
 		if verb == scope.Commit {
 			c.session.Aborted()
 		}
 	}
-	return c.session.Before(bound, verb, c.pg.TxStatus() != 'I', func(set string) error { return c.Exec(ctx, set) })
+	return c.session.Before(bound, verb, c.pg.TxStatus() != 'I', texts, func(set string) error { return c.Exec(ctx, set) })
 }
 
 func finish(ctx context.Context, changed bool, err error) {

@@ -50,7 +50,7 @@ func joined[R any](ctx context.Context, c *conn, query string, run func(context.
 		return runDirect(ctx, c, query, run)
 	}
 	verb := scope.VerbOf(query)
-	err = c.session.Before(ctx, verb, c.tx != nil, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
+	err = c.session.Before(ctx, verb, c.tx != nil, []string{query}, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
 	if err != nil {
 		if err = c.direct.Detect(ctx, ownConn{conn: c}, err); err != nil {
 			return result, err

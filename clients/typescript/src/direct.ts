@@ -16,7 +16,7 @@ import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
 import { isConflict, warn } from './errors.js';
-import { mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
+import { mismatchError, startStatement, startWrite, unboundRefusal, type Verb, verbOf } from './hook.js';
 import { classify, Lock, type Text } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
 
@@ -108,7 +108,7 @@ export class Issued {
 	/** `sql` is undefined if the driver does not show it. */
 	constructor(readonly sql: string | undefined) {
 		this.writes = this.xid !== undefined && verbOf(sql) === 'write';
-		this.refusal = this.writes ? this.scope?.refusal() : undefined;
+		this.refusal = this.writes ? this.scope?.refusal() : unboundRefusal(sql);
 		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
 	}
 

@@ -61,7 +61,7 @@ function hookClient(client: Client): void {
 
 	/** Tracks a query for the proxy. The result sends it, after its SET has succeeded. */
 	function trackForProxy(query: Submittable, isAbandoned: () => boolean): { refusal: Error | undefined; send(set: string | undefined): void } {
-		const { refusal, done } = tracker.issue(query.text);
+		const { refusal, done } = tracker.issue(query.text, textOf(query));
 		watchResult(query, (error, tag) =>
 			done({ error, inTransaction: wire.inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag), rolledBack: tag === 'ROLLBACK' }));
 		const send = (set: string | undefined) => {

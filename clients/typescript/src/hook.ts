@@ -5,8 +5,10 @@
 // - A local transaction keeps the xid of its BEGIN. A statement with another xid has lost its context, and fails.
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 // - A block or a callee's response waits for each write, and for each local transaction that has written.
+import { COMPAT, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { bindCallback, currentScope, currentXid, isUnbound } from './context.js';
+import { classify } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
 
 const ENDS_TRANSACTION =
@@ -39,6 +41,21 @@ export function mismatchError(xid = 'no global transaction', atBegin = 'no globa
 		`this statement runs in ${xid}, but its local transaction began in ${atBegin}; ` +
 			'begin and commit it inside the block. With Prisma, use the extension from the guide',
 	);
+}
+
+/**
+ * With the compat level 0.6, returns the refusal of a write from a caller that has no context. It goes by keywords, so
+ * a read costs no round trip. A strict role or proxy also stops a write inside a function.
+ */
+export function unboundRefusal(sql: unknown): Error | undefined {
+	if (typeof sql !== 'string' || !isUnbound() || processCompat() < COMPAT['0.6']) return undefined;
+	const text = sql.replace(/^(?:\s|#.*)*/, '');
+	// Whether a backslash escapes depends on the server, and a string must not pass for a write.
+	if (!classify(text).statesWrite || (text.includes('\\') && !classify(text, true).statesWrite)) return undefined;
+	const message =
+		'refused: this code writes, but is neither in a global transaction nor deliberately outside; ' +
+		'pass the transaction on with bind(), or use outside() (for a whole process, TREATY_OUTSIDE=yes)';
+	return Object.assign(new Error(message), { code: '0A000' });
 }
 
 export type Verb = 'write' | 'commit' | 'rollback' | 'other';
@@ -78,7 +95,7 @@ export class WorkTracker {
 	#open: { scope: Scope; finish: Finish; deadlocked: boolean } | undefined;
 
 	/** Call it in the caller's context. With a `refusal`, the statement must not be sent. Only the first `done()` counts. */
-	issue(sql: unknown): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
+	issue(sql: unknown, text = sql): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
 		const verb = verbOf(sql);
 		const caller = currentScope();
 		const scope = verb === 'write' ? caller : undefined;
@@ -99,7 +116,7 @@ export class WorkTracker {
 			if (verb === 'rollback') this.rolledBack();
 			else if (verb === 'commit' || (!inTransaction && !this.#open.deadlocked)) this.#end(error);
 		};
-		return { refusal: scope?.refusal(), done };
+		return { refusal: scope?.refusal() ?? unboundRefusal(text), done };
 	}
 
 	/** Records a rollback, or the loss of the connection. */
@@ -114,14 +131,14 @@ export class WorkTracker {
 }
 
 /** Counts a statement as in flight while one of the pool's `methods` waits for the callback of `acquire`. */
-export function trackQueuedWrites(pool: object, acquire: string, methods: string[], classify = verbOf): void {
+export function trackQueuedWrites(pool: object, acquire: string, methods: string[], verbOfText = verbOf): void {
 	type Method = (...args: unknown[]) => unknown;
 	let verb: Verb | undefined;
 	for (const name of methods) {
 		const method = Reflect.get(pool, name) as Method;
 		Reflect.set(pool, name, (...args: unknown[]) => {
 			const { text, sql } = Object(args[0]) as { text?: unknown; sql?: unknown };
-			verb = currentScope() && classify(text ?? sql ?? args[0]);
+			verb = currentScope() && verbOfText(text ?? sql ?? args[0]);
 			try {
 				return method.apply(pool, args);
 			} finally {

@@ -26,6 +26,8 @@ export interface Text {
 	cursorLock: number;
 	/** It has a FETCH or MOVE. */
 	fetches: boolean;
+	/** Its keywords say that it writes, also as MySQL's SQL. */
+	statesWrite: boolean;
 }
 
 interface Statement {
@@ -34,11 +36,14 @@ interface Statement {
 	hasParenthesis: boolean;
 	/** The words since the last FOR, while they may become a locking clause. */
 	clause: string;
+	/** It has a data-modifying statement next to a parenthesis, as in a WITH. */
+	hasInnerWrite: boolean;
+	hasTo: boolean;
 	lock: number;
 }
 
 const HEAD_MAX = 40;
-const TOKEN = /--[^\n\r]*|\/\*|[eE]?'|"[^"]*"|\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*|[;(]/g;
+const TOKEN = /--[^\n\r]*|\/\*|[eE]?'|"[^"]*"|\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*|[;()]/g;
 /** Two strings with a line break between them are one, and the second keeps the escapes of the first. */
 const CONTINUATION = /[ \t\f]*(?:--[^\n\r]*)?[\n\r](?:\s|--[^\n\r]*[\n\r])*'/y;
 
@@ -48,6 +53,7 @@ const LOCKING_CLAUSE = new RegExp(String.raw`\bFOR${GAP}(?:(KEY${GAP})?SHARE|(?:
 
 const CONTROL = /^(?:BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|PREPARE TRANSACTION) /;
 const WRITES = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH|MOVE|EXPLAIN) /;
+const STATED_WRITE = /^(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD DATA) /;
 const READS = /^(?:SELECT|WITH|VALUES|TABLE|DECLARE) /;
 const KINDS: [RegExp, Kind][] = [
 	[/^(?:COMMIT|ROLLBACK) PREPARED /, 'query'],
@@ -90,6 +96,7 @@ function lockOf(words: string): number {
 function addWord(statement: Statement, word: string, sql: string): void {
 	if (statement.head === '') statement.lock = word === 'DO' ? lockOf(sql) : word === 'EXECUTE' ? Lock.ROWS : Lock.NONE;
 	if (statement.head.length < HEAD_MAX) statement.head += `${word} `;
+	statement.hasTo ||= word === 'TO';
 	if (word === 'FOR') {
 		statement.clause = word;
 	} else if (statement.clause) {
@@ -100,13 +107,16 @@ function addWord(statement: Statement, word: string, sql: string): void {
 }
 
 function split(sql: string, backslashEscapes: boolean): Statement[] {
-	const empty = (): Statement => ({ head: '', hasParenthesis: false, clause: '', lock: Lock.NONE });
+	const empty = (): Statement => ({ head: '', hasParenthesis: false, clause: '', hasInnerWrite: false, hasTo: false, lock: Lock.NONE });
 	let last = empty();
 	const statements = [last];
 	TOKEN.lastIndex = 0;
-	for (let match; (match = TOKEN.exec(sql)); ) {
+	for (let match, previous = ''; (match = TOKEN.exec(sql)); ) {
 		const [token, next] = [match[0], TOKEN.lastIndex];
-		if (token.startsWith('--') || token.startsWith('"')) continue;
+		if (token.startsWith('--')) continue;
+		last.hasInnerWrite ||= (previous === '(' || previous === ')') && /^(?:INSERT|UPDATE|DELETE|MERGE)$/i.test(token) && sql[next] !== '(';
+		if (token !== '/*') previous = token;
+		if (token === ')' || token.startsWith('"')) continue;
 		if (token === ';') statements.push((last = empty()));
 		else if (token === '(') last.hasParenthesis = true;
 		else if (token === '/*') TOKEN.lastIndex = endOfComment(sql, next);
@@ -137,5 +147,7 @@ export function classify(sql: string, backslashEscapes = false): Text {
 		lock: statements.reduce<number>((highest, { lock }) => Math.max(highest, lock), Lock.NONE),
 		cursorLock: statements.reduce<number>((highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest), Lock.NONE),
 		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),
+		statesWrite: statements.some(({ head, hasInnerWrite, hasTo }) =>
+			STATED_WRITE.test(head) || (head.startsWith('WITH ') && hasInnerWrite) || (head.startsWith('COPY ') && !hasTo)),
 	};
 }

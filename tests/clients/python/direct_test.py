@@ -26,6 +26,7 @@ if C_DRIVERS:
 
 import sqlalchemy  # noqa: E402
 import sqlalchemy.orm  # noqa: E402
+from django.core.management import call_command  # noqa: E402
 from django.db import IntegrityError, connections, models, transaction  # noqa: E402
 from django.db.backends.signals import connection_created  # noqa: E402
 from django.http import HttpResponse  # noqa: E402
@@ -95,7 +96,7 @@ def connect(name: str, url: str, autocommit: bool) -> Iterator[Db]:
             yield on_cursors(name, db.cursor, partial(db.cursor, "rows", withhold=autocommit),
                              nullcontext if autocommit else db.transaction)
     elif library == "django":
-        with closing(wrapper := connections["pooled" if url == POOLED else "direct"]):
+        with closing(wrapper := connections[{POOLED: "pooled", DIRECT: "direct"}.get(url, "default")]):
             yield on_cursors(name, wrapper.cursor, wrapper.chunked_cursor,
                              nullcontext if autocommit else partial(transaction.atomic, wrapper.alias))
     else:
@@ -467,6 +468,31 @@ class Django(Case):
             cursor.execute("SELECT current_database()")
             self.assertEqual(cursor.fetchone(), ("postgres",))
         self.assertRaisesRegex(Exception, "neither capture", connections["bare"].cursor().execute, "SELECT 1")
+
+
+class Unbound(Case):
+    def test_with_compat_0_6_no_method_writes_but_a_migration_does(self) -> None:
+        def check(case: Any, db: Db) -> None:
+            def copy() -> None:
+                if C_DRIVERS:
+                    return db.cursor().copy_from(io.StringIO(self.p), "items", columns=["id"])
+                with db.cursor().copy("COPY items (id) FROM STDIN") as stream:
+                    return stream.write_row([self.p])
+
+            for write in partial(db.many, [self.p]), *[copy] * ("async" not in db.name):
+                self.assertRaisesRegex(treaty.Error, "nor deliberately outside", write)
+            self.assertEqual(self.items(), set())
+
+        def after_migrations(*arguments: Any, **options: Any) -> None:
+            connections["direct"].cursor().execute(self.insert())
+
+        self.enterContext(mock.patch.object(treaty._coordinator.Coordinator, "opted_in", True))
+        on_each_hook("auto", urls=(DIRECT, ENV["POSTGRESQL_PROXY_URL"]))(check)(self)
+        self.setUp()
+        self.addCleanup(connections.close_all)
+        with mock.patch("django.core.management.commands.migrate.emit_post_migrate_signal", after_migrations):
+            call_command("migrate", database="direct", verbosity=0, skip_checks=True)
+        self.assertEqual(self.items(), {""})
 
 
 class DjangoTestCase(TestCase):

@@ -207,6 +207,8 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		if err := st.refuseTangled(conn, queries); err != nil {
 			return err
 		}
+	} else if err := s.refuseUnboundWrite(queries); err != nil {
+		return err
 	}
 	switch {
 	case st.Control == Commits && l.joined:

@@ -66,7 +66,7 @@ type Session struct {
 // Before sends the xid of ctx to the proxy. In an open transaction, a context
 // without an xid continues that transaction. A different xid goes to the proxy,
 // which refuses it if the transaction has written.
-func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, send func(set string) error) error {
+func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, queries []string, send func(set string) error) error {
 	s := Of(ctx)
 	if inTransaction && c.scope != nil && s.XID == "" && (verb == Commit || verb == Rollback) {
 		s = c.scope
@@ -74,6 +74,9 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 		s = c.scope.continuedBy(s)
 	}
 	set, err := s.SetStatement()
+	if err == nil {
+		err = s.refuseUnboundWrite(queries)
+	}
 	if err != nil {
 		return err
 	}

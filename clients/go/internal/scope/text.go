@@ -47,6 +47,8 @@ type Text struct {
 	MayWrite bool // one has that keyword, or can call a function
 	Rows     bool // one that may write is neither DDL nor a command that cannot run in a transaction
 	CopiesIn bool // one is COPY FROM STDIN
+	// StatesWrite is true if the keywords of one say that it writes, also as MySQL's SQL.
+	StatesWrite bool
 
 	Lock       Lock
 	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
@@ -83,7 +85,7 @@ func (t *Text) add(l *lexer) bool {
 	var head [3]string
 	var words int
 	var previous string
-	var parenthesis, writes, chains, stdin bool
+	var parenthesis, writes, chains, stdin, to bool
 	var lock Lock
 	source, sinceFor := l.rest, -1 // sinceFor counts the words NO and KEY after a FOR
 	for token := l.next(); token != "" && token != ";"; previous, token = token, l.next() {
@@ -109,6 +111,7 @@ func (t *Text) add(l *lexer) bool {
 		}
 		chains = oneOf(token, "CHAIN") && oneOf(previous, "AND")
 		stdin = stdin || oneOf(token, "STDIN") && oneOf(previous, "FROM")
+		to = to || oneOf(token, "TO")
 		if words < len(head) {
 			head[words] = token
 		}
@@ -129,6 +132,8 @@ func (t *Text) add(l *lexer) bool {
 		t.Fetches = true
 	}
 	t.Lock.raise(lock)
+	t.StatesWrite = t.StatesWrite || writes || oneOf(head[0], "REPLACE", "CALL", "TRUNCATE") || oneOf(head[0], "COPY") && !to ||
+		oneOf(head[0], "LOAD") && oneOf(head[1], "DATA")
 	switch first := head[0]; {
 	case words == 0:
 		return false

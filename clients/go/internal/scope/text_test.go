@@ -3,7 +3,7 @@ package scope
 import "testing"
 
 func TestDescribeSeesOnlyKeywordsThatTheServerSees(t *testing.T) {
-	write, call := Text{Writes: true, MayWrite: true, Rows: true}, Text{MayWrite: true, Rows: true}
+	write, call := Text{StatesWrite: true, Writes: true, MayWrite: true, Rows: true}, Text{MayWrite: true, Rows: true}
 	for query, expected := range map[string]Text{
 		"":                                               {Inert: true},
 		"SET x = 1; SHOW x;;":                            {Inert: true},
@@ -32,7 +32,7 @@ func TestDescribeSeesOnlyKeywordsThatTheServerSees(t *testing.T) {
 		"VACUUM (ANALYZE) t":                             {MayWrite: true},
 		"(SELECT f())":                                   call,
 		"DO $$ BEGIN COMMIT; END $$":                     call,
-		"COPY t FROM stdin":                              {MayWrite: true, Rows: true, CopiesIn: true},
+		"COPY t FROM stdin":                              {MayWrite: true, Rows: true, CopiesIn: true, StatesWrite: true},
 		"WITH a AS (SELECT 1 FOR UPDATE) TABLE a":        {MayWrite: true, Rows: true, Lock: RowLock},
 		"WITH a AS (DELETE FROM t) SELECT 1":             write,
 		"SELECT 1; update t SET a = 1":                   write,

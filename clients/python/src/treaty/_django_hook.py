@@ -7,12 +7,13 @@ from functools import cache, partial, wraps
 from typing import Any
 
 from asgiref.sync import sync_to_async
+from django.core.management.commands import migrate
 from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import WRITE, Binding, Block, current_binding, noting_errors, use
-from ._direct.session import BlockingSession, Session, iterate, target_of
+from ._context import WRITE, Binding, Block, current_binding, noting_errors, outside, use
+from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import sqlstate
 from ._io import run
 from ._direct.links import blocking_link
@@ -28,6 +29,7 @@ from ._statements import (
     set_xid_sql,
     text_of,
 )
+from ._unbound import lacks_context, refuse_unbound_write
 
 
 class _Local(LocalTransaction):
@@ -113,6 +115,7 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
         repeatable = (not many or isinstance(params, Sequence)) and not getattr(cursor, "name", None)
         return _run_direct(connection, session, partial(
             session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor))
+    refuse_unbound_write(text or str(sql))
     return _execute_proxied(execute, sql, params, many, context)
 
 
@@ -162,6 +165,7 @@ def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., A
     if name in FETCH_METHODS:
         return send()
     # On PostgreSQL, callproc() is a SELECT.
+    refuse_unbound_write(METHOD_TEXTS.get(name, text) if connection.vendor == "postgresql" else "CALL")
     sql = query if name == "stream" else "" if connection.vendor == "postgresql" else "CALL"
     with keeping_xid(cursor) if name == "callproc" else nullcontext():
         return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
@@ -262,6 +266,12 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
     return on_commit(connection, after_local_commit, robust)
 
 
+def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
+    """Else the hook would refuse to record a migration whose DDL has run, also for a test's database."""
+    with outside() if lacks_context() else nullcontext():
+        return handle(*args, **options)
+
+
 def _hook(connection: BaseDatabaseWrapper, **signal: Any) -> None:
     if (connection.vendor in ("postgresql", "mysql")
             and connection.settings_dict.get("TREATY", True)
@@ -274,10 +284,9 @@ _commit_in_session, _rollback_in_session = partial(_end_in_session, "commit"), p
 
 
 @cache
-def _wrap(name: str, wrapper: Callable[..., None]) -> None:
-    method = getattr(BaseDatabaseWrapper, name)
-    setattr(BaseDatabaseWrapper, name,
-            wraps(method)(lambda *args, **kwargs: wrapper(method, *args, **kwargs)))
+def _wrap(name: str, wrapper: Callable[..., None], owner: type = BaseDatabaseWrapper) -> None:
+    method = getattr(owner, name)
+    setattr(owner, name, wraps(method)(lambda *args, **kwargs: wrapper(method, *args, **kwargs)))
 
 
 def install() -> None:
@@ -294,3 +303,4 @@ def install() -> None:
     _wrap("savepoint_rollback", _savepoint_rollback)
     _wrap("set_rollback", _set_rollback)
     _wrap("on_commit", _on_commit)
+    _wrap("handle", _migrate, migrate.Command)

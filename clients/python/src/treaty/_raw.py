@@ -13,7 +13,7 @@ from sqlalchemy.util.concurrency import in_greenlet
 
 from ._context import WRITE, current_binding, current_xid, noting_errors
 from ._direct.rows import is_server_side
-from ._direct.session import BlockingSession, Session, Target, iterate
+from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, run
 from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link
@@ -28,6 +28,7 @@ from ._statements import (
     set_xid_sql,
     text_of,
 )
+from ._unbound import refuse_unbound_write
 
 T = TypeVar("T")
 
@@ -260,6 +261,9 @@ class _Checkout:
                               and all(isinstance(value, Sequence | bool) for value in rows))
                 with self.lock.statement():
                     return session.call(name, sql, partial(method, cursor, *args, **kwargs), repeatable, _Unhooked(cursor))
+            if not self._manual:
+                is_call = name == "callproc" and self._dialect.name != "postgresql"
+                refuse_unbound_write("CALL" if is_call else METHOD_TEXTS.get(name, sql))
             if name in UNTRACKED_METHODS:
                 sql = ""
             if self.local and (end := _ENDS.match(sql)):

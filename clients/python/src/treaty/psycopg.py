@@ -25,6 +25,7 @@ from ._direct.links import PsycopgLink, Status
 from ._direct.rows import replay_copy
 from ._direct.sql import Kind, classify
 from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
+from ._unbound import refuse_unbound_write
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -238,6 +239,8 @@ class _Hook(psycopg.BaseConnection[Any]):
         # The cursor does not pass its query on. One that cannot be found counts as a write.
         query = sys._getframe(1).f_locals.get("query")
         sql = None if query is None else text_of(query, self)
+        copy = sys._getframe(2).f_locals.get("statement") if query is None else None
+        refuse_unbound_write(sql if copy is None else text_of(copy, self))
         self._note_result(sql)
         if self.pgconn.transaction_status == TransactionStatus.INERROR:
             return

@@ -18,6 +18,7 @@ from ._statements import (
     ends_transaction,
     may_write,
 )
+from ._unbound import refuse_unbound_write
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -94,6 +95,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
         if context._is_server_side and context.cursor is cursor:
             context.cursor = _ServerCursor(cursor, lock)
         return True
+    refuse_unbound_write(statement)
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()

@@ -28,6 +28,7 @@ from .links import Link, Status
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import Kind, Lock, Text, classify
 from .._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
+from .._unbound import refuse_unbound_write
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
@@ -42,7 +43,7 @@ _OLD_FUNCTIONS = ("capture's functions in the database %s are from 0.5.0, so loc
                   ' undecided rows; run "treaty at install" again')
 _RUNS_SQL = (Kind.READ, Kind.CALL, Kind.WRITE)
 # For the cursor methods whose first argument is no SQL.
-_METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
+METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
 _NO_WORK: AbstractContextManager[None] = nullcontext()
 
 
@@ -180,6 +181,8 @@ class Session:
         link = self.link
         if link.has_own_hook:
             return None
+        if binding.unbound:
+            refuse_unbound_write(sql)
         if binding.xid or self._local:
             await link.flush()
             await self.settle()
@@ -525,7 +528,7 @@ class BlockingSession:
 
     def call(self, name: str, sql: str, send: "partial[Any]", repeatable: bool, cursor: Any) -> Any:
         """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
-        sql = _METHOD_TEXTS.get(name, sql)
+        sql = METHOD_TEXTS.get(name, sql)
         if name == "copy":
             return self._copy(sql, send())
         if name == "copy_expert" and current_binding().xid and classify(sql).lock:

@@ -36,6 +36,7 @@ class Text(NamedTuple):
     lock: Lock = Lock.NONE
     cursor_lock: Lock = Lock.NONE  # of the cursors that it declares, which lock rows as they are read
     fetches: bool = False
+    states_write: bool = False  # its keywords say that it writes, also as MySQL's SQL
 
 
 _DATA = (Kind.PASSIVE, Kind.READ, Kind.CALL, Kind.WRITE)  # by rising effect
@@ -56,6 +57,9 @@ _TOKENS = {False: re.compile(_OTHER_TOKENS + "|'[^']*+'?", re.DOTALL),
            True: re.compile(_OTHER_TOKENS + "|" + _ESCAPED, re.DOTALL)}
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _WORDS = re.compile(r"[\s(]*+(\w*)\s*(\w*)\s*(\w*)")
+_STATED_WRITE = re.compile(
+    r"[\s(]*+(?:(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD\s+DATA)\b|COPY\b(?!.*\bTO\b)"
+    r"|WITH\b.*[()]\s*(?:INSERT|UPDATE|DELETE|MERGE)\b(?!\())", re.IGNORECASE | re.DOTALL)
 _GAP = r"(?:\s|--[^\n\r]*+|/\*.*?\*/)++"  # the body of a DO still has its comments
 _LOCKING_CLAUSE = re.compile(rf"(?<![\w$])FOR{_GAP}(?:(KEY{_GAP})?SHARE|(?:NO{_GAP}KEY{_GAP})?UPDATE)(?![\w$])",
                              re.IGNORECASE | re.DOTALL)
@@ -97,7 +101,7 @@ def _classify_statement(sql: str, source: str) -> Text:
     clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
     return Text(kind, first in _ROW_WRITERS and kind is not Kind.READ, lock,
-                lock if first == "DECLARE" else Lock.NONE, first in ("FETCH", "MOVE"))
+                lock if first == "DECLARE" else Lock.NONE, first in ("FETCH", "MOVE"), bool(_STATED_WRITE.match(sql)))
 
 
 def _classify(sql: str, backslash_escapes: bool) -> Text:
@@ -105,12 +109,12 @@ def _classify(sql: str, backslash_escapes: bool) -> Text:
     if len(texts) == 1:
         return texts[0]
     if any(text.kind not in _DATA for text in texts):
-        return Text(Kind.ESCAPE, False)
+        return Text(Kind.ESCAPE, False, states_write=any(text.states_write for text in texts))
     return Text(max((text.kind for text in texts), key=_DATA.index, default=Kind.PASSIVE),
                 any(text.changes_rows for text in texts),
                 max((text.lock for text in texts), default=Lock.NONE),
                 max((text.cursor_lock for text in texts), default=Lock.NONE),
-                any(text.fetches for text in texts))
+                any(text.fetches for text in texts), any(text.states_write for text in texts))
 
 
 _classify_cached = lru_cache(1024)(_classify)

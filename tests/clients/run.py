@@ -7,6 +7,7 @@ LANGUAGE is python, go, typescript or java. With words, only the cases whose nam
 one of them run; -WORD leaves cases out. The language's own script `check` counts
 as a case named "extras". LONG=1 selects the long form, and ROUNDS=N repeats the cases.
 WAYS=direct,pgbouncer limits the ways in which the hooks reach PostgreSQL.
+NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one.
 """
 import glob
 import os
@@ -72,7 +73,7 @@ def run_cases(world, way, program, hook_sets, words):
 
 def main(build, target, *words):
     language, _, variant = target.partition("/")
-    source, out = f"{ROOT}/tests/clients/{language}", f"{ROOT}/build/clients/{language}"
+    source, out = f"{ROOT}/tests/clients/{language}", f"{ROOT}/build/{'newest' if os.environ.get('NEWEST') else 'clients'}/{language}"
     os.makedirs(out, exist_ok=True)
     subprocess.run([source + "/build", out], check=True)
     world = World(build)

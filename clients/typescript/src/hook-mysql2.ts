@@ -4,11 +4,12 @@
 // addCommand(), still in their caller's context. The connection runs these commands in order.
 import { errorMonitor, type EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
+import { bindCallbacksOf, hasMethod, markHooked, requireMembers, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
 const SERVER_STATUS_IN_TRANS = 1;
+const checked = new WeakSet<object>();
 
 interface Command extends EventEmitter {
 	/** Only the commands that run a statement have this member. */
@@ -28,6 +29,7 @@ interface Connection {
 
 interface Pool {
 	getConnection(callback: (error: Error | null, connection?: object) => void): void;
+	releaseConnection(connection: unknown): void;
 }
 
 /**
@@ -50,14 +52,29 @@ function hookPool(pool: Pool): void {
 	pool.getConnection = (callback) => {
 		const bound = bindCallback(callback);
 		getConnection((error, connection) => {
-			if (connection) hookConnection(connection as Connection);
+			try {
+				if (connection) hookConnection(connection as Connection);
+			} catch (refusal) {
+				pool.releaseConnection(connection);
+				return bound(refusal as Error);
+			}
 			bound(error, connection);
 		});
 	};
 	trackQueuedWrites(pool, 'getConnection', ['query', 'execute']);
 }
 
+/** Proves without any I/O that the hook can read and cancel a command. */
+function checkDriver(connection: Connection): void {
+	if (checked.has(connection.constructor)) return;
+	requireMembers('mysql2', connection, 'addCommand');
+	requireMembers('mysql2', connection.constructor, 'createQuery');
+	requireMembers('mysql2', connection.constructor.createQuery({ sql: '' }, undefined, () => undefined, {}), 'sql', 'start', 'onResult');
+	checked.add(connection.constructor);
+}
+
 function hookConnection(connection: Connection): void {
+	checkDriver(connection);
 	if (!markHooked(connection)) return;
 	const addCommand = connection.addCommand.bind(connection);
 	const guard = transactionGuard();
@@ -87,6 +104,8 @@ function hookConnection(connection: Connection): void {
 
 	bindCallbacksOf(connection, 'connect');
 	connection.addCommand = (command) => {
+		// A command with parameters runs a statement.
+		if ('values' in command) requireMembers('mysql2', command, 'sql');
 		command.onResult &&= bindCallback(command.onResult);
 		bindEmitter(command);
 		const refusal = 'sql' in command ? track(command) : undefined;

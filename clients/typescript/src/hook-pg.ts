@@ -4,7 +4,7 @@ import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
 import { DirectSession, directVerbOf, isRealServer, Issued, requireCapture, type Target } from './direct.js';
 import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, verbOf, WorkTracker } from './hook.js';
-import { type Callback, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
+import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
 const peers = new Map<string, 'proxy' | 'capture'>();
@@ -50,6 +50,7 @@ function hookClient(client: Client): void {
 	const guard = transactionGuard();
 	const tracker = new WorkTracker();
 	client.connection?.on('end', () => tracker.rolledBack());
+	let isChecked = false;
 	const namedTexts = new Map<string, string>();
 
 	/** A prepared statement needs its text only the first time. */
@@ -75,7 +76,9 @@ function hookClient(client: Client): void {
 	}
 
 	async function sendSet(set: string | undefined, { query_timeout }: Submittable): Promise<void> {
-		if (set !== undefined) await wire.submit({ text: set, query_timeout });
+		if (set === undefined) return;
+		await wire.submit({ text: set, query_timeout });
+		wire.checkDriver();
 	}
 
 	/** Sends the SET unless the peer is known to have capture, and returns whether it has. */
@@ -118,6 +121,7 @@ function hookClient(client: Client): void {
 			try {
 				if (expired) return;
 				if (issued.refusal) throw issued.refusal;
+				isChecked ||= checkQuery(client);
 				wire.timeoutMs = query.query_timeout;
 				const isDirect = await findsCapture(set, query);
 				const passes = isDirect && session.passes(issued);

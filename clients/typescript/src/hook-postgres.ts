@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { bindCallback, currentXid } from './context.js';
 import { DirectSession, isRealServer, Issued, requireCapture, type Target } from './direct.js';
-import { hasMethod, markHooked, setStatementFor, startStatement, transactionGuard, verbOf, WorkTracker } from './hook.js';
+import { hasMethod, markHooked, requireMembers, setStatementFor, startStatement, transactionGuard, unsupportedDriver, verbOf, WorkTracker } from './hook.js';
 import { classify } from './pg-text.js';
 import { driverError, type PoolSql, PostgresCall, PostgresWire, type Query, reserveOf, type Sql, textOf } from './postgres-wire.js';
 
@@ -33,21 +33,11 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin'))
 		throw new TypeError('hookPostgres() takes the result of postgres(), of version 3.4 or later; for node-pg, use hookPg()');
 	const sql = target as unknown as PoolSql;
+	const sample = sql.unsafe('');
+	installRouting(sql, sample);
 	if (!markHooked(sql)) return target;
 	const pool: Pool = { sql, reserve: reserveOf(sql), database: sql.options.database, peer: undefined, role: { since: performance.now() } };
 
-	const sample = sql.unsafe('');
-	const prototype = Object.getPrototypeOf(sample) as Query;
-	if (markHooked(prototype)) {
-		const handle = Reflect.get(prototype, 'handle');
-		prototype.handle = function (this: Query) {
-			const route = Reflect.get(this.handler, ROUTE) as Route | undefined;
-			if (!route) return handle.call(this);
-			if (this.executed) return undefined;
-			this.executed = true;
-			return route(this);
-		};
-	}
 	const route: Route = (query) => {
 		if (query.parts) return answer(query, begin(pool, '', (tx) => runBatch(query, Reflect.get(tx.unsafe('').handler, ROUTE) as Route)));
 		const lease = new Lease(pool, true);
@@ -70,6 +60,38 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 			return reserved;
 		},
 	});
+}
+
+/** Makes the driver's queries follow the route of their handler, and proves without a connection that they do. */
+function installRouting(sql: Sql, sample: Query): void {
+	requireMembers('postgres', sample, 'handle', 'handler', 'executed', 'active', 'options', 'strings', 'args', 'tagged', 'resolve', 'reject');
+	const prototype = Object.getPrototypeOf(sample) as Query;
+	if (markHooked(prototype)) {
+		const handle = Reflect.get(prototype, 'handle');
+		prototype.handle = function (this: Query) {
+			const route = Reflect.get(this.handler, ROUTE) as Route | undefined;
+			if (!route) return handle.call(this);
+			if (this.executed) return undefined;
+			this.executed = true;
+			return route(this);
+		};
+	}
+
+	const ignore = () => undefined;
+	const calls: [method: string, args: unknown[], ...members: string[]][] = [
+		['execute', []], ['forEach', [ignore], 'forEachFn'], ['cursor', [1, ignore], 'cursorFn', 'cursorRows'],
+		['raw', [], 'isRaw'], ['describe', [], 'onlyDescribe'], ['readable', [], 'streaming'],
+	];
+	for (const [method, args, ...members] of calls) {
+		const probe = sql`SELECT` as Query;
+		const sharesHandler = probe.handler === sample.handler;
+		let isRouted = false;
+		probe.handler = Object.assign(() => undefined, probe.handler, { [ROUTE]: () => (isRouted = true) });
+		Reflect.apply(Reflect.get(probe, method) as Sql, probe, args);
+		void probe.then(ignore, ignore);
+		if (!sharesHandler || !isRouted || !members.every((name) => Reflect.get(probe, name)))
+			throw unsupportedDriver('postgres', `the hook does not see what a query's ${method}() does`);
+	}
 }
 
 function answer(query: Query, result: Promise<unknown>): void {

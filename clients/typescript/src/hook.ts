@@ -5,6 +5,7 @@
 // - A local transaction keeps the xid of its BEGIN. A statement with another xid has lost its context, and fails.
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 // - A block or a callee's response waits for each write, and for each local transaction that has written.
+import { readFileSync } from 'node:fs';
 import { COMPAT, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { bindCallback, currentScope, currentXid, isUnbound } from './context.js';
@@ -155,6 +156,22 @@ export function trackQueuedWrites(pool: object, acquire: string, methods: string
 			callback(error, ...rest);
 		});
 	});
+}
+
+/** The refusal of a driver whose private names have changed, so that a statement could get past the hook. */
+export function unsupportedDriver(name: string, why: string): Error {
+	let version = '(version unknown)';
+	try {
+		version = (JSON.parse(readFileSync(`node_modules/${name}/package.json`, 'utf8')) as { version: string }).version;
+	} catch {
+		// The program is bundled, or runs in another folder.
+	}
+	return new Error(`treaty does not support ${name} ${version}: ${why}; upgrade treaty, or install an earlier ${name}`);
+}
+
+export function requireMembers(driver: string, owner: object, ...names: string[]): void {
+	const missing = names.find((name) => !(name in owner));
+	if (missing) throw unsupportedDriver(driver, `it has no ${missing}`);
 }
 
 const HOOKED = Symbol.for('treaty.hooked');

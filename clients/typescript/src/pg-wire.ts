@@ -2,6 +2,7 @@
 import type { EventEmitter } from 'node:events';
 import { Readable, Writable } from 'node:stream';
 import type { Call, Wire } from './direct.js';
+import { hasMethod, requireMembers, unsupportedDriver } from './hook.js';
 
 export type Callback = (error?: Error | null, result?: unknown) => void;
 
@@ -51,6 +52,7 @@ export class PgWire implements Wire {
 	/** The client's own `query()`. */
 	readonly submit: (config: unknown) => unknown;
 	#transaction: string;
+	#hasStatus = false;
 	#lost = false;
 	#waiting: (() => void)[] = [];
 
@@ -65,6 +67,7 @@ export class PgWire implements Wire {
 		client.on('drain', wake);
 		client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => {
 			this.#transaction = status;
+			this.#hasStatus = status === 'I' || status in STATUSES;
 			wake();
 		});
 		for (const event of ['end', 'error']) {
@@ -87,7 +90,7 @@ export class PgWire implements Wire {
 
 	get status(): Wire['status'] {
 		if (this.#lost || Reflect.get(this.client, '_ended') === true) return 'lost';
-		return this.client.readyForQuery ? (STATUSES[this.#transaction] ?? 'idle') : 'busy';
+		return this.client.readyForQuery === false ? 'busy' : (STATUSES[this.#transaction] ?? 'idle');
 	}
 
 	async ready(): Promise<void> {
@@ -97,11 +100,19 @@ export class PgWire implements Wire {
 	async query(text: string): Promise<string | null> {
 		try {
 			const results = (await this.submit({ text, rowMode: 'array', types: AS_TEXT, query_timeout: this.timeoutMs })) as Rows | Rows[];
+			this.checkDriver();
 			return [results].flat().at(-1)?.rows[0]?.[0] ?? null;
 		} catch (error) {
 			await this.afterError(error);
 			throw error;
 		}
+	}
+
+	/** Call it after a query has succeeded. It proves that the wire sees the state of the client, except with pg-native. */
+	checkDriver(): void {
+		if (this.client.connection ? this.#hasStatus && typeof this.client.readyForQuery === 'boolean' : 'native' in this.client) return;
+		this.destroy();
+		throw unsupportedDriver('pg', 'it does not show the status of its transaction');
 	}
 
 	/** node-pg reports a server's error before the transaction status that follows it. */
@@ -137,6 +148,7 @@ export class PgCall implements Call {
 		private readonly isAbandoned: () => boolean,
 	) {
 		const inner = query.cursor ?? query;
+		if (hasMethod(inner, 'read') && hasMethod(inner, 'close') && !(inner instanceof Readable)) requireMembers('pg-cursor', inner, 'state', 'handlePortalSuspended');
 		this.#cursor = typeof inner.state === 'string' && inner.close ? inner : undefined;
 		this.#fail = query.handleError.bind(query);
 	}
@@ -291,6 +303,13 @@ export class PgCall implements Call {
 		// It would read from the socket, which node-pg has back by now.
 		this.#replace<[number]>('_read', (original, size) => ended || original(size));
 	}
+}
+
+/** Proves that a Query has the members that `PgCall` intercepts. With pg-native there is no `PgCall`. */
+export function checkQuery({ connection, constructor }: Client): true {
+	if (connection)
+		requireMembers('pg', new constructor.Query(''), 'text', 'handleError', 'handleDataRow', 'handleCommandComplete', 'handleReadyForQuery', '_result', '_results', '_rowMode');
+	return true;
 }
 
 /** Prepares a Query for another attempt. */

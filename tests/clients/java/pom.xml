@@ -54,6 +54,14 @@
       <id>boot3</id>
     </profile>
     <profile>
+      <id>newest</id>
+      <dependencies>
+        <dependency><groupId>com.mysql</groupId><artifactId>mysql-connector-j</artifactId><version>[9,)</version></dependency>
+        <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>[42,)</version></dependency>
+        <dependency><groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>[6,)</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>boot4</id>
       <properties>
         <boot.version>4.2.0</boot.version>

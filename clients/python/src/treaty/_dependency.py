@@ -12,6 +12,8 @@ from inspect import CO_GENERATOR
 from itertools import pairwise
 from types import FrameType
 
+from ._private import require
+
 
 def _stack() -> Iterator[FrameType]:
     frame = sys._getframe() if "starlette" in sys.modules else None
@@ -32,11 +34,13 @@ def in_threaded_dependency() -> bool:
 
 def in_threaded_stream() -> bool:
     """True if a worker thread was started only to produce one chunk of a response."""
-    return any(frame.f_code.co_name == "_next" and _module(frame) == "starlette.concurrency"
-               for frame in _stack())
+    return any(_module(frame) == "starlette.concurrency" and _module(caller).startswith("anyio.")
+               for frame, caller in pairwise(_stack()))
 
 
 def in_dependency() -> bool:
+    if "fastapi" in sys.modules:
+        require("fastapi", sys.modules.get("fastapi.dependencies.utils"), "solve_dependencies")
     return in_threaded_dependency() or any(
         _module(frame).startswith("fastapi.dependencies.") for frame in _stack())
 

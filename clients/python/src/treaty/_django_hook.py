@@ -17,6 +17,7 @@ from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, ta
 from ._errors import sqlstate
 from ._io import run
 from ._direct.links import blocking_link
+from ._private import require_call
 from ._statements import (
     FETCH_METHODS,
     LOST_WRITES,
@@ -289,7 +290,15 @@ def _wrap(name: str, wrapper: Callable[..., None], owner: type = BaseDatabaseWra
     setattr(owner, name, wraps(method)(lambda *args, **kwargs: wrapper(method, *args, **kwargs)))
 
 
+@cache
+def _check_django() -> None:
+    """Proves that Django calls the private methods that install() wraps."""
+    for caller, name in ("_cursor", "_prepare_cursor"), ("commit", "_commit"), ("rollback", "_rollback"):
+        require_call("Django", BaseDatabaseWrapper, caller, name)
+
+
 def install() -> None:
+    _check_django()
     connection_created.connect(_hook)
     for connection in connections.all(initialized_only=True):
         _hook(connection)

@@ -14,6 +14,7 @@ from sqlalchemy.orm import InstanceState, Session, SessionTransaction
 
 from ._context import current_binding, current_xid
 from ._errors import Error
+from ._private import require, require_call
 
 hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its own
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
@@ -82,6 +83,8 @@ def _after_transaction_end(session: Session, transaction: SessionTransaction) ->
 
 @cache
 def install() -> None:
+    require("SQLAlchemy", InstanceState, "_modified_event")
+    require_call("SQLAlchemy", Session, "delete", "_delete_impl")
     event.listen(Session, "after_attach", _note_change, raw=True)
     event.listen(Session, "before_flush", _before_flush)
     event.listen(Session, "after_flush", _forget)

@@ -10,12 +10,14 @@ from importlib import import_module
 from typing import Any
 
 from ._context import Binding, current_binding, log
+from ._private import require_call
 
 _ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
 _ONLY_READS = re.compile(
     r"(?:[\s(]|--[^\n]*|/\*(?!M?!).*?\*/)*+(?:\Z|(?:SELECT|SHOW|SET|SAVEPOINT|VALUES|TABLE)\b"
     r"|(?:WITH|EXPLAIN)\b(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))", re.IGNORECASE | re.DOTALL)
 _MYSQL_DEADLOCK = 1213
+_MYSQL_DRIVERS = {"pymysql": "PyMySQL", "MySQLdb": "mysqlclient"}  # by module
 # Cursor methods that need the xid but store nothing under one: the proxy refuses COPY FROM there.
 UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
 FETCH_METHODS = ("fetchone", "fetchmany", "fetchall", "scroll")
@@ -47,6 +49,9 @@ def keeping_xid(cursor: Any) -> Iterator[None]:
     In autocommit that uses the xid up, so the SET is repeated. A transaction around the call
     would not do: its COMMIT would discard the procedure's result sets.
     """
+    for base in type(cursor).__mro__:
+        if (driver := _MYSQL_DRIVERS.get(base.__module__.partition(".")[0])) and "callproc" in vars(base):
+            require_call(driver, base, "callproc", "_query")
     if not callable(getattr(type(cursor), "_query", None)):
         yield
         return

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Generator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from functools import cached_property, partial
+from inspect import isgeneratorfunction, signature
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import proxy
 
@@ -24,6 +25,7 @@ from ._io import AsyncIO, run
 from ._direct.links import PsycopgLink, Status
 from ._direct.rows import replay_copy
 from ._direct.sql import Kind, classify
+from ._private import require, require_call, unsupported
 from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
 from ._unbound import refuse_unbound_write
 
@@ -35,11 +37,10 @@ __all__ = ["AsyncBarrier", "AsyncConnection", "Barrier", "Connection"]
 T = TypeVar("T")
 _Gen = Generator[Any, Any, T]
 
-# Every kind of cursor calls _start_query() under the connection's lock, so no other
-# thread or task can get between the SET and its statement. No public method can do that.
-if not all(hasattr(psycopg.BaseConnection, name) for name in ("_start_query", "_exec_command")):
-    raise ImportError(f"treaty.psycopg does not support psycopg {psycopg.__version__}")
-
+# Every kind of cursor calls _start_query() under the connection's lock, so no other thread or task can get
+# between the SET and its statement. No public method can do that. All other SQL goes through _exec_command().
+# Without a proxy, both refuse an operation that the hook has not recognized.
+#
 # psycopg passes each operation to wait() as a generator, also under the lock. These are their names.
 _STATEMENTS = {"_execute_gen", "_executemany_gen_pipeline", "_executemany_gen_no_pipeline", "_declare_gen"}
 _STREAMS = {"_stream_send_gen", "_start_copy_gen"}
@@ -50,6 +51,28 @@ _CONTROLS = {"BaseConnection._commit_gen", "BaseConnection._rollback_gen", "Base
              "BaseConnection._tpc_finish_gen"}
 _SYNCS = {"BasePipeline._sync_gen", "BasePipeline._enter_gen", "BasePipeline._exit_gen",
           "BaseConnection._set_autocommit_gen"}
+
+
+def _check_psycopg() -> None:
+    """Proves that the names above exist, and that each statement leads to the hook's _start_query()."""
+    require("psycopg", psycopg.BaseConnection, "_start_query", "_exec_command")
+    require("psycopg", psycopg.Cursor, "_reset", "_tx")
+    require_call("psycopg", psycopg.Cursor, "_start_query", "_start_query")
+    methods = {name: method for public in (psycopg.Connection, psycopg.ServerCursor, psycopg.Transaction, psycopg.Pipeline, psycopg.Copy)
+               for base in public.__mro__ for method in vars(base).values() if isgeneratorfunction(method)
+               for name in (method.__name__, method.__qualname__)}
+    if missing := (_STATEMENTS | _STREAMS | _STREAM_READS | _FETCHES | _CONTROLS | _SYNCS) - methods.keys():
+        raise unsupported("psycopg", f"it has no {min(missing)}")
+    for name in _STATEMENTS | _STREAMS:
+        require_call("psycopg", psycopg.ServerCursor, name, "_start_query")
+        if not {"query", "statement"} & signature(methods[name]).parameters.keys():
+            raise unsupported("psycopg", f"its {name} has no parameter for the query")
+
+
+try:
+    _check_psycopg()
+except Error as unfit:
+    raise ImportError(str(unfit)) from None
 
 
 class _Hook(psycopg.BaseConnection[Any]):
@@ -228,6 +251,11 @@ class _Hook(psycopg.BaseConnection[Any]):
         if self._recorded is not None:
             self._recorded.append(command.decode(self.info.encoding) if isinstance(command, bytes) else text_of(command, self))
             return _nothing()
+        session = self._treaty
+        if session.is_direct and not self._in_statement and (session.is_involved or current_binding().xid):
+            text = classify(text_of(command, self))  # closing a cursor is harmless
+            if text.kind not in (Kind.READ, Kind.CALL, Kind.WRITE) or text.changes_rows or text.fetches:
+                raise unsupported("psycopg", "it sends a command from an operation that the hook does not know")
         self._note_result(command)
         return super()._exec_command(command, *args, **kwargs)
 
@@ -235,7 +263,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         if self._in_statement:
             return (yield from super()._start_query())
         if self._treaty.is_direct:
-            raise Error(f"treaty.psycopg does not support this kind of cursor on psycopg {psycopg.__version__}")
+            raise unsupported("psycopg", "it runs a statement in an operation that the hook does not know")
         # The cursor does not pass its query on. One that cannot be found counts as a write.
         query = sys._getframe(1).f_locals.get("query")
         sql = None if query is None else text_of(query, self)

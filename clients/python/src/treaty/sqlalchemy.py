@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakValueDictionary
 
 from sqlalchemy import Connection, Engine, event, text
+from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
 from ._context import WRITE, current_binding
 from ._direct.session import iterate
 from ._errors import Error
+from ._private import require
 from ._statements import (
     FETCH_METHODS,
     LocalTransaction,
@@ -37,6 +39,7 @@ def install(engine: AnyEngine) -> AnyEngine:
     The engine must connect to a database that has capture, or to treaty-proxy. Returns the engine.
     """
     target: Any = getattr(engine, "sync_engine", engine)
+    require("SQLAlchemy", DefaultExecutionContext, "_is_server_side")
     _session.install()
     if target.dialect not in _session.hooked:
         event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))

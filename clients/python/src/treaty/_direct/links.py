@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
+from .._private import require
 from .sql import Kind
 
 T = TypeVar("T")
@@ -99,6 +100,8 @@ class PsycopgLink(Link):
     """`wait` consumes one of psycopg's generators, under the connection's lock."""
 
     def __init__(self, connection: Any, wait: Callable[[Any], Coroutine[Any, Any, Any]]) -> None:
+        require("psycopg", connection, "_pipeline", "_check_connection_ok", "_get_tx_start_command")
+        require("psycopg", import_module("psycopg").Pipeline, "_sync_gen")
         self._connection, self._pgconn, self._wait = connection, connection.pgconn, wait
         self.has_own_hook = hasattr(type(connection), "_treaty")  # that hook's own link gets a weak proxy
         self._execute = import_module("psycopg.generators").execute
@@ -230,6 +233,8 @@ class AsyncpgLink(Link):
     infers_failure = True
 
     def __init__(self, adapter: Any) -> None:
+        require("SQLAlchemy", adapter, "_transaction", "_start_transaction", "_handle_exception")
+        require("asyncpg", adapter.driver_connection, "_addr", "_params")
         self._adapter, self._connection = adapter, adapter.driver_connection
         self._has_failed = False  # asyncpg does not tell
 

@@ -5,6 +5,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from .._private import require_call
+
 
 def is_server_side(cursor: Any) -> bool:
     return bool(getattr(cursor, "name", None) or getattr(cursor, "server_side", False))
@@ -22,6 +24,7 @@ def discard_rows(cursor: Any) -> None:
 
 def replay_copy(copy: Any, chunks: Iterable[Any]) -> None:
     """Makes a psycopg Copy that has been read to its end return those chunks."""
+    require_call("psycopg", type(copy), "read", "_read_gen")
     rest = iter(chunks)
 
     def read() -> Generator[Any, Any, Any]:

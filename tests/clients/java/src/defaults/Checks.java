@@ -602,6 +602,18 @@ final class Checks {
         same(seen, List.of(5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5, 1, 2, 3, 4, 5));
     }
 
+    public void aDriverWithOtherInternalsIsRefused() throws Exception {
+        if (!postgres) {
+            return;
+        }
+        try (HikariDataSource admin = Pools.of("POSTGRESQL_ADMIN_URL", 1)) {
+            var renamed = new JdbcTemplate(
+                    RenamedDriver.hooked("getTransactionState", admin.getJdbcUrl() + "?user=" + admin.getUsername()));
+            expect("a refusal", () -> renamed.execute("SELECT 1"), error -> isRefusal(error)
+                    && error.getMessage().startsWith("Treaty does not support PostgreSQL JDBC Driver 42."));
+        }
+    }
+
     /** Reads whatever it can get, also after an error. */
     private Object lockAll(Connection connection, int fetchSize, List<Integer> seen) throws SQLException {
         try (PreparedStatement statement = connection.prepareStatement(

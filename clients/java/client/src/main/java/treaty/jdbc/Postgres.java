@@ -12,6 +12,10 @@ final class Postgres {
 
     Postgres(Connection connection) throws SQLException {
         driver = connection.unwrap(BaseConnection.class);
+        // These are internals of the driver. Linking them now keeps a LinkageError out of a local transaction.
+        isIdle();
+        isAborted();
+        backslashesEscape();
     }
 
     boolean isIdle() {

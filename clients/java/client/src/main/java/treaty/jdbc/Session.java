@@ -41,7 +41,13 @@ abstract class Session {
         if (EmbeddedSession.PRODUCTS.contains(product)) {
             return new EmbeddedSession(hook, connection, product);
         }
-        Postgres postgres = product.equals("PostgreSQL") ? new Postgres(connection) : null;
+        Postgres postgres;
+        try {
+            postgres = product.equals("PostgreSQL") ? new Postgres(connection) : null;
+        } catch (LinkageError e) {
+            throw new SQLException("Treaty does not support " + server.getDriverName() + " " + server.getDriverVersion()
+                    + " (" + e + "); upgrade Treaty, or use an earlier pgJDBC", "0A000", e);
+        }
         if (hook.direct().contains(server.getURL())) {
             return new DirectSession(hook, connection, postgres, server.getURL());
         }

@@ -12,7 +12,6 @@ from cases import (
     BRIEFLY_MS,
     FAIL,
     Service,
-    adapter_case,
     block,
     catch,
     check_all,
@@ -212,7 +211,7 @@ def deposit(s: Service, hook: str) -> tuple[str, str]:
 
 def meets_conflict(s: Service, step: Step) -> bool:
     """Runs a block. Several threads may call this."""
-    error = fetch(s.url + "/run", {"steps": [block(step)]})[1]["error"]
+    error = fetch(s.url + "/run", {"steps": [block(step)], "client": {}})[1]["error"]
     assert not error or error["kind"] == "conflict" or error["code"] == "40001", error
     return bool(error)
 
@@ -464,14 +463,15 @@ def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) 
 
 
 @needs("unbound")
-@adapter_case
 @runs_in("proxy", "direct")
 def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
     """The text of the error tells its refusal from that of the strict role or proxy."""
     def check_hook(s: Service, hook: str, local: str) -> None:
         p = unique()
-        for write in (insert(p), f"/* a */ update items SET n = 1 WHERE id = '{p}'", f"CALL store('{p}')", "TRUNCATE effects",
-                      f"WITH a AS (SELECT 1) DELETE FROM items WHERE id = '{p}'", f"SELECT 1; {insert(p)}"):
+        writes = [insert(p), f"/* a */ update items SET n = 1 WHERE id = '{p}'", "CALL deadlock()", "TRUNCATE effects"]
+        if s.info["hooks"][hook] == "postgresql":  # MariaDB could not even prepare these
+            writes += [f"WITH a AS (SELECT 1) DELETE FROM items WHERE id = '{p}'", f"SELECT 1; {insert(p)}"]
+        for write in writes:
             s.run({"do": "unbound", "steps": [sql(hook, local, write)]}, error=ANY)
             assert s.error and "nor deliberately outside" in s.error["text"], (write, s.error)
         s.run({"do": "unbound", "steps": [sql(hook, local, "WITH a AS (SELECT '; DELETE (UPDATE ' AS b) SELECT count(*) FROM a",
@@ -480,7 +480,7 @@ def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None
         same(s.items(hook, p), {p + "outside", p + "joined"})
 
     first, other, port = s.world.service, copy.copy(s), free_port()
-    if "/java/" in first.argv[0] and not LONG:  # it refuses at every level, and starts slowly
+    if s.language == "java" and not LONG:  # it refuses at every level, and starts slowly
         return
     other.url = f"http://127.0.0.1:{port}"
     for hook in s.info["hooks"]:

@@ -79,6 +79,8 @@ await test("Prisma's errors for a lock conflict are recognised", async () => {
 	await withXid(holder, () => update(prisma));
 	for (const write of [update, (db) => db.$executeRaw`UPDATE items SET n = 7 WHERE id = ${id}`])
 		await assert.rejects(withXid(waiter, () => prisma.$transaction(write, patient)), isConflict);
+	const lock = (db) => db.$queryRaw`SELECT n FROM items WHERE id = ${id} FOR UPDATE`;
+	await assert.rejects(withXid(waiter, () => prisma.$transaction(lock, patient)), isConflict);
 	for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
 });
 

@@ -36,7 +36,11 @@ async function renamed(driver: string, entry: string, name: string): Promise<unk
 async function withClient(driver: typeof pg, url: string, work: (client: pg.Client) => Promise<unknown>): Promise<void> {
 	const client = hookPg(new driver.Client(env(url))).on('error', () => {});
 	await client.connect();
-	await work(client).finally(() => client.end());
+	try {
+		await work(client);
+	} finally {
+		await client.end();
+	}
 }
 
 const DRIVERS: Record<string, { entry: string; names: string[]; write(driver: unknown, insert: string): Promise<unknown> }> = {
@@ -58,9 +62,13 @@ const DRIVERS: Record<string, { entry: string; names: string[]; write(driver: un
 	'mysql2': {
 		entry: 'promise.js',
 		names: ['addCommand', 'start'],
-		write: (driver, insert) => {
+		write: async (driver, insert) => {
 			const pool = hookMysql2((driver as typeof mysql).createPool(env('MYSQL_PROXY_URL')));
-			return pool.query(insert).finally(() => pool.end());
+			try {
+				await pool.query(insert);
+			} finally {
+				await pool.end();
+			}
 		},
 	},
 };

@@ -12,7 +12,7 @@ from inspect import CO_GENERATOR
 from itertools import pairwise
 from types import FrameType
 
-from ._private import require
+from ._hook.private import require
 
 
 def _stack() -> Iterator[FrameType]:

@@ -17,8 +17,8 @@ from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, ta
 from ._errors import sqlstate
 from ._io import run
 from ._direct.links import blocking_link
-from ._private import require_call
-from ._statements import (
+from ._hook.private import require_call
+from ._hook.statements import (
     FETCH_METHODS,
     LOST_WRITES,
     UNTRACKED_METHODS,
@@ -30,7 +30,7 @@ from ._statements import (
     set_xid_sql,
     text_of,
 )
-from ._unbound import lacks_context, refuse_unbound_write
+from ._hook.unbound import lacks_context, refuse_unbound_write
 
 
 class _Local(LocalTransaction):

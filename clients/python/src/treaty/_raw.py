@@ -17,7 +17,7 @@ from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, ite
 from ._errors import Error
 from ._io import AsyncIO, run
 from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link
-from ._statements import (
+from ._hook.statements import (
     FETCH_METHODS,
     UNTRACKED_METHODS,
     LocalTransaction,
@@ -28,7 +28,7 @@ from ._statements import (
     set_xid_sql,
     text_of,
 )
-from ._unbound import refuse_unbound_write
+from ._hook.unbound import refuse_unbound_write
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from sqlalchemy.orm import InstanceState, Session, SessionTransaction
 
 from ._context import current_binding, current_xid
 from ._errors import Error
-from ._private import require, require_call
+from ._hook.private import require, require_call
 
 hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its own
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid

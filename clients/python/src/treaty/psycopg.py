@@ -25,9 +25,9 @@ from ._io import AsyncIO, run
 from ._direct.links import PsycopgLink, Status
 from ._direct.rows import replay_copy
 from ._direct.sql import Kind, classify
-from ._private import require, require_call, unsupported
-from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
-from ._unbound import refuse_unbound_write
+from ._hook.private import require, require_call, unsupported
+from ._hook.statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
+from ._hook.unbound import refuse_unbound_write
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool

@@ -12,15 +12,15 @@ from . import _barrier, _raw, _session
 from ._context import WRITE, current_binding
 from ._direct.session import iterate
 from ._errors import Error
-from ._private import require
-from ._statements import (
+from ._hook.private import require
+from ._hook.statements import (
     FETCH_METHODS,
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
     may_write,
 )
-from ._unbound import refuse_unbound_write
+from ._hook.unbound import refuse_unbound_write
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
-from .._private import require
+from .._hook.private import require
 from .sql import Kind
 
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from .._private import require_call
+from .._hook.private import require_call
 
 
 def is_server_side(cursor: Any) -> bool:

@@ -27,8 +27,8 @@ from .._io import BlockingContext, run
 from .links import Link, Status
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import Kind, Lock, Text, classify
-from .._statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
-from .._unbound import refuse_unbound_write
+from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
+from .._hook.unbound import refuse_unbound_write
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from enum import Enum, IntEnum, auto
 from functools import lru_cache
 from typing import NamedTuple
 
-from .._statements import may_write
+from .._hook.statements import may_write
 
 
 class Kind(Enum):

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any
 
-from ._context import Binding, current_binding, log
-from ._private import require_call
+from .._context import Binding, current_binding, log
+from .private import require_call
 
 _ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
 _ONLY_READS = re.compile(

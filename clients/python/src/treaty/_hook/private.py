@@ -1,7 +1,7 @@
 """Makes a hook refuse a library whose private names have changed, because a statement could get past it."""
 from inspect import unwrap
 
-from ._errors import Error
+from .._errors import Error
 
 
 def unsupported(distribution: str, why: str) -> Error:

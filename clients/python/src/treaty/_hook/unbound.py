@@ -1,11 +1,11 @@
 """With the compat level 0.6, the hooks refuse a write from code that has no context."""
 import re
 
-from ._compat import Compat
-from ._context import current_binding
-from ._coordinator import process_compat
-from ._direct.sql import classify
-from ._errors import Error
+from .._compat import Compat
+from .._context import current_binding
+from .._coordinator import process_compat
+from .._direct.sql import classify
+from .._errors import Error
 
 _MYSQL_COMMENTS = re.compile(r"(?:\s|#[^\n]*+)*+")
 

@@ -1,0 +1,1 @@
+"""What the database hooks share, with a proxy and without one."""

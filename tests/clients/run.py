@@ -20,6 +20,7 @@ sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import cases  # noqa: E402
+import compat_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import retry_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401

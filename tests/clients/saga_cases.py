@@ -115,7 +115,8 @@ class Order:
 
 @cache
 def hasty_coordinator(world: World) -> Coordinator:
-    return Coordinator(world, "hasty", "--command-timeout", "1200ms", "--call-timeout", "1200ms", "--saga-ask-again", "50ms").start().ready()
+    return Coordinator(world, "hasty-" + unique(), "--command-timeout", "1200ms", "--call-timeout", "1200ms", "--saga-ask-again", "50ms",
+                       "--http-targets", "loopback").start().ready()
 
 
 class Script(Order):

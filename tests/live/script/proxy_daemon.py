@@ -246,9 +246,9 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     for url, variables in named:
         done = subprocess.run([sys.argv[3], "run", "--coordinator", w.coordinator, "--database",
                                with_port(pg, urlsplit(PG).port) + "?sslmode=disable&" + urlsplit(url).query,
-                               "--", "psql", "-XAtc", "SHOW search_path"],
+                               "--", "sh", "-c", "printenv TREATY_COMPAT; psql -XAtc 'SHOW search_path'"],
                               env=variables, capture_output=True, text=True, check=False)
-        check("a command gets the service's options", done.stdout == "tenant,public\n", done.stdout + done.stderr)
+        check("a command gets the service's options, and no TREATY_COMPAT", done.stdout == "tenant,public\n", done.stdout + done.stderr)
     write_file("ca", "truncated")
     check("an unusable file is logged", w.sql(dsns[0], "SELECT 1") == "1" and "not reloaded" in proxies[0].log())
     check("they stop", all(proxy.stop() == 0 for proxy in (*proxies, server)))

@@ -1,0 +1,240 @@
+"""Runs the table of TREATY_COMPAT in docs/operate/upgrade.md.
+
+The table is the oracle. Each row has a probe, which tells whether a service has the row's behaviour,
+or names the test that covers it for a program other than the test service.
+"""
+import copy
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
+from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
+from world import LIMIT_S, LONG, ROOT, Process, Shell, fetch, free_port, until
+
+VALUES = ["0.3", "0.4", "0.5", "0.6"]
+DEFAULT = "0.5"
+LATE_S = 0.5  # well within a block's wait for unfinished work
+
+
+class Row(NamedTuple):
+    since: str
+    behaviour: str
+    programs: str
+
+
+def table() -> list[Row]:
+    page = Path(ROOT, "docs/operate/upgrade.md").read_text(encoding="utf-8")
+    lines = page.partition("| From | Behaviour | With a lower value | Programs |\n")[2].partition("\n\n")[0].splitlines()[1:]
+    return [Row(cells[1], cells[2], cells[4]) for line in lines for cells in [[cell.strip() for cell in line.split("|")]]]
+
+
+def attempt(s: Service, *steps: Any, **client: str) -> dict[str, Any] | None:
+    """Returns the error of the steps."""
+    status, answer = fetch(s.url + "/run", {"steps": steps, "client": client})
+    same(status, 200)
+    error: dict[str, Any] | None = answer["error"]
+    return error
+
+
+def fails_its_block(s: Service, work: Any, is_running: Callable[[], object], fail: Callable[[], object]) -> bool:
+    """The work runs in a task, and fails after the block's code has ended."""
+    timer = threading.Timer(LATE_S, fail)
+    error = attempt(s, block({"do": "task", "steps": [work]},
+                             s.meanwhile(lambda _: (until("the work runs", is_running), timer.start()) and None)))
+    timer.join()
+    assert not error or error["kind"] == "rolled_back", error
+    return bool(error)
+
+
+def late_call(s: Service) -> bool:
+    arrived, release = threading.Event(), threading.Event()
+    url = s.world.peer.on(lambda _: arrived.set() or release.wait(LIMIT_S) and (500, {}, b"{}"))
+    return fails_its_block(s, {"do": "call", "url": url, "body": {}}, arrived.is_set, release.set)
+
+
+def late_write(s: Service) -> bool:
+    item, holder = unique(), Shell(s.world.url("treaty"))
+    holder("BEGIN; " + insert(item))
+    (pid,), = holder("SELECT pg_backend_pid()")
+    waits = f"SELECT 1 FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))"
+    with holder.process:
+        return fails_its_block(s, sql(next(iter(s.info["hooks"])), "auto", insert(item)),
+                               lambda: s.world.admin(waits), lambda: holder("COMMIT"))
+
+
+def other_start(s: Service) -> bool:
+    note, url = unique(), s.world.peer.url + "/step"
+    start = {"do": "saga", "business_key": note, "input": {"at": 1}, "definition": {"name": note, "steps": [{"name": "one", "action": url}]}}
+    s.run(start)
+    error = attempt(s, start | {"input": {"at": 2}})
+    assert not error or error["code"] == "idempotency_key_reused", error
+    return bool(error)
+
+
+def callees_conflict(s: Service) -> bool:
+    url = s.world.peer.on(lambda request: (409, {"TX-Conflict": request.headers["TX-XID"]}, b"{}"))
+    name = unique()
+    s.run(block(catch({"do": "call", "url": url, "body": {}}), FAIL, name=name, attempts=2), error="application")
+    return len(s.tc.named(name)) == 2
+
+
+def repeated_call(s: Service) -> bool:
+    note, entered, release = unique(), threading.Event(), threading.Event()
+    hang = s.world.peer.on(lambda _: entered.set() or release.wait(LIMIT_S))
+    with ThreadPoolExecutor(2) as pool:
+        try:
+            first = pool.submit(s.call, s.db, note, "action", note=note, call=hang)
+            assert entered.wait(LIMIT_S)
+            repeat = pool.submit(s.call, s.db, note, "action", note=note)
+            same(s.call(s.db, note, "compensate", note=note)[0], 425)  # with every value
+            time.sleep(LATE_S)
+        finally:
+            release.set()
+    same((first.result(), s.effects(note)), ((200, {"did": "action"}), ["action"]))
+    assert repeat.result()[0] == 425 or repeat.result() == first.result(), repeat.result()
+    return repeat.result()[0] == 425
+
+
+def hung_step(s: Service) -> bool:
+    with hanging_at("entering charge") as hang:
+        run = Script(s, undoable("charge"), fault=lambda point: run.points.count(point) == 1 and hang(point))
+        run.begin()
+        until("the step is repeated or polled", lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 3)
+        goes_on = run.points.count("entering charge") == 1
+    same(run.tc.outcome(run.xid), "Committed")
+    return goes_on
+
+
+def early_completion(s: Service) -> bool:
+    with hanging_at("entering charge") as fault:
+        run = Order(s, refuse=("voucher", "charge"), fault=fault).start("complete")
+    until("the run ends or hangs", lambda: run.show()["finished"] or run.show()["hung"])
+    status = s.tc.status(run.xid)
+    assert status in ("RollbackFailed", "Rollbacked"), status
+    return status == "RollbackFailed"
+
+
+def write_without_context(s: Service) -> bool:
+    hook, item = next(iter(s.info["hooks"])), unique()
+    error = attempt(s, {"do": "unbound", "steps": [sql(hook, "auto", insert(item))]})
+    same(s.items(hook, item), set() if error else {item})
+    return bool(error)
+
+
+def missing_xid(s: Service) -> bool:
+    hook, item = next(iter(s.info["hooks"])), unique()
+    error = attempt(s, {"do": "bind", "steps": [sql(hook, "auto", insert(item))]})
+    assert not error or "xid" in error["text"], error
+    same(s.items(hook, item), set() if error else {item})
+    return bool(error)
+
+
+# Each key is a part of one row's behaviour.
+PROBES: dict[str, Callable[[Service], bool]] = {
+    "a call is still running": late_call,
+    "a write in autocommit": late_write,
+    "repeats a business key": other_start,
+    "its callee met a lock conflict": callees_conflict,
+    "with 425": repeated_call,
+    "step's context": hung_step,
+    "early completion": early_completion,
+    "code that has no context": write_without_context,
+    "missing or empty xid": missing_xid,
+}
+ELSEWHERE = {
+    "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
+    "`treaty tx resolve`": ("tests/live/script/dirty_rows.py", "test_a_script_of_0_4_resolves_while_the_service_is_stopped"),
+    "default privileges": ("tests/live/script/undo_tables.py", "test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it"),
+    "read-only": ("tests/live/script/undo_tables.py", "test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose"),
+    "an unsupported write": ("tests/live/script/proxy_strict.py", "compat_0_4_waits_with_locks_and_undoes_counters"),
+    "id counter": ("tests/live/script/proxy_strict.py", "compat_0_4_waits_with_locks_and_undoes_counters"),
+    "`TREATY_E_TIMEOUT`": ("tests/live/modes/barrier_claim_test.c", "test_with_compat_0_4_a_repeat_waits"),
+}
+
+
+@case
+def compat_table_has_a_test_for_each_row(s: Service) -> None:
+    rows, keys = table(), [*PROBES, *ELSEWHERE]
+    matches = {row.behaviour: [key for key in keys if key in row.behaviour] for row in rows}
+    same({behaviour: found for behaviour, found in matches.items() if len(found) != 1}, {})
+    same(sorted(key for key, in matches.values()), sorted(keys))
+    same([row for row in rows if row.since not in VALUES[1:]], [])
+    for path, name in ELSEWHERE.values():
+        assert name in Path(ROOT, path).read_text(encoding="utf-8"), f"{path} lacks {name}"
+
+
+@case
+def compat_takes_only_its_four_values(s: Service) -> None:
+    for value in ("0.3", "0.4", "0.5"):  # 0.6 would stay on in the process
+        s.run(block(), compat=value)
+    for value in ("0.2", "0.7", "0.6.0", "0.60", "6"):
+        s.run(block(), compat=value, error="other")
+        assert "TREATY_COMPAT" in s.error["text"], s.error
+
+
+@case
+def a_step_that_outlasts_the_deadline_is_cancelled_or_reported(s: Service) -> None:
+    tc, note = hasty_coordinator(s.world), unique()
+    with hanging_at("entering charge") as hang:
+        bank = s.world.peer.on(lambda _: hang("entering charge"))
+        start = s.saga(note, input={"note": note, "call": bank})
+        xids = [tc.api("sagas", {"definition": start["definition"], "input": start["input"], "deadline_ms": 500})["xid"]]
+        if "saga_code" not in s.info.get("lacks", []):
+            xids.append(Script(s, undoable("charge"), fault=hang).begin(deadline_ms=500).xid)
+        for xid in xids:
+            until("the run ends or hangs", lambda xid=xid: any(map(tc.api("sagas/" + xid).get, ("finished", "hung"))))
+            run = tc.api("sagas/" + xid)
+            assert run["finished"] or "still_running" in run["last_error"], run
+    same({tc.outcome(xid) for xid in xids}, {"Rollbacked"})
+
+
+@contextmanager
+def service_with(s: Service, value: str | None) -> Iterator[Service]:
+    """Another process of the service. Its role is not strict, so a refusal is the package's own."""
+    other, port, first = copy.copy(s), free_port(), s.world.service
+    other.url = f"http://127.0.0.1:{port}"
+    env = {"PORT": str(port), "POSTGRESQL_PROXY_URL": s.world.url("treaty")} | ({"TREATY_COMPAT": value} if value else {})
+    process = Process(first.argv, f"{first.log}.{value}", first.env | env).start().listening(port)
+    try:
+        yield other
+    finally:
+        process.kill()
+
+
+def deviations(s: Service, value: str, rows: list[Row]) -> list[str]:
+    found = []
+    for row in rows:
+        probe = next((probe for key, probe in PROBES.items() if key in row.behaviour), None)
+        if not probe or s.language == "java" and probe in (hung_step, early_completion):  # it has no sagas as code
+            continue
+        # A package that the row does not name has its behaviour with every value.
+        expected = s.language not in row.programs.lower() or VALUES.index(value) >= VALUES.index(row.since)
+        if probe(s) != expected:
+            found.append(f"{value} should {'' if expected else 'not '}have: {row.behaviour}")
+    return found
+
+
+@slow
+@runs_in("direct")
+def compat_values_change_what_the_table_says(s: Service) -> None:
+    def check(value: str | None) -> list[str]:
+        with service_with(s, value) as service:
+            found = deviations(service, value or DEFAULT, table())
+            if value == "0.4":
+                a_step_that_outlasts_the_deadline_is_cancelled_or_reported(service)
+            if not value:  # the option reaches code that belongs to no client
+                service.run(block(), compat="0.6")
+                found += deviations(service, "0.6", [row for row in table() if row.since == "0.6"])
+            return found
+
+    hasty_coordinator(s.world)  # before the threads share it
+    values = [None, *VALUES] if LONG else ["0.3"] if s.language == "java" else [None, "0.3", "0.4", "0.6"]
+    with ThreadPoolExecutor(2) as pool:
+        found = [text for texts in pool.map(check, values) for text in texts]
+    assert not found, json.dumps(found, indent=1)

@@ -23,6 +23,7 @@ import cases  # noqa: E402
 import compat_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import retry_cases  # noqa: E402, F401
+import rival_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401

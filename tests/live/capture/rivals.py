@@ -154,7 +154,7 @@ class Arena:
         return seen, error
 
     def judge(self, *case):
-        holder, rival, level, moment, _ = case
+        _, rival, _, moment, _ = case
         if not (outcome := self.race(*case)):
             return "refused"
         (seen, error), tables = outcome, self.db.root.sql(STATE)
@@ -166,9 +166,8 @@ class Arena:
                 return "conflict"
             if self.mode == "parser" and error == "0A000":
                 return "refused"
-            # PostgreSQL's own answer to a duplicate, or a missing parent, comes before any trigger. Capture
-            # waits first if it can see the duplicate.
-            if error == "23505" and (self.mode == "parser" or moment == "open" or rival != "insert") or error == "23503":
+            # PostgreSQL's own answer to a duplicate. Capture waits first if it can see that row.
+            if error == "23505" and (self.mode == "parser" or moment == "open"):
                 return "violation"
         if not error and tables == twin_tables and seen == twin_seen[:len(seen)]:
             return "as alone"

@@ -74,17 +74,21 @@ CREATE OR REPLACE FUNCTION treaty_at.row_lock_sql(rel regclass, side text) RETUR
     AND (a.attname = ANY (key) OR key = '{}' AND a.attgenerated = '')
 $$;
 
--- Whether an index's expressions run only compiled code. The triggers have the admin's rights,
+-- Whether an object's expressions run only compiled code. The triggers have the admin's rights,
 -- so they must never call a function that a table's owner could have written.
-CREATE OR REPLACE FUNCTION treaty_at.is_safe_to_evaluate(index regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.runs_compiled_code(catalog regclass, object oid, part int) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT NOT EXISTS (
     SELECT FROM pg_catalog.pg_depend d
     LEFT JOIN pg_catalog.pg_operator o ON d.refclassid = 'pg_operator'::regclass AND o.oid = d.refobjid
     LEFT JOIN pg_catalog.pg_proc p ON p.oid = CASE d.refclassid WHEN 'pg_proc'::regclass THEN d.refobjid ELSE o.oprcode END
     LEFT JOIN pg_catalog.pg_language l ON l.oid = p.prolang
     LEFT JOIN pg_catalog.pg_type t ON d.refclassid = 'pg_type'::regclass AND t.oid = d.refobjid
-    WHERE d.classid = 'pg_class'::regclass AND d.objid = index
+    WHERE d.classid = catalog AND d.objid = object AND d.objsubid = part
       AND (l.lanname NOT IN ('c', 'internal') OR t.typtype NOT IN ('b', 'e') OR t.typelem <> 0))
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.is_safe_to_evaluate(index regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT treaty_at.runs_compiled_code('pg_catalog.pg_class', index, 0)
 $$;
 
 -- The value that a row has in a unique index or exclusion constraint; NULL if it cannot conflict.

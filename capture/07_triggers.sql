@@ -51,6 +51,8 @@ CREATE OR REPLACE FUNCTION treaty_at.trigger_source(rel regclass) RETURNS text L
     SELECT concat_ws(' ', attname, format_type(atttypid, atttypmod), attnotnull, attgenerated, attcollation::regcollation)
     FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
     UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_catalog.pg_constraint WHERE conrelid = rel AND contype IN ('c', 'f', 'p', 'x')
+    UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef JOIN pg_catalog.pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+              WHERE adrelid = rel AND attgenerated <> ''
     UNION ALL SELECT concat(rel, ' ', pg_get_expr(relpartbound, oid)) FROM pg_catalog.pg_class WHERE oid = rel
   )
   SELECT format($source$

@@ -22,13 +22,29 @@ CREATE OR REPLACE FUNCTION treaty_at.parse_columns_sql(rel regclass, columns nam
        treaty_at.parse_sql(treaty_at.base_type(a.atttypid), format('%s[%s]', texts, n)) parsed
 $$;
 
+-- The generated columns of an index, which a BEFORE trigger must compute itself from their `inputs`.
+-- PostgreSQL 14 records an expression's functions with the column, and later versions with its default.
+CREATE OR REPLACE FUNCTION treaty_at.generated_columns(i pg_index)
+RETURNS TABLE (name name, definition text, inputs name[], is_safe boolean) LANGUAGE sql STABLE AS $$
+  SELECT a.attname, format('(%s)::%s AS %I', pg_get_expr(d.adbin, d.adrelid), format_type(a.atttypid, a.atttypmod), a.attname),
+         ARRAY(SELECT attname FROM pg_catalog.pg_attribute WHERE attrelid = a.attrelid AND d.adbin::text LIKE format('%%:varattno %s %%', attnum)),
+         treaty_at.runs_compiled_code('pg_catalog.pg_attrdef', d.oid, 0) AND treaty_at.runs_compiled_code('pg_catalog.pg_class', a.attrelid, a.attnum)
+  FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+  WHERE a.attrelid = i.indrelid AND a.attname = ANY (treaty_at.index_columns(i)) AND a.attgenerated <> ''
+$$;
+
+-- The columns whose values decide a row's place in an index.
+CREATE OR REPLACE FUNCTION treaty_at.input_columns(i pg_index) RETURNS name[] LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(SELECT DISTINCT unnest(coalesce(g.inputs, ARRAY[c]))
+               FROM unnest(treaty_at.index_columns(i)) c LEFT JOIN treaty_at.generated_columns(i) g ON g.name = c)
+$$;
+
 -- Whether the admin can ask an index for the duplicates of a row that is not stored yet.
 CREATE OR REPLACE FUNCTION treaty_at.is_searchable(i pg_index) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT i.indisvalid AND treaty_at.is_safe_to_evaluate(i.indexrelid)
      AND concat(i.indexprs, i.indpred) NOT LIKE '%:varattno 0 %' -- the whole row
-     AND treaty_at.parse_columns_sql(i.indrelid, columns, '') IS NOT NULL
-     AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = i.indrelid AND attname = ANY (columns) AND attgenerated <> '')
-  FROM treaty_at.index_columns(i) columns
+     AND treaty_at.parse_columns_sql(i.indrelid, treaty_at.input_columns(i), '') IS NOT NULL
+     AND NOT EXISTS (SELECT FROM treaty_at.generated_columns(i) WHERE NOT is_safe OR 'tableoid' = ANY (inputs))
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.finds_all_duplicates(rel regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
@@ -36,7 +52,7 @@ CREATE OR REPLACE FUNCTION treaty_at.finds_all_duplicates(rel regclass) RETURNS 
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.searched_columns(rel regclass) RETURNS name[] LANGUAGE sql STABLE AS $$
-  SELECT ARRAY(SELECT DISTINCT c FROM treaty_at.unique_indexes(rel) i, unnest(treaty_at.index_columns(i)) c
+  SELECT ARRAY(SELECT DISTINCT c FROM treaty_at.unique_indexes(rel) i, unnest(treaty_at.input_columns(i)) c
                WHERE treaty_at.is_searchable(i) ORDER BY 1)
 $$;
 
@@ -69,7 +85,9 @@ CREATE OR REPLACE FUNCTION treaty_at.duplicates_sql(rel regclass, candidate text
     '        AND c.xid <> current_setting(''treaty.xid'') AND (c.old_image IS NULL OR c.new_key IS NULL) LIMIT 1))\n      FROM ('
     || string_agg(branch, E'\n        UNION ALL ' ORDER BY branch COLLATE "C") || ') duplicate (lock)', 'SELECT NULL::text[]')
   FROM treaty_at.row_lock_sql(rel, 't') row_lock, treaty_at.unique_indexes(rel) i,
-       treaty_at.conflicts_sql(i, candidate, row_lock) branch
+       LATERAL (SELECT '*, ' || string_agg(definition, ', ' ORDER BY name) || format(' FROM (SELECT %s OFFSET 0) t', candidate)
+                FROM treaty_at.generated_columns(i)) g (completed),
+       treaty_at.conflicts_sql(i, coalesce(completed, candidate), row_lock) branch
   WHERE treaty_at.is_searchable(i)
 $function$;
 
@@ -165,7 +183,8 @@ BEGIN
   END IF;
   -- The duplicate is gone, or cannot be looked up. Only a rollback makes the skip wrong.
   IF treaty_at.rollback_count() <> note[4]::bigint THEN
-    RAISE 'a row of % was skipped for a duplicate that may have been rolled back since; roll back and try again', target::regclass
+    RAISE 'a row of % was skipped for a duplicate that may have been rolled back since%; roll back and try again', target::regclass,
+      CASE WHEN treaty_at.finds_all_duplicates(target) THEN '' ELSE ' (capture cannot search this table; see "treaty at check")' END
       USING ERRCODE = '40001', HINT = 'Repeating the local transaction can succeed.';
   END IF;
   RETURN true;

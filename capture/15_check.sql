@@ -37,11 +37,13 @@ CREATE OR REPLACE FUNCTION treaty_at.weak_waits() RETURNS TABLE (problem text, r
     AND uncommented ~* E'\\mfor\\s+(no\\s+key\\s+|key\\s+)?(update|share)\\M' AND uncommented !~* 'treaty_at[.]wait'
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = catalog AND objid = object AND deptype = 'e')
   UNION ALL
-  SELECT format('capture cannot look up duplicates in %s, so an INSERT that skips a row there waits for other rows too', tgrelid::regclass),
-         CASE WHEN treaty_at.admin_can_read(tgrelid)
-              THEN 'none, or build its unique indexes from plain columns of base types, and compiled functions'
-              ELSE format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS', current_user) END
-  FROM pg_catalog.pg_trigger WHERE tgname = 'treaty_capture_needs_0_5' AND NOT treaty_at.finds_all_duplicates(tgrelid)
+  SELECT format('capture cannot search the index %s for duplicates, so an INSERT that skips a row of %s waits for unrelated transactions, and can get 40001',
+                i.indexrelid::regclass, g.tgrelid::regclass),
+         CASE WHEN NOT treaty_at.admin_can_read(g.tgrelid) THEN format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS', current_user)
+              WHEN NOT i.indisvalid THEN 'the index is not valid; let its build finish, or drop it'
+              ELSE 'if you use ON CONFLICT there, build the index without your own functions and types, or retry' END
+  FROM pg_catalog.pg_trigger g, treaty_at.unique_indexes(g.tgrelid) i
+  WHERE g.tgname = 'treaty_capture_needs_0_5' AND NOT (treaty_at.admin_can_read(g.tgrelid) AND treaty_at.is_searchable(i))
 $$;
 
 -- Whether a CHECK may reject a row that it once accepted, because it reads the clock or a setting.

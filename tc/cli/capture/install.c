@@ -144,7 +144,7 @@ static int print_result(struct admin *a, const struct install_options *o)
 	if (capture_is_outdated(&a->state))
 		buf_printf(
 			&c->out,
-			"Its functions are upgraded from version %u to %d.\n",
+			"Its functions are upgraded from version %u to %d; the stored format is the same.\n",
 			a->state.version, CAPTURE_VERSION);
 	buf_put_text(&c->out, changed_promises);
 	return EXIT_OK;

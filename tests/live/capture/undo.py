@@ -84,7 +84,7 @@ def test_at_check_names_the_limits_as_warnings(w):
 
     def warnings():
         return sorted(found["what"] for found in json.loads(w.tc.good("at", "check", db.dsn, "--json", "--strict"))["capture"]["warnings"])
-    expected = ["duplicates in public.offer", "constraint is_open of public.offer", "domain public.future of public.offer.due", "event trigger audit",
+    expected = ["index public.offer_own_idx", "constraint is_open of public.offer", "domain public.future of public.offer.due", "event trigger audit",
                 "routine public.atomic()", "routine public.locks()", "table public.cache is unlogged", "view public.locked"]
     found = warnings()
     check("the warnings", len(found) == len(expected) and all(words in text for words, text in zip(expected, found)), *found)

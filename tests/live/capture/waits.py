@@ -149,9 +149,10 @@ DUPLICATES = [
     ("t (room int, during int4range, EXCLUDE USING gist (room WITH =, during WITH &&))", "INSERT INTO t VALUES (1, '[1,5)')", "(1, '[4,9)')"),
     ("t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE t1 PARTITION OF t DEFAULT", "INSERT INTO t1 VALUES (1)", "(1)"),
     ("t (v text UNIQUE); CREATE TRIGGER update_v BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fold()", "INSERT INTO t VALUES ('a')", "('A')"),
+    ("t (v numeric, w int, g numeric(3, 1) GENERATED ALWAYS AS (v + w) STORED, UNIQUE (g, w))", "INSERT INTO t VALUES (1.01, 1)", "(1.02, 1)"),
     # Capture cannot look these up.
     ("t (v text); CREATE UNIQUE INDEX ON t (own_lower(v))", "INSERT INTO t VALUES ('Ab')", "('aB')"),
-    ("t (v text, g text GENERATED ALWAYS AS (lower(v)) STORED UNIQUE)", "INSERT INTO t VALUES ('Ab')", "('aB')"),
+    ("t (v text, g text GENERATED ALWAYS AS (own_lower(v)) STORED UNIQUE)", "INSERT INTO t VALUES ('Ab')", "('aB')"),
     ("t (id int PRIMARY KEY); ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (is_app())",
      "INSERT INTO t VALUES (1)", "(1)"),
 ]
@@ -208,11 +209,14 @@ def test_a_duplicate_that_is_gone_before_the_check_is_a_conflict(w):
 
 def test_other_inserts_do_not_wait(w):
     db = w.database(SCHEMA + """CREATE TABLE routed (id int PRIMARY KEY);
+        CREATE TABLE person (email text, folded text GENERATED ALWAYS AS (lower(email)) STORED UNIQUE); INSERT INTO person VALUES ('A');
         CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
         CREATE TRIGGER zzz BEFORE INSERT ON routed FOR EACH ROW EXECUTE FUNCTION nothing()""", serve=False)
     rival = impatient(db)
-    hold(db, "INSERT INTO account VALUES (20); UPDATE account SET balance = 0 WHERE id = 1; INSERT INTO keyless VALUES (1, 1)")
+    hold(db, "INSERT INTO account VALUES (20); UPDATE account SET balance = 0 WHERE id = 1; INSERT INTO keyless VALUES (1, 1);"
+             "INSERT INTO person VALUES ('B')")
     for text in ("INSERT INTO account VALUES (1), (2), (21), (21) ON CONFLICT DO NOTHING", "INSERT INTO keyless VALUES (1, 1)",
+                 "INSERT INTO person VALUES ('a'), ('c'), ('C') ON CONFLICT DO NOTHING",
                  "INSERT INTO card VALUES (1, 1); INSERT INTO account VALUES (2) ON CONFLICT (id) DO UPDATE SET balance = 1 WHERE false",
                  "INSERT INTO routed VALUES (1), (2)", "WITH gone AS (DELETE FROM other RETURNING id) INSERT INTO other SELECT id + 1 FROM gone"):
         meets(rival, text, None)

@@ -2,6 +2,7 @@ import os
 
 import treaty.psycopg
 
+treaty.configure(compat="0.6")  # refuses a write that has lost its transaction
 bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_1"], autocommit=True)
 bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_2"], autocommit=True)
 

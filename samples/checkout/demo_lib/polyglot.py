@@ -100,7 +100,7 @@ class PolyglotStack(Stack):
     def command(self, service: str, proxy_port: int) -> list[str]:
         home = os.path.join(folder_of(self.build), service)
         db = urlsplit(self.dsn[service])
-        return ["env", *{
+        return ["env", "TREATY_COMPAT=0.6", *{
             "order": [f"PGPORT={proxy_port}", f"PGUSER={db.username}", f"PGDATABASE={db.path[1:]}",
                       f"GOODS_URL={self.url['goods']}", f"USER_URL=http://127.0.0.1:{self.lossy.port}",
                       f"ORDER_URL={self.url['order']}", f"TREATY_SERVER={self.url['treatyd']}",

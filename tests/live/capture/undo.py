@@ -87,7 +87,7 @@ def test_at_check_names_the_limits_as_warnings(w):
     expected = ["index public.offer_own_idx", "constraint is_open of public.offer", "domain public.future of public.offer.due", "event trigger audit",
                 "routine public.atomic()", "routine public.locks()", "table public.cache is unlogged", "view public.locked"]
     found = warnings()
-    check("the warnings", len(found) == len(expected) and all(words in text for words, text in zip(expected, found)), *found)
+    check("the warnings", len(found) == len(expected) and all(words in text for words, text in zip(expected, found, strict=True)), *found)
 
     # The cure for the constraint works on a rollback that hangs already.
     db.root.sql("INSERT INTO offer VALUES (1, clock_timestamp() + '1s')")

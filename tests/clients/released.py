@@ -19,7 +19,7 @@ RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97"}
 # Words for run.py. Today's tests have these cases too.
 SLOW = ["-saga_code_survives", "-any_", "-ledger", "-shop_counts", "-hung", "-hangs", "-outlasts", "-counts_only", "-in_a_pool",
         "-stays_open", "-[mysql]", "-[sqlite]"]
-PYTHON_EXTRAS = "guide_test package_test"
+PYTHON_EXTRAS = "package_test"  # they run twice on one database, which guide_test cannot
 FIRST_SERVICE = {"python": "asgi", "go": "service", "typescript": "service", "java": "service"}
 # Text that is appended to a release's files before they meet today's package. It may complete a
 # test's own scaffolding, but must change no assertion: a failing one is a broken promise.

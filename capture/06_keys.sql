@@ -33,12 +33,13 @@ CREATE OR REPLACE FUNCTION treaty_at.operator_sql(operator oid) RETURNS text LAN
 $$;
 
 -- The operator by which the k-th column of a unique index or exclusion constraint finds a conflict.
-CREATE OR REPLACE FUNCTION treaty_at.index_operator(i pg_index, k int) RETURNS oid LANGUAGE sql STABLE AS $$
-  SELECT coalesce(
+CREATE OR REPLACE FUNCTION treaty_at.index_operator(i pg_index, k int) RETURNS oid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN coalesce(
     (SELECT conexclop[k] FROM pg_catalog.pg_constraint WHERE conrelid = i.indrelid AND conindid = i.indexrelid AND contype <> 'f'),
     (SELECT o.amopopr FROM pg_catalog.pg_opclass p JOIN pg_catalog.pg_amop o ON o.amopfamily = p.opcfamily
-     WHERE p.oid = i.indclass[k - 1] AND o.amopstrategy = 3 AND o.amoplefttype = p.opcintype AND o.amoprighttype = p.opcintype))
-$$;
+     WHERE p.oid = i.indclass[k - 1] AND o.amopstrategy = 3 AND o.amoplefttype = p.opcintype AND o.amoprighttype = p.opcintype));
+END $$;
 
 -- `value` if its type has a hash function, which knows that 1.0 equals 1.00. Otherwise `fallback`.
 CREATE OR REPLACE FUNCTION treaty_at.hashable_sql(rel regclass, side text, value text, fallback text) RETURNS text
@@ -76,16 +77,17 @@ $$;
 
 -- Whether an object's expressions run only compiled code. The triggers have the admin's rights,
 -- so they must never call a function that a table's owner could have written.
-CREATE OR REPLACE FUNCTION treaty_at.runs_compiled_code(catalog regclass, object oid, part int) RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT NOT EXISTS (
+CREATE OR REPLACE FUNCTION treaty_at.runs_compiled_code(catalog regclass, object oid, part int) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN NOT EXISTS (
     SELECT FROM pg_catalog.pg_depend d
     LEFT JOIN pg_catalog.pg_operator o ON d.refclassid = 'pg_operator'::regclass AND o.oid = d.refobjid
     LEFT JOIN pg_catalog.pg_proc p ON p.oid = CASE d.refclassid WHEN 'pg_proc'::regclass THEN d.refobjid ELSE o.oprcode END
     LEFT JOIN pg_catalog.pg_language l ON l.oid = p.prolang
     LEFT JOIN pg_catalog.pg_type t ON d.refclassid = 'pg_type'::regclass AND t.oid = d.refobjid
     WHERE d.classid = catalog AND d.objid = object AND d.objsubid = part
-      AND (l.lanname NOT IN ('c', 'internal') OR t.typtype NOT IN ('b', 'e') OR t.typelem <> 0))
-$$;
+      AND (l.lanname NOT IN ('c', 'internal') OR t.typtype NOT IN ('b', 'e') OR t.typelem <> 0));
+END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.is_safe_to_evaluate(index regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT treaty_at.runs_compiled_code('pg_catalog.pg_class', index, 0)
@@ -153,14 +155,15 @@ CREATE OR REPLACE FUNCTION treaty_at.unique_indexes(rel regclass) RETURNS SETOF 
 $$;
 
 -- The columns that an index's key and predicate use.
-CREATE OR REPLACE FUNCTION treaty_at.index_columns(i pg_index) RETURNS name[] LANGUAGE sql STABLE AS $$
-  SELECT ARRAY(
+CREATE OR REPLACE FUNCTION treaty_at.index_columns(i pg_index) RETURNS name[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(
     SELECT attname FROM pg_catalog.pg_attribute
     WHERE attrelid = i.indrelid AND attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1] || ARRAY(
       SELECT refobjsubid::int2 FROM pg_catalog.pg_depend
       WHERE classid = 'pg_class'::regclass AND objid = i.indexrelid AND refobjid = i.indrelid))
-    ORDER BY attname)
-$$;
+    ORDER BY attname);
+END $$;
 
 -- The locks of a table's constraints. If one of `columns` changes, a global transaction holds the
 -- lock, or else any writer needs it to be free. README.md explains the pairs.

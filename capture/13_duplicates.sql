@@ -3,6 +3,8 @@
 -- A row that ON CONFLICT skips fires no AFTER trigger. So a BEFORE trigger waits for the duplicates
 -- that it can see, and leaves a note. The next row, or the end of the statement, reads that note. If
 -- the row was skipped for a duplicate that was not committed yet, it waits then.
+--
+-- Each DDL runs the generators, so the busiest ones are PL/pgSQL, which keeps its plans.
 
 -- Reads a value of a base type from its text. NULL if that could run the application's code, as a
 -- domain's check or a cast to the application's own type would.
@@ -15,12 +17,14 @@ CREATE OR REPLACE FUNCTION treaty_at.parse_sql(type regtype, value text) RETURNS
 $$;
 
 -- A select list of these columns, whose texts are in the array `texts`. NULL as parse_sql().
-CREATE OR REPLACE FUNCTION treaty_at.parse_columns_sql(rel regclass, columns name[], texts text) RETURNS text LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.parse_columns_sql(rel regclass, columns name[], texts text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (
   SELECT CASE WHEN count(parsed) = count(*) THEN coalesce(string_agg(format('%s%s AS %I', parsed,
            ' COLLATE ' || nullif(a.attcollation, 0)::regcollation, a.attname), ', '), '') END
   FROM unnest(columns) WITH ORDINALITY c (name, n) JOIN pg_catalog.pg_attribute a ON a.attrelid = rel AND a.attname = c.name,
-       treaty_at.parse_sql(treaty_at.base_type(a.atttypid), format('%s[%s]', texts, n)) parsed
-$$;
+       treaty_at.parse_sql(treaty_at.base_type(a.atttypid), format('%s[%s]', texts, n)) parsed);
+END $$;
 
 -- The generated columns of an index, which a BEFORE trigger must compute itself from their `inputs`.
 -- PostgreSQL 14 records an expression's functions with the column, and later versions with its default.
@@ -34,18 +38,20 @@ RETURNS TABLE (name name, definition text, inputs name[], is_safe boolean) LANGU
 $$;
 
 -- The columns whose values decide a row's place in an index.
-CREATE OR REPLACE FUNCTION treaty_at.input_columns(i pg_index) RETURNS name[] LANGUAGE sql STABLE AS $$
-  SELECT ARRAY(SELECT DISTINCT unnest(coalesce(g.inputs, ARRAY[c]))
-               FROM unnest(treaty_at.index_columns(i)) c LEFT JOIN treaty_at.generated_columns(i) g ON g.name = c)
-$$;
+CREATE OR REPLACE FUNCTION treaty_at.input_columns(i pg_index) RETURNS name[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(SELECT DISTINCT unnest(coalesce(g.inputs, ARRAY[c]))
+               FROM unnest(treaty_at.index_columns(i)) c LEFT JOIN treaty_at.generated_columns(i) g ON g.name = c);
+END $$;
 
 -- Whether the admin can ask an index for the duplicates of a row that is not stored yet.
-CREATE OR REPLACE FUNCTION treaty_at.is_searchable(i pg_index) RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT i.indisvalid AND treaty_at.is_safe_to_evaluate(i.indexrelid)
+CREATE OR REPLACE FUNCTION treaty_at.is_searchable(i pg_index) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN i.indisvalid AND treaty_at.is_safe_to_evaluate(i.indexrelid)
      AND concat(i.indexprs, i.indpred) NOT LIKE '%:varattno 0 %' -- the whole row
      AND treaty_at.parse_columns_sql(i.indrelid, treaty_at.input_columns(i), '') IS NOT NULL
-     AND NOT EXISTS (SELECT FROM treaty_at.generated_columns(i) WHERE NOT is_safe OR 'tableoid' = ANY (inputs))
-$$;
+     AND NOT EXISTS (SELECT FROM treaty_at.generated_columns(i) WHERE NOT is_safe OR 'tableoid' = ANY (inputs));
+END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.finds_all_duplicates(rel regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT coalesce(bool_and(treaty_at.admin_can_read(rel) AND treaty_at.is_searchable(i)), true) FROM treaty_at.unique_indexes(rel) i
@@ -58,7 +64,9 @@ $$;
 
 -- A query for `output` of each row `t` that conflicts in an index with the row of the select list
 -- `candidate`. Each OFFSET keeps the planner from a plan that is good only while the table is empty.
-CREATE OR REPLACE FUNCTION treaty_at.conflicts_sql(i pg_index, candidate text, output text) RETURNS text LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.conflicts_sql(i pg_index, candidate text, output text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (
   SELECT format('SELECT hit.* FROM (SELECT %1$s FROM (SELECT %2$s OFFSET 0) t WHERE %3$s OFFSET 0) candidate,'
                 ' LATERAL (SELECT %6$s FROM ONLY %4$s t WHERE %3$s AND %5$s OFFSET 0) hit',
     string_agg(format('%s AS %I', value, name), ', ' ORDER BY k), candidate,
@@ -74,8 +82,8 @@ CREATE OR REPLACE FUNCTION treaty_at.conflicts_sql(i pg_index, candidate text, o
   format('(%s)%s%s', pg_get_indexdef(i.indexrelid, k, false),
          '::' || format_type(CASE operand.typtype WHEN 'p' THEN treaty_at.base_type(a.atttypid) ELSE operand.oid END, -1),
          ' COLLATE ' || nullif(i.indcollation[k - 1], 0)::regcollation) value,
-  format('treaty key %s', k) name
-$$;
+  format('treaty key %s', k) name);
+END $$;
 
 -- A query for the duplicates of a row. It returns NULL if there is none, or else for each one the
 -- other global transaction whose rollback could remove it, or NULL. Such a transaction has the row's

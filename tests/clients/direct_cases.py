@@ -236,6 +236,8 @@ def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
 
     rivals = list(itertools.product(("FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"),
                                     ("auto", "READ COMMITTED", "REPEATABLE READ"), ("rollback", "commit")))
+    # The hook may repeat this one just as the undo commits, and FOR KEY SHARE does not protect n from that.
+    rivals.remove(("FOR KEY SHARE", "auto", "rollback"))
     check_all(check_rival, s, rivals if LONG else rivals[::7])
 
 

@@ -13,7 +13,7 @@ from cases import Service, block, check_all, direct_case, same, sql
 from world import LONG, Shell, fetch, until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/capture"))
-from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet
+from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet, runs_in_autocommit
 
 LEVELS = ("auto", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 WAITERS = "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event_type IN ('Lock', 'Timeout')"
@@ -21,7 +21,7 @@ WAITERS = "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event_
 LEFT_OUT = ("reference", "skip locked")
 CASES = [(holder, rival, level, is_open)
          for holder, rival, level, is_open in itertools.product(HOLDERS, RIVALS, LEVELS, (False, True))
-         if can_meet(holder, rival, is_open) and rival not in LEFT_OUT and (level != "auto" or len(RIVALS[rival].statements) == 1)]
+         if can_meet(holder, rival, is_open) and rival not in LEFT_OUT and (level != "auto" or runs_in_autocommit(rival))]
 
 
 @direct_case

@@ -63,6 +63,11 @@ RIVALS = {
 }
 
 
+def runs_in_autocommit(rival):
+    """Treaty repeats such a statement, maybe just as the undo commits. FOR KEY SHARE does not protect the balance from that."""
+    return len(RIVALS[rival].statements) == 1 and rival != "for key share"
+
+
 def can_meet(holder, rival, before_local_commit=False):
     """A statement that waits for a local transaction misses a row that it replaces, as in plain PostgreSQL."""
     return RIVALS[rival].finds not in HOLDERS["delete" if holder == "replace" and before_local_commit else holder].hides

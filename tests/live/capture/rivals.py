@@ -17,7 +17,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from capture_world import Answer, Session, check, main, pg_wire, threads, until
-from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet
+from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
 # When the rival arrives: before the holder's local commit, after it, or while its rollback waits for
@@ -179,7 +179,7 @@ def cases(mode):
     for case in itertools.product(HOLDERS, RIVALS, LEVELS, MOMENTS, CLIENTS):
         holder, rival, level, moment, _ = case
         if (can_meet(holder, rival, moment == "open") and not (RIVALS[rival].skips and (moment in ("open", "undoing") or mode == "parser"))
-                and not (level == "autocommit" and len(RIVALS[rival].statements) > 1)
+                and (level != "autocommit" or runs_in_autocommit(rival))
                 and not (moment == "snapshot" and level in LEVELS[:2])):
             yield case
 

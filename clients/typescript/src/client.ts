@@ -127,7 +127,7 @@ export class Treaty {
 	 * with compat 0.3 or 0.4. It never retries after an unknown outcome, or if it only joined.
 	 *
 	 * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, this throws that
-	 * attempt's error, with the reason at the end of its `stack`, and `rollbackHung()` is true for it.
+	 * attempt's error, with the reason at the end of its `message` and `stack`, and `rollbackHung()` is true for it.
 	 */
 	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
@@ -141,7 +141,7 @@ export class Treaty {
 				const why = block && !block.undone && (await this.#awaitUndo(block.xid, options.signal));
 				if (block && why) {
 					const text = `retry gave up, because the rollback of ${block.xid} ${why}; some of its changes may remain, see \`treaty tx show ${block.xid}\``;
-					if (error instanceof Error) Reflect.set(error, 'stack', `${error.stack}\n${text}`);
+					if (error instanceof Error) for (const member of ['stack', 'message'] as const) Reflect.set(error, member, `${error[member]}\n${text}`);
 					throw markHung(error, text);
 				}
 			}

@@ -38,7 +38,7 @@ export function currentXid(): string | undefined {
 
 /** Runs `work` and everything that it starts in the given transaction. `undefined` is an error with compat 0.6, and otherwise means `outside()`. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
-	if (xid === undefined && processCompat() >= COMPAT['0.6'])
+	if (!xid && processCompat() >= COMPAT['0.6'])
 		throw new TypeError("withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction");
 	return runIn(xid, work);
 }

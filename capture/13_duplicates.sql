@@ -212,7 +212,8 @@ BEGIN
   note := set_config(note, '', true);
   IF skipped AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
     PERFORM treaty_at.wait_for_holder(h.holder, h.rel)
-    FROM treaty_at.holders_in(TG_RELID::regclass || ARRAY(SELECT relid FROM pg_partition_tree(TG_RELID) WHERE level > 0), false) h;
+    FROM treaty_at.holders_in(TG_RELID::regclass || ARRAY(SELECT relid FROM pg_partition_tree(TG_RELID) WHERE level > 0), false) h
+    WHERE h.places IS NULL OR row_security_active(h.rel); -- not where the owner has given up UPDATE
   END IF;
   RETURN NULL;
 END $$;

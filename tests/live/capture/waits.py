@@ -211,12 +211,13 @@ def test_other_inserts_do_not_wait(w):
     db = w.database(SCHEMA + """CREATE TABLE routed (id int PRIMARY KEY);
         CREATE TABLE person (email text, folded text GENERATED ALWAYS AS (lower(email)) STORED UNIQUE); INSERT INTO person VALUES ('A');
         CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
-        CREATE TRIGGER zzz BEFORE INSERT ON routed FOR EACH ROW EXECUTE FUNCTION nothing()""", serve=False)
+        CREATE TRIGGER zzz BEFORE INSERT ON routed FOR EACH ROW EXECUTE FUNCTION nothing();
+        CREATE TABLE ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES (1); REVOKE UPDATE, DELETE ON ledger FROM app""", managed=True, serve=False)
     rival = impatient(db)
     hold(db, "INSERT INTO account VALUES (20); UPDATE account SET balance = 0 WHERE id = 1; INSERT INTO keyless VALUES (1, 1);"
-             "INSERT INTO person VALUES ('B')")
+             "INSERT INTO person VALUES ('B'); INSERT INTO ledger VALUES (2)")
     for text in ("INSERT INTO account VALUES (1), (2), (21), (21) ON CONFLICT DO NOTHING", "INSERT INTO keyless VALUES (1, 1)",
-                 "INSERT INTO person VALUES ('a'), ('c'), ('C') ON CONFLICT DO NOTHING",
+                 "INSERT INTO person VALUES ('a'), ('c'), ('C') ON CONFLICT DO NOTHING", "INSERT INTO ledger VALUES (1) ON CONFLICT DO NOTHING",
                  "INSERT INTO card VALUES (1, 1); INSERT INTO account VALUES (2) ON CONFLICT (id) DO UPDATE SET balance = 1 WHERE false",
                  "INSERT INTO routed VALUES (1), (2)", "WITH gone AS (DELETE FROM other RETURNING id) INSERT INTO other SELECT id + 1 FROM gone"):
         meets(rival, text, None)

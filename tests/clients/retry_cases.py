@@ -72,6 +72,10 @@ def gives_up_when_the_undo_hangs(s: Service) -> None:
     purchase = Purchase(s)
     xid, = purchase.run(purchase.step(), error="conflict", then=f"UPDATE items SET n = 7 WHERE id = '{purchase.item}'; COMMIT")
     purchase.gave_up(xid, "is hung")
+    # Behind the strict proxy, a later COPY would wait for this lock.
+    branch, = (branch["id"] for branch in s.tc.api("transactions/" + xid)["branches"] if branch["mode"] == "AT")
+    s.tc.api(f"transactions/{xid}/branches/{branch}/resolve", {"resolution": "keep_current", "reason": "the case is over"})
+    same(s.tc.outcome(xid), "Rollbacked")
 
 
 def gives_up_when_the_coordinator_does_not_say(s: Service) -> None:

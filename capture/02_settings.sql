@@ -1,8 +1,15 @@
 -- The settings of the installation, and who may do what.
 
+-- Waits for another change of the settings, and makes it visible. It blocks no reader or writer.
+CREATE OR REPLACE FUNCTION treaty_at.lock_settings() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  LOCK TABLE treaty_at.server IN SHARE UPDATE EXCLUSIVE MODE;
+END $$;
+
 CREATE OR REPLACE FUNCTION treaty_at.configure(changes jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+  PERFORM treaty_at.lock_settings();
   EXECUTE format('CREATE OR REPLACE FUNCTION treaty_at.settings() RETURNS jsonb LANGUAGE sql STABLE AS %L',
                  format('SELECT %L::pg_catalog.jsonb', treaty_at.settings() || changes));
   INSERT INTO treaty_at.uncovered DEFAULT VALUES;

@@ -30,13 +30,18 @@ BEGIN
   IF branch = 'sealed' THEN
     RAISE 'refused: % was written after the branch of % was registered, as by a cursor WITH HOLD; write before the COMMIT',
       rel, me USING ERRCODE = 'feature_not_supported';
-  ELSIF branch = '' THEN
-    branch := set_config('treaty.branch', 'written', true);
   END IF;
   INSERT INTO treaty_at.change
   VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, row_lock, old_key, new_key,
           CASE WHEN op <> 'INSERT' THEN format('%s', old_row) END,
           CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END, place);
+  IF branch = '' THEN
+    -- After the INSERT; see treaty_at.drain_blockers().
+    IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
+      PERFORM treaty_at.check_pause(me);
+    END IF;
+    branch := set_config('treaty.branch', 'written', true);
+  END IF;
   FOREACH hold IN ARRAY CASE WHEN holds IS NULL OR branch = 'undoing' THEN '{}' ELSE array_remove(holds, NULL) END LOOP
     INSERT INTO treaty_at.change VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, hold, old_key, new_key);
     IF hold & 1 = 1 THEN
@@ -61,6 +66,10 @@ BEGIN
         joined USING ERRCODE = 'invalid_transaction_state';
     END IF;
     PERFORM treaty_at.check_locked_tables();
+  END IF;
+  -- Before any statement, which could queue behind a migration's lock or deadlock with it.
+  IF treaty_at.settings() ->> 'drains' IS NOT NULL AND xid <> '' THEN
+    PERFORM treaty_at.check_pause(xid);
   END IF;
   joined := pg_catalog.set_config('treaty.xid', xid, true)
             || CASE xid WHEN '' THEN '' ELSE pg_catalog.pg_advisory_xact_lock_shared(7090, pg_catalog.hashtext(xid))::text END;

@@ -71,6 +71,7 @@ BEGIN
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
     treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
+    treaty_at.settings, treaty_at.check_pause, treaty_at.pause, treaty_at.drain_blockers,
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.version,
     treaty_at.wait_for_locked_rows, treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,

@@ -100,6 +100,7 @@ static const struct {
 	{ "at", "check", command_at_check },
 	{ "at", "install", command_at_install },
 	{ "at", "uninstall", command_at_uninstall },
+	{ "at", "drain", command_at_drain },
 	{ "at", "resolve", command_at_resolve },
 	{ "database", "init", command_database_init },
 	{ "database", "rename", command_database_rename },

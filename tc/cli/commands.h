@@ -21,6 +21,7 @@ command_fn command_at_check;
 
 /* capture/ */
 command_fn command_at_install, command_at_uninstall, command_at_resolve;
+command_fn command_at_drain;
 
 /* command/database_id.c */
 command_fn command_database_init, command_database_rename,

@@ -128,6 +128,7 @@ static const struct {
 	  "unseal\n"
 	  "  treaty at check     check a database's tables and privileges for AT mode\n"
 	  "  treaty at install   set up capture on PostgreSQL; also: uninstall, resolve\n"
+	  "  treaty at drain     run a migration while new global transactions are paused\n"
 	  "  treaty database     init, rename, adopt: a database's resource id\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
@@ -849,6 +850,21 @@ static const struct {
 	  "\n"
 	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
 	  "                      10s)\n" },
+	{ "at drain",
+	  "usage: treaty at drain DSN|@FILE [--timeout TIME] -- COMMAND …\n"
+	  "\n"
+	  "Run a command, such as a migration, while a database with capture has no\n"
+	  "undecided row. Global transactions that hold rows there finish first. New ones\n"
+	  "get SQLSTATE 40001 until the command ends, and other sessions are unaffected.\n"
+	  "The DSN's role is the admin, or one that may run phase two. If treaty is killed,\n"
+	  "the pause ends within 5 s.\n"
+	  "\n"
+	  "  --timeout TIME      wait this long for undecided rows, then name their holders\n"
+	  "                      and resume without the command (default: 10s)\n"
+	  "\n"
+	  "Exit status: COMMAND's, including 128 plus a signal, 126 (not executable) and\n"
+	  "127 (not found); 125 not started. SIGINT, SIGTERM, SIGHUP and SIGQUIT are passed\n"
+	  "on. See docs/operate/migrations.md.\n" },
 	{ "at resolve",
 	  "usage: treaty at resolve DSN|@FILE XID --keep|--undo [--overwrite]\n"
 	  "\n"
@@ -1129,6 +1145,7 @@ static const struct {
 	{ "key create", "key create checkout -o checkout.key" },
 	{ "at check", "at check @shop.dsn --tables orders,stock" },
 	{ "at install", "at install @shop-admin.dsn --grant shop" },
+	{ "at drain", "at drain @shop-agent.dsn -- python manage.py migrate" },
 	{ "at resolve", "at resolve @shop.dsn tc.example:7090:42 --undo" },
 	{ "store backup",
 	  "store backup /var/lib/treaty /backup/treaty-monday" },

@@ -86,6 +86,16 @@ def a_hidden_write_follows_its_global_transaction(s: Service, hook: str) -> None
                             [str(i) for i in range(len(HIDDEN_WRITES))])
 
 
+@pooled_case
+def retry_repeats_a_block_that_a_drain_has_refused(s: Service, hook: str) -> None:
+    for local in LOCALS:
+        p, leases = unique(), ["0s", "1min"]
+        pause = s.meanwhile(lambda _, leases=leases: s.world.admin(f"SELECT treaty_at.pause('case', '{leases.pop()}')"))
+        refused, repeated = (xid for xid in s.run(block(pause, sql(hook, local, insert(p)), attempts=2)) if isinstance(xid, str))
+        same((s.tc.outcome(refused), s.tc.outcome(repeated), s.items(hook, p)), ("Rollbacked", "Committed", {p}))
+    check_pool_is_usable(s, hook)
+
+
 @direct_case
 def a_rollback_restores_updated_and_deleted_rows(s: Service, hook: str) -> None:
     for local in LOCALS:

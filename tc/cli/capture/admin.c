@@ -41,8 +41,7 @@ int admin_open(struct admin *a, struct cli *c, const char *dsn,
 	return EXIT_FAILED;
 }
 
-/* Codes as db_exec(). */
-static int attempt(struct admin *a, const char *sql, unsigned lock_ms)
+int admin_attempt(struct admin *a, const char *sql, unsigned lock_ms)
 {
 	char limits[100];
 	PGresult *r;
@@ -93,8 +92,9 @@ int admin_run(struct admin *a, const char *sql, const char *what)
 	const uint64_t until_ms = clock_ms() + a->wait_ms;
 
 	for (unsigned n = 1;; n++) {
-		if (attempt(a, sql,
-			    n % LONG_LOCK_EVERY ? LOCK_MS : LONG_LOCK_MS) == OK)
+		if (admin_attempt(a, sql,
+				  n % LONG_LOCK_EVERY ? LOCK_MS
+						      : LONG_LOCK_MS) == OK)
 			return EXIT_OK;
 		if (!was_busy(a) || clock_ms() >= until_ms)
 			return complain_of(a, what);
@@ -192,16 +192,16 @@ static int drain_and_switch(struct admin *a, bool on)
 		"SELECT treaty_at.configure(pg_catalog.jsonb_build_object('mode', '%s',"
 		" 'since', pg_catalog.clock_timestamp() + '%ums', 'until', pg_catalog.clock_timestamp() + '%ums'))",
 		on ? "starting" : "stopping", notice_ms, notice_ms + DRAIN_MS);
-	rc = attempt(a, sql, LOCK_MS);
+	rc = admin_attempt(a, sql, LOCK_MS);
 	if (rc != OK)
 		return rc;
 	clock_sleep_ms(notice_ms);
 	until_ms = clock_ms() + DRAIN_MS;
 	for (;;) {
-		rc = attempt(a,
-			     on ? "SELECT treaty_at.switch('on')"
-				: "SELECT treaty_at.switch('off')",
-			     LOCK_MS);
+		rc = admin_attempt(a,
+				   on ? "SELECT treaty_at.switch('on')"
+				      : "SELECT treaty_at.switch('off')",
+				   LOCK_MS);
 		if (rc == OK || !was_busy(a) || clock_ms() >= until_ms)
 			return rc;
 		clock_sleep_ms(POLL_MS);

@@ -2,7 +2,7 @@
 #define TC_CLI_CAPTURE_ADMIN_H
 
 /*
- * Changes a live database in short transactions, for `treaty at install` and `uninstall`.
+ * Changes a live database in short transactions, for `treaty at install`, `uninstall` and `drain`.
  * Each function returns EXIT_OK, or another exit code after complaining.
  */
 
@@ -20,6 +20,9 @@ struct admin {
 MUST_CHECK int admin_open(struct admin *a, struct cli *c, const char *dsn,
 			  const char *wait);
 
+/* Runs statements as one transaction, once. It does not complain; codes as db_exec(). */
+MUST_CHECK int admin_attempt(struct admin *a, const char *sql,
+			     unsigned lock_ms);
 /* Runs statements as one transaction. Writers queue behind a request for a table's lock, so it
  * gives up quickly and tries again. `what` begins a complaint. */
 MUST_CHECK int admin_run(struct admin *a, const char *sql, const char *what);

@@ -1,0 +1,282 @@
+#include "tc/cli/commands.h"
+
+#include "base/os/clock.h"
+#include "tc/cli/capture/admin.h"
+#include "tc/cli/database.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <sodium.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+/*
+ * treaty at drain: pauses new global transactions in a database (capture/05_drain.sql), and
+ * runs a command once the others have ended.
+ */
+
+#define LEASE_MS       5000
+#define RENEW_MS       1000
+#define POLL_MS        20
+#define BLOCKERS_SHOWN 20
+
+/* As in `treaty run`, and in a shell. */
+enum {
+	EXIT_NOT_STARTED = 125,
+	EXIT_CANNOT_EXECUTE = 126,
+	EXIT_NO_SUCH_COMMAND = 127,
+	EXIT_SIGNAL = 128,
+};
+
+struct drain {
+	struct admin admin;
+	const char *dsn;
+	uint64_t id;
+	uint64_t renewed_ms; /* when the last successful renewal was sent */
+	bool lapsed;         /* a lease ran out before its renewal */
+	sigset_t signals;    /* blocked, and read by next_signal() */
+	sigset_t old_mask;
+};
+
+/* A `lease_ms` of 0 ends the pause. Codes as db_exec(). */
+static int set_lease(struct drain *d, unsigned lease_ms)
+{
+	struct admin *a = &d->admin;
+	const uint64_t sent_ms = clock_ms();
+	struct db *fresh;
+	char sql[100];
+	int rc;
+
+	(void)snprintf(sql, sizeof sql,
+		       "SELECT treaty_at.pause('%016" PRIx64 "', '%ums')",
+		       d->id, lease_ms);
+	rc = admin_attempt(a, sql, RENEW_MS);
+	if ((rc == E_CLOSED || rc == E_UNKNOWN) &&
+	    database_open(a->cli, d->dsn, "the database again", &fresh) ==
+		    EXIT_OK) {
+		db_free(a->db);
+		a->db = fresh;
+		rc = admin_attempt(a, sql, RENEW_MS);
+	}
+	d->lapsed |= d->renewed_ms && clock_ms() >= d->renewed_ms + LEASE_MS;
+	if (rc == OK)
+		d->renewed_ms = sent_ms;
+	return rc;
+}
+
+static void renew_if_due(struct drain *d)
+{
+	if (clock_ms() >= d->renewed_ms + RENEW_MS &&
+	    set_lease(d, LEASE_MS) != OK)
+		complain("the pause was not renewed: %s",
+			 db_error(d->admin.db)->message);
+}
+
+/* Returns 0 after `wait_ms` without one. */
+static int next_signal(const struct drain *d, unsigned wait_ms, siginfo_t *info)
+{
+	const struct timespec wait = { wait_ms / 1000,
+				       wait_ms % 1000 * 1000000L };
+	const int number = sigtimedwait(&d->signals, info, &wait);
+
+	return number > 0 ? number : 0;
+}
+
+static void name_blockers(const struct db_result *blockers, struct arena *arena)
+{
+	struct buf names;
+
+	buf_init(&names, &arena->as_mem);
+	for (size_t i = 0; i < blockers->n_rows && i < BLOCKERS_SHOWN; i++) {
+		buf_put_text(&names, i > 0 ? ", " : "");
+		put_safe(&names, db_value(blockers, i, 0).data);
+	}
+	if (blockers->n_rows > BLOCKERS_SHOWN)
+		buf_printf(&names, " and %zu more",
+			   blockers->n_rows - BLOCKERS_SHOWN);
+	complain(
+		"the command was not started, because rows are still undecided after --timeout. Their holders: %s. See \"treaty tx show XID\", and run this again when they have ended",
+		buf_text(&names));
+}
+
+/* Returns EXIT_OK once no row is undecided. */
+static int await_blockers(struct drain *d)
+{
+	struct admin *a = &d->admin;
+	const uint64_t until_ms = clock_ms() + a->wait_ms;
+	struct db_result blockers;
+	struct arena arena;
+	siginfo_t info;
+	int status = EXIT_NOT_STARTED;
+
+	arena_init(&arena, &mem_heap, 0);
+	for (;;) {
+		/* Behind a pooler, only a transaction is sure to be READ COMMITTED. */
+		int number, rc = db_begin(a->db);
+
+		if (rc == OK)
+			rc = capture_query(
+				a->db,
+				"SELECT coalesce(xid, 'the open local transaction of backend ' || pid) FROM treaty_at.drain_blockers()",
+				NULL, &arena, &blockers);
+		if (rc == OK)
+			rc = db_commit(a->db);
+		if (rc != OK) {
+			complain("the command was not started: %s",
+				 db_error(a->db)->message);
+			(void)!db_rollback(a->db);
+			break;
+		}
+		/* The answer counts only if the pause has held since before the query. */
+		if (blockers.n_rows == 0 &&
+		    clock_ms() < d->renewed_ms + LEASE_MS) {
+			status = EXIT_OK;
+			break;
+		}
+		if (clock_ms() >= until_ms) {
+			if (blockers.n_rows > 0)
+				name_blockers(&blockers, &arena);
+			else
+				complain(
+					"the command was not started, because the pause has lapsed");
+			break;
+		}
+		number = next_signal(d, POLL_MS, &info);
+		if (number != 0 && number != SIGCHLD) {
+			status = EXIT_SIGNAL + number;
+			break;
+		}
+		renew_if_due(d);
+		arena_reset(&arena);
+	}
+	arena_fini(&arena);
+	d->lapsed = false;
+	return status;
+}
+
+/* Returns the command's exit status. The pause outlasts a signal, because the command may too. */
+static int run_command(struct drain *d, char **command)
+{
+	posix_spawnattr_t attributes;
+	siginfo_t info;
+	pid_t pid = 0, ended;
+	int status = 0, error = posix_spawnattr_init(&attributes);
+
+	if (error == 0) {
+		(void)posix_spawnattr_setsigmask(&attributes, &d->old_mask);
+		(void)posix_spawnattr_setflags(&attributes,
+					       POSIX_SPAWN_SETSIGMASK);
+		error = posix_spawnp(&pid, command[0], NULL, &attributes,
+				     command, environ);
+		(void)posix_spawnattr_destroy(&attributes);
+	}
+	if (error != 0) {
+		complain("cannot run %s: %s", command[0], strerror(error));
+		return error == ENOENT ? EXIT_NO_SUCH_COMMAND
+				       : EXIT_CANNOT_EXECUTE;
+	}
+	while ((ended = waitpid(pid, &status, WNOHANG)) == 0) {
+		const int number = next_signal(d, RENEW_MS / 2, &info);
+
+		/* The terminal sends Ctrl-C to the command as well. */
+		if (number != 0 && number != SIGCHLD &&
+		    info.si_code != SI_KERNEL)
+			(void)kill(pid, number);
+		renew_if_due(d);
+	}
+	if (ended < 0) {
+		complain("the exit status of %s is unknown: %s", command[0],
+			 strerror(errno));
+		return EXIT_FAILED;
+	}
+	return WIFSIGNALED(status) ? EXIT_SIGNAL + WTERMSIG(status)
+				   : WEXITSTATUS(status);
+}
+
+static int drain(struct drain *d, char **command)
+{
+	static const int caught[] = { SIGCHLD, SIGHUP, SIGINT, SIGQUIT,
+				      SIGTERM };
+	const struct capture_state *state = &d->admin.state;
+	int status;
+
+	if (state->mode != CAPTURE_ON || capture_is_outdated(state)) {
+		complain(
+			"the command was not started, because %s; run \"treaty at install\" first",
+			state->mode != CAPTURE_ON
+				? "this database does not use capture"
+				: "the functions of capture are too old for a drain");
+		return EXIT_NOT_STARTED;
+	}
+	(void)signal(SIGCHLD,
+		     SIG_DFL); /* if ignored, there would be no status */
+	(void)sigemptyset(&d->signals);
+	for (size_t i = 0; i < ARRAY_LEN(caught); i++) {
+		struct sigaction action;
+
+		/* As under nohup. A blocked signal would arrive although it is ignored. */
+		if (sigaction(caught[i], NULL, &action) == 0 &&
+		    action.sa_handler != SIG_IGN)
+			(void)sigaddset(&d->signals, caught[i]);
+	}
+	(void)sigprocmask(SIG_BLOCK, &d->signals, &d->old_mask);
+	randombytes_buf(&d->id, sizeof d->id);
+	if (set_lease(d, LEASE_MS) != OK) {
+		complain("the command was not started: %s",
+			 db_error(d->admin.db)->message);
+		return EXIT_NOT_STARTED;
+	}
+
+	status = await_blockers(d);
+	if (status == EXIT_OK)
+		status = run_command(d, command);
+
+	if (set_lease(d, 0) != OK)
+		complain(
+			"the pause ends by itself within %d s, and not now: %s",
+			LEASE_MS / 1000, db_error(d->admin.db)->message);
+	if (d->lapsed)
+		complain(
+			"the pause was not renewed in time, so global transactions may have run beside the command");
+	return status;
+}
+
+int command_at_drain(struct cli *c, int argc, char **argv)
+{
+	const char *timeout = "10s";
+	const struct option options[] = { { "timeout", 0, &timeout, NULL } };
+	struct args a = { .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1,
+			  .anonymous = true };
+	struct drain d = { .id = 0 };
+	uint64_t timeout_ms;
+	int rc;
+
+	while (a.argc < argc && strcmp(argv[a.argc], "--") != 0)
+		a.argc++;
+	if (!args_begin(c, "at drain", &a, &rc))
+		return rc;
+	if (a.argc + 1 >= argc) {
+		complain("at drain needs a command after --");
+		return EXIT_USAGE;
+	}
+	if (!parse_span(timeout, &timeout_ms)) {
+		complain("--timeout %s: expected a time, such as 30s or 5m",
+			 timeout);
+		return EXIT_USAGE;
+	}
+	d.dsn = a.words[0];
+	rc = admin_open(&d.admin, c, d.dsn, timeout) == EXIT_OK
+		     ? drain(&d, argv + a.argc + 1)
+		     : EXIT_NOT_STARTED;
+	db_free(d.admin.db);
+	return rc;
+}

@@ -5,6 +5,7 @@ foreach(language python go typescript java)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py
                    ${treaty_BINARY_DIR} ${language})
   set_tests_properties(clients/${language} PROPERTIES LABELS clients TIMEOUT 1500)
+  treaty_long_first(clients/${language})
 endforeach()
 foreach(language python go typescript)
   add_test(NAME clients/released_${language}

@@ -5,6 +5,7 @@ usage: released.py BUILD_DIR LANGUAGE [RELEASE]
 
 RELEASE is a version; the default is the last. The tests run twice: with the release's own package, and with today's.
 The short form runs a language's first service, and leaves out the slowest cases, some ways and some of Python's extras.
+Of the release's own packages, it runs only Go's.
 WHOLE=1 runs everything.
 """
 import os
@@ -56,8 +57,8 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
         return status
 
     # On a direct connection, the package itself calls capture's functions, which are this build's.
-    # The other cases send the same requests in each language, and Go runs them fastest.
-    status = run("its own package", "proxy,direct" if language == "go" else "direct", *SLOW, "-extras")
+    # The packages send the same requests and statements, and Go runs them fastest.
+    status = run("its own package", "proxy,direct", *SLOW, "-extras") if whole or language == "go" else 0
     shutil.rmtree(tree / "clients")
     shutil.copytree(ROOT / "clients", tree / "clients", ignore=shutil.ignore_patterns("node_modules", "dist", "target"))
     for path, text in ADDITIONS.get(release, {}).items():

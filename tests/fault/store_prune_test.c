@@ -189,7 +189,7 @@ static void crash_everywhere(enum limit limit)
 		long n = 0;
 
 		while (crash_at(limit, losses[i], n))
-			n++;
+			n += FAULT_STRIDE;
 		assert_true(n > 100); /* the tables were written, too */
 	}
 }

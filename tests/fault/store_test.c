@@ -14,9 +14,6 @@
 #define BATCHES 14
 #define IDS     8
 
-#ifndef __has_feature
-#define __has_feature(x) 0 /* clang's */
-#endif
 /* Ways to lose some of what was written. A sanitizer takes minutes for each, and what
  * it looks for is in the first one. */
 #define LOSSES (__has_feature(address_sanitizer) ? 1 : 3)
@@ -198,7 +195,8 @@ static void sweep_power(enum fault_loss loss, uint64_t seed)
 		uint64_t random = seed + (uint64_t)n;
 		int tried, safe;
 
-		fault_vfs_cut(v, n++);
+		fault_vfs_cut(v, n);
+		n += FAULT_STRIDE;
 		rc = work(s, &tried, &safe);
 		if (rc != OK)
 			assert_true(strlen(store_error(s)) > 20);
@@ -232,7 +230,7 @@ static void sweep_failure(int code, enum fault_loss loss)
 {
 	long n = 0, clean = 0;
 
-	for (; clean < 3; n++) {
+	for (; clean < 3; n += FAULT_STRIDE) {
 		struct fault_vfs *v = fault_vfs_new();
 		struct store *s = store_on(v);
 		uint64_t random = 17 + (uint64_t)n, epoch = 1;
@@ -274,7 +272,7 @@ static void test_power_may_go_while_a_failed_sync_is_repaired(void **state)
 	for (long n = 0; n < 34; n++) {
 		int rc = E_IO;
 
-		for (long m = 0; rc != OK; m++) {
+		for (long m = n % FAULT_STRIDE; rc != OK; m += FAULT_STRIDE) {
 			struct fault_vfs *v = fault_vfs_new();
 			struct store *s = store_on(v);
 			struct state got = { 0 };
@@ -302,7 +300,7 @@ static void test_power_may_go_in_the_life_after_a_kill(void **state)
 	int rc = E_IO;
 
 	(void)state;
-	for (long n = 0; rc != OK; n++) {
+	for (long n = 0; rc != OK; n += FAULT_STRIDE) {
 		struct fault_vfs *v = fault_vfs_new();
 		struct store *s = store_on(v);
 		uint64_t random = (uint64_t)n;

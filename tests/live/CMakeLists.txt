@@ -24,6 +24,7 @@ endforeach()
 
 # It fetches its broker, which takes minutes: `make soak` runs it.
 set_tests_properties(live/relay_kafka_test PROPERTIES LABELS soak)
+set_tests_properties(live/store_galera_test PROPERTIES LABELS extra)
 
 # live_runs(test MACRO target): the test runs that program, whose path is MACRO.
 function(live_runs test macro target)
@@ -173,7 +174,7 @@ live_script(openapi ${source} ${treatyd})
 add_test(NAME live/generated_clients
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/clients/clients.py
                  ${treatyd} ${treaty} ${treaty_BINARY_DIR})
-set_tests_properties(live/generated_clients PROPERTIES LABELS long TIMEOUT 900 COST 100)
+set_tests_properties(live/generated_clients PROPERTIES LABELS extra TIMEOUT 900 COST 100)
 # https with certificates of all kinds; people who log in.
 live_script(http_tls ${treatyd} ${treaty})
 live_script(login ${treatyd} ${treaty})
@@ -238,6 +239,8 @@ foreach(name agent_test agent_tls_test key_test treatyd_test seata_test seata_jo
     add_dependencies(asan_tests live_${name})
   endif()
 endforeach()
+# These take long, so only that suite runs them.
+set_tests_properties(live/http_abuse live/http_tls live/openapi PROPERTIES LABELS listeners)
 add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
 treaty_label_slow()

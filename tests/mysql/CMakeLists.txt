@@ -23,7 +23,7 @@ foreach(test at_bulk_test at_bytes_test at_cached_test at_conflict_search_test a
              at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test at_keyless_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
-  set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600
+  set_tests_properties(mysql/${test} PROPERTIES LABELS extra TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
 endforeach()
 # A locking read edits the client library's stored result.

@@ -9,6 +9,7 @@ function(capture_script name label)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py ${treaty_SOURCE_DIR}
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
   set_tests_properties(${test} PROPERTIES LABELS ${label} TIMEOUT 600 ENVIRONMENT "${arg_ENVIRONMENT}")
+  treaty_long_first(${test})
 endfunction()
 
 capture_script(routes live)
@@ -26,6 +27,6 @@ capture_script(upgrade long)
 add_executable(capture_shell shell.c)
 target_link_libraries(capture_shell PRIVATE treaty_agent PkgConfig::PQ)
 capture_script(rivals long ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
-# On the newest server too. The label mysql is the suite that installs it.
-capture_script(routes mysql AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+# On the newest server too, which `make test` does not install.
+capture_script(routes extra AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(waits mysql AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)

@@ -20,10 +20,27 @@ CREATE OR REPLACE FUNCTION treaty_at.is_hung(holder text) RETURNS boolean LANGUA
   SELECT EXISTS (SELECT FROM treaty_at.bypassed WHERE xid = holder AND rel::oid = 0)
 $$;
 
+-- The holder's lock `need`, and since when it has it. If the caller knows only the table, one of
+-- the holder's rows there stands for it. base/wire/row_name.h has the format of the name.
+CREATE OR REPLACE FUNCTION treaty_at.held_row(holder text, rel regclass, need bigint, OUT name text, OUT since timestamptz)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  IF need IS NULL THEN
+    SELECT c.lock INTO need FROM treaty_at.change c WHERE c.xid = holder AND c.rel = held_row.rel AND c.lock IS NOT NULL
+    ORDER BY c.old_image IS NULL, c.changed LIMIT 1;
+  END IF;
+  SELECT min(c.changed) INTO since FROM treaty_at.change c WHERE c.lock = need AND c.xid = holder;
+  name := regexp_replace((treaty_at.names_of(rel))[2] COLLATE "C", '^.*[.]|[^A-Za-z0-9_]', '', 'g')
+          || '/' || to_hex(hashtextextended(current_database(), need)) || '@' || holder;
+END $$;
+
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of one lasts a second.
-CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void
+--
+-- With treaty.queue, the client would rather queue for the row at the coordinator than hold a connection.
+-- It waits only for a holder that has had the row for under 100 ms, so a slow holder dismisses all such waiters at once.
+CREATE OR REPLACE FUNCTION treaty_at.await_row(me text, holder text, rel regclass, need bigint) RETURNS void
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   started timestamptz := clock_timestamp();
@@ -31,6 +48,9 @@ DECLARE
   lock_timeout interval := nullif(current_setting('lock_timeout'), '0');
   -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
   deadline timestamptz := greatest(statement_timestamp() + lock_wait, started + least(lock_wait, '1s'));
+  queues boolean := me <> '' AND current_setting('treaty.queue', true) = 'on';
+  row_name text;
+  held_since timestamptz;
   pause float := 0.002;
   rolls_back boolean;
   blocks_holder boolean; -- false: it blocks another global transaction; NULL: none
@@ -43,6 +63,9 @@ BEGIN
     IF clock_timestamp() < least(started + interval '8ms', started + lock_timeout, deadline) THEN
       PERFORM pg_sleep(0.001);
       CONTINUE;
+    END IF;
+    IF row_name IS NULL AND me <> '' THEN
+      SELECT * INTO row_name, held_since FROM treaty_at.held_row(holder, rel, need);
     END IF;
     overdue := clock_timestamp() > started + interval '1s';
     WITH RECURSIVE session AS (
@@ -61,8 +84,10 @@ BEGIN
       WHEN blocks_holder THEN 'which in turn waits for this session'
       WHEN NOT blocks_holder THEN 'and another global transaction waits for this session'
       WHEN timed_out THEN 'and lock_timeout has passed'
-      WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"%s)', holder,
-        CASE me WHEN '' THEN '; if this write comes from its own cancel handler or outside block, it can never have the row' END)
+      WHEN queues AND clock_timestamp() > least(held_since + interval '100ms', deadline) THEN 'so this one must queue for the row'
+      WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"; %s)', holder,
+        CASE me WHEN '' THEN 'if this write comes from its own cancel handler or outside block, it can never have the row'
+                ELSE 'with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection' END)
       -- Each cycle of global transactions has an older one that waits for a younger one.
       WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND overdue
         THEN 'which began later and may be waiting for this one in another database'
@@ -72,9 +97,10 @@ BEGIN
         rel, holder, holder USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
           HINT = 'The holder must end first.';
     ELSIF why IS NOT NULL THEN
-      -- Agents read the holder from the detail, and the client packages compare the hint.
+      -- Agents read the holder from the detail. The client packages compare the hint, and queue for the row's name.
       RAISE 'a row of % is locked by the global transaction %, %; roll back and try again', rel, holder, why
         USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
+          CONSTRAINT = coalesce(row_name, ''),
           HINT = CASE WHEN rolls_back OR blocks_holder IS NOT NULL THEN 'Repeating the local transaction can succeed.'
                       ELSE 'The holder must end first.' END;
     END IF;
@@ -82,3 +108,7 @@ BEGIN
     pause := least(pause * 2, 0.02);
   END LOOP;
 END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void LANGUAGE sql AS $$
+  SELECT treaty_at.await_row(me, holder, rel, NULL)
+$$;

@@ -59,7 +59,7 @@ BEGIN
       SELECT c.xid, c.rel, coalesce(c.new_key, c.old_key) FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me;
       RETURN;
     ELSE
-      PERFORM treaty_at.await(me, holder, rel);
+      PERFORM treaty_at.await_row(me, holder, rel, need);
     END IF;
   END LOOP;
   RAISE 'global transactions keep locking a value of %; roll back and try again', rel USING ERRCODE = '40001';

@@ -60,8 +60,17 @@ void myproxy_gate_error(struct myproxy *c, struct bytes sql)
 	    charset_from_utf8(&c->db->results, &c->arena, message,
 			      &converted) == OK)
 		message = converted;
-	myproxy_error(c, e.number, e.sqlstate, "%.*s", (int)message.len,
-		      (const char *)message.data);
+	/* MySQL's errors have no field for the row's name. Clients keep 511 bytes of a message. */
+	if (e.row.len > 0 && message.len + e.row.len + strlen(" [row ]") > 511)
+		message = BYTES(
+			"a row is held by another global transaction; queue for it");
+	if (e.row.len > 0)
+		myproxy_error(c, e.number, e.sqlstate, "%.*s [row %.*s]",
+			      (int)message.len, (const char *)message.data,
+			      (int)e.row.len, (const char *)e.row.data);
+	else
+		myproxy_error(c, e.number, e.sqlstate, "%.*s", (int)message.len,
+			      (const char *)message.data);
 	if (e.lost)
 		(void)myproxy_check(c, E_CLOSED);
 }

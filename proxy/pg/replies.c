@@ -97,7 +97,7 @@ static bool send_audit_refusal(struct pg_connection *c,
 		session_count(c->s, COUNT_REFUSED);
 		refusals_note(c->s, "0A000", buf_text(&text), BYTES(""), NULL);
 		pg_put_error(&c->s->client.out, "ERROR", "0A000",
-			     buf_bytes(&text));
+			     buf_bytes(&text), BYTES(""));
 	}
 	buf_fini(&text);
 	return refused;
@@ -161,7 +161,8 @@ void pg_copy_replies(struct pg_connection *c)
 
 /* Converts the message to the client's encoding; failing that, to ASCII. */
 static void put_own_error(struct pg_connection *c, const char *severity,
-			  const char *sqlstate, const char *message)
+			  const char *sqlstate, const char *message,
+			  struct bytes row)
 {
 	struct charset charset = { 0 };
 	struct bytes text = bytes_of(message);
@@ -178,7 +179,7 @@ static void put_own_error(struct pg_connection *c, const char *severity,
 				*p = '?';
 		text = bytes_of(ascii ? ascii : "out of memory");
 	}
-	pg_put_error(&c->s->client.out, severity, sqlstate, text);
+	pg_put_error(&c->s->client.out, severity, sqlstate, text, row);
 	charset_fini(&charset);
 	arena_fini(&arena);
 }
@@ -188,14 +189,14 @@ void pg_send_error(struct pg_connection *c, const char *sqlstate,
 {
 	session_count(c->s, COUNT_REFUSED);
 	refusals_note(c->s, sqlstate, message, BYTES(""), NULL);
-	put_own_error(c, "ERROR", sqlstate, message);
+	put_own_error(c, "ERROR", sqlstate, message, BYTES(""));
 }
 
 void pg_send_fatal(struct pg_connection *c, const char *sqlstate,
 		   const char *message)
 {
 	if (!c->closing && c->server_left == 0)
-		put_own_error(c, "FATAL", sqlstate, message);
+		put_own_error(c, "FATAL", sqlstate, message, BYTES(""));
 	c->closing = true;
 }
 
@@ -220,7 +221,7 @@ void pg_send_gate_error(struct pg_connection *c, struct bytes sql)
 		if (!e.conflict)
 			refusals_note(c->s, e.sqlstate, e.message, sql,
 				      &options);
-		put_own_error(c, "ERROR", e.sqlstate, e.message);
+		put_own_error(c, "ERROR", e.sqlstate, e.message, e.row);
 	}
 }
 

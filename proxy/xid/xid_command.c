@@ -142,14 +142,15 @@ static bool find_assignment(const struct xid_text *t, size_t *i, bool *first,
 	return false;
 }
 
-static bool is_marked_unbound(const struct xid_text *t, size_t value)
+static bool is_marked(const struct xid_text *t, size_t value,
+		      const char *comment)
 {
 	const size_t end = token_at(t, value)->at + token_at(t, value)->len;
 	struct bytes rest = { t->text.data + end, t->text.len - end };
 
 	while (take_prefix(&rest, " "))
 		continue;
-	return take_prefix(&rest, "/* unbound */");
+	return take_prefix(&rest, comment);
 }
 
 /* Reads "= 'value'" and the end of the text. Returns an error message or NULL. */
@@ -177,7 +178,8 @@ static const char *read_value(const struct xid_text *t, size_t i,
 	arena_fini(&arena);
 	if (rc != OK)
 		return rc == E_NOMEM ? "out of memory" : bad_form;
-	out->unbound = out->len == 0 && is_marked_unbound(t, i);
+	out->unbound = out->len == 0 && is_marked(t, i, "/* unbound */");
+	out->queues = out->len > 0 && is_marked(t, i, "/* queue */");
 	if (token_at(t, ++i)->kind == T_COMMA && mysql)
 		return not_alone;
 	while (token_at(t, i)->kind == T_SEMICOLON)
@@ -234,6 +236,7 @@ int xid_command_run(const struct xid_command *command, struct xid_state *state,
 			command->once, why);
 
 		state->unbound = rc == OK && command->unbound;
+		state->queues = rc == OK && command->queues;
 		return rc;
 	}
 	xid_state_set_failed(state);

@@ -34,6 +34,9 @@ struct xid_command {
 	/* The comment "unbound" follows an empty value: a hook found that its caller is
 	 * neither in a transaction nor deliberately outside. */
 	bool unbound;
+	/* The comment "queue" follows an xid: after a short wait for a row, the client would
+	 * rather queue at the coordinator. */
+	bool queues;
 	const char *error; /* XID_COMMAND_BAD: a static message */
 	size_t len;        /* of the value; XID_LEN_MAX + 1 if it is longer */
 	char value[XID_LEN_MAX + 1];

@@ -26,7 +26,7 @@ static void make_unsaid(struct xid_state *s)
 		return;
 	s->said = false;
 	s->once = false;
-	s->unbound = false;
+	s->unbound = s->queues = false;
 	s->xid[0] = '\0';
 }
 
@@ -72,7 +72,7 @@ int xid_state_set(struct xid_state *s, struct bytes value, bool once,
 	s->strict = true;
 	s->once = once;
 	s->preludes = 0;
-	s->unbound = false;
+	s->unbound = s->queues = false;
 	copy_xid(s->xid, value);
 	return OK;
 }

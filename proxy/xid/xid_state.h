@@ -28,6 +28,7 @@ struct xid_state {
 	bool strict;       /* an unsaid connection may not write */
 	bool pinned;       /* .xid never changes */
 	bool unbound;      /* with .said: see xid_command.unbound */
+	bool queues;       /* with .xid: see xid_command.queues */
 	unsigned preludes; /* a bit for each kind that .once has outlasted */
 	char xid[XID_LEN_MAX + 1];
 };

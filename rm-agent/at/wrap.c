@@ -33,6 +33,7 @@ static void at_fini(struct treaty_at *at)
 	local_fini(&at->local, at->mem);
 	buf_fini(&at->error.text);
 	buf_fini(&at->error.fields);
+	buf_fini(&at->error.row);
 	at_options_fini(&at->opt);
 	at_resource_release(at->resource);
 	mem_free(at->mem, at);
@@ -61,6 +62,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	local_init(&at->local, at->mem);
 	buf_init(&at->error.text, at->mem);
 	buf_init(&at->error.fields, at->mem);
+	buf_init(&at->error.row, at->mem);
 	at_error_clear(at);
 	rc = at->backend_state ? scripts_init(&at->scripts, at->mem,
 					      at->server->parser, SCRIPTS_MAX)

@@ -7,6 +7,7 @@
 #include "tc/core/model.h"
 #include "tc/core/operate.h"
 #include "tc/core/phase_two.h"
+#include "tc/core/queue.h"
 #include "tc/core/recall.h"
 #include "tc/core/register.h"
 
@@ -287,6 +288,9 @@ static int unit_timer(struct core *c)
 		rc = handle_request(c, held->rq);
 		if (rc == OK)
 			held_commit_free(c, held);
+		break;
+	case TIMER_QUEUE:
+		queue_lapse(c, CONTAINER_OF(t, struct queue_locks, lapse));
 		break;
 	case TIMER_ASK:
 		ask_timeout(c, CONTAINER_OF(t, struct ask, timer));

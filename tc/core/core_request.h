@@ -185,6 +185,17 @@ enum request_type {
 	RQ_TYPES,   /* how many */
 };
 
+#define QUEUE_RESOURCE "queue"
+
+/* Makes a LOCK_CHECK a request to be admitted to hot rows (queue.h). Its first lock key is
+ * the row that the last attempt has met, and its last one, which is shared, is the holder's. */
+struct queue_request {
+	uint32_t attempts; /* that have met a row; 0: an ordinary check */
+	uint32_t
+		waiting_max; /* beyond so many requests, the last in a queue gets E_CONFLICT */
+	uint64_t holder; /* 0: of another coordinator */
+};
+
 struct request {
 	enum request_type type;
 	uint64_t peer;    /* who asks; 0: the coordinator's own HTTP door */
@@ -250,7 +261,8 @@ struct request {
 	const struct bytes *lock_keys; /* REGISTER, LOCK_CHECK; RELEASE: one */
 	size_t n_lock_keys;
 	size_t n_shared_keys; /* so many at their end are wanted shared */
-	uint64_t wait_ms;     /* for locks; COMMIT, ROLLBACK: for phase two */
+	struct queue_request queue;
+	uint64_t wait_ms; /* for locks; COMMIT, ROLLBACK: for phase two */
 	/* COMMIT, ROLLBACK: .wait_ms ends early once no branch is on its first attempt,
 	 * because each open one has failed, has no peer, or waits for such a one. */
 	bool skip_retries;

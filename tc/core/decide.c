@@ -4,6 +4,7 @@
 #include "tc/core/answer.h"
 #include "tc/core/operation.h"
 #include "tc/core/parts/lock_denial.h"
+#include "tc/core/queue.h"
 #include "tc/core/register.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -193,6 +194,7 @@ static int carry_out(struct core *c, struct gtx *g, enum gtx_event event,
 		waiters_for_gtx(c, g);
 	}
 	waiters_of_gtx(c, g);
+	queue_review(c, g);
 	held_commits_wake(c, g);
 	if (d.ends)
 		ending_commit(c, g, &d.ending);

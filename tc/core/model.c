@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/xid.h"
+#include "tc/core/queue.h"
 #include "tc/core/target.h"
 
 int model_dup(struct bytes *out, const struct mem *mem, struct bytes b)
@@ -700,6 +701,7 @@ void gtx_retire(struct core *c, struct gtx *g)
 		forget_key(c, b);
 		list_append(&c->dead_branches, &b->job.held.node);
 	}
+	queue_locks_free(c, g);
 	if (g->hooks->retire)
 		g->hooks->retire(c, g);
 	timer_stop(c, &g->timer);

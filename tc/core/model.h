@@ -8,6 +8,7 @@
  * Where to look
  * -------------
  *   begins, registers     dispatch.h, register.h, branch_ask.h, topic_ask.h
+ *   waits for a hot row   queue.h
  *   is decided            decide.h: also where a commit gives up row locks
  *   is carried out        phase_two.h; job.h: who is told, and when again
  *   ends                  ending.h
@@ -174,6 +175,7 @@ struct gtx {
 	 * overcame, and the reason given for the rollback. */
 	struct bytes past_error, rollback_reason;
 	struct lock_denial *denial; /* owned; NULL until its first conflict */
+	struct queue_locks *queue;  /* owned; NULL unless queue.h concerns it */
 	struct list asks;
 	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
@@ -340,6 +342,7 @@ struct core {
 	struct heap timers;
 	size_t n_timers; /* objects that have one */
 	size_t n_waiters;
+	size_t n_queued; /* waiters of queue.h, until they are answered */
 	size_t n_held_commits;
 	size_t n_dead_letters;
 	uint64_t data_len;     /* of all branches and runs of sagas, bytes */

@@ -6,10 +6,10 @@
  * Each action is one unit: staged, with forced rows and the audit line, and
  * committed.
  *
- *   operate.c          retry, resolve
- *   operate_stop.c     stop, resume
- *   operate_end.c      give up, delete
- *   operate_release.c  release a lock key
+ *   operate.c                  retry, resolve
+ *   operate/operate_stop.c     stop, resume
+ *   operate/operate_end.c      give up, delete
+ *   operate/operate_release.c  release a lock key
  *
  * Rules
  * -----

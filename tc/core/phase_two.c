@@ -4,6 +4,7 @@
 #include "base/xid.h"
 #include "tc/core/answer.h"
 #include "tc/core/parts/footprint.h"
+#include "tc/core/queue.h"
 #include "tc/core/rows.h"
 #include "tc/core/target.h"
 
@@ -515,6 +516,7 @@ void phase_two_finish(struct core *c, struct branch *b)
 	lock_set_free(b->locks, &c->locks);
 	b->locks = NULL;
 	b->gtx->n_open--;
+	queue_review(c, b->gtx);
 	phase_two_leave(c, b);
 	if (had_turn && --b->gtx->n_in_turn == 0)
 		start_next_turn(c, b->gtx, &b->of_gtx);
@@ -546,6 +548,7 @@ static void commit_outcome(struct core *c, struct branch *b, struct outcome *o)
 		b->stored = o->unconfirmed.len > 0;
 	} else if (branch_hung(b->status)) {
 		job_place(c, &b->job, PLACE_HUNG);
+		queue_review(c, g);
 		if (phase_two_skipped(c, b))
 			phase_two_leave(c, b);
 	} else {

@@ -3,6 +3,7 @@
 #include "tc/core/answer.h"
 #include "tc/core/branch_ask.h"
 #include "tc/core/parts/lock_denial.h"
+#include "tc/core/queue.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
 #include "tc/core/target.h"
@@ -89,6 +90,11 @@ static const char *no_room(const struct core *c, const struct gtx *g,
 	if ((held->constraints + fresh.constraints) / CONSTRAINTS_PER_ROW > max)
 		return "more locks of constraints than 16 times locks_max";
 	return NULL;
+}
+
+static bool queues(const struct request *rq)
+{
+	return rq->queue.attempts > 0;
 }
 
 /* ---- a branch is taken in ---- */
@@ -194,6 +200,7 @@ void waiter_free(struct core *c, struct waiter *w)
 	timer_stop(c, &w->timer);
 	list_remove(&w->of_peer);
 	list_remove(&w->refused);
+	c->n_queued -= queues(w->rq);
 	mem_free(c->mem, w->rq);
 	mem_free(c->mem, w);
 	c->n_timers--;
@@ -350,30 +357,34 @@ int unit_grant(struct core *c)
 	struct waiter *w;
 	struct gtx *g;
 	const char *full;
+	bool registers;
 	int rc;
 
 	if (!wait)
 		return 0;
 	w = waiter_of(wait);
 	g = w->gtx;
-	full = wait->takes ? no_room(c, g, w->rq, w->set) : NULL;
+	registers = w->rq->type == RQ_REGISTER;
+	full = registers ? no_room(c, g, w->rq, w->set) : NULL;
 	if (full) {
 		waiter_refuse(c, w, E_LIMIT, full);
 		return 1;
 	}
-	if (wait->takes && !ids_have(&c->ids, 1))
+	if (registers && !ids_have(&c->ids, 1))
 		return 0; /* they are on their way */
 	a = answer_about(w->rq, OK, g);
-	rc = wait->takes ? admit(c, g, w->rq, w->set)
-			 : answer_give(c, &a, c->commit_seq);
+	rc = registers ? admit(c, g, w->rq, w->set)
+		       : answer_give(c, &a, c->commit_seq);
 	if (rc != OK)
 		return rc;
 	c->n_waiters--;
 	lock_denial_granted(g->denial, w->set);
 	lock_wait_leave(wait, &c->locks);
+	if (queues(w->rq))
+		queue_admit(c, g, w->rq, w->set);
 	if (wait->takes) {
 		note_granted(c, w->set);
-		w->set = NULL; /* the branch has it */
+		w->set = NULL; /* the branch or the admission has it */
 	}
 	waiter_free(c, w);
 	break_cycles(c, &g->party); /* it may wait for something else, too */
@@ -397,6 +408,8 @@ static struct waiter *waiter_new(struct core *c, struct gtx *g,
 		return NULL;
 	}
 	c->n_timers++;
+	c->n_queued += queues(rq);
+	w->wait.rank = rq->queue.attempts;
 	w->gtx = g;
 	w->since_ms = c->now_ms;
 	w->set = set;
@@ -412,7 +425,7 @@ static void waiter_aim(struct core *c, struct waiter *w,
 	struct peer *p = peers_find(&c->peers, rq->peer);
 	uint64_t wait = rq->wait_ms;
 
-	if (wait > c->config.lock_wait_ms_max)
+	if (wait > c->config.lock_wait_ms_max && !queues(rq))
 		wait = c->config.lock_wait_ms_max;
 	w->rq->peer = rq->peer;
 	w->rq->id = rq->id;
@@ -431,7 +444,8 @@ static int start_waiting(struct core *c, struct gtx *g,
 	if (!w)
 		return E_NOMEM;
 	waiter_aim(c, w, rq);
-	lock_wait_join(&w->wait, &c->locks, &g->party, rq->type == RQ_REGISTER);
+	lock_wait_join(&w->wait, &c->locks, &g->party,
+		       rq->type == RQ_REGISTER || queues(rq));
 	c->n_waiters++;
 	c->stats.lock_waits++;
 	break_cycles(c, &g->party);
@@ -446,8 +460,9 @@ static struct waiter *find_waiter(const struct gtx *g, const struct request *rq)
 		struct waiter *w = waiter_of(
 			CONTAINER_OF(node, struct lock_wait, of_party));
 
-		if (rq->client_key && w->wait.takes &&
-		    w->rq->client_key == rq->client_key)
+		if (queues(rq) ? queues(w->rq)
+			       : rq->client_key && w->wait.takes &&
+					 w->rq->client_key == rq->client_key)
 			return w;
 	}
 	return NULL;
@@ -458,6 +473,27 @@ static bool wants_the_same(const struct waiter *w, const struct request *rq)
 	return w->rq->mode == rq->mode &&
 	       bytes_equal(w->rq->resource, rq->resource) &&
 	       !branch_urls_differ(w->rq->participant, rq->participant);
+}
+
+/* Each request in the queue for hot rows occupies an HTTP connection. If too many do, either
+ * this one or the last one in its row's queue must ask again later. */
+static bool make_room_in_queue(struct core *c, const struct gtx *g,
+			       const struct request *rq,
+			       const struct lock_set *set)
+{
+	const struct lock_crowd *crowd = lock_set_at(set, 0)->crowd;
+	struct lock_wait *last;
+
+	if (c->n_queued < rq->queue.waiting_max)
+		return true;
+	if (!crowd || list_empty(&crowd->queue))
+		return false;
+	last = CONTAINER_OF(crowd->queue.prev, struct lock_slot, in_queue)
+		       ->wait;
+	if (!lock_wait_precedes(rq->queue.attempts, &g->party, last))
+		return false;
+	waiter_conflict(c, waiter_of(last), E_CONFLICT);
+	return true;
 }
 
 /* Somebody stands in the way. */
@@ -471,7 +507,8 @@ static int conflict(struct core *c, struct gtx *g, const struct request *rq,
 	lock_denial_note(g->denial, set->keys[block->key], block->by->number,
 			 false);
 	note_conflict(c, &g->party, set);
-	if (rq->wait_ms > 0 && !block->closing) {
+	if (rq->wait_ms > 0 && (queues(rq) ? make_room_in_queue(c, g, rq, set)
+					   : !block->closing)) {
 		if (c->n_waiters < c->config.waiters_max && lock_bytes_fit(c))
 			return start_waiting(c, g, rq, set);
 		a.err = E_LIMIT;
@@ -509,7 +546,9 @@ static int with_set(struct core *c, struct gtx *g, const struct request *rq,
 	}
 	rc = full ? request_refuse(c, rq, g, E_LIMIT, full)
 		  : answer_give(c, &a, c->commit_seq);
-	if (rc == OK)
+	if (rc == OK && queues(rq))
+		queue_admit(c, g, rq, set);
+	else if (rc == OK)
 		lock_set_free(set, &c->locks);
 	return rc;
 }
@@ -603,6 +642,20 @@ static int look(struct core *c, const struct request *rq)
 	return rc;
 }
 
+static int join_queue(struct core *c, struct gtx *g, const struct request *rq)
+{
+	struct answer a = answer_about(rq, OK, g);
+	struct waiter *waits = find_waiter(g, rq);
+
+	if (g->queue && g->queue->was_admitted)
+		return answer_give(c, &a, 0);
+	if (waits) {
+		waiter_aim(c, waits, rq);
+		return OK;
+	}
+	return queue_prepare(c, g, rq) == OK ? with_keys(c, g, rq) : E_NOMEM;
+}
+
 static int check_listed_keys(struct core *c, const struct request *rq)
 {
 	struct gtx *g;
@@ -623,7 +676,7 @@ static int check_listed_keys(struct core *c, const struct request *rq)
 		return request_refuse(
 			c, rq, g, E_LIMIT,
 			"application data longer than application_data_max");
-	return with_keys(c, g, rq);
+	return queues(rq) ? join_queue(c, g, rq) : with_keys(c, g, rq);
 }
 
 /* One of the branch's keys in that resource; empty if it holds none. */

@@ -237,7 +237,7 @@ const struct setting settings[] = {
 
 	{ "http_connections_max", "HTTP listener", SET_NUMBER,
 	  AT(http.connections_max), 1, 100000, false,
-	  "Maximum concurrent HTTP connections. With TLS, one address may use half of\n"
+	  "Maximum concurrent HTTP connections. A quarter of them may wait in the queue for hot rows. With TLS, one address may use half of\n"
 	  "them." },
 	{ "http_streams_max", NULL, SET_NUMBER, AT(http.streams_max),
 	  0, 100000, false,

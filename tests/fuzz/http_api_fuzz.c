@@ -113,7 +113,8 @@ static void check_origin(struct bytes resource)
 static void check_request(const struct request *rq)
 {
 	REQUIRE((unsigned)rq->type < RQ_TYPES);
-	REQUIRE(rq->type != RQ_IDS && rq->type != RQ_LOCK_CHECK);
+	REQUIRE(rq->type != RQ_IDS &&
+		(rq->type != RQ_LOCK_CHECK || rq->queue.attempts > 0));
 	REQUIRE(rq->peer == 0);
 	if (about_one(rq)) {
 		REQUIRE(rq->xid.len > world_port.coordinator.len);

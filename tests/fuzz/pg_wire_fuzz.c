@@ -58,7 +58,7 @@ static void check_result(struct bytes in, struct buf *out)
 	for (uint32_t limit = 3; limit > 0; limit--)
 		(void)pg_result_fetch(out, in, &sent, limit - 1);
 	pg_result_put_report(out, &report, in, in, true);
-	pg_put_error(out, "ERROR", "00000", in);
+	pg_put_error(out, "ERROR", "00000", in, BYTES("row"));
 	require_whole_messages(out);
 	REQUIRE(sent <= in.len);
 	if (pg_ahead_executes(in, 0, in.len, &e) == PG_AHEAD_YES)

@@ -47,6 +47,8 @@ ARROW = {
     "tc/core/sagas": ["tc/core/sagas", "tc/saga", *CORE],
     "tc/core/wiring.c": ["tc/core/sagas", *CORE],
     "tc/core/inspect": ["tc/core/inspect", *CORE],
+    "tc/core/operate": CORE,
+    "tc/core/queue.c": ["base/wire", *CORE],
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
     # a back end sees the store's top level, which sees no back end
@@ -120,7 +122,7 @@ IMPURE_HEADERS = {
     "errno.h", "signal.h", "threads.h", "stdatomic.h",
 }
 PURE = {  # folder: (library, further symbols that it may want)
-    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+"),
+    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|row_name_has_table"),
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",
                 r"sodium_\w+|randombytes_buf|crypto_(generichash|auth)\w*"),

@@ -252,7 +252,7 @@ bool pg_read_parameter_types(struct bytes body, struct bytes *types)
 }
 
 void pg_put_error(struct buf *out, const char *severity, const char *sqlstate,
-		  struct bytes message)
+		  struct bytes message, struct bytes constraint)
 {
 	size_t begun = pg_begin(out, 'E');
 
@@ -260,6 +260,9 @@ void pg_put_error(struct buf *out, const char *severity, const char *sqlstate,
 		   0);
 	for (size_t i = 0; i < message.len; i++) /* a NUL would end the field */
 		buf_put_u8(out, message.data[i] ? message.data[i] : '?');
+	if (constraint.len > 0)
+		buf_printf(out, "%cn%.*s", 0, (int)constraint.len,
+			   (const char *)constraint.data);
 	buf_put_u16(out, 0);
 	pg_end(out, begun);
 }

@@ -100,9 +100,9 @@ void pg_read_column(struct reader *r, struct bytes *name, uint32_t *type);
 /* The types of a ParameterDescription. */
 bool pg_read_parameter_types(struct bytes body, struct bytes *types);
 
-/* An ErrorResponse; `severity` is "ERROR" or "FATAL". */
+/* An ErrorResponse; `severity` is "ERROR" or "FATAL". `constraint` may be empty. */
 void pg_put_error(struct buf *out, const char *severity, const char *sqlstate,
-		  struct bytes message);
+		  struct bytes message, struct bytes constraint);
 void pg_put_complete(struct buf *out, struct bytes tag);
 void pg_put_ready(struct buf *out, uint8_t status);
 

@@ -96,7 +96,7 @@ static bool is_joined(struct treaty_at *at, struct treaty_tx *tx)
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 2, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 3, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -114,11 +114,14 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		return at_fail(at, E_NOMEM, "out of memory");
 	params[0] = (struct value){ VALUE_TEXT,
 				    bytes_of(tx ? at->link.xid(tx) : "") };
+	params[2] = (struct value){ VALUE_TEXT,
+				    bytes_of(at->queues ? "on" : "off") };
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES(
-			"SELECT treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)"),
+			"SELECT treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"
+			" pg_catalog.set_config('treaty.queue', $3, true)"),
 		.params = params,
-		.n_params = 2,
+		.n_params = 3,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
@@ -157,7 +160,7 @@ static int join_now(struct treaty_at *at, struct treaty_tx *tx)
 	struct db_stmt join;
 	struct db_result none;
 	size_t n = 0;
-	int rc = add_join(at, tx, at->opt.lock_wait_ms, &join, &n);
+	int rc = add_join(at, tx, at_lock_wait_ms(at), &join, &n);
 
 	if (rc != OK || n == 0)
 		return rc;
@@ -289,7 +292,7 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 	/* libpq cannot copy in a pipeline. */
 	if (rc == OK)
 		rc = copies ? capture_admit(at, script)
-			    : add_join(at, tx, at->opt.lock_wait_ms, a.stmts,
+			    : add_join(at, tx, at_lock_wait_ms(at), a.stmts,
 				       &a.n);
 	if (rc != OK)
 		return rc;
@@ -317,8 +320,8 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 static int try_alone(struct treaty_at *at, struct at_run *run,
 		     const struct sql_statement *st, struct treaty_tx *tx)
 {
-	const uint32_t wait_ms = at->opt.lock_wait_ms < AUTOCOMMIT_WAIT_MS
-					 ? at->opt.lock_wait_ms
+	const uint32_t wait_ms = at_lock_wait_ms(at) < AUTOCOMMIT_WAIT_MS
+					 ? at_lock_wait_ms(at)
 					 : AUTOCOMMIT_WAIT_MS;
 	struct at_ahead a = { .stmts = { { .sql = BYTES("BEGIN") } }, .n = 1 };
 	int rc;
@@ -358,7 +361,7 @@ static int await_holder(struct treaty_at *at, struct at_wait *wait,
 	memcpy(c.holder, at->error.holder, sizeof c.holder);
 	rc = capture_branch_keep_key(at, c.holder);
 	if (rc == OK)
-		rc = at_wait_for_keys(wait, at->opt.lock_wait_ms - used_ms,
+		rc = at_wait_for_keys(wait, at_lock_wait_ms(at) - used_ms,
 				      back_off_ms, &c);
 	if (rc == E_DEADLOCK) {
 		rc = at_fail(
@@ -388,7 +391,7 @@ static int run_alone(struct treaty_at *at, struct at_run *run,
 		     at->error.class != DB_DEADLOCK) ||
 		    used_ms >= at->opt.retry_for_ms)
 			return rc;
-		if (locked ? used_ms + 1 >= at->opt.lock_wait_ms
+		if (locked ? used_ms + 1 >= at_lock_wait_ms(at)
 			   : ++retries >= at->opt.retries ||
 				     at_capture_has_switched(at))
 			return rc;
@@ -514,7 +517,7 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 	struct db_result results[ARRAY_LEN(stmts)] = { 0 };
 	size_t n = 0, done;
 	/* The server refuses to leave a global transaction in which rows were written. */
-	int rc = add_join(at, tx, at->opt.lock_wait_ms, stmts, &n);
+	int rc = add_join(at, tx, at_lock_wait_ms(at), stmts, &n);
 
 	if (rc == OK && tx) {
 		add_wait(at, at->local.capture.copied, stmts, &n);

@@ -168,6 +168,7 @@ struct at_gate_error at_gate_error(struct at_gate *g)
 				      ? e->shown.message
 				      : in_proxy_terms(g, e->shown.message);
 		out.fields = buf_bytes(&e->fields);
+		out.row = buf_bytes(&e->row);
 		out.conflict = e->holder[0] && !e->sqlstate[0];
 		if (out.conflict && e->statement_only)
 			out.number = MYSQL_LOCK_TIMEOUT;
@@ -546,6 +547,7 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 		local_move(g->at, LOCAL_EV_BATCH);
 	g->implicit = false;
 	g->at->outside = NULL;
+	g->at->queues = scope.queues;
 	arena_reset(&g->at->call_arena);
 	if (choose_route(g, scope, sql, &route) != OK) {
 		db_abort(g->at->db);

@@ -58,7 +58,8 @@ MUST_CHECK int at_gate_check_xid(struct at_gate *g, const char *xid);
 
 /* What the client has said about the next statement. */
 struct at_gate_scope {
-	const char *xid;    /* NULL or "": none */
+	const char *xid; /* NULL or "": none */
+	bool queues; /* with an xid: wait briefly, and name the row of a conflict */
 	bool refuse_writes; /* without an xid: the client had to set one */
 	bool unbound;       /* with that: its hook found no binding */
 	bool respect_locks; /* without either: see protect/outside.h */
@@ -161,7 +162,9 @@ struct at_gate_error {
 	const char *message; /* UTF-8 */
 	struct bytes fields; /* if PostgreSQL raised it; see db_facts */
 	bool conflict;       /* about a global lock */
-	bool lost; /* the server session is gone: close the client's */
+	struct bytes
+		row; /* its name (base/wire/row_name.h), if the scope queues */
+	bool lost;   /* the server session is gone: close the client's */
 };
 
 /* Of the last refusal, or of an engine call that failed without run.result.native.

@@ -85,7 +85,7 @@ static int insert_and_look(struct work *w, struct agent_conflict *c)
 static uint64_t patience_ms(const struct treaty_at *at)
 {
 	const struct local *l = &at->local;
-	uint64_t ms = at->opt.lock_wait_ms;
+	uint64_t ms = at_lock_wait_ms(at);
 	bool holds = l->wrote || (l->images && l->record.n_items > 0) ||
 		     at->server->keeps_row_locks;
 

@@ -250,7 +250,7 @@ static bool may_retry(const struct treaty_at *at, const struct tries *t)
 /* Wait until the keys look free. OK: try again. */
 static int wait_for_keys(struct tries *t, struct agent_conflict *c)
 {
-	uint64_t max_ms = t->wait.at->opt.lock_wait_ms,
+	uint64_t max_ms = at_lock_wait_ms(t->wait.at),
 		 waited_ms = t->wait.waited_ms;
 
 	return at_wait_for_keys(&t->wait,
@@ -351,7 +351,7 @@ static int finish_alone(struct treaty_at *at, struct tries *t,
 	/* Seata's server has no queue. */
 	bool holds = at->holds_off == 0 && !at->server->single_writer &&
 		     !at->link.seata &&
-		     t->wait.waited_ms + HOLDING_WAIT_MS < at->opt.lock_wait_ms;
+		     t->wait.waited_ms + HOLDING_WAIT_MS < at_lock_wait_ms(at);
 	int rc = local_finish(at, holds ? HOLDING_WAIT_MS : 0, NULL, c);
 
 	/* E_LIMIT: the coordinator has no room for another waiter. */

@@ -411,7 +411,7 @@ static int run_keyed_once(struct work *w, struct locked_table *tables, size_t n,
 
 static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 {
-	const uint64_t until_ms = clock_ms() + w->at->opt.lock_wait_ms;
+	const uint64_t until_ms = clock_ms() + at_lock_wait_ms(w->at);
 	struct locked_table *tables =
 		arena_array(w->arena, w->st->n_locked, sizeof *tables);
 	struct db_stmt look_after = { 0 };
@@ -664,7 +664,7 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 
 int lock_rows_choose(struct work *w)
 {
-	const uint64_t until_ms = clock_ms() + w->at->opt.lock_wait_ms;
+	const uint64_t until_ms = clock_ms() + at_lock_wait_ms(w->at);
 	struct buf skipped;
 	int rc = OK;
 

@@ -1,6 +1,7 @@
 #include "rm-agent/at/session/error.h"
 
 #include "base/wire/msg.h"
+#include "base/wire/row_name.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "undo/quote.h"
 
@@ -10,6 +11,7 @@ void at_error_clear(struct treaty_at *at)
 
 	buf_clear(&e->text);
 	buf_clear(&e->fields);
+	buf_clear(&e->row);
 	e->sqlstate[0] = '\0';
 	e->holder[0] = '\0';
 	e->class = DB_NONE;
@@ -220,6 +222,14 @@ static int fail_conflict(struct treaty_at *at, int code,
 	else
 		buf_printf(&e->text, " and %s; %s, try again later",
 			   conflict_word(code), undone);
+	if (said && !c->holder_hung && at->queues)
+		row_name_put(&e->row, (struct bytes){ c->key, c->key_len },
+			     bytes_of(c->holder));
+	else if (said && !c->holder_hung && at->proxy && code == E_TIMEOUT &&
+		 at->link.current(at->link.ctx))
+		buf_put_text(
+			&e->text,
+			"; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection");
 	memcpy(e->holder, c->holder, sizeof e->holder);
 	e->shown.holder_age_ms = c->holder_age_ms;
 	return show(at, code);

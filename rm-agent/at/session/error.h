@@ -16,6 +16,7 @@ struct at_error {
 	struct treaty_at_error shown;
 	struct buf text;
 	struct buf fields; /* of PostgreSQL's error; see pg_error_fields() */
+	struct buf row;    /* see at_gate_error */
 	char sqlstate[6];
 	char holder[XID_LEN_MAX + 1];
 	enum db_class class; /* of the database's error, if it was one */

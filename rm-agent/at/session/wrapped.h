@@ -73,6 +73,7 @@ struct treaty_at {
 	/* MySQL: how often a PREPARE may have bypassed the engine. */
 	uint64_t unseen_prepares;
 	bool first_look; /* at_look() has just parsed a new text */
+	bool queues;     /* see at_gate_scope */
 	struct at_options opt;
 	struct db *db;
 	enum dialect dialect;
@@ -181,5 +182,14 @@ bool at_needs_refresh(const struct treaty_at *at);
 void at_forget(struct treaty_at *at, bool tables);
 /* targets_verify(), which sets the connection's error. */
 MUST_CHECK int at_verify_settings(struct treaty_at *at, bool *same);
+
+#define QUEUEING_WAIT_MS 100
+
+static inline uint32_t at_lock_wait_ms(const struct treaty_at *at)
+{
+	return at->queues && at->opt.lock_wait_ms > QUEUEING_WAIT_MS
+		       ? QUEUEING_WAIT_MS
+		       : at->opt.lock_wait_ms;
+}
 
 #endif

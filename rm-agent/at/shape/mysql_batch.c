@@ -37,7 +37,7 @@ static int run_in_tx(struct treaty_at *at, int (*run_rows)(void *ctx),
 static int run_alone(struct treaty_at *at, int (*run_rows)(void *ctx),
 		     void *ctx)
 {
-	uint64_t until_ms = clock_ms() + at->opt.lock_wait_ms;
+	uint64_t until_ms = clock_ms() + at_lock_wait_ms(at);
 
 	for (;;) {
 		int rc = at_begin(at);

@@ -1,6 +1,7 @@
 #include "tc/core/inspect/core_causes.h"
 
 #include "tc/core/model.h"
+#include "tc/core/queue.h"
 
 /*
  * Lock holders and the transactions that they block. register.c counts conflicts
@@ -31,6 +32,23 @@ static size_t collect_waiters(const struct lock_set *set, size_t i,
 	return n;
 }
 
+/* `set` may be NULL. *longest is the length of the queue for v->key. */
+static void search_set(const struct lock_set *set, struct bytes resource,
+		       struct buf *waiters, size_t *longest,
+		       struct blocker_view *v)
+{
+	for (size_t i = 0; set && i < set->n; i++) {
+		size_t n = collect_waiters(set, i, waiters);
+		bool first = v->key.len == 0 && lock_set_at(set, i)->contended;
+
+		if (n <= *longest && !first)
+			continue;
+		*longest = n;
+		v->resource = resource;
+		v->key = set->keys[i];
+	}
+}
+
 static void find_hottest_lock(const struct gtx *g, struct buf *waiters,
 			      struct blocker_view *v)
 {
@@ -39,17 +57,14 @@ static void find_hottest_lock(const struct gtx *g, struct buf *waiters,
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
 
-		for (size_t i = 0; b->locks && i < b->locks->n; i++) {
-			size_t n = collect_waiters(b->locks, i, waiters);
-			bool first = v->key.len == 0 &&
-				     lock_set_at(b->locks, i)->contended;
-
-			if (n <= longest && !first)
-				continue;
-			longest = n;
-			v->resource = b->job.lane->resource->name;
-			v->key = b->locks->keys[i];
-		}
+		search_set(b->locks, b->job.lane->resource->name, waiters,
+			   &longest, v);
+	}
+	if (g->queue) {
+		search_set(g->queue->admission, BYTES(QUEUE_RESOURCE), waiters,
+			   &longest, v);
+		search_set(g->queue->as_holder, BYTES(QUEUE_RESOURCE), waiters,
+			   &longest, v);
 	}
 }
 

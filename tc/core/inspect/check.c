@@ -1,6 +1,7 @@
 #include "tc/core/core.h"
 
 #include "tc/core/model.h"
+#include "tc/core/queue.h"
 
 /*
  * The invariants of the whole, for tests and the simulator.
@@ -200,6 +201,11 @@ static void check_gtx(const struct core *c, const struct gtx *g)
 		held += b->locks ? b->locks->n : 0;
 		check_branch(c, b);
 	}
+	if (g->queue && g->queue->as_holder)
+		held += g->queue->as_holder->n;
+	if (g->queue && g->queue->admission)
+		held += g->queue->admission->n;
+	REQUIRE(!g->queue || !gtx_status_hung((int)g->status));
 	REQUIRE(listed == g->n_listed && open == g->n_open &&
 		hung == g->n_hung && held == g->party.n_held);
 	REQUIRE(g->n_branches >= listed);

@@ -15,7 +15,14 @@
 #include "base/heap.h"
 #include "base/list.h"
 
-enum timer_kind { TIMER_GTX, TIMER_JOB, TIMER_WAITER, TIMER_ASK, TIMER_COMMIT };
+enum timer_kind {
+	TIMER_GTX,
+	TIMER_JOB,
+	TIMER_WAITER,
+	TIMER_ASK,
+	TIMER_COMMIT,
+	TIMER_QUEUE,
+};
 
 struct timer {
 	struct heap_node node; /* .kind: enum timer_kind */

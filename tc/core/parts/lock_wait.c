@@ -46,6 +46,19 @@ void lock_wait_fini(struct lock_wait *w, struct lock_table *t)
 	*w = (struct lock_wait){ 0 };
 }
 
+static struct lock_slot *slot_at(struct list *in_queue)
+{
+	return CONTAINER_OF(in_queue, struct lock_slot, in_queue);
+}
+
+bool lock_wait_precedes(uint32_t rank, const struct lock_party *party,
+			const struct lock_wait *other)
+{
+	return other->rank > 0 &&
+	       (rank == other->rank ? party->number < other->party->number
+				    : rank > other->rank);
+}
+
 void lock_wait_join(struct lock_wait *w, struct lock_table *t,
 		    struct lock_party *party, bool takes)
 {
@@ -56,9 +69,16 @@ void lock_wait_join(struct lock_wait *w, struct lock_table *t,
 	lock_party_list(party, t);
 	for (size_t i = 0; i < w->set->n; i++) {
 		struct lock_crowd *crowd = lock_set_at(w->set, i)->crowd;
+		struct list *next = &crowd->queue;
 
+		while (next->prev != &crowd->queue &&
+		       lock_wait_precedes(w->rank, party,
+					  slot_at(next->prev)->wait))
+			next = next->prev;
 		crowd->n_alone += !lock_set_shares(w->set, i);
-		list_append(&crowd->queue, &w->slots[i].in_queue);
+		list_append(next, &w->slots[i].in_queue);
+		if (next != &crowd->queue) /* it may be the first now */
+			lock_table_touch(t, crowd->lock);
 	}
 }
 
@@ -85,11 +105,6 @@ bool lock_slot_shared(const struct lock_slot *slot)
 	const struct lock_wait *w = slot->wait;
 
 	return lock_set_shares(w->set, (size_t)(slot - w->slots));
-}
-
-static struct lock_slot *slot_at(struct list *in_queue)
-{
-	return CONTAINER_OF(in_queue, struct lock_slot, in_queue);
 }
 
 static bool may_go(const struct lock_wait *w, const struct lock_table *t)

@@ -32,6 +32,7 @@ struct lock_wait {
 	struct list of_party;
 	struct lock_party *party; /* NULL: it does not wait */
 	bool takes;
+	uint32_t rank;           /* set before it joins; see lock_wait_join() */
 	struct lock_set *set;    /* borrowed */
 	struct lock_slot *slots; /* one for each key of the set */
 };
@@ -43,9 +44,12 @@ MUST_CHECK int lock_wait_init(struct lock_wait *w, const struct mem *mem,
 /* Leaves if it waits. Does not free the set. */
 void lock_wait_fini(struct lock_wait *w, struct lock_table *t);
 
-/* Go to the end of every queue. */
+/* Go to the end of every queue. A wait with a rank stops in front of those that it precedes. */
 void lock_wait_join(struct lock_wait *w, struct lock_table *t,
 		    struct lock_party *party, bool takes);
+/* For waits with ranks: the higher rank goes first, and then the older party. */
+bool lock_wait_precedes(uint32_t rank, const struct lock_party *party,
+			const struct lock_wait *other);
 /* Leave every queue; who stood behind is looked at again. */
 void lock_wait_leave(struct lock_wait *w, struct lock_table *t);
 

@@ -34,6 +34,7 @@ struct http_api {
 	uint64_t began_ms; /* for the uptime */
 	size_t streams_max;
 	size_t streams_now;
+	uint32_t queued_max; /* requests that wait in the queue for hot rows */
 };
 
 struct http_call;

@@ -396,6 +396,8 @@ static struct http_door *door_new(const struct mem *mem,
 				    .began_ms = http_now_ms(d),
 				    .names = bytes_of(config->names),
 				    .streams_max = streams_max(config) };
+	/* A row's holder needs a connection to end, also where TLS lets its address have only half. */
+	d->api.queued_max = config->connections_max / 4;
 	d->api.agents_must_sign = config->agents_must_sign;
 	d->api.base_path = bytes_of(config->base_path);
 	d->api.oidc = config->oidc;

@@ -31,6 +31,7 @@ static enum http_problem conflict_of(enum request_type type)
 {
 	switch (type) {
 	case RQ_REGISTER:
+	case RQ_LOCK_CHECK:
 		return PROBLEM_LOCKED;
 	case RQ_BEGIN:
 	case RQ_SAGA_START:
@@ -72,8 +73,10 @@ enum http_problem http_problem_of(const struct reply *reply,
 	case E_NOMEM:
 		return PROBLEM_NO_MEMORY;
 	case E_TIMEOUT:
-		return reply->type == RQ_REGISTER ? PROBLEM_LOCK_TIMEOUT
-						  : PROBLEM_OUTCOME_UNKNOWN;
+		return reply->type == RQ_REGISTER ||
+				       reply->type == RQ_LOCK_CHECK
+			       ? PROBLEM_LOCK_TIMEOUT
+			       : PROBLEM_OUTCOME_UNKNOWN;
 	case E_UNKNOWN: /* this store may not have heard of it */
 		return PROBLEM_OTHER_LIFE;
 	default:

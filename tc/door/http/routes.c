@@ -76,6 +76,8 @@ const struct http_route http_routes[] = {
 	  .serve = http_report },
 	{ "POST", TRANSACTION "/work", false, ACTION_SERVE,
 	  .serve = http_work },
+	{ "POST", TRANSACTION "/queue", false, ACTION_SERVE,
+	  .serve = http_queue },
 	{ "POST", TRANSACTION "/rollback?", false, ACTION_SERVE,
 	  .serve = http_rollback },
 	{ "POST", TRANSACTION "/retry?", false, ACTION_OPERATE,

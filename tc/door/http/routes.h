@@ -106,6 +106,8 @@ http_serve_fn http_stop, http_resume, http_forgo, http_delete, http_release;
 /* http/route/probe.c */
 http_serve_fn http_health, http_ready, http_stats, http_metrics, http_trend,
 	http_incidents, http_unfinished;
+/* http/route/queue.c */
+http_serve_fn http_queue;
 /* http/route/saga.c */
 http_serve_fn http_saga_start, http_saga_list, http_saga_show,
 	http_saga_forward, http_saga_compensate, http_saga_skip;

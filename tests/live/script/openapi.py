@@ -46,7 +46,8 @@ RACES = {("message", "wrong_state"), ("message", "transaction_not_found"),
          ("setUser", "too_many"), ("addUser", "too_many"),
          ("addUser", "limit_reached"), ("createToken", "limit_reached"),
          ("moveGroup", "wrong_state"), ("createJob", "limit_reached"),
-         ("startJob", "limit_reached"), ("startJob", "wrong_state")}
+         ("startJob", "limit_reached"), ("startJob", "wrong_state"),
+         ("queue", "limit_reached"), ("queue", "deadlock")}
 # What only a group of coordinators does: live/group has it.
 GROUPS = {"group", "moveGroup"}
 # What takes an identity provider: console/sso has it.
@@ -423,6 +424,7 @@ def transactions():
                  "wrong_state", xid=xid)
             call("register", tcc(), "wrong_state", xid=xid)
             call("work", examples("work")["open"], "wrong_state", xid=xid)
+            call("queue", examples("queue")["queue"], "wrong_state", xid=xid)
             call("report", {"status": "PhaseOne_Done"}, "wrong_state", xid=xid,
                  branch=branch_id)
 
@@ -564,6 +566,26 @@ def locks():
     call("rollback", {"wait_ms": 10000}, 200, xid=b)
     waits.join()
     call("rollback", {"wait_ms": 10000}, 200, xid=a)
+
+
+def queue():
+    holder, a, b = (begin(timeout_ms=600000) for _ in range(3))
+    row = {"rows": ["stock/1@" + holder]}
+    call("queue", row, "lock_conflict", xid=a)
+    call("queue", row | {"wait_ms": 50}, "lock_timeout", xid=a)
+    for rows in ([], ["stock"], [1], ["stock/1@" + holder, "a b/1@" + holder]):
+        call("queue", {"rows": rows}, 400, xid=a)
+    waits = threading.Thread(target=call, args=("queue", row | {"wait_ms": 60000}, 200), kwargs={"xid": a})
+    waits.start()
+    wait_for("a waiter", lambda: call("stats").json["core"]["waiters_now"])
+    blockers = call("listBlockers", expect=200, query="?xid=" + holder).json["blockers"]
+    if [(x["xid"], x["waiting"]) for x in blockers] != [(holder, 1)]:
+        complain("listBlockers", blockers)
+    call("commit", {}, 200, xid=holder)
+    waits.join()
+    call("queue", examples("queue")["queue"], 200, xid=b)
+    for xid in (a, b):
+        call("rollback", {}, 200, xid=xid)
 
 
 def limits():
@@ -1393,7 +1415,7 @@ def main():
     world.start()
     try:
         for part in (events, probes, transactions, waiting_and_hung, dirty,
-                     registrations, locks, limits, messages, letters, topics,
+                     registrations, locks, queue, limits, messages, letters, topics,
                      keys, webhook, people, machines, sagas, operate, batches,
                      jobs, lists, queries, bodies, nulls, envelopes, ids, audit,
                      searches, full):

@@ -153,6 +153,7 @@ static const char *const services[] = {
 	"POST " TX "/{}/branches",
 	"POST " TX "/{}/branches/{}/report",
 	"POST " TX "/{}/work",
+	"POST " TX "/{}/queue",
 	"POST " TX "/{}/commit",
 	"POST " TX "/{}/rollback",
 	"POST /api/v1/messages",

@@ -1,0 +1,54 @@
+#ifndef TC_CORE_QUEUE_H
+#define TC_CORE_QUEUE_H
+
+/*
+ * The queue for hot rows. A transaction that waits for a row in the database holds a
+ * connection, and enough such waiters leave none for the row's holder. So a client gives way
+ * after a short wait, begins its next attempt, and asks to be admitted before it runs that.
+ *
+ * The queue is made of ordinary locks in the resource QUEUE_RESOURCE. A request
+ * (RQ_LOCK_CHECK with .queue) waits for these keys, and keeps them once it is admitted:
+ *
+ *  - One for each row that an earlier attempt has met, so that one transaction at a time tries.
+ *  - The holder's key, shared. The holder did not queue, so it is given that key here.
+ *  - The key of its own last attempt. Two attempts that have met each other, as when they take
+ *    two rows in opposite orders, therefore do not run together again.
+ *
+ * Rules
+ * -----
+ *  - The queue only schedules. No result depends on it, and nothing of it is stored.
+ *  - Transactions with more attempts go first, and then those that began earlier. A request
+ *    that is repeated therefore gets its place back.
+ *  - A transaction keeps these keys until its rows are free in the database, or until it hangs.
+ *    Its rollback dismisses no waiter, because those hold no rows.
+ *  - An admission lapses if the transaction has not written one of the rows' tables after
+ *    QUEUE_LAPSE_MS, doubled for each further attempt. So attempts that write the hot row
+ *    last, after slow calls, overlap.
+ */
+
+#include "tc/core/model.h"
+
+#define QUEUE_LAPSE_MS 100
+
+/* What a transaction has of the queue. */
+struct queue_locks {
+	struct gtx *gtx;
+	struct lock_set *as_holder; /* or NULL */
+	struct lock_set *admission; /* or NULL */
+	struct timer lapse;
+	bool was_admitted;
+};
+
+/* Before the request waits: makes room for g's admission, and gives the holder its key.
+ * OK or E_NOMEM. */
+MUST_CHECK int queue_prepare(struct core *c, struct gtx *g,
+			     const struct request *rq);
+/* Takes the set over. Nothing stands in its way. */
+void queue_admit(struct core *c, struct gtx *g, const struct request *rq,
+		 struct lock_set *set);
+void queue_lapse(struct core *c, struct queue_locks *q);
+/* After g was decided, or one of its branches has finished or hangs. */
+void queue_review(struct core *c, struct gtx *g);
+void queue_locks_free(struct core *c, struct gtx *g);
+
+#endif

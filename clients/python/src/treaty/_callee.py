@@ -3,7 +3,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from ._context import CONFLICT_HEADER, MISSING, Binding, inherited_xid
+from ._context import CONFLICT_HEADER, MISSING, ROW_HEADER, Binding, inherited_xid, request_binding
 from ._errors import InvalidXid
 from ._participant import error_response
 
@@ -29,10 +29,12 @@ def error_answer(status: int, error: str, message: str) -> Answer:
 
 def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
     """The headers of a response, which tell of the request's lock conflict if it is an error."""
-    mark = CONFLICT_HEADER.lower()
     if status < 400 or not binding.conflicted or not binding.xid:
         return headers
-    return [*(header for header in headers if header[0].lower() != mark), (mark, binding.xid)]
+    marks = {CONFLICT_HEADER.lower(): binding.xid}
+    if binding.conflict_row:
+        marks[ROW_HEADER.lower()] = binding.conflict_row
+    return [*(header for header in headers if header[0].lower() not in marks), *marks.items()]
 
 
 def marked_answer(binding: Binding, answer: Answer) -> Answer:
@@ -62,7 +64,7 @@ class Routes(NamedTuple):
     may_join: Sequence[str] | None
     require: Sequence[str]
 
-    def binding(self, paths: Sequence[str], read_xid: Callable[[], str | None]) -> Binding:
+    def binding(self, paths: Sequence[str], read_xid: Callable[[], str | None], queue_header: str | None) -> Binding:
         """Raises InvalidXid. `paths` are the spellings of one request's path."""
         required = matches(paths, self.join) or matches(paths, self.require)
         every_route = self.join is None and self.may_join is None
@@ -70,4 +72,4 @@ class Routes(NamedTuple):
                else inherited_xid())
         if required and not xid:
             raise InvalidXid(MISSING)
-        return Binding(xid)
+        return request_binding(xid, queue_header)

@@ -47,6 +47,7 @@ from ._errors import (
     rollback_hung,
 )
 from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run
+from ._queue import Queue, QueueFailed, QueueTimeout
 
 log = logging.getLogger("treaty")
 P = ParamSpec("P")
@@ -358,19 +359,32 @@ class AsyncClient:
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
+
+        With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues
+        for that row at the coordinator. That time counts towards its timeout.
         """
         if attempts < 1:
             raise ValueError("attempts must be at least 1")
         joins = current_binding().xid and not options.get("new")
+        queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat >= Compat.V0_6)
         failures = 0
+        conflict: Exception | None = None
         while True:
             block = Binding(None)
             try:
                 async with self.transaction(name, **options) as transaction:
                     block = transaction._binding
+                    if not joins:
+                        await queue.take_turn(block, transaction.xid, is_last=failures + 1 >= attempts)
                     return await work()
+            except QueueTimeout as timeout:
+                assert conflict
+                vars(conflict)["__notes__"] = [*getattr(conflict, "__notes__", ()), str(timeout)]
+                break
+            except QueueFailed:
+                pass
             except Exception as error:
-                failures += 1
+                failures, conflict = failures + 1, error
                 conflicted = is_conflict(error) or block.conflicted and block.failed and block.compat >= Compat.V0_5
                 if joins or failures >= attempts or not conflicted or isinstance(error, Unknown) or rollback_hung(error):
                     raise
@@ -378,7 +392,10 @@ class AsyncClient:
                     _mark_hung(error, f"retry gave up, because the rollback of {block.xid} {why}; some of its"
                                f" changes may remain, see `treaty tx show {block.xid}`")
                     raise
+                if queue.note_conflict(block, error):
+                    continue
             await self._io.sleep(backoff(failures))
+        raise conflict
 
     async def _await_undo(self, xid: str) -> str | None:
         """Waits until the AT branches are undone, or returns why it stopped waiting.

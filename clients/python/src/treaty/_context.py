@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 from ._compat import Compat
 from ._coordinator import Coordinator, process_compat
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Error, InvalidXid, is_conflict
+from ._errors import Error, InvalidXid, conflict_row, is_conflict, row_token
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -27,6 +27,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 HEADERS = ("TX_XID", "TX-XID")
 # On an error response, with the xid that met a lock conflict. The caller's retry() then runs its block again.
 CONFLICT_HEADER = "TX-Conflict"
+ROW_HEADER = "TX-Conflict-Row"  # beside it, with the row for which that retry() can queue
+QUEUE_HEADER = "TX-Queue"  # on a request, with the xid of a binding that queues
 WRITE = "a write"  # the subject of Binding.in_flight() for one statement
 MISSING = "this route runs only in a global transaction, but the header TX-XID is missing"
 
@@ -92,6 +94,8 @@ class Binding:
     hung: bool = False
     undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
+    conflict_row: str | None = None  # of the last conflict that named one
+    queues: bool = False  # retry() will queue for a held row, so a statement waits only briefly
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
     inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
@@ -121,8 +125,10 @@ class Binding:
     def note_error(self, error: BaseException) -> None:
         """Notes a request's conflict, which its framework may turn into a response unseen.
 
-        A block needs no note, because retry() sees its error.
+        A block notes only the row, because retry() sees its error.
         """
+        if self.xid:
+            self.conflict_row = conflict_row(error) or self.conflict_row
         if self.xid and self.pid is None and is_conflict(error):
             self.conflicted = True
 
@@ -372,6 +378,10 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
     return xids.pop() if xids else inherited_xid()
 
 
+def request_binding(xid: str | None, queue_header: str | None) -> Binding:
+    return Binding(xid, queues=bool(xid) and queue_header == xid)
+
+
 def xid_headers() -> dict[str, str]:
     """The headers that pass the current xid on, for any HTTP client."""
     xid = current_xid()
@@ -408,6 +418,7 @@ class Origins:
         def note_conflict(response: Any) -> None:
             if response.status_code >= 400 and response.headers.get(CONFLICT_HEADER) == binding.xid:
                 binding.conflicted = True
+                binding.conflict_row = row_token(response.headers.get(ROW_HEADER)) or binding.conflict_row
         if binding.ended or binding.compat_0_3 or method in ("GET", "HEAD", "OPTIONS"):
             yield note_conflict
             return
@@ -423,7 +434,9 @@ class Origins:
             yield responded
 
     def set_headers(self, url: str, headers: MutableMapping[str, Any]) -> None:
-        for name in HEADERS:  # a redirect copies those of the previous request
+        for name in (*HEADERS, QUEUE_HEADER):  # a redirect copies those of the previous request
             headers.pop(name, None)
         if _origin(url) in self._origins:
             headers.update(xid_headers())
+            if (binding := current_binding()).queues:
+                headers[QUEUE_HEADER] = binding.xid

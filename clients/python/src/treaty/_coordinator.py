@@ -182,5 +182,7 @@ def _rejection(action: str, status: int, problem: Mapping[str, Any], maybe_appli
     else:
         kind = Rejected
     verdict = "may have been applied, but its repeat failed" if kind is Unknown else "failed"
-    return kind(f"{action} {verdict}: {problem.get('detail') or f'HTTP status {status}'}",
-                xid=xid, code=code, status=status, idempotency_key=key)
+    error = kind(f"{action} {verdict}: {problem.get('detail') or f'HTTP status {status}'}",
+                 xid=xid, code=code, status=status, idempotency_key=key)
+    error._transaction_status = state
+    return error

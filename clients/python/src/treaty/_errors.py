@@ -1,4 +1,5 @@
 """The exceptions of the package, and tests on any exception."""
+import re
 from collections.abc import Iterator
 
 
@@ -8,6 +9,8 @@ class Error(Exception):
     `code` and `status` are those of the coordinator's problem document, if it
     sent one. `idempotency_key` lets the caller repeat a saga start or a publish.
     """
+
+    _transaction_status = ""  # of the problem document
 
     def __init__(self, message: str, *, xid: str | None = None, code: str | None = None,
                  status: int | None = None, idempotency_key: str | None = None) -> None:
@@ -88,6 +91,26 @@ def is_conflict(error: BaseException) -> bool:
         or _sqlstate(cause) in ("40001", "40P01")
         or type(cause).__name__ == "OperationalError" and cause.args[:1] in ((1205,), (1213,))
         for cause in _causes(error))
+
+
+def row_token(text: object) -> str | None:
+    """The text, if it is a row's name for the coordinator's queue."""
+    return text if isinstance(text, str) and "@" in text and re.fullmatch(r"[!-~]{1,300}", text) else None
+
+
+def conflict_row(error: BaseException) -> str | None:
+    """The row that capture or the proxy names in the error or its cause."""
+    for cause in _causes(error):
+        name = None
+        if isinstance(cause, ExceptionGroup):
+            name = next(filter(None, map(conflict_row, cause.exceptions)), None)
+        elif _sqlstate(cause) == "40001":
+            name = getattr(getattr(cause, "diag", cause), "constraint_name", None)
+        if cause.args[:1] in ((1205,), (1213,)) and (found := re.search(r" \[row (\S+)\]$", str(cause.args[-1]))):
+            name = found[1]
+        if row := row_token(name):
+            return row
+    return None
 
 
 def is_in_failed_transaction(error: BaseException) -> bool:

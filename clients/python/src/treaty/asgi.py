@@ -18,7 +18,7 @@ from ._callee import (
     matches,
     refuse_success,
 )
-from ._context import HEADERS, Binding, incoming_xid, inherited_xid, use
+from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
 from ._errors import Error, InvalidXid
 from ._io import AsyncIO
 from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
@@ -226,7 +226,7 @@ class Middleware:
                 return await self._app(scope, receive, send)
         paths = (scope["path"], scope["path"].removeprefix(scope.get("root_path", "")))
         try:
-            binding = self._routes.binding(paths, lambda: scope_xid(scope))
+            binding = self._routes.binding(paths, lambda: scope_xid(scope), dict(_headers(scope)).get(QUEUE_HEADER.lower()))
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
         if binding.xid:

@@ -21,7 +21,7 @@ from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
 from ._callee import Answer, marked, refuse_success
-from ._context import MISSING, Binding, Block, current_binding, inherited_xid, noting_errors, outside, use
+from ._context import MISSING, Binding, Block, current_binding, inherited_xid, noting_errors, outside, request_binding, use
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._participant import Endpoint, Response, error_response
@@ -74,7 +74,7 @@ class _Request:
         scope = getattr(self.http, "scope", None)
         xid = scope_xid(scope) if scope else environ_xid(self.http.META)
         if xid != self.binding.xid:
-            self.binding = Binding(xid)
+            self.binding = request_binding(xid, self.http.META.get("HTTP_TX_QUEUE"))
 
     @contextmanager
     def bound(self) -> Iterator[None]:

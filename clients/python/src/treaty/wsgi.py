@@ -161,7 +161,7 @@ class Middleware:
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         paths = [environ.get("PATH_INFO", "")]
         try:
-            binding = self._routes.binding(paths, lambda: environ_xid(environ))
+            binding = self._routes.binding(paths, lambda: environ_xid(environ), environ.get("HTTP_TX_QUEUE"))
         except InvalidXid as error:
             return _respond(start_response, error_response(400, "InvalidXid", str(error)))
         if (self._once and matches(paths, self._routes.join)

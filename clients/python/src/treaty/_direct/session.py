@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from .. import aio
 from .._context import WRITE, Binding, current_binding
 from .._coordinator import Coordinator
-from .._errors import Conflict, Error, can_repeat, sqlstate
+from .._errors import Conflict, Error, can_repeat, conflict_row, sqlstate
 from .._io import BlockingContext, run
 from .links import Link, Status
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
@@ -94,6 +94,11 @@ def _coordinator(binding: Binding) -> Coordinator:
 
 def _is_callee(binding: Binding) -> bool:
     return binding.pid != os.getpid()
+
+
+def _join_sql(xid: str, binding: Binding) -> str:
+    return (f"SELECT treaty_at.join('{xid}', seal => true)"
+            + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else ""))
 
 
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
@@ -225,6 +230,8 @@ class Session:
                 except Exception as error:
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
                         raise
+                    if binding.queues and conflict_row(error):  # a repeat would keep the connection
+                        raise
                 await self.link.io.sleep(pause)
                 pause = min(2 * pause, REPEAT_MAX)
 
@@ -306,7 +313,7 @@ class Session:
             if marked != local.marked:
                 commands.append(f"SET LOCAL treaty.strict = {'off' if marked else 'on'}")
         if local.joined != xid:
-            commands.append(f"SELECT treaty_at.join('{xid}', seal => true)")
+            commands.append(_join_sql(xid, binding))
             local.joined = None
         if xid and not local.binding:
             local.binding = binding
@@ -411,7 +418,7 @@ class Session:
                 if local.refusal:
                     raise local.refusal
                 if local.joined != local.xid:
-                    await link.command(f"SELECT treaty_at.join('{local.xid}', seal => true)")
+                    await link.command(_join_sql(local.xid, local.binding))
                 if body := await link.value(f"treaty_at.seal('{local.xid}')"):
                     for binding in {local.binding, *local.watchers}:
                         flights.enter_context(binding.in_flight(WRITE))

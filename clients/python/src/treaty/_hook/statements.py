@@ -39,7 +39,7 @@ def statement_binding() -> Binding:
 def set_xid_sql() -> str:
     binding = statement_binding()
     return (f"SET treaty_xid_once = '{binding.xid or ''}'"
-            + (" /* unbound */" if binding.unbound else ""))
+            + (" /* unbound */" if binding.unbound else " /* queue */" if binding.queues else ""))
 
 
 @contextmanager

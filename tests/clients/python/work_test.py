@@ -24,7 +24,7 @@ import uvicorn
 from celery.contrib.testing.worker import start_worker
 from django.db import IntegrityError, OperationalError, connections, transaction
 from django.http import HttpResponse
-from django.test import AsyncRequestFactory, RequestFactory
+from django.test import AsyncRequestFactory, RequestFactory, override_settings
 from django.utils.decorators import method_decorator
 from django.views import View
 from fastapi import BackgroundTasks, Depends, FastAPI
@@ -765,6 +765,34 @@ class OtherCallees(Case):
                     AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid,
                                                              "Idempotency-Key": "pay"})))
                 self.assertEqual((response.content, self.rows()[""]), (b"paid", 70))
+
+    def test_a_rest_framework_view_applies_a_call_once_wherever_the_decorator_is(self):
+        from rest_framework import exceptions, response, views  # it reads the settings
+        apply_once = treaty.django.Once()
+
+        class Wallet(views.APIView):
+            authentication_classes = ()
+
+            def check_permissions(_, request):
+                assert request.data  # the body is gone afterwards
+
+            def post(_, request):
+                self.add(-request.data["price"])
+                if request.data["price"] > 30:
+                    raise exceptions.ValidationError("too dear")
+                return response.Response({"receipt": time.monotonic_ns()})
+
+        forms = {"method": {"post": apply_once(Wallet.post)}, "method_decorator": {"post": method_decorator(apply_once)(Wallet.post)},
+                 "dispatch": {"dispatch": method_decorator(apply_once)(Wallet.dispatch)}}
+        self.open_wallet()
+        for form, members in forms.items():
+            view = treaty.django.route_middleware(type("Form", (Wallet,), members).as_view())
+            with self.subTest(form), override_settings(REST_FRAMEWORK={"UNAUTHENTICATED_USER": None}), self.undone() as tx:
+                answers = [view(RequestFactory().post("/", {"price": price}, "application/json", headers={"TX-XID": tx.xid, "Idempotency-Key": key}))
+                           for key, price in (("a", 10), ("a", 10), ("b", 31), ("b", 31), ("a", 11))]
+                self.assertEqual(([answer.status_code for answer in answers], self.rows()[""]), ([200, 200, 400, 400, 422], 59))
+                self.assertEqual((answers[1].content, answers[1]["Content-Type"], answers[3].content),
+                                 (answers[0].content, "application/json", b'["too dear"]'))
 
 
 class Conflicts(Case):

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction, sync_to_async
@@ -15,7 +15,7 @@ from django.apps import AppConfig
 from django.core.handlers.exception import response_for_exception
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse, RawPostDataException
 from django.utils.decorators import sync_and_async_middleware
 from django.views.decorators.csrf import csrf_exempt
 
@@ -188,6 +188,28 @@ def may_join(function: View) -> View:
     return _joining(function, required=False)
 
 
+def _body(request: Any) -> bytes:
+    try:
+        return bytes(request.body)
+    except RawPostDataException:  # REST framework has parsed it, as for a permission check
+        if not hasattr(request, "parser_context"):
+            raise
+        return repr(request.data).encode()
+
+
+def _finalized(request: Any, run_view: Callable[[], Any]) -> Any:
+    """Inside a REST framework view, does what its dispatch() would do only after the response is stored."""
+    api_view = getattr(request, "parser_context", {}).get("view")
+    if api_view is None:
+        return run_view()
+    try:
+        with noting_errors():
+            response = run_view()
+    except Exception as error:
+        response = api_view.handle_exception(error)
+    return api_view.finalize_response(request, response, *api_view.args, **api_view.kwargs)
+
+
 class Once(_once.Once):
     """A decorator like require_xid, whose view applies a repeated call once."""
 
@@ -205,31 +227,32 @@ class Once(_once.Once):
         is_async = iscoroutinefunction(function)
         exempt = set(getattr(function, "_non_atomic_requests", ()))
 
-        def run_view(request: HttpRequest, *args: Any, **kwargs: Any) -> Any:
+        def run_view(*args: Any, **kwargs: Any) -> Any:
             with ExitStack() as atomic:  # ATOMIC_REQUESTS must not include the call's row
                 for alias in connections:
                     if connections.settings[alias]["ATOMIC_REQUESTS"] and alias not in exempt:
                         atomic.enter_context(transaction.atomic(alias))
-                return (async_to_sync(function) if is_async else function)(request, *args, **kwargs)
+                return (async_to_sync(function) if is_async else function)(*args, **kwargs)
 
-        def call_once(request: HttpRequest, *args: Any, **kwargs: Any) -> Any:
+        def call_once(*args: Any, **kwargs: Any) -> Any:
+            request = args[0] if hasattr(args[0], "META") else args[1]  # after a method's self
             if request.method in _once.SAFE_METHODS:
-                return run_view(request, *args, **kwargs)
+                return run_view(*args, **kwargs)
             binding = current_binding()
             call = _once.OnceCall(self, BlockingIO(), binding,
                                   request.headers.get("Idempotency-Key", ""), request.method or "",
-                                  request.path, request.META.get("QUERY_STRING", ""), request.body)
+                                  request.path, request.META.get("QUERY_STRING", ""), _body(request))
             if answer := run(call.claim()):
                 return _answer(answer)
             try:
-                response = run_view(request, *args, **kwargs)
+                response = _finalized(request, partial(run_view, *args, **kwargs))
                 if hasattr(response, "render"):
                     response = response.render()
                 response = _checked(response, binding)
                 body = read_limited(response)
             except Exception as error:
                 binding.note_error(error)
-                response = response_for_exception(request, error)
+                response = response_for_exception(getattr(request, "_request", request), error)
                 body = response.content
             cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]
             return _answer(run(call.store(

@@ -10,6 +10,7 @@ import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withS
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { hungErrors, isConflict, rollbackHung, warn } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
+import { Queue, QueueError } from './queue.js';
 import { Scope } from './scope.js';
 import { type ApiRequest, Transport } from './transport.js';
 import type * as api from './types.js';
@@ -42,6 +43,14 @@ interface Progress extends api.TransactionState {
 	age_ms: number;
 	timeout_ms: number;
 	branches?: { mode: string; status: string; given_up: boolean }[];
+}
+
+function backOff(failures: number, signal: AbortSignal | undefined): Promise<void> {
+	return sleep(Math.min(25 * 2 ** failures, 2000) * (0.5 + Math.random() / 2), undefined, { signal });
+}
+
+function addNote(error: unknown, text: string): void {
+	if (error instanceof Error) for (const member of ['stack', 'message'] as const) Reflect.set(error, member, `${error[member]}\n${text}`);
 }
 
 /** Logs `text`, and returns the error to throw, for which `rollbackHung()` is true. */
@@ -128,25 +137,46 @@ export class Treaty {
 	 *
 	 * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, this throws that
 	 * attempt's error, with the reason at the end of its `message` and `stack`, and `rollbackHung()` is true for it.
+	 *
+	 * With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues for that row at the
+	 * coordinator. That time counts towards its timeout.
 	 */
 	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
-		for (let attempt = 1; ; attempt++) {
+		const queue = new Queue(this.#transport, this.#transport.compat >= COMPAT['0.6']);
+		let failures = 0;
+		let conflict: unknown;
+		for (;;) {
 			let block: Scope | undefined;
+			const attempt = async (xid: string) => {
+				block = currentScope();
+				if (begins && block) await queue.takeTurn(block, failures + 1 >= attempts, options.signal);
+				return work(xid);
+			};
 			try {
-				return await this.transaction(name, (xid) => ((block = currentScope()), work(xid)), options);
+				return await this.transaction(name, attempt, options);
 			} catch (error) {
+				if (error instanceof QueueError) {
+					if (error.timedOut) {
+						addNote(conflict, error.message);
+						break;
+					}
+					await backOff(failures, options.signal);
+					continue;
+				}
+				conflict = error;
 				const conflicted = isConflict(error) || (block?.conflicted && block.failed && block.compat >= COMPAT['0.5']);
-				if (!(begins && attempt < attempts && conflicted) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
+				if (!(begins && ++failures < attempts && conflicted) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
 				const why = block && !block.undone && (await this.#awaitUndo(block.xid, options.signal));
 				if (block && why) {
 					const text = `retry gave up, because the rollback of ${block.xid} ${why}; some of its changes may remain, see \`treaty tx show ${block.xid}\``;
-					if (error instanceof Error) for (const member of ['stack', 'message'] as const) Reflect.set(error, member, `${error[member]}\n${text}`);
+					addNote(error, text);
 					throw markHung(error, text);
 				}
 			}
-			await sleep(Math.min(25 * 2 ** attempt, 2000) * (0.5 + Math.random() / 2), undefined, { signal: options.signal });
+			if (!queue.noteConflict(block, conflict)) await backOff(failures, options.signal);
 		}
+		throw conflict;
 	}
 
 	/** Waits until the AT branches are undone, or returns why it stopped. An attempt that started sooner would see rows that the undo then takes away. */

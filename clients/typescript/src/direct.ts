@@ -15,7 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
-import { isConflict, warn } from './errors.js';
+import { conflictRow, isConflict, warn } from './errors.js';
 import { mismatchError, startStatement, startWrite, unboundRefusal, type Verb, verbOf } from './hook.js';
 import { classify, Lock, type Text } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
@@ -232,7 +232,7 @@ export class DirectSession {
 		for (let pauseMs = REPEAT_MS.first; ; pauseMs = Math.min(pauseMs * 2, REPEAT_MS.max)) {
 			let step: 'statement' | 'seal' | 'commit' = 'statement';
 			try {
-				await this.#join(xid, 'BEGIN; ');
+				await this.#join(xid, issued, 'BEGIN; ');
 				const wait = await this.#waitFor(issued.text.lock);
 				const tag = await call.send(wait);
 				step = 'seal';
@@ -247,6 +247,8 @@ export class DirectSession {
 				if (step !== 'statement' && call.detached && (issued.writes || issued.text.mayWrite))
 					loseWork(issued.scope, 'the write of a closed cursor or stream was not committed', error);
 				if (hint !== REPEATABLE_HINT || !call.repeatable || performance.now() + pauseMs > deadline) throw error;
+				// A repeat would keep the connection.
+				if (issued.scope?.queues && conflictRow(error)) throw error;
 			}
 			await this.#rollback();
 			await sleep(pauseMs);
@@ -271,7 +273,7 @@ export class DirectSession {
 		}
 
 		if (!local.written) Object.assign(local, { scope: issued.scope, coordinator: issued.coordinator });
-		if (!local.joined) await this.#join(xid);
+		if (!local.joined) await this.#join(xid, issued);
 		local.joined = true;
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
 		const wait = await this.#waitFor(text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock);
@@ -336,9 +338,10 @@ export class DirectSession {
 		await this.#endLocal(stores ? 'committed' : 'failed');
 	}
 
-	async #join(xid: string, before = ''): Promise<void> {
+	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
+		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
 		try {
-			await this.wire.query(`${before}SELECT treaty_at.join('${xid}', seal => true)`);
+			await this.wire.query(`${before}SELECT treaty_at.join('${xid}', seal => true)${queue}`);
 		} catch (error) {
 			if (!isMissing(error)) throw error;
 			this.onUninstalled();

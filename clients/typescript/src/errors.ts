@@ -107,6 +107,18 @@ export function isConflict(error: unknown): boolean {
 	);
 }
 
+/** Returns the text, if it is a row's name for the coordinator's queue. */
+export function rowToken(text: unknown): string | undefined {
+	return typeof text === 'string' && /^(?=.*@)[!-~]{1,300}$/.test(text) ? text : undefined;
+}
+
+/** Returns the row that capture or the proxy names in the error or a cause of it. */
+export function conflictRow(error: unknown): string | undefined {
+	const named = ({ code, errno, message, constraint, constraint_name }: Record<string, unknown>) =>
+		errno === 1213 || errno === 1205 ? / \[row (\S+)\]$/.exec(String(message))?.[1] : code === '40001' && (constraint ?? constraint_name);
+	return causesOf(error).map(named).map(rowToken).find(Boolean);
+}
+
 const HUNG = Symbol.for('treaty.hung');
 /** The errors of blocks whose rollback is hung. The errors are the application's, so they get no property. */
 export const hungErrors = ((globalThis as { [HUNG]?: WeakSet<object> })[HUNG] ??= new WeakSet());

@@ -21,7 +21,7 @@ const ENDS_TRANSACTION =
  */
 export function setStatementFor(sql: unknown): string | undefined {
 	if (typeof sql === 'string' && ENDS_TRANSACTION.test(sql)) return undefined;
-	return `SET treaty_xid_once = '${currentXid() ?? ''}'${isUnbound() ? ' /* unbound */' : ''}`;
+	return `SET treaty_xid_once = '${currentXid() ?? ''}'${isUnbound() ? ' /* unbound */' : currentScope()?.queues ? ' /* queue */' : ''}`;
 }
 
 /**

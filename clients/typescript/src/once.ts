@@ -122,6 +122,7 @@ export class Once {
 			return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
 		};
 		const scope = new Scope(xid, 'request', currentScope()?.compat);
+		scope.queues = currentScope()?.queues ?? false;
 		const store = (response: StoredResponse) => {
 			// A repeated call gets the mark too.
 			const complete = { ...response, headers: [...response.headers, ...conflictHeaders(scope, response.status)] };

@@ -1,6 +1,6 @@
 // Carries the xid from one service to the next in HTTP headers.
 import { selectCompat } from './compat.js';
-import { noteResponse } from './conflict.js';
+import { noteResponse, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
 import { Scope } from './scope.js';
@@ -45,6 +45,7 @@ export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { 
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
 			const scope = new Scope(xid, 'request', level);
+			scope.queues = request.headers[QUEUE_HEADER] === xid;
 			heldResponses.set(response, scope);
 			holdResponse(response, scope, holdMs);
 		}
@@ -95,6 +96,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 				if (allowed.has(url.origin)) headers.set(name, xid);
 				else headers.delete(name);
 			}
+			if (allowed.has(url.origin) && currentScope()?.queues) headers.set(QUEUE_HEADER, xid);
+			else headers.delete(QUEUE_HEADER);
 			const call = send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
 			const mayWrite = allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method);
 			const response = await (mayWrite ? trackCall(call) : call);

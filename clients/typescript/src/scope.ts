@@ -15,6 +15,10 @@ export class Scope {
 	failed = false;
 	/** The request or a callee has met a lock conflict; see conflict.ts. */
 	conflicted = false;
+	/** The row of the last conflict that named one. */
+	conflictRow: string | undefined;
+	/** `retry()` will queue for a held row, so a statement waits only briefly; see queue.ts. */
+	queues = false;
 	/** The rollback is known to be complete. */
 	undone = false;
 	closed = false;

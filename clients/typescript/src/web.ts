@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
 import { selectCompat } from './compat.js';
-import { conflictHeaders, noteError } from './conflict.js';
+import { conflictHeaders, noteError, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentXid, withScope } from './context.js';
 import { errorResponse, HOLD_MAX_BYTES, HOLD_MS, type StoredResponse, TOO_LARGE, unfinishedResponse } from './hold.js';
 import { NO_KEY, type Once } from './once.js';
@@ -185,6 +185,7 @@ export function join(options: JoinOptions = {}): Middleware {
 		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
 		if (typeof xid === 'object') return toResponse(xid);
 		const scope = new Scope(xid, 'request', level);
+		scope.queues = requestOf(source).headers.get(QUEUE_HEADER) === xid;
 		joined.set(source, scope);
 		return marked(scope, await hold(scope, await respondIn(scope, source, next, options), options.holdMs ?? HOLD_MS));
 	});

@@ -235,7 +235,7 @@ class Once(_once.Once):
                 return (async_to_sync(function) if is_async else function)(*args, **kwargs)
 
         def call_once(*args: Any, **kwargs: Any) -> Any:
-            request = args[0] if hasattr(args[0], "META") else args[1]  # after a method's self
+            request = next(arg for arg in (*args, *kwargs.values()) if hasattr(arg, "META"))  # a method has self first
             if request.method in _once.SAFE_METHODS:
                 return run_view(*args, **kwargs)
             binding = current_binding()

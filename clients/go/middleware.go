@@ -16,13 +16,26 @@ import (
 // servers that drop names with an underscore, such as nginx and gunicorn.
 var xidHeaders = []string{"TX_XID", "TX-XID"}
 
-// conflictHeader marks an error response. Its value is the xid that met a lock conflict.
-const conflictHeader = "TX-Conflict"
+const (
+	conflictHeader = "TX-Conflict"     // on an error response, with the xid that met a lock conflict
+	rowHeader      = "TX-Conflict-Row" // beside it, with the row for which the caller's Retry can queue
+	queueHeader    = "TX-Queue"        // on a request, with the xid of a scope that queues
+)
 
-// markConflict adds that header if the request has met a conflict.
+// conflictMarks returns the names and values of the headers that tell of a conflict.
+func conflictMarks(xid, row string) [][2]string {
+	if row == "" {
+		return [][2]string{{conflictHeader, xid}}
+	}
+	return [][2]string{{conflictHeader, xid}, {rowHeader, row}}
+}
+
+// markConflict adds those headers if the request has met a conflict.
 func markConflict(header http.Header, s *scope.Scope) {
 	if s.Conflicted.Load() {
-		header.Set(conflictHeader, s.XID)
+		for _, mark := range conflictMarks(s.XID, s.Row()) {
+			header.Set(mark[0], mark[1])
+		}
 	}
 }
 
@@ -88,6 +101,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 			next.ServeHTTP(w, r)
 		default:
 			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat: compat}
+			s.Queues.Store(r.Header.Get(queueHeader) == xid)
 			serveHeld(next, w, r.WithContext(scope.With(r.Context(), s)), s, options.Hold)
 		}
 	})
@@ -121,6 +135,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		for _, name := range xidHeaders {
 			r.Header.Set(name, xid)
 		}
+		if scope.Of(r.Context()).Queues.Load() {
+			r.Header.Set(queueHeader, xid)
+		}
 	}
 	if err != nil {
 		if r.Body != nil {
@@ -142,6 +159,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if response != nil && response.StatusCode >= 400 {
 		failure = fmt.Errorf("a call to a service got status %d", response.StatusCode)
 		if response.Header.Get(conflictHeader) == xid {
+			s.NoteRow(response.Header.Get(rowHeader))
 			s.Conflicted.Store(true)
 		}
 	}

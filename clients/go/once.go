@@ -133,10 +133,12 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 			response, err = o.replay(r.Context(), id, request)
 		} else if err == nil {
 			outer, s := scope.Of(ctx), &scope.Scope{XID: xid, Kind: scope.Request, Compat: scope.Of(ctx).Compat}
+			s.Queues.Store(outer.Queues.Load())
 			r = r.WithContext(scope.With(ctx, s))
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			response = recordResponse(next, recorder, r, s)
 			if s.Conflicted.Load() {
+				outer.NoteRow(s.Row())
 				outer.Conflicted.Store(true)
 			}
 			err = store(response)
@@ -215,7 +217,7 @@ func recordResponse(next http.Handler, w *responseRecorder, r *http.Request, s *
 			logf(nil, "treaty: panic in a call in %s: %v\n%s", s.XID, cause, debug.Stack())
 			response = errorResponse(http.StatusInternalServerError, "Failed", "the call failed; roll back, and see the service's log")
 			if s.Conflicted.Load() {
-				response.Headers = append(response.Headers, [2]string{conflictHeader, s.XID})
+				response.Headers = append(response.Headers, conflictMarks(s.XID, s.Row())...)
 			}
 		}
 	}()
@@ -235,7 +237,7 @@ func (w *responseRecorder) WriteHeader(status int) {
 		if status >= 400 {
 			failed := errorResponse(status, "Failed", "the first call failed; roll back")
 			if xid := w.header.Get(conflictHeader); xid != "" {
-				failed.Headers = append(failed.Headers, [2]string{conflictHeader, xid})
+				failed.Headers = append(failed.Headers, conflictMarks(xid, w.header.Get(rowHeader))...)
 			}
 			if err := w.store(failed); err != nil {
 				logf(nil, "treaty: treaty_calls keeps a success for a call that failed: %v", err)

@@ -230,44 +230,68 @@ type RetryOptions struct {
 // An attempt starts once the last one's AT branches are undone. If they hang or
 // outlast its timeout, Retry returns that attempt's error with the reason, and
 // that also matches [ErrRollbackHung].
+//
+// With [Config.Compat] 0.6, an attempt waits only briefly for a held row, and the
+// next one first queues for that row at the coordinator. That time counts towards its timeout.
 func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
 	return c.RetryWith(ctx, name, RetryOptions{}, body)
 }
 
 // RetryWith is [Client.Retry] with options.
 func (c *Client) RetryWith(ctx context.Context, name string, options RetryOptions, body func(ctx context.Context) error) error {
-	attempts := options.Attempts
+	attempts, turns := options.Attempts, queue{client: c, on: c.compat >= scope.Compat06}
 	if XID(ctx) != "" && !options.New {
 		attempts = 1
 	} else if attempts == 0 {
 		attempts = 10
 	}
-	for backoff := backoffFirst; ; attempts-- {
+	var conflict error
+	for backoff := backoffFirst; ; {
 		var block *scope.Scope
+		var noTurn *queueError
 		err := c.TransactionWith(ctx, name, options.TxOptions, func(ctx context.Context) error {
 			block = scope.Of(ctx)
+			if noTurn = turns.takeTurn(ctx, block, attempts <= 1); noTurn != nil {
+				return noTurn
+			}
 			return body(ctx)
 		})
-		conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load() && c.compat >= scope.Compat05
-		if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
-			return err
-		}
-		if block != nil && !block.Undone.Load() {
-			if why := c.awaitUndo(ctx, block.XID); ctx.Err() != nil {
-				return err
-			} else if why != "" {
-				why = fmt.Sprintf("retry gave up, because the rollback of %s %s", block.XID, why)
-				logf(c.errorLog, "treaty: %s; some of its changes may remain, see `treaty tx show %s`", why, block.XID)
-				return &hungError{block.XID, why, err}
+		if noTurn == nil {
+			if again, final := c.mayRetry(ctx, block, err, attempts); !again {
+				return final
 			}
+			if attempts, conflict = attempts-1, err; turns.noteConflict(block, err) && ctx.Err() == nil {
+				continue
+			}
+		} else if noTurn.timedOut {
+			return fmt.Errorf("%w (%v)", conflict, noTurn)
 		}
 		if !sleep(ctx, jitter(backoff)) {
-			return err
+			return conflict
 		}
 		if backoff *= 2; backoff > retryBackoffMax {
 			backoff = retryBackoffMax
 		}
 	}
+}
+
+// mayRetry reports whether another attempt may follow one that ended with err, once that is undone.
+// Otherwise it returns Retry's result. block is nil if the attempt's transaction did not begin.
+func (c *Client) mayRetry(ctx context.Context, block *scope.Scope, err error, attempts int) (again bool, final error) {
+	conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load() && c.compat >= scope.Compat05
+	if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
+		return false, err
+	}
+	if block != nil && !block.Undone.Load() {
+		if why := c.awaitUndo(ctx, block.XID); ctx.Err() != nil {
+			return false, err
+		} else if why != "" {
+			why = fmt.Sprintf("retry gave up, because the rollback of %s %s", block.XID, why)
+			logf(c.errorLog, "treaty: %s; some of its changes may remain, see `treaty tx show %s`", why, block.XID)
+			return false, &hungError{block.XID, why, err}
+		}
+	}
+	return true, nil
 }
 
 // awaitUndo waits until the AT branches are undone, or returns why it stopped waiting.

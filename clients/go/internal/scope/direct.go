@@ -270,7 +270,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return err
 	}
 	if !l.joined || l.rejoin || l.scope.XID != s.XID {
-		if err := d.join(ctx, conn, "", s.XID); err != nil {
+		if err := d.join(ctx, conn, "", s); err != nil {
 			return err
 		}
 	}
@@ -418,11 +418,15 @@ func (st *Statement) wrap(conn Conn) error {
 	if st.scope.XID == "" {
 		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off")
 	}
-	return d.join(st.ctx, conn, "BEGIN; ", st.scope.XID)
+	return d.join(st.ctx, conn, "BEGIN; ", st.scope)
 }
 
-func (d *Direct) join(ctx context.Context, conn Conn, begin, xid string) error {
-	err := conn.Exec(ctx, begin+"SELECT treaty_at.join('"+xid+"', seal => true)")
+func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) error {
+	sql := begin + "SELECT treaty_at.join('" + s.XID + "', seal => true)"
+	if s.Queues.Load() {
+		sql += ", pg_catalog.set_config('treaty.queue', 'on', true)"
+	}
+	err := conn.Exec(ctx, sql)
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		d.target.direct.Store(false)
 		return fmt.Errorf(noCapture, err)
@@ -439,7 +443,7 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 		return l.refusal
 	}
 	if l.rejoin && d.status != Failed {
-		err = d.join(ctx, conn, "", l.scope.XID)
+		err = d.join(ctx, conn, "", l.scope)
 	}
 	if err == nil && d.status != Failed {
 		body, err = conn.Query(ctx, "SELECT treaty_at.seal('"+l.scope.XID+"')")
@@ -523,8 +527,11 @@ func (st *Statement) commit(conn Conn, err error) error {
 
 // awaitRepeat reports whether a wrapped statement is to run again, after the backoff.
 func (st *Statement) awaitRepeat(err error) bool {
-	if err == nil || st.scope.XID == "" || hintOf(err) != repeatHint {
+	if err == nil || st.scope.XID == "" || pgField(err, "Hint") != repeatHint {
 		return false
+	}
+	if st.scope.Queues.Load() && rowOf(err) != "" {
+		return false // a repeat would keep the connection
 	}
 	if st.backoff *= 2; st.backoff == 0 {
 		st.backoff, st.deadline = repeatBackoffFirst, time.Now().Add(repeatTime)
@@ -681,12 +688,12 @@ func SQLState(err error) string {
 	return ""
 }
 
-// hintOf reads the field that both pgx and lib/pq have, since this module imports no driver.
-func hintOf(err error) string {
+// pgField reads a field of an error of pgx or lib/pq, since this module imports no driver.
+func pgField(err error, name string) string {
 	var pg interface{ SQLState() string }
 	if errors.As(err, &pg) {
-		if v := reflect.Indirect(reflect.ValueOf(pg)); v.Kind() == reflect.Struct && v.FieldByName("Hint").Kind() == reflect.String {
-			return v.FieldByName("Hint").String()
+		if v := reflect.Indirect(reflect.ValueOf(pg)); v.Kind() == reflect.Struct && v.FieldByName(name).Kind() == reflect.String {
+			return v.FieldByName(name).String()
 		}
 	}
 	return ""

@@ -68,6 +68,10 @@ type Scope struct {
 	Undone atomic.Bool
 	// Conflicted records that the request or a callee has met a lock conflict.
 	Conflicted atomic.Bool
+	// Queues records that Retry will queue for a held row, so a statement waits only briefly.
+	Queues atomic.Bool
+
+	row atomic.Value // see Row
 
 	mutex         sync.Mutex
 	blocks        map[string]int // running blocks begun from this scope, by goroutine ("" for any)
@@ -137,6 +141,9 @@ func (s *Scope) SetStatement() (string, error) {
 		// Code that uses the outer context inside a block has lost the block's.
 		return unboundSet, nil
 	}
+	if s.Queues.Load() {
+		return "SET treaty_xid_once = '" + s.XID + "' /* queue */", nil
+	}
 	return "SET treaty_xid_once = '" + s.XID + "'", nil
 }
 
@@ -197,9 +204,12 @@ func (w *Work) Finish(err error) {
 }
 
 // NoteError records a request's conflict, because the middleware sees only the handler's response.
-// A block needs no note: Retry sees its error. It accepts a nil receiver.
+// A block notes only the row: Retry sees its error. It accepts a nil receiver.
 func (s *Scope) NoteError(err error) {
-	if err != nil && s != nil && s.Kind == Request && IsConflict(err) {
+	if err == nil || s == nil || !IsConflict(err) {
+		return
+	}
+	if s.NoteRow(rowOf(err)); s.Kind == Request {
 		s.Conflicted.Store(true)
 	}
 }

@@ -153,7 +153,11 @@ func (c *Session) End(verb Verb, err error) {
 
 // IsConflict reports whether err wraps ErrConflict, or a driver's error for a lock conflict or a deadlock.
 func IsConflict(err error) bool {
-	if state := SQLState(err); errors.Is(err, ErrConflict) || state == "40001" || state == "40P01" {
+	state := SQLState(err)
+	if state == "" {
+		state = protocolField(err, 'C')
+	}
+	if errors.Is(err, ErrConflict) || state == "40001" || state == "40P01" {
 		return true
 	}
 	number := MySQLNumber(err)

@@ -1,0 +1,78 @@
+package treaty
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"treaty.invalid/treaty/internal/scope"
+)
+
+const (
+	queueWait    = 20 * time.Second
+	queueRowsMax = 16
+)
+
+// queue is the state of one call of Retry. After a lock conflict, the next attempt waits for the row at
+// the coordinator. It holds no database connection there, so the row's holder can always get one from the pool.
+type queue struct {
+	client   *Client
+	on       bool
+	rows     []string
+	previous string
+}
+
+// noteConflict reports whether the next attempt queues for this conflict's row, and so needs no backoff.
+func (q *queue) noteConflict(block *scope.Scope, err error) bool {
+	if block == nil {
+		return false
+	}
+	block.NoteError(err)
+	q.previous = block.XID
+	if block.Row() == "" || !block.Queues.Load() {
+		return false
+	}
+	if q.rows = append(q.rows, block.Row()); len(q.rows) > queueRowsMax {
+		q.rows = q.rows[1:]
+	}
+	return true
+}
+
+// queueError rolls back a transaction whose body has not run.
+type queueError struct {
+	timedOut bool
+	text     string
+}
+
+func (e *queueError) Error() string { return e.text }
+
+// takeTurn returns nil once the block's body may run. After a failure, the call's attempts wait in the database.
+func (q *queue) takeTurn(ctx context.Context, block *scope.Scope, isLast bool) *queueError {
+	for began := time.Now(); q.on && len(q.rows) > 0; {
+		err := q.client.do(ctx, request{op: "queue", path: "transactions/{xid}/queue", xid: block.XID, wait: queueWait, harmless: true,
+			body: object{"rows": q.rows, "previous": q.previous, "wait_ms": milliseconds(queueWait)}}, nil)
+		if err == nil {
+			break
+		}
+		e := new(Error)
+		// After lock_conflict, the coordinator has no room for another long request.
+		if errors.As(err, &e) && e.Code == "lock_timeout" || e.Code == "lock_conflict" && sleep(ctx, jitter(2*time.Second)-time.Second/2) {
+			continue
+		}
+		if strings.Contains(string(e.Status), "Timeout") {
+			row := q.rows[len(q.rows)-1]
+			return &queueError{true, fmt.Sprintf("retry gave up, because %s timed out after %.1f s in the queue for the row %s; raise the transaction's timeout",
+				block.XID, time.Since(began).Seconds(), row[:strings.LastIndex(row, "@")])}
+		}
+		if q.on = false; ctx.Err() == nil {
+			logf(q.client.errorLog, "%v; retry waits in the database instead", err)
+		}
+		return &queueError{text: err.Error()}
+	}
+	if q.on && !isLast {
+		block.Queues.Store(true)
+	}
+	return nil
+}

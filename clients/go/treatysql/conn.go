@@ -52,6 +52,9 @@ func joined[R any](ctx context.Context, c *conn, query string, run func(context.
 	verb := scope.VerbOf(query)
 	err = c.session.Before(ctx, verb, c.tx != nil, []string{query}, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
 	if err != nil {
+		if unfit := c.refuseDriver(err); unfit != nil {
+			return result, unfit
+		}
 		if err = c.direct.Detect(ctx, ownConn{conn: c}, err); err != nil {
 			return result, err
 		}

@@ -112,6 +112,24 @@ func TestNothingRunsWithoutItsXID(t *testing.T) {
 	}
 }
 
+// fieldError is an error of Bun's pgdriver, which has no SQLState method.
+type fieldError map[byte]string
+
+func (e fieldError) Field(code byte) string { return e[code] }
+func (e fieldError) Error() string          { return fmt.Sprintf("ERROR: %s (SQLSTATE=%s)", e['M'], e['C']) }
+
+func TestADriverThatNeedsTheProxyIsNamed(t *testing.T) {
+	r, db := open(t)
+	r.failSET = fieldError{'C': "42704", 'M': `unrecognized configuration parameter "treaty_xid_once"`}
+	_, err := db.ExecContext(inA, "write")
+	if text := fmt.Sprint(err); !strings.Contains(text, "cannot serve the driver treaty.invalid/treaty/treatysql_test,") || len(r.log) > 0 {
+		t.Errorf("got %s, and ran %q", text, r.log)
+	}
+	if !treaty.IsConflict(fmt.Errorf("wrapped: %w", fieldError{'C': "40001"})) || treaty.IsConflict(err) {
+		t.Error("the driver's conflict is not told from its other errors")
+	}
+}
+
 func TestADeadConnectionIsReplaced(t *testing.T) {
 	r, db := open(t)
 	r.failSET = driver.ErrBadConn

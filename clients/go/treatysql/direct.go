@@ -6,12 +6,25 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"treaty.invalid/treaty/internal/scope"
 )
 
 // isDirect reports whether the connection is known to lead to PostgreSQL with capture.
 func (c *conn) isDirect() bool { return !c.proxied && c.direct.Active() }
+
+// refuseDriver examines an error of Session.Before. It returns an error if that is PostgreSQL's own
+// answer to the proxy's SET, from a driver whose errors the hook cannot read.
+func (c *conn) refuseDriver(err error) error {
+	cause := errors.Unwrap(err)
+	if cause == nil || scope.SQLState(cause) != "" || !strings.Contains(cause.Error(), "42704") && !strings.Contains(cause.Error(), `"treaty_xid_once"`) {
+		return nil
+	}
+	name := reflect.Indirect(reflect.ValueOf(c.inner)).Type().PkgPath()
+	return fmt.Errorf("treaty: without treaty-proxy, the hook cannot serve the driver %s, because its errors have no SQLState method;"+
+		" open the database with pgx's stdlib or lib/pq: %w", name, cause)
+}
 
 func handled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, scope.HandledKey{}, true)

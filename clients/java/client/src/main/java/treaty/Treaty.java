@@ -391,7 +391,7 @@ public final class Treaty implements AutoCloseable {
                     given ? token : variable("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
                     tls != null ? tls : Tls.context(file("TREATY_CA_FILE"), file("TREATY_CERT"), file("TREATY_KEY")),
                     Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30)),
-                    Compat.parse(compat == null || compat.isEmpty() ? variable("TREATY_COMPAT") : compat)));
+                    Compat.select(compat, variable("TREATY_COMPAT"))));
         }
 
         private static String variable(String name) {

@@ -1,14 +1,32 @@
 package treaty.internal;
 
+import java.lang.System.Logger.Level;
+
 /** The release whose behaviour a program gets, in ascending order. */
 public enum Compat {
     V0_5, V0_6;
 
     /**
-     * Parses the option or TREATY_COMPAT; null is 0.5 in every release. Java's package began with 0.5, so the older
+     * Returns the level of the option, or else of TREATY_COMPAT; either may be null. An unknown value of the variable is
+     * ignored, as in 0.5.0, also when Spring has passed it on as the option.
+     */
+    public static Compat select(String option, String variable) {
+        if (option != null && !option.isEmpty() && !option.equals(variable)) {
+            return parse(option);
+        }
+        try {
+            return parse(variable);
+        } catch (IllegalArgumentException e) {
+            Coordinator.LOG.log(Level.WARNING, e.getMessage() + ", so 0.5 applies");
+            return V0_5;
+        }
+    }
+
+    /**
+     * Null is 0.5 in every release. Java's package began with 0.5, so the older
      * values, which services in other languages may need in a shared environment, mean 0.5 too.
      */
-    public static Compat parse(String value) {
+    private static Compat parse(String value) {
         return switch (value == null ? "0.5" : value) {
             case "0.3", "0.4", "0.5" -> V0_5;
             case "0.6" -> V0_6;

@@ -62,6 +62,9 @@ public final class Block {
      * Runs the code again in a new transaction after a lock conflict, also a callee's, up to this many times in all.
      * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, the block
      * throws that attempt's exception, with the reason in a suppressed {@link RollbackHungException}.
+     *
+     * <p>With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues for that row at
+     * the coordinator. That time counts towards its timeout.
      */
     public Block attempts(int count) {
         if (count < 1) {
@@ -101,13 +104,27 @@ public final class Block {
         }
         treaty.framework().beforeBegin();
         var backoff = new Backoff(50, 2000);
-        for (int attempt = 1;; attempt++) {
+        var queue = new RetryQueue(treaty.coordinator());
+        Throwable lastConflict = null;
+        int attempt = 1;
+        while (true) {
             Scope scope = Scope.began(begin());
+            boolean isLast = attempt == attempts;
             try {
-                return runAndDecide(scope, code);
+                return runAndDecide(scope, () -> {
+                    queue.takeTurn(scope, isLast);
+                    return code.call();
+                });
+            } catch (RetryQueue.Failure failure) {
+                if (failure.timeout() != null) {
+                    lastConflict.addSuppressed(failure.timeout());
+                }
+                if (failure.timeout() != null || !Backoff.sleep(backoff.nextMs())) {
+                    throw Block.<E>asThrown(lastConflict);
+                }
             } catch (Throwable error) {
                 boolean conflict = Treaty.isConflict(error) || scope.hasConflict();
-                if (attempt == attempts || !conflict || !scope.hasFailed() || isUnsettled(error)) {
+                if (isLast || !conflict || !scope.hasFailed() || isUnsettled(error)) {
                     throw error;
                 }
                 String why = scope.isUndone() ? null : awaitUndo(scope.xid());
@@ -117,11 +134,19 @@ public final class Block {
                     Coordinator.LOG.log(Level.ERROR, gaveUp.getMessage());
                     error.addSuppressed(gaveUp);
                 }
-                if (why != null || !Backoff.sleep(backoff.nextMs())) {
+                if (why != null || !Backoff.sleep(queue.noteConflict(scope, error) ? 0 : backoff.nextMs())) {
                     throw error;
                 }
+                lastConflict = error;
+                attempt++;
             }
         }
+    }
+
+    /** An attempt's exception is an E or unchecked, and the cast is erased. */
+    @SuppressWarnings("unchecked")
+    private static <E extends Throwable> E asThrown(Throwable error) {
+        return (E) error;
     }
 
     /**

@@ -20,6 +20,10 @@ public final class Http {
     public static final List<String> XID_HEADERS = List.of("TX_XID", "TX-XID");
     /** Marks an error response. Its value is the xid that met a lock conflict. */
     public static final String CONFLICT_HEADER = "TX-Conflict";
+    /** Is beside it, with the row for which the caller's block can queue. */
+    public static final String ROW_HEADER = "TX-Conflict-Row";
+    /** Marks a request. Its value is the xid of a scope that queues. */
+    public static final String QUEUE_HEADER = "TX-Queue";
     public static final int BODY_MAX = 64 << 20;
 
     private Http() { }

@@ -30,6 +30,8 @@ public final class Scope {
     private volatile boolean failed;
     private volatile boolean undone;
     private volatile boolean conflicted;
+    private volatile String conflictRow;
+    private volatile boolean queues;
 
     // Not a monitor, which would pin a waiting virtual thread.
     private final ReentrantLock lock = new ReentrantLock();
@@ -99,8 +101,9 @@ public final class Scope {
         return undone;
     }
 
-    /** Records that the request or a callee has met a lock conflict. */
-    public void markConflict() {
+    /** Records that the request or a callee has met a lock conflict. The row may be null. */
+    public void markConflict(String row) {
+        conflictRow = ConflictRows.isRow(row) ? row : conflictRow;
         conflicted = true;
     }
 
@@ -108,10 +111,33 @@ public final class Scope {
         return conflicted;
     }
 
-    /** Records a request's conflict, because its filter sees only the response. A block sees its own error. */
+    /** Returns the row of the last conflict that named one, or null. */
+    public String conflictRow() {
+        return conflictRow;
+    }
+
+    /** Records whether the block's next attempt will queue for a held row, so that a statement waits only briefly. */
+    public void setQueues(boolean value) {
+        queues = value;
+    }
+
+    public boolean queues() {
+        return queues;
+    }
+
+    /** Returns whether the next attempt will queue for the error's row. */
+    public boolean queuesAfter(Throwable error) {
+        return queues && ConflictRows.of(error) != null;
+    }
+
+    /** Records a request's conflict, because its filter sees only the response. A block notes only the row. */
     public void note(Throwable error) {
-        if (xid != null && !block && Treaty.isConflict(error)) {
-            markConflict();
+        if (xid != null && Treaty.isConflict(error)) {
+            String row = ConflictRows.of(error);
+            conflictRow = row != null ? row : conflictRow;
+            if (!block) {
+                conflicted = true;
+            }
         }
     }
 

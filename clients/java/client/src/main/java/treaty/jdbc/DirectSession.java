@@ -175,15 +175,16 @@ final class DirectSession extends Session {
                     + " so it cannot join " + xid + "; end it first", "25000");
         } else {
             if (membership != Membership.JOINED || !xid.equals(local.scope().xid())) {
-                join(begin, xid);
+                join(begin, context.scope());
             }
             local = open == null ? context : local;
         }
     }
 
-    private void join(String begin, String xid) throws SQLException {
+    private void join(String begin, Scope scope) throws SQLException {
         try {
-            send(begin + "SELECT treaty_at.join('" + xid + "', seal => true)");
+            send(begin + "SELECT treaty_at.join('" + scope.xid() + "', seal => true)"
+                    + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : ""));
             membership = Membership.JOINED;
         } catch (SQLException e) {
             if (isMissing(e)) {
@@ -245,7 +246,7 @@ final class DirectSession extends Session {
         }
         String xid = local.scope().xid();
         if (membership == Membership.MUST_REJOIN) {
-            join("", xid);
+            join("", local.scope());
         }
         String branch = query("SELECT treaty_at.seal('" + xid + "')");
         if (branch != null) {
@@ -263,6 +264,7 @@ final class DirectSession extends Session {
                 return runWrappedOnce(context, call);
             } catch (SQLException e) {
                 if (!repeatable || context.scope().xid() == null || !Postgres.mayRepeat(e)
+                        || context.scope().queuesAfter(e) // a repeat would keep the connection
                         || System.nanoTime() - deadline > 0 || !Backoff.sleep(backoff.nextMs())) {
                     throw e;
                 }

@@ -27,7 +27,7 @@ final class ProxySession extends Session {
     }
 
     void announce(Scope scope) throws SQLException {
-        String set = "SET treaty_xid = " + (scope.xid() != null ? "'" + scope.xid() + "'"
+        String set = "SET treaty_xid = " + (scope.xid() != null ? "'" + scope.xid() + (scope.queues() ? "' /* queue */" : "'")
                 : scope == Scope.UNBOUND ? "'' /* unbound */" : "''");
         if (!set.equals(announced)) {
             announced = null;

@@ -6,6 +6,7 @@ import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
@@ -54,6 +55,7 @@ final class Exchange {
     boolean join(String xid, Once once, HttpServletRequest dispatched) throws IOException, ServletException {
         if (joined == null) {
             var context = new Context(Scope.joined(xid), null, null);
+            context.scope().setQueues(xid.equals(request.getHeader(Http.QUEUE_HEADER)));
             Once.Response replay = once == null ? null : claim(context, once, dispatched);
             if (replay != null) {
                 send(wire, replay);
@@ -152,8 +154,14 @@ final class Exchange {
 
     private static Once.Response marked(Scope scope, int status, String name, String message) {
         Once.Response plain = Once.Response.error(status, name, message);
-        return !scope.hasConflict() ? plain : new Once.Response(status,
-                List.of(plain.headers().get(0), List.of(Http.CONFLICT_HEADER, scope.xid())), plain.body());
+        List<List<String>> headers = new ArrayList<>(plain.headers());
+        if (scope.hasConflict()) {
+            headers.add(List.of(Http.CONFLICT_HEADER, scope.xid()));
+            if (scope.conflictRow() != null) {
+                headers.add(List.of(Http.ROW_HEADER, scope.conflictRow()));
+            }
+        }
+        return new Once.Response(status, headers, plain.body());
     }
 
     static void send(HttpServletResponse to, Once.Response answer) throws IOException {

@@ -97,6 +97,9 @@ final class HeldResponse extends HttpServletResponseWrapper {
     private void markConflict(int status) {
         if (status >= SC_BAD_REQUEST && scope.hasConflict()) {
             setHeader(Http.CONFLICT_HEADER, scope.xid());
+            if (scope.conflictRow() != null) {
+                setHeader(Http.ROW_HEADER, scope.conflictRow());
+            }
         }
     }
 

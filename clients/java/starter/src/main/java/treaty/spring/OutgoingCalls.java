@@ -9,10 +9,13 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BiConsumer;
+import java.util.function.UnaryOperator;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.core.env.Environment;
 import treaty.internal.Coordinator;
+import treaty.internal.Http;
 import treaty.internal.Origins;
 import treaty.internal.Scope;
 
@@ -82,7 +85,7 @@ final class OutgoingCalls {
     record Redirect(URI url, boolean toGet, boolean sameOrigin, boolean listed) {
         boolean keeps(String header) {
             return switch (header.toLowerCase(Locale.ROOT)) {
-                case "tx_xid", "tx-xid" -> listed;
+                case "tx_xid", "tx-xid", "tx-queue" -> listed;
                 case "authorization", "cookie", "host" -> sameOrigin;
                 case "content-length", "content-type" -> !toGet;
                 default -> true;
@@ -92,11 +95,18 @@ final class OutgoingCalls {
 
     /** A call that carries an xid. Unless its work is null, the scope waits for the end of its response. */
     record Call(Scope scope, Scope.Work work) {
+        void setHeaders(BiConsumer<String, String> set) {
+            Http.XID_HEADERS.forEach(name -> set.accept(name, scope.xid()));
+            if (scope.queues()) {
+                set.accept(Http.QUEUE_HEADER, scope.xid());
+            }
+        }
+
         /** Records the response's head, and returns whether its body must be {@link #watch}ed. */
-        boolean responded(int status, String conflict) {
+        boolean responded(int status, UnaryOperator<String> header) {
             if (status >= 400) {
-                if (scope.xid().equals(conflict)) {
-                    scope.markConflict();
+                if (scope.xid().equals(header.apply(Http.CONFLICT_HEADER))) {
+                    scope.markConflict(header.apply(Http.ROW_HEADER));
                 }
                 finish(new IOException("a call to a service got status " + status));
             } else if (work != null) {

@@ -11,7 +11,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import treaty.internal.Context;
-import treaty.internal.Http;
 
 /**
  * Does for Feign what {@link TreatyInterceptor} does for RestClient. Spring Cloud OpenFeign finds the bean; for a client
@@ -36,11 +35,11 @@ public final class TreatyCapability implements Capability {
         }
         Map<String, Collection<String>> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
         headers.putAll(plain.headers());
-        Http.XID_HEADERS.forEach(name -> headers.put(name, List.of(call.scope().xid())));
+        call.setHeaders((name, value) -> headers.put(name, List.of(value)));
         try {
             Response response = follow(client, Request.create(plain.httpMethod(), plain.url(), headers, plain.body(),
                     plain.charset(), plain.requestTemplate()), options);
-            if (!call.responded(response.status(), header(response, Http.CONFLICT_HEADER)) || response.body() == null) {
+            if (!call.responded(response.status(), name -> header(response, name)) || response.body() == null) {
                 call.finish(null);
                 return response;
             }

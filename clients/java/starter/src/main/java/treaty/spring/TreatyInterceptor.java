@@ -11,7 +11,6 @@ import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
-import treaty.internal.Http;
 
 /**
  * Sends the xid to {@code treaty.origins}, and notices a callee's lock conflict. The starter adds it to each RestClient
@@ -32,10 +31,10 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
         if (call == null) {
             return execution.execute(request, body);
         }
-        Http.XID_HEADERS.forEach(name -> request.getHeaders().set(name, call.scope().xid()));
+        call.setHeaders(request.getHeaders()::set);
         try {
             ClientHttpResponse response = execution.execute(request, body);
-            return call.responded(response.getStatusCode().value(), response.getHeaders().getFirst(Http.CONFLICT_HEADER))
+            return call.responded(response.getStatusCode().value(), response.getHeaders()::getFirst)
                     ? new Watched(response, call.watch(response.getBody())) : response;
         } catch (Throwable error) {
             call.finish(error);

@@ -29,7 +29,6 @@ import reactor.core.publisher.Hooks;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
 import treaty.internal.Context;
-import treaty.internal.Http;
 import treaty.internal.Scope;
 
 /**
@@ -87,13 +86,11 @@ final class WebClientPostProcessor implements BeanPostProcessor {
         }
 
         private static Mono<ClientResponse> exchange(OutgoingCalls.Call call, ClientRequest plain, ExchangeFunction next) {
-            ClientRequest request = ClientRequest.from(plain)
-                    .headers(headers -> Http.XID_HEADERS.forEach(name -> headers.set(name, call.scope().xid()))).build();
+            ClientRequest request = ClientRequest.from(plain).headers(headers -> call.setHeaders(headers::set)).build();
             var responded = new AtomicBoolean();
             return Mono.defer(() -> next.exchange(request)).map(response -> {
                 responded.set(true);
-                return call.responded(response.statusCode().value(),
-                        response.headers().asHttpHeaders().getFirst(Http.CONFLICT_HEADER))
+                return call.responded(response.statusCode().value(), response.headers().asHttpHeaders()::getFirst)
                         ? response.mutate().body((Flux<DataBuffer> body) -> watch(call, body)).build() : response;
             }).doOnError(call::finish).doOnCancel(() -> {
                 if (!responded.get()) {

@@ -577,6 +577,15 @@ class Psycopg(Case):
             self.assertRaises(psycopg.errors.FeatureNotSupported, db.tpc_prepare)
             db.close()
 
+    def test_a_rollback_that_drops_prepared_statements_leaves_no_transaction_open(self) -> None:
+        db = self.connect()
+        with self.undone():
+            db.execute(self.insert(), prepare=True)
+            db.rollback()
+            self.assertEqual(db.info.transaction_status, psycopg.pq.TransactionStatus.IDLE)
+            self.assertEqual(db.execute("SELECT name FROM pg_prepared_statements").fetchall(), [])
+            db.rollback()
+
     def test_executemany_outlasts_the_rollback_of_a_holder(self) -> None:
         db, holder, add = self.connect(autocommit=True), treaty.begin("holder"), "UPDATE items SET n = n + 1 WHERE id = %s"
         admin(self.insert())

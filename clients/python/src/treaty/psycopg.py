@@ -158,7 +158,9 @@ class _Hook(psycopg.BaseConnection[Any]):
             self._recorded = None
         try:
             for sql in commands:
-                if session.is_direct or session.is_involved or not ends_transaction(sql) and await session.detect():
+                if session.is_direct and sql.startswith("DEALLOCATE "):  # follows a rollback, and must not begin a transaction
+                    await self._send(super()._exec_command(sql))
+                elif session.is_direct or session.is_involved or not ends_transaction(sql) and await session.detect():
                     await session.execute(sql, partial(self._send, super()._exec_command(sql)))
                 else:
                     await self._send(self._exec_command(sql))

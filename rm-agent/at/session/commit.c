@@ -446,6 +446,9 @@ int local_commit(struct treaty_at *at, struct at_run *run)
 	return rc == E_UNKNOWN ? end_unknown_commit(at) : rc;
 }
 
+/* A waiter keeps its row locks here, so a row's waiters give way one after the other. */
+#define QUEUEING_COMMIT_WAIT_MS 20
+
 int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		 struct agent_conflict *c)
 {
@@ -460,6 +463,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 	int rc = OK;
 
 	c->holder[0] = '\0';
+	if (at->queues && wait_ms > QUEUEING_COMMIT_WAIT_MS)
+		wait_ms = QUEUEING_COMMIT_WAIT_MS;
 	/* Capture has a commit of its own. */
 	REQUIRE(!l->capture.has_joined);
 	if (l->state == LOCAL_OWN_DUE) { /* nothing was done at all */

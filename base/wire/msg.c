@@ -104,6 +104,7 @@ static const char *const names[] = {
 	[MSG_RESERVE] = "reserve",
 	[MSG_WORK] = "work",
 	[MSG_CLAIM] = "claim",
+	[MSG_WAITERS] = "waiters",
 	[MSG_WELCOME] = "welcome",
 	[MSG_PONG] = "pong",
 	[MSG_REPLY] = "reply",
@@ -319,6 +320,8 @@ enum msg_level msg_level(const struct msg *m)
 		return LEVEL_SERVICES;
 	case MSG_CLAIM:
 		return LEVEL_CLAIMS;
+	case MSG_WAITERS:
+		return LEVEL_WAITERS;
 	case MSG_CANCEL:
 		return m->remaining ? LEVEL_REMAINING : LEVEL_CANCEL;
 	case MSG_LOCK_CHECK:

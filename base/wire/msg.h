@@ -55,7 +55,8 @@ enum msg_type {
 	MSG_CANCEL = 19,
 	MSG_RESERVE = 20,
 	MSG_WORK = 21,
-	MSG_CLAIM = 24, /* answered by MSG_REPLY */
+	MSG_CLAIM = 24,   /* answered by MSG_REPLY */
+	MSG_WAITERS = 25, /* likewise; wire/waiters.h */
 
 	/* coordinator -> agent */
 	MSG_WELCOME = 64, /* answers MSG_HELLO */
@@ -106,7 +107,8 @@ enum msg_level {
 	LEVEL_CLAIMS = LEVEL_WORK,     /* MSG_CLAIM */
 	LEVEL_COMPARES = LEVEL_WORK,   /* a repeated saga start must be equal */
 	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
-	LEVEL_OURS = LEVEL_WORK,
+	LEVEL_WAITERS = 8,             /* MSG_WAITERS */
+	LEVEL_OURS = LEVEL_WAITERS,
 };
 
 struct msg {

@@ -2,6 +2,7 @@
 
 #include "tc/core/answer.h"
 #include "tc/core/config.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/dispatch.h"
 #include "tc/core/load.h"
 #include "tc/core/model.h"
@@ -30,6 +31,7 @@ static void init_lists(struct core *c)
 	list_init(&c->refused);
 	list_init(&c->parked);
 	list_init(&c->held_commits);
+	list_init(&c->databases);
 	list_init(&c->recalls.waiting);
 	list_init(&c->orphans);
 	list_init(&c->dead_gtxs);
@@ -198,6 +200,7 @@ void core_free(struct core *c)
 	tombs_fini(&c->tombs);
 	topics_fini(&c->topics);
 	orphaned_fini(&c->orphaned, c->mem);
+	database_waits_free(c);
 	key_lines_fini(&c->lines);
 	backlogs_fini(&c->backlogs);
 	peers_fini(&c->peers);
@@ -282,6 +285,10 @@ static int unit_timer(struct core *c)
 		break;
 	case TIMER_WAITER:
 		waiter_timeout(c, CONTAINER_OF(t, struct waiter, timer));
+		break;
+	case TIMER_DATABASE:
+		database_waits_expire(
+			c, CONTAINER_OF(t, struct database_waits, timer));
 		break;
 	case TIMER_COMMIT:
 		held = CONTAINER_OF(t, struct held_commit, timer);

@@ -182,6 +182,7 @@ enum request_type {
 	RQ_CANCEL,  /* a message, before any of its deliveries is due */
 	RQ_RESERVE, /* a message's place in the order of its keys */
 	RQ_WORK,    /* .client_key, .report, .mode, .resource: decide.h */
+	RQ_WAITERS, /* of .resource under capture: base/wire/waiters.h */
 	RQ_TYPES,   /* how many */
 };
 

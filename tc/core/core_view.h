@@ -242,6 +242,32 @@ struct wait_view {
 void core_waits(const struct core *c, uint64_t now_ms,
 		bool (*each)(void *ctx, struct wait_view), void *ctx);
 
+/* A session that waits in a database under capture, by an agent's latest report. */
+struct database_wait_view {
+	struct bytes resource;
+	struct bytes holder_xid;
+	uint64_t holder; /* 0: it is an orphan, or has ended */
+	uint64_t pid;
+	struct bytes user, application, table;
+	bool global;        /* the session is in a global transaction */
+	uint64_t waited_ms; /* since its first report */
+};
+
+void core_database_waits(const struct core *c, uint64_t now_ms,
+			 bool (*each)(void *ctx,
+				      const struct database_wait_view *),
+			 void *ctx);
+
+struct unwatched_view {
+	struct bytes resource;
+	bool no_agent; /* else its agents send no report */
+};
+
+/* The databases in which captured rows are locked, and whose waiters are unknown. Returns how
+ * many it has put into out[0..max). Walks every unfinished transaction. */
+size_t core_unwatched(const struct core *c, struct unwatched_view *out,
+		      size_t max);
+
 struct peer_view {
 	uint64_t peer;
 	bool url; /* an origin that is called; its only resource is its name */

@@ -2,6 +2,7 @@
 
 #include "base/credential.h"
 #include "tc/core/answer.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/operation.h"
 #include "tc/core/parts/lock_denial.h"
 #include "tc/core/queue.h"
@@ -156,8 +157,7 @@ static void free_locks(struct core *c, struct gtx *g)
 
 		if (b->locks)
 			c->commit_seq = row_seq(c);
-		lock_set_free(b->locks, &c->locks);
-		b->locks = NULL;
+		branch_commit_locks(c, b);
 	}
 }
 

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "tc/core/answer.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
 #include "tc/core/message.h"
@@ -513,6 +514,8 @@ static int handle_plain(struct core *c, const struct request *rq)
 		return handle_cancel(c, rq);
 	case RQ_WORK:
 		return handle_work(c, rq);
+	case RQ_WAITERS:
+		return handle_waiters(c, rq);
 	case RQ_RESERVE:
 		return handle_reserve(c, rq);
 	case RQ_STATUS:

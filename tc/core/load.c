@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "tc/core/answer.h"
 #include "tc/core/branch_ask.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/register.h"
@@ -126,8 +127,7 @@ static bool claim(struct core *c, struct gtx *g, struct branch *b)
 	if (!b->locks)
 		return true;
 	if (gtx_deciding_commit(g->status) || branch_finished(b->status)) {
-		lock_set_free(b->locks, &c->locks);
-		b->locks = NULL;
+		branch_commit_locks(c, b);
 		return true;
 	}
 	if (!lock_set_free_for(b->locks, &g->party))

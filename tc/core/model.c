@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/xid.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/queue.h"
 #include "tc/core/target.h"
 
@@ -427,7 +428,7 @@ static void trouble_free(const struct mem *mem, struct trouble *t)
 
 void branch_free(struct core *c, struct branch *b)
 {
-	lock_set_free(b->locks, &c->locks);
+	branch_free_locks(c, b);
 	job_fini(c, &b->job);
 	c->data_len -= b->application_data.len;
 	model_free_bytes(c->mem, b->application_data);
@@ -694,8 +695,7 @@ void gtx_retire(struct core *c, struct gtx *g)
 		job_place(c, &b->job, PLACE_NONE);
 		if (b->delivery)
 			(void)key_lines_leave(&c->lines, &b->delivery->line);
-		lock_set_free(b->locks, &c->locks);
-		b->locks = NULL;
+		branch_free_locks(c, b);
 		list_remove(&b->job.held.node);
 		map_remove(&c->branches, &b->by_id);
 		forget_key(c, b);

@@ -14,6 +14,7 @@
  *   ends                  ending.h
  *   is answered           answer.h; recall.h: when only the store still knows it
  *   is operated on        operation.h: revisions, audit; operate.h: each action
+ *   is waited for         register.h; database_waits.h: under capture
  *   is in doubt           hold.h: after a restore
  *   differs by kind       kind.h; message.h, and sagas/ for both kinds of saga
  *   is stored, comes back rows.h, load.h, request_key.h
@@ -235,6 +236,9 @@ struct branch {
 	struct delivery *delivery;     /* NULL: not of mode MSG */
 	struct lock_set *locks;        /* NULL: none, or given up */
 	struct trouble *trouble;       /* or NULL; read by branch_trouble() */
+	/* Keys that only its database still locks (database_waits.h), or NULL. */
+	struct lock_set *unreleased;
+	uint32_t n_unreleased; /* its part of core.n_unreleased */
 };
 
 /* A lock request that waits, or waited and must be told that it failed. */
@@ -343,6 +347,7 @@ struct core {
 	size_t n_timers; /* objects that have one */
 	size_t n_waiters;
 	size_t n_queued; /* waiters of queue.h, until they are answered */
+	size_t n_databases, n_database_waiters, n_unreleased;
 	size_t n_held_commits;
 	size_t n_dead_letters;
 	uint64_t data_len;     /* of all branches and runs of sagas, bytes */
@@ -354,6 +359,7 @@ struct core {
 	struct list refused;  /* waiters to be told */
 	struct list parked;
 	struct list held_commits;
+	struct list databases;   /* of struct database_waits */
 	struct list orphans;     /* loading: branches, by .of_gtx */
 	struct saga_core *sagas; /* opaque outside sagas/ */
 

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/xid.h"
 #include "tc/core/answer.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/parts/footprint.h"
 #include "tc/core/queue.h"
 #include "tc/core/rows.h"
@@ -513,8 +514,7 @@ void phase_two_finish(struct core *c, struct branch *b)
 			b->job.place != PLACE_BLOCKED;
 
 	job_place(c, &b->job, PLACE_NONE);
-	lock_set_free(b->locks, &c->locks);
-	b->locks = NULL;
+	branch_free_locks(c, b);
 	b->gtx->n_open--;
 	queue_review(c, b->gtx);
 	phase_two_leave(c, b);

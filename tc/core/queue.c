@@ -1,9 +1,9 @@
 #include "tc/core/queue.h"
 
 #include "base/lock_key.h"
-#include "base/wire/capture.h"
 #include "base/wire/row_name.h"
 #include "base/wire/sql_summary.h"
+#include "tc/core/database_waits.h"
 
 #define DOUBLINGS_MAX 10
 
@@ -11,9 +11,7 @@
 static bool keeps_rows(const struct branch *b)
 {
 	return !branch_finished(b->status) &&
-	       (b->locks || (b->mode == MODE_AT &&
-			     bytes_has_prefix(b->application_data,
-					      BYTES(CAPTURE_DATA_PREFIX))));
+	       (b->locks || branch_is_captured(b));
 }
 
 /* A hung transaction keeps its rows, but an attempt should find that out and say so. */
@@ -130,4 +128,51 @@ void queue_locks_free(struct core *c, struct gtx *g)
 	mem_free(c->mem, g->queue);
 	g->queue = NULL;
 	c->n_timers--;
+}
+
+/* The slot of the first key for which the request waits for `holder`, or NULL. */
+static const struct lock_slot *first_blocked_slot(const struct lock_wait *w,
+						  const struct gtx *holder)
+{
+	for (size_t i = 0; i < w->set->n; i++)
+		if (lock_holder(lock_set_at(w->set, i), w->party,
+				lock_set_shares(w->set, i)) == &holder->party)
+			return &w->slots[i];
+	return NULL;
+}
+
+static size_t count_waiters_of_set(const struct gtx *g,
+				   const struct lock_set *set,
+				   struct bytes *row)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; set && i < set->n; i++) {
+		const struct lock_crowd *crowd = lock_set_at(set, i)->crowd;
+
+		if (!crowd)
+			continue;
+		LIST_EACH(node, &crowd->queue) {
+			const struct lock_slot *slot =
+				CONTAINER_OF(node, struct lock_slot, in_queue);
+
+			if (slot != first_blocked_slot(slot->wait, g))
+				continue;
+			if (row->len == 0)
+				*row = slot->wait->set->keys[0];
+			n++;
+		}
+	}
+	return n;
+}
+
+size_t queue_count_waiters(const struct gtx *g, struct bytes *row)
+{
+	size_t n;
+
+	*row = BYTES("");
+	if (!g->queue)
+		return 0;
+	n = count_waiters_of_set(g, g->queue->admission, row);
+	return n + count_waiters_of_set(g, g->queue->as_holder, row);
 }

@@ -51,4 +51,8 @@ void queue_lapse(struct core *c, struct queue_locks *q);
 void queue_review(struct core *c, struct gtx *g);
 void queue_locks_free(struct core *c, struct gtx *g);
 
+/* For operators, who see a queued request as one wait for the row that it met last. Returns how
+ * many requests wait for g's keys, and sets *row to the key of the first one's row, or empties it. */
+size_t queue_count_waiters(const struct gtx *g, struct bytes *row);
+
 #endif

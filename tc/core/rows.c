@@ -1,5 +1,6 @@
 #include "tc/core/rows.h"
 
+#include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
 
 /*
@@ -141,6 +142,7 @@ void row_delete_gtx(struct core *c, const struct gtx *g)
 
 struct branch_record branch_record(const struct branch *b)
 {
+	const struct lock_set *locks = branch_locks(b);
 	static const struct delivery none;
 	const struct delivery *d = b->delivery ? b->delivery : &none;
 	const struct trouble *t = branch_trouble(b);
@@ -169,9 +171,9 @@ struct branch_record branch_record(const struct branch *b)
 		.values = t->values,
 		.error = t->error,
 		.detail = t->detail,
-		.lock_keys = b->locks ? b->locks->keys : NULL,
-		.n_lock_keys = b->locks ? b->locks->n : 0,
-		.n_shared_keys = b->locks ? b->locks->n_shared : 0,
+		.lock_keys = locks ? locks->keys : NULL,
+		.n_lock_keys = locks ? locks->n : 0,
+		.n_shared_keys = locks ? locks->n_shared : 0,
 		.stopped = t->stopped,
 		.given_up = t->given_up,
 		.released = t->released,

@@ -363,6 +363,26 @@ void core_waits(const struct core *c, uint64_t now_ms,
 			break;
 }
 
+void core_database_waits(const struct core *c, uint64_t now_ms,
+			 bool (*each)(void *ctx,
+				      const struct database_wait_view *),
+			 void *ctx)
+{
+	(void)c;
+	(void)each;
+	(void)ctx;
+	REQUIRE(now_ms == world.now_ms);
+}
+
+size_t core_unwatched(const struct core *c, struct unwatched_view *out,
+		      size_t max)
+{
+	(void)c;
+	(void)out;
+	(void)max;
+	return 0;
+}
+
 /* Nobody blocks here: the tests of the core have real locks. */
 int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
 		  const struct mem *mem,

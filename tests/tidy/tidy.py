@@ -48,7 +48,7 @@ ARROW = {
     "tc/core/wiring.c": ["tc/core/sagas", *CORE],
     "tc/core/inspect": ["tc/core/inspect", *CORE],
     "tc/core/operate": CORE,
-    "tc/core/queue.c": ["base/wire", *CORE],
+    **{f"tc/core/{name}": ["base/wire", *CORE] for name in ("queue.c", "database_waits.c", "database_waits.h")},
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
     # a back end sees the store's top level, which sees no back end

@@ -1,11 +1,12 @@
 #include "tc/core/inspect/core_causes.h"
 
-#include "tc/core/model.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/queue.h"
 
 /*
  * Lock holders and the transactions that they block. register.c counts conflicts
- * as they happen; the requests that wait now are read from the queues.
+ * as they happen; the requests that wait now are read from the queues. Under capture,
+ * both also come from the agents' reports (database_waits.h).
  */
 
 /* Appends the address of each party that waits for key i. Returns how many. */
@@ -66,6 +67,9 @@ static void find_hottest_lock(const struct gtx *g, struct buf *waiters,
 		search_set(g->queue->as_holder, BYTES(QUEUE_RESOURCE), waiters,
 			   &longest, v);
 	}
+	if (bytes_equal(v->resource, BYTES(QUEUE_RESOURCE)) && g->queue &&
+	    queue_count_waiters(g, &v->key) == 0)
+		v->resource = BYTES("");
 }
 
 /* A transaction that waits for several of the holder's keys counts once. */
@@ -87,6 +91,24 @@ static void count_waiters(const struct buf *waiters, struct blocker_view *v)
 	}
 }
 
+/* They are in .n_blocked already. The report does not say for which key they wait. */
+static void count_database_waiters(const struct core *c, const struct gtx *g,
+				   struct blocker_view *v)
+{
+	LIST_EACH(node, &c->databases) {
+		const struct database_waits *d =
+			CONTAINER_OF(node, struct database_waits, node);
+
+		for (size_t i = 0; i < d->n_waiters; i++) {
+			if (d->waiters[i].holder != g->party.number)
+				continue;
+			v->n_waiting++;
+			if (v->resource.len == 0)
+				v->resource = d->resource;
+		}
+	}
+}
+
 int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
 		  const struct mem *mem,
 		  void (*each)(void *ctx, const struct blocker_view *),
@@ -103,7 +125,7 @@ int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
 		const struct lock_blocking *b = &g->party.blocking;
 		struct blocker_view v;
 
-		if (!b->began || g->party.n_held == 0)
+		if (!b->began || (gtx_count_locks(g) == 0 && !g->queue))
 			continue;
 		v = (struct blocker_view){ .gtx = g->party.number,
 					   .n_blocked = b->n_blocked,
@@ -114,6 +136,7 @@ int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
 		rc = buf_error(&waiters);
 		if (rc == OK)
 			count_waiters(&waiters, &v);
+		count_database_waiters(c, g, &v);
 		v.last_blocked_ms = v.n_waiting ? 0 : now_ms - b->last_ms;
 		if (rc == OK && v.n_blocked > 0)
 			each(ctx, &v);

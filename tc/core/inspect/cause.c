@@ -1,6 +1,7 @@
 #include "tc/core/inspect/cause.h"
 
 #include "base/hash.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/inspect/core_causes.h"
 #include "tc/core/inspect/late.h"
 #include "tc/core/parts/match.h"
@@ -12,6 +13,7 @@ struct cause_walk {
 	void *ctx;
 	const struct gtx *gtx;
 	bool explained; /* .gtx has a cause that makes it stuck */
+	bool captured;  /* the branch at hand */
 };
 
 void core_salt_causes(struct core *c, uint64_t salt)
@@ -37,6 +39,7 @@ static void report_cause(struct cause_walk *w, struct bytes subject,
 	v->gtx = w->gtx->party.number;
 	v->gtx_kind = w->gtx->kind;
 	v->name = w->gtx->name;
+	v->captured = w->captured;
 	w->explained |= !v->young && v->kind != CAUSE_BACKLOG;
 	w->each(w->ctx, v);
 }
@@ -102,12 +105,14 @@ static void classify_branch(struct cause_walk *w, const struct branch *b)
 
 	if (branch_finished(b->status))
 		return;
+	w->captured = branch_is_captured(b);
 	if (t->stopped.len > 0)
 		report_paused(w, t->stopped);
 	else if (branch_hung(b->status))
 		report_hung(w, kind_of_hung_branch(b), b->job.lane, t->error);
 	else if (late_branch_waits(w->core, b, w->wall_ms, &waited_ms, &error))
 		report_wait(w, b->job.lane, waited_ms, true, error);
+	w->captured = false;
 }
 
 static void classify_backlog(struct cause_walk *w, const struct delivery *d)

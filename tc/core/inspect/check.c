@@ -106,6 +106,9 @@ static void check_branch(const struct core *c, const struct branch *b)
 		REQUIRE(!b->locks); /* I3 */
 	else
 		REQUIRE(!b->locks || b->locks->party == &g->party);
+	if (b->unreleased)
+		REQUIRE(!b->locks && !b->unreleased->party &&
+			!branch_finished(b->status));
 	for (size_t i = 0; b->locks && i < b->locks->n; i++)
 		REQUIRE(lock_set_shares(b->locks, i) ||
 			lock_set_at(b->locks, i)->owner == &g->party);

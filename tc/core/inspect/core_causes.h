@@ -53,6 +53,7 @@ struct cause_view {
 	bool young;
 	bool late;     /* it is decided and overdue (gtx_view.late_ms) */
 	bool no_agent; /* no agent is connected for the resource */
+	bool captured; /* its rows there stay locked until phase two */
 	uint64_t gtx;
 	enum gtx_kind gtx_kind;
 	struct bytes name;
@@ -82,7 +83,8 @@ struct blocker_view {
 	size_t n_waiting; /* of them, those that wait now */
 	uint64_t blocking_ms;     /* since the first of them */
 	uint64_t last_blocked_ms; /* since the latest; 0 while any waits */
-	/* Its contended lock with the longest queue; empty if it released that. */
+	/* Its contended lock with the longest queue; empty if it released that. For
+	 * waiters in a database there is only the resource. */
 	struct bytes resource, key;
 };
 

@@ -1,6 +1,7 @@
 #include "tc/core/core_view.h"
 
 #include "base/xid.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/inspect/cause.h"
 #include "tc/core/inspect/late.h"
 #include "tc/core/model.h"
@@ -197,7 +198,7 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.decided_ms = g->decided_wall_ms ? now_ms - g->decided_ms : 0,
 		.timeout_ms = g->timeout_ms,
 		.n_branches = g->n_listed,
-		.n_locks = g->party.n_held,
+		.n_locks = gtx_count_locks(g),
 		.next_due_ms = due.in_ms,
 		.next = due.what,
 		.last_error = last_error(g, &f),
@@ -431,9 +432,9 @@ static struct branch_view view_of_branch(const struct core *c,
 		v.n_schedule = record_schedule_len(b->delivery->schedule);
 	}
 
-	if (b->locks) {
-		v.lock_keys = b->locks->keys;
-		v.n_lock_keys = b->locks->n;
+	if (branch_locks(b)) {
+		v.lock_keys = branch_locks(b)->keys;
+		v.n_lock_keys = branch_locks(b)->n;
 	}
 	return v;
 }
@@ -574,8 +575,9 @@ struct core_stats core_stats(const struct core *c)
 	struct core_stats s = c->stats;
 
 	s.gtx_now = c->roll.count;
-	s.locks_now = c->locks.held.rows + c->locks.held.constraints;
-	s.waiters_now = c->n_waiters;
+	s.locks_now = c->locks.held.rows + c->locks.held.constraints +
+		      c->n_unreleased;
+	s.waiters_now = c->n_waiters + c->n_database_waiters;
 	s.peers_now = c->peers.n_agents;
 	s.dead_letters_now = c->n_dead_letters;
 	s.delayed_now = c->delayed.transactions;

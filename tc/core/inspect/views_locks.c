@@ -1,7 +1,10 @@
 #include "tc/core/core_view.h"
 
 #include "base/credential.h"
+#include "base/decimal.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/model.h"
+#include "tc/core/queue.h"
 
 /*
  * Who holds what, who waits for whom, and who is there: for people. Nothing
@@ -20,6 +23,7 @@ static size_t length(const struct list *head)
 /* ---- locks ---- */
 
 struct lock_walk {
+	const struct core *core;
 	const struct lock_filter *filter;
 	uint64_t now_ms;
 	bool (*each)(void *ctx, struct lock_view);
@@ -38,13 +42,17 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 		.status = gtx_shown(g),
 		.age_ms = gtx_age_ms(g, walk->now_ms),
 	};
+	const struct lock_set *locks = branch_locks(b);
 	const struct lock_crowd *crowd;
 
-	for (size_t i = 0; i < b->locks->n && !walk->over; i++) {
-		v.key = b->locks->keys[i];
-		v.shared = lock_set_shares(b->locks, i);
-		crowd = lock_set_at(b->locks, i)->crowd;
+	for (size_t i = 0; i < locks->n && !walk->over; i++) {
+		v.key = locks->keys[i];
+		v.shared = lock_set_shares(locks, i);
+		crowd = b->locks ? lock_set_at(locks, i)->crowd : NULL;
 		v.n_waiters = crowd ? length(&crowd->queue) : 0;
+		/* Under capture, the first key stands for all rows in the database. */
+		if (i == 0 && branch_is_captured(b))
+			v.n_waiters += database_waits_count(walk->core, b);
 		if (walk->filter->waited_for && v.n_waiters == 0)
 			continue;
 		walk->n++;
@@ -54,7 +62,7 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 
 static bool is_wanted(const struct lock_filter *f, const struct branch *b)
 {
-	if (!b->locks)
+	if (!branch_locks(b))
 		return false;
 	if (b->gtx->party.number == f->after_gtx && b->id <= f->after_branch)
 		return false;
@@ -62,8 +70,30 @@ static bool is_wanted(const struct lock_filter *f, const struct branch *b)
 	       credential_equal(f->resource, b->job.lane->resource->name);
 }
 
+/* Its keys in the queue for hot rows appear as one lock of branch 0, while they are waited for. */
+static void give_queue(struct lock_walk *walk, const struct gtx *g)
+{
+	const struct lock_filter *f = walk->filter;
+	struct lock_view v = {
+		.resource = BYTES(QUEUE_RESOURCE),
+		.gtx = g->party.number,
+		.status = gtx_shown(g),
+		.age_ms = gtx_age_ms(g, walk->now_ms),
+	};
+
+	if (v.gtx == f->after_gtx ||
+	    (f->resource.len > 0 && !bytes_equal(f->resource, v.resource)))
+		return;
+	v.n_waiters = queue_count_waiters(g, &v.key);
+	if (v.n_waiters == 0)
+		return;
+	walk->over = walk->n++ >= f->limit || !walk->each(walk->ctx, v);
+}
+
 static void walk_gtx(struct lock_walk *walk, const struct gtx *g)
 {
+	if (g->queue)
+		give_queue(walk, g);
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b =
 			CONTAINER_OF(node, struct branch, of_gtx);
@@ -81,11 +111,11 @@ size_t core_locks(const struct core *c, const struct lock_filter *filter,
 		  uint64_t now_ms, bool (*each)(void *ctx, struct lock_view),
 		  void *ctx)
 {
-	struct lock_walk walk = { filter, now_ms, each, ctx, 0, false };
+	struct lock_walk walk = { c, filter, now_ms, each, ctx, 0, false };
 	size_t at = roll_below(&c->roll, filter->after_gtx);
 	const struct gtx *g;
 
-	if (filter->waited_for && c->n_waiters == 0)
+	if (filter->waited_for && c->n_waiters + c->n_database_waiters == 0)
 		return 0;
 	while (!walk.over && (g = roll_up(&c->roll, &at)))
 		walk_gtx(&walk, g);
@@ -93,6 +123,42 @@ size_t core_locks(const struct core *c, const struct lock_filter *filter,
 }
 
 /* ---- waits ---- */
+
+/* `held`: the party has key i; else it is before the waiter in that key's queue. NULL: none. */
+static const struct lock_party *blocker_at(const struct core *c,
+					   const struct waiter *w, size_t i,
+					   bool held)
+{
+	return held ? lock_holder(lock_set_at(w->set, i), &w->gtx->party,
+				  lock_set_shares(w->set, i))
+		    : lock_wait_before(&w->wait, &c->locks, i);
+}
+
+/* A request in the queue for hot rows has one edge to each of its blockers, on its last row. */
+static bool give_queue_edges(const struct core *c, const struct waiter *w,
+			     struct wait_view v,
+			     bool (*each)(void *ctx, struct wait_view),
+			     void *ctx)
+{
+	const size_t n = w->set->n;
+
+	v.key = w->set->keys[0];
+	v.n_holders = 1;
+	for (size_t i = 0; i < 2 * n; i++) {
+		const struct lock_party *p = blocker_at(c, w, i % n, i < n);
+		size_t first = 0;
+
+		if (!p)
+			continue;
+		while (blocker_at(c, w, first % n, first < n) != p)
+			first++;
+		v.held = i < n;
+		v.holder = p->number;
+		if (first == i && !each(ctx, v))
+			return false;
+	}
+	return true;
+}
 
 static bool give_edges(const struct core *c, const struct waiter *w,
 		       uint64_t now_ms,
@@ -107,17 +173,17 @@ static bool give_edges(const struct core *c, const struct waiter *w,
 		.left_ms = due > now_ms ? due - now_ms : 0,
 	};
 
+	if (w->rq->queue.attempts > 0)
+		return give_queue_edges(c, w, v, each, ctx);
 	for (size_t i = 0; i < w->set->n; i++) {
 		const struct lock *l = lock_set_at(w->set, i);
-		const struct lock_party *for_whom[2];
 
 		v.key = w->set->keys[i];
 		v.shared = lock_set_shares(w->set, i);
 		v.n_holders = l->owner ? 1 : l->crowd->n_shares;
-		for_whom[0] = lock_holder(l, &w->gtx->party, v.shared);
-		for_whom[1] = lock_wait_before(&w->wait, &c->locks, i);
 		for (int which = 0; which < 2; which++) {
-			const struct lock_party *p = for_whom[which];
+			const struct lock_party *p =
+				blocker_at(c, w, i, which == 0);
 
 			v.held = which == 0;
 			v.holder = p ? p->number : 0;
@@ -143,6 +209,69 @@ void core_waits(const struct core *c, uint64_t now_ms,
 				return;
 		}
 	}
+}
+
+void core_database_waits(const struct core *c, uint64_t now_ms,
+			 bool (*each)(void *ctx,
+				      const struct database_wait_view *),
+			 void *ctx)
+{
+	LIST_EACH(node, &c->databases) {
+		const struct database_waits *d =
+			CONTAINER_OF(node, struct database_waits, node);
+
+		for (size_t i = 0; i < d->n_waiters; i++) {
+			const struct database_waiter *w = &d->waiters[i];
+			const struct database_wait_view v = {
+				.resource = d->resource,
+				.holder_xid = w->fields[WAITER_HOLDER],
+				.holder = w->holder,
+				.pid = decimal_prefix(w->fields[WAITER_PID]),
+				.user = w->fields[WAITER_USER],
+				.application = w->fields[WAITER_APPLICATION],
+				.table = w->fields[WAITER_TABLE],
+				.global = bytes_equal(w->fields[WAITER_GLOBAL],
+						      BYTES("t")),
+				.waited_ms = now_ms - w->since_ms,
+			};
+
+			if (!each(ctx, &v))
+				return;
+		}
+	}
+}
+
+size_t core_unwatched(const struct core *c, struct unwatched_view *out,
+		      size_t max)
+{
+	const struct lane *last = NULL;
+	const struct gtx *g;
+	size_t at = 0, n = 0;
+
+	while (n < max && (g = roll_up(&c->roll, &at))) {
+		LIST_EACH(node, &g->branches) {
+			const struct branch *b = branch_at(node);
+			const struct database_waits *d;
+			struct unwatched_view v;
+			size_t i = 0;
+
+			if (!branch_locks(b) || b->job.lane == last ||
+			    !branch_is_captured(b))
+				continue;
+			last = b->job.lane;
+			v = (struct unwatched_view){ last->resource->name,
+						     !lane_served(last) };
+			d = database_waits_find(c, v.resource);
+			if (!v.no_agent && d && d->report.len > 0)
+				continue;
+			while (i < n &&
+			       !bytes_equal(out[i].resource, v.resource))
+				i++;
+			if (i == n && n < max)
+				out[n++] = v;
+		}
+	}
+	return n;
 }
 
 /* ---- peers ---- */

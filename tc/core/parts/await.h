@@ -22,6 +22,7 @@ enum timer_kind {
 	TIMER_ASK,
 	TIMER_COMMIT,
 	TIMER_QUEUE,
+	TIMER_DATABASE,
 };
 
 struct timer {

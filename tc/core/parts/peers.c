@@ -88,6 +88,11 @@ void resource_note_database(struct resource *r, struct bytes sql)
 	r->database[len] = '\0';
 }
 
+bool peers_know(const struct peers *ps, struct bytes resource)
+{
+	return resource_find(ps, resource, hash_bytes(ps->seed, resource));
+}
+
 struct bytes peers_database(const struct peers *ps, struct bytes resource)
 {
 	const struct resource *r =

@@ -104,6 +104,8 @@ void peer_resources(const struct peer *p,
 		    bool (*each)(void *ctx, struct bytes name), void *ctx);
 
 struct peer *peers_find(const struct peers *ps, uint64_t id);
+/* Whether a peer offers the resource, or a lane needs it. */
+bool peers_know(const struct peers *ps, struct bytes resource);
 
 /* Keeps the first field of an SQL summary (wire/sql_summary.h), if there is one. */
 void resource_note_database(struct resource *r, struct bytes sql);

@@ -161,6 +161,8 @@ static int check_resources(const struct app_key_record *key,
 		return rc == OK ? check_lock_keys(key, rq, why) : rc;
 	case RQ_REPORT:
 		return check_branch(key, core, rq, why);
+	case RQ_WAITERS:
+		return check_resource(key, rq->resource, why);
 	case RQ_WORK:
 		return rq->report == BRANCH_REGISTERED
 			       ? check_resource(key, rq->resource, why)

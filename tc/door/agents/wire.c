@@ -101,6 +101,7 @@ static bool request_type_of(enum msg_type type, enum request_type *out)
 		{ MSG_CANCEL, RQ_CANCEL },
 		{ MSG_RESERVE, RQ_RESERVE },
 		{ MSG_WORK, RQ_WORK },
+		{ MSG_WAITERS, RQ_WAITERS },
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {

@@ -439,6 +439,35 @@ const char *view_state(enum host_state state)
 	return names[state];
 }
 
+void view_lock_key(struct buf *out, struct bytes key)
+{
+	struct bytes resource, table, values;
+
+	if (lock_key_parse(key, &resource, &table, &values) == OK &&
+	    bytes_equal(resource, BYTES(QUEUE_RESOURCE))) {
+		buf_put_text(out, "a row of ");
+		buf_put(out, table);
+	} else {
+		lock_key_print(out, key);
+	}
+}
+
+void view_unwatched(struct json *j, const struct core *core)
+{
+	struct unwatched_view all[100];
+	const size_t n = core_unwatched(core, all, ARRAY_LEN(all));
+
+	json_array(j, "unwatched");
+	for (size_t i = 0; i < n; i++) {
+		json_object(j, NULL);
+		json_masked(j, "resource", all[i].resource);
+		view_database(j, core_database(core, all[i].resource));
+		json_bool(j, "no_agent", all[i].no_agent);
+		json_end(j);
+	}
+	json_end(j);
+}
+
 void view_core_stats(struct json *j, const char *key,
 		     const struct core_stats *s)
 {

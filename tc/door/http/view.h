@@ -42,6 +42,11 @@ void view_letter(struct json *j, const struct branch_view *branch);
 void view_history(struct json *j, const struct history *line);
 /* The same with a number for the instant. */
 void view_timeline(struct json *j, const struct history *line);
+/* As lock_key_print(), but without the hash in a key of the queue for hot rows, which would
+ * look like a primary key. */
+void view_lock_key(struct buf *out, struct bytes key);
+/* "unwatched": the databases whose waiters are unknown (core_unwatched()). */
+void view_unwatched(struct json *j, const struct core *core);
 void view_core_stats(struct json *j, const char *key,
 		     const struct core_stats *stats);
 void view_store_stats(struct json *j, const char *key,

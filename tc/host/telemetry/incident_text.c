@@ -79,6 +79,9 @@ struct bytes incident_error(const struct incident *incident)
 {
 	const struct incident_tally *t = &incident->shown;
 
+	if (t->no_agent && t->captured)
+		return BYTES(
+			"no agent is connected for this resource, so the rows stay locked and other writers fail; run \"treaty agent\" for the database");
 	if (t->no_agent)
 		return BYTES("no agent is connected for this resource");
 	if (t->error.len == 0 && incident->kind == CAUSE_WAITING)
@@ -166,6 +169,7 @@ static void put_members_of_tally(struct json *j,
 		    cause_counts_transactions(incident->kind))
 			kind = view_kind((enum gtx_kind)k);
 	json_bool(j, "no_agent", t->no_agent);
+	json_bool(j, "captured", t->captured);
 	json_text_or_null(j, "kind", bytes_of(kind));
 	json_array(j, "names");
 	for (size_t i = 0; i < NAMES_SHOWN && t->names[i].count > 0; i++) {

@@ -171,6 +171,7 @@ static void tally_cause(struct incident_tally *t, const struct cause_view *v)
 	if (t->count == 0 || (!v->young && t->n_stuck == 0)) {
 		t->oldest = v->gtx;
 		t->no_agent = v->no_agent;
+		t->captured = v->captured;
 	}
 	if (t->last != v->gtx)
 		count_name(t, v->name);

@@ -351,7 +351,7 @@ static void put_participants(struct writer *w, const struct metrics_facts *f)
 	      "Prepared XA branches and captured rows whose outcome is unknown; they need an operator.");
 	gauge(w, "treaty_locks", f->core.locks_now, "Global locks held.");
 	gauge(w, "treaty_lock_waiters", f->core.waiters_now,
-	      "Requests waiting for a global lock.");
+	      "Requests waiting for a global lock, and sessions waiting under capture.");
 }
 
 /* ---- counters of the core ---- */
@@ -384,9 +384,9 @@ static void put_counters(struct writer *w, const struct core_stats *s)
 {
 	put_ended(w, s);
 	counter(w, "treaty_lock_conflicts_total", s->lock_conflicts,
-		"Requests that hit a global lock of another transaction.");
+		"Requests that hit a global lock of another transaction, and failed waits under capture.");
 	counter(w, "treaty_lock_waits_total", s->lock_waits,
-		"Requests that waited for a global lock.");
+		"Requests that waited for a global lock, and waits under capture.");
 	counter(w, "treaty_deadlocks_total", s->deadlocks,
 		"Requests rejected to break a deadlock.");
 	counter(w, "treaty_messages_total", s->messages, "Messages started.");

@@ -281,6 +281,7 @@ static void test_each_request_becomes_the_event_it_means(void **state)
 		{ MSG_CANCEL, RQ_CANCEL },
 		{ MSG_RESERVE, RQ_RESERVE },
 		{ MSG_WORK, RQ_WORK },
+		{ MSG_WAITERS, RQ_WAITERS },
 	};
 	struct fixture *f = *state;
 

@@ -143,9 +143,11 @@ static void test_waits_are_the_edges_of_a_graph(void **state)
 		   "\"held\":false,\"takes\":false,\"resource\":\"\","
 		   "\"key\":\"01\",\"waited_ms\":0,\"left_ms\":0,"
 		   "\"shared\":false,\"holders\":0}],"
-		   "\"more\":false}");
+		   "\"sessions\":[],\"unwatched\":[],\"more\":false}");
 	world.n_waits = 0;
-	expect_get("/api/v1/waits", 200, "{\"edges\":[],\"more\":false}");
+	expect_get(
+		"/api/v1/waits", 200,
+		"{\"edges\":[],\"sessions\":[],\"unwatched\":[],\"more\":false}");
 }
 
 /* ---- agents ---- */

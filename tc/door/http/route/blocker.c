@@ -1,7 +1,6 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
-#include "base/lock_key.h"
 #include "base/xid.h"
 #include "tc/core/inspect/core_causes.h"
 #include "tc/door/http/query.h"
@@ -63,7 +62,7 @@ static void put_blocker(struct json *j, const struct door_port *port,
 	REQUIRE(rc == OK);
 	buf_clear(key);
 	if (v->key.len > 0)
-		lock_key_print(key, v->key);
+		view_lock_key(key, v->key);
 	if (buf_error(key) != OK)
 		j->out->error = E_NOMEM;
 	json_object(j, NULL);
@@ -123,6 +122,12 @@ enum http_verdict http_blockers(const struct http_api *api,
 		put_blocker(&j, port, &blockers[i], &key);
 	json_end(&j);
 	json_number(&j, "total", n);
+	if (q.only == 0) {
+		view_unwatched(&j, port->core(port->ctx));
+		json_number(&j, "orphaned",
+			    core_orphaned(port->core(port->ctx),
+					  port->now_ms(port->ctx), NULL, NULL));
+	}
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

@@ -1,7 +1,6 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
-#include "base/lock_key.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
@@ -123,7 +122,7 @@ static bool each_lock(void *ctx, struct lock_view lock)
 	page->gtx = lock.gtx;
 	page->branch = lock.branch;
 	buf_clear(&page->text);
-	lock_key_print(&page->text, lock.key);
+	view_lock_key(&page->text, lock.key);
 	if (buf_error(&page->text) != OK)
 		page->json->out->error = E_NOMEM;
 	if (!query_contains(buf_bytes(&page->text), page->question->key))
@@ -195,7 +194,7 @@ static bool each_wait(void *ctx, struct wait_view wait)
 	}
 	page->given++;
 	buf_clear(&page->text);
-	lock_key_print(&page->text, wait.key);
+	view_lock_key(&page->text, wait.key);
 	if (buf_error(&page->text) != OK)
 		j->out->error = E_NOMEM;
 	json_object(j, NULL);
@@ -214,6 +213,32 @@ static bool each_wait(void *ctx, struct wait_view wait)
 		json_text(j, "waiter_label", key_or_name(&page->waiter));
 	if (look_up(page, wait.holder, &page->holder))
 		json_text(j, "holder_label", key_or_name(&page->holder));
+	json_end(j);
+	return true;
+}
+
+static bool each_session(void *ctx, const struct database_wait_view *wait)
+{
+	struct page *page = ctx;
+	struct json *j = page->json;
+
+	if (page->given == EDGES_MAX) {
+		page->more = true;
+		return false;
+	}
+	page->given++;
+	json_object(j, NULL);
+	json_number(j, "pid", wait->pid);
+	json_text(j, "user", wait->user);
+	json_text(j, "application", wait->application);
+	json_bool(j, "global", wait->global);
+	json_text(j, "holder", wait->holder_xid);
+	if (wait->holder != 0 && look_up(page, wait->holder, &page->holder))
+		json_text(j, "holder_label", key_or_name(&page->holder));
+	json_masked(j, "resource", wait->resource);
+	view_database(j, core_database(page->core, wait->resource));
+	json_text(j, "table", wait->table);
+	json_number(j, "waited_ms", wait->waited_ms);
 	json_end(j);
 	return true;
 }
@@ -237,6 +262,11 @@ enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 	core_waits(port->core(port->ctx), port->now_ms(port->ctx), each_wait,
 		   &page);
 	json_end(&j);
+	json_array(&j, "sessions");
+	core_database_waits(page.core, port->now_ms(port->ctx), each_session,
+			    &page);
+	json_end(&j);
+	view_unwatched(&j, page.core);
 	json_bool(&j, "more", page.more);
 	json_end(&j);
 	return HTTP_ANSWERED;

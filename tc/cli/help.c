@@ -489,7 +489,7 @@ static const struct {
 	  "List lock waits: the edges of the wait-for graph.\n"
 	  "\n"
 	  "Each line has the waiter, its blocker, the row, the time waited and the time\n"
-	  "left.\n" },
+	  "left. A second table has the sessions that wait in a database under capture.\n" },
 	{ "lock release",
 	  "usage: treaty lock release XID BRANCH KEY [OPTION …]\n"
 	  "\n"

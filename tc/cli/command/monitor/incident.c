@@ -21,6 +21,9 @@ static void print_incident_advice(struct cli *c, const cJSON *incident)
 
 	if (bytes_equal(cause, BYTES("in_doubt"))) {
 		buf_put_text(&c->out, "    treaty hold\n");
+	} else if (json_flag(incident, "no_agent") &&
+		   json_flag(incident, "captured")) {
+		buf_put_text(&c->out, "    treaty agent --database URL\n");
 	} else if (bytes_equal(cause, BYTES("blocking"))) {
 		buf_put_text(&c->out, "    treaty lock blockers\n");
 	} else if (bytes_equal(cause, BYTES("failing_agents")) ||
@@ -174,6 +177,10 @@ static void print_blocker(struct cli *c, const cJSON *blocker)
 		put_safe(&c->out, json_string(blocker, "key"));
 		buf_put_text(&c->out, " in ");
 		put_safe(&c->out, json_resource(c, blocker));
+	} else if (!json_is_null(blocker, "resource")) {
+		buf_put_text(&c->out, "\n  in ");
+		put_safe(&c->out, json_resource(c, blocker));
+		buf_put_text(&c->out, "; treaty lock waits lists the sessions");
 	}
 	buf_put_char(&c->out, '\n');
 }
@@ -187,13 +194,39 @@ static void print_blocker_advice(struct cli *c, const cJSON *blocker)
 	buf_put_char(&c->out, '\n');
 }
 
+bool print_unwatched(struct cli *c, const cJSON *answer)
+{
+	const cJSON *all = json_member(answer, "unwatched"), *database;
+
+	cJSON_ArrayForEach(database, all)
+	{
+		paint(c, PAINT_YELLOW);
+		buf_put_text(&c->out, "rows are locked in ");
+		put_safe(&c->out, json_resource(c, database));
+		buf_put_text(&c->out, ", and who waits for them is unknown");
+		paint(c, PAINT_PLAIN);
+		buf_put_text(
+			&c->out,
+			json_flag(database, "no_agent")
+				? "\n  no agent is connected: treaty agent --database URL\n"
+				: "\n  its agents send no report: upgrade them, run \"treaty at install\" again, and see treaty agent list\n");
+	}
+	return cJSON_GetArraySize(all) > 0;
+}
+
 static void print_blockers(struct cli *c, const cJSON *answer)
 {
 	const uint64_t total = json_count(answer, "total");
+	const uint64_t orphaned = json_count(answer, "orphaned");
 	const cJSON *blocker;
 	uint64_t n = 0;
 
-	if (total == 0)
+	if (orphaned > 0)
+		buf_printf(
+			&c->out,
+			"orphaned branches that hold locks: %llu; see treaty status and treaty lock waits\n",
+			(unsigned long long)orphaned);
+	if (!print_unwatched(c, answer) && total + orphaned == 0)
 		buf_put_text(&c->out, "no lock holder blocks others\n");
 	cJSON_ArrayForEach(blocker, json_member(answer, "blockers"))
 	{

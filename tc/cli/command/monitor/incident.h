@@ -2,7 +2,7 @@
 #define TC_CLI_COMMAND_MONITOR_INCIDENT_H
 
 /*
- * Incidents and blocking lock holders, as parts of other commands. Both print
+ * Incidents and blocking lock holders, as parts of other commands. Each prints
  * nothing if there are none, or if treatyd is older than 0.3.0.
  */
 
@@ -12,5 +12,7 @@
 void print_incidents_of_server(struct cli *c);
 /* For treaty tx show: whom this transaction blocks. */
 void print_blocking_of(struct cli *c, const cJSON *tx);
+/* Prints the databases whose waiters are unknown. Returns whether there are any. */
+bool print_unwatched(struct cli *c, const cJSON *answer);
 
 #endif

@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/client.h"
+#include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
@@ -73,19 +74,15 @@ int command_lock_list(struct cli *c, int argc, char **argv)
 	return show_answer(c, &u, print_locks);
 }
 
-static void print_waits(struct cli *c, const cJSON *answer)
+static void print_edges(struct cli *c, const cJSON *edges)
 {
 	static const char *const heads[] = { "WAITER",   "BLOCKED BY",
 					     "BLOCKER",  "RESOURCE",
 					     "KEY",      "WAITED",
 					     "TIME LEFT" };
-	const cJSON *edges = json_member(answer, "edges"), *e;
+	const cJSON *e;
 	struct table t;
 
-	if (cJSON_GetArraySize(edges) == 0) {
-		buf_put_text(&c->out, "no lock waits\n");
-		return;
-	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(e, edges)
 	{
@@ -104,6 +101,50 @@ static void print_waits(struct cli *c, const cJSON *answer)
 		table_span(&t, json_count(e, "left_ms"));
 	}
 	table_print(&t);
+}
+
+static void print_sessions(struct cli *c, const cJSON *sessions)
+{
+	static const char *const heads[] = { "PID",         "USER",
+					     "APPLICATION", "TRANSACTION",
+					     "BLOCKED BY",  "RESOURCE",
+					     "TABLE",       "WAITED" };
+	const cJSON *s;
+	struct table t;
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(s, sessions)
+	{
+		table_count(&t, json_count(s, "pid"));
+		table_cell(&t, json_string(s, "user"));
+		table_cell(&t, json_string(s, "application"));
+		table_cell(&t, json_flag(s, "global") ? BYTES("global")
+						      : BYTES("local"));
+		table_xid(&t, json_string(s, "holder"),
+			  json_string(s, "holder_label"));
+		table_noted(&t, json_string(s, "resource"),
+			    json_string(s, "database"));
+		table_cell(&t, json_string(s, "table"));
+		table_span(&t, json_count(s, "waited_ms"));
+	}
+	table_print(&t);
+}
+
+static void print_waits(struct cli *c, const cJSON *answer)
+{
+	const cJSON *edges = json_member(answer, "edges");
+	const cJSON *sessions = json_member(answer, "sessions");
+	const bool has_edges = cJSON_GetArraySize(edges) > 0;
+	const bool has_sessions = cJSON_GetArraySize(sessions) > 0;
+
+	if (has_edges)
+		print_edges(c, edges);
+	if (has_edges && has_sessions)
+		buf_put_char(&c->out, '\n');
+	if (has_sessions)
+		print_sessions(c, sessions);
+	if (!print_unwatched(c, answer) && !has_edges && !has_sessions)
+		buf_put_text(&c->out, "no lock waits\n");
 	if (json_flag(answer, "more"))
 		buf_put_text(&c->out, "only the longest waits are shown\n");
 }

@@ -326,6 +326,7 @@ export interface Incident {
 	resource: string | null;
 	database?: string | null;
 	no_agent: boolean;
+	captured?: boolean; /* the rows stay locked until phase two */
 	count: number;
 	peak: number;
 	trend: string;
@@ -365,9 +366,38 @@ export interface Blocker {
 	action: 'rollback' | null;
 }
 
+/* A database in which captured rows are locked, and whose waiters no agent reports. */
+export interface Unwatched {
+	resource: string;
+	database?: string | null;
+	no_agent: boolean;
+}
+
 export interface Blockers {
 	blockers: Blocker[];
 	total: number;
+	unwatched?: Unwatched[];
+	orphaned?: number;
+}
+
+/* A session that waits in a database under capture. */
+export interface WaitingSession {
+	pid: number;
+	user: string;
+	application: string;
+	global: boolean;
+	holder: string;
+	holder_label?: string;
+	resource: string;
+	database?: string | null;
+	table: string;
+	waited_ms: number;
+}
+
+export interface Waits {
+	edges: Wait[];
+	sessions: WaitingSession[];
+	unwatched: Unwatched[];
 }
 
 export interface Lock {

@@ -5,6 +5,7 @@ import { t } from '../i18n';
 import { path } from '../lib/api';
 import { duration, number } from '../lib/format';
 import { useLive, type Live } from '../lib/live';
+import { Link, urlOf } from '../lib/router';
 import type { Blocker, Blockers } from '../lib/types';
 import { Empty, ErrorBox, Sentence, Shown, Status, TxLink } from '../ui';
 
@@ -32,7 +33,9 @@ function Lines({ live }: { live: Live<Blockers> }) {
 									<TxLink tx={b} /> <Status status={b.status} hung={b.hung} />{' '}
 									<span class="quiet wrap">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
 								</span>
-								{b.key && <span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>}
+								{(b.key ?? b.resource) && (
+									<span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>
+								)}
 							</div>
 							<div class="since quiet">
 								{b.waiting > 0
@@ -75,9 +78,19 @@ export function BlockerList() {
 		<section aria-labelledby="blockers">
 			<h2 id="blockers">{t('blockers')}</h2>
 			<Shown live={live}>
-				{({ blockers, total }) => (
+				{({ blockers, total, unwatched = [], orphaned = 0 }) => (
 					<>
-						{blockers.length === 0 && <Empty good>{t('blockers.none')}</Empty>}
+						{unwatched.map(({ resource, database, no_agent }) => (
+							<p key={resource} class="notice warn wrap unwatched">
+								{t(no_agent ? 'blockers.no.agent' : 'blockers.no.report', { database: database ?? resource })}
+							</p>
+						))}
+						{orphaned > 0 && (
+							<p class="notice warn">
+								<Link to={urlOf([])}>{t('incident.orphaned_branches', { n: orphaned })}</Link>
+							</p>
+						)}
+						{blockers.length + unwatched.length + orphaned === 0 && <Empty good>{t('blockers.none')}</Empty>}
 						<Lines live={live} />
 						{total > blockers.length && (
 							<p class="quiet">{t('blockers.worst', { n: blockers.length, all: number(total) })}</p>

@@ -37,9 +37,10 @@ function placeOf({ cause, count, filter, kind, oldest_xid }: Incident): string |
 }
 
 function Line({ incident, onAct }: { incident: Incident; onAct: () => void }) {
-	const { action, cause, count, trend } = incident;
+	const { cause, count, trend, no_agent, captured } = incident;
+	const action = no_agent && captured ? null : incident.action; /* only an agent helps */
 	const to = placeOf(incident);
-	const why = incident.no_agent ? t('incident.no.agent') : incident.error && said(incident.error);
+	const why = no_agent ? t(captured ? 'incident.no.agent.captured' : 'incident.no.agent') : incident.error && said(incident.error);
 	const all = `incident.all.${action}`;
 	return (
 		<li class="incident">

@@ -6,16 +6,19 @@ import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { go, Link, urlOf } from '../lib/router';
-import type { Lock, Wait } from '../lib/types';
+import type { Lock, Waits } from '../lib/types';
 import { Empty, Page, Resource, right, Shown, Span, Status, Table, TxCell } from '../ui';
 import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
-import { WaitGraph } from './waits';
+import { WaitGraph, WaitingSessions } from './waits';
 
 interface Locks {
 	locks: Lock[];
 	next: string | null;
 }
+
+/* A place in the queue for hot rows belongs to no branch, and cannot be released. */
+const QUEUE_BRANCH = '0';
 
 type Query = Record<string, string>;
 
@@ -74,7 +77,7 @@ function Rows({ locks, busy, onRelease }: {
 					</td>
 					<td class={`right ${lock.waiters > 0 ? 'waits' : ''}`}>{number(lock.waiters)}</td>
 					<td>
-						{(lock.hung || /^Stop/.test(lock.status)) && (
+						{lock.branch !== QUEUE_BRANCH && (lock.hung || /^Stop/.test(lock.status)) && (
 							<Act onClick={() => onRelease(lock)}>{t('release')}</Act>
 						)}
 					</td>
@@ -110,7 +113,7 @@ export function LockPage({ query }: { query: Query }) {
 		path(['locks'], { key, resource, waited_for, after, limit: '50' }),
 		{ on: ['locks'], keep: true, every: 3000, quiet: 5000 },
 	);
-	const waits = useLive<{ edges: Wait[] }>('waits', {
+	const waits = useLive<Waits>('waits', {
 		on: ['locks'], every: 3000, quiet: 5000,
 	});
 	const [lock, setLock] = useState<Lock | undefined>();
@@ -120,7 +123,13 @@ export function LockPage({ query }: { query: Query }) {
 			<section aria-labelledby="waits">
 				<h2 id="waits">{t('waits')}</h2>
 				<Shown live={waits}>
-					{({ edges }) => (edges.length > 0 ? <WaitGraph edges={edges} /> : <Empty>{t('waits.none')}</Empty>)}
+					{({ edges, sessions, unwatched }) => (
+						<>
+							{edges.length > 0 && <WaitGraph edges={edges} />}
+							{sessions.length > 0 && <WaitingSessions sessions={sessions} />}
+							{edges.length + sessions.length === 0 && <Empty>{t(unwatched.length > 0 ? 'waits.unknown' : 'waits.none')}</Empty>}
+						</>
+					)}
 				</Shown>
 			</section>
 			<section aria-labelledby="held">

@@ -1,10 +1,10 @@
-/* The wait-for graph: drawn, and the same as a table. */
+/* The wait-for graph: drawn, and the same as a table. Also the sessions that wait in a database. */
 import { FITS } from '../graph';
 import { t } from '../i18n';
 import { duration, shortXid } from '../lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from '../lib/layered';
 import { go, urlOf } from '../lib/router';
-import type { Wait } from '../lib/types';
+import type { Wait, WaitingSession } from '../lib/types';
 import { Resource, right, Span, Table, TxCell } from '../ui';
 
 const PAD = 16;
@@ -133,5 +133,31 @@ export function WaitGraph({ edges }: { edges: Wait[] }) {
 				))}
 			</Table>
 		</>
+	);
+}
+
+export function WaitingSessions({ sessions }: { sessions: WaitingSession[] }) {
+	return (
+		<Table
+			label={t('waits.sessions')}
+			heads={[t('waits.session'), t('waits.for'), t('resource'), t('waits.table'), right(t('waits.since'))]}
+		>
+			{sessions.map((s) => (
+				<tr key={`${s.resource} ${s.pid}`} class="session">
+					<td class="wrap">
+						{s.application || s.user} {!s.global && <span class="tag">{t('waits.outside')}</span>}
+						<small class="below quiet mono wrap">{`${s.user} · pid ${s.pid}`}</small>
+					</td>
+					<TxCell tx={{ xid: s.holder, name: s.holder_label }} />
+					<td class="wrap">
+						<Resource id={s.resource} database={s.database} />
+					</td>
+					<td class="mono wrap">{s.table}</td>
+					<td class="right">
+						<Span ms={s.waited_ms} />
+					</td>
+				</tr>
+			))}
+		</Table>
 	);
 }

@@ -51,6 +51,7 @@ DECLARE
   queues boolean := me <> '' AND current_setting('treaty.queue', true) = 'on';
   row_name text;
   held_since timestamptz;
+  is_announced boolean := false;
   pause float := 0.002;
   rolls_back boolean;
   blocks_holder boolean; -- false: it blocks another global transaction; NULL: none
@@ -63,6 +64,10 @@ BEGIN
     IF clock_timestamp() < least(started + interval '8ms', started + lock_timeout, deadline) THEN
       PERFORM pg_sleep(0.001);
       CONTINUE;
+    END IF;
+    IF NOT is_announced THEN
+      PERFORM treaty_at.announce_wait(holder, rel);
+      is_announced := true;
     END IF;
     IF row_name IS NULL AND me <> '' THEN
       SELECT * INTO row_name, held_since FROM treaty_at.held_row(holder, rel, need);
@@ -92,13 +97,16 @@ BEGIN
       WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND overdue
         THEN 'which began later and may be waiting for this one in another database'
     END;
+    IF why IS NOT NULL THEN
+      PERFORM treaty_at.count_one('treaty_at.conflicts');
+    END IF;
     IF why IS NOT NULL AND NOT rolls_back AND treaty_at.is_hung(holder) THEN
       RAISE 'a row of % is locked by the global transaction %, which is hung; no retry can succeed until an operator resolves it (see "treaty tx show %")',
         rel, holder, holder USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
           HINT = 'The holder must end first.';
     ELSIF why IS NOT NULL THEN
       -- Agents read the holder from the detail. The client packages compare the hint, and queue for the row's name.
-      RAISE 'a row of % is locked by the global transaction %, %; roll back and try again', rel, holder, why
+      RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%', rel, holder, why, treaty_at.missing_agent()
         USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
           CONSTRAINT = coalesce(row_name, ''),
           HINT = CASE WHEN rolls_back OR blocks_holder IS NOT NULL THEN 'Repeating the local transaction can succeed.'
@@ -107,6 +115,11 @@ BEGIN
     PERFORM pg_sleep(pause);
     pause := least(pause * 2, 0.02);
   END LOOP;
+  IF is_announced THEN
+    RAISE SQLSTATE 'TW001'; -- only a rollback releases the announcement's locks
+  END IF;
+EXCEPTION WHEN SQLSTATE 'TW001' THEN
+  RETURN;
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.await(me text, holder text, rel regclass) RETURNS void LANGUAGE sql AS $$

@@ -66,7 +66,7 @@ BEGIN
   PERFORM treaty_at.make_private(oid) FROM pg_proc
   WHERE pronamespace = 'treaty_at'::regnamespace AND (proname !~ '^(capture|run_as)_' OR proacl IS NULL);
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
-  GRANT SELECT ON SEQUENCE treaty_at.rollbacks TO PUBLIC; -- for pg_dump
+  GRANT SELECT ON ALL SEQUENCES IN SCHEMA treaty_at TO PUBLIC; -- for pg_dump
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
@@ -75,7 +75,8 @@ BEGIN
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
     treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.version,
     treaty_at.wait_for_locked_rows, treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
-    treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.wait_for_holder TO PUBLIC;
+    treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.wait_for_holder,
+    treaty_at.wait_counts, treaty_at.waiters TO PUBLIC;
 
   FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite'),
                                     ('schema', 'ddl_command_start')) e (name, event) LOOP

@@ -84,6 +84,9 @@ MUST_CHECK int agent_verdict(struct treaty *t,
  * failure is ignored, because the report is repeated. */
 void agent_report_orphan(struct treaty *t, const char *xid,
 			 struct bytes resource, uint64_t valid_ms);
+/* Sends a report of base/wire/waiters.h, and does not wait. An older coordinator gets none. */
+void agent_report_waiters(struct treaty *t, struct bytes resource,
+			  struct bytes report, uint64_t valid_ms);
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);

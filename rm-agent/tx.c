@@ -747,6 +747,23 @@ void agent_report_orphan(struct treaty *t, const char *xid,
 	handle_leave(t);
 }
 
+void agent_report_waiters(struct treaty *t, struct bytes resource,
+			  struct bytes report, uint64_t valid_ms)
+{
+	const struct msg m = { .type = MSG_WAITERS,
+			       .resource = resource,
+			       .application_data = report,
+			       .timeout_ms = valid_ms };
+
+	if (handle_enter(t) != OK)
+		return;
+	/* The next report replaces one that could not be sent soon. */
+	handle_lock(t);
+	(void)!call_later(t, &m, 1000, NULL);
+	handle_unlock(t);
+	handle_leave(t);
+}
+
 bool agent_coordinator(struct treaty *t, char *out)
 {
 	bool known = false;

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /*
- * "Which statement made this branch?" and "repair this row", for a service behind treaty-proxy,
+ * "Which statement made this branch?", "repair this row" and "who waits?", for a service behind treaty-proxy,
  * in both languages: behind_proxy.mjs CONSOLE_OUT TREATYD PROXY CLI SHOTS SERVERS
  *
  * psql is the service. A direct connection to PostgreSQL is the other writer, and the oracle.
@@ -17,13 +17,13 @@ import { folderOf, freePort, stop, until, World } from './world.mjs';
 const [out, treatyd, proxy, cli, shots, servers] = process.argv.slice(2).map((p) => resolve(p));
 const PASSWORD = 'seven green umbrellas';
 const WORDS = {
-	en: { update: /UPDATE \S*accounts · 2 rows/, insert: /INSERT \S*ledger · 1 row/, kept: 'kept' },
-	zh: { update: /UPDATE \S*accounts · 2 行/, insert: /INSERT \S*ledger · 1 行/, kept: '保留' },
+	en: { update: /UPDATE \S*accounts · 2 rows/, insert: /INSERT \S*ledger · 1 row/, kept: 'kept', unknown: /^Unknown/ },
+	zh: { update: /UPDATE \S*accounts · 2 行/, insert: /INSERT \S*ledger · 1 行/, kept: '保留', unknown: /^未知/ },
 };
 const LATER = '2030-01-03 09:30:00';
 const run = promisify(execFile);
 const world = new World(treatyd);
-let web, postgres, direct, proxied;
+let web, postgres, direct, proxied, proxyProcess;
 
 async function sql(url, ...statements) {
 	const { stdout } = await run('psql', [url.href, '-XqAt', '-vON_ERROR_STOP=1', ...statements.map((s) => `--command=${s}`)]);
@@ -46,6 +46,7 @@ async function startDatabaseAndProxy() {
 	const child = spawn(proxy, ['--listen', `postgresql://${proxied.host}`, '--database', direct.href,
 		'--coordinator', world.agents, '--application', 'billing', '--lock-wait=200ms'], { stdio: ['ignore', 'inherit', 'pipe'] });
 	world.children.push(child);
+	proxyProcess = child;
 	let log = '';
 	child.stderr.on('data', (more) => (log += more));
 	await until('the proxy', () => {
@@ -152,6 +153,40 @@ async function repairByCli() {
 	}
 }
 
+/* Under capture, a job outside Treaty waits in the database. Then the only agent stops. */
+async function seeWaitersUnderCapture(pages) {
+	await run(cli, ['at', 'install', direct.href]);
+	const holder = await begin('forgotten');
+	await sql(proxied, `SET treaty_xid = '${holder}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');
+	const job = sql(direct, 'SET application_name = cron', "SET treaty.lock_wait = '5min'", 'UPDATE accounts SET balance = 1 WHERE id = 1');
+	const ended = assert.rejects(job, /terminat/);
+	for (const [lang, page] of pages) {
+		await web.go(page, '/locks', 'tr.session');
+		await page.locator(`.blocker a[href$="${holder}"]`).waitFor();
+		const pid = await sql(direct, "SELECT pid FROM pg_stat_activity WHERE application_name = 'cron'");
+		assert.match(await text(page, 'tr.session'), new RegExp(`cron.*pid ${pid}.*forgotten.*public.accounts`, 's'));
+		assert.equal(await page.locator('.empty.good').count(), 0);
+		await show(page, `waiters-${lang}`);
+	}
+	await sql(direct, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'cron'");
+	await ended;
+	await world.api(`transactions/${holder}/rollback`, { wait_ms: 60000 });
+
+	const committed = await begin('committed');
+	await sql(proxied, `SET treaty_xid = '${committed}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');
+	await until('the next report', async () => (await world.api('waits')).sessions.length === 0);
+	await stop(proxyProcess, 'SIGKILL');
+	await world.api(`transactions/${committed}/commit`, {});
+	for (const [lang, page] of pages) {
+		await web.go(page, '/locks', '.unwatched');
+		assert.match(await text(page, '.unwatched'), /treaty agent/);
+		assert.match(await text(page, 'section:has(#waits) .empty'), WORDS[lang].unknown);
+		assert.equal(await text(page, 'section:has(#held) tbody a'), 'committed');
+		assert.equal(await page.locator('.empty.good').count(), 0);
+		await show(page, `no-agent-${lang}`);
+	}
+}
+
 world.endOnSignals(() => web?.close());
 try {
 	await world.begin();
@@ -160,6 +195,7 @@ try {
 	await repairByCli();
 	web = new Browser(world.base, folderOf(shots));
 	await web.launch(out);
+	const pages = new Map();
 	for (const lang of ['en', 'zh']) {
 		const page = await web.open(lang, 'light', { viewport: { width: 1280, height: 800 } });
 		await page.goto(`${world.base}/console/account`);
@@ -173,8 +209,9 @@ try {
 		await repairInConsole(page, lang, xid);
 		await seeStatements(page, lang, xid);
 		await web.picture(page, `proxy-archived-${lang}`);
-		await page.context().close();
+		pages.set(lang, page);
 	}
+	await seeWaitersUnderCapture(pages);
 	assert.deepEqual(web.problems, []);
 } finally {
 	await web?.close();

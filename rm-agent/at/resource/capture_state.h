@@ -18,6 +18,7 @@
 /* Versions of the database's functions: this release's, and the first with a feature. */
 #define CAPTURE_VERSION            2
 #define CAPTURE_VERSION_READS_WAIT 2
+#define CAPTURE_VERSION_WAITERS    2
 
 enum capture_mode {
 	CAPTURE_ABSENT,

@@ -382,6 +382,9 @@ static void *keep(void *arg)
 				 LOG_S("resource", r->id),
 				 LOG_S("error", err_name(rc)));
 		watch_capture(r, &swept_ms);
+		if (capture_report_waiters(r) != OK)
+			LOG_DEBUG("looking for the database's waiters failed",
+				  LOG_S("resource", r->id));
 		watch_tables(r, &checked_ms);
 		nap(r, pause_ms);
 		since_purge_ms += pause_ms;

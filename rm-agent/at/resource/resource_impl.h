@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/resource/capture_waiters.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
 
@@ -45,6 +46,7 @@ struct at_resource {
 	atomic_bool only_capture;    /* there is no undo table for the parser */
 	atomic_bool tables_suspect;  /* check them before the next write */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
+	struct capture_waiters waiters;
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;

@@ -1,0 +1,24 @@
+#ifndef RM_AGENT_AT_RESOURCE_CAPTURE_WAITERS_H
+#define RM_AGENT_AT_RESOURCE_CAPTURE_WAITERS_H
+
+/*
+ * Reports the waiters of a database under capture to the coordinator (base/wire/waiters.h).
+ *
+ * While no writer waits, a poll reads three sequences, and every third one sends a message.
+ */
+
+#include "base/base.h"
+
+/* Only the keeper's thread uses it. */
+struct capture_waiters {
+	uint64_t polled_ms, reported_ms;
+	uint64_t waits, conflicts, mark; /* as last read */
+	bool has_waiters;
+};
+
+struct at_resource;
+
+/* Polls the database if that is due. Codes as db_exec(). */
+MUST_CHECK int capture_report_waiters(struct at_resource *r);
+
+#endif

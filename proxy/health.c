@@ -43,6 +43,12 @@ static void send_problems(struct proxy *p)
 		else
 			health_put_table_problem(d, &text,
 						 text.len > 0 ? "; " : "", "");
+		if (atomic_load(&d->served) &&
+		    at_resource_shares_pool(d->resource))
+			buf_printf(&text,
+				   "%sdatabase %s at %s: " AT_SHARED_POOL,
+				   text.len > 0 ? "; " : "", d->url.name,
+				   d->upstream->name);
 	}
 	if (buf_error(&text) == OK)
 		(void)treaty_report_problem(p->agent, buf_text(&text));

@@ -7,6 +7,10 @@
 
 #define IDLE_REPORT_MS  2500
 #define REPORT_VALID_MS 7000
+/* A queue in the pooler is put down to writers that waited this close to it. */
+#define QUEUE_NEAR_MS 2000
+/* The cause is the configuration, so the problem outlasts the rush that showed it. */
+#define SHARED_POOL_MS (UINT64_C(10) * 60 * 1000)
 
 static void put_fields(struct buf *report, const struct db_result *rows,
 		       size_t n_fields)
@@ -48,12 +52,34 @@ static int poll_waiters(struct capture_waiters *w, struct db *db,
 	put_fields(report, &waiters, WAITER_FIELDS);
 	if (buf_error(report) != OK)
 		return E_NOMEM;
+	if (busy && w->reported_ms != 0)
+		w->busy_ms = clock_ms();
 	w->reported_ms = clock_ms();
 	w->waits = waits;
 	w->conflicts = conflicts;
 	w->mark = decimal_prefix(db_value(&head, 0, WAITERS_MARK).data);
 	w->has_waiters = waiters.n_rows > 0;
 	return OK;
+}
+
+bool at_resource_shares_pool(struct at_resource *r)
+{
+	const uint64_t noticed_ms = r->shared_pool_ms;
+
+	return noticed_ms != 0 && clock_ms() - noticed_ms < SHARED_POOL_MS;
+}
+
+static void check_pool(struct at_resource *r)
+{
+	const uint64_t queued_ms = r->queued_ms, busy_ms = r->waiters.busy_ms;
+
+	if (queued_ms == 0 || busy_ms == 0 ||
+	    queued_ms + QUEUE_NEAR_MS < busy_ms ||
+	    busy_ms + QUEUE_NEAR_MS < queued_ms)
+		return;
+	if (!at_resource_shares_pool(r))
+		LOG_WARN(AT_SHARED_POOL, LOG_S("resource", r->id));
+	r->shared_pool_ms = queued_ms;
 }
 
 int capture_report_waiters(struct at_resource *r)
@@ -84,5 +110,6 @@ int capture_report_waiters(struct at_resource *r)
 		agent_report_waiters(r->link.treatyd, bytes_of(r->id),
 				     buf_bytes(&report), REPORT_VALID_MS);
 	arena_fini(&arena);
+	check_pool(r);
 	return rc;
 }

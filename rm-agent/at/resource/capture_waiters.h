@@ -2,7 +2,8 @@
 #define RM_AGENT_AT_RESOURCE_CAPTURE_WAITERS_H
 
 /*
- * Reports the waiters of a database under capture to the coordinator (base/wire/waiters.h).
+ * Reports the waiters of a database under capture to the coordinator (base/wire/waiters.h),
+ * and notices when phase two queues behind them in a pooler.
  *
  * While no writer waits, a poll reads three sequences, and every third one sends a message.
  */
@@ -12,6 +13,7 @@
 /* Only the keeper's thread uses it. */
 struct capture_waiters {
 	uint64_t polled_ms, reported_ms;
+	uint64_t busy_ms; /* when a poll last found new waits or waiters */
 	uint64_t waits, conflicts, mark; /* as last read */
 	bool has_waiters;
 };

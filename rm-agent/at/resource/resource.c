@@ -96,7 +96,10 @@ void resource_give(struct at_resource *r, struct db *db)
 	const bool fenced = db_dialect(db) == DIALECT_POSTGRES &&
 			    db_error(db)->class == DB_READONLY;
 	const bool good = db_state(db) == DB_IDLE && !fenced;
+	const uint64_t queued_ms = db_facts(db).queued_ms;
 
+	if (queued_ms > r->queued_ms)
+		r->queued_ms = queued_ms;
 	db_guard_commits(db, false);
 	pthread_mutex_lock(&r->lock);
 	if (good && r->n_pool < POOL_MAX && !r->stopping) {

@@ -135,6 +135,12 @@ struct bytes at_resource_branch_data(struct at_resource *r,
 void at_resource_suspect_tables(struct at_resource *r);
 /* Appends why the undo table cannot be created again; false if nothing is wrong. */
 bool at_resource_put_problem(struct at_resource *r, struct buf *out);
+
+#define AT_SHARED_POOL                                                         \
+	"phase two queued in the connection pooler while writers waited for it; the agent needs a pool of its own, so give it its own role, or connect it straight to the database"
+
+/* Whether that has happened in the last ten minutes. */
+bool at_resource_shares_pool(struct at_resource *r);
 /* The undo table's name. */
 struct bytes at_resource_undo_table(const struct at_resource *r);
 /* Appends the statements that let a service use the agent's tables, with ROLE for its name. */

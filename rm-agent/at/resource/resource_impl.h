@@ -46,6 +46,9 @@ struct at_resource {
 	atomic_bool only_capture;    /* there is no undo table for the parser */
 	atomic_bool tables_suspect;  /* check them before the next write */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
+	/* When a connection last got through a long queue of a pooler, and when it last
+	 * did so while writers waited; 0: never. */
+	_Atomic uint64_t queued_ms, shared_pool_ms;
 	struct capture_waiters waiters;
 
 	pthread_mutex_t lock; /* guards what follows */

@@ -209,6 +209,7 @@ static void pg_facts(struct db *db, struct db_facts *out)
 	out->version = (unsigned long)p->transport->version(p);
 	out->standard_strings = strings && strcmp(strings, "on") == 0;
 	out->pooled = p->pooled;
+	out->queued_ms = p->queued_ms;
 	out->error_fields = pg_error_fields(p);
 }
 

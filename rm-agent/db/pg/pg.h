@@ -41,9 +41,10 @@ struct pg_db {
 	struct map types; /* struct pg_type by oid, learned as needed */
 	/* Whose session it is, known of this backend (0: not yet). */
 	int looked_at;
-	bool pooled;    /* somebody in between hands out other sessions */
-	bool keeps;     /* statements can be kept prepared */
-	uint64_t nonce; /* random, in their names */
+	bool pooled;        /* somebody in between hands out other sessions */
+	uint64_t queued_ms; /* db_facts.queued_ms */
+	bool keeps;         /* statements can be kept prepared */
+	uint64_t nonce;     /* random, in their names */
 	/* A batch of ours has begun the transaction and used kept statements in it:
 	 * they are there, and nobody else runs anything in between. */
 	bool ours;

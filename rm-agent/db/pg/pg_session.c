@@ -1,5 +1,6 @@
 #include "base/conf/compat.h"
 #include "base/conf/writable.h"
+#include "base/os/clock.h"
 #include "rm-agent/db/pg/pg_libpq.h"
 
 /*
@@ -70,14 +71,25 @@ static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 	return rc;
 }
 
+/* For a request that the server answers at once, so that a delay is the pooler's. */
+static void note_queue(struct pg_db *p, uint64_t asked_ms)
+{
+	const uint64_t now_ms = clock_ms();
+
+	if (p->pooled && now_ms - asked_ms > 1000)
+		p->queued_ms = now_ms;
+}
+
 int pg_session_begin(struct pg_db *p)
 {
+	const uint64_t asked_ms = clock_ms();
 	int rc = exec_with_settings(
 		p,
 		"BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE,"
 		" NOT DEFERRABLE; ",
 		true);
 
+	note_queue(p, asked_ms);
 	if (rc != OK && PQtransactionStatus(p->link) != PQTRANS_IDLE)
 		PQclear(PQexec(p->link, "ROLLBACK"));
 	return rc;
@@ -92,9 +104,11 @@ static void ignore_notice(void *arg, const PGresult *result)
 
 int pg_session_set_up(struct pg_db *p)
 {
+	const uint64_t asked_ms = clock_ms();
 	int rc;
 
 	(void)PQsetNoticeReceiver(p->link, ignore_notice, NULL);
 	rc = pg_kept_look(p);
+	note_queue(p, asked_ms);
 	return rc == OK && !p->pooled ? exec_with_settings(p, "", false) : rc;
 }

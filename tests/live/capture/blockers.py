@@ -8,9 +8,14 @@ The oracle is the waiting sessions themselves: their pids, and the errors that t
 """
 import functools
 import json
+import os
+import time
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
 
-from capture_world import Agent, check, check_equal, main, until
+from capture_world import Agent, Session, check, check_equal, main, until
+from fixture import Process, free_port
+from proxy_world import with_port
 
 SCHEMA = """CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock SELECT generate_series(1, 3), 100;
 CREATE TABLE log (id serial PRIMARY KEY)"""
@@ -170,6 +175,37 @@ def test_without_an_agent_committed_rows_are_shown_as_locked(w):
     until("the release", lambda: w.tc.status(holder) == "Committed")
     check_equal("in the end", (w.tc.good("lock", "list"), w.tc.good("lock", "blockers"), metric(w, "locks")), ("no global locks\n", ALL_CLEAR, 0))
     agent.stop()
+
+
+def test_an_agent_that_queues_behind_its_waiters_asks_for_its_own_pool(w):
+    db = shop(w)
+    port, path = free_port(), f"{w.folder}/pgbouncer.ini"
+    with open(path, "w", encoding="ascii") as file:
+        file.write(f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
+                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+                   "pool_mode = transaction\ndefault_pool_size = 2\n" + ("user = postgres\n" if os.geteuid() == 0 else ""))
+    pooler = Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port)
+    pooled = with_port(db.dsn, port)
+    agent = start_agent(w, db, pooled)
+    holder = hold(w, db)
+
+    writers = [Session(pooled) for _ in range(2)]
+    writers[0].sql("BEGIN; SET LOCAL treaty.lock_wait = '1min'")
+    answers = [db.blocked(writers[0], BUY + "; COMMIT")]
+    until("the agent reports through the pool's last connection", lambda: blocked(w) == [(holder, 1, 1)])
+    check("a pool with room is no problem", "pool" not in agent.log(), agent.log())
+    pid = writers[1].sql("BEGIN; SELECT pg_backend_pid()")
+    answers.append(writers[1].later(BUY + "; COMMIT"))
+    w.tc.decide(holder, "commit")
+    time.sleep(2)
+    check("phase two is stuck behind the waiters", w.tc.status(holder) != "Committed" and not answers[0].done())
+    db.root.sql(f"SELECT pg_terminate_backend({pid})")
+    check("the first waiter proceeds", not answers[0].result().error, answers[0].result().error)
+    until("the incident", lambda: incident(w, "failing_agents"))
+    check("its text", "a pool of its own" in incident(w, "failing_agents")["error"], incident(w, "failing_agents"))
+    check("the agent's log", "a pool of its own" in agent.log(), agent.log())
+    agent.stop()
+    pooler.stop()
 
 
 main(globals())

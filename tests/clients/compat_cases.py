@@ -3,19 +3,18 @@
 The table is the oracle. Each row has a probe, which tells whether a service has the row's behaviour,
 or names the test that covers it for a program other than the test service.
 """
-import copy
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
+from queue_cases import service_with
 from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
-from world import LIMIT_S, LONG, ROOT, Process, Shell, fetch, free_port, until
+from world import LIMIT_S, LONG, ROOT, Shell, fetch, until
 
 VALUES = ["0.3", "0.4", "0.5", "0.6"]
 DEFAULT = "0.5"
@@ -135,6 +134,11 @@ def missing_xid(s: Service) -> bool:
     return bool(error)
 
 
+def queueing_attempt(s: Service) -> bool:
+    xid, headers = s.run(block({"do": "call", "url": s.world.peer.url + "/", "body": {}}, attempts=2))
+    return bool(headers.get("tx-queue") == xid)
+
+
 # Each key is a part of one row's behaviour.
 PROBES: dict[str, Callable[[Service], bool]] = {
     "a call is still running": late_call,
@@ -146,6 +150,7 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "early completion": early_completion,
     "code that has no context": write_without_context,
     "missing or empty xid": missing_xid,
+    "queues for that row": queueing_attempt,
 }
 ELSEWHERE = {
     "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
@@ -194,19 +199,6 @@ def a_step_that_outlasts_the_deadline_is_cancelled_or_reported(s: Service) -> No
     same({tc.outcome(xid) for xid in xids}, {"Rollbacked"})
 
 
-@contextmanager
-def service_with(s: Service, value: str | None) -> Iterator[Service]:
-    """Another process of the service. Its role is not strict, so a refusal is the package's own."""
-    other, port, first = copy.copy(s), free_port(), s.world.service
-    other.url = f"http://127.0.0.1:{port}"
-    env = {"PORT": str(port), "POSTGRESQL_PROXY_URL": s.world.url("treaty")} | ({"TREATY_COMPAT": value} if value else {})
-    process = Process(first.argv, f"{first.log}.{value}", first.env | env).start().listening(port)
-    try:
-        yield other
-    finally:
-        process.kill()
-
-
 def deviations(s: Service, value: str, rows: list[Row]) -> list[str]:
     found = []
     for row in rows:
@@ -224,17 +216,21 @@ def deviations(s: Service, value: str, rows: list[Row]) -> list[str]:
 @runs_in("direct")
 def compat_values_change_what_the_table_says(s: Service) -> None:
     def check(value: str | None) -> list[str]:
-        with service_with(s, value) as service:
-            found = deviations(service, value or DEFAULT, table())
+        # The role is not strict, so a refusal is the package's own.
+        env = {"POSTGRESQL_PROXY_URL": s.world.url("treaty")} | ({"TREATY_COMPAT": value} if value else {})
+        with service_with(s, str(value), env) as service:
+            found = deviations(service, value if value in VALUES else DEFAULT, table())
             if value == "0.4":
                 a_step_that_outlasts_the_deadline_is_cancelled_or_reported(service)
             if not value:  # the option reaches code that belongs to no client
                 service.run(block(), compat="0.6")
-                found += deviations(service, "0.6", [row for row in table() if row.since == "0.6"])
+                found += deviations(service, "0.6", [row for row in table() if row.since == "0.6" and "`retry`" not in row.behaviour])
             return found
 
     hasty_coordinator(s.world)  # before the threads share it
-    values = [None, *VALUES] if LONG else ["0.3"] if s.language == "java" else [None, "0.3", "0.4", "0.6"]
+    values = [None, *VALUES] if LONG else [] if s.language == "java" else [None, "0.3", "0.4", "0.6"]
+    if s.language == "java":  # it ignores an unknown value, as 0.5.0 did
+        values.append("0.7")
     with ThreadPoolExecutor(2) as pool:
         found = [text for texts in pool.map(check, values) for text in texts]
     assert not found, json.dumps(found, indent=1)

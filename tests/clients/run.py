@@ -22,6 +22,7 @@ import block_cases  # noqa: E402, F401
 import cases  # noqa: E402
 import compat_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
+import queue_cases  # noqa: E402, F401
 import retry_cases  # noqa: E402, F401
 import rival_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401

@@ -63,8 +63,14 @@ BEGIN
   IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
     ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
   END IF;
-  PERFORM treaty_at.make_private(oid) FROM pg_proc
-  WHERE pronamespace = 'treaty_at'::regnamespace AND (proname !~ '^(capture|run_as)_' OR proacl IS NULL);
+  -- As make_private() does, but in one statement for each owner.
+  FOR item IN SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
+                     string_agg(DISTINCT ', ' || a.grantee::regrole, '') FILTER (WHERE a.grantee NOT IN (0, p.proowner)) AS roles
+              FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON true
+              WHERE p.pronamespace = 'treaty_at'::regnamespace AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
+              GROUP BY p.proowner LOOP
+    EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC%s', item.routines, item.roles);
+  END LOOP;
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
   GRANT SELECT ON ALL SEQUENCES IN SCHEMA treaty_at TO PUBLIC; -- for pg_dump
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;

@@ -106,9 +106,13 @@ BEGIN
     RAISE 'a table of the transaction was dropped past the guard; end the transaction with "treaty at resolve --keep"'
       USING ERRCODE = 'undefined_table';
   END IF;
-  -- The owner could have altered its function.
-  SELECT oid::regproc INTO routine FROM pg_proc
-  WHERE pronamespace = 'treaty_at'::regnamespace AND proowner = target.relowner AND prosecdef AND prosrc = source LIMIT 1;
+  FOR attempt IN 1..2 LOOP
+    -- The owner could have altered its function.
+    SELECT oid::regproc INTO routine FROM pg_proc
+    WHERE pronamespace = 'treaty_at'::regnamespace AND proowner = target.relowner AND prosecdef AND prosrc = source LIMIT 1;
+    EXIT WHEN FOUND;
+    PERFORM treaty_at.lock_settings(); -- of two concurrent GRANTs, the server would fail one
+  END LOOP;
   IF routine IS NULL THEN
     was_internal := treaty_at.set_internal(true);
     routine := 'treaty_at.run_as_' || left(md5(gen_random_uuid()::text), 16);

@@ -80,23 +80,74 @@ EXCEPTION
   WHEN check_violation THEN RETURN true;
 END $$;
 
--- For TRUNCATE and DDL. The caller's table lock keeps new holders out.
-CREATE OR REPLACE FUNCTION treaty_at.guard_table(target regclass) RETURNS void
-LANGUAGE plpgsql SET enable_seqscan = on AS $$
+-- await() for TRUNCATE and DDL. A command that is in nobody's way, such as an index build of an hour,
+-- outlasts a holder's rollback, and its own run time does not count against treaty.lock_wait.
+CREATE OR REPLACE FUNCTION treaty_at.await_for_ddl(holder text, target regclass, since timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+  lock_wait interval := coalesce(nullif(current_setting('treaty.lock_wait', true), ''), '10s');
+  detail text;
+  hint text;
+BEGIN
+  LOOP
+    BEGIN
+      PERFORM treaty_at.await('', holder, target);
+      RETURN;
+    EXCEPTION WHEN serialization_failure OR lock_not_available THEN
+      IF SQLSTATE = '55P03' OR clock_timestamp() > since + lock_wait OR treaty_at.is_hung(holder) OR EXISTS (
+           SELECT FROM pg_lock_status() l WHERE l.pid = pg_backend_pid() AND l.relation = target
+                                            AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+           UNION ALL
+           SELECT FROM pg_lock_status() l WHERE NOT l.granted AND pg_backend_pid() = ANY (pg_blocking_pids(l.pid))) THEN
+        GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+        RAISE '%; on a busy database, run the migration with "treaty at drain DSN -- COMMAND"', SQLERRM
+          USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint;
+      END IF;
+    END;
+  END LOOP;
+END $$;
+
+-- Waits for these holders of a table's rows, and for no later ones.
+CREATE OR REPLACE FUNCTION treaty_at.guard_holders(target regclass, holders text[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  started timestamptz := clock_timestamp();
   holder text;
 BEGIN
-  FOR holder IN SELECT DISTINCT c.xid FROM treaty_at.change c WHERE c.rel = target AND treaty_at.is_live(c.xmax) LOOP
+  FOREACH holder IN ARRAY holders LOOP
     IF treaty_at.bypasses() THEN
       INSERT INTO treaty_at.bypassed
-      SELECT c.xid, c.rel, coalesce(c.new_key, c.old_key) FROM treaty_at.change c WHERE c.rel = target;
+      SELECT c.xid, c.rel, coalesce(c.new_key, c.old_key) FROM treaty_at.change c WHERE c.rel = target AND c.xid = ANY (holders);
       RETURN;
     END IF;
-    PERFORM treaty_at.await('', holder, target);
+    PERFORM treaty_at.await_for_ddl(holder, target, started);
   END LOOP;
   IF treaty_at.has_hidden_branch(target) THEN
-    RAISE 'a global transaction has locked rows of %; roll back and try again', target USING ERRCODE = '40001';
+    RAISE 'a global transaction has locked rows of %; roll back and try again; on a busy database, run the migration with "treaty at drain DSN -- COMMAND"',
+      target USING ERRCODE = '40001';
   END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.guard_table(target regclass) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = on AS $$
+BEGIN
+  PERFORM treaty_at.guard_holders(target, ARRAY(
+    SELECT DISTINCT c.xid FROM treaty_at.change c WHERE c.rel = target AND treaty_at.is_live(c.xmax)));
+END $$;
+
+-- The holders that have deleted a row of the table, or changed one of these columns.
+CREATE OR REPLACE FUNCTION treaty_at.holders_of_columns(target regclass, columns name[]) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+  holders text[];
+BEGIN
+  holders := ARRAY(
+    SELECT h.xid FROM (SELECT c.xid, array_agg(treaty_at.as_step(c)) AS steps FROM treaty_at.change c
+                       WHERE c.rel = target AND c.old_image IS NOT NULL AND treaty_at.is_live(c.xmax) GROUP BY c.xid) h
+    WHERE EXISTS (SELECT FROM treaty_at.as_owner(target, format(
+      'SELECT 0, NULL::tid, NULL::text FROM (SELECT target::%1$s AS old, expected::%1$s AS new, expected IS NULL AS deleted'
+      ' FROM pg_catalog.unnest($1) OFFSET 0) s WHERE deleted OR pg_catalog.record_image_ne(ROW(%2$s), ROW(%3$s)) LIMIT 1',
+      target, treaty_at.list_sql('(s.old)', columns), treaty_at.list_sql('(s.new)', columns)), h.steps)));
+  RAISE SQLSTATE '55T02'; -- frees the locks of as_owner(), which a rollback may need before the migration commits
+EXCEPTION WHEN SQLSTATE '55T02' THEN
+  RETURN holders;
 END $$;
 
 -- The guard must look after the server has checked a constraint, so for a deferrable one it looks

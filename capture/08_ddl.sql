@@ -8,24 +8,81 @@ BEGIN
     WHERE evtname IN ('treaty_at_ddl', 'treaty_at_drop', 'treaty_at_rewrite') AND evtenabled = 'A');
 END $$;
 
--- Enrols the tables with their descendants, and the other ends of the foreign keys of those that
--- changed. Both ends must compute the same locks.
-CREATE OR REPLACE FUNCTION treaty_at.enrol_related(tables regclass[]) RETURNS void LANGUAGE plpgsql AS $$
+-- The tables that this transaction has locked in one of these modes.
+CREATE OR REPLACE FUNCTION treaty_at.locked_tables(VARIADIC modes text[]) RETURNS oid[] LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN ARRAY(SELECT c.oid FROM pg_lock_status() l JOIN pg_class c ON c.oid = l.relation
+               WHERE l.pid = pg_backend_pid() AND l.mode = ANY (modes) AND c.relkind IN ('r', 'p'));
+END $$;
+
+-- The tables that the current command names, or that depend on an object that it names.
+CREATE OR REPLACE FUNCTION treaty_at.affected_tables() RETURNS regclass[] LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN ARRAY(
+    WITH RECURSIVE reached (catalog, object) AS (
+      SELECT classid, objid FROM pg_event_trigger_ddl_commands()
+      UNION
+      SELECT next.* FROM reached, LATERAL (
+        -- Other tables depend on a table only through its row type; enrol_related() follows the rest.
+        SELECT 'pg_type'::regclass::oid, reltype FROM pg_class WHERE catalog = 'pg_class'::regclass AND oid = object AND reltype <> 0
+        UNION ALL
+        SELECT classid, objid FROM pg_depend
+        WHERE catalog <> 'pg_class'::regclass AND refclassid = catalog AND refobjid = object AND classid <> 'pg_trigger'::regclass) next
+    )
+    SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'f') AND oid = ANY (ARRAY(
+      SELECT CASE catalog
+        WHEN 'pg_class'::regclass THEN coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = object), object)
+        WHEN 'pg_trigger'::regclass THEN (SELECT tgrelid FROM pg_trigger WHERE oid = object)
+        WHEN 'pg_constraint'::regclass THEN (SELECT conrelid FROM pg_constraint WHERE oid = object)
+        WHEN 'pg_attrdef'::regclass THEN (SELECT adrelid FROM pg_attrdef WHERE oid = object) END
+      FROM reached)));
+END $$;
+
+-- Enrols the tables, and the others that may have changed with them.
+CREATE OR REPLACE FUNCTION treaty_at.enrol_related(tables regclass[]) RETURNS void LANGUAGE plpgsql SET quote_all_identifiers = off AS $$
 DECLARE
-  changed oid[] := '{}';
+  parents oid[] := ARRAY(SELECT oid FROM pg_class WHERE oid = ANY (tables::oid[]) AND (relkind = 'p' OR relhassubclass));
+  renamed oid[] := parents; -- a partitioned table has no facts that would tell
+  visited oid[] := tables;
   rel oid;
 BEGIN
-  FOR rel IN WITH RECURSIVE family (member) AS (
-               SELECT unnest(tables)::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = member)
-             SELECT member FROM family ORDER BY 1 LOOP
-    IF treaty_at.enrol(rel) THEN
-      changed := changed || rel || ARRAY(SELECT a::oid FROM pg_partition_ancestors(rel) a);
+  -- A command locks each child that it alters, attaches or detaches. Only the root's name changes without a lock.
+  IF parents <> '{}' THEN
+    visited := visited || treaty_at.locked_tables('ShareLock', 'ShareRowExclusiveLock', 'AccessExclusiveLock', 'ShareUpdateExclusiveLock') || ARRAY(
+      WITH RECURSIVE family (member) AS (SELECT unnest(parents) UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = member)
+      SELECT member FROM family, pg_partition_root(member) root
+      WHERE root IS NOT NULL AND strpos(concat((treaty_at.trigger_function(member)).prosrc), treaty_at.fact('n', root::text)) = 0);
+  END IF;
+  FOR rel IN SELECT DISTINCT unnest(visited) ORDER BY 1 LOOP
+    IF treaty_at.update_triggers(rel, upgrading => false) THEN
+      renamed := renamed || rel;
     END IF;
   END LOOP;
-  PERFORM treaty_at.enrol(other) FROM (
-    SELECT confrelid FROM pg_constraint WHERE contype = 'f' AND conrelid = ANY (changed)
-    UNION SELECT conrelid FROM pg_constraint WHERE contype = 'f' AND confrelid = ANY (changed)
-    EXCEPT SELECT unnest(changed) ORDER BY 1) linked (other);
+  -- Both ends of a foreign key must compute the same locks. A key of a partition's ancestor counts too.
+  FOR rel IN
+    WITH key_end (rel) AS (SELECT unnest(renamed) UNION SELECT pg_partition_ancestors(r)::oid FROM unnest(renamed) r)
+    SELECT unnest(ARRAY[k.conrelid, k.confrelid]) FROM key_end e JOIN pg_constraint k ON k.oid = ANY (treaty_at.constraints_on(e.rel))
+    WHERE k.contype = 'f' EXCEPT SELECT unnest(visited) ORDER BY 1
+  LOOP
+    PERFORM treaty_at.update_triggers(rel, upgrading => false);
+  END LOOP;
+END $$;
+
+-- A new partition takes values from the default one, and a detached one takes them from the tables that
+-- refer to its parent. No fact of those tables changes, but the server locks them, and checks their rows.
+CREATE OR REPLACE FUNCTION treaty_at.guard_neighbours(tables regclass[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  neighbours oid[] := ARRAY(
+    SELECT neighbour FROM pg_partitioned_table p, LATERAL (
+      SELECT p.partdefid UNION SELECT conrelid FROM pg_constraint
+      WHERE oid = ANY (treaty_at.constraints_on(p.partrelid)) AND confrelid = p.partrelid) n (neighbour)
+    WHERE p.partrelid = ANY (tables::oid[] || ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = ANY (tables::oid[]))));
+BEGIN
+  IF neighbours <> '{}' THEN
+    PERFORM treaty_at.guard_table(coalesce(part.relid, locked))
+    FROM unnest(treaty_at.locked_tables('AccessExclusiveLock')) locked LEFT JOIN pg_partition_tree(locked) part ON true
+    WHERE locked = ANY (neighbours);
+  END IF;
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.refuse_ddl(tag text) RETURNS void LANGUAGE plpgsql AS $$
@@ -34,7 +91,8 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.on_ddl() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   tables regclass[];
   rel regclass;
@@ -48,28 +106,8 @@ BEGIN
   END IF;
   INSERT INTO treaty_at.uncovered DEFAULT VALUES;
 
-  IF TG_TAG IN ('ALTER TYPE', 'ALTER DOMAIN') THEN
-    -- An image has the text of its values, which such a command can invalidate.
-    tables := ARRAY(
-      WITH RECURSIVE used (type) AS (
-        SELECT coalesce((SELECT reltype FROM pg_class WHERE oid = c.objid AND c.classid = 'pg_class'::regclass), c.objid)
-        FROM pg_event_trigger_ddl_commands() c
-        UNION SELECT coalesce((SELECT reltype FROM pg_class WHERE oid = d.objid AND d.classid = 'pg_class'::regclass), d.objid)
-        FROM pg_depend d JOIN used ON d.refclassid = 'pg_type'::regclass AND d.refobjid = type
-        WHERE d.classid IN ('pg_type'::regclass, 'pg_class'::regclass))
-      SELECT oid FROM pg_class WHERE relkind = 'r' AND reltype IN (SELECT type FROM used));
-    PERFORM treaty_at.guard_table(t) FROM unnest(tables) t;
-  ELSIF TG_TAG IN ('ALTER SCHEMA', 'ALTER EXTENSION', 'ALTER COLLATION') THEN
-    -- Any trigger may have the old name in its text.
-    tables := ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgname = 'treaty_capture_needs_0_5');
-  ELSE
-    tables := ARRAY(
-      SELECT CASE c.classid
-               WHEN 'pg_class'::regclass THEN coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = c.objid), c.objid)
-               WHEN 'pg_trigger'::regclass THEN (SELECT tgrelid FROM pg_trigger WHERE oid = c.objid) END
-      FROM pg_event_trigger_ddl_commands() c);
-  END IF;
-  PERFORM treaty_at.enrol_related(array_remove(tables, NULL));
+  tables := treaty_at.affected_tables();
+  PERFORM treaty_at.enrol_related(tables), treaty_at.guard_neighbours(tables);
 
   FOR rel IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND TG_TAG LIKE 'CREATE TABLE%'
                AND treaty_at.treatment(oid) = 'captured' AND NOT treaty_at.is_captured(oid) LOOP
@@ -82,7 +120,8 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.on_drop() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
   IF current_setting('treaty.internal', true) = 'true'
      OR NOT EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE original AND NOT is_temporary) THEN
@@ -93,17 +132,19 @@ BEGIN
   END IF;
   INSERT INTO treaty_at.uncovered DEFAULT VALUES;
   PERFORM treaty_at.guard_table(objid) FROM pg_event_trigger_dropped_objects() WHERE object_type = 'table';
-  PERFORM treaty_at.set_internal(true), treaty_at.drop_unused_functions(), treaty_at.set_internal(false);
+  IF EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE address_names[3] = 'treaty_capture_needs_0_5') THEN
+    PERFORM treaty_at.set_internal(true), treaty_at.drop_unused_functions(), treaty_at.set_internal(false);
+  END IF;
   -- That also puts back a trigger of capture that was dropped. The table of a dropped index is
-  -- known only by its lock.
+  -- known only by its lock, and by the index's name in its trigger.
   PERFORM treaty_at.enrol_related(ARRAY(
     SELECT c.oid FROM pg_event_trigger_dropped_objects() d
-    JOIN pg_namespace n ON n.nspname = d.address_names[1]
-    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = d.address_names[2]
+    JOIN pg_namespace n ON n.nspname = d.address_names[1]::name
+    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = d.address_names[2]::name
     WHERE d.object_type IN ('trigger', 'table column', 'table constraint')
-    UNION SELECT l.relation FROM pg_lock_status() l
-    WHERE l.pid = pg_backend_pid() AND l.mode IN ('AccessExclusiveLock', 'ShareUpdateExclusiveLock') AND l.relation IS NOT NULL
-      AND EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE object_type = 'index' AND (original OR normal))));
+    UNION SELECT locked FROM pg_event_trigger_dropped_objects() d,
+                             unnest(treaty_at.locked_tables('AccessExclusiveLock', 'ShareUpdateExclusiveLock')) locked
+    WHERE d.object_type = 'index' AND strpos((treaty_at.trigger_function(locked)).prosrc, quote_literal(d.object_name)) > 0));
 END $$;
 
 -- A migration tool that compares whole databases drops every schema that its model lacks. CASCADE

@@ -14,11 +14,16 @@ BEGIN
 END $$;
 
 -- Lets the owners reach all their rows, in spite of forced row-level security and revoked privileges.
+-- ALTER TABLE blocks readers, and waits for a dump. So a superuser changes the flag in the catalog, as GRANT
+-- changes privileges there, under a lock that keeps only DDL and VACUUM from the same catalog row.
 CREATE OR REPLACE FUNCTION treaty_at.open_tables(tables regclass[]) RETURNS text LANGUAGE sql AS $$
   SELECT treaty_at.suspend(ARRAY(
     SELECT pair FROM pg_catalog.pg_class c JOIN pg_catalog.pg_roles r ON r.oid = c.relowner, LATERAL (
-      SELECT ARRAY[format('ALTER TABLE ONLY %s NO FORCE ROW LEVEL SECURITY', c.oid::regclass),
-                   format('ALTER TABLE ONLY %s FORCE ROW LEVEL SECURITY', c.oid::regclass)]
+      SELECT ARRAY[format(template, c.oid::regclass, 'NO', c.oid, 'false'), format(template, c.oid::regclass, '', c.oid, 'true')]
+      FROM (SELECT CASE WHEN rolsuper
+              THEN 'LOCK TABLE ONLY %1$s IN SHARE UPDATE EXCLUSIVE MODE; UPDATE pg_catalog.pg_class SET relforcerowsecurity = %4$s WHERE oid = %3$s::oid'
+              ELSE 'ALTER TABLE ONLY %1$s %2$s FORCE ROW LEVEL SECURITY' END
+            FROM pg_catalog.pg_roles WHERE rolname = current_user) admin (template)
       WHERE c.relrowsecurity AND c.relforcerowsecurity AND NOT r.rolsuper AND NOT r.rolbypassrls
       UNION ALL
       SELECT ARRAY[format('GRANT %s ON %s TO %I', privilege, c.oid::regclass, r.rolname),
@@ -140,33 +145,71 @@ CREATE OR REPLACE FUNCTION treaty_at.write_sql(tables regclass[]) RETURNS text L
   FROM part
 $$;
 
--- Writes all the steps, whose tables have one owner, or none. Returns the violated constraint's error.
+-- Writes all the steps, whose tables have one owner, or none. Returns the violated constraint's error,
+-- and leaves its name in treaty.violated.
 CREATE OR REPLACE FUNCTION treaty_at.try_write(steps treaty_at.step[]) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  schema_name text;
+  violated text;
 BEGIN
   PERFORM FROM treaty_at.as_owner((steps[1]).rel, treaty_at.write_sql(ARRAY(SELECT DISTINCT rel FROM unnest(steps))), steps);
   RETURN NULL;
 EXCEPTION WHEN integrity_constraint_violation THEN
+  GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, violated = CONSTRAINT_NAME;
+  PERFORM set_config('treaty.violated', format('%I.%I', schema_name, violated), true);
   RETURN SQLERRM;
 END $$;
 
 -- Does for restored rows what a foreign key's check does: locks their parents. A writer that is
 -- deleting a parent then still finds the transaction's lock, or else finds the child.
-CREATE OR REPLACE FUNCTION treaty_at.lock_parents(written treaty_at.step[]) RETURNS void LANGUAGE sql AS $$
-  SELECT count(*)
-  FROM (SELECT rel, array_agg(s) AS own FROM pg_catalog.unnest(written) s WHERE place IS NOT NULL GROUP BY rel) t
-  JOIN pg_catalog.pg_constraint k ON k.conrelid = rel AND k.contype = 'f'
-  JOIN pg_catalog.pg_class parent ON parent.oid = k.confrelid,
-  treaty_at.as_owner(rel, format(
-    'SELECT 0, NULL::tid, NULL::text FROM ONLY %s c, LATERAL (SELECT FROM %s %s p WHERE %s FOR KEY SHARE) locked'
-    ' WHERE c.ctid = ANY (ARRAY(SELECT place FROM pg_catalog.unnest($1)))',
-    rel, CASE parent.relkind WHEN 'r' THEN 'ONLY' END, k.confrelid::regclass,
-    (SELECT string_agg(format('p.%I %s c.%I', p.attname, treaty_at.operator_sql(u.operator), c.attname), ' AND ')
-     FROM unnest(k.confkey, k.conkey, k.conpfeqop) u (parent, child, operator)
-     JOIN pg_catalog.pg_attribute p ON p.attrelid = k.confrelid AND p.attnum = u.parent
-     JOIN pg_catalog.pg_attribute c ON c.attrelid = k.conrelid AND c.attnum = u.child)), own)
-  -- A partitioned parent has one more constraint for each partition.
-  WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_constraint up WHERE up.oid = k.conparentid AND up.conrelid = k.conrelid)
-$$;
+--
+-- A row without a parent may come back while its key is NOT VALID. A running validation has not seen that row,
+-- so the rollback queues behind it, which makes it give way.
+CREATE OR REPLACE FUNCTION treaty_at.lock_parents(written treaty_at.step[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  link record;
+  orphans bigint;
+BEGIN
+  FOR link IN
+    SELECT t.rel, t.own, k.convalidated, format(
+      'SELECT 0, NULL::tid, NULL::text FROM ONLY %s c LEFT JOIN LATERAL (SELECT true AS found FROM %s %s p WHERE %s FOR KEY SHARE) locked ON true'
+      ' WHERE c.ctid = ANY (ARRAY(SELECT place FROM pg_catalog.unnest($1))) AND locked.found IS NULL AND pg_catalog.num_nulls(%s) = 0',
+      t.rel, CASE parent.relkind WHEN 'r' THEN 'ONLY' END, k.confrelid::regclass, key.matches, key.columns) AS statement
+    FROM (SELECT rel, array_agg(s) AS own FROM pg_catalog.unnest(written) s WHERE place IS NOT NULL GROUP BY rel) t
+    JOIN pg_catalog.pg_constraint k ON k.conrelid = rel AND k.contype = 'f'
+    JOIN pg_catalog.pg_class parent ON parent.oid = k.confrelid,
+    LATERAL (SELECT string_agg(format('p.%I %s c.%I', p.attname, treaty_at.operator_sql(u.operator), c.attname), ' AND '),
+                    string_agg(format('c.%I', c.attname), ', ')
+             FROM unnest(k.confkey, k.conkey, k.conpfeqop) u (parent, child, operator)
+             JOIN pg_catalog.pg_attribute p ON p.attrelid = k.confrelid AND p.attnum = u.parent
+             JOIN pg_catalog.pg_attribute c ON c.attrelid = k.conrelid AND c.attnum = u.child) key (matches, columns)
+    -- A partitioned parent has one more constraint for each partition.
+    WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_constraint up WHERE up.oid = k.conparentid AND up.conrelid = k.conrelid)
+  LOOP
+    SELECT count(*) INTO orphans FROM treaty_at.as_owner(link.rel, link.statement, link.own);
+    IF orphans > 0 AND NOT link.convalidated THEN
+      EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', link.rel);
+    END IF;
+  END LOOP;
+END $$;
+
+-- Drops an invalid unique index if try_write() has last failed for it, and returns whether there was one. The server
+-- enforces such an index, but its build has not seen the old rows, and fails if it is still running.
+CREATE OR REPLACE FUNCTION treaty_at.drop_unfinished_index(tables regclass[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  i pg_index;
+BEGIN
+  FOR i IN SELECT * FROM pg_index x
+           WHERE x.indrelid = ANY (tables::oid[]) AND x.indisunique AND NOT x.indisvalid
+             AND x.indexrelid::regclass::text = current_setting('treaty.violated', true) LOOP
+    -- This waits for a running build, and blocks no reader meanwhile.
+    EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', i.indrelid::regclass);
+    RAISE WARNING 'the invalid index % has a duplicate that a rollback restores, so it is dropped', i.indexrelid::regclass;
+    PERFORM treaty_at.run_ddl(format('DROP INDEX %s', i.indexrelid::regclass)), treaty_at.enrol(i.indrelid);
+    RETURN true;
+  END LOOP;
+  RETURN false;
+END $$;
 
 -- Brings the located rows to their targets. Capture records these writes too, including what a
 -- foreign key's action adds, and the loop ends only when they cancel the steps exactly.
@@ -208,6 +251,10 @@ BEGIN
     END IF;
     seen := seen || state;
     steps := treaty_at.locate(steps);
+    IF method > 3 AND treaty_at.drop_unfinished_index(ARRAY(SELECT rel FROM unnest(steps))) THEN
+      method := 1;
+      seen := '{}';
+    END IF;
     EXIT WHEN method > 3 OR EXISTS (SELECT FROM unnest(steps) WHERE dirty);
   END LOOP;
   IF cardinality(steps) > 0 THEN

@@ -3,7 +3,7 @@
 -- Every table of the application, with the reason if capture should cover it and does not.
 CREATE OR REPLACE FUNCTION treaty_at.coverage()
 RETURNS TABLE (rel regclass, schema_name text, table_name text, treatment text, problem text, remedy text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
   SELECT c.oid, n.nspname, c.relname, coalesce(t, 'foreign'), p.*
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, treaty_at.treatment(c.oid) t
   LEFT JOIN LATERAL (
@@ -40,10 +40,20 @@ CREATE OR REPLACE FUNCTION treaty_at.weak_waits() RETURNS TABLE (problem text, r
   SELECT format('capture cannot search the index %s for duplicates, so an INSERT that skips a row of %s waits for unrelated transactions, and can get 40001',
                 i.indexrelid::regclass, g.tgrelid::regclass),
          CASE WHEN NOT treaty_at.admin_can_read(g.tgrelid) THEN format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS', current_user)
-              WHEN NOT i.indisvalid THEN 'the index is not valid; let its build finish, or drop it'
               ELSE 'if you use ON CONFLICT there, build the index without your own functions and types, or retry' END
   FROM pg_catalog.pg_trigger g, treaty_at.unique_indexes(g.tgrelid) i
-  WHERE g.tgname = 'treaty_capture_needs_0_5' AND NOT (treaty_at.admin_can_read(g.tgrelid) AND treaty_at.is_searchable(i))
+  WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisvalid AND NOT (treaty_at.admin_can_read(g.tgrelid) AND treaty_at.is_searchable(i))
+  UNION ALL
+  SELECT CASE WHEN i.indisvalid
+           THEN format('the trigger of %s does not know the index %s, so writes there are slower', g.tgrelid::regclass, c.oid::regclass)
+           ELSE format('the unique index %s of %s is invalid, because its build is running or has failed; writes there are slower,'
+                       ' and a rollback that restores a duplicate drops the index', c.oid::regclass, g.tgrelid::regclass) END,
+         CASE WHEN i.indisvalid THEN 'run "treaty at install" again'
+              ELSE format('let the build finish; if it has failed, run DROP INDEX CONCURRENTLY %s before you retry', c.oid::regclass) END
+  FROM pg_catalog.pg_trigger g JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid
+  JOIN pg_catalog.pg_index i ON i.indrelid = g.tgrelid JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
+  WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisunique
+    AND (NOT i.indisvalid OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
 $$;
 
 -- Whether a CHECK may reject a row that it once accepted, because it reads the clock or a setting.
@@ -69,6 +79,11 @@ CREATE OR REPLACE FUNCTION treaty_at.rollback_hazards() RETURNS TABLE (problem t
   FROM captured JOIN pg_catalog.pg_attribute a ON a.attrelid = rel JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid
   WHERE k.contype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND treaty_at.can_expire(k)
   UNION ALL
+  SELECT format('the constraint %I of the domain %s is NOT VALID, so a rollback hangs if it rejects an old value of %s.%I',
+                k.conname, k.contypid::regtype, rel, a.attname), 'validate it, or move it to the table'
+  FROM captured JOIN pg_catalog.pg_attribute a ON a.attrelid = rel JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid
+  WHERE k.contype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND NOT k.convalidated
+  UNION ALL
   SELECT format('the table %s is unlogged, so after a crash or failover a rollback misses its rows, and hangs', rel),
          'ALTER TABLE … SET LOGGED, or exclude it'
   FROM captured WHERE relpersistence = 'u'
@@ -84,7 +99,7 @@ $$;
 
 -- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
 CREATE OR REPLACE FUNCTION treaty_at.problems() RETURNS TABLE (fatal boolean, problem text, remedy text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
   SELECT true, 'the event triggers of capture are missing or disabled, so global transactions cannot write',
          'run "treaty at install" again' WHERE NOT treaty_at.watches_ddl()
   UNION ALL

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
@@ -11,7 +12,6 @@ import { hookPg, isConflict, Treaty, withXid } from 'treaty';
 const treaty = new Treaty();
 const direct = new pg.Pool({ connectionString: process.env.POSTGRESQL_URL });
 const connectionString = process.env.POSTGRESQL_PROXY_URL;
-const patient = { maxWait: 90_000, timeout: 90_000 };
 const example = /^```js\n(const prisma.*?)^```/ms.exec(readFileSync(process.env.GUIDE, 'utf8'))[1];
 
 function clientOfTheGuide() {
@@ -36,8 +36,8 @@ const forms = {
 		prisma.$transaction(async (tx) => {
 			await together();
 			await tx.items.create({ data: { id } });
-		}, patient),
-	array: (prisma, id) => prisma.$transaction([prisma.items.count(), prisma.items.create({ data: { id } })], patient),
+		}),
+	array: (prisma, id) => prisma.$transaction([prisma.items.count(), prisma.items.create({ data: { id } })]),
 };
 
 /** Runs 30 requests at once, and checks that each rollback removes its own row and no other. Returns their errors. */
@@ -64,7 +64,7 @@ for (const [name, write] of Object.entries(forms))
 	});
 
 await test('without the extension, a misplaced statement of an interactive transaction fails', async () => {
-	const prisma = new PrismaClient({ adapter: new PrismaPg(hookPg(new pg.Pool({ connectionString, max: 2 }))) });
+	const prisma = new PrismaClient({ adapter: new PrismaPg(hookPg(new pg.Pool({ connectionString, max: 2 }))), transactionOptions: { maxWait: 90_000, timeout: 90_000 } });
 	const errors = await runRequests(prisma, forms.interactive);
 	assert.notEqual(errors.length, 0);
 	for (const error of errors) assert.match(error.message, /local transaction began/);
@@ -78,10 +78,24 @@ await test("Prisma's errors for a lock conflict are recognised", async () => {
 	const update = (db) => db.items.update({ where: { id }, data: { n: { increment: 1 } } });
 	await withXid(holder, () => update(prisma));
 	for (const write of [update, (db) => db.$executeRaw`UPDATE items SET n = 7 WHERE id = ${id}`])
-		await assert.rejects(withXid(waiter, () => prisma.$transaction(write, patient)), isConflict);
+		await assert.rejects(withXid(waiter, () => prisma.$transaction(write)), isConflict);
 	const lock = (db) => db.$queryRaw`SELECT n FROM items WHERE id = ${id} FOR UPDATE`;
-	await assert.rejects(withXid(waiter, () => prisma.$transaction(lock, patient)), isConflict);
+	await assert.rejects(withXid(waiter, () => prisma.$transaction(lock)), isConflict);
 	for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
+});
+
+// The option 0.6 stays on in the process, so this test comes last.
+await test('more buyers of one row than the pool has connections all succeed', async () => {
+	const [prisma, id, shop] = [clientOfTheGuide(), randomUUID(), new Treaty({ compat: '0.6' })];
+	await direct.query('INSERT INTO items (id) VALUES ($1)', [id]);
+	async function buy(n) {
+		await prisma.$transaction((tx) => tx.items.update({ where: { id }, data: { n: { increment: 1 } } }));
+		await sleep(300);
+		await prisma.items.create({ data: { id: `${id}-${n}` } });
+	}
+	await Promise.all(Array.from({ length: 20 }, (_, n) => shop.retry('buy', () => buy(n))));
+	const { rows } = await direct.query('SELECT sum(n)::int AS taken, count(*)::int - 1 AS orders FROM items WHERE id LIKE $1', [`${id}%`]);
+	assert.deepEqual(rows, [{ taken: 20, orders: 20 }]);
 });
 
 await direct.end();

@@ -41,6 +41,7 @@ TABLES = {
     ("http/route/capture.c", "capture_members"): ["Capture"],
     ("http/route/capture.c", "change_members"): ["CapturedChange"],
     ("http/route/tx.c", "work_members"): ["Work"],
+    ("http/route/queue.c", "queue_members"): ["Queue"],
     ("http/route/branch.c", "lock_members"): ["LockKey"],
     ("http/recipient.c", "delivery_members"): ["Delivery"],
     ("http/route/message.c", "members"): ["Message"],

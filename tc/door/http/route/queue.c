@@ -13,7 +13,7 @@
  *   POST /api/v1/transactions/{xid}/queue   {"rows", "previous", "wait_ms"}
  */
 
-#define ROWS_MAX 16
+#define QUEUE_ROWS_MAX 16
 /* No row's name has a space in its table. */
 #define HOLDERS_TABLE "rows of"
 
@@ -23,7 +23,7 @@ struct queue_body {
 };
 
 static const struct field queue_members[] = {
-	FIELD(struct queue_body, rows, FIELD_LIST, true, ROWS_MAX),
+	FIELD(struct queue_body, rows, FIELD_LIST, true, QUEUE_ROWS_MAX),
 	FIELD(struct queue_body, previous, FIELD_TEXT, false, XID_LEN_MAX),
 	FIELD(struct queue_body, wait_ms, FIELD_NUMBER, false, WAIT_MAX),
 };

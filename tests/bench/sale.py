@@ -76,9 +76,10 @@ def main() -> None:
     def sell(pool: str, products: int, baseline: bool) -> list[float]:
         """Seconds, attempts, and buyers that got an error."""
         w.sql(dsn, RESET)
-        result = [float(word) for word in subprocess.run(commands[pool], check=True, stdout=subprocess.PIPE, env=environment | {
+        output = subprocess.run(commands[pool], check=True, stdout=subprocess.PIPE, env=environment | {
             "PRODUCTS": str(products), "POOL": str(args.buyers if baseline else 0),
-            "TREATY_COMPAT": "0.5" if baseline else "0.6"}).stdout.split()]
+            "TREATY_COMPAT": "0.5" if baseline else "0.6"}).stdout
+        result = [float(word) for word in output.split()[-3:]]
         until("phase two", lambda: not w.tc.api("transactions")["transactions"])
         sold = args.buyers - int(result[2])
         check_equal("the books", w.sql(dsn, "SELECT -sum(n), (SELECT count(*) FROM sale) FROM items").replace("\t", "|"),

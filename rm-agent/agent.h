@@ -80,6 +80,10 @@ struct agent_prepared {
  * that it waited for; E_UNKNOWN that nobody knows, and nobody may presume. */
 MUST_CHECK int agent_verdict(struct treaty *t,
 			     const struct agent_prepared *branch, int *status);
+/* How many AT branches the coordinator records for the transaction in a database
+ * (tc/core/branch_count.h); 0 if it cannot tell. Codes as treaty_status(). */
+MUST_CHECK int agent_count_branches(struct treaty *t, const char *xid,
+				    struct bytes resource, uint64_t *out);
 /* Has the coordinator list a transaction whose captured rows need an operator, for so long. A
  * failure is ignored, because the report is repeated. */
 void agent_report_orphan(struct treaty *t, const char *xid,

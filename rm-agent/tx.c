@@ -731,6 +731,31 @@ int agent_verdict(struct treaty *t, const struct agent_prepared *branch,
 	return rc;
 }
 
+int agent_count_branches(struct treaty *t, const char *xid,
+			 struct bytes resource, uint64_t *out)
+{
+	const struct msg m = { .type = MSG_STATUS,
+			       .xid = bytes_of(xid),
+			       .name = resource,
+			       .count = 1 };
+	struct call c = { 0 };
+	int rc = handle_enter(t);
+
+	if (rc != OK)
+		return rc;
+	rc = call_wait(t, &m, t->agent->options.request_timeout_ms, "status of",
+		       &c);
+	if (rc == E_UNKNOWN)
+		rc = E_TIMEOUT; /* a question leaves nothing behind */
+	if (rc == OK && c.reply.err != 0)
+		rc = call_refused(&c, "status of", m.xid);
+	else if (rc == OK)
+		*out = c.reply.count;
+	call_fini(&c);
+	handle_leave(t);
+	return rc;
+}
+
 void agent_report_orphan(struct treaty *t, const char *xid,
 			 struct bytes resource, uint64_t valid_ms)
 {

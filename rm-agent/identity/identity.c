@@ -751,6 +751,15 @@ static struct server_stamp parse_stamp(struct bytes participant)
 	return stamp;
 }
 
+bool identity_has_changed(struct identity *id, const struct db *own,
+			  struct bytes participant)
+{
+	const uint64_t instance = parse_stamp(participant).instance;
+
+	return instance != instance_cached(own) ||
+	       instance != last_sighting(id).in.id;
+}
+
 void *identity_route(struct identity *first, struct bytes participant)
 {
 	struct identity *holder = NULL;

@@ -88,6 +88,10 @@ struct standing {
 /* `own` is an idle connection of the DSN. Codes as db_exec() on it. */
 MUST_CHECK int identity_judge(struct identity *id, struct db *own,
 			      struct bytes participant, struct standing *out);
+/* Whether the branch ran on another instance than the one that `own` reaches. It asks no
+ * server, so behind a pooler it is up to two seconds late. */
+bool identity_has_changed(struct identity *id, const struct db *own,
+			  struct bytes participant);
 /* The resource of the chain that gets the branch's command. */
 void *identity_route(struct identity *first, struct bytes participant);
 

@@ -867,6 +867,7 @@ static const struct {
 	  "on. See docs/operate/migrations.md.\n" },
 	{ "at resolve",
 	  "usage: treaty at resolve DSN|@FILE XID --keep|--undo [--overwrite]\n"
+	  "       treaty at resolve DSN|@FILE --orphans --keep|--undo [--overwrite] [--yes]\n"
 	  "\n"
 	  "End a transaction's captured rows in one database, without the coordinator.\n"
 	  "Use it for an orphaned branch. If the coordinator later sends the other\n"
@@ -874,7 +875,11 @@ static const struct {
 	  "\n"
 	  "  --keep              keep the rows as they are, and release their locks\n"
 	  "  --undo              restore the rows; exits with 5 if one is dirty\n"
-	  "  --overwrite         with --undo: restore dirty rows too\n" },
+	  "  --overwrite         with --undo: restore dirty rows too\n"
+	  "  --orphans           end all that the coordinator lists as orphans of this\n"
+	  "                      database; exits with 6 if dirty rows leave some. Another\n"
+	  "                      coordinator's open transactions are listed too\n"
+	  "  -y, --yes           with --orphans: do not ask for confirmation\n" },
 	{ "dev",
 	  "usage: treaty dev [--database URL …] [OPTION …] [-- COMMAND …]\n"
 	  "\n"

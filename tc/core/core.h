@@ -324,8 +324,8 @@ struct recall {
 struct recalled {
 	uint64_t id; /* the question's */
 	int err;     /* not OK: the store cannot answer */
-	/* FX_ARCHIVE (only .gtx, .status and .mark count) and FX_PUT of key rows. All
-	 * that match and were durable when the question was taken; others are ignored. */
+	/* FX_ARCHIVE (only .gtx, .status, .mark and .summary count) and FX_PUT of key rows.
+	 * All that match and were durable when the question was taken; others are ignored. */
 	const struct effect *found;
 	size_t n_found;
 };

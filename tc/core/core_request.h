@@ -399,7 +399,8 @@ struct reply {
 	struct bytes xid;
 	uint64_t branch;   /* REGISTER; of a topic: the first one */
 	uint64_t first_id; /* IDS: first_id … first_id + count - 1 are yours */
-	uint64_t count;    /* also REGISTER of a topic: how many branches */
+	uint64_t
+		count; /* also REGISTER of a topic, and STATUS: how many branches */
 	struct bytes holder; /* xid */
 	struct bytes key;    /* a lock key */
 	uint64_t holder_age_ms;

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "tc/core/answer.h"
+#include "tc/core/branch_count.h"
 #include "tc/core/database_waits.h"
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
@@ -304,6 +305,8 @@ static int handle_status(struct core *c, const struct request *rq)
 	if (rc != OK || !g)
 		return rc;
 	a = answer_about(rq, OK, g);
+	if (branch_count_is_wanted(rq))
+		a.count = branch_count_active(g, rq->name);
 	return answer_give(c, &a, answer_rests_on(c, g));
 }
 

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/xid.h"
+#include "tc/core/branch_count.h"
 #include "tc/core/dispatch.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -68,6 +69,17 @@ struct tomb *recall_tomb(struct core *c, uint64_t number)
 		return &r->tomb;
 	}
 	return NULL;
+}
+
+struct bytes recall_summary(const struct core *c, uint64_t number)
+{
+	const struct recalled *answer = c->recalls.answer;
+
+	for (size_t i = 0; answer && i < answer->n_found; i++)
+		if (answer->found[i].type == FX_ARCHIVE &&
+		    answer->found[i].archive.gtx == number)
+			return answer->found[i].archive.summary;
+	return BYTES("");
 }
 
 /* A key has several rows if it was used again under version 0.2.0; the newest counts. */
@@ -168,7 +180,7 @@ static int wait_for_lookup(struct core *c, const struct request *rq)
 	return OK;
 }
 
-/* The number of the request's xid if only the archive can know it; else 0. */
+/* The number of the request's xid if only the archive can answer it; else 0. */
 static uint64_t number_to_look_up(const struct core *c,
 				  const struct request *rq)
 {
@@ -178,7 +190,7 @@ static uint64_t number_to_look_up(const struct core *c,
 	if (rq->xid.len == 0 ||
 	    xid_parse(rq->xid, &coordinator, &number) != OK ||
 	    number >= c->ids.next || gtx_find(c, number) ||
-	    tombs_find(&c->tombs, number) ||
+	    (tombs_find(&c->tombs, number) && !branch_count_is_wanted(rq)) ||
 	    !bytes_equal(coordinator, c->config.coordinator))
 		return 0;
 	return number;
@@ -192,9 +204,19 @@ int recall_around(struct core *c, const struct request *rq,
 
 	if (!c->config.recall)
 		return handle(c, rq);
-	if (!r->answer)
+	if (!r->answer) {
+		const struct tomb *tomb = NULL;
+
 		r->question =
 			(struct recall){ .gtx = number_to_look_up(c, rq) };
+		if (r->question.gtx != 0)
+			tomb = tombs_find(&c->tombs, r->question.gtx);
+		/* The lookup would miss the archive record, and count no branch. */
+		if (tomb && tomb->rows_seq > c->stored)
+			return request_deny(
+				c, rq, E_CLOSED,
+				"its branches are being archived; ask again");
+	}
 	if (r->answer || r->question.gtx == 0)
 		rc = handle(c, rq);
 	return rc == E_AGAIN ? wait_for_lookup(c, rq) : rc;

@@ -35,7 +35,9 @@ MUST_CHECK int recall_around(struct core *c, const struct request *rq,
 /* The tombstone in memory, or one made of what was found, valid until the next call. NULL:
  * there is none. */
 struct tomb *recall_tomb(struct core *c, uint64_t number);
-/* The same for a key of this request; *out NULL: it is new. E_AGAIN: it has to be looked
+/* The summary of the archive record that was found; empty if there is none. */
+struct bytes recall_summary(const struct core *c, uint64_t number);
+/* As recall_tomb(), for a key of this request; *out NULL: it is new. E_AGAIN: it has to be looked
  * up, so return that to recall_around() without any change. */
 MUST_CHECK int recall_key(struct core *c, const struct request *rq,
 			  enum recall_slot slot, struct bytes name,

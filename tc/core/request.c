@@ -2,6 +2,7 @@
 
 #include "base/xid.h"
 #include "tc/core/answer.h"
+#include "tc/core/branch_count.h"
 #include "tc/core/recall.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
@@ -96,7 +97,10 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 		a.what = NULL;
 	}
 	a.existed = rq->type == RQ_SAGA_START || rq->type == RQ_BEGIN;
-	return answer_forced(c, &a, tomb);
+	if (branch_count_is_wanted(rq))
+		a.count = branch_count_archived(
+			c, recall_summary(c, tomb->number), rq->name);
+	return fx_ok(&c->fx) ? answer_forced(c, &a, tomb) : E_NOMEM;
 }
 
 int request_refuse(struct core *c, const struct request *rq,

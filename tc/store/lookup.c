@@ -3,13 +3,14 @@
 #include "tc/store/store_impl.h"
 
 void lookup_found_outcome(struct store_lookup *l, uint64_t gtx, uint64_t status,
-			  uint64_t mark)
+			  uint64_t mark, struct bytes summary)
 {
 	const struct effect fx = { .type = FX_ARCHIVE,
 				   .archive = { .gtx = gtx,
 						.status =
 							(enum gtx_status)status,
-						.mark = (enum end_mark)mark } };
+						.mark = (enum end_mark)mark,
+						.summary = summary } };
 
 	/* The archive has no checksums; an impossible value says nothing. */
 	if (status < GTX_STATUSES && mark < END_MARKS)
@@ -44,7 +45,7 @@ static int search_window(struct store_lookup *l, struct window *w)
 		if (!e || e->at.len == 0)
 			continue;
 		a = entry_effect(e->at, &line).archive;
-		lookup_found_outcome(l, a.gtx, a.status, a.mark);
+		lookup_found_outcome(l, a.gtx, a.status, a.mark, a.summary);
 	}
 	for (size_t i = 0; i < l->n_keys; i++)
 		for (const struct entry *e = window_key(w, l->keys[i], NULL); e;

@@ -37,7 +37,7 @@ void lookup_init(struct store_lookup *l, const struct mem *mem,
 void lookup_fini(struct store_lookup *l);
 
 void lookup_found_outcome(struct store_lookup *l, uint64_t gtx, uint64_t status,
-			  uint64_t mark);
+			  uint64_t mark, struct bytes summary);
 /* E_CORRUPT: the checksum is wrong. */
 MUST_CHECK int lookup_found_key(struct store_lookup *l, const struct row *key,
 				uint64_t checksum);

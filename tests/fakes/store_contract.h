@@ -704,6 +704,8 @@ static inline int evict_key(struct store *s, uint64_t epoch, uint64_t n,
 	return rc;
 }
 
+#define LOOKUP_SUMMARY BYTES("[[[1,0,5,\"shop\"]]]") /* of transaction 7 */
+
 /* For the transactions 1 to 31: bit n if the key of n is found, bit 32 + n for its outcome. */
 static inline uint64_t look_up_all(struct store *s)
 {
@@ -729,6 +731,10 @@ static inline uint64_t look_up_all(struct store *s)
 		}
 		assert_int_equal(fx->archive.status, GTX_COMMITTED);
 		assert_int_equal(fx->archive.mark, END_GIVEN_UP);
+		assert_true(fx->archive.summary.len == 0 ||
+			    bytes_equal(fx->archive.summary, LOOKUP_SUMMARY));
+		assert_int_equal(fx->archive.summary.len > 0,
+				 fx->archive.gtx == 7);
 		bits |= UINT64_C(1) << (32 + fx->archive.gtx);
 	}
 	return bits;
@@ -751,9 +757,11 @@ static inline void test_a_lookup_finds_a_record_wherever_it_is(void **state)
 	assert_false(store_has_keys(l->s));
 	assert_int_equal(look_up_all(l->s), 0);
 	for (uint64_t n = 1; n < 30; n++) {
-		const struct effect ended[] = { put(ROW_TOMBSTONE, n, n, "t"),
-						archive(n, 10) };
+		struct effect ended[] = { put(ROW_TOMBSTONE, n, n, "t"),
+					  archive(n, 10) };
 
+		if (n == 7)
+			ended[1].archive.summary = LOOKUP_SUMMARY;
 		assert_int_equal(store_apply(l->s, ended, 2, l->epoch, false),
 				 OK);
 		/* Two keys may have one hash. */

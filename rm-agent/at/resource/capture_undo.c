@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/capture_undo.h"
 
+#include "base/decimal.h"
 #include "base/wire/capture.h"
 #include "rm-agent/at/resource/capture_steps.h"
 #include "undo/quote.h"
@@ -12,7 +13,7 @@ bool capture_owns(const struct agent_command *command)
 				BYTES(CAPTURE_DATA_PREFIX));
 }
 
-int capture_release(struct db *db, const char *xid)
+static int release_locks(struct db *db, const char *xid)
 {
 	const struct value param = { VALUE_TEXT, bytes_of(xid) };
 	const struct db_stmt stmt = {
@@ -36,6 +37,45 @@ int capture_release(struct db *db, const char *xid)
 	if (rc != OK && strcmp(db_error(db)->sqlstate, "3F000") == 0)
 		return db_rollback(db);
 	return rc == OK && pooled ? db_commit(db) : rc;
+}
+
+/* Whether the database has some, but not all, local transactions of a committed xid. A backup
+ * was then taken between two of them, and the images are all that can undo the first half. */
+static int is_incomplete(struct at_resource *r, struct db *db, const char *xid,
+			 bool *out)
+{
+	uint64_t present = 0, registered = 0;
+	struct db_result rows;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = capture_query(
+		db,
+		"SELECT pg_catalog.count(*) FROM treaty_at.branch WHERE xid = $1",
+		xid, &arena, &rows);
+	if (rc == OK)
+		present = decimal_prefix(db_value(&rows, 0, 0).data);
+	else if (strcmp(db_error(db)->sqlstate, "42P01") == 0)
+		rc = OK; /* capture is gone */
+	arena_fini(&arena);
+	if (rc == OK && present > 0 && r->link.treatyd &&
+	    agent_count_branches(r->link.treatyd, xid, bytes_of(r->id),
+				 &registered) != OK)
+		return E_AGAIN;
+	*out = present < registered;
+	return rc;
+}
+
+int capture_release(struct at_resource *r, struct db *db,
+		    const struct agent_command *command)
+{
+	bool incomplete = false;
+	int rc = identity_has_changed(r->identity, db, command->participant)
+			 ? is_incomplete(r, db, command->xid, &incomplete)
+			 : OK;
+
+	return rc != OK || incomplete ? rc : release_locks(db, command->xid);
 }
 
 /* ---- the rollback ---- */
@@ -297,6 +337,7 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 			bool sealed, struct arena *arena)
 {
 	struct db_result left;
+	bool incomplete = false;
 	int status = GTX_UNKNOWN;
 	int rc = r->link.status(r->link.ctx, xid, &status);
 
@@ -304,8 +345,12 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 		return rc;
 	if (sealed &&
 	    (status == GTX_COMMITTED || status == GTX_COMMITTING ||
-	     status == GTX_ASYNC_COMMITTING || status == GTX_COMMIT_RETRYING))
-		return capture_release(db, xid);
+	     status == GTX_ASYNC_COMMITTING || status == GTX_COMMIT_RETRYING)) {
+		rc = is_incomplete(r, db, xid, &incomplete);
+		if (rc != OK || !incomplete)
+			return rc == OK ? release_locks(db, xid) : rc;
+	}
+	/* An unfinished one is also incomplete while its last local transaction commits. */
 	if (rc == OK && !gtx_status_finished(status))
 		return OK;
 	if (status == GTX_ROLLBACKED || status == GTX_TIMEOUT_ROLLBACKED) {
@@ -321,7 +366,9 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 		return rc;
 	if (r->capture_orphans++ % (60000 / CAPTURE_SWEEP_MS) == 0)
 		LOG_ERROR(
-			"rows are locked by a transaction whose outcome cannot be applied; decide with \"treaty at resolve\"",
+			incomplete
+				? "rows are locked by a committed transaction that has more branches than this database has local transactions, as after a restore; compare its rows with \"treaty tx show\", and decide with \"treaty at resolve\""
+				: "rows are locked by a transaction whose outcome cannot be applied; decide with \"treaty at resolve\"",
 			LOG_S("resource", r->id), LOG_S("xid", xid),
 			LOG_S("status", gtx_status_name(status)));
 	if (r->link.treatyd)

@@ -13,8 +13,10 @@
 /* Whether the branch was registered under capture. */
 bool capture_owns(const struct agent_command *command);
 
-/* Releases the locks of a committed transaction. `db` is idle. Codes as db_exec(). */
-MUST_CHECK int capture_release(struct db *db, const char *xid);
+/* Releases the locks of a committed transaction. If a restore has lost a part of it, they stay for
+ * the sweep to report. `db` is idle. E_AGAIN: the coordinator did not answer. Else as db_exec(). */
+MUST_CHECK int capture_release(struct at_resource *r, struct db *db,
+			       const struct agent_command *command);
 
 /* The work of undoing_once() that rolls the command's transaction back. */
 MUST_CHECK int capture_undo(struct undoing *u);
@@ -23,7 +25,7 @@ void capture_mark_hung(struct undoing *u);
 
 /*
  * Ends locks for which no command will come, as in a restored backup, or after an older agent
- * has answered the commit. It reports those whose outcome it cannot know to the coordinator.
+ * has answered the commit. It reports those whose outcome it cannot know or apply to the coordinator.
  * Codes as db_open() and db_exec().
  */
 MUST_CHECK int capture_sweep(struct at_resource *r);

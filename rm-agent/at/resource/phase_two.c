@@ -892,7 +892,7 @@ static void commit_captured(struct at_resource *r,
 
 		if (!db)
 			break;
-		rc = capture_release(db, c->xid);
+		rc = capture_release(r, db, c);
 		error = *db_error(db);
 		resource_give(r, db);
 	}
@@ -901,7 +901,7 @@ static void commit_captured(struct at_resource *r,
 		result->status = BRANCH_COMMIT_UNRETRYABLE;
 	if (rc != OK)
 		buf_printf(result->error, "releasing the locks: %s",
-			   error.message);
+			   rc == E_AGAIN ? treaty_last_error() : error.message);
 }
 
 static void commit(struct at_resource *r, const struct agent_command *c,

@@ -87,6 +87,11 @@ static int release_copied_locks(struct db *db, uint64_t since_ms,
 			"WITH forgotten AS (DELETE FROM treaty_at.server)"
 			" SELECT pg_catalog.count(treaty_at.overrule(xid, true, false)) FROM treaty_at.holders()",
 			NULL, arena, &r);
+	if (rc == OK && !xid->len &&
+	    !bytes_equal(db_value(&r, 0, 0).data, BYTES("0")))
+		complain(
+			"the copy keeps the rows of %.*s undecided global transactions, which may be incomplete or rolled back; treaty_at.overruled has their xids",
+			SPAN(db_value(&r, 0, 0).data));
 	return rc;
 }
 

@@ -160,6 +160,7 @@ bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 	if (mode <= MODE_MSG)
 		*modes |= UINT64_C(1) << mode;
 	r->id = values[ID];
+	r->status = values[STATUS];
 	*resource = unquoted(values[RESOURCE], r->room);
 	return true;
 }

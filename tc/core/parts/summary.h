@@ -36,7 +36,7 @@ struct summary_reader {
 	struct buf *room;
 	struct json_walk branches, resources;
 	struct bytes errors[SUMMARY_ERRORS]; /* JSON */
-	struct bytes id; /* of the last branch that was read; JSON */
+	struct bytes id, status; /* of the last branch that was read; JSON */
 };
 
 /* Returns the business key. A summary that is not JSON has neither key nor branches. */

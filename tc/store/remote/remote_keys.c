@@ -128,9 +128,9 @@ int remote_look_up(struct store_lookup *l)
 	int rc = query_list(s, sql->outcomes, l->gtx, l->n_gtx, &r);
 
 	for (int i = 0; i < r.n; i++)
-		lookup_found_outcome(l, remote_number(&r, i, 0),
-				     remote_number(&r, i, 1),
-				     remote_number(&r, i, 2));
+		lookup_found_outcome(
+			l, remote_number(&r, i, 0), remote_number(&r, i, 1),
+			remote_number(&r, i, 2), remote_bytes(&r, i, 3));
 	remote_result_clear(&r);
 	if (rc != OK)
 		return rc;

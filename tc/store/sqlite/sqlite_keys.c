@@ -32,7 +32,8 @@ static const char *const key_texts[SQL_STATEMENTS] = {
 	[SQL_KEY_DROP] = "DELETE FROM caller_key WHERE seq < ?1",
 	/* instr() spares the rows of other transactions the JSON parser. */
 	[SQL_OUTCOME] =
-		("SELECT json_extract(value, '$[0]'), json_extract(value, '$[7]') "
+		("SELECT json_extract(value, '$[0]'), json_extract(value, '$[7]'), "
+		 "json_extract(value, '$[8]') "
 		 "FROM archive, json_each(finished) "
 		 "WHERE " ARCHIVE_ROWS_OF(
 			 "?1") " AND instr(finished, ?1) > 0 "
@@ -167,7 +168,7 @@ static int find_outcome(struct store_sqlite *s, uint64_t gtx)
 	bind_number(st, 1, gtx);
 	if (sqlite3_step(st) == SQLITE_ROW)
 		lookup_found_outcome(&s->lookup, gtx, number_at(st, 0),
-				     number_at(st, 1));
+				     number_at(st, 1), sqlite_text(st, 2));
 	return sqlite3_reset(st);
 }
 

@@ -6,6 +6,7 @@ PgBouncer and migration tools.
 The oracle is the application's rows as pg_dump prints them, before the writes or in a twin.
 """
 import functools
+import json
 import os
 import subprocess
 import time
@@ -268,6 +269,60 @@ def test_the_sweep_ends_a_deleted_transaction_and_leaves_rows_joined_by_hand_to_
     db.stop()
 
 
+def test_a_backup_between_two_local_transactions_leaves_orphans(w):
+    def resolve(*options):
+        return w.tc.treaty("at", "resolve", db.dsn, "--orphans", *options)
+
+    def holders():
+        return set(db.root.sql("SELECT xid FROM treaty_at.holders()").split())
+
+    db = shop(w)
+    # The coordinator has finished the first two at the restore, and still sends commands for the others.
+    half, whole, pending_half, pending_whole = xids = [write(db, debit(account)) for account in (3, 4, 5, 6)]
+    for xid in whole, pending_whole:
+        write(db, f"INSERT INTO audit VALUES ('{xid}')", xid=xid)
+    dump = output(w.pg_program("pg_dump"), db.admin_dsn)
+    for xid in half, pending_half:
+        write(db, f"INSERT INTO audit VALUES ('{xid}')", xid=xid)
+    for xid in xids[:2]:
+        commit(db, xid)
+    db.stop()
+    for xid in xids[2:]:
+        w.tc.decide(xid, "commit")
+
+    w.root.sql(f"DROP DATABASE {db.name} WITH (FORCE)")
+    w.root.sql(f"CREATE DATABASE {db.name} OWNER app")
+    output(*PSQL, db.admin_dsn, input=dump + "\n")
+    db = Database(w, db.name, "treaty")
+    done = resolve("--undo", "--yes")
+    check("without an agent, no orphan is known", done.returncode == 5 and "no agent" in done.stderr, done)
+    w.tc.kill()  # so the branches of the finished ones come from the archive
+    w.tc.start()
+    db.serve()
+    active = write(db, debit(7))
+    await_orphans(w.tc.good, half, pending_half)
+    until("the complete ones are released", lambda: holders() == {half, pending_half, active})
+    check("the log names the cause", "as after a restore" in db.proxy.log(), db.proxy.log())
+    check_guarded(db, half, [debit(3)])
+
+    for options in ("--undo",), (half, "--undo", "--yes"), ("--yes",):
+        check_equal(f"the exit status of {options}", resolve(*options).returncode, 2)
+    db.root.sql(f"BEGIN; SET LOCAL treaty.bypass = on; {debit(3)}; COMMIT")
+    done = resolve("--undo", "--yes")
+    check("a dirty orphan does not stop the next", done.returncode == 6 and "1 of 2" in done.stdout and half in done.stderr, done)
+    check_equal("the holders", holders(), {half, active})
+    check_equal("the second run", json.loads(resolve("--undo", "--overwrite", "--yes", "--json").stdout),
+                {"orphans": 1, "resolved": 1, "changes": 1, "other_holders": 1})
+    # Without a restore, a local transaction that failed after its registration is not missed.
+    w.tc.api(f"transactions/{active}/branches", json.loads((session := db.direct()).sql(
+        f"BEGIN; SELECT treaty_at.join('{active}', seal => true); {debit(9)}; SELECT treaty_at.seal('{active}')")))
+    session.sql("ROLLBACK")
+    commit(db, active)
+    check_equal("the balances", [balance(db, account) for account in range(3, 8)], [100, 70, 100, 70, 70])
+    check_equal("capture's rows", db.undecided(), 0)
+    db.stop()
+
+
 def test_a_resolve_against_the_later_outcome_hangs_the_transaction(w):
     db = shop(w)
     for account, (choice, decision) in enumerate(
@@ -295,7 +350,8 @@ def test_rename_releases_the_locks_of_a_copy_and_refuses_on_the_original(w):
     done = w.tc.treaty("database", "rename", db.dsn)
     check("the original refuses", done.returncode == 5 and xid in done.stderr, done)
     check_guarded(db, xid)
-    w.tc.good("database", "rename", copy.dsn)
+    done = w.tc.treaty("database", "rename", copy.dsn)
+    check("the copy's undecided rows are mentioned", done.returncode == 0 and "keeps the rows of 1 " in done.stderr, done)
     check_restored(copy, written)
     copy.serve()
     w.finish(xid, "rollback")

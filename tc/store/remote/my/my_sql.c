@@ -303,7 +303,7 @@ const struct remote_sql my_sql = {
 	.prune_audits = PRUNE_AUDITS,
 	.prune_stories = PRUNE_STORIES,
 	.outcomes =
-		"SELECT gtx, status, mark FROM treaty_archive WHERE gtx IN ($1)",
+		"SELECT gtx, status, mark, summary FROM treaty_archive WHERE gtx IN ($1)",
 	.make_keys = { MAKE_KEYS },
 	.key_range = "SELECT seq, (SELECT MAX(seq) FROM treaty_key), ended_ms "
 		     "FROM treaty_key ORDER BY seq LIMIT 1",

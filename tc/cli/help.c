@@ -848,6 +848,9 @@ static const struct {
 	  "Remove capture from a live database, which returns to the parser. Refuses,\n"
 	  "with exit status 5, while rows are undecided.\n"
 	  "\n"
+	  "First connect direct services through treaty-proxy, because they fail without\n"
+	  "capture. To remove Treaty altogether, see docs/operate/install.md.\n"
+	  "\n"
 	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
 	  "                      10s)\n" },
 	{ "at drain",

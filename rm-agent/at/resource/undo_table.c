@@ -342,7 +342,9 @@ static void set_problem(struct at_resource *r, const char *text)
 	pthread_mutex_unlock(&r->lock);
 	if (is_new)
 		LOG_ERROR(
-			"the undo table is missing, and AT writes fail until it is back",
+			r->only_capture
+				? "capture was uninstalled, and the parser cannot use an undo table; services now need a proxy whose role may create or write it, or stop this agent if you are removing Treaty"
+				: "the undo table is missing, and AT writes fail until it is back",
 			LOG_S("resource", r->id), LOG_S("error", text));
 }
 

@@ -332,6 +332,8 @@ int command_at_uninstall(struct cli *c, int argc, char **argv)
 			&c->out,
 			installed
 				? "Capture is removed, and AT mode uses the parser again.\n"
+				  "Services that connect directly now fail, because the parser needs treaty-proxy.\n"
+				  "Connect them through a proxy, or run \"treaty at install\" again.\n"
 				: "Capture is not installed in this database.\n");
 	db_free(admin.db);
 	return rc;

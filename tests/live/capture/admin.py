@@ -5,8 +5,11 @@ usage: admin.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 import json
 import os
+import re
+import sys
+from pathlib import Path
 
-from capture_world import Session, check, check_equal, main, until
+from capture_world import Session, check, check_equal, main, output, until
 
 ACCOUNT = """
 CREATE TABLE account (id int PRIMARY KEY, balance numeric(9, 2), name text UNIQUE, twice numeric GENERATED ALWAYS AS (2 * balance) STORED);
@@ -282,6 +285,36 @@ def test_uninstall_leaves_the_database_as_it_was(w):
     check_equal("what is left", db.root.sql("SELECT to_regnamespace('treaty_at'), count(*) FROM pg_event_trigger"), "|0")
     check_equal("at check", report(w, db.dsn)["capture"]["installed"], False)
     db.stop()
+
+
+def test_the_manual_removes_treaty_without_a_trace(w):
+    def schema():
+        text = output(w.pg_program("pg_dump"), "--schema-only", "--create", db.w.dsn_of("treaty", db.name))
+        return [line for line in text.splitlines() if not line.startswith("\\")], db.root.sql("TABLE pg_db_role_setting")
+
+    def manual(page, heading):
+        text = Path(sys.argv[1], "docs", page).read_text(encoding="utf-8").split(heading)[1]
+        return re.findall(r"```sql\n(.*?)```", text, re.DOTALL)
+
+    db = w.database(ACCOUNT + ROWS, install=False, serve=False, managed=True)
+    before = schema()
+    db.serve()
+    db.joined(xid := w.begin()).sql("UPDATE account SET name = 'parsed' WHERE id = 1")
+    w.finish(xid, "commit")
+    db.direct().sql(";".join(manual("reference/barrier.md", "### PostgreSQL")[:2]))
+    db.install()
+    # This rollback runs DDL, because its admin cannot set session_replication_role.
+    db.joined(xid := w.begin()).sql(DEBIT + "; DELETE FROM account WHERE id = 2")
+    w.finish(xid, "rollback")
+    db.root.sql("ALTER ROLE app SET treaty.strict = on")
+    tables = "SELECT count(*) FROM pg_tables WHERE tablename ~ '^(undo_log|barrier)'"
+    check_equal("Treaty's tables", db.root.sql(tables), "5")
+
+    db.stop()
+    w.tc.good("at", "uninstall", db.admin_dsn)
+    for statement in manual("operate/install.md", "## Remove Treaty"):
+        db.root.sql(statement.replace("ROLE shop", "ROLE app"))
+    check_equal("the schema and the settings", schema(), before)
 
 
 main(globals())

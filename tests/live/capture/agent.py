@@ -54,9 +54,11 @@ def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     db.serve()
     db.joined(xid := w.begin()).sql("UPDATE t SET n = 1")
     w.finish(xid, "rollback")
-    w.tc.good("at", "uninstall", db.admin_dsn)
+    check("the uninstall warns direct services", "needs treaty-proxy" in w.tc.good("at", "uninstall", db.admin_dsn))
     check_equal("the identity outlives capture", db.root.sql("SELECT count(*) FROM public.undo_log_identity"), "1")
     db.joined(w.begin()).fails("UPDATE t SET n = 1", "42501", "undo table")
+    until("the log names the cause", lambda: "capture was uninstalled" in db.proxy.log())
+    check("the log blames no migration tool", "undo table is missing" not in db.proxy.log(), db.proxy.log())
     db.stop()
 
 

@@ -130,6 +130,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
       AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix, n.nspname || '.*' || suffix))
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
+  UNION ALL SELECT false, * FROM treaty_at.job_queues()
   UNION ALL
   SELECT false, format('%s tables still have the triggers of an earlier version, such as %s', count(*), min(tgrelid::regclass::text)),
          'run "treaty at install" again'

@@ -287,6 +287,15 @@ def test_uninstall_leaves_the_database_as_it_was(w):
     db.stop()
 
 
+def test_the_install_and_the_check_name_job_queues(w):
+    db = w.database("CREATE TABLE river_job (id int); CREATE TABLE oban_jobs (id int); CREATE TABLE job (id int);"
+                    "CREATE SCHEMA graphile_worker; CREATE TABLE graphile_worker._private_jobs (id int);"
+                    "CREATE VIEW graphile_worker.jobs AS TABLE graphile_worker._private_jobs", install=False, serve=False)
+    for said in db.install("--exclude", "oban_jobs"), w.tc.good("at", "check", db.dsn):
+        check_equal("the queues", sorted(re.findall(r"job queue ([\w-]+)", said)), ["River", "graphile-worker"])
+        check("the remedy", "docs/guides/queues.md" in said, said)
+
+
 def test_the_manual_removes_treaty_without_a_trace(w):
     def schema():
         text = output(w.pg_program("pg_dump"), "--schema-only", "--create", db.w.dsn_of("treaty", db.name))

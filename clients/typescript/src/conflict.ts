@@ -1,9 +1,11 @@
-// Passes a lock conflict from a callee to its caller, whose `retry()` then runs the block again.
+// Passes a lock conflict from a callee to its caller, whose `retry()` then queues for the row and runs the block again.
 //
 // Frameworks turn a handler's error into a response before any middleware sees it. So the hooks note the conflict in
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
-import { conflictRow, isConflict, rowToken } from './errors.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
 import type { Scope } from './scope.js';
+import type { Transport } from './transport.js';
 
 /** Its value is the xid that met the conflict. */
 const CONFLICT_HEADER = 'TX-Conflict';
@@ -11,6 +13,9 @@ const CONFLICT_HEADER = 'TX-Conflict';
 const ROW_HEADER = 'TX-Conflict-Row';
 /** On a request, with the xid of a scope that queues. */
 export const QUEUE_HEADER = 'tx-queue';
+
+const WAIT_MS = 20_000;
+const ROWS_MAX = 16;
 
 /** Notes a request's error, if it is a conflict. A block notes only the row, because `retry()` sees its error. */
 export function noteError(scope: Scope | undefined, error: unknown): void {
@@ -31,4 +36,63 @@ export function conflictHeaders(scope: Scope, status: number): [string, string][
 	if (!scope.conflicted || status < 400) return [];
 	const mark: [string, string] = [CONFLICT_HEADER, scope.xid];
 	return scope.conflictRow === undefined ? [mark] : [mark, [ROW_HEADER, scope.conflictRow]];
+}
+
+/** Rolls back a transaction whose function has not run. */
+export class QueueError extends Error {
+	constructor(
+		message: string,
+		readonly timedOut = false,
+	) {
+		super(message);
+	}
+}
+
+/**
+ * The state of one call of `retry()`. After a lock conflict, the next attempt waits for the row at the coordinator.
+ * It holds no database connection there, so the row's holder can always get one from the pool.
+ */
+export class Queue {
+	#rows: string[] = [];
+	#previous: string | undefined;
+
+	constructor(
+		private readonly transport: Transport,
+		private isOn: boolean,
+	) {}
+
+	/** Tells whether the next attempt queues for this conflict's row, and so needs no backoff. */
+	noteConflict(block: Scope | undefined, error: unknown): boolean {
+		this.#previous = block?.xid ?? this.#previous;
+		const row = conflictRow(error) ?? block?.conflictRow;
+		if (row === undefined || !block?.queues) return false;
+		this.#rows = [...this.#rows, row].slice(-ROWS_MAX);
+		return true;
+	}
+
+	/** Resolves once the block's function may run. After a QueueError, the call's attempts wait in the database. */
+	async takeTurn(block: Scope, isLast: boolean, signal: AbortSignal | undefined): Promise<void> {
+		const { xid } = block;
+		const request = { action: `queueing of ${xid}`, path: `transactions/${encodeURIComponent(xid)}/queue`, xid, waitMs: WAIT_MS, signal };
+		for (const began = performance.now(); this.isOn && this.#rows.length > 0; ) {
+			try {
+				await this.transport.request({ ...request, effect: 'none', body: { rows: this.#rows, previous: this.#previous, wait_ms: WAIT_MS } });
+				break;
+			} catch (error) {
+				signal?.throwIfAborted();
+				if (!(error instanceof TreatyError)) throw error;
+				// The coordinator has no room for another long request.
+				if (error.code === 'lock_conflict') await sleep(500 + 1000 * Math.random(), undefined, { signal });
+				if (error.code === 'lock_conflict' || error.code === 'lock_timeout') continue;
+				if (error.transactionStatus?.includes('Timeout')) {
+					const [seconds, row] = [((performance.now() - began) / 1000).toFixed(1), this.#rows.at(-1)?.replace(/@[^@]*$/, '')];
+					throw new QueueError(`retry gave up, because ${xid} timed out after ${seconds} s in the queue for the row ${row}; raise the transaction's timeout`, true);
+				}
+				warn(`${error.message}; retry waits in the database instead`);
+				this.isOn = false;
+				throw new QueueError(error.message);
+			}
+		}
+		block.queues = this.isOn && !isLast;
+	}
 }

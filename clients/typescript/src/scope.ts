@@ -17,7 +17,7 @@ export class Scope {
 	conflicted = false;
 	/** The row of the last conflict that named one. */
 	conflictRow: string | undefined;
-	/** `retry()` will queue for a held row, so a statement waits only briefly; see queue.ts. */
+	/** `retry()` will queue for a held row, so a statement waits only briefly. */
 	queues = false;
 	/** The rollback is known to be complete. */
 	undone = false;

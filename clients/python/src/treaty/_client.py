@@ -22,7 +22,6 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unp
 from urllib.parse import quote, urlencode
 
 from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
-from ._compat import Compat
 from ._context import (
     Binding,
     Block,
@@ -34,7 +33,7 @@ from ._context import (
     outside,
     xid_headers,
 )
-from ._coordinator import Coordinator, Settings
+from ._coordinator import Compat, Coordinator, Settings
 from ._dependency import in_dependency
 from ._errors import (
     Error,

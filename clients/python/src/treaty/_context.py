@@ -12,8 +12,7 @@ from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
-from ._compat import Compat
-from ._coordinator import Coordinator, process_compat
+from ._coordinator import Compat, Coordinator, process_compat
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid, conflict_row, is_conflict, row_token
 from ._generator import is_on_stack, thread_or_task, yielding_frame

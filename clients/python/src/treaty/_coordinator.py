@@ -5,17 +5,38 @@ import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
+from enum import IntEnum
 from functools import cached_property, partial
 from typing import Any, ClassVar, TypedDict
 from urllib.parse import urlsplit
 
-from ._compat import Compat, parse_compat
 from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
 from ._io import AsyncIO, Connections, NoReply, Reply, encode
 
 RETRY_TIME = 30.0
 RESPONSE_TIMEOUT = 5.0
 BACKOFF_FIRST, BACKOFF_MAX = 0.05, 1.0
+
+
+class Compat(IntEnum):
+    """The release whose behaviour a program gets, by TREATY_COMPAT or the option `compat`."""
+
+    V0_3 = 3
+    V0_4 = 4
+    V0_5 = 5
+    V0_6 = 6
+
+    def __str__(self) -> str:
+        return f"0.{self.value}"
+
+
+def parse_compat(option: str | None) -> Compat:
+    """The option overrides the environment. With neither, the level is 0.5 in every release."""
+    value = option or os.environ.get("TREATY_COMPAT") or "0.5"
+    for level in Compat:
+        if value == str(level):
+            return level
+    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5" or "0.6", not {value!r}')
 
 
 class Settings(TypedDict, total=False):

@@ -14,9 +14,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from urllib.parse import parse_qs
 
 from ._barrier import DB, AsyncBarrier, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis, work_key
-from ._compat import Compat
 from ._context import outside
-from ._coordinator import process_compat
+from ._coordinator import Compat, process_compat
 from ._errors import Error, Refused, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 

@@ -1,9 +1,8 @@
 """With the compat level 0.6, the hooks refuse a write from code that has no context."""
 import re
 
-from .._compat import Compat
 from .._context import current_binding
-from .._coordinator import process_compat
+from .._coordinator import Compat, process_compat
 from .._direct.sql import classify
 from .._errors import Error
 

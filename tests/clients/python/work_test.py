@@ -1,6 +1,7 @@
 """Checks that "committed" and a callee's success cover all of the work, in ordinary framework code."""
 import asyncio
 import contextvars
+import http.client
 import socket
 import subprocess
 import sys
@@ -573,6 +574,18 @@ class FastAPICallee(Case):
 
     def post(self, **options):
         return requests.post(self.url, headers=treaty.xid_headers(), timeout=LIMIT_S, **options)
+
+    def test_a_conflict_keeps_the_connection_of_a_caller_that_queues(self):
+        self.open_wallet()
+        with treaty.bind(holder := treaty.begin("holder")):
+            self.add(10)
+        self.addCleanup(treaty.rollback, holder)
+        self.serve(lambda: self.add(1))
+        with closing(http.client.HTTPConnection(self.url.split("/")[2], timeout=LIMIT_S)) as connection, self.undone() as tx:
+            for _ in range(2):
+                connection.request("POST", "/", headers={"TX-XID": tx.xid, "TX-Queue": tx.xid})
+                (response := connection.getresponse()).read()
+                self.assertEqual((response.status, response.headers["TX-Conflict"]), (500, tx.xid))
 
     def test_success_waits_for_the_commit_in_a_dependency(self):
         def slow(db: Database):

@@ -1,10 +1,11 @@
 """Middleware and participants for ASGI."""
 import asyncio
+import logging
 import sys
 import time
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from contextlib import suppress
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from traceback import walk_tb
 from typing import Any
 
@@ -14,12 +15,13 @@ from ._callee import (
     Answer,
     Routes,
     declared_length,
+    error_answer,
     marked,
     matches,
     refuse_success,
 )
-from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
-from ._errors import Error, InvalidXid
+from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, log, use
+from ._errors import Error, InvalidXid, is_conflict
 from ._io import AsyncIO
 from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
@@ -81,6 +83,30 @@ def _mark_outermost(layer: Any) -> None:
 async def _answer(send: Send, answer: Answer) -> None:
     await send({"type": "http.response.start", "status": answer.status, "headers": _encoded(answer.headers)})
     await send({"type": "http.response.body", "body": answer.body})
+
+
+async def _answer_conflict(binding: Binding, serve: Callable[[Send], Awaitable[None]], send: Send) -> None:
+    """Keeps the exception of a routine conflict from the server.
+
+    uvicorn would close the connection without notice, and so fail the caller's next request.
+    """
+    status, is_complete = 0, False
+
+    async def send_noting(event: Event) -> None:
+        nonlocal status, is_complete
+        status = event.get("status", status)
+        is_complete = event["type"] == "http.response.body" and not event.get("more_body")
+        await send(event)
+
+    try:
+        await serve(send_noting)
+    except Exception as error:
+        if not binding.conflicted or status and not (status >= 400 and is_complete):
+            raise
+        log.log(logging.INFO if is_conflict(error) else logging.WARNING,
+                "a request of %s met a lock conflict, and ended with %r; its caller retries", binding.xid, error)
+        if not status:
+            await _answer(send, error_answer(500, "Conflict", f"{binding.xid} met a lock conflict; roll back and try again"))
 
 
 async def _read_body(receive: Receive) -> bytes | None:
@@ -232,6 +258,10 @@ class Middleware:
         if binding.xid:
             scope.get(_JOINED, []).append(binding)
             send = _marking(send, [binding])
+        serve = partial(self._serve, paths, binding, scope, receive)
+        await (_answer_conflict(binding, serve, send) if binding.queues else serve(send))
+
+    async def _serve(self, paths: Sequence[str], binding: Binding, scope: Scope, receive: Receive, send: Send) -> None:
         if self._once and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:
             return await self._call_once(self._once, binding, scope, receive, send)
         await _HeldResponse(scope, send, binding, self._hold).run(self._app, receive)

@@ -90,9 +90,8 @@ BEGIN
       WHEN NOT blocks_holder THEN 'and another global transaction waits for this session'
       WHEN timed_out THEN 'and lock_timeout has passed'
       WHEN queues AND clock_timestamp() > least(held_since + interval '100ms', deadline) THEN 'so this one must queue for the row'
-      WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"; %s)', holder,
-        CASE me WHEN '' THEN 'if this write comes from its own cancel handler or outside block, it can never have the row'
-                ELSE 'with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection' END)
+      WHEN clock_timestamp() > deadline THEN format('which did not end in time (see "treaty tx show %s"%s)', holder,
+        CASE me WHEN '' THEN '; if this write comes from its own cancel handler or outside block, it can never have the row' END)
       -- Each cycle of global transactions has an older one that waits for a younger one.
       WHEN me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder) AND overdue
         THEN 'which began later and may be waiting for this one in another database'
@@ -106,7 +105,9 @@ BEGIN
           HINT = 'The holder must end first.';
     ELSIF why IS NOT NULL THEN
       -- Agents read the holder from the detail. The client packages compare the hint, and queue for the row's name.
-      RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%', rel, holder, why, treaty_at.missing_agent()
+      RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%', rel, holder, why,
+        coalesce(nullif(treaty_at.missing_agent(), ''), CASE WHEN me <> '' AND (overdue OR clock_timestamp() > deadline) AND queues IS NOT TRUE
+          THEN '; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection' ELSE '' END)
         USING ERRCODE = CASE WHEN timed_out THEN '55P03' ELSE '40001' END, DETAIL = 'Holder: ' || holder,
           CONSTRAINT = coalesce(row_name, ''),
           HINT = CASE WHEN rolls_back OR blocks_holder IS NOT NULL THEN 'Repeating the local transaction can succeed.'

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
@@ -14,6 +15,8 @@ const (
 	queueWait    = 20 * time.Second
 	queueRowsMax = 16
 )
+
+var suggestQueue sync.Once
 
 // queue is the state of one call of Retry. After a lock conflict, the next attempt waits for the row at
 // the coordinator. It holds no database connection there, so the row's holder can always get one from the pool.
@@ -30,6 +33,11 @@ func (q *queue) noteConflict(block *scope.Scope, err error) bool {
 		return false
 	}
 	block.NoteError(err)
+	if block.Row() != "" && q.previous != "" && q.client.compat < scope.Compat06 {
+		suggestQueue.Do(func() {
+			logf(q.client.errorLog, "treaty: retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection")
+		})
+	}
 	q.previous = block.XID
 	if block.Row() == "" || !block.Queues.Load() {
 		return false
@@ -63,7 +71,7 @@ func (q *queue) takeTurn(ctx context.Context, block *scope.Scope, isLast bool) *
 		}
 		if strings.Contains(string(e.Status), "Timeout") {
 			row := q.rows[len(q.rows)-1]
-			return &queueError{true, fmt.Sprintf("retry gave up, because %s timed out after %.1f s in the queue for the row %s; raise the transaction's timeout",
+			return &queueError{true, fmt.Sprintf("retry gave up, because %s timed out after %.1f s in the queue for the row %s; raise the transaction's timeout, unless `treaty lock blockers` shows a stuck holder",
 				block.XID, time.Since(began).Seconds(), row[:strings.LastIndex(row, "@")])}
 		}
 		if q.on = false; ctx.Err() == nil {

@@ -5,9 +5,10 @@ import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, nullcontext
+from pathlib import Path
 from typing import Any
 
-from cases import FAIL, Service, adapter_case, also_direct, block, catch, insert, lose_response, needs, problem, same, sql, unique
+from cases import FAIL, Service, adapter_case, also_direct, block, case, catch, insert, lose_response, needs, problem, same, sql, unique
 from shop_cases import Shop
 from world import LIMIT_S, Process, Relay, fetch, free_port, until
 
@@ -193,6 +194,13 @@ def only_a_retry_tells_only_its_origins(s: Service) -> None:
         same([headers.get("tx-queue") for headers in seen], [xid, None, None])
         same(s.run(block(calls[0]), compat="0.6")[1].get("tx-queue"), None)
         same(s.run(block(calls[0], attempts=2), xid=s.tc.begin(), compat="0.6")[1].get("tx-queue"), None)
+
+
+@case
+def repeated_conflicts_name_the_queue_once(s: Service) -> None:
+    s.run(Loser(s, [free_row(s)] * 4).step(attempts=4), error="application")
+    log = Path(s.world.service.log)
+    same(until("the warning", lambda: log.read_text().count("repeated lock conflicts; set TREATY_COMPAT=0.6")), 1)
 
 
 @adapter_case

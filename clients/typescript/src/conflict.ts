@@ -3,6 +3,7 @@
 // Frameworks turn a handler's error into a response before any middleware sees it. So the hooks note the conflict in
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
 import { setTimeout as sleep } from 'node:timers/promises';
+import { COMPAT } from './compat.js';
 import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
 import type { Scope } from './scope.js';
 import type { Transport } from './transport.js';
@@ -53,6 +54,7 @@ export class QueueError extends Error {
  * It holds no database connection there, so the row's holder can always get one from the pool.
  */
 export class Queue {
+	static #isSuggested = false;
 	#rows: string[] = [];
 	#previous: string | undefined;
 
@@ -63,8 +65,12 @@ export class Queue {
 
 	/** Tells whether the next attempt queues for this conflict's row, and so needs no backoff. */
 	noteConflict(block: Scope | undefined, error: unknown): boolean {
-		this.#previous = block?.xid ?? this.#previous;
 		const row = conflictRow(error) ?? block?.conflictRow;
+		if (row !== undefined && this.#previous !== undefined && this.transport.compat < COMPAT['0.6'] && !Queue.#isSuggested) {
+			Queue.#isSuggested = true;
+			warn('retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection');
+		}
+		this.#previous = block?.xid ?? this.#previous;
 		if (row === undefined || !block?.queues) return false;
 		this.#rows = [...this.#rows, row].slice(-ROWS_MAX);
 		return true;
@@ -86,7 +92,7 @@ export class Queue {
 				if (error.code === 'lock_conflict' || error.code === 'lock_timeout') continue;
 				if (error.transactionStatus?.includes('Timeout')) {
 					const [seconds, row] = [((performance.now() - began) / 1000).toFixed(1), this.#rows.at(-1)?.replace(/@[^@]*$/, '')];
-					throw new QueueError(`retry gave up, because ${xid} timed out after ${seconds} s in the queue for the row ${row}; raise the transaction's timeout`, true);
+					throw new QueueError(`retry gave up, because ${xid} timed out after ${seconds} s in the queue for the row ${row}; raise the transaction's timeout, unless \`treaty lock blockers\` shows a stuck holder`, true);
 				}
 				warn(`${error.message}; retry waits in the database instead`);
 				this.isOn = false;

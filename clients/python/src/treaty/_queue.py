@@ -8,11 +8,12 @@ import random
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from typing import TypeVar
 from urllib.parse import quote
 
 from ._context import Binding
-from ._coordinator import Coordinator
+from ._coordinator import Compat, Coordinator
 from ._errors import Error, conflict_row
 from ._io import AsyncIO, BlockingIO
 
@@ -42,6 +43,11 @@ class _OwnThreadIO(AsyncIO):
             thread.shutdown(wait=False)
 
 
+@cache
+def _suggest_queue() -> None:
+    log.warning("retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection")
+
+
 class Queue:
     """The state of one call of retry()."""
 
@@ -53,8 +59,10 @@ class Queue:
 
     def note_conflict(self, block: Binding, error: BaseException) -> bool:
         """True if the next attempt queues for this conflict's row, and so needs no backoff."""
-        self._previous = block.xid or self._previous
         row = conflict_row(error) or block.conflict_row
+        if row and self._previous and self._coordinator.compat < Compat.V0_6:
+            _suggest_queue()
+        self._previous = block.xid or self._previous
         if not (row and block.queues):
             return False
         self._rows = [*self._rows, row][-ROWS_MAX:]
@@ -77,7 +85,8 @@ class Queue:
                 if "Timeout" in error._transaction_status:
                     raise QueueTimeout(
                         f"retry gave up, because {xid} timed out after {time.monotonic() - began:.1f} s in the queue"
-                        f" for the row {self._rows[-1].rpartition('@')[0]}; raise the transaction's timeout") from error
+                        f" for the row {self._rows[-1].rpartition('@')[0]}; raise the transaction's timeout,"
+                        " unless `treaty lock blockers` shows a stuck holder") from error
                 log.warning("%s; retry waits in the database instead", error)
                 self._is_on = False
                 raise QueueFailed from error

@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
 import treaty.internal.Compat;
 import treaty.internal.Coordinator;
@@ -20,6 +21,7 @@ import treaty.internal.Scope;
 final class RetryQueue {
     private static final Duration WAIT = Duration.ofSeconds(20);
     private static final int ROWS_MAX = 16;
+    private static final AtomicBoolean SUGGESTED = new AtomicBoolean();
 
     private final Coordinator coordinator;
     private final List<String> rows = new ArrayList<>();
@@ -50,6 +52,11 @@ final class RetryQueue {
     /** Returns whether the next attempt queues for this conflict's row, and so needs no backoff. */
     boolean noteConflict(Scope block, Throwable error) {
         block.note(error);
+        if (block.conflictRow() != null && previous != null && coordinator.compat().compareTo(Compat.V0_6) < 0
+                && !SUGGESTED.getAndSet(true)) {
+            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT=0.6,"
+                    + " so that it queues for a hot row without holding a connection");
+        }
         previous = block.xid();
         if (block.conflictRow() == null || !block.queues()) {
             return false;
@@ -86,7 +93,8 @@ final class RetryQueue {
         if (error instanceof RolledBackException && hasTimedOut(xid)) {
             String row = rows.get(rows.size() - 1);
             return new Failure(new RolledBackException(String.format(Locale.ROOT, "retry gave up, because %s timed out"
-                    + " after %.1f s in the queue for the row %s; raise the transaction's timeout", xid, seconds,
+                    + " after %.1f s in the queue for the row %s; raise the transaction's timeout,"
+                    + " unless `treaty lock blockers` shows a stuck holder", xid, seconds,
                     row.substring(0, row.lastIndexOf('@'))), xid, error.code(), null));
         } else if (!Thread.currentThread().isInterrupted()) {
             Coordinator.LOG.log(Level.WARNING, error.getMessage() + "; retry waits in the database instead");

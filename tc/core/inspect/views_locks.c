@@ -32,6 +32,21 @@ struct lock_walk {
 	bool over;
 };
 
+/* A transaction's first branch in a database shows them. */
+static size_t count_database_waiters(const struct core *c,
+				     const struct branch *b)
+{
+	const size_t n = database_waits_count(c, b);
+
+	for (struct list *node = b->gtx->branches.next;
+	     n > 0 && branch_at(node) != b; node = node->next)
+		if (branch_at(node)->job.lane->resource ==
+			    b->job.lane->resource &&
+		    branch_locks(branch_at(node)))
+			return 0;
+	return n;
+}
+
 static void give_locks(struct lock_walk *walk, const struct branch *b)
 {
 	const struct gtx *g = b->gtx;
@@ -52,7 +67,7 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 		v.n_waiters = crowd ? length(&crowd->queue) : 0;
 		/* Under capture, the first key stands for all rows in the database. */
 		if (i == 0 && branch_is_captured(b))
-			v.n_waiters += database_waits_count(walk->core, b);
+			v.n_waiters += count_database_waiters(walk->core, b);
 		if (walk->filter->waited_for && v.n_waiters == 0)
 			continue;
 		walk->n++;

@@ -40,8 +40,8 @@ def start_agent(w, db, dsn=None):
     return agent
 
 
-def hold(w, db, text=BUY):
-    xid, session = w.tc.api("transactions", {"name": "import", "timeout_ms": 600000})["xid"], db.direct()
+def hold(w, db, text=BUY, xid=None):
+    xid, session = xid or w.tc.api("transactions", {"name": "import", "timeout_ms": 600000})["xid"], db.direct()
     session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); {text}")
     w.tc.api(f"transactions/{xid}/branches", json.loads(session.sql(f"SELECT treaty_at.seal('{xid}')")))
     session.sql("COMMIT")
@@ -66,6 +66,7 @@ def test_two_agents_report_each_waiter_once(w):
     db = shop(w)
     agents = start_agent(w, db), start_agent(w, db)
     holder, innocent, buyer = hold(w, db), hold(w, db, "UPDATE stock SET n = 0 WHERE id = 2"), w.begin()
+    hold(w, db, "INSERT INTO log DEFAULT VALUES", holder)  # a second branch must not repeat the waiters
     check_equal("before anybody waits", w.tc.good("lock", "blockers"), ALL_CLEAR)
     waits, conflicts = metric(w, "lock_waits_total"), metric(w, "lock_conflicts_total")
 
@@ -102,6 +103,9 @@ def test_two_agents_report_each_waiter_once(w):
     failed = cron.attempt("SET lock_timeout = '5ms'; UPDATE stock SET n = 1 WHERE id = 2")
     check("the error does not blame the agent", failed.state == "55P03" and "agent" not in failed.error["M"], failed.error)
     until("the brief wait is reported", lambda: blocked(w) == [(innocent, 1, 0)] and metric(w, "lock_conflicts_total") == conflicts + 1)
+    checkout.fails(f"SET treaty.lock_wait = '20ms'; BEGIN; SELECT treaty_at.enter('{buyer}'); UPDATE stock SET n = 1 WHERE id = 2",
+                   "40001", innocent, "TREATY_COMPAT=0.6")
+    checkout.sql("ROLLBACK")
     w.finish(innocent, "rollback")
     w.finish(buyer, "rollback")
     check_equal("in the end", (w.tc.good("lock", "blockers"), w.tc.good("lock", "waits"), metric(w, "locks")), (ALL_CLEAR, "no lock waits\n", 0))

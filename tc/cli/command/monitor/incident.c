@@ -209,7 +209,8 @@ bool print_unwatched(struct cli *c, const cJSON *answer)
 			&c->out,
 			json_flag(database, "no_agent")
 				? "\n  no agent is connected: treaty agent --database URL\n"
-				: "\n  its agents send no report: upgrade them, run \"treaty at install\" again, and see treaty agent list\n");
+				: "\n  its agents send no report: if they share the writers' PgBouncer pool, give them their own"
+				  "\n  if they or capture are older than 0.6, upgrade them and run \"treaty at install\" again\n");
 	}
 	return cJSON_GetArraySize(all) > 0;
 }

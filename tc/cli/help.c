@@ -863,7 +863,7 @@ static const struct {
 	  "the pause ends within 5 s.\n"
 	  "\n"
 	  "  --timeout TIME      wait this long for undecided rows, then name their holders\n"
-	  "                      and resume without the command (default: 10s)\n"
+	  "                      and resume without the command (default: 4s)\n"
 	  "\n"
 	  "Exit status: COMMAND's, including 128 plus a signal, 126 (not executable) and\n"
 	  "127 (not found); 125 not started. SIGINT, SIGTERM, SIGHUP and SIGQUIT are passed\n"

@@ -170,7 +170,7 @@ static int await_undecided(struct admin *a, uint64_t until_ms)
 				continue;
 			}
 			complain(
-				"the global transaction %s has undecided rows in this database, so its mode stays; see \"treaty tx show %s\", and run the command again when it has ended",
+				"the global transaction %s has undecided rows in this database, so its mode stays; see \"treaty tx show %s\", and run the command again when it has ended. If it has, start an agent on this database, or use \"treaty at resolve\"",
 				xid, xid);
 			return EXIT_REFUSED;
 		}

@@ -248,7 +248,7 @@ static int drain(struct drain *d, char **command)
 
 int command_at_drain(struct cli *c, int argc, char **argv)
 {
-	const char *timeout = "10s";
+	const char *timeout = "4s"; /* shorter than a package's retries */
 	const struct option options[] = { { "timeout", 0, &timeout, NULL } };
 	struct args a = { .argv = argv,
 			  .options = options,

@@ -3,7 +3,7 @@
 #include "base/wire/capture.h"
 #include "rm-agent/at/resource/resource_impl.h"
 
-/* In one transaction, so that a pooler cannot change the server in between. */
+/* It checks the server again in the transaction that publishes, because a pooler may change it. */
 static int publish_on(struct at_resource *r, struct db *db, struct arena *arena)
 {
 	const struct db_client client = db_client(db);
@@ -18,19 +18,23 @@ static int publish_on(struct at_resource *r, struct db *db, struct arena *arena)
 	const char *stamp = document + strlen(STAMP_PREFIX);
 	struct buf label, refusal;
 	struct db_result none;
-	struct instance in;
-	int rc = db_begin(db);
+	struct instance admitted, in;
+	int rc = instance_read(db, &admitted);
 
 	buf_init(&label, &arena->as_mem);
 	buf_init(&refusal, &arena->as_mem);
-	if (rc == OK)
-		rc = instance_read(db, &in);
 	if (rc != OK)
 		return rc;
+	/* This may need a second connection, so no transaction may hold a pooler's last one. */
 	rc = identity_admit(r->identity, db, &refusal);
 	/* Any other refusal is about this connection or this agent. */
 	if (rc != OK && !(rc == E_DENIED && identity_is_copy(r->identity)))
 		return rc;
+	rc = db_begin(db);
+	if (rc == OK)
+		rc = instance_read(db, &in);
+	if (rc != OK || in.id != admitted.id)
+		return rc == OK ? E_AGAIN : rc;
 	(void)identity_stamp(r->identity, db, document);
 	db_client_put_database(&label, &client);
 	if (buf_error(&label) != OK || buf_error(&refusal) != OK)

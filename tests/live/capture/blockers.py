@@ -181,15 +181,28 @@ def test_without_an_agent_committed_rows_are_shown_as_locked(w):
     agent.stop()
 
 
-def test_an_agent_that_queues_behind_its_waiters_asks_for_its_own_pool(w):
-    db = shop(w)
+def start_pooler(w, db, size):
     port, path = free_port(), f"{w.folder}/pgbouncer.ini"
     with open(path, "w", encoding="ascii") as file:
         file.write(f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
                    f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-                   "pool_mode = transaction\ndefault_pool_size = 2\n" + ("user = postgres\n" if os.geteuid() == 0 else ""))
-    pooler = Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port)
-    pooled = with_port(db.dsn, port)
+                   f"pool_mode = transaction\ndefault_pool_size = {size}\n" + ("user = postgres\n" if os.geteuid() == 0 else ""))
+    return Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port), with_port(db.dsn, port)
+
+
+def test_an_agent_needs_only_one_connection_of_a_pooler(w):
+    db = shop(w)
+    pooler, pooled = start_pooler(w, db, 1)
+    agent = start_agent(w, db, pooled)
+    for decision in "commit", "rollback":
+        w.finish(hold(w, db), decision)
+    agent.stop()
+    pooler.stop()
+
+
+def test_an_agent_that_queues_behind_its_waiters_asks_for_its_own_pool(w):
+    db = shop(w)
+    pooler, pooled = start_pooler(w, db, 2)
     agent = start_agent(w, db, pooled)
     holder = hold(w, db)
 

@@ -108,14 +108,14 @@ endfunction()
 
 # Live tests and demos that `make test` leaves to `make test-slow`.
 set(TREATY_SLOW
-    demo/flash_sale_servers demo/group demo/keep demo/servers
-    demo/polyglot live/django_and_go_docs live/quickstart_docs
+    demo/flash_sale_servers demo/group demo/keep
+    live/django_and_go_docs live/quickstart_docs
     live/at_fault_test live/at_home_test live/at_keys_my_test live/at_lost_test
     live/cli_bench live/cli_terminal live/consume_kafka_test live/db_values_test
     live/fault_coordinator_test live/fault_database_test live/fault_kill_test
     live/fault_network_test live/msg_test
-    live/orm live/partition_test live/relay_amqp_test live/stand_still_test
-    live/store_my_test live/store_pg_crash_test live/traces
+    live/partition_test live/relay_amqp_test live/stand_still_test
+    live/store_pg_crash_test live/traces
     live/webhook live/xa_my_test
     live/backup live/cluster_my live/cluster_pg live/recall live/store_identity)
 # treaty_label_slow(): gives those of this folder the label `long` in place of theirs.

@@ -13,6 +13,7 @@ foreach(language python go typescript)
                    ${treaty_BINARY_DIR} ${language})
   set_tests_properties(clients/released_${language} PROPERTIES LABELS clients TIMEOUT 1500)
 endforeach()
+set_tests_properties(clients/released_python clients/released_typescript PROPERTIES LABELS extra)
 
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint

@@ -243,4 +243,5 @@ endforeach()
 set_tests_properties(live/http_abuse live/http_tls live/openapi PROPERTIES LABELS listeners)
 add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
+set_tests_properties(live/failover_bank live/orm live/store_my_test PROPERTIES LABELS extra)
 treaty_label_slow()

@@ -28,6 +28,9 @@
 #   make dist       build/treaty-VERSION.tar.gz: the last commit, the built console and
 #                   the site; SITE=no or SITE=DIR: as for CONSOLE
 #   make deb        Debian packages from that tarball, in build/deb
+#   make portable   treaty, treatyd and treaty-proxy with their libraries, as a wheel and
+#                   a tarball, in build/portable
+#   make release    every file of a release, with checksums, in build/publish
 #   make image      container images from those packages; ENGINE=docker or podman
 #                   instead of buildah; BASE=IMAGE: the Debian image to build in
 #   make cov        line and branch coverage of tc/core
@@ -37,6 +40,7 @@
 #                   Before that, clang's analyzer over all that is linted,
 #                   the build of `make install` under tests and the demo,
 #                   the Debian packages in a chroot, the demo and the packages on Debian 13,
+#                   the files of `make release`, the portable tree in a bare root,
 #                   the chart on a real API server, programs of earlier releases,
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
@@ -158,6 +162,15 @@ deb:
 	@MYSQL_CLIENT=libmariadb scripts/setup $(build) $(site) deb
 	@scripts/deb
 
+portable:
+	@MYSQL_CLIENT=libmariadb scripts/setup $(build) portable
+	@scripts/build release portable -DBUILD_TESTING=OFF
+	@packaging/portable/pack build/release build/portable
+
+release:
+	@MYSQL_CLIENT=libmariadb scripts/setup build console $(site) deb portable java
+	@scripts/release
+
 image: deb
 	@$(if $(ENGINE),,scripts/setup buildah)
 	@packaging/container/build build/deb
@@ -165,4 +178,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb image clean
+.PHONY: all deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean

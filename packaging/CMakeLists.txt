@@ -21,3 +21,12 @@ foreach(name IN LISTS units)
     message(STATUS \"Installing: \$ENV{DESTDIR}\${to}\")
     file(WRITE \"\$ENV{DESTDIR}\${to}\" \"\${unit}\")")
 endforeach()
+
+# Only the portable tree loads this library; see portable/pack.
+if(NOT TREATY_LIBMYSQLCLIENT AND CRYPTO_VERSION VERSION_GREATER_EQUAL 3)
+  pkg_check_modules(LIBSSL REQUIRED IMPORTED_TARGET libssl)
+  add_library(treaty-paths MODULE portable/host_paths.c)
+  target_link_libraries(treaty-paths PRIVATE PkgConfig::CURL PkgConfig::GNUTLS PkgConfig::LIBSSL
+                                             PkgConfig::MYSQL ${CMAKE_DL_LIBS})
+  add_custom_target(portable DEPENDS treaty-paths treaty_cli treatyd treaty-proxy)
+endif()

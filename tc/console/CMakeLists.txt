@@ -38,6 +38,15 @@ else()
     DEPENDS embed.py VERBATIM)
 endif()
 
+# packaging/portable/pack takes the console's licenses from this folder.
+set(dist "")
+if(TREATY_CONSOLE AND TREATY_CONSOLE_DIST)
+  set(dist ${TREATY_CONSOLE_DIST})
+elseif(TREATY_CONSOLE)
+  set(dist ${CONSOLE_OUT}/dist)
+endif()
+file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/dist-path "${dist}")
+
 add_library(tc_console STATIC ${files_c})
 target_include_directories(tc_console PUBLIC ${treaty_SOURCE_DIR})
 target_link_libraries(tc_console PUBLIC treaty_base)

@@ -5,6 +5,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/time_types.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <sys/epoll.h>
@@ -170,9 +172,11 @@ int conn_next(struct conn *c, struct msg *out)
 
 int conn_wait(int epoll, struct epoll_event *events, int n, uint64_t wait_us)
 {
-	struct timespec wait = { (time_t)(wait_us / 1000000),
-				 (long)(wait_us % 1000000) * 1000 };
-	int found = epoll_pwait2(epoll, events, n, &wait, NULL);
+	struct __kernel_timespec wait = { (int64_t)(wait_us / 1000000),
+					  (int64_t)(wait_us % 1000000) * 1000 };
+	/* glibc has a wrapper only from 2.35 on. */
+	int found = (int)syscall(SYS_epoll_pwait2, epoll, events, n, &wait,
+				 NULL, 0UL);
 
 	return found >= 0 || errno != ENOSYS
 		       ? found

@@ -15,5 +15,11 @@
       <version>42.7.11</version>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>io.grpc</groupId>
+      <artifactId>grpc-api</artifactId>
+      <version>1.85.1</version>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 </project>

@@ -26,7 +26,7 @@ export function noteError(scope: Scope | undefined, error: unknown): void {
 }
 
 /** Notes a callee's response, if it is marked. */
-export function noteResponse(scope: Scope | undefined, { status, headers }: Pick<Response, 'status' | 'headers'>): void {
+export function noteResponse(scope: Scope | undefined, { status, headers }: { status: number; headers: Pick<Headers, 'get'> }): void {
 	if (!scope || status < 400 || headers.get(CONFLICT_HEADER) !== scope.xid) return;
 	scope.conflictRow = rowToken(headers.get(ROW_HEADER)) ?? scope.conflictRow;
 	scope.conflicted = true;

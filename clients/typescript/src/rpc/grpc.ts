@@ -1,0 +1,186 @@
+// Interceptors that pass the xid through @grpc/grpc-js. They are the entry point `treaty/grpc`, so that the rest of
+// the package loads without that library.
+import * as grpc from '@grpc/grpc-js';
+import { selectCompat } from '../compat.js';
+import { conflictHeaders, noteResponse, QUEUE_HEADER } from '../conflict.js';
+import { bindCallback, currentScope, currentXid, withScope } from '../context.js';
+import { warn } from '../errors.js';
+import { HOLD_MS } from '../hold.js';
+import { readXid } from '../propagation.js';
+import { Scope } from '../scope.js';
+import type { Compat } from '../types.js';
+
+// An older server would ignore its option `interceptors`.
+if (!Reflect.get(grpc, 'ServerInterceptingCall')) throw new Error('treaty/grpc needs @grpc/grpc-js 1.10 or later');
+
+const XID_KEYS = ['tx_xid', 'tx-xid'];
+const WARNINGS_MAX = 100;
+/** The rules for conflicts go by HTTP statuses. This one stands for every status but OK. */
+const HTTP_FAILURE = 500;
+
+type ServerCall = grpc.ServerInterceptingCallInterface;
+type ServerStatus = Parameters<ServerCall['sendStatus']>[0];
+
+/** A call, which is its caller's work until its status arrives. */
+class OutgoingCall extends grpc.InterceptingCall {
+	// An earlier interceptor may start the call from another context, and Node emits the events in that of the socket.
+	readonly #xid = currentXid();
+	readonly #scope = currentScope();
+	readonly #asCaller = bindCallback((work: () => void) => work());
+
+	constructor(
+		next: ReturnType<grpc.NextCall>,
+		private readonly method: grpc.InterceptorOptions['method_definition'],
+	) {
+		super(next);
+	}
+
+	override start(given: grpc.Metadata, listener?: Partial<grpc.InterceptingListener>): void {
+		// The application may share its metadata between calls, or forward that of another transaction.
+		const metadata = given.clone();
+		for (const key of [...XID_KEYS, QUEUE_HEADER]) {
+			if (this.#xid !== undefined && (key !== QUEUE_HEADER || this.#scope?.queues)) metadata.set(key, this.#xid);
+			else metadata.remove(key);
+		}
+		const { path, requestStream, responseStream } = this.method;
+		const isStream = requestStream || responseStream;
+		// After the block's end there is no work, and the callee can register no write.
+		const scope = this.#scope?.ended ? undefined : this.#scope;
+		const finish = isStream ? scope?.startStream() : scope?.start(`a call to ${path} is still in flight`);
+		super.start(metadata, {
+			onReceiveMetadata: (headers) => this.#asCaller(() => listener?.onReceiveMetadata?.(headers)),
+			onReceiveMessage: (message) => this.#asCaller(() => listener?.onReceiveMessage?.(message)),
+			onReceiveStatus: (status) => {
+				let failure: Error | undefined;
+				if (scope && status.code !== grpc.status.OK) {
+					noteResponse(scope, { status: HTTP_FAILURE, headers: { get: (key) => status.metadata.get(key)[0]?.toString() ?? null } });
+					failure = new Error(`${isStream ? 'the stream' : 'a call to'} ${path} ended with ${grpc.status[status.code]}`);
+					if (isStream) scope.lost ??= failure;
+				}
+				finish?.(failure);
+				this.#asCaller(() => listener?.onReceiveStatus?.(status));
+			},
+		});
+	}
+
+	override sendMessageWithContext(...[context, message]: Parameters<grpc.InterceptingCall['sendMessageWithContext']>): void {
+		const { callback } = context;
+		super.sendMessageWithContext(callback ? { ...context, callback: (error) => this.#asCaller(() => callback(error)) } : context, message);
+	}
+}
+
+/**
+ * Returns a client's interceptor that sends the caller's xid. Use it only for your own services.
+ * A block waits for each call's status, and rolls back unless each of its streams has ended with OK.
+ */
+export function clientInterceptor(): grpc.Interceptor {
+	return (options, nextCall) => new OutgoingCall(nextCall(options), options.method_definition);
+}
+
+class IncomingCall extends grpc.ServerInterceptingCall {
+	#scope: Scope | undefined;
+	#isHeld = false;
+	#hasFailed = false;
+
+	constructor(
+		next: ServerCall,
+		private readonly method: { path: string; responseStream: boolean },
+		/** Returns the call's scope, if it joins, or the reason to refuse it. */
+		private readonly admit: (metadata: grpc.Metadata) => Scope | string | undefined,
+		private readonly holdMs: number,
+	) {
+		super(next);
+	}
+
+	override start(listener: Parameters<ServerCall['start']>[0]): void {
+		super.start({
+			onReceiveMetadata: (metadata) => {
+				const scope = this.admit(metadata);
+				if (typeof scope === 'string') return this.sendStatus({ code: grpc.status.FAILED_PRECONDITION, details: scope });
+				withScope((this.#scope = scope), () => listener.onReceiveMetadata(metadata));
+			},
+			onReceiveMessage: (message) => withScope(this.#scope, () => listener.onReceiveMessage(message)),
+			onReceiveHalfClose: () => withScope(this.#scope, () => listener.onReceiveHalfClose()),
+			onCancel: () => withScope(this.#scope, () => listener.onCancel()),
+		});
+	}
+
+	override sendMessage(message: unknown, callback: () => void): void {
+		// A single reply reports success.
+		if (this.#scope && !this.method.responseStream) this.#scope.closed = true;
+		super.sendMessage(message, () => withScope(this.#scope, callback));
+	}
+
+	override sendStatus(status: ServerStatus): void {
+		const scope = this.#scope;
+		if (!scope) return super.sendStatus(status);
+		if (status.code !== grpc.status.OK) return this.#fail(scope, status);
+		if (this.#isHeld) return;
+		this.#isHeld = true;
+		scope
+			.settle(this.holdMs)
+			.then((failure) => {
+				if (this.#hasFailed) return;
+				if (!failure) return super.sendStatus(status);
+				// The cause stays in the log, because an SQL error may hold private data.
+				warn(`failing ${this.method.path} in ${scope.xid}: ${failure.message}; commit before responding`);
+				const details = `the call's work in ${scope.xid} is still open or has failed; roll back, and see the service's log`;
+				this.#fail(scope, { code: grpc.status.INTERNAL, details });
+			})
+			.catch(warn);
+	}
+
+	#fail(scope: Scope, status: ServerStatus): void {
+		this.#hasFailed = true;
+		const metadata = status.metadata?.clone() ?? new grpc.Metadata();
+		for (const [key, value] of conflictHeaders(scope, HTTP_FAILURE)) metadata.set(key, value);
+		super.sendStatus({ ...status, metadata });
+	}
+}
+
+/** A method's name is `/package.Service/Method`, or `/package.Service/` for all of its methods. */
+export interface ServerInterceptorOptions {
+	/** The methods that answer FAILED_PRECONDITION to a call without an xid. */
+	join: readonly string[];
+	/** The methods that run such a call outside. */
+	mayJoin?: readonly string[];
+	/** Limits the wait of the status OK for uncommitted writes. The default is 10,000. */
+	holdMs?: number;
+	/** The client's option of that name, for the handlers' calls and writes. */
+	compat?: Compat;
+}
+
+/**
+ * Returns a server's interceptor that runs the listed methods in their caller's transaction, and all others outside.
+ * It holds the status OK until the call's writes are committed, and sends INTERNAL if they are not. An error after a
+ * lock conflict is marked for the caller's `retry()`. List it last.
+ */
+export function serverInterceptor({ join, mayJoin = [], holdMs = HOLD_MS, compat }: ServerInterceptorOptions): grpc.ServerInterceptor {
+	for (const name of [...join, ...mayJoin]) {
+		if (!/^\/[^/*]+\/[^/*]*$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not of the form /package.Service/Method or /package.Service/`);
+	}
+	const level = selectCompat(compat);
+	const warned = new Set<string>();
+
+	function admit(path: string, metadata: grpc.Metadata): Scope | string | undefined {
+		const isIn = (names: readonly string[]) => names.includes(path) || names.includes(path.replace(/[^/]*$/, ''));
+		const xid = readXid((key) => metadata.get(key).map(String));
+		if (xid === undefined) {
+			const advice = "the caller must be in one, and use Treaty's client interceptor";
+			return isIn(join) ? `${path} needs a global transaction, but the call has no tx-xid metadata; ${advice}` : undefined;
+		}
+		if (!isIn(join) && !isIn(mayJoin)) {
+			if (!warned.has(path) && warned.size < WARNINGS_MAX) {
+				warned.add(path);
+				warn(`${path} got an xid, but is not listed to join, so a rollback will not undo its writes`);
+			}
+			return undefined;
+		}
+		if (typeof xid !== 'string') return 'the metadata tx-xid and tx_xid must name one xid, as host:port:number';
+		const scope = new Scope(xid, 'request', level);
+		scope.queues = metadata.get(QUEUE_HEADER).includes(xid);
+		return scope;
+	}
+
+	return (method, call) => new IncomingCall(call, method, (metadata) => admit(method.path, metadata), holdMs);
+}

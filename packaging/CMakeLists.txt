@@ -22,6 +22,8 @@ foreach(name IN LISTS units)
     file(WRITE \"\$ENV{DESTDIR}\${to}\" \"\${unit}\")")
 endforeach()
 
+add_custom_target(programs DEPENDS treaty_cli treatyd treaty-proxy)
+
 # Only the portable tree loads this library; see portable/pack.
 if(NOT TREATY_LIBMYSQLCLIENT AND CRYPTO_VERSION VERSION_GREATER_EQUAL 3)
   pkg_check_modules(LIBSSL REQUIRED IMPORTED_TARGET libssl)

@@ -11,6 +11,14 @@ if(NOT TARGET treaty-relay)
   message(FATAL_ERROR "treaty-relay is needed for the tests; see above for what it wants")
 endif()
 
+# gold links the hundreds of test programs in less than half of ld's time.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold TREATY_HAS_GOLD)
+if(TREATY_HAS_GOLD AND NOT TREATY_LTO AND NOT TREATY_LIBMYSQLCLIENT
+   AND NOT CMAKE_C_FLAGS MATCHES "thread|fuzzer")
+  string(APPEND CMAKE_EXE_LINKER_FLAGS " -fuse-ld=gold")
+endif()
+
 # Unit tests may look inside every folder, so they get them all.
 set(TREATY_ALL)
 foreach(lib treaty_proxy treaty_relay tc_host tc_door tc_store tc_core tc_saga tc_auth

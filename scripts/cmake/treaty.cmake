@@ -90,6 +90,9 @@ add_custom_target(tsan_tests)
 set(TREATY_ASAN_LABELS unit fault sim)
 add_custom_target(asan_tests)
 
+# For tests that scripts/test runs in the background, where they wait for idle processors.
+set(TREATY_BACKGROUND_TIMEOUT 3600)
+
 # Those that take long begin first, so that nobody waits for one alone.
 set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_test
                 unit/caller_test unit/msg_test live/openapi live/msg_test
@@ -98,6 +101,8 @@ set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_tes
                 live/store_pg_crash_test live/xa_my_test live/cli_bench
                 live/webhook live/orm console/pages demo/servers
                 live/capture_guard live/capture_routes live/capture_operations live/proxy_pg
+                live/capture_books live/capture_rivals live/capture_ddl live/capture_undo
+                live/http_abuse live/http_tls demo/group demo/flash_sale_servers demo/keep
                 clients/python clients/typescript clients/java
                 tidy tidy_lint_c)
 function(treaty_long_first test)
@@ -128,6 +133,7 @@ function(treaty_label_slow)
     get_test_property(${test} LABELS labels)
     list(TRANSFORM labels REPLACE "^(live|demo)$" long)
     set_tests_properties(${test} PROPERTIES LABELS "${labels}")
+    treaty_long_first(${test})
   endforeach()
 endfunction()
 
@@ -144,6 +150,12 @@ function(treaty_tests)
     add_executable(${target} ${source})
     target_include_directories(${target} PRIVATE ${treaty_SOURCE_DIR})
     target_link_libraries(${target} PRIVATE ${arg_LIBS} PkgConfig::CMOCKA)
+    # CASE=WORD selects tests; see tests/fakes/case_filter.c.
+    target_link_options(${target} PRIVATE LINKER:--wrap=_cmocka_run_group_tests)
+    # Optimizing these takes longer than it saves. The code under test stays optimized.
+    if(arg_LABEL MATCHES "^(unit|live)$" AND CMAKE_BUILD_TYPE STREQUAL RelWithDebInfo)
+      target_compile_options(${target} PRIVATE -O0 -U_FORTIFY_SOURCE)
+    endif()
     add_test(NAME ${arg_LABEL}/${name} COMMAND ${target})
     set(labels ${arg_LABEL})
     if(${arg_LABEL}/${name} IN_LIST TREATY_TSAN)
@@ -155,6 +167,9 @@ function(treaty_tests)
     endif()
     set_tests_properties(${arg_LABEL}/${name} PROPERTIES
                          LABELS "${labels}" TIMEOUT 600)
+    if(arg_LABEL MATCHES "^(fault|sim)$")
+      set_tests_properties(${arg_LABEL}/${name} PROPERTIES TIMEOUT ${TREATY_BACKGROUND_TIMEOUT})
+    endif()
     treaty_long_first(${arg_LABEL}/${name})
   endforeach()
 endfunction()

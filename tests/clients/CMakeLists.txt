@@ -15,6 +15,13 @@ foreach(language python go typescript)
 endforeach()
 set_tests_properties(clients/released_python clients/released_typescript PROPERTIES LABELS extra)
 
+# A part of clients/python, on direct connections under capture, for `make test`.
+add_test(NAME clients/python_short
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}
+                 python/asgi a_rollback_restores only_a_local_commit savepoints_keep)
+set_tests_properties(clients/python_short PROPERTIES
+                     LABELS live TIMEOUT 900 ENVIRONMENT WAYS=direct COST 100)
+
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint
                  ${treaty_SOURCE_DIR}/build/clients/python)

@@ -216,7 +216,7 @@ class World:
         servers = subprocess.Popen(
             [ROOT + "/scripts/servers", "run", self.folder + "/db", str(os.getpid())],
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
-            start_new_session=True)
+            env=os.environ | {"TREATY_TEMPLATES": ROOT + "/build/server-templates"}, start_new_session=True)
         atexit.register(lambda: (servers.terminate(), servers.wait()))
         words = servers.stdout.read().split()
         assert words[-1:] == ["ready"], "the databases did not start"

@@ -227,6 +227,12 @@ live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
 
 # AT mode by triggers.
 add_subdirectory(capture)
+# A part of live/capture_guard, for `make test`.
+add_test(NAME live/capture_guard_short
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/capture/guard.py ${source}
+                 ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
+                 an_old_snapshot global_transactions_wait)
+set_tests_properties(live/capture_guard_short PROPERTIES LABELS live TIMEOUT 600)
 
 # Redis with Sentinel, as a cluster and with TLS.
 add_subdirectory(redis)

@@ -63,6 +63,10 @@ add_test(NAME tidy_openapi
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/openapi.py
                  ${treaty_SOURCE_DIR})
 set_tests_properties(tidy_openapi PROPERTIES LABELS tidy TIMEOUT 600)
+add_test(NAME tidy_package_names
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/package_names.py
+                 ${treaty_SOURCE_DIR})
+set_tests_properties(tidy_package_names PROPERTIES LABELS tidy TIMEOUT 600)
 # New files only, so these take seconds; the console's packages have eslint.
 set(languages c go java python)
 if(TREATY_CONSOLE AND NOT TREATY_CONSOLE_DIST)
@@ -78,3 +82,7 @@ foreach(language IN LISTS languages)
                          LABELS lint TIMEOUT 600)
   endforeach()
 endforeach()
+# These share no files with other tests, so scripts/test runs them in the background.
+set_tests_properties(tidy_lint_c tidy_lint_go tidy_lint_python PROPERTIES
+                     LABELS analyze TIMEOUT ${TREATY_BACKGROUND_TIMEOUT})
+treaty_long_first(tidy_lint_c)

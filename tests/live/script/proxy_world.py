@@ -111,7 +111,8 @@ class ProxyWorld:
         names = [kind.replace("mysql", "mariadb") for kind in self.kinds]
         self.servers = subprocess.Popen(
             [self.source + "/scripts/servers", "run", self.folder + "/servers",
-             str(os.getpid()), *names], stdout=subprocess.PIPE, text=True)
+             str(os.getpid()), *names], stdout=subprocess.PIPE, text=True,
+            env=os.environ | {"TREATY_TEMPLATES": os.path.abspath(self.source + "/build/server-templates")})
         dsns = {kind: self.servers.stdout.readline().split()[1] for kind in self.kinds}
         check("the servers are up", self.servers.stdout.readline() == "ready\n")
         return dsns

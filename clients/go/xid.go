@@ -17,7 +17,7 @@ func XID(ctx context.Context) string {
 }
 
 // WithXID returns a context that is in the global transaction xid, for example
-// one that arrived through gRPC. A malformed xid makes each call that uses the
+// one that arrived in a job. A malformed xid makes each call that uses the
 // context fail with [ErrInvalidXID]. So does "" with [Config.Compat] 0.6;
 // otherwise it means [Outside].
 func WithXID(ctx context.Context, xid string) context.Context {

@@ -22,6 +22,10 @@ add_test(NAME clients/python_short
 set_tests_properties(clients/python_short PROPERTIES
                      LABELS live TIMEOUT 900 ENVIRONMENT WAYS=direct COST 100)
 
+add_test(NAME clients/grpc
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/run.py ${treaty_BINARY_DIR})
+set_tests_properties(clients/grpc PROPERTIES LABELS clients TIMEOUT 1500)
+
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint
                  ${treaty_SOURCE_DIR}/build/clients/python)

@@ -11,11 +11,12 @@ if(NOT TARGET treaty-relay)
   message(FATAL_ERROR "treaty-relay is needed for the tests; see above for what it wants")
 endif()
 
-# gold links the hundreds of test programs in less than half of ld's time.
+# gold links the hundreds of test programs in less than half of ld's time. It cannot export
+# some symbols of the sanitizers.
 include(CheckLinkerFlag)
 check_linker_flag(C -fuse-ld=gold TREATY_HAS_GOLD)
 if(TREATY_HAS_GOLD AND NOT TREATY_LTO AND NOT TREATY_LIBMYSQLCLIENT
-   AND NOT CMAKE_C_FLAGS MATCHES "thread|fuzzer")
+   AND NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
   string(APPEND CMAKE_EXE_LINKER_FLAGS " -fuse-ld=gold")
 endif()
 

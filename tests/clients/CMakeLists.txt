@@ -26,6 +26,11 @@ add_test(NAME clients/grpc
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/run.py ${treaty_BINARY_DIR})
 set_tests_properties(clients/grpc PROPERTIES LABELS clients TIMEOUT 1500)
 
+add_test(NAME clients/spring_neighbours
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/java/neighbours/run.py
+                 ${treaty_BINARY_DIR})
+set_tests_properties(clients/spring_neighbours PROPERTIES LABELS clients TIMEOUT 1500)
+
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint
                  ${treaty_SOURCE_DIR}/build/clients/python)

@@ -153,6 +153,12 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "queues for that row": queueing_attempt,
 }
 ELSEWHERE = {
+    "`@Retryable`": ("tests/clients/java/neighbours/run.py", "each_retry_has_its_own_transaction"),
+    "bulkheads": ("tests/clients/java/neighbours/run.py", "breakers_and_bulkheads_keep_the_xid"),
+    "`suspend`": ("tests/clients/java/neighbours/run.py", "deferred_work_is_refused"),
+    "`setRollbackOnly()`": ("tests/clients/java/neighbours/run.py", "a_hidden_failure_rolls_back"),
+    "tRPC": ("tests/clients/typescript/trpc.test.ts", "with 0.6, either side refuses a batch under an xid"),
+    "OpenTelemetry": ("tests/clients/python/spec_test.py", "test_a_begin_joins_the_current_trace"),
     "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
     "`treaty tx resolve`": ("tests/live/script/dirty_rows.py", "test_a_script_of_0_4_resolves_while_the_service_is_stopped"),
     "default privileges": ("tests/live/script/undo_tables.py", "test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it"),

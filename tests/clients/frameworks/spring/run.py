@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs two Spring Boot shops under load and kill -9, and counts their money and stock. ../../README.md describes them.
+"""Runs three Spring Boot shops under load and kill -9, and counts their money and stock. ../../README.md describes them.
 
-usage: run.py BUILD_DIR [jpa] [mybatis] [proxy] [capture]
+usage: run.py BUILD_DIR [jpa] [mybatis] [cloud] [proxy] [capture]
 """
 import http.client
 import itertools
@@ -23,9 +23,10 @@ sys.dont_write_bytecode = True
 sys.path += [str(HERE.parents[1]), str(HERE.parents[2] / "live/script")]
 from direct_world import Direct  # noqa: E402
 from fixture import listens  # noqa: E402
+from java.neighbours.run import dubbo_on_loopback  # noqa: E402
 from world import ROOT, Process, Shell, World, fetch, free_port, output, until  # noqa: E402
 
-SHOPS, WAYS = ("jpa", "mybatis"), ("proxy", "capture")
+SHOPS, WAYS = ("jpa", "mybatis", "cloud"), ("proxy", "capture")
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 BUYERS, SALES_BETWEEN_KILLS = 20, 40
 PRICES, STOCK = {1: 10, 2: 20, 3: 30}, {1: 5, 2: 100_000, 3: 100_000}  # the job restocks product 1
@@ -158,11 +159,13 @@ def audit(world: World, orders: list[Order], goods: Database, money: Database) -
 
 def run_shop(world: World, shop: str, way: str) -> None:
     goods, money = (behind_proxy(world, f"{shop}_{name}") if way == "proxy" else under_capture(world) for name in ("goods", "money"))
-    store_port, wallet_port = free_port(), free_port()
+    store_port, wallet_port, ledger_port = free_port(), free_port(), free_port()
+    jvm = [*JVM, *dubbo_on_loopback(world.folder)]
     wallet_url = f"http://127.0.0.1:{wallet_port}"
     store, wallet = (
-        Process(["java", *JVM, "-jar", f"{world.folder}/{shop}/target/shop-1.jar"], f"{world.folder}/{shop}-{way}-{port}.log", db.env | {
+        Process(["java", *jvm, "-jar", f"{world.folder}/{shop}/target/shop-1.jar"], f"{world.folder}/{shop}-{way}-{port}.log", db.env | {
             "SERVER_ADDRESS": "127.0.0.1", "SERVER_PORT": str(port), "WALLET_URL": wallet_url, "TREATY_ORIGINS": wallet_url,
+            "LEDGER_PORT": str(ledger_port), "SPRING_PROFILES_ACTIVE": "store" if port == store_port else "wallet",
             "TREATY_SERVER": world.tc.url, "TREATY_TOKEN_FILE": world.folder + "/token"}).start()
         for db, port in ((goods, store_port), (money, wallet_port)))
     victims = {"the wallet": wallet, "the wallet's " + way: money.keeper, "treatyd": world.tc,

@@ -92,7 +92,8 @@ public final class Block {
     }
 
     /**
-     * Runs the code, and returns its result once the transaction has committed.
+     * Runs the code, and returns its result once the transaction has committed, or has rolled back after
+     * {@link Treaty#setRollbackOnly}.
      *
      * @throws RolledBackException if the code returned, but the transaction did not commit
      * @throws UnknownOutcomeException if the commit got no answer; {@link Treaty#commit} learns the outcome
@@ -216,6 +217,14 @@ public final class Block {
             end(scope, error);
             throw error;
         }
+        if (scope.isRollbackOnly()) {
+            var rolledBack = new RolledBackException(scope.xid() + " is rollback-only", scope.xid(), null, null);
+            end(scope, rolledBack);
+            if (isUnsettled(rolledBack)) { // the result would hide a hung rollback
+                throw rolledBack;
+            }
+            return result;
+        }
         try {
             treaty.commit(scope.xid(), commitWait);
         } catch (RolledBackException | RejectedException error) {
@@ -232,7 +241,7 @@ public final class Block {
     private <T, E extends Throwable> T runToEnd(Scope scope, Computation<T, E> code) throws E {
         T result;
         try {
-            result = new Context(scope, treaty.coordinator(), null).call(code);
+            result = scope.own(treaty.coordinator()).call(code);
         } catch (UnknownOutcomeException error) {
             if (!scope.xid().equals(error.xid())) {
                 throw error;
@@ -240,6 +249,9 @@ public final class Block {
             // Whatever became of that branch, this transaction will never commit.
             throw new RolledBackException(scope.xid() + " is rolled back after this: " + error.getMessage(),
                     scope.xid(), null, error.getCause());
+        }
+        if (scope.isRollbackOnly()) {
+            return result;
         }
         Scope.Problem problem = scope.hasFailed() ? null : scope.settle(SETTLE_TIME, true);
         if (problem != null) {
@@ -259,7 +271,7 @@ public final class Block {
     private static void requireNoIgnoredFailure(Scope scope) {
         if (scope.hasFailed()) {
             throw new RolledBackException(scope.xid() + " is rolled back, because a part of the block failed,"
-                    + " and its error was ignored", scope.xid(), null, null);
+                    + " and its error was ignored, or it was marked rollback-only", scope.xid(), null, null);
         }
     }
 
@@ -272,7 +284,8 @@ public final class Block {
 
     private void rollBack(Scope scope, Throwable error) {
         // The history shows the type alone, because the text may hold private data.
-        if (treaty.abandon(scope, "the block failed with " + error.getClass().getName())) {
+        if (treaty.abandon(scope, scope.isRollbackOnly() ? "the block was marked rollback-only"
+                : "the block failed with " + error.getClass().getName())) {
             error.addSuppressed(new RollbackHungException(scope.xid()));
         }
     }

@@ -81,11 +81,8 @@ public final class Treaty implements AutoCloseable {
 
     /** Returns a task that runs in the calling thread's transaction, which waits for it. Run it exactly once. */
     public static Runnable wrap(Runnable task) {
-        Context caller = Context.current();
-        Scope.Work work = caller.scope().xid() == null ? null : caller.scope().tryStart(
-                "a task is still running (start an independent one after the commit, or outside)");
-        var context = new Context(caller.scope(), caller.coordinator(), work);
-        return () -> Context.asWork(work, () -> context.call(Computation.of(task::run)));
+        Context context = Context.current().forTask();
+        return () -> Context.asWork(context.task(), () -> context.call(Computation.of(task::run)));
     }
 
     /** Returns an executor that runs each task in the transaction of the thread that submits it. */
@@ -143,6 +140,29 @@ public final class Treaty implements AutoCloseable {
     /** Describes a global transaction: {@code treaty.transaction("checkout").attempts(10).run(() -> …)}. */
     public Block transaction(String name) {
         return new Block(this, name);
+    }
+
+    /**
+     * Makes the thread's transaction roll back. In the block that began it, the rollback comes at the block's end, and
+     * the block still returns its result. In a nested block, a task or a callee it comes at once, and the block that
+     * began the transaction throws {@link RolledBackException}.
+     *
+     * @throws IllegalStateException if the thread is in no global transaction, or its block has ended
+     */
+    public void setRollbackOnly() {
+        Scope scope = requireTransaction();
+        Context.asWork(scope.start("a rollback is still in flight"), Computation.of(() -> {
+            if (scope.isOwner(Context.current())) {
+                scope.setRollbackOnly();
+            } else {
+                abandon(scope, "a part of the transaction was marked rollback-only");
+            }
+        }));
+    }
+
+    /** Returns whether one of the servers is ready to begin transactions. Each has two seconds to respond. */
+    public boolean isReady() {
+        return coordinator.isReady();
     }
 
     /** Returns a DataSource whose statements join their thread's transaction. The starter does this for its beans. */

@@ -22,6 +22,15 @@ public enum Compat {
         }
     }
 
+    /** Takes an unknown value for 0.5, and leaves the complaint to {@link #select}. */
+    public static Compat lenient(String value) {
+        try {
+            return parse(value);
+        } catch (IllegalArgumentException e) {
+            return V0_5;
+        }
+    }
+
     /**
      * Null is 0.5 in every release. Java's package began with 0.5, so the older
      * values, which services in other languages may need in a shared environment, mean 0.5 too.

@@ -1,5 +1,9 @@
 package treaty.internal;
 
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Consumer;
+import java.util.function.Predicate;
 import treaty.Computation;
 
 /**
@@ -11,9 +15,12 @@ import treaty.Computation;
  */
 public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
     public static final Context OUTSIDE = new Context(Scope.OUTSIDE, null, null);
+    /** Selects the threads that are outside global transactions unless they are bound. */
+    public static final List<Predicate<Thread>> OUTSIDE_THREADS = new CopyOnWriteArrayList<>();
 
     private static final ThreadLocal<Context> BOUND = new ThreadLocal<>();
     private static final Context DEFAULT = fromEnvironment();
+    private static volatile Consumer<String> observer = xid -> { };
 
     private static Context fromEnvironment() {
         String xid = System.getenv("TREATY_XID");
@@ -25,7 +32,22 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
 
     public static Context current() {
         Context bound = BOUND.get();
-        return bound == null ? DEFAULT : bound;
+        if (bound != null) {
+            return bound;
+        }
+        return DEFAULT.scope == Scope.UNBOUND
+                && OUTSIDE_THREADS.stream().anyMatch(rule -> rule.test(Thread.currentThread())) ? OUTSIDE : DEFAULT;
+    }
+
+    /** Sets the one function that each thread calls with its xid, or null, whenever it is bound. */
+    public static void observeXids(Consumer<String> function) {
+        observer = function;
+    }
+
+    /** Returns the context for a task on another thread. The scope waits until the caller finishes its `task`. */
+    public Context forTask() {
+        return new Context(scope, coordinator, scope.xid() == null ? null
+                : scope.tryStart("a task is still running (start an independent one after the commit, or outside)"));
     }
 
     /** Binds the thread, and returns its previous context, which the caller must bind again. */
@@ -36,6 +58,7 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
         } else {
             BOUND.set(this);
         }
+        observer.accept(scope.xid());
         return previous;
     }
 

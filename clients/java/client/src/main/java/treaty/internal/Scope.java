@@ -32,6 +32,8 @@ public final class Scope {
     private volatile boolean conflicted;
     private volatile String conflictRow;
     private volatile boolean queues;
+    private volatile Context owner;
+    private volatile boolean rollbackOnly;
 
     // Not a monitor, which would pin a waiting virtual thread.
     private final ReentrantLock lock = new ReentrantLock();
@@ -81,6 +83,26 @@ public final class Scope {
 
     public boolean isBlock() {
         return block;
+    }
+
+    /** Returns the context for the code of the block that began the transaction. */
+    public Context own(Coordinator coordinator) {
+        owner = new Context(this, coordinator, null);
+        return owner;
+    }
+
+    /** Returns false in a nested block, a task or a request, even if its context is equal. */
+    public boolean isOwner(Context context) {
+        return context == owner;
+    }
+
+    /** Records that the block's own code wants a rollback without an exception. */
+    public void setRollbackOnly() {
+        rollbackOnly = true;
+    }
+
+    public boolean isRollbackOnly() {
+        return rollbackOnly;
     }
 
     /** Keeps the block from committing, even if its rollback does not reach the coordinator. */

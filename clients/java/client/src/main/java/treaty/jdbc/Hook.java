@@ -1,5 +1,6 @@
 package treaty.jdbc;
 
+import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -7,6 +8,7 @@ import java.sql.SQLFeatureNotSupportedException;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
@@ -20,6 +22,7 @@ public final class Hook {
     private final Set<String> direct = ConcurrentHashMap.newKeySet();
     /** For those URLs, whether capture has wait_for_locked_rows(). Only true is trusted. */
     private final Map<String, Boolean> canWait = new ConcurrentHashMap<>();
+    private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
     /** Marks a hooked connection, so that a second hook around it leaves it alone. */
     public interface Hooked { }
@@ -37,9 +40,29 @@ public final class Hook {
                     throw new SQLFeatureNotSupportedException("a hooked DataSource has no ConnectionBuilder");
                 }
                 Object result = forward(method, arguments);
-                return result instanceof Connection connection ? HookedConnection.wrap(Hook.this, connection) : result;
+                return result instanceof Connection connection ? hook(connection) : result;
             }
         }, DataSource.class);
+    }
+
+    /** In a DSTransactional method, dynamic-datasource commits below its own wrapper, so the hook must go there. */
+    private Connection hook(Connection connection) {
+        Class<?> type = connection.getClass();
+        if (type.getName().equals("com.baomidou.dynamic.datasource.tx.ConnectionProxy")) {
+            try {
+                var below = (Connection) type.getMethod("getConnection").invoke(connection);
+                if (!(below instanceof Hooked)) {
+                    type.getMethod("setConnection", Connection.class).invoke(connection, HookedConnection.wrap(this, below));
+                }
+                return connection;
+            } catch (ReflectiveOperationException e) {
+                if (!warnedOfWrapper.getAndSet(true)) {
+                    Coordinator.LOG.log(Level.WARNING, "this version of dynamic-datasource commits past the hook, which"
+                            + " capture refuses; hook each of its pools with treaty.hook(pool): " + e);
+                }
+            }
+        }
+        return HookedConnection.wrap(this, connection);
     }
 
     Set<String> direct() {

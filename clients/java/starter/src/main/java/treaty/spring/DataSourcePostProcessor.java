@@ -16,6 +16,7 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.function.SingletonSupplier;
 import treaty.Treaty;
+import treaty.spring.internal.Proxies;
 
 /** Hooks DataSource beans. It is ordered, so the wrappers of most other post-processors go around the hook. */
 final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {

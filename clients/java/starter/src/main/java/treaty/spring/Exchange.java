@@ -87,6 +87,13 @@ final class Exchange {
         }
     }
 
+    /** If the route has joined, runs the check in its transaction before the caller can see a status below 400. */
+    void beforeSuccess(Runnable check) {
+        if (joined != null) {
+            response.beforeSettling(() -> joined.call(Computation.of(check::run)));
+        }
+    }
+
     /** Ends a request whose exception goes on to the container, which answers 500. */
     void fail(Throwable error) {
         if (joined != null) {

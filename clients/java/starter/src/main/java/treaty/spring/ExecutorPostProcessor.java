@@ -13,6 +13,7 @@ import org.springframework.scheduling.annotation.AsyncConfigurer;
 import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import treaty.Treaty;
+import treaty.spring.internal.Proxies;
 
 /**
  * Makes Spring's executors carry the transaction into their tasks, around the application's own TaskDecorator.

@@ -30,6 +30,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
     private boolean draining;
     private Scope.Problem problem;
     private PrintWriter writer;
+    private volatile Runnable pendingCheck;
 
     private enum Phase { PASSING, HOLDING, TOO_LARGE, FAILED, LEFT_TO_CONTAINER }
 
@@ -43,6 +44,11 @@ final class HeldResponse extends HttpServletResponseWrapper {
         phase = Phase.HOLDING;
     }
 
+    /** Sets a check that runs once, when a successful response next waits for the request's work. */
+    void beforeSettling(Runnable check) {
+        pendingCheck = check;
+    }
+
     boolean isTooLarge() {
         return phase == Phase.TOO_LARGE;
     }
@@ -53,7 +59,16 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     /** Waits for the request's work, and returns null if it has succeeded. */
     Scope.Problem settle() {
-        return problem != null ? problem : scope.settle(Exchange.HOLD_TIME, true);
+        return problem != null ? problem : settle(Exchange.HOLD_TIME, true);
+    }
+
+    private Scope.Problem settle(Duration limit, boolean streams) {
+        Runnable check = pendingCheck;
+        pendingCheck = null;
+        if (check != null) {
+            check.run();
+        }
+        return scope.settle(limit, streams);
     }
 
     /** Moves the writer's buffer into the body, without a flush. */
@@ -105,7 +120,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     private void append(byte[] bytes, int offset, int length) throws IOException {
         if (phase == Phase.HOLDING && held.size() + length > Exchange.BYTES_MAX) {
-            problem = whole || getStatus() >= SC_BAD_REQUEST ? null : scope.settle(Exchange.HOLD_TIME, false);
+            problem = whole || getStatus() >= SC_BAD_REQUEST ? null : settle(Exchange.HOLD_TIME, false);
             if (whole || problem != null) {
                 phase = whole ? Phase.TOO_LARGE : Phase.FAILED;
             } else {
@@ -128,7 +143,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     private void flushBody() throws IOException {
         if (phase == Phase.HOLDING && !whole
-                && (getStatus() >= SC_BAD_REQUEST || scope.settle(Duration.ZERO, false) == null)) {
+                && (getStatus() >= SC_BAD_REQUEST || settle(Duration.ZERO, false) == null)) {
             release();
         }
         if (phase == Phase.PASSING) {

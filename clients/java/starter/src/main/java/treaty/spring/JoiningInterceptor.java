@@ -23,10 +23,13 @@ import treaty.Once;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Http;
+import treaty.internal.OutsideWrites;
 import treaty.internal.Scope;
 
 /** Implements JoinsTransaction. It comes after the application's interceptors, which may authenticate. */
 final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
+    private static final String WRITES_BEFORE = OutsideWrites.class.getName();
+
     private final ObjectProvider<Once> once;
     private final Set<Method> warned = ConcurrentHashMap.newKeySet();
     private volatile boolean registered;
@@ -58,10 +61,12 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         JoinsTransaction joins = handler instanceof HandlerMethod method ? annotationOf(method) : null;
         if (joins == null) {
             if (handler instanceof HandlerMethod method && Exchange.of(request) != null
-                    && request.getDispatcherType() == DispatcherType.REQUEST && !request.getMethod().equals("GET")
-                    && warned.add(method.getMethod())) {
-                Coordinator.LOG.log(Level.WARNING, method + " got an xid, but has no @JoinsTransaction, so its writes"
-                        + " are not part of its caller's transaction");
+                    && request.getDispatcherType() == DispatcherType.REQUEST) {
+                if (request.getMethod().equals("GET")) {
+                    request.setAttribute(WRITES_BEFORE, OutsideWrites.count());
+                } else {
+                    warnUnjoined(method);
+                }
             }
             return true;
         }
@@ -84,6 +89,13 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         return exchange.join(xids.get(0), joins.once() ? once.getObject() : null, request);
     }
 
+    private void warnUnjoined(HandlerMethod method) {
+        if (warned.add(method.getMethod())) {
+            Coordinator.LOG.log(Level.WARNING, method + " got an xid, but has no @JoinsTransaction, so its writes"
+                    + " are not part of its caller's transaction");
+        }
+    }
+
     private static JoinsTransaction annotationOf(HandlerMethod method) {
         JoinsTransaction own = method.getMethodAnnotation(JoinsTransaction.class);
         return own != null ? own : AnnotatedElementUtils.findMergedAnnotation(method.getBeanType(), JoinsTransaction.class);
@@ -98,6 +110,10 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
     public void afterCompletion(HttpServletRequest request, HttpServletResponse response, Object handler,
             Exception error) {
         DispatcherType type = request.getDispatcherType();
+        if (type == DispatcherType.REQUEST && request.getAttribute(WRITES_BEFORE) instanceof Long before
+                && before != OutsideWrites.count() && handler instanceof HandlerMethod method) {
+            warnUnjoined(method);
+        }
         if (Exchange.of(request) != null && (type == DispatcherType.REQUEST || type == DispatcherType.ASYNC)) {
             Context.OUTSIDE.bind();
         }

@@ -19,6 +19,7 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 import treaty.Treaty;
+import treaty.spring.internal.Proxies;
 
 /**
  * Adds the interceptor to RestClients, RestTemplates and their builders, and takes over the redirects of calls that

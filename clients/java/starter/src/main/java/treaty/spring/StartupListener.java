@@ -1,9 +1,11 @@
 package treaty.spring;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import org.springframework.boot.SpringApplicationRunListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import treaty.internal.Context;
+import treaty.internal.Coordinator;
 import treaty.internal.Scope;
 
 /** Puts the thread that starts the application outside global transactions: Flyway, data.sql, runners and the like. */
@@ -12,6 +14,10 @@ class StartupListener implements SpringApplicationRunListener {
 
     @Override
     public void contextPrepared(ConfigurableApplicationContext context) {
+        if ("false".equalsIgnoreCase(context.getEnvironment().getProperty("treaty.enabled"))) {
+            Coordinator.LOG.log(Level.WARNING, "treaty.enabled is false, so @GlobalTransaction and @JoinsTransaction do"
+                    + " nothing, and no global rollback undoes this service's writes");
+        }
         if (Context.current().scope() == Scope.UNBOUND) {
             previous = Context.OUTSIDE.bind();
         }

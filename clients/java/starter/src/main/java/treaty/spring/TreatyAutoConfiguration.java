@@ -12,6 +12,7 @@ import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
@@ -28,11 +29,18 @@ import treaty.Barrier;
 import treaty.Once;
 import treaty.Treaty;
 import treaty.internal.Tls;
+import treaty.spring.internal.AdvicePostProcessor;
+import treaty.spring.internal.AnnotationAdvice;
+import treaty.spring.internal.BulkheadPostProcessor;
+import treaty.spring.internal.CircuitBreakerPostProcessor;
+import treaty.spring.internal.HealthRegistrar;
+import treaty.spring.internal.ThreadSetup;
 
 /** Configures the client, the annotations, and the hooks for DataSources, executors, routes and HTTP clients. */
 @AutoConfiguration
+@ConditionalOnProperty(name = "treaty.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(TreatyProperties.class)
-@Import({TreatyAutoConfiguration.AutoProxy.class, HttpServiceGroups.class})
+@Import({TreatyAutoConfiguration.AutoProxy.class, HttpServiceGroups.class, HealthRegistrar.class})
 public class TreatyAutoConfiguration {
     TreatyAutoConfiguration() { }
 
@@ -68,6 +76,16 @@ public class TreatyAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor treatyAdvisor(ObjectProvider<Treaty> treaty, Environment environment) {
         return new AnnotationAdvice(treaty, environment).advisor();
+    }
+
+    @Bean
+    static AdvicePostProcessor treatyAdviceOrder(ListableBeanFactory beans, Environment environment) {
+        return new AdvicePostProcessor(beans, environment);
+    }
+
+    @Bean
+    static ThreadSetup treatyThreadSetup(Environment environment) {
+        return new ThreadSetup(environment);
     }
 
     @Bean
@@ -124,6 +142,25 @@ public class TreatyAutoConfiguration {
     }
 
     @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = "org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory")
+    static class CircuitBreakers {
+        @Bean
+        static CircuitBreakerPostProcessor treatyCircuitBreakers(Environment environment) {
+            return new CircuitBreakerPostProcessor(environment);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = {"io.github.resilience4j.bulkhead.ThreadPoolBulkheadRegistry",
+        "io.github.resilience4j.core.ContextPropagator"})
+    static class Bulkheads {
+        @Bean
+        static BulkheadPostProcessor treatyBulkheads(Environment environment) {
+            return new BulkheadPostProcessor(environment);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
     @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
     @ConditionalOnClass(name = "org.springframework.web.servlet.DispatcherServlet")
     static class Routes {
@@ -135,6 +172,11 @@ public class TreatyAutoConfiguration {
         @Bean
         DisconnectResolver treatyDisconnectResolver() {
             return new DisconnectResolver();
+        }
+
+        @Bean
+        HandledErrors treatyHandledErrors(ObjectProvider<Treaty> treaty, Environment environment) {
+            return new HandledErrors(treaty, environment);
         }
 
         @Bean

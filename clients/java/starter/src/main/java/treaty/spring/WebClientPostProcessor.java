@@ -30,6 +30,7 @@ import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
 import treaty.internal.Context;
 import treaty.internal.Scope;
+import treaty.spring.internal.Proxies;
 
 /**
  * Does for WebClient what {@link RestClientPostProcessor} does for RestClient. A call belongs to the transaction of the

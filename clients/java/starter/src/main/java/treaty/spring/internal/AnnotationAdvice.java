@@ -1,8 +1,9 @@
-package treaty.spring;
+package treaty.spring.internal;
 
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
@@ -20,6 +21,7 @@ import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.context.expression.MethodBasedEvaluationContext;
 import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
@@ -27,25 +29,62 @@ import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.util.ReflectionUtils;
 import treaty.Treaty;
+import treaty.UnknownOutcomeException;
 import treaty.internal.Context;
+import treaty.spring.GlobalTransaction;
+import treaty.spring.Outside;
 
 /** Implements GlobalTransaction and Outside, and notices the failure of a void Async method. */
-final class AnnotationAdvice implements MethodInterceptor {
+public final class AnnotationAdvice implements MethodInterceptor {
     /** Inside method security, and outside Transactional, so that Hibernate flushes before the global commit. */
     private static final int ORDER = 1000;
     private static final Duration DEFAULT_TIMEOUT = Duration.ofMinutes(1);
+    /** The invocation's attribute with the error of an attempt that may have committed. Its clones share it. */
+    private static final String UNKNOWN = UnknownOutcomeException.class.getName();
 
     private final ObjectProvider<Treaty> treaty;
     private final Environment environment;
+    private final Safeguard refuseDeferred;
 
-    AnnotationAdvice(ObjectProvider<Treaty> treaty, Environment environment) {
+    public AnnotationAdvice(ObjectProvider<Treaty> treaty, Environment environment) {
         this.treaty = treaty;
         this.environment = environment;
+        this.refuseDeferred = new Safeguard(environment, Safeguard.REFUSE_DEFERRED);
     }
 
-    Advisor advisor() {
+    public Advisor advisor() {
+        return advisorOf(this);
+    }
+
+    /** Does all but the transaction. Outside also covers a fallback, and an Async method fails with its last attempt. */
+    Advisor outerHalf() {
+        return advisorOf(invocation -> around(invocation, false));
+    }
+
+    /** Gives each attempt of a retry its own transaction, unless the last one may have committed. */
+    Advisor innerHalf() {
+        return advisorOf(invocation -> {
+            Class<?> type = AopUtils.getTargetClass(invocation.getThis());
+            Method method = AopUtils.getMostSpecificMethod(invocation.getMethod(), type);
+            GlobalTransaction global = globalOf(method, type);
+            var shared = (ProxyMethodInvocation) invocation;
+            if (global == null) {
+                return invocation.proceed();
+            } else if (shared.getUserAttribute(UNKNOWN) instanceof UnknownOutcomeException earlier) {
+                throw earlier;
+            }
+            try {
+                return transact(global, method, invocation);
+            } catch (UnknownOutcomeException e) {
+                shared.setUserAttribute(UNKNOWN, e);
+                throw e;
+            }
+        });
+    }
+
+    private static Advisor advisorOf(MethodInterceptor advice) {
         var advisor = new DefaultPointcutAdvisor(annotated(GlobalTransaction.class).union(annotated(Outside.class))
-                .union(annotated(Async.class)), this);
+                .union(annotated(Async.class)), advice);
         advisor.setOrder(ORDER);
         return advisor;
     }
@@ -55,19 +94,57 @@ final class AnnotationAdvice implements MethodInterceptor {
                 .union(new AnnotationMatchingPointcut(null, type, true));
     }
 
+    /** The method's own annotation overrides either one of its class. */
+    private static boolean isOutside(Method method, Class<?> type) {
+        return AnnotatedElementUtils.hasAnnotation(method, Outside.class)
+                || AnnotatedElementUtils.hasAnnotation(type, Outside.class)
+                        && !AnnotatedElementUtils.hasAnnotation(method, GlobalTransaction.class);
+    }
+
+    /** Returns the annotation that applies to the method, or null. */
+    static GlobalTransaction globalOf(Method method, Class<?> type) {
+        if (ReflectionUtils.isObjectMethod(method)) {
+            return null;
+        }
+        GlobalTransaction own = AnnotatedElementUtils.findMergedAnnotation(method, GlobalTransaction.class);
+        return own != null || isOutside(method, type) ? own
+                : AnnotatedElementUtils.findMergedAnnotation(type, GlobalTransaction.class);
+    }
+
+    static String nameOf(Method method) {
+        return method.getDeclaringClass().getSimpleName() + "." + method.getName();
+    }
+
+    /** Says why the method's work would run after it has returned, or returns null. */
+    static String deferralOf(Method method, Class<?> returned) {
+        String kind = KotlinDetector.isSuspendingFunction(method) ? " is a suspend function"
+                : Callable.class.isAssignableFrom(returned) ? " returns a Callable"
+                : returned.getName().equals("org.springframework.web.context.request.async.WebAsyncTask")
+                        ? " returns a WebAsyncTask" : null;
+        return kind == null ? null : kind + ", whose work runs after the global commit";
+    }
+
+    private void requireImmediate(Method method, Class<?> returned) {
+        String deferral = refuseDeferred.isOn() ? deferralOf(method, returned) : null;
+        if (deferral != null) {
+            throw new IllegalStateException(nameOf(method) + deferral + "; move @GlobalTransaction to a blocking method"
+                    + " of another bean, and call that from the work");
+        }
+    }
+
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
+        return around(invocation, true);
+    }
+
+    private Object around(MethodInvocation invocation, boolean transacts) throws Throwable {
         if (ReflectionUtils.isObjectMethod(invocation.getMethod())) {
             return invocation.proceed();
         }
         Class<?> type = AopUtils.getTargetClass(invocation.getThis());
         Method method = AopUtils.getMostSpecificMethod(invocation.getMethod(), type);
-        // The method's own annotation overrides either one of its class.
-        GlobalTransaction own = AnnotatedElementUtils.findMergedAnnotation(method, GlobalTransaction.class);
-        boolean outside = AnnotatedElementUtils.hasAnnotation(own == null ? type : method, Outside.class)
-                || AnnotatedElementUtils.hasAnnotation(method, Outside.class);
-        GlobalTransaction global = own != null || outside ? own
-                : AnnotatedElementUtils.findMergedAnnotation(type, GlobalTransaction.class);
+        boolean outside = isOutside(method, type);
+        GlobalTransaction global = globalOf(method, type);
         Context context = Context.current();
         boolean isTask = context.task() != null && (AnnotatedElementUtils.hasAnnotation(method, Async.class)
                 || AnnotatedElementUtils.hasAnnotation(type, Async.class));
@@ -77,7 +154,7 @@ final class AnnotationAdvice implements MethodInterceptor {
         }
         try {
             return (outside ? Context.OUTSIDE : context).call(
-                    () -> global == null ? invocation.proceed() : transact(global, method, invocation));
+                    () -> global == null || !transacts ? invocation.proceed() : transact(global, method, invocation));
         } catch (Throwable error) {
             if (isTask && !independent && method.getReturnType() == void.class) { // no caller gets this error
                 context.scope().lose("the @Async method " + method.getName() + " has failed", error);
@@ -87,13 +164,14 @@ final class AnnotationAdvice implements MethodInterceptor {
     }
 
     private Object transact(GlobalTransaction options, Method method, MethodInvocation invocation) throws Throwable {
-        String name = method.getDeclaringClass().getSimpleName() + "." + method.getName();
+        String name = nameOf(method);
         Class<?> returned = method.getReturnType();
         if (Flow.Publisher.class.isAssignableFrom(returned) || !Future.class.isAssignableFrom(returned)
                 && ReactiveAdapterRegistry.getSharedInstance().getAdapter(returned) != null) {
             throw new IllegalStateException(name + " returns a " + returned.getSimpleName() + ", whose work would run"
                     + " after the global commit; @GlobalTransaction needs a plain result or a Future");
         }
+        requireImmediate(method, returned);
         Duration timeout = options.timeout().isEmpty() ? null
                 : DurationStyle.detectAndParse(environment.resolveRequiredPlaceholders(options.timeout()));
         String businessKey = options.businessKey().isEmpty() ? null : new SpelExpressionParser()
@@ -105,6 +183,8 @@ final class AnnotationAdvice implements MethodInterceptor {
                     Object result = ((ProxyMethodInvocation) invocation).invocableClone().proceed();
                     if (result instanceof Future<?> future) {
                         await(future, timeout == null ? DEFAULT_TIMEOUT : timeout);
+                    } else if (result != null) { // the declared type may be Object
+                        requireImmediate(method, result.getClass());
                     }
                     return result;
                 });

@@ -1,4 +1,4 @@
-package treaty.spring;
+package treaty.spring.internal;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
@@ -10,11 +10,11 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.util.function.SingletonSupplier;
 
 /** Intercepts the calls to a bean. */
-final class Proxies {
+public final class Proxies {
     private Proxies() { }
 
     /** The proxy has the bean's class unless that is final, so that it can be injected as before. */
-    static Object around(Object bean, MethodInterceptor advice) {
+    public static Object around(Object bean, MethodInterceptor advice) {
         var factory = new ProxyFactory(bean);
         factory.setProxyTargetClass(!Modifier.isFinal(bean.getClass().getModifiers()));
         factory.addAdvice(advice);
@@ -25,7 +25,7 @@ final class Proxies {
      * Intercepts {@code build(settings)} of Spring Boot's builder of request factories or connectors. If the result
      * follows redirects, `follower` replaces it, given that result and one that follows none.
      */
-    static <T> Object takeOverRedirects(Object builder, Class<T> type, BiFunction<T, Supplier<T>, T> follower) {
+    public static <T> Object takeOverRedirects(Object builder, Class<T> type, BiFunction<T, Supplier<T>, T> follower) {
         var proxy = new ProxyFactory(builder);
         proxy.addAdvice((MethodInterceptor) build -> {
             Object usual = build.proceed();

@@ -1,0 +1,54 @@
+package treaty.spring;
+
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.lang.System.Logger.Level;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.core.Ordered;
+import org.springframework.core.env.Environment;
+import org.springframework.web.servlet.HandlerExceptionResolver;
+import org.springframework.web.servlet.ModelAndView;
+import treaty.Treaty;
+import treaty.internal.Context;
+import treaty.internal.Coordinator;
+import treaty.internal.Scope;
+import treaty.spring.internal.Safeguard;
+
+/** Notices that a joining route has thrown, and acts if an exception handler then reports a success to the caller. */
+final class HandledErrors implements HandlerExceptionResolver, Ordered {
+    private final ObjectProvider<Treaty> treaty;
+    private final Safeguard safeguard;
+
+    HandledErrors(ObjectProvider<Treaty> treaty, Environment environment) {
+        this.treaty = treaty;
+        this.safeguard = new Safeguard(environment, Safeguard.ROLL_BACK_HANDLED);
+    }
+
+    @Override
+    public int getOrder() {
+        return HIGHEST_PRECEDENCE;
+    }
+
+    @Override
+    public ModelAndView resolveException(HttpServletRequest request, HttpServletResponse response, Object handler,
+            Exception error) {
+        Exchange exchange = Exchange.of(request);
+        if (exchange != null) {
+            exchange.beforeSuccess(() -> hidden(handler, error));
+        }
+        return null;
+    }
+
+    private void hidden(Object handler, Exception error) {
+        String what = handler + " threw " + error.getClass().getName() + ", but its response has a status below 400";
+        if (safeguard.covers(what + ", so its caller can commit")) {
+            Scope scope = Context.current().scope();
+            Coordinator.LOG.log(Level.WARNING, what + ", so " + scope.xid() + " is rolled back");
+            treaty.getObject().setRollbackOnly();
+            scope.note(error);
+            if (scope.hasConflict()) { // callers look for a conflict only in a failed response
+                scope.lose("an exception handler has hidden a lock conflict", error);
+            }
+        }
+    }
+}

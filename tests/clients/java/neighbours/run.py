@@ -1,0 +1,250 @@
+#!/usr/bin/env python3
+"""Runs the starter beside Spring's usual libraries and Dubbo, under capture, and judges each case by two balances.
+
+usage: run.py BUILD_DIR
+
+LONG=1 adds Kotlin, ShardingSphere, the single properties and treaty.enabled. BOOT=4 selects Spring Boot 4.
+"""
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+from zipfile import ZipFile
+
+HERE = Path(__file__).resolve().parent
+sys.dont_write_bytecode = True
+sys.path.append(str(HERE.parents[1]))
+from cases import same  # noqa: E402
+from direct_world import Direct  # noqa: E402
+from world import LONG, ROOT, Process, World, fetch, free_port, until  # noqa: E402
+
+JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
+SAFEGUARDS = ("inside-retries", "join-circuit-breakers", "refuse-deferred", "roll-back-handled")
+
+
+def dubbo_on_loopback(folder: str) -> list[str]:
+    """Returns JVM options. Given 127.0.0.1, Dubbo would listen on every interface, so it gets the name dubbo.test."""
+    Path(folder, "hosts").write_text(f"127.0.0.1 localhost dubbo.test {socket.gethostname()}\n", encoding="ascii")
+    # Without an interface to probe, Dubbo logs a harmless NullPointerException.
+    return [f"-Djdk.net.hosts.file={folder}/hosts", f"-Duser.home={folder}", "-Ddubbo.network.interface.ignored=.*"]
+
+
+def build_starter(project: Path) -> None:
+    out = Path(ROOT, "build/clients/java")
+    out.mkdir(parents=True, exist_ok=True)
+    subprocess.run([HERE.parent / "build", out], check=True)
+    for jar in out.glob("clone/*/target/*.jar"):
+        shutil.copy(jar, project / "treaty")
+
+
+def build_bank(project: Path) -> str:
+    """Returns the class path."""
+    profiles = "boot" + os.environ.get("BOOT", "3") + (",long" if LONG else "")
+    classes = project / "target/classes"
+    classes.mkdir(parents=True)
+    for jar in project.glob("treaty/*[0-9].jar"):  # Kotlin's compiler sees only this folder and the pom's libraries
+        if "starter" in jar.name or "client" in jar.name:
+            shutil.unpack_archive(jar, classes, "zip")
+    subprocess.run(["mvn", "-q", "-B", "-P", profiles, "dependency:copy-dependencies", *["kotlin:compile"] * LONG],
+                   cwd=project, env=os.environ | {"MAVEN_OPTS": " ".join(JVM)}, check=True)
+    path = f"{classes}:{project}/target/dependency/*"
+    subprocess.run(["javac", *("-J" + option for option in JVM), "-parameters", "-proc:none", "-Xlint:all,-classfile,-path", "-Werror",
+                    "-cp", path, "-d", classes, *project.glob("*/*.java" if LONG else "bank/*.java")], check=True)
+    shutil.copy(project / "application.properties", classes)
+    return path
+
+
+class Bank:
+    def __init__(self, world: World, class_path: str, options: list[str]) -> None:
+        self.db, self.port = Direct(world), free_port()
+        self.db.admin("SET ROLE shop; CREATE TABLE account (id text PRIMARY KEY, balance int); RESET ROLE;"
+                      "INSERT INTO account VALUES ('a', 100), ('b', 100); ALTER ROLE shop RESET treaty.strict")
+        self.db.install()
+        self.url = f"http://127.0.0.1:{self.port}/"
+        self.process = Process(
+            ["java", *JVM, *dubbo_on_loopback(world.folder), "-cp", class_path, "bank.Bank", f"--server.port={self.port}",
+             f"--spring.datasource.url=jdbc:postgresql://127.0.0.1:{self.db.port}/{self.db.name}?user=shop",
+             f"--treaty.server={world.tc.url}", f"--treaty.token-file={world.folder}/token", *options],
+            f"{world.folder}/bank-{self.port}.log").start()
+        until("the bank has started", lambda: self.logged("Started Bank") or not self.process.runs(), 240)
+        assert self.process.runs(), self.process.log_text()
+
+    def logged(self, pattern: str) -> list:
+        return re.findall(pattern, self.process.log_text())
+
+    def expect(self, route: str, status: int, balances: list[int], text: str = "") -> None:
+        self.db.admin("UPDATE account SET balance = 100")
+        got, body = fetch(self.url + route, {}, raw=True)
+        until("all transactions have finished", lambda: not self.db.tc.api("transactions")["transactions"])
+        found = [int(balance) for balance, in self.db.admin("SELECT balance FROM account ORDER BY id")]
+        assert (got, found) == (status, balances) and text in body, f"{route}: {got} {found} {body[:1500]}"
+
+    def health(self) -> str | None:
+        return fetch(self.url + "actuator/health")[1]["components"].get("treaty", {}).get("status")
+
+
+def each_retry_has_its_own_transaction(bank: Bank) -> None:
+    for route in "retry-local", "retry", "retry-r4j", "retry-both":
+        bank.expect(route, 200, MOVED)
+    bank.expect("fallback", 200, UNTOUCHED, "sorry")
+    bank.expect("retry-unknown", 500, DEBITED, "UnknownOutcome")
+
+
+def breakers_and_bulkheads_keep_the_xid(bank: Bank) -> None:
+    bank.expect("feign?to=credit", 200, MOVED)
+    bank.expect("feign?to=credit-any&fails=true", 500, UNTOUCHED, "declined")
+    bank.expect("feign-fallback", 200, MOVED)
+    bank.expect("breaker", 200, MOVED)
+    bank.expect("breaker?slow=true", 500, UNTOUCHED, "stopped waiting")
+    bank.expect("bulkhead", 200, [100, 120])
+    bank.expect("bulkhead?fails=true", 500, UNTOUCHED, "declined")
+
+
+def deferred_work_is_refused(bank: Bank) -> None:
+    bank.expect("callable", 500, UNTOUCHED, "Cases.callable returns a Callable")
+    bank.expect("task", 500, UNTOUCHED, "Cases.task returns a WebAsyncTask")
+    if LONG:
+        bank.expect("suspend", 500, UNTOUCHED, "Coroutines.transfer is a suspend function")
+
+
+def a_hidden_failure_rolls_back(bank: Bank) -> None:
+    for route in "transfer?to=credit-handled", "transfer?to=credit-withdrawn", "rollback-inner":
+        bank.expect(route, 500, UNTOUCHED, "RolledBackException")
+    bank.expect("rollback-inner?alone=true", 200, DEBITED)
+    bank.expect("transfer?to=credit-conflict", 200, MOVED)
+
+
+def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
+    for name in "Cases.retry ", "Cases.retryR4j", "Cases.fallback", "Cases.callable", "CircuitBreakerFactory", "BulkheadRegistry":
+        assert bank.logged(f"WARN.*{name}.*treaty.compat=0.6"), name
+    assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
+    bank.expect("retry", 200, [80, 110])
+    bank.expect("feign?to=credit-any&fails=true", 500, CREDITED)
+    bank.expect("callable", 500, DEBITED)
+    bank.expect("transfer?to=credit-handled", 200, DEBITED)
+    bank.expect("rollback-inner", 200, DEBITED)
+    assert bank.logged("WARN.*creditHandled.*ArithmeticException") and bank.logged("WARN.*creditWithdrawn.*setRollbackOnly")
+    same(bank.health(), None)
+
+
+def a_block_rolls_back_and_returns(bank: Bank) -> None:
+    bank.expect("rollback-only", 200, UNTOUCHED, "withdrawn")
+    bank.expect("rollback-block", 200, UNTOUCHED, "withdrawn, rolled back")
+    bank.expect("rollback-block?nested=true", 500, UNTOUCHED, "RolledBackException")
+
+
+def threads_of_libraries_may_write(bank: Bank) -> None:
+    bank.db.admin("INSERT INTO spring_session VALUES ('1', '1', 0, 0, 1, 1, NULL)")
+    until("the expired session is gone", lambda: not bank.db.admin("SELECT 1 FROM spring_session"))
+    until("the job has fired, and its trigger is gone",
+          lambda: bank.logged("the job has fired") and not bank.db.admin("SELECT 1 FROM qrtz_triggers"))
+    same(bank.logged("refused: the thread.*"), [])
+    bank.expect("thread?name=poller-1", 200, DEBITED)
+    bank.expect("thread?name=other-1", 500, UNTOUCHED, "treaty.outside-threads")
+
+
+def an_unjoined_get_warns_when_it_writes(bank: Bank) -> None:
+    bank.expect("unjoined-get", 200, UNTOUCHED)
+    same(bank.logged("creditGet"), [])
+    bank.expect("unjoined-get?writes=true", 200, CREDITED)
+    until("the warning is logged", lambda: bank.logged("WARN.*creditGet.*no @JoinsTransaction"))
+
+
+def layered_data_sources_work_or_say_what_to_hook(bank: Bank) -> None:
+    bank.expect("dynamic", 200, [80, 110])
+    bank.expect("dynamic-declined", 500, UNTOUCHED, "declined")
+    if LONG:
+        bank.expect("shards", 500, UNTOUCHED, "hook each pool below it")
+        bank.expect("shards?below=true", 200, MOVED)
+        bank.expect("shards?below=true&fails=true", 500, UNTOUCHED, "declined")
+
+
+def log_lines_have_the_xid(bank: Bank) -> None:
+    xid = fetch(bank.url + "log", {})[1]
+    same(bank.logged(r"<(.*)>.*mdc (\w+)"), [("", "outside"), (xid, "block"), (xid, "task"), ("", "after")])
+
+
+def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
+    bank.expect("dubbo-start", 200, UNTOUCHED)
+    for route in "dubbo/dubbo/", "dubbo/tri/", "dubbo/injvm/":
+        for how in "plain", "relay", "early", "unawaited", "conflict":
+            bank.expect(route + how, 200, MOVED)
+        for how in "plain", "relay":
+            bank.expect(route + how + "?fails=true", 500, UNTOUCHED, "declined")
+        for how in "no-xid", "relay-outside":
+            bank.expect(route + how, 500, UNTOUCHED, "the call has no xid")
+        bank.expect(route + "early-failure", 500, UNTOUCHED, "still open or has failed")
+        bank.expect(route + "caught", 200, DEBITED)
+        bank.expect(route + "optional", 200, MOVED, "xid null")
+        bank.expect(route + "unjoined?fails=true", 500, CREDITED, "declined")
+    assert bank.logged("WARN.*Provider.unjoined got an xid")
+    for protocol in "dubbo", "tri":
+        bank.expect(f"dubbo/{protocol}/one-way", 500, UNTOUCHED, "is one-way")
+        bank.expect(f"dubbo/{protocol}/slow", 500, UNTOUCHED, "got no answer")
+    assert len(bank.logged("slow has run")) <= 2, "failover has repeated a call"
+
+
+def health_follows_the_coordinator(bank: Bank) -> None:
+    same(bank.health(), "UP")
+    bank.db.tc.kill()
+    down = bank.health()
+    bank.db.tc.start().ready()
+    same((down, bank.health()), ("DOWN", "UP"))
+
+
+def a_disabled_starter_does_nothing_and_says_so(bank: Bank) -> None:
+    bank.expect("transfer?to=credit&fails=true", 500, MOVED, "declined")
+    bank.expect("thread?name=other-1", 200, DEBITED)
+    assert bank.logged("WARN.*treaty.enabled is false")
+
+
+def the_jars_serve_an_ide(bank: Bank) -> None:
+    def read(jar: str, member: str) -> bytes:
+        with ZipFile(next(Path(bank.db.folder, "bank/treaty").glob(jar))) as archive:
+            return archive.read(member)
+
+    for artifact, name in ("client", "treaty/Treaty"), ("starter", "treaty/spring/Outside"):
+        assert read(f"*{artifact}*-sources.jar", name + ".java") and read(f"*{artifact}*-javadoc.jar", name + ".html")
+    properties = json.loads(read("*starter*[0-9].jar", "META-INF/spring-configuration-metadata.json"))["properties"]
+    described = {entry["name"].removeprefix("treaty.") for entry in properties if entry.get("description")}
+    same({"server", "token-file", "origins", "compat", "enabled", "outside-threads", *SAFEGUARDS} - described, set())
+
+
+def main(build: str) -> int:
+    world = World(build)
+    project = Path(shutil.copytree(HERE, world.folder + "/bank"))
+    (project / "treaty").mkdir()
+    build_starter(project)
+    class_path = build_bank(project)
+    guarded = [each_retry_has_its_own_transaction, breakers_and_bulkheads_keep_the_xid, deferred_work_is_refused,
+               a_hidden_failure_rolls_back]
+    runs = [(["--treaty.compat=0.6", "--management.health.treaty.enabled=true", f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"],
+             [*guarded, dubbo_follows_the_rules_of_http, health_follows_the_coordinator]),
+            ([], [the_default_is_as_in_0_5_and_warns, a_block_rolls_back_and_returns, threads_of_libraries_may_write,
+                  an_unjoined_get_warns_when_it_writes, layered_data_sources_work_or_say_what_to_hook, log_lines_have_the_xid,
+                  the_jars_serve_an_ide])]
+    if LONG:
+        runs += [([f"--treaty.{name}=true" for name in SAFEGUARDS], guarded),
+                 (["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so])]
+    failures = 0
+    for options, checks in runs:
+        bank = Bank(world, class_path, options)
+        for check in checks:
+            try:
+                check(bank)
+                print("ok", check.__name__, flush=True)
+            except AssertionError:
+                failures += 1
+                print("FAILED", check.__name__, traceback.format_exc(), bank.process.tail(), sep="\n", flush=True)
+        bank.process.kill()
+    return failures
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]) if len(sys.argv) == 2 else __doc__)

@@ -64,6 +64,9 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     for path, text in ADDITIONS.get(release, {}).items():
         with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
             file.write(f"\n{text}\n")
+    # That script hashes the package's sources, and fails on a folder among them.
+    script = tree / "tests/clients/typescript/build"
+    script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
     if language != "python" or whole:
         return run("today's package", "proxy", *SLOW) or status
     # The cases leave retries behind, which would reach the servers that Python's extras start on the same port.

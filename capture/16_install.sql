@@ -76,6 +76,7 @@ BEGIN
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   -- The functions of phase two check the caller's right themselves.
   GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
+    treaty_at.seal_wrapped,
     treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
     treaty_at.settings, treaty_at.check_pause, treaty_at.pause, treaty_at.drain_blockers,
     treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,

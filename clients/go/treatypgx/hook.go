@@ -180,7 +180,7 @@ func (c *connection) start(ctx context.Context, kind callKind, queries ...string
 		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
 	}
 	statement, err := c.direct.Start(ctx, c, c.texts(queries)...)
-	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Control == scope.Commits && c.Status() == scope.Idle {
+	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Kind == scope.TextCommit && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
 		c.wire.refusal.Store(pgErr)
 	} else if err != nil {

@@ -107,7 +107,7 @@ export class Issued {
 
 	/** `sql` is undefined if the driver does not show it. */
 	constructor(readonly sql: string | undefined) {
-		this.writes = this.xid !== undefined && verbOf(sql) === 'write';
+		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : unboundRefusal(sql);
 		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
 	}
@@ -205,14 +205,14 @@ export class DirectSession {
 
 	async #check({ xid, sql, text }: Issued): Promise<void> {
 		// These must reach the server from any context, or the pool would get an open transaction back.
-		if (text.kind === 'rollback to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
+		if (text.kind === 'rollback_to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
 		if (this.#inTransaction && xid !== this.#local?.xid) throw mismatchError(xid, this.#local?.xid);
 		if (xid === undefined) return;
 		if (sql === undefined) throw unsupported('the hook cannot read the text of this query, so it cannot run in a global transaction without treaty-proxy');
-		let isScript = text.kind === 'script';
-		if (!isScript && this.wire.status !== 'failed' && sql.includes('\\') && classify(sql, true).kind === 'script')
-			isScript = (await this.wire.query('SHOW standard_conforming_strings')) === 'off';
-		if (isScript)
+		let escapes = text.kind === 'escape';
+		if (!escapes && this.wire.status !== 'failed' && sql.includes('\\') && classify(sql, true).kind === 'escape')
+			escapes = (await this.wire.query('SHOW standard_conforming_strings')) === 'off';
+		if (escapes)
 			throw unsupported(`in ${xid}, transaction control must be sent as a statement of its own, and PREPARE TRANSACTION is not possible`);
 	}
 
@@ -221,7 +221,7 @@ export class DirectSession {
 		if (xid !== undefined && text.kind === 'query') return this.#runWrapped(xid, issued, call);
 		// Learnt inside the transaction, the setting could be the application's own SET LOCAL.
 		if (text.kind === 'begin') await this.#needsMark(issued);
-		const marks = text.mayWriteRows && (await this.#needsMark(issued));
+		const marks = text.changesRows && (await this.#needsMark(issued));
 		if (marks) await this.wire.query(`BEGIN; ${MARK_OUTSIDE}`);
 		await call.send();
 		if (marks) await this.wire.query('COMMIT');
@@ -258,7 +258,7 @@ export class DirectSession {
 	async #runInLocal(issued: Issued, call: Call): Promise<void> {
 		const { xid, text } = issued;
 		if (text.kind === 'commit' && this.#local?.xid !== undefined) return this.#commit(this.#local, this.#local.xid, issued, call);
-		const enters = (text.kind === 'query' || text.kind === 'savepoint') && this.wire.status === 'open';
+		const enters = (text.kind === 'query' || text.kind === 'savepoint' || text.kind === 'release') && this.wire.status === 'open';
 		if (enters && !this.#local && (await this.#needsMark(issued))) {
 			await this.wire.query(MARK_OUTSIDE);
 			this.#local = { xid: undefined, joined: false };
@@ -266,7 +266,7 @@ export class DirectSession {
 		const local = this.#local;
 		if (!local || xid === undefined || !enters) {
 			// A ROLLBACK TO may undo the mark, and the end of the transaction does.
-			if (local?.xid === undefined && !enters && text.kind !== 'setting') this.#local = undefined;
+			if (local?.xid === undefined && !enters && text.kind !== 'passive') this.#local = undefined;
 			const tag = await call.send();
 			if (text.kind === 'rollback' && tag !== undefined) await this.#endLocal('rolled_back');
 			return;

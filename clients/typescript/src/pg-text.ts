@@ -1,11 +1,12 @@
 // Classifies a text of PostgreSQL's SQL by the first words of its statements. It is a lexer, and no parser.
+// clients/README.md defines the terms.
 
 /**
- * - `setting` takes no snapshot and writes no row.
- * - `script` has several statements with transaction control among them, or is PREPARE TRANSACTION.
- * - `savepoint` is SAVEPOINT or RELEASE, and `query` is everything else.
+ * - `passive` takes no snapshot and writes no row.
+ * - `escape` has several statements with transaction control among them, or is PREPARE TRANSACTION.
+ * - `query` is every text without another kind.
  */
-export type Kind = 'begin' | 'commit' | 'rollback' | 'rollback to' | 'savepoint' | 'setting' | 'script' | 'query';
+export type Kind = 'begin' | 'commit' | 'rollback' | 'rollback_to' | 'savepoint' | 'release' | 'passive' | 'escape' | 'query';
 
 /** A text's locking clauses. A foreign key's check takes the lock `KEY_SHARE` too, so the wait ignores that one unless told. */
 export const Lock = { NONE: 0, ROWS: 1, KEY_SHARE: 2 } as const;
@@ -16,10 +17,12 @@ export interface Text {
 	chains: boolean;
 	/** It begins a transaction, and does not end it. */
 	opens: boolean;
+	/** It has an INSERT, UPDATE, DELETE or MERGE. */
+	writes: boolean;
 	/** It starts with a verb that writes or runs code, or has a parenthesis and so may call a function. */
 	mayWrite: boolean;
 	/** It may write, and has a statement that is neither DDL nor maintenance, so it can run in a transaction block. */
-	mayWriteRows: boolean;
+	changesRows: boolean;
 	/** The highest `Lock` of its statements. An EXECUTE may have a locking clause. */
 	lock: number;
 	/** The same for the cursors that it declares, which lock rows as they are read. */
@@ -51,18 +54,20 @@ const GAP = String.raw`(?:\s|--[^\n\r]*[\n\r]|/\*(?:[^*]|\*(?!/))*\*/)+`;
 /** The body of a DO is a string, and still has its comments. */
 const LOCKING_CLAUSE = new RegExp(String.raw`\bFOR${GAP}(?:(KEY${GAP})?SHARE|(?:NO${GAP}KEY${GAP})?UPDATE)\b`, 'gi');
 
-const CONTROL = /^(?:BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|PREPARE TRANSACTION) /;
-const WRITES = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH|MOVE|EXPLAIN) /;
+const CONTROL = /^(?:BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|PREPARE TRANSACTION(?! AS )) /;
+const WRITES = /^(?:INSERT|UPDATE|DELETE|MERGE) /;
+const RUNS = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH|MOVE|EXPLAIN ANALY[SZ]E) /;
 const STATED_WRITE = /^(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD DATA) /;
-const READS = /^(?:SELECT|WITH|VALUES|TABLE|DECLARE) /;
+const READS = /^(?:SELECT|WITH|VALUES|TABLE|DECLARE|EXPLAIN) /;
 const KINDS: [RegExp, Kind][] = [
 	[/^(?:COMMIT|ROLLBACK) PREPARED /, 'query'],
 	[/^(?:BEGIN|START) /, 'begin'],
 	[/^(?:COMMIT|END) /, 'commit'],
-	[/^ROLLBACK (?:WORK |TRANSACTION )?TO /, 'rollback to'],
+	[/^ROLLBACK (?:WORK |TRANSACTION )?TO /, 'rollback_to'],
 	[/^(?:ROLLBACK|ABORT) /, 'rollback'],
-	[/^(?:SAVEPOINT|RELEASE) /, 'savepoint'],
-	[/^PREPARE TRANSACTION /, 'script'],
+	[/^SAVEPOINT /, 'savepoint'],
+	[/^RELEASE /, 'release'],
+	[/^PREPARE TRANSACTION (?!AS )/, 'escape'],
 ];
 
 function endOfString(sql: string, start: number, escapes: boolean): number {
@@ -134,16 +139,17 @@ export function classify(sql: string, backslashEscapes = false): Text {
 	const statements = split(sql, backslashEscapes);
 	const first = statements[0]?.head ?? '';
 	let kind = KINDS.find(([pattern]) => pattern.test(first))?.[1] ?? 'query';
-	if (statements.length > 1 && statements.some(({ head }) => CONTROL.test(head))) kind = 'script';
-	else if (statements.every(({ head }) => /^(?:SET|SHOW|LOCK) /.test(head))) kind = 'setting';
-	const writers = kind === 'query' ? statements.filter(({ head, hasParenthesis }) => hasParenthesis || WRITES.test(head)) : [];
+	if (statements.length > 1 && statements.some(({ head }) => CONTROL.test(head))) kind = 'escape';
+	else if (statements.every(({ head }) => /^(?:SET|SHOW|LOCK|RESET|DISCARD) /.test(head))) kind = 'passive';
+	const writers = kind === 'query' ? statements.filter(({ head, hasParenthesis }) => hasParenthesis || RUNS.test(head)) : [];
 	const last = statements.filter(({ head }) => CONTROL.test(head) && !/^(?:SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO) /.test(head)).at(-1)?.head ?? '';
 	return {
 		kind,
 		opens: /^(?:BEGIN|START) | AND CHAIN $/.test(last),
 		chains: (kind === 'commit' || kind === 'rollback') && first.endsWith(' AND CHAIN '),
+		writes: statements.some(({ head, hasInnerWrite }) => WRITES.test(head) || (head.startsWith('WITH ') && hasInnerWrite)),
 		mayWrite: writers.length > 0,
-		mayWriteRows: writers.some(({ head }) => WRITES.test(head) || READS.test(head)),
+		changesRows: writers.some(({ head }) => RUNS.test(head) || READS.test(head)),
 		lock: statements.reduce<number>((highest, { lock }) => Math.max(highest, lock), Lock.NONE),
 		cursorLock: statements.reduce<number>((highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest), Lock.NONE),
 		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),

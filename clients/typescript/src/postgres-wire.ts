@@ -150,9 +150,9 @@ export class PostgresWire implements Wire {
 			throw error;
 		}
 		if (this.status === 'lost') return result;
-		if (kind === 'begin' || kind === 'rollback to' || chains) this.status = 'open';
+		if (kind === 'begin' || kind === 'rollback_to' || chains) this.status = 'open';
 		else if (kind === 'commit' || kind === 'rollback') this.status = 'idle';
-		else if (kind === 'script' || (text.includes('\\') && classify(text, true).kind === 'script')) await this.#askStatus();
+		else if (kind === 'escape' || (text.includes('\\') && classify(text, true).kind === 'escape')) await this.#askStatus();
 		return result;
 	}
 

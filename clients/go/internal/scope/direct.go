@@ -179,7 +179,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		d.setStatus(status)
 	}
 	if err := d.start(conn, st, queries); err != nil {
-		if st.Wrapped || st.Control == Commits {
+		if st.Wrapped || st.Kind == TextCommit {
 			conn.Rollback()
 			d.end(err, st.Wrapped)
 		} else if conn.Status() == Closed {
@@ -204,16 +204,16 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	ctx, l := st.ctx, &d.local
 	s := l.scope.continuedBy(Of(ctx))
 	if st.scope = s; s.XID != "" {
-		if err := st.refuseTangled(conn, queries); err != nil {
+		if err := st.refuseEscape(conn, queries); err != nil {
 			return err
 		}
 	} else if err := s.refuseUnboundWrite(queries); err != nil {
 		return err
 	}
 	switch {
-	case st.Control == Commits && l.joined:
+	case st.Kind == TextCommit && l.joined:
 		return d.prepareCommit(ctx, conn)
-	case st.Control == Commits || st.Control == RollsBack || st.Control == RollsBackTo || st.Control == Tangled:
+	case st.Kind == TextCommit || st.Kind == TextRollback || st.Kind == TextRollbackTo || st.Kind == TextEscape:
 		return nil
 	case d.status == Failed || d.status == Closed:
 		return nil
@@ -232,7 +232,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	}
 	if d.status == Idle {
 		switch {
-		case st.Control == Opens:
+		case st.Kind == TextBegin:
 			l.adopt(ctx, s)
 			if outside {
 				_, err = d.isStrict(ctx, conn) // later, the query would take the snapshot
@@ -240,14 +240,14 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 			if err != nil {
 				d.local = local{}
 			}
-		case s.XID != "" && !st.Inert:
+		case s.XID != "" && st.Kind == TextQuery:
 			if err = st.countInFlight(); err == nil {
 				err = st.wrap(conn)
 			}
 			if err == nil {
 				err = st.planWait(conn)
 			}
-		case outside && st.Rows:
+		case outside && st.ChangesRows:
 			if outside, err = d.isStrict(ctx, conn); outside {
 				err = st.wrap(conn)
 			}
@@ -255,7 +255,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		return err
 	}
 
-	if st.Inert && st.Control != Savepoint {
+	if st.Kind == TextPassive || st.Kind == TextBegin {
 		if !l.joined && !l.wroteOutside {
 			l.adopt(ctx, s)
 		}
@@ -333,13 +333,13 @@ func (l *local) client() (Coordinator, error) {
 	return DefaultCoordinator()
 }
 
-func (st *Statement) refuseTangled(conn Conn, queries []string) error {
+func (st *Statement) refuseEscape(conn Conn, queries []string) error {
 	for _, query := range queries {
 		if !strings.Contains(query, `\`) {
 			continue
 		}
 		// Where a string ends depends on a setting, which rarely matters.
-		if other := Describe(true, queries...); other.Control != st.Control {
+		if other := Describe(true, queries...); other.Kind != st.Kind {
 			conforming, err := conn.Query(st.ctx, "SHOW standard_conforming_strings")
 			if err != nil {
 				return err
@@ -349,7 +349,7 @@ func (st *Statement) refuseTangled(conn Conn, queries []string) error {
 		}
 		break
 	}
-	if st.Control == Tangled {
+	if st.Kind == TextEscape {
 		return fmt.Errorf("treaty: in the global transaction %s, PREPARE TRANSACTION, or transaction control in a text or batch of several statements, "+
 			"would let writes escape; send BEGIN, COMMIT and savepoints by themselves", st.scope.XID)
 	}
@@ -555,14 +555,14 @@ func (st *Statement) awaitRepeat(err error) bool {
 func (st *Statement) record(conn Conn, changed bool, err error) error {
 	d, l := st.direct, &st.direct.local
 	switch {
-	case st.Control == Commits || st.Control == RollsBack:
+	case st.Kind == TextCommit || st.Kind == TextRollback:
 		if err != nil && conn.Status() != Idle {
 			conn.Rollback() // it may be sealed and registered, and must take no more statements
 		}
 		next := local{scope: l.scope, coordinator: l.coordinator}
-		if st.Control == Commits && l.refusal != nil {
+		if st.Kind == TextCommit && l.refusal != nil {
 			d.end(l.refusal, false)
-		} else if st.Control == RollsBack && err == nil {
+		} else if st.Kind == TextRollback && err == nil {
 			d.end(errors.New("a local transaction was rolled back"), true)
 		} else {
 			d.end(err, false)
@@ -570,15 +570,15 @@ func (st *Statement) record(conn Conn, changed bool, err error) error {
 		if err == nil && st.Chains {
 			d.local, d.status = next, Open
 		}
-	case st.Control == Opens && err == nil:
+	case st.Kind == TextBegin && err == nil:
 		d.status = Open
-	case st.Control == Opens && d.status == Idle:
+	case st.Kind == TextBegin && d.status == Idle:
 		d.local = local{}
-	case st.Control == RollsBackTo || st.Control == Tangled:
+	case st.Kind == TextRollbackTo || st.Kind == TextEscape:
 		if l.rejoin = true; l.mark != "" {
 			l.mark = "?"
 		}
-		if st.Control == Tangled {
+		if st.Kind == TextEscape {
 			d.status = Unknown
 		}
 	case err == nil && st.mayBeFirstWrite:

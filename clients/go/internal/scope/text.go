@@ -5,17 +5,20 @@ import (
 	"strings"
 )
 
-// Control is a PostgreSQL statement's effect on its local transaction.
-type Control int
+// TextKind is a PostgreSQL text's effect on its local transaction. clients/README.md defines the terms.
+type TextKind int
 
+// The kinds after TextQuery are transaction control.
 const (
-	NoControl   Control = iota
-	Opens               // BEGIN
-	Commits             // COMMIT
-	RollsBack           // ROLLBACK
-	Savepoint           // SAVEPOINT or RELEASE
-	RollsBackTo         // ROLLBACK TO
-	Tangled             // PREPARE TRANSACTION, or any of the above among several statements
+	TextPassive TextKind = iota // no statement can write, and some may have to precede the snapshot
+	TextQuery
+	TextBegin
+	TextCommit
+	TextRollback
+	TextSavepoint
+	TextRelease
+	TextRollbackTo
+	TextEscape // PREPARE TRANSACTION, or transaction control among several statements
 )
 
 // Lock describes the locking clauses of a text. A higher value needs a wider wait.
@@ -40,13 +43,12 @@ var lockingClause = regexp.MustCompile(`(?i)\bFOR` + gap + `(?:(KEY` + gap + `)?
 
 // Text describes the PostgreSQL statements of one call.
 type Text struct {
-	Control  Control
-	Chains   bool // a COMMIT or ROLLBACK begins the next local transaction
-	Inert    bool // no statement can write, and some may have to precede the snapshot
-	Writes   bool // one has the keyword of a write
-	MayWrite bool // one has that keyword, or can call a function
-	Rows     bool // one that may write is neither DDL nor a command that cannot run in a transaction
-	CopiesIn bool // one is COPY FROM STDIN
+	Kind        TextKind
+	Chains      bool // a COMMIT or ROLLBACK begins the next local transaction
+	Writes      bool // one has the keyword of a write
+	MayWrite    bool // one has that keyword, or can call a function
+	ChangesRows bool // one that may write is neither DDL nor a command that cannot run in a transaction
+	CopiesIn    bool // one is COPY FROM STDIN
 	// StatesWrite is true if the keywords of one say that it writes, also as MySQL's SQL.
 	StatesWrite bool
 
@@ -57,7 +59,7 @@ type Text struct {
 
 // Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
 func Describe(backslashes bool, queries ...string) Text {
-	t, statements := Text{Inert: true}, 0
+	t, statements := Text{}, 0
 	for _, query := range queries {
 		for l := (lexer{rest: query, backslashes: backslashes}); l.rest != ""; {
 			if t.add(&l) {
@@ -65,8 +67,8 @@ func Describe(backslashes bool, queries ...string) Text {
 			}
 		}
 	}
-	if statements > 1 && t.Control != NoControl {
-		t.Control = Tangled
+	if statements > 1 && t.Kind > TextQuery {
+		t.Kind = TextEscape
 	}
 	return t
 }
@@ -78,6 +80,12 @@ func oneOf(token string, keywords ...string) bool {
 		}
 	}
 	return false
+}
+
+func (t *Text) addQuery() {
+	if t.Kind == TextPassive {
+		t.Kind = TextQuery
+	}
 }
 
 // add reads a statement, and reports whether it has any token.
@@ -138,25 +146,28 @@ func (t *Text) add(l *lexer) bool {
 	case words == 0:
 		return false
 	case oneOf(first, "COMMIT", "ROLLBACK") && oneOf(head[1], "PREPARED"):
-		t.Inert = false // the server refuses it in a transaction
+		t.addQuery() // the server refuses it in a transaction
 	case oneOf(first, "PREPARE") && oneOf(head[1], "TRANSACTION") && !oneOf(head[2], "AS"):
-		t.Control = Tangled
+		t.Kind = TextEscape
 	case oneOf(first, "BEGIN", "START"):
-		t.Control = Opens
+		t.Kind = TextBegin
 	case oneOf(first, "COMMIT", "END"):
-		t.Control, t.Chains = Commits, chains
+		t.Kind, t.Chains = TextCommit, chains
 	case oneOf(first, "ROLLBACK") && (oneOf(head[1], "TO") || oneOf(head[2], "TO")):
-		t.Control = RollsBackTo
+		t.Kind = TextRollbackTo
 	case oneOf(first, "ROLLBACK", "ABORT"):
-		t.Control, t.Chains = RollsBack, chains
-	case oneOf(first, "SAVEPOINT", "RELEASE"):
-		t.Control = Savepoint
+		t.Kind, t.Chains = TextRollback, chains
+	case oneOf(first, "RELEASE"):
+		t.Kind = TextRelease
+	case oneOf(first, "SAVEPOINT"):
+		t.Kind = TextSavepoint
 	case !oneOf(first, "SET", "SHOW", "LOCK", "RESET", "DISCARD"):
-		runs := writes || oneOf(first, "CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "EXPLAIN", "TRUNCATE")
-		t.Inert = false
+		runs := writes || oneOf(first, "CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "TRUNCATE") ||
+			oneOf(first, "EXPLAIN") && oneOf(head[1], "ANALYZE", "ANALYSE")
+		t.addQuery()
 		t.Writes = t.Writes || writes
 		t.MayWrite = t.MayWrite || runs || parenthesis
-		t.Rows = t.Rows || runs || parenthesis && oneOf(first, "SELECT", "WITH", "VALUES")
+		t.ChangesRows = t.ChangesRows || runs || parenthesis && oneOf(first, "SELECT", "WITH", "VALUES", "TABLE", "DECLARE", "EXPLAIN")
 		t.CopiesIn = t.CopiesIn || stdin && oneOf(first, "COPY")
 	}
 	return true

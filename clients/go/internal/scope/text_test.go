@@ -1,47 +1,71 @@
 package scope
 
-import "testing"
+import (
+	"encoding/json"
+	"os"
+	"sort"
+	"strings"
+	"testing"
+)
 
-func TestDescribeSeesOnlyKeywordsThatTheServerSees(t *testing.T) {
-	write, call := Text{StatesWrite: true, Writes: true, MayWrite: true, Rows: true}, Text{MayWrite: true, Rows: true}
-	for query, expected := range map[string]Text{
-		"":                                               {Inert: true},
-		"SET x = 1; SHOW x;;":                            {Inert: true},
-		"/* a */ begin read only;":                       {Inert: true, Control: Opens},
-		"END WORK AND CHAIN":                             {Inert: true, Control: Commits, Chains: true},
-		"COMMIT AND NO CHAIN":                            {Inert: true, Control: Commits},
-		"abort":                                          {Inert: true, Control: RollsBack},
-		"ROLLBACK TRANSACTION /**/ TO a":                 {Inert: true, Control: RollsBackTo},
-		"RELEASE a":                                      {Inert: true, Control: Savepoint},
-		"PREPARE TRANSACTION 'a'":                        {Inert: true, Control: Tangled},
-		"PREPARE transaction AS SELECT 1":                {},
-		"COMMIT PREPARED 'a'":                            {},
-		"SELECT 1 -- \r; COMMIT":                         {Control: Tangled},
-		`SELECT '\'; COMMIT; --'`:                        {Control: Tangled},
-		`SELECT type'\'; COMMIT; --'`:                    {Control: Tangled},
-		"SELECT 1 AS a$b$; COMMIT; -- $b$":               {Control: Tangled},
-		"SELECT $1; COMMIT; -- $1":                       {Control: Tangled},
-		"SELECT E'a'\n'\\''; COMMIT":                     {Control: Tangled},
-		`SELECT e'a''\'; COMMIT'`:                        {},
-		`SELECT $a$ $$; END $a$, "a""; END"`:             {},
-		"SELECT 1 /* /* */ ; END */":                     {},
-		"SELECT '(' FROM t FOR UPDATE":                   {Lock: RowLock},
-		"TABLE t FOR KEY SHARE; TABLE t FOR SHARE":       {Lock: KeyShare},
-		"DECLARE c CURSOR FOR TABLE t FOR NO KEY UPDATE": {Lock: RowLock, CursorLock: RowLock},
-		"SELECT 'open; END":                              {},
-		"VACUUM (ANALYZE) t":                             {MayWrite: true},
-		"(SELECT f())":                                   call,
-		"DO $$ BEGIN COMMIT; END $$":                     call,
-		"COPY t FROM stdin":                              {MayWrite: true, Rows: true, CopiesIn: true, StatesWrite: true},
-		"WITH a AS (SELECT 1 FOR UPDATE) TABLE a":        {MayWrite: true, Rows: true, Lock: RowLock},
-		"WITH a AS (DELETE FROM t) SELECT 1":             write,
-		"SELECT 1; update t SET a = 1":                   write,
+func wordsOf(text Text, backslashes bool) string {
+	words := []string{[]string{TextPassive: "passive", TextQuery: "query", TextBegin: "begin", TextCommit: "commit", TextRollback: "rollback",
+		TextSavepoint: "savepoint", TextRelease: "release", TextRollbackTo: "rollback_to", TextEscape: "escape"}[text.Kind]}
+	for word, holds := range map[string]bool{
+		"writes": text.Writes, "may_write": text.MayWrite, "changes_rows": text.ChangesRows,
+		"states_write": text.StatesWrite, "fetches": text.Fetches, "chains": text.Chains,
+		"lock=rows": text.Lock == RowLock, "lock=key_share": text.Lock == KeyShare,
+		"cursor_lock=rows": text.CursorLock == RowLock, "cursor_lock=key_share": text.CursorLock == KeyShare,
 	} {
-		if got := Describe(false, query); got != expected {
-			t.Errorf("%q: got %+v, expected %+v", query, got, expected)
+		if holds && text.Kind != TextEscape {
+			words = append(words, word)
 		}
 	}
-	if Describe(false, "SELECT 1 --", "COMMIT").Control != Tangled || Describe(true, `SELECT '\''; COMMIT`).Control != Tangled {
-		t.Error("a COMMIT in a batch, or after a backslash, was missed")
+	if backslashes {
+		words = append(words, "backslashes")
+	}
+	return sorted(words)
+}
+
+func sorted(words []string) string {
+	sort.Strings(words)
+	return strings.Join(words, " ")
+}
+
+func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
+	file, err := os.ReadFile("../../../sql_cases.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var cases []string
+	for _, line := range strings.Split(string(file), "\n") {
+		if first, rest, _ := strings.Cut(line, " "); first == "go:" {
+			cases[len(cases)-1] = rest
+		} else if first != "" && first != "#" && !strings.HasSuffix(first, ":") {
+			cases = append(cases, line)
+		}
+	}
+	if len(cases) == 0 {
+		t.Fatal("the file has no case")
+	}
+	for _, line := range cases {
+		expected, quoted, _ := strings.Cut(line, " | ")
+		var query string
+		if err := json.Unmarshal([]byte(quoted), &query); err != nil {
+			t.Fatal(line, err)
+		}
+		backslashes := strings.Contains(expected, "backslashes")
+		if got := wordsOf(Describe(backslashes, query), backslashes); got != sorted(strings.Fields(expected)) {
+			t.Errorf("%s: got %s", line, got)
+		}
+	}
+}
+
+func TestDescribeReadsBatchesAndCopies(t *testing.T) {
+	if Describe(false, "SELECT 1 --", "COMMIT").Kind != TextEscape {
+		t.Error("a COMMIT in a batch was missed")
+	}
+	if !Describe(false, "COPY t FROM stdin").CopiesIn || Describe(false, "COPY t TO stdout").CopiesIn {
+		t.Error("a COPY has the wrong direction")
 	}
 }

@@ -14,7 +14,7 @@ import treaty.internal.Backoff;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
-import treaty.jdbc.SqlText.Control;
+import treaty.jdbc.SqlText.Kind;
 import treaty.jdbc.SqlText.Lock;
 
 /**
@@ -62,7 +62,7 @@ final class DirectSession extends Session {
     Object execute(Context context, SqlText text, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
         String xid = context.scope().xid();
-        if (xid != null && text.control() == Control.TANGLED) {
+        if (xid != null && text.kind() == Kind.ESCAPE) {
             throw new SQLException("refused: in the global transaction " + xid + ", PREPARE TRANSACTION, or transaction"
                     + " control in a text or batch of several statements, would let writes escape; send BEGIN, COMMIT"
                     + " and savepoints by themselves", "0A000");
@@ -74,7 +74,7 @@ final class DirectSession extends Session {
             return end(text, call);
         }
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
-        if (autocommit && text.control() == Control.NONE && (xid != null ? !text.isInert() : text.touchesRows())) {
+        if (autocommit && text.kind() == Kind.QUERY && (xid != null || text.changesRows())) {
             return runWrapped(context, repeatable, () -> callAndWait(context, text, call));
         }
         try {
@@ -90,11 +90,11 @@ final class DirectSession extends Session {
 
     private Object runInTransaction(Context context, SqlText text, Computation<Object, SQLException> call)
             throws SQLException {
-        if (text.control() == Control.ROLLBACK_TO || text.control() == Control.TANGLED) {
+        if (text.kind() == Kind.ROLLBACK_TO || text.kind() == Kind.ESCAPE) {
             membership = membership == Membership.JOINED ? Membership.MUST_REJOIN : membership;
             strictMark = null;
             return call.call();
-        } else if (postgres.isAborted() || text.isInert() && text.control() != Control.SAVEPOINT) {
+        } else if (postgres.isAborted() || text.kind() == Kind.PASSIVE || text.kind() == Kind.BEGIN) {
             return call.call();
         }
         enter(context, "");
@@ -214,7 +214,7 @@ final class DirectSession extends Session {
 
     /** Runs the application's COMMIT or ROLLBACK. */
     private Object end(SqlText text, Computation<Object, SQLException> call) throws SQLException {
-        boolean commits = text.control() == Control.COMMIT;
+        boolean commits = text.kind() == Kind.COMMIT;
         boolean aborted = postgres.isAborted();
         Context ended = local;
         Object result;

@@ -20,7 +20,7 @@ final class EmbeddedSession extends Session {
     @Override
     Object execute(Context context, SqlText text, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
-        if (context.scope().xid() != null && (text.writes() || text.calls())) {
+        if (context.scope().xid() != null && text.statesWrite()) {
             throw new SQLException("refused: " + context.scope().xid() + " could not undo a write on " + product
                     + "; test on PostgreSQL or MySQL under treaty dev, or set treaty.data-sources= (empty) to write"
                     + " without undo", "0A000");

@@ -6,7 +6,7 @@ import java.util.List;
 import treaty.Computation;
 import treaty.internal.Context;
 import treaty.internal.Scope;
-import treaty.jdbc.SqlText.Control;
+import treaty.jdbc.SqlText.Kind;
 
 /**
  * A checkout of a connection to treaty-proxy. It sends the xid first, and again whenever it changes.
@@ -40,7 +40,7 @@ final class ProxySession extends Session {
     Object execute(Context context, SqlText text, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
         Scope scope = context.scope();
-        if (!text.ends() && text.control() != Control.ROLLBACK_TO) {
+        if (!text.ends() && text.kind() != Kind.ROLLBACK_TO) {
             announce(scope);
         }
         boolean aborted = deadlocked || postgres != null && postgres.isAborted();
@@ -48,11 +48,11 @@ final class ProxySession extends Session {
         SQLException failure = null;
         try {
             Object result = call.call();
-            begun = text.control() == Control.BEGIN || text.ends() && text.chains() || begun && !text.ends();
+            begun = text.kind() == Kind.BEGIN || text.ends() && text.chains() || begun && !text.ends();
             if (open == null && scope.xid() != null && text.writes() && mayHaveChanged(result) && inTransaction()) {
                 open = scope.tryStart(STILL_OPEN); // null only if the block has rolled back meanwhile
             }
-            if (open != null && text.control() == Control.COMMIT && aborted) {
+            if (open != null && text.kind() == Kind.COMMIT && aborted) {
                 local.scope().lose(STORED_NOTHING, null);
             }
             return result;
@@ -62,7 +62,7 @@ final class ProxySession extends Session {
             deadlocked |= open != null && e.getErrorCode() == MYSQL_DEADLOCK;
             throw e;
         } finally {
-            if (text.control() == Control.ROLLBACK && failure == null) {
+            if (text.kind() == Kind.ROLLBACK && failure == null) {
                 abandon(new SQLException("a local transaction was rolled back"));
             } else if (text.ends() || connection.isClosed() || !inTransaction()) {
                 abandon(failure);

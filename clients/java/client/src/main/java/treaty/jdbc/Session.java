@@ -10,6 +10,7 @@ import java.util.List;
 import treaty.Computation;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.OutsideWrites;
 import treaty.internal.Scope;
 
 /** Ties the statements of one checkout to their global transactions. A subclass knows how, for its kind of server. */
@@ -44,6 +45,13 @@ abstract class Session {
         Postgres postgres;
         try {
             postgres = product.equals("PostgreSQL") ? new Postgres(connection) : null;
+        } catch (SQLException e) {
+            if (connection.isClosed()) {
+                throw e;
+            }
+            throw new SQLException("Treaty cannot reach pgJDBC's connection through this DataSource. For a layer such as"
+                    + " ShardingSphere-JDBC, hook each pool below it with treaty.hook(pool), and leave the layer out of"
+                    + " treaty.data-sources: " + e.getMessage(), "0A000", e);
         } catch (LinkageError e) {
             throw new SQLException("Treaty does not support " + server.getDriverName() + " " + server.getDriverVersion()
                     + " (" + e + "); upgrade Treaty, or use an earlier pgJDBC", "0A000", e);
@@ -79,12 +87,14 @@ abstract class Session {
         Scope scope = context.scope();
         Scope.Work inFlight = null;
         lockWait = null;
-        if (scope == Scope.UNBOUND && (text.writes() || text.calls())) {
+        if (scope == Scope.UNBOUND && text.statesWrite()) {
             throw refuseUnbound();
         } else if (scope.xid() != null && text.writes()) {
             inFlight = start(scope, "a write is still in flight");
         } else if (scope.xid() != null && mayHideWrite(text)) { // after the block's end it may still read
             inFlight = scope.tryStart("a statement that may write is still in flight");
+        } else if (text.writes()) {
+            OutsideWrites.add();
         }
         try {
             return Context.asWork(inFlight, () -> execute(context, text, repeatable, call));
@@ -138,7 +148,8 @@ abstract class Session {
     private static SQLException refuseUnbound() {
         String text = "refused: the thread " + Thread.currentThread().getName() + " writes, but is neither in a global"
                 + " transaction nor deliberately outside; pass the transaction on with Treaty.wrapExecutor, or use"
-                + " @Outside or Treaty.outside (for the fixtures of a test, treaty.outside=true)";
+                + " @Outside or Treaty.outside. In Spring, list a library's own thread in treaty.outside-threads"
+                + " (avoid treaty.outside=true, which also admits writes that have lost their xid)";
         Coordinator.LOG.log(Level.WARNING, text);
         return new SQLException(text, "0A000");
     }

@@ -6,33 +6,41 @@ import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Classifies the statements of one JDBC call by their keywords. The proxy or the database covers what this misses. */
+/**
+ * Classifies the statements of one JDBC call by their keywords. The proxy or the database covers what this misses.
+ * clients/README.md defines the terms.
+ */
 final class SqlText {
     private static final Set<String> WRITES = Set.of("INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE");
     private static final Set<String> RUNS =
-            Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "EXPLAIN", "TRUNCATE", "{");
-    private static final Set<String> INERT = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
-    private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES");
+            Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "TRUNCATE", "{");
+    private static final Set<String> PASSIVE = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
+    private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES", "TABLE", "EXPLAIN");
     /** The body of a DO is a string, and still has its comments. */
     private static final Pattern LOCKING_CLAUSE = Pattern.compile(
             "(?i)\\bFOR_(?:(KEY_)?SHARE|(?:NO_KEY_)?UPDATE)\\b".replace("_", "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)++"));
 
-    private Control control = Control.NONE;
-    private boolean inert = true;
+    private Kind kind = Kind.PASSIVE;
     private boolean writes;
     private boolean calls;
     private boolean mayWrite;
-    private boolean touchesRows;
+    private boolean changesRows;
     private boolean chains;
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
     private boolean fetches;
 
     /** A statement's effect on its local transaction. */
-    enum Control {
-        NONE, BEGIN, COMMIT, ROLLBACK, SAVEPOINT, ROLLBACK_TO,
-        /** PREPARE TRANSACTION, or any of the above among several statements. */
-        TANGLED
+    enum Kind {
+        /** No statement can write, and some may have to precede the snapshot. */
+        PASSIVE,
+        QUERY, BEGIN, COMMIT, ROLLBACK, SAVEPOINT, RELEASE, ROLLBACK_TO,
+        /** PREPARE TRANSACTION, or transaction control among several statements. */
+        ESCAPE;
+
+        boolean controls() {
+            return this != PASSIVE && this != QUERY;
+        }
     }
 
     /** The locking clauses of a text. A later constant needs a wider wait. */
@@ -62,27 +70,22 @@ final class SqlText {
                 statements += add(lexer) ? 1 : 0;
             }
         }
-        if (statements > 1 && control != Control.NONE) {
-            control = Control.TANGLED;
+        if (statements > 1 && kind.controls()) {
+            kind = Kind.ESCAPE;
         }
     }
 
-    Control control() {
-        return control;
+    Kind kind() {
+        return kind;
     }
 
     boolean ends() {
-        return control == Control.COMMIT || control == Control.ROLLBACK;
+        return kind == Kind.COMMIT || kind == Kind.ROLLBACK;
     }
 
     /** A COMMIT or ROLLBACK begins the next local transaction. */
     boolean chains() {
         return chains;
-    }
-
-    /** No statement can write, and some may have to precede the snapshot. */
-    boolean isInert() {
-        return inert;
     }
 
     /** A statement has the keyword of a write. */
@@ -95,14 +98,19 @@ final class SqlText {
         return calls;
     }
 
+    /** Its keywords say that it writes. */
+    boolean statesWrite() {
+        return writes || calls;
+    }
+
     /** A statement writes, or can call a function. */
     boolean mayWrite() {
         return mayWrite;
     }
 
     /** A statement that may write is neither DDL nor a command that cannot run in a transaction. */
-    boolean touchesRows() {
-        return touchesRows;
+    boolean changesRows() {
+        return changesRows;
     }
 
     /** An EXECUTE may have a locking clause. */
@@ -159,29 +167,32 @@ final class SqlText {
             case "FETCH", "MOVE" -> fetches = true;
             default -> { }
         }
-        Control found = controlOf(head);
-        if (found != Control.NONE) {
-            control = found;
-        } else if (words > 0 && !INERT.contains(head[0])) {
-            boolean runs = write || RUNS.contains(head[0]);
-            inert = false;
+        Kind found = kindOf(head);
+        if (found.controls()) {
+            kind = found;
+        } else if (words > 0 && !PASSIVE.contains(head[0])) {
+            boolean runs = write || RUNS.contains(head[0])
+                    || head[0].equals("EXPLAIN") && head[1].matches("ANALY[SZ]E");
+            kind = kind.controls() ? kind : Kind.QUERY;
             writes |= write;
-            calls |= head[0].equals("CALL") || head[0].equals("TRUNCATE") || head[1].equals("CALL");
+            calls |= head[0].equals("CALL") || head[0].equals("TRUNCATE")
+                    || head[0].equals("{") && head[1].equals("CALL");
             mayWrite |= runs || parenthesis;
-            touchesRows |= runs || parenthesis && QUERIES.contains(head[0]);
+            changesRows |= runs || parenthesis && QUERIES.contains(head[0]);
         }
         return words > 0;
     }
 
-    private static Control controlOf(String[] head) {
+    private static Kind kindOf(String[] head) {
         return switch (head[0]) {
-            case "PREPARE" -> head[1].equals("TRANSACTION") && !head[2].equals("AS") ? Control.TANGLED : Control.NONE;
-            case "BEGIN", "START" -> Control.BEGIN;
-            case "COMMIT", "END" -> head[1].equals("PREPARED") ? Control.NONE : Control.COMMIT;
-            case "ROLLBACK", "ABORT" -> head[1].equals("PREPARED") ? Control.NONE
-                    : head[1].equals("TO") || head[2].equals("TO") ? Control.ROLLBACK_TO : Control.ROLLBACK;
-            case "SAVEPOINT", "RELEASE" -> Control.SAVEPOINT;
-            default -> Control.NONE;
+            case "PREPARE" -> head[1].equals("TRANSACTION") && !head[2].equals("AS") ? Kind.ESCAPE : Kind.QUERY;
+            case "BEGIN", "START" -> Kind.BEGIN;
+            case "COMMIT", "END" -> head[1].equals("PREPARED") ? Kind.QUERY : Kind.COMMIT;
+            case "ROLLBACK", "ABORT" -> head[1].equals("PREPARED") ? Kind.QUERY
+                    : head[1].equals("TO") || head[2].equals("TO") ? Kind.ROLLBACK_TO : Kind.ROLLBACK;
+            case "SAVEPOINT" -> Kind.SAVEPOINT;
+            case "RELEASE" -> Kind.RELEASE;
+            default -> Kind.QUERY;
         };
     }
 }

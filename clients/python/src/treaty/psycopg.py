@@ -5,7 +5,7 @@ Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 """
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from functools import cached_property, partial
 from inspect import isgeneratorfunction, signature
@@ -22,9 +22,10 @@ from ._context import WRITE, Binding, current_binding, log, noting_errors, use
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._direct.links import PsycopgLink, Status
+from ._direct.links import PsycopgLink, Status, decode
+from ._direct import pipeline
 from ._direct.rows import replay_copy
-from ._direct.sql import Kind, classify
+from ._direct.sql import NO_CONTROL, Kind, classify
 from ._hook.private import require, require_call, unsupported
 from ._hook.statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
 from ._hook.unbound import refuse_unbound_write
@@ -134,13 +135,26 @@ class _Hook(psycopg.BaseConnection[Any]):
                     lock = self.lock  # type: ignore[attr-defined]
                     if self._pipeline and getattr(self._pipeline, "_lock", lock) is lock:
                         await self._begin_batch(sql)
+                    start = partial(getattr(cursor, method), **arguments)
+                    # A pipeline takes single statements in the extended protocol, which a client cursor is meant to avoid.
+                    fits_pipeline = (pipeline.IS_SUPPORTED and method == "_execute_gen" and not self._pipeline
+                                     and ";" not in sql.rstrip("; \t\r\n")
+                                     and not isinstance(cursor, (psycopg.ClientCursor, psycopg.AsyncClientCursor)))
                     result: T = await session.execute(
-                        sql, lambda: self._send(getattr(cursor, method)(**arguments)),
-                        isinstance(arguments.get("params_seq", ()), Sequence), method == "_declare_gen", cursor._reset)
+                        sql, lambda: self._send(start()),
+                        isinstance(arguments.get("params_seq", ()), Sequence), method == "_declare_gen", cursor._reset,
+                        partial(self._send_between, start) if fits_pipeline else None)
                     return result
                 finally:
                     self._in_statement = False
         return await self._send(gen, *args, **kwargs)
+
+    async def _send_between(self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str]) -> str | None:
+        try:
+            return decode(self, await self._send(pipeline.surround(self, before, start(), after)))
+        finally:
+            if not self.closed and self.pgconn.pipeline_status:  # the next statement would get the wrong results
+                self.pgconn.finish()
 
     async def _control(self, gen: _Gen[T]) -> T:
         """Lets the generator update psycopg's state, and sends its commands afterwards.
@@ -224,7 +238,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         """In autocommit, a pipeline's statements up to its next sync are one transaction."""
         session, binding = self._treaty, current_binding()
         if self._batch and ((self._batch.xid, self._batch.unbound) != (binding.xid, binding.unbound)
-                            or classify(sql).kind not in (Kind.PASSIVE, Kind.READ, Kind.CALL, Kind.WRITE)):
+                            or classify(sql).kind not in NO_CONTROL):
             await self._end_batch()
         if not self._batch and await session.would_wrap(sql):
             self._batch = binding
@@ -256,7 +270,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         session = self._treaty
         if session.is_direct and not self._in_statement and (session.is_involved or current_binding().xid):
             text = classify(text_of(command, self))  # closing a cursor is harmless
-            if text.kind not in (Kind.READ, Kind.CALL, Kind.WRITE) or text.changes_rows or text.fetches:
+            if text.kind is not Kind.QUERY or text.changes_rows:
                 raise unsupported("psycopg", "it sends a command from an operation that the hook does not know")
         self._note_result(command)
         return super()._exec_command(command, *args, **kwargs)

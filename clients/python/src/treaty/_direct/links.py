@@ -96,6 +96,14 @@ class Link(ABC):
             await self.flush()
 
 
+def decode(connection: Any, value: bytes | None) -> str | None:
+    """The text of a value that a psycopg connection has received."""
+    if value is None:
+        return None
+    encoding = "ascii" if value.isascii() else connection.info.encoding
+    return str(value, "utf-8" if encoding == "ascii" else encoding, "replace")
+
+
 class PsycopgLink(Link):
     """`wait` consumes one of psycopg's generators, under the connection's lock."""
 
@@ -149,10 +157,7 @@ class PsycopgLink(Link):
         await self._wait(self._query(sql))
 
     async def value(self, expression: str) -> str | None:
-        if (value := await self._wait(self._query("SELECT " + expression))) is None:
-            return None
-        encoding = "ascii" if value.isascii() else self._connection.info.encoding
-        return str(value, "utf-8" if encoding == "ascii" else encoding, "replace")
+        return decode(self._connection, await self._wait(self._query("SELECT " + expression)))
 
     async def begin(self, sql: str, wraps: bool) -> None:
         if self.status() is Status.IDLE:

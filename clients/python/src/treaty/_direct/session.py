@@ -13,11 +13,12 @@ import logging
 import os
 import time
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from .. import aio
 from .._context import WRITE, Binding, current_binding
@@ -26,12 +27,14 @@ from .._errors import Conflict, Error, can_repeat, conflict_row, sqlstate
 from .._io import BlockingContext, run
 from .links import Link, Status
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
-from .sql import Kind, Lock, Text, classify
+from .sql import NO_CONTROL, Kind, Lock, Text, classify
 from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
 from .._hook.unbound import refuse_unbound_write
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
+# Sends a statement between two lists of commands in one round trip, and returns the last command's value.
+Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 
 REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
 STRICT_REUSE_TIME = 1.0
@@ -41,7 +44,6 @@ _ESCAPES = ("refused: in a global transaction, a text with several statements mu
             " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself")
 _OLD_FUNCTIONS = ("capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
                   ' undecided rows; run "treaty at install" again')
-_RUNS_SQL = (Kind.READ, Kind.CALL, Kind.WRITE)
 # For the cursor methods whose first argument is no SQL.
 METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
 _NO_WORK: AbstractContextManager[None] = nullcontext()
@@ -55,6 +57,7 @@ class Target:
     is_strict: bool = False
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
+    can_pipeline: bool | None = None  # capture has seal_wrapped()
 
 
 _targets: dict[object, Target] = {}
@@ -62,6 +65,14 @@ _targets: dict[object, Target] = {}
 
 def target_of(link: Link) -> Target:
     return _targets.setdefault(link.address(), Target())
+
+
+class _Mark(Enum):
+    """Whether SET LOCAL has marked a local transaction as deliberately outside."""
+
+    UNSET = auto()
+    SET = auto()
+    UNKNOWN = auto()
 
 
 @dataclass(eq=False)
@@ -74,8 +85,10 @@ class _Local:
     xid: str = ""  # of the last join that succeeded
     # What the database has now. None if a ROLLBACK TO or an interruption has made that unknown.
     joined: str | None = ""
-    marked: bool | None = False  # as deliberately outside
+    outside_mark: _Mark = _Mark.UNSET
     writes: int = 0
+    is_sealed: bool = False  # by the pipeline of its only statement
+    registration: str | None = None  # the result of that seal
     cursor_lock: Lock = Lock.NONE  # of the cursors that it has declared
     watchers: list[Binding] = field(default_factory=list)
     work_key: str | None = None  # the coordinator may have it as open work
@@ -96,14 +109,17 @@ def _is_callee(binding: Binding) -> bool:
     return binding.pid != os.getpid()
 
 
+def _queue_sql(binding: Binding) -> str:
+    return ", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else ""
+
+
 def _join_sql(xid: str, binding: Binding) -> str:
-    return (f"SELECT treaty_at.join('{xid}', seal => true)"
-            + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else ""))
+    return f"SELECT treaty_at.join('{xid}', seal => true){_queue_sql(binding)}"
 
 
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
     """After the end of its block, a call runs, and is refused only if it has written."""
-    if binding.xid and (text.kind is Kind.WRITE or text.kind is Kind.CALL and not binding.ended):
+    if binding.xid and (text.writes or text.may_write and not binding.ended):
         return binding.in_flight(WRITE)
     return _NO_WORK
 
@@ -202,18 +218,20 @@ class Session:
         return text
 
     def _needs_wrapper(self, text: Text) -> bool:
-        return text.kind in _RUNS_SQL and self.link.status() is Status.IDLE and self.link.autocommits()
+        return text.kind is Kind.QUERY and self.link.status() is Status.IDLE and self.link.autocommits()
 
     async def would_wrap(self, sql: str) -> bool:
         text = await self._inspect(current_binding(), sql)
         return bool(text and self._needs_wrapper(text))
 
     async def execute(self, sql: str, send: Callable[[], Awaitable[T]], repeatable: bool = False,
-                      declares: bool = False, discard: Callable[[], None] | None = None) -> T:
+                      declares: bool = False, discard: Callable[[], None] | None = None,
+                      pipeline: Pipeline | None = None) -> T:
         """Runs a statement of the application. If it is `repeatable`, `send` may be called again.
 
         `declares` says that the driver makes it a server-side cursor. `discard` empties the
-        driver's cursor if the wait for locked rows fails.
+        driver's cursor if the wait for locked rows fails. `pipeline` can replace a `send` that
+        has a single statement and returns None.
         """
         binding = statement_binding()
         if not (text := await self._inspect(binding, sql)):
@@ -225,6 +243,8 @@ class Session:
         with _in_flight(binding, text):
             while True:
                 try:
+                    if pipeline and await self._run_pipelined(binding, text, pipeline):
+                        return cast(T, None)
                     async with self._step(binding, text, discard):
                         return await send()
                 except Exception as error:
@@ -234,6 +254,35 @@ class Session:
                         raise
                 await self.link.io.sleep(pause)
                 pause = min(2 * pause, REPEAT_MAX)
+
+    async def _can_pipeline(self) -> bool:
+        target = self._target
+        if target.can_pipeline is None:
+            target.can_pipeline = await self.link.test("pg_catalog.to_regprocedure('treaty_at.seal_wrapped(text)') IS NOT NULL")
+        return target.can_pipeline
+
+    async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
+        """One attempt at a write in autocommit, as capture/12_wrapped.sql shows. False if _step() must run it."""
+        xid = binding.xid
+        if not (xid and text.writes and not text.lock and self._needs_wrapper(text) and await self._can_pipeline()):
+            return False
+        local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, joined=xid)
+        try:
+            local.registration = await pipeline(
+                ("BEGIN", f"SELECT treaty_at.enter('{xid}'){_queue_sql(binding)}"),
+                ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"))
+            local.is_sealed = True
+            async with self._committing():
+                await self.link.command("COMMIT")
+        except BaseException as error:
+            if self._local:
+                await self._abort(error)
+            if not local.is_sealed and sqlstate(error) in ("3F000", "42883"):  # capture may be gone, or older now
+                self._target.can_pipeline = None
+                if not await self._can_pipeline():
+                    return False
+            raise
+        return True
 
     @asynccontextmanager
     async def statement(self, sql: str) -> AsyncIterator[Stream]:
@@ -248,7 +297,7 @@ class Session:
                     yield stream
                     succeeded = True
             except BaseException:
-                if stream.is_dropped and binding.xid and (succeeded or text.kind is Kind.WRITE):
+                if stream.is_dropped and binding.xid and (succeeded or text.writes):
                     binding.watch(stream, lambda: True, "a statement failed after its stream was dropped; read it to its end")
                 raise
 
@@ -257,7 +306,7 @@ class Session:
         """Surrounds one attempt at a statement. Yields whether a wait for locked rows will follow."""
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
-        if self._local and self._local.is_wrapper and kind not in (Kind.PASSIVE, *_RUNS_SQL) or (
+        if self._local and self._local.is_wrapper and kind not in NO_CONTROL or (
                 kind is Kind.ESCAPE and (binding.xid or self._local and self._local.binding)):
             raise link.error("0A000", _ESCAPES)
         if wraps := self._needs_wrapper(text):
@@ -270,8 +319,9 @@ class Session:
                 return
             if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
                 self._local.joined = None if self._local.binding else ""
-                self._local.marked = None if self._local.marked is not False else False
-            joins = (kind in _RUNS_SQL and (link.status() is not Status.FAILED or link.infers_failure)
+                if self._local.outside_mark is _Mark.SET:  # ROLLBACK TO may revert SET LOCAL
+                    self._local.outside_mark = _Mark.UNKNOWN
+            joins = (kind is Kind.QUERY and (link.status() is not Status.FAILED or link.infers_failure)
                      or kind is Kind.SAVEPOINT and link.in_transaction())
             if joins:
                 await self._enter(binding, text, wraps)
@@ -292,7 +342,7 @@ class Session:
             elif kind is Kind.ROLLBACK:
                 await self._end("rolled_back")
             elif joins and binding.xid:
-                await self._note_writes(binding, kind)
+                await self._note_writes(binding, text)
         except BaseException as error:
             if wraps and self._local:
                 await self._abort(error)
@@ -307,11 +357,12 @@ class Session:
         if local.refusal:
             raise local.refusal
         xid, commands = binding.xid or "", []
-        marked = local.marked
-        if not xid and (text.changes_rows or marked is not False):
-            marked = not binding.unbound and (marked is not False or await self._role_is_strict())
-            if marked != local.marked:
-                commands.append(f"SET LOCAL treaty.strict = {'off' if marked else 'on'}")
+        mark = local.outside_mark
+        if not xid and (text.changes_rows or mark is not _Mark.UNSET):
+            needs_mark = not binding.unbound and (mark is not _Mark.UNSET or await self._role_is_strict())
+            mark = _Mark.SET if needs_mark else _Mark.UNSET
+            if mark is not local.outside_mark:
+                commands.append(f"SET LOCAL treaty.strict = {'off' if needs_mark else 'on'}")
         if local.joined != xid:
             commands.append(_join_sql(xid, binding))
             local.joined = None
@@ -326,14 +377,14 @@ class Session:
                 self.is_direct = self._target.is_direct = None
                 await self._abort(error)
                 raise self.link.error("42704", NEITHER) from error
-        local.joined, local.marked = xid, marked
+        local.joined, local.outside_mark = xid, mark
         if local.xid != xid and (local.watchers or local.work_key):  # the join proves that no write is left
             await self._end("rolled_back")
-            local = self._local = _Local(local.is_wrapper, binding=local.binding, joined=xid, marked=marked)
+            local = self._local = _Local(local.is_wrapper, binding=local.binding, joined=xid, outside_mark=mark)
         local.xid = xid
         if xid:
             local.binding = binding
-            if text.kind is Kind.WRITE and not local.is_wrapper:
+            if text.writes and not local.is_wrapper:
                 self._watch(local, binding)
 
     async def _lock_to_wait_for(self, text: Text) -> Lock:
@@ -367,10 +418,10 @@ class Session:
             local.watchers.append(binding)
             binding.watch(local, lambda: local.is_open, STILL_OPEN)
 
-    async def _note_writes(self, binding: Binding, kind: Kind) -> None:
+    async def _note_writes(self, binding: Binding, text: Text) -> None:
         """Makes an explicit local transaction that has written the work of its global one."""
         local = self._local
-        if not local or local.is_wrapper or not (kind is Kind.WRITE or kind is Kind.CALL and (
+        if not local or local.is_wrapper or not (text.writes or text.may_write and (
                 local.writes or await self.link.test("treaty_at.has_written()"))):
             return
         local.writes += 1
@@ -393,7 +444,7 @@ class Session:
         await self.settle()
         if not self._local or not self.link.driver_has_begun():
             return await send()
-        async with self._step(current_binding(), Text(Kind.COMMIT, False)):
+        async with self._step(current_binding(), Text(Kind.COMMIT)):
             await send()
 
     async def rollback(self, send: Callable[[], Awaitable[None]]) -> None:
@@ -419,7 +470,8 @@ class Session:
                     raise local.refusal
                 if local.joined != local.xid:
                     await link.command(_join_sql(local.xid, local.binding))
-                if body := await link.value(f"treaty_at.seal('{local.xid}')"):
+                body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
+                if body:
                     for binding in {local.binding, *local.watchers}:
                         flights.enter_context(binding.in_flight(WRITE))
                     await self._post(local.binding, "branches", body.encode(), uuid.uuid4().hex)

@@ -1,18 +1,14 @@
-"""Classifies a PostgreSQL text by what it does to the local transaction."""
+"""Classifies a PostgreSQL text by what it does to the local transaction. clients/README.md defines the terms."""
 import re
 from collections.abc import Iterator
 from enum import Enum, IntEnum, auto
 from functools import lru_cache
 from typing import NamedTuple
 
-from .._hook.statements import may_write
-
 
 class Kind(Enum):
     PASSIVE = auto()  # takes no snapshot and writes nothing, so it needs no join
-    READ = auto()
-    CALL = auto()  # looks like a read, but may run a function
-    WRITE = auto()
+    QUERY = auto()
     BEGIN = auto()
     SAVEPOINT = auto()
     RELEASE = auto()
@@ -32,19 +28,23 @@ class Lock(IntEnum):
 
 class Text(NamedTuple):
     kind: Kind
-    changes_rows: bool  # it may, and it can run in a transaction block
+    writes: bool = False  # by INSERT, UPDATE, DELETE or MERGE
+    may_write: bool = False  # it writes, or can run a function
+    changes_rows: bool = False  # it may write, and can run in a transaction block
     lock: Lock = Lock.NONE
     cursor_lock: Lock = Lock.NONE  # of the cursors that it declares, which lock rows as they are read
     fetches: bool = False
     states_write: bool = False  # its keywords say that it writes, also as MySQL's SQL
 
 
-_DATA = (Kind.PASSIVE, Kind.READ, Kind.CALL, Kind.WRITE)  # by rising effect
+NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
 _KINDS = {word: kind for kind, words in {
-    Kind.PASSIVE: "SET SHOW LOCK", Kind.CALL: "CALL DO EXECUTE COPY FETCH MOVE", Kind.BEGIN: "BEGIN START",
+    Kind.PASSIVE: "SET SHOW LOCK RESET DISCARD", Kind.BEGIN: "BEGIN START",
     Kind.SAVEPOINT: "SAVEPOINT", Kind.RELEASE: "RELEASE", Kind.COMMIT: "COMMIT END",
     Kind.ROLLBACK: "ROLLBACK ABORT"}.items() for word in words.split()}
-_ROW_WRITERS = frozenset("INSERT UPDATE DELETE MERGE TRUNCATE COPY WITH SELECT VALUES TABLE EXPLAIN CALL DO EXECUTE".split())
+_WRITES = frozenset("INSERT UPDATE DELETE MERGE WITH".split())
+_RUNS = frozenset("CALL DO EXECUTE COPY FETCH MOVE TRUNCATE".split())
+_READS = frozenset("SELECT WITH VALUES TABLE DECLARE EXPLAIN".split())
 _CACHED_LENGTH_MAX = 2000
 
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
@@ -88,29 +88,33 @@ def _classify_statement(sql: str, source: str) -> Text:
     words = _WORDS.match(sql)
     assert words
     first, second, third = map(str.upper, words.groups())
-    kind = _KINDS.get(first)
+    kind = _KINDS.get(first, Kind.QUERY)
     if kind is Kind.ROLLBACK and "TO" in (second, third):
         kind = Kind.ROLLBACK_TO
     elif kind in (Kind.COMMIT, Kind.ROLLBACK) and second == "PREPARED":  # ends another transaction
         kind = Kind.PASSIVE
-    elif (first, second) == ("PREPARE", "TRANSACTION"):
+    elif (first, second) == ("PREPARE", "TRANSACTION") and third != "AS":
         kind = Kind.ESCAPE
-    elif not kind:
-        reads = first in ("DECLARE", "CLOSE") or not may_write(sql)
-        kind = Kind.WRITE if not reads else Kind.CALL if "(" in sql else Kind.READ
+    if kind is not Kind.QUERY:
+        return Text(kind)
+    states_write = bool(_STATED_WRITE.match(sql))
+    writes = states_write and first in _WRITES
+    runs = writes or first in _RUNS or first == "EXPLAIN" and second in ("ANALYZE", "ANALYSE")
     clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
-    return Text(kind, first in _ROW_WRITERS and kind is not Kind.READ, lock,
-                lock if first == "DECLARE" else Lock.NONE, first in ("FETCH", "MOVE"), bool(_STATED_WRITE.match(sql)))
+    return Text(kind, writes, may_write=runs or "(" in sql, changes_rows=runs or "(" in sql and first in _READS,
+                lock=lock, cursor_lock=lock if first == "DECLARE" else Lock.NONE,
+                fetches=first in ("FETCH", "MOVE"), states_write=states_write)
 
 
 def _classify(sql: str, backslash_escapes: bool) -> Text:
     texts = [_classify_statement(part, sql) for part in _split(sql, backslash_escapes) if part.strip()]
     if len(texts) == 1:
         return texts[0]
-    if any(text.kind not in _DATA for text in texts):
-        return Text(Kind.ESCAPE, False, states_write=any(text.states_write for text in texts))
-    return Text(max((text.kind for text in texts), key=_DATA.index, default=Kind.PASSIVE),
+    if any(text.kind not in NO_CONTROL for text in texts):
+        return Text(Kind.ESCAPE, states_write=any(text.states_write for text in texts))
+    return Text(Kind.QUERY if any(text.kind is Kind.QUERY for text in texts) else Kind.PASSIVE,
+                any(text.writes for text in texts), any(text.may_write for text in texts),
                 any(text.changes_rows for text in texts),
                 max((text.lock for text in texts), default=Lock.NONE),
                 max((text.cursor_lock for text in texts), default=Lock.NONE),

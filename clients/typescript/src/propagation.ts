@@ -1,7 +1,8 @@
 // Carries the xid from one service to the next in HTTP headers.
-import { selectCompat } from './compat.js';
+import { COMPAT, type CompatLevel, processCompat, selectCompat } from './compat.js';
 import { noteResponse, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
+import { RejectedError, warn } from './errors.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
@@ -20,6 +21,32 @@ export function readXid(header: (name: string) => string | string[] | null | und
 	const [xid, ...others] = new Set(values.map((value) => value.trim()));
 	if (xid === undefined || (others.length === 0 && isXid(xid))) return xid;
 	return errorResponse(400, 'bad_request', 'TX_XID and TX-XID must hold one valid xid');
+}
+
+/**
+ * Recognizes a request of tRPC's batch links. Other APIs may have the parameter `batch=1` too, so it also needs a
+ * list of procedures or "trpc" in the path, or inputs that are keyed by position.
+ */
+function isTrpcBatch(url: string, body: unknown): boolean {
+	const [, path, query] = /^(?:\w+:\/\/[^/]*)?([^?]*)\?(.*)/.exec(url.includes('batch=1') ? url : '') ?? [];
+	if (path === undefined) return false;
+	const parameters = new URLSearchParams(query);
+	const inputs = parameters.get('input') ?? body;
+	return parameters.get('batch') === '1' && (/,|%2C|trpc/i.test(path) || (typeof inputs === 'string' && inputs.startsWith('{"0":')));
+}
+
+let hasWarnedOfBatch = false;
+
+/** Returns why a request must not run under the xid, if it is a batch. Below compat 0.6, it only warns. */
+export function batchRefusal(xid: string, level: CompatLevel, url: string, body?: unknown): string | undefined {
+	if (!isTrpcBatch(url, body)) return undefined;
+	const message =
+		`a batched tRPC request has the xid ${xid}, but its calls may belong to other transactions; ` +
+		'use splitLink() to send a call through httpLink() whenever currentXid() is set';
+	// A refusal is logged too, because tRPC's client does not show the body of a foreign response.
+	if (!hasWarnedOfBatch) warn(message);
+	hasWarnedOfBatch = true;
+	return level >= COMPAT['0.6'] ? `refused: ${message}` : undefined;
 }
 
 /** The scope of each response that is held, since a request may pass `xidMiddleware()` twice. */
@@ -44,6 +71,9 @@ export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { 
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
+			// Express removes a router's own path from `url`.
+			const refusal = batchRefusal(xid, level, (request as { originalUrl?: string }).originalUrl ?? request.url ?? '');
+			if (refusal) return sendStored(response, errorResponse(400, 'bad_request', refusal));
 			const scope = new Scope(xid, 'request', level);
 			scope.queues = request.headers[QUEUE_HEADER] === xid;
 			heldResponses.set(response, scope);
@@ -90,6 +120,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 		let url = new URL(original?.url ?? (input as string | URL));
 		let method = init.method ?? original?.method ?? 'GET';
 		let body = init.body ?? (original?.body ? await original.arrayBuffer() : null);
+		const refusal = allowed.has(url.origin) && batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
+		if (refusal) throw new RejectedError(refusal, { xid });
 		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
 		for (let hops = 0; hops <= 20; hops++) {
 			for (const name of XID_HEADERS) {

@@ -12,7 +12,7 @@ import { currentScope, currentXid, withScope } from './context.js';
 import { errorResponse, HOLD_MAX_BYTES, HOLD_MS, type StoredResponse, TOO_LARGE, unfinishedResponse } from './hold.js';
 import { NO_KEY, type Once } from './once.js';
 import * as node from './participant.js';
-import { NO_XID, readXid } from './propagation.js';
+import { batchRefusal, NO_XID, readXid } from './propagation.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
 import type { Compat } from './types.js';
@@ -184,6 +184,8 @@ export function join(options: JoinOptions = {}): Middleware {
 		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
 		if (typeof xid === 'object') return toResponse(xid);
+		const refusal = batchRefusal(xid, level, requestOf(source).url);
+		if (refusal) return toResponse(errorResponse(400, 'bad_request', refusal));
 		const scope = new Scope(xid, 'request', level);
 		scope.queues = requestOf(source).headers.get(QUEUE_HEADER) === xid;
 		joined.set(source, scope);

@@ -46,6 +46,16 @@ type Config struct {
 	// else "0.5". "0.6" also applies to the process's code that belongs to no
 	// client, such as the database hooks and [WithXID].
 	Compat string
+	// Traceparent returns the W3C traceparent of the context's span, or "". A
+	// transaction, saga or message that begins with that context joins its
+	// trace. With OpenTelemetry:
+	//
+	//	func(ctx context.Context) string {
+	//		carrier := propagation.MapCarrier{}
+	//		propagation.TraceContext{}.Inject(ctx, carrier)
+	//		return carrier.Get("traceparent")
+	//	}
+	Traceparent func(context.Context) string
 }
 
 // Client talks to a coordinator or a cluster. It is safe for concurrent use and
@@ -60,6 +70,7 @@ type Client struct {
 	participants http.RoundTripper
 	errorLog     *log.Logger
 	compat       scope.Compat
+	traceparent  func(context.Context) string
 }
 
 // New returns a client. It does not connect yet.
@@ -69,6 +80,7 @@ func New(config Config) (*Client, error) {
 		retryTime:    config.RetryTime,
 		participants: config.ParticipantTransport,
 		errorLog:     config.ErrorLog,
+		traceparent:  config.Traceparent,
 		token:        tokenSource(config.Token, config.TokenFile),
 	}
 	var err error

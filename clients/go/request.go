@@ -143,13 +143,17 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 	return failure
 }
 
+func isPrintable(text string) bool {
+	return strings.IndexFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) < 0
+}
+
 func (r request) encode() (path string, body []byte, err error) {
 	if strings.Contains(r.path, "{xid}") {
 		if err := checkXID(r.xid); err != nil {
 			return "", nil, err
 		}
 	}
-	if strings.IndexFunc(r.key, func(c rune) bool { return c < ' ' || c > '~' }) >= 0 {
+	if !isPrintable(r.key) {
 		return "", nil, &Error{Kind: ErrRejected, Op: r.op, Detail: "the idempotency key is not printable ASCII"}
 	}
 	if r.body != nil {
@@ -178,6 +182,12 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	}
 	if c.compat < scope.Compat05 {
 		header.Set("Treaty-Compat", c.compat.String())
+	}
+	if c.traceparent != nil && (r.path == "transactions" || r.path == "sagas" || r.path == "messages") {
+		// The coordinator ignores an invalid value, but net/http would fail the request.
+		if value := c.traceparent(ctx); value != "" && isPrintable(value) {
+			header.Set("Traceparent", value)
+		}
 	}
 	var sends atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

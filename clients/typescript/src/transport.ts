@@ -97,6 +97,24 @@ function isFinal(attempt: Attempt): boolean {
 	return attempt.status !== undefined && attempt.status >= 400 && attempt.status < 500 && attempt.status !== 429;
 }
 
+const BEGIN_PATHS = ['transactions', 'sagas', 'messages'];
+// All copies of @opentelemetry/api 1.x share these symbols. Importing that optional package would break bundlers.
+const OTEL_API = Symbol.for('opentelemetry.js.api.1');
+const OTEL_SPAN = Symbol.for('OpenTelemetry Context Key SPAN');
+
+interface Span {
+	spanContext(): { traceId: string; spanId: string; traceFlags?: number };
+}
+
+/** Returns the W3C header for OpenTelemetry's active span, if there is a valid one. */
+function traceHeaders(): http.OutgoingHttpHeaders {
+	const api = (globalThis as { [OTEL_API]?: { context?: { active(): { getValue(key: symbol): Span | undefined } } } })[OTEL_API];
+	const span = api?.context?.active().getValue(OTEL_SPAN)?.spanContext();
+	if (!span) return {};
+	const traceparent = `00-${span.traceId}-${span.spanId}-${(span.traceFlags ?? 0).toString(16).padStart(2, '0')}`.toLowerCase();
+	return /^00-(?!0+-)[\da-f]{32}-(?!0+-)[\da-f]{16}-[\da-f]{2}$/.test(traceparent) ? { traceparent } : {};
+}
+
 export class Transport {
 	readonly compat: CompatLevel;
 	readonly #servers: string[];
@@ -191,6 +209,7 @@ export class Transport {
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
 		if (this.compat < COMPAT['0.5']) headers['treaty-compat'] = `0.${this.compat}`;
+		if (this.compat >= COMPAT['0.6'] && BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',

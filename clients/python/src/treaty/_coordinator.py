@@ -3,6 +3,7 @@ import os
 import random
 import re
 import ssl
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
@@ -16,6 +17,7 @@ from ._io import AsyncIO, Connections, NoReply, Reply, encode
 RETRY_TIME = 30.0
 RESPONSE_TIMEOUT = 5.0
 BACKOFF_FIRST, BACKOFF_MAX = 0.05, 1.0
+_BEGIN_PATHS = ("transactions", "sagas", "messages")
 
 
 class Compat(IntEnum):
@@ -75,6 +77,14 @@ def _is_oversized(problem: Mapping[str, Any]) -> bool:
         re.search(r" longer than \w+_max$", str(problem.get("detail"))))
 
 
+def _traceparent() -> str | None:
+    """The W3C header for OpenTelemetry's current span. A program that has one has imported the module."""
+    current_span = getattr(sys.modules.get("opentelemetry.trace"), "get_current_span", None)
+    if not current_span or not (span := current_span().get_span_context()).is_valid:
+        return None
+    return f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}"
+
+
 class Coordinator:
     default: ClassVar["Coordinator"]  # that of the module's functions
     opted_in: ClassVar[bool] = False  # a client of this process has the option 0.6
@@ -116,13 +126,16 @@ class Coordinator:
             raise ValueError("the Treaty token contains a space or a control character")
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
-    def _send(self, url: str, payload: bytes | None, key: str | None, timeout: float) -> Reply:
+    def _send(self, url: str, payload: bytes | None, key: str | None, timeout: float,
+              traceparent: str | None = None) -> Reply:
         try:
             headers = self._authorization()
         except OSError as error:  # treatyd replaces its token file when it restarts
             raise NoReply(error, sent=False) from error
         if key:
             headers["Idempotency-Key"] = key
+        if traceparent:
+            headers["traceparent"] = traceparent
         if self.compat < Compat.V0_5:
             headers["Treaty-Compat"] = str(self.compat)
         return self._connections.request(url, payload, headers, timeout, lean=True)
@@ -140,6 +153,8 @@ class Coordinator:
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0)
                                       + members.get("lock_wait_ms", 0)) / 1000
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
+        # With asyncio, _send() runs in a thread that lacks the caller's context.
+        traceparent = _traceparent() if path in _BEGIN_PATHS and self.compat >= Compat.V0_6 else None
         backoff, maybe_applied = BACKOFF_FIRST, False
         while True:
             queue = list(dict.fromkeys([self._leader or self._servers[0], *self._servers]))
@@ -149,7 +164,7 @@ class Coordinator:
                 tried.add(server := queue.pop(0))
                 try:
                     reply = await io.call(partial(
-                        self._send, f"{server}/api/v1/{path}", payload, key, timeout))
+                        self._send, f"{server}/api/v1/{path}", payload, key, timeout, traceparent))
                 except NoReply as error:
                     maybe_applied |= error.sent and not harmless
                     failure = f"{server}: {error}"

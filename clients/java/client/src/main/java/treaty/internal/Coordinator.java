@@ -21,6 +21,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
 import treaty.ConflictException;
@@ -35,10 +36,12 @@ public final class Coordinator {
     public static final System.Logger LOG = System.getLogger("treaty");
 
     /** Short, so that a frozen leader does not use up the retry time. */
+    private static final Duration PROBE_TIMEOUT = Duration.ofSeconds(2);
     private static final Duration RESPONSE_TIMEOUT = Duration.ofSeconds(5);
     /** Bounds a request that only speeds up what a timeout would do. It covers a failover. */
     private static final Duration CLEANUP_TIME = Duration.ofSeconds(15);
     private static final Set<String> CONFLICTS = Set.of("lock_conflict", "lock_timeout", "deadlock");
+    private static final Set<String> BEGIN_PATHS = Set.of("transactions", "sagas", "messages");
 
     private final List<String> servers;
     private final String token;
@@ -122,6 +125,21 @@ public final class Coordinator {
         return compat;
     }
 
+    /** The last answer may have come from a leader that only a redirect has named. */
+    public boolean isReady() {
+        return Stream.concat(Stream.of(answeredLast), servers.stream()).distinct().anyMatch(server -> {
+            try {
+                return Http.send(http, HttpRequest.newBuilder(URI.create(server + "/readyz")), PROBE_TIMEOUT)
+                        .statusCode() == 200;
+            } catch (IOException e) {
+                return false;
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+                return false;
+            }
+        });
+    }
+
     /** Once an attempt may have been applied, only an answer that states the outcome prevents "unknown". */
     public Map<String, Object> send(Request request) {
         return send(request, retryTime);
@@ -175,6 +193,11 @@ public final class Coordinator {
         }
         if (request.key != null) {
             builder.header("Idempotency-Key", request.key);
+        }
+        boolean traces = compat.compareTo(Compat.V0_6) >= 0 && BEGIN_PATHS.contains(request.path);
+        String traceparent = traces ? Trace.traceparent() : null;
+        if (traceparent != null) {
+            builder.header("traceparent", traceparent);
         }
         try {
             authorize(builder);

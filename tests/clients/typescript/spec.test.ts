@@ -1,0 +1,60 @@
+// The shared SQL cases of clients/README.md, whose path is the argument, and the trace context of a begin.
+import assert from 'node:assert/strict';
+import { once as event } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer, type IncomingMessage, type Server } from 'node:http';
+import { createRequire } from 'node:module';
+import { dirname } from 'node:path';
+import { test } from 'node:test';
+import { context, INVALID_SPAN_CONTEXT, ROOT_CONTEXT, trace } from '@opentelemetry/api';
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
+import { Treaty } from 'treaty';
+
+await test('classify agrees with the shared cases', () => {
+	const load = createRequire(import.meta.url);
+	const { classify } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as { classify: (sql: string, backslashes: boolean) => { kind: string } };
+	const cases: string[] = [];
+	for (const line of readFileSync(process.argv[2], 'utf8').split('\n')) {
+		if (line.startsWith('typescript: ')) cases[cases.length - 1] = line.replace('typescript: ', '');
+		else if (/^\w+ /.test(line)) cases.push(line);
+	}
+	assert.ok(cases.length > 0);
+	for (const line of cases) {
+		const [, expected, quoted] = /^(.*?) \| (.*)/.exec(line)!;
+		const { kind, ...properties } = classify(JSON.parse(quoted) as string, expected.includes('backslashes'));
+		const words = Object.entries(properties)
+			.filter(([name, value]) => value && name !== 'opens' && kind !== 'escape')
+			.map(([name, value]) => name.replace(/[A-Z]/, '_$&').toLowerCase() + (value === 1 ? '=rows' : value === 2 ? '=key_share' : ''));
+		assert.deepEqual([line, [kind, ...words].sort()], [line, expected.replace(' backslashes', '').split(' ').sort()]);
+	}
+});
+
+await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => {
+	context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+	// The coordinator may call only the service's port, where earlier tests may have left retries.
+	const participant: Server = createServer((request, response) => {
+		response.end('{}', () => request.url?.startsWith('/traced') && participant.emit('traced', request));
+	}).listen(Number(process.env.PORT), '127.0.0.1');
+	await event(participant, 'listening');
+	t.after(() => participant.close());
+	const to = `http://127.0.0.1:${process.env.PORT}/traced`;
+	const begins: ((treaty: Treaty) => Promise<unknown>)[] = [
+		(treaty) => treaty.transaction('traced', () => treaty.send({ to, data: {} })),
+		(treaty) => treaty.startSaga({ definition: { name: 'traced', steps: [{ name: 'one', action: to, compensation: to }] } }),
+		(treaty) => treaty.publish('traced', [{ to, data: {} }]),
+	];
+	const [traceId, spanId] = ['0af7651916cd43dd8448eb211c80319c', '00f067aa0ba902b7'];
+	for (const begin of begins) {
+		for (const [compat, span, expected] of [
+			['0.5', { traceId, spanId, traceFlags: 1 }, undefined],
+			['0.6', undefined, undefined],
+			['0.6', INVALID_SPAN_CONTEXT, undefined],
+			['0.6', { traceId, spanId, traceFlags: 1 }, `00-${traceId}-${spanId}-01`],
+			['0.6', { traceId, spanId, traceFlags: 0 }, `00-${traceId}-${spanId}-00`],
+		] as const) {
+			const called = event(participant, 'traced') as Promise<IncomingMessage[]>;
+			await context.with(span ? trace.setSpanContext(ROOT_CONTEXT, span) : ROOT_CONTEXT, () => begin(new Treaty({ compat })));
+			assert.equal((await called)[0].headers.traceparent, expected);
+		}
+	}
+});

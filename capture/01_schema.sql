@@ -12,7 +12,8 @@ BEGIN
   IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN
     installed := pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.');
     IF installed > '{1,2}' THEN
-      RAISE 'the schema treaty_at has format %, and this script installs the older 1.2; use a newer treaty',
+      RAISE 'the schema treaty_at has format %, and this script installs the older 1.2;'
+        ' use a newer treaty',
         treaty_at.settings() ->> 'format' USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     RETURN;
@@ -59,10 +60,12 @@ BEGIN
   );
   -- For treaty_at.has_hidden_branch(). It is never violated by a write.
   ALTER TABLE treaty_at.branch ADD CONSTRAINT probe
-    CHECK (nullif(pg_catalog.current_setting('treaty.probe', true), '')::oid <> ALL (tables)) NOT VALID;
+    CHECK (nullif(pg_catalog.current_setting('treaty.probe', true), '')::oid <> ALL (tables))
+    NOT VALID;
   CREATE INDEX ON treaty_at.branch (xid);
 
-  -- The rows whose locks an admin has bypassed. A row with rel 0 says that the holder's rollback is hung.
+  -- The rows whose locks an admin has bypassed. A row with rel 0 says that the holder's rollback is
+  -- hung.
   CREATE TABLE treaty_at.bypassed (
     xid text COLLATE "C" NOT NULL,
     rel regclass NOT NULL,
@@ -99,7 +102,9 @@ BEGIN
   ALTER TABLE treaty_at.branch REPLICA IDENTITY FULL;
   ALTER TABLE treaty_at.bypassed REPLICA IDENTITY FULL;
 
-  -- What a rollback does to one row: it expects one image, and writes the other. NULL is no row.
+  -- What a rollback does to one row: it expects one image, and writes the target. NULL is no row.
+  -- `n` numbers the steps by the time of their change. locate() fills in the row's present `place`
+  -- and the image `found` there, and sets `dirty` if that is not the expected one.
   CREATE TYPE treaty_at.step AS (
     n int,
     rel regclass,

@@ -10,8 +10,9 @@ CREATE OR REPLACE FUNCTION treaty_at.configure(changes jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.lock_settings();
-  EXECUTE format('CREATE OR REPLACE FUNCTION treaty_at.settings() RETURNS jsonb LANGUAGE sql STABLE AS %L',
-                 format('SELECT %L::pg_catalog.jsonb', treaty_at.settings() || changes));
+  EXECUTE format(
+    'CREATE OR REPLACE FUNCTION treaty_at.settings() RETURNS jsonb LANGUAGE sql STABLE AS %L',
+    format('SELECT %L::pg_catalog.jsonb', treaty_at.settings() || changes));
   INSERT INTO treaty_at.uncovered DEFAULT VALUES;
 END $$;
 
@@ -23,10 +24,11 @@ $$;
 -- The version of these functions. Every agent of the stored format works with every version.
 CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 2';
 
--- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and 'stopping'.
--- A switch that was interrupted ends by itself.
+-- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
+-- 'stopping'. A switch that was interrupted ends by itself.
 CREATE OR REPLACE FUNCTION treaty_at.mode() RETURNS text LANGUAGE sql AS $$
-  SELECT CASE WHEN pg_catalog.clock_timestamp() < (treaty_at.settings() ->> 'until')::timestamptz THEN treaty_at.settings() ->> 'mode'
+  SELECT CASE WHEN pg_catalog.clock_timestamp() < (treaty_at.settings() ->> 'until')::timestamptz
+                THEN treaty_at.settings() ->> 'mode'
               WHEN treaty_at.settings() ->> 'mode' IN ('on', 'stopping') THEN 'on' ELSE 'off' END
 $$;
 
@@ -50,12 +52,15 @@ CREATE OR REPLACE FUNCTION treaty_at.caller() RETURNS name LANGUAGE sql STABLE A
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.may_run_phase_two() RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass, 'SELECT')
-     AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass, 'DELETE')
+  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass,
+                                        'SELECT')
+     AND pg_catalog.has_table_privilege(treaty_at.caller(), 'treaty_at.change'::pg_catalog.regclass,
+                                        'DELETE')
 $$;
 
 -- Whether the admin can read all rows of a table, without running the application's policies.
-CREATE OR REPLACE FUNCTION treaty_at.admin_can_read(rel regclass) RETURNS boolean LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.admin_can_read(rel regclass) RETURNS boolean
+LANGUAGE sql STABLE AS $$
   SELECT pg_catalog.has_table_privilege(rel, 'SELECT') AND NOT pg_catalog.row_security_active(rel)
 $$;
 
@@ -65,19 +70,23 @@ CREATE OR REPLACE FUNCTION treaty_at.may_write(login oid) RETURNS boolean LANGUA
     SELECT FROM pg_catalog.pg_roles r
     WHERE pg_has_role(login, r.oid, 'MEMBER') AND (
       EXISTS (SELECT FROM pg_catalog.pg_class c
-              WHERE c.relkind IN ('r', 'p', 'v') AND c.relpersistence <> 't' AND c.relnamespace <> 'pg_catalog'::regnamespace
-                AND (has_any_column_privilege(r.oid, c.oid, 'INSERT, UPDATE') OR has_table_privilege(r.oid, c.oid, 'DELETE')))
+              WHERE c.relkind IN ('r', 'p', 'v') AND c.relpersistence <> 't'
+                AND c.relnamespace <> 'pg_catalog'::regnamespace
+                AND (has_any_column_privilege(r.oid, c.oid, 'INSERT, UPDATE')
+                     OR has_table_privilege(r.oid, c.oid, 'DELETE')))
       OR EXISTS (SELECT FROM pg_catalog.pg_proc p
                  WHERE p.prosecdef AND p.pronamespace <> 'treaty_at'::regnamespace
                    AND has_function_privilege(r.oid, p.oid, 'EXECUTE'))))
 $$;
 
 -- What an agent must know. `missing_grant` is NULL if the caller may run phase two.
-CREATE OR REPLACE FUNCTION treaty_at.state(OUT format text, OUT mode text, OUT id text, OUT missing_grant text)
+CREATE OR REPLACE FUNCTION treaty_at.state(OUT format text, OUT mode text, OUT id text,
+                                           OUT missing_grant text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   SELECT treaty_at.stored_format(), treaty_at.mode(), s ->> 'id',
          CASE WHEN NOT treaty_at.may_run_phase_two()
-              THEN format('GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO %I', treaty_at.caller()) END
+              THEN format('GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO %I',
+                          treaty_at.caller()) END
   FROM treaty_at.settings() s
 $$;
 
@@ -85,12 +94,14 @@ CREATE OR REPLACE FUNCTION treaty_at.require_phase_two() RETURNS void LANGUAGE p
 BEGIN
   IF NOT treaty_at.may_run_phase_two() THEN
     RAISE 'the role % may not read images or run phase two; as the admin, run: %',
-      treaty_at.caller(), (treaty_at.state()).missing_grant USING ERRCODE = 'insufficient_privilege';
+      treaty_at.caller(), (treaty_at.state()).missing_grant
+        USING ERRCODE = 'insufficient_privilege';
   END IF;
 END $$;
 
 -- Takes EXECUTE from everyone but the owner. Default privileges may have given it to any role.
-CREATE OR REPLACE FUNCTION treaty_at.make_private(routine regprocedure) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.make_private(routine regprocedure) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
   EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', routine) || coalesce((
     SELECT string_agg(', ' || a.grantee::regrole, '') FROM pg_proc p, aclexplode(p.proacl) a

@@ -2,9 +2,8 @@
 --
 -- A waiter that fails takes its writes with it, and an agent may not see other roles' queries.
 -- So a waiter uses only what is outside transactions and visible to all. For as long as it waits,
--- it has two shared advisory locks:
---   7094  on the hash of the holder's xid
---   7095  on the table
+-- it has awaited_holder_lock() and awaited_table_lock().
+--
 -- Three sequences also remember the waits that end between two polls:
 --   waits         counts the waits, once they have lasted 8 ms
 --   conflicts     counts those that ended with await_row()'s error
@@ -14,7 +13,8 @@ DO $$
 DECLARE
   counter text;
 BEGIN
-  FOREACH counter IN ARRAY '{treaty_at.waits,treaty_at.conflicts,treaty_at.last_blocker}'::text[] LOOP
+  FOREACH counter IN ARRAY '{treaty_at.waits,treaty_at.conflicts,treaty_at.last_blocker}'::text[]
+  LOOP
     IF pg_catalog.to_regclass(counter) IS NULL THEN
       EXECUTE pg_catalog.format('CREATE SEQUENCE %s MINVALUE 0', counter);
     END IF;
@@ -23,7 +23,8 @@ END $$;
 
 -- Adds one. Two sessions that do so at the same instant may count as one, but nextval() would
 -- change the application's lastval().
-CREATE OR REPLACE FUNCTION treaty_at.count_one(counter regclass) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.count_one(counter regclass) RETURNS bigint
+LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('transaction_read_only')::boolean THEN
     RETURN NULL;
@@ -32,16 +33,20 @@ BEGIN
 END $$;
 
 -- Call it in a subtransaction, whose rollback ends the announcement.
-CREATE OR REPLACE FUNCTION treaty_at.announce_wait(holder text, rel regclass) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.announce_wait(holder text, rel regclass) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
   number bigint;
 BEGIN
   -- The locks come first, because an agent lists them only after the count has changed.
-  PERFORM pg_try_advisory_xact_lock_shared(7094, hashtext(holder)), pg_try_advisory_xact_lock_shared(7095, rel::oid::int);
+  PERFORM pg_try_advisory_xact_lock_shared(treaty_at.awaited_holder_lock(), hashtext(holder));
+  PERFORM pg_try_advisory_xact_lock_shared(treaty_at.awaited_table_lock(), rel::oid::int);
   number := treaty_at.count_one('treaty_at.waits');
   -- The many brief holders of a busy database must not hide a forgotten one.
-  IF number IS NOT NULL AND (SELECT c.changed < clock_timestamp() - interval '1s' FROM treaty_at.change c WHERE c.xid = holder LIMIT 1) THEN
-    PERFORM setval('treaty_at.last_blocker', ((number & 2147483647) << 32) | hashtext(holder)::oid::bigint);
+  IF number IS NOT NULL AND (SELECT c.changed < clock_timestamp() - interval '1s'
+                             FROM treaty_at.change c WHERE c.xid = holder LIMIT 1) THEN
+    PERFORM setval('treaty_at.last_blocker',
+                   ((number & 2147483647) << 32) | hashtext(holder)::oid::bigint);
   END IF;
 END $$;
 
@@ -55,17 +60,21 @@ BEGIN
     RETURN '';
   END IF;
   -- An old snapshot hides later renewals.
-  SELECT CASE WHEN current_setting('transaction_isolation') LIKE 'read %' THEN clock_timestamp() ELSE now() END - max(u.listed)
+  SELECT CASE WHEN treaty_at.has_old_snapshot() THEN now() ELSE clock_timestamp() END
+         - max(u.listed)
   INTO silence FROM treaty_at.uncovered u;
   IF silence < interval '7s' THEN
     RETURN '';
   END IF;
-  RETURN format('; no agent has checked this database %s, and the row stays locked until one does, so make sure that "treaty agent" runs',
+  RETURN format('; no agent has checked this database %s, and the row stays locked until one does,'
+                ' so make sure that "treaty agent" runs',
                 coalesce('for ' || floor(extract(epoch FROM silence)) || ' s', 'yet'));
 END $$;
 
--- An agent's poll. `marked` is the holder that `mark` names, unless that is the `known_mark` or has ended.
-CREATE OR REPLACE FUNCTION treaty_at.wait_counts(known_mark bigint, OUT waits bigint, OUT conflicts bigint, OUT mark bigint, OUT marked text)
+-- An agent's poll. `marked` is the holder that `mark` names, unless that is the `known_mark` or has
+-- ended.
+CREATE OR REPLACE FUNCTION treaty_at.wait_counts(known_mark bigint, OUT waits bigint,
+    OUT conflicts bigint, OUT mark bigint, OUT marked text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
@@ -73,31 +82,38 @@ BEGIN
   conflicts := coalesce(pg_sequence_last_value('treaty_at.conflicts'), 0);
   mark := coalesce(pg_sequence_last_value('treaty_at.last_blocker'), 0);
   IF mark <> known_mark THEN
-    SELECT b.xid INTO marked FROM treaty_at.branch b WHERE hashtext(b.xid)::oid::bigint = mark & 4294967295 LIMIT 1;
+    SELECT b.xid INTO marked FROM treaty_at.branch b
+    WHERE hashtext(b.xid)::oid::bigint = mark & 4294967295 LIMIT 1;
   END IF;
 END $$;
 
--- The sessions that wait for a holder. Only the first waiter for a row is in await_row(); the others
--- wait for that one's row lock.
+-- The sessions that wait for a holder. Only the first waiter for a row is in await_row(); the
+-- others wait for that one's row lock.
 CREATE OR REPLACE FUNCTION treaty_at.waiters()
-RETURNS TABLE (holder text, local_xact text, pid int, user_name text, application text, table_name text, is_global boolean)
+RETURNS TABLE (holder text, local_xact text, pid int, user_name text, application text,
+               table_name text, is_global boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
   RETURN QUERY
   WITH RECURSIVE lock AS MATERIALIZED (
-    SELECT l.*, a.usename, a.application_name FROM pg_lock_status() l JOIN pg_stat_activity a ON a.pid = l.pid
-    WHERE a.datname = current_database() AND (l.locktype IN ('advisory', 'virtualxid') OR NOT l.granted)
+    SELECT l.*, a.usename, a.application_name FROM pg_lock_status() l
+    JOIN pg_stat_activity a ON a.pid = l.pid
+    WHERE a.datname = current_database()
+      AND (l.locktype IN ('advisory', 'virtualxid') OR NOT l.granted)
   ), announced AS MATERIALIZED (
     SELECT l.pid, l.classid, l.objid FROM lock l WHERE l.locktype = 'advisory' AND l.objsubid = 2
   ), queued AS MATERIALIZED (
     SELECT l.pid, unnest(pg_blocking_pids(l.pid)) AS behind FROM lock l WHERE NOT l.granted
   ), waiter (pid, xid, rel) AS (
-    SELECT h.pid, b.xid, t.objid FROM announced h JOIN announced t ON t.pid = h.pid AND t.classid = 7095
-    JOIN treaty_at.branch b ON hashtext(b.xid)::oid = h.objid WHERE h.classid = 7094
+    SELECT h.pid, b.xid, t.objid FROM announced h
+    JOIN announced t ON t.pid = h.pid AND t.classid = treaty_at.awaited_table_lock()
+    JOIN treaty_at.branch b ON hashtext(b.xid)::oid = h.objid
+    WHERE h.classid = treaty_at.awaited_holder_lock()
     UNION SELECT q.pid, w.xid, w.rel FROM waiter w JOIN queued q ON q.behind = w.pid
   )
-  SELECT DISTINCT ON (w.pid) w.xid COLLATE "default", l.virtualtransaction, w.pid, l.usename::text COLLATE "default", l.application_name,
-         w.rel::regclass::text, EXISTS (SELECT FROM announced g WHERE g.pid = w.pid AND g.classid = 7090)
+  SELECT DISTINCT ON (w.pid) w.xid COLLATE "default", l.virtualtransaction, w.pid,
+         l.usename::text COLLATE "default", l.application_name, w.rel::regclass::text,
+         EXISTS (SELECT FROM announced g WHERE g.pid = w.pid AND g.classid = treaty_at.join_lock())
   FROM waiter w JOIN lock l ON l.pid = w.pid ORDER BY w.pid, w.xid;
 END $$;

@@ -1,161 +1,104 @@
--- Writes the rows of a rollback, without firing the application's triggers.
-
--- Runs statements that last only until the rollback is done, and returns those that reverse them.
--- No other session ever sees the state in between.
-CREATE OR REPLACE FUNCTION treaty_at.suspend(pairs text[]) RETURNS text LANGUAGE plpgsql AS $$
-DECLARE
-  resume text := '';
-BEGIN
-  FOR i IN 1..coalesce(array_length(pairs, 1), 0) LOOP
-    PERFORM treaty_at.run_ddl(pairs[i][1]);
-    resume := pairs[i][2] || ';' || resume;
-  END LOOP;
-  RETURN resume;
-END $$;
-
--- Lets the owners reach all their rows, in spite of forced row-level security and revoked privileges.
--- ALTER TABLE blocks readers, and waits for a dump. So a superuser changes the flag in the catalog, as GRANT
--- changes privileges there, under a lock that keeps only DDL and VACUUM from the same catalog row.
-CREATE OR REPLACE FUNCTION treaty_at.open_tables(tables regclass[]) RETURNS text LANGUAGE sql AS $$
-  SELECT treaty_at.suspend(ARRAY(
-    SELECT pair FROM pg_catalog.pg_class c JOIN pg_catalog.pg_roles r ON r.oid = c.relowner, LATERAL (
-      SELECT ARRAY[format(template, c.oid::regclass, 'NO', c.oid, 'false'), format(template, c.oid::regclass, '', c.oid, 'true')]
-      FROM (SELECT CASE WHEN rolsuper
-              THEN 'LOCK TABLE ONLY %1$s IN SHARE UPDATE EXCLUSIVE MODE; UPDATE pg_catalog.pg_class SET relforcerowsecurity = %4$s WHERE oid = %3$s::oid'
-              ELSE 'ALTER TABLE ONLY %1$s %2$s FORCE ROW LEVEL SECURITY' END
-            FROM pg_catalog.pg_roles WHERE rolname = current_user) admin (template)
-      WHERE c.relrowsecurity AND c.relforcerowsecurity AND NOT r.rolsuper AND NOT r.rolbypassrls
-      UNION ALL
-      SELECT ARRAY[format('GRANT %s ON %s TO %I', privilege, c.oid::regclass, r.rolname),
-                   format('REVOKE %s ON %s FROM %I', privilege, c.oid::regclass, r.rolname)]
-      FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) privilege WHERE NOT has_table_privilege(r.oid, c.oid, privilege)
-    ) p (pair) WHERE c.oid = ANY (tables) ORDER BY c.oid))
-$$;
-
--- The replica role turns triggers off without a table lock, but foreign keys and deferrable
--- constraints too. It is used only where the guard alone keeps those true.
-CREATE OR REPLACE FUNCTION treaty_at.enter_replica_role(tables regclass[]) RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-  IF EXISTS (SELECT FROM pg_index WHERE indrelid = ANY (tables) AND NOT indimmediate) OR EXISTS (
-       SELECT FROM pg_constraint k JOIN pg_class child ON child.oid = k.conrelid JOIN pg_class parent ON parent.oid = k.confrelid
-       WHERE k.contype = 'f' AND (k.conrelid = ANY (tables) OR k.confrelid = ANY (tables))
-         AND (child.relkind = 'r' AND NOT treaty_at.is_captured(child.oid)
-              OR parent.relkind = 'r' AND NOT treaty_at.is_captured(parent.oid)
-              -- lock_parents() could not run.
-              OR k.conrelid = ANY (tables)
-                 AND (parent.relowner <> child.relowner OR parent.relforcerowsecurity
-                      OR NOT has_table_privilege(parent.relowner, parent.oid, 'UPDATE')))) THEN
-    RETURN false;
-  END IF;
-  SET LOCAL session_replication_role = replica;
-  RETURN true;
-EXCEPTION WHEN insufficient_privilege THEN
-  RETURN false;
-END $$;
-
--- Disables the triggers and rules that would still fire. That locks their tables against writers.
-CREATE OR REPLACE FUNCTION treaty_at.silence(tables regclass[], as_replica boolean) RETURNS text LANGUAGE sql AS $$
-  WITH RECURSIVE reached (rel) AS (
-    SELECT unnest(tables)::oid
-    UNION
-    SELECT coalesce(part.relid, k.conrelid) FROM reached JOIN pg_catalog.pg_constraint k ON k.confrelid = rel
-    LEFT JOIN pg_catalog.pg_partition_tree(k.conrelid) part ON true
-    WHERE NOT as_replica AND (k.confdeltype IN ('c', 'n', 'd') OR k.confupdtype IN ('c', 'n', 'd'))
-  ), firing (rel, object, enabled) AS (
-    SELECT rel, format('TRIGGER %I', g.tgname), g.tgenabled
-    FROM reached JOIN pg_catalog.pg_trigger g ON g.tgrelid = rel JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid
-    -- pg_repack must copy the rollback too.
-    WHERE p.pronamespace::regnamespace::text NOT IN ('treaty_at', 'repack') AND g.tgtype & 28 <> 0
-      AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE oid = g.tgconstraint AND contype <> 't')
-    UNION ALL
-    SELECT rel, format('RULE %I', r.rulename), r.ev_enabled FROM reached JOIN pg_catalog.pg_rewrite r ON r.ev_class = rel
-  )
-  SELECT treaty_at.suspend(ARRAY(
-    SELECT ARRAY[format('ALTER TABLE ONLY %s DISABLE %s', rel::regclass, object),
-                 format('ALTER TABLE ONLY %s ENABLE %s %s', rel::regclass,
-                        CASE enabled WHEN 'A' THEN 'ALWAYS' WHEN 'R' THEN 'REPLICA' END, object)]
-    FROM firing WHERE enabled IN ('A', CASE WHEN as_replica THEN 'R' ELSE 'O' END::"char") ORDER BY rel))
-$$;
-
--- An old row may break a constraint that is NOT VALID, and must come back all the same.
-CREATE OR REPLACE FUNCTION treaty_at.lift_unvalidated(steps treaty_at.step[], as_replica boolean) RETURNS text LANGUAGE sql AS $$
-  SELECT treaty_at.suspend(ARRAY(
-    SELECT ARRAY[format('ALTER TABLE %s DROP CONSTRAINT %I', rel, k.conname),
-                 format('ALTER TABLE %1$s ADD CONSTRAINT %2$I %3$s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L',
-                        rel, k.conname, pg_get_constraintdef(k.oid), obj_description(k.oid, 'pg_constraint'))]
-    FROM (SELECT rel, array_agg(s) AS own FROM pg_catalog.unnest(steps) s WHERE target IS NOT NULL GROUP BY rel) t
-    JOIN pg_catalog.pg_constraint k ON k.conrelid = rel AND NOT k.convalidated AND k.coninhcount = 0
-    WHERE CASE k.contype
-      WHEN 'c' THEN EXISTS (SELECT FROM treaty_at.as_owner(rel, format(
-        'SELECT 0, NULL::tid, NULL::text FROM (SELECT (target::%s).* FROM pg_catalog.unnest($1)) t WHERE NOT (%s)',
-        rel, pg_get_expr(k.conbin, rel)), own))
-      WHEN 'f' THEN NOT as_replica
-      ELSE true END
-    ORDER BY rel))
-$$;
-
--- Defers the foreign keys to the end of the rollback. Other constraints are checked with each
--- statement, and so as the table's owner, because their index may call the application's functions.
-CREATE OR REPLACE FUNCTION treaty_at.defer_foreign_keys(as_replica boolean) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-  names text;
-BEGIN
-  IF as_replica THEN
-    RETURN; -- that role is used only where nothing is left to defer
-  END IF;
-  SET CONSTRAINTS ALL DEFERRED;
-  SELECT string_agg(format('%s.%I', connamespace::regnamespace, conname), ', ') INTO names FROM pg_constraint
-  WHERE condeferrable AND contype IN ('p', 'u', 'x') AND has_schema_privilege(connamespace, 'USAGE')
-    AND NOT pg_is_other_temp_schema(connamespace) AND NOT treaty_at.is_safe_to_evaluate(conindid);
-  IF names IS NOT NULL THEN
-    EXECUTE format('SET CONSTRAINTS %s IMMEDIATE', names);
-  END IF;
-END $$;
+-- Writes the rows of any rollback, and proves that they equal their old images.
 
 -- A statement that waits for a row cannot follow it to another place, and would pass over it. So
 -- no writer may be under way in a table where that happens. undo() catches this error, and begins
 -- again with the locks.
-CREATE OR REPLACE FUNCTION treaty_at.require_exclusive(tables regclass[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.require_exclusive(tables regclass[]) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
   IF tables <> '{}' AND NOT tables::oid[] <@ ARRAY(
-       SELECT relation FROM pg_lock_status() WHERE pid = pg_backend_pid() AND mode = 'ExclusiveLock') THEN
+       SELECT relation FROM pg_lock_status()
+       WHERE pid = pg_backend_pid() AND mode = 'ExclusiveLock') THEN
     RAISE 'the rollback must lock its tables first' USING ERRCODE = '55T01', DETAIL = tables::oid[];
   END IF;
 END $$;
 
+-- The SET list that gives a row the values of the record `s.r`. NULL if no column can be updated.
+CREATE OR REPLACE FUNCTION treaty_at.assignments_sql(rel regclass) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (SELECT string_agg(format('%I = (s.r).%I', attname, attname), ', ') FROM pg_attribute
+          WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
+            AND attgenerated = '' AND attidentity <> 'a'); -- not GENERATED ALWAYS
+END $$;
+
+-- The columns that are not generated from others.
+CREATE OR REPLACE FUNCTION treaty_at.plain_columns(rel regclass) RETURNS name[]
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(SELECT attname FROM pg_attribute
+               WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped AND attgenerated = '');
+END $$;
+
 -- One statement for the steps of all tables, so that foreign keys are checked after the last row.
 -- It deletes first and inserts last, which frees unique values before they are needed.
-CREATE OR REPLACE FUNCTION treaty_at.write_sql(tables regclass[]) RETURNS text LANGUAGE sql STABLE AS $$
-  WITH part AS (
-    SELECT format('w%s_%s', phase, rel::oid) AS name, phase, format(template, rel,
-             format('(SELECT place, target::%s AS r FROM pg_catalog.unnest($1) WHERE rel = %s::oid AND %s OFFSET 0) s',
-                    rel, rel::oid, steps), assignments, names, restored) AS statement
-    FROM unnest(tables) rel,
-         LATERAL (SELECT string_agg(format('%I = (s.r).%1$I', attname), ', ') FILTER (WHERE attidentity <> 'a') AS assignments,
-                         '(' || string_agg(quote_ident(attname), ', ') || ') OVERRIDING SYSTEM VALUE' AS names,
-                         string_agg(format('(s.r).%I', attname), ', ') AS restored
-                  FROM pg_catalog.pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped AND attgenerated = '') a,
-         (VALUES (1, 'target IS NULL', 'DELETE FROM ONLY %1$s t USING %2$s WHERE t.ctid = s.place'),
-                 (2, 'target IS NOT NULL', 'UPDATE ONLY %1$s t SET %3$s FROM %2$s WHERE t.ctid = s.place'),
-                 (3, 'target IS NOT NULL AND place IS NULL', 'INSERT INTO %1$s %4$s SELECT %5$s FROM %2$s')) p (phase, steps, template)
-    WHERE phase <> 2 OR assignments IS NOT NULL
-  )
-  SELECT format('WITH %s SELECT (%s)::int, NULL::tid, NULL::text', string_agg(format('%s AS (%s RETURNING 1)', name, statement), ', '),
-                string_agg(format('(SELECT pg_catalog.count(*) FROM %s)', name), ' + ' ORDER BY phase))
-  FROM part
-$$;
-
--- Writes all the steps, whose tables have one owner, or none. Returns the violated constraint's error,
--- and leaves its name in treaty.violated.
-CREATE OR REPLACE FUNCTION treaty_at.try_write(steps treaty_at.step[]) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.write_sql(tables regclass[]) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
+  delete_rows CONSTANT text := $sql$
+    DELETE FROM ONLY {table} t
+    USING (SELECT place FROM pg_catalog.unnest($1)
+           WHERE rel = {oid}::oid AND target IS NULL OFFSET 0) s
+    WHERE t.ctid = s.place$sql$;
+  update_rows CONSTANT text := $sql$
+    UPDATE ONLY {table} t SET {assignments}
+    FROM (SELECT place, target::{table} AS r FROM pg_catalog.unnest($1)
+          WHERE rel = {oid}::oid AND target IS NOT NULL AND place IS NOT NULL OFFSET 0) s
+    WHERE t.ctid = s.place$sql$;
+  insert_rows CONSTANT text := $sql$
+    INSERT INTO {table} {columns} SELECT {values}
+    FROM (SELECT target::{table} AS r FROM pg_catalog.unnest($1)
+          WHERE rel = {oid}::oid AND target IS NOT NULL AND place IS NULL OFFSET 0) s$sql$;
+  rel regclass;
+  columns name[];
+  assignments text;
+  holes text[];
+  deletes text[];
+  updates text[];
+  inserts text[];
+BEGIN
+  FOREACH rel IN ARRAY tables LOOP
+    columns := treaty_at.plain_columns(rel);
+    assignments := treaty_at.assignments_sql(rel);
+    holes := ARRAY[
+      'table', rel::text, 'oid', rel::oid::text, 'assignments', assignments,
+      'columns', (SELECT '(' || string_agg(quote_ident(c), ', ') || ') OVERRIDING SYSTEM VALUE'
+                  FROM unnest(columns) c),
+      'values', treaty_at.list_sql('(s.r)', columns)];
+    deletes := deletes || treaty_at.fill(delete_rows, VARIADIC holes);
+    IF assignments IS NOT NULL THEN
+      updates := updates || treaty_at.fill(update_rows, VARIADIC holes);
+    END IF;
+    inserts := inserts || treaty_at.fill(insert_rows, VARIADIC holes);
+  END LOOP;
+  -- The server runs each write when its count is read, so the sum fixes their order.
+  RETURN (
+    SELECT treaty_at.fill('WITH {writes} SELECT ({sum})::int, NULL::tid, NULL::text',
+      'writes', string_agg(format('w%s AS (%s RETURNING 1)', n, statement), ', '),
+      'sum', string_agg(format('(SELECT pg_catalog.count(*) FROM w%s)', n), ' + ' ORDER BY n))
+    FROM unnest(deletes || updates || inserts) WITH ORDINALITY w (statement, n));
+END $$;
+
+-- Writes all the steps, whose tables have one owner, and returns NULL. If a constraint fails, it
+-- writes nothing, returns the error, and leaves the constraint's name in treaty.violated.
+CREATE OR REPLACE FUNCTION treaty_at.try_write(steps treaty_at.step[]) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  tables regclass[] := ARRAY(SELECT DISTINCT rel FROM unnest(steps));
+  statement text := treaty_at.write_sql(tables);
   schema_name text;
+  table_name text;
+  domain_name text;
   violated text;
 BEGIN
-  PERFORM FROM treaty_at.as_owner((steps[1]).rel, treaty_at.write_sql(ARRAY(SELECT DISTINCT rel FROM unnest(steps))), steps);
+  PERFORM FROM treaty_at.as_owner(tables[1], statement, steps);
   RETURN NULL;
 EXCEPTION WHEN integrity_constraint_violation THEN
-  GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, violated = CONSTRAINT_NAME;
+  GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, table_name = TABLE_NAME,
+                          domain_name = PG_DATATYPE_NAME, violated = CONSTRAINT_NAME;
+  IF (treaty_at.unproven_check(schema_name, table_name, domain_name, violated)).oid IS NOT NULL THEN
+    RAISE; -- undo() lifts it
+  END IF;
   PERFORM set_config('treaty.violated', format('%I.%I', schema_name, violated), true);
   RETURN SQLERRM;
 END $$;
@@ -163,81 +106,116 @@ END $$;
 -- Does for restored rows what a foreign key's check does: locks their parents. A writer that is
 -- deleting a parent then still finds the transaction's lock, or else finds the child.
 --
--- A row without a parent may come back while its key is NOT VALID. A running validation has not seen that row,
--- so the rollback queues behind it, which makes it give way.
-CREATE OR REPLACE FUNCTION treaty_at.lock_parents(written treaty_at.step[]) RETURNS void LANGUAGE plpgsql AS $$
+-- A row without a parent may come back while its key is NOT VALID. A running validation has not
+-- seen that row, so the rollback queues behind it, which makes it give way.
+CREATE OR REPLACE FUNCTION treaty_at.lock_parents(written treaty_at.step[]) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
+  lock_and_list_orphans CONSTANT text := $sql$
+    SELECT 0, NULL::tid, NULL::text FROM ONLY {child} c
+    LEFT JOIN LATERAL (SELECT true AS found FROM {only} {parent} p WHERE {matches}
+                       FOR KEY SHARE) locked ON true
+    WHERE c.ctid = ANY (ARRAY(SELECT place FROM pg_catalog.unnest($1)))
+      AND locked.found IS NULL AND pg_catalog.num_nulls({child_columns}) = 0$sql$;
   link record;
+  statement text;
   orphans bigint;
 BEGIN
   FOR link IN
-    SELECT t.rel, t.own, k.convalidated, format(
-      'SELECT 0, NULL::tid, NULL::text FROM ONLY %s c LEFT JOIN LATERAL (SELECT true AS found FROM %s %s p WHERE %s FOR KEY SHARE) locked ON true'
-      ' WHERE c.ctid = ANY (ARRAY(SELECT place FROM pg_catalog.unnest($1))) AND locked.found IS NULL AND pg_catalog.num_nulls(%s) = 0',
-      t.rel, CASE parent.relkind WHEN 'r' THEN 'ONLY' END, k.confrelid::regclass, key.matches, key.columns) AS statement
-    FROM (SELECT rel, array_agg(s) AS own FROM pg_catalog.unnest(written) s WHERE place IS NOT NULL GROUP BY rel) t
-    JOIN pg_catalog.pg_constraint k ON k.conrelid = rel AND k.contype = 'f'
-    JOIN pg_catalog.pg_class parent ON parent.oid = k.confrelid,
-    LATERAL (SELECT string_agg(format('p.%I %s c.%I', p.attname, treaty_at.operator_sql(u.operator), c.attname), ' AND '),
-                    string_agg(format('c.%I', c.attname), ', ')
-             FROM unnest(k.confkey, k.conkey, k.conpfeqop) u (parent, child, operator)
-             JOIN pg_catalog.pg_attribute p ON p.attrelid = k.confrelid AND p.attnum = u.parent
-             JOIN pg_catalog.pg_attribute c ON c.attrelid = k.conrelid AND c.attnum = u.child) key (matches, columns)
+    SELECT t.rel, t.places, k.*
+    FROM (SELECT rel, array_agg(treaty_at.new_step(n, rel, place => place)) AS places
+          FROM unnest(written) WHERE place IS NOT NULL GROUP BY rel) t
+    JOIN pg_constraint k ON k.conrelid = rel AND k.contype = 'f'
     -- A partitioned parent has one more constraint for each partition.
-    WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_constraint up WHERE up.oid = k.conparentid AND up.conrelid = k.conrelid)
+    WHERE k.conrelid IS DISTINCT FROM (SELECT conrelid FROM pg_constraint WHERE oid = k.conparentid)
   LOOP
-    SELECT count(*) INTO orphans FROM treaty_at.as_owner(link.rel, link.statement, link.own);
+    SELECT treaty_at.fill(lock_and_list_orphans,
+      'child', link.rel::text,
+      'only', (SELECT 'ONLY' FROM pg_class WHERE oid = link.confrelid AND relkind = 'r'),
+      'parent', link.confrelid::regclass::text,
+      'matches', string_agg(
+        format('p.%I %s c.%I', p.attname, treaty_at.operator_sql(u.operator), c.attname), ' AND '),
+      'child_columns', string_agg(format('c.%I', c.attname), ', '))
+    INTO statement
+    FROM unnest(link.confkey, link.conkey, link.conpfeqop) u (parent, child, operator)
+    JOIN pg_attribute p ON p.attrelid = link.confrelid AND p.attnum = u.parent
+    JOIN pg_attribute c ON c.attrelid = link.conrelid AND c.attnum = u.child;
+
+    SELECT count(*) INTO orphans FROM treaty_at.as_owner(link.rel, statement, link.places);
     IF orphans > 0 AND NOT link.convalidated THEN
       EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', link.rel);
     END IF;
   END LOOP;
 END $$;
 
--- Drops an invalid unique index if try_write() has last failed for it, and returns whether there was one. The server
--- enforces such an index, but its build has not seen the old rows, and fails if it is still running.
-CREATE OR REPLACE FUNCTION treaty_at.drop_unfinished_index(tables regclass[]) RETURNS boolean LANGUAGE plpgsql AS $$
+-- Tries each step once, by a method of restore(). Returns the last error of a constraint, if any.
+CREATE OR REPLACE FUNCTION treaty_at.write_round(steps treaty_at.step[], method text,
+                                                 oldest_first boolean)
+RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-  i pg_index;
+  batch treaty_at.step[];
+  error text;
 BEGIN
-  FOR i IN SELECT * FROM pg_index x
-           WHERE x.indrelid = ANY (tables::oid[]) AND x.indisunique AND NOT x.indisvalid
-             AND x.indexrelid::regclass::text = current_setting('treaty.violated', true) LOOP
-    -- This waits for a running build, and blocks no reader meanwhile.
-    EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', i.indrelid::regclass);
-    RAISE WARNING 'the invalid index % has a duplicate that a rollback restores, so it is dropped', i.indexrelid::regclass;
-    PERFORM treaty_at.run_ddl(format('DROP INDEX %s', i.indexrelid::regclass)), treaty_at.enrol(i.indrelid);
-    RETURN true;
+  IF method = 'delete and insert' THEN
+    steps := ARRAY(SELECT treaty_at.new_step(n, rel, place => place) FROM unnest(steps)
+                   UNION ALL
+                   SELECT treaty_at.new_step(n, rel, target => target) FROM unnest(steps));
+  END IF;
+  FOR batch IN
+    SELECT array_agg(treaty_at.new_step(n, rel, target => target, place => place))
+    FROM unnest(steps) JOIN pg_class c ON c.oid = rel
+    GROUP BY c.relowner, CASE WHEN method = 'row by row' THEN n END
+    ORDER BY CASE WHEN oldest_first THEN min(n) ELSE -min(n) END
+  LOOP
+    error := coalesce(treaty_at.try_write(batch), error);
   END LOOP;
-  RETURN false;
+  RETURN error;
 END $$;
 
 -- Brings the located rows to their targets. Capture records these writes too, including what a
--- foreign key's action adds, and the loop ends only when they cancel the steps exactly.
-CREATE OR REPLACE FUNCTION treaty_at.restore(me text, steps treaty_at.step[], as_replica boolean) RETURNS void LANGUAGE plpgsql AS $$
+-- foreign key's action adds. The function returns only if they cancel the steps exactly, so neither
+-- the method nor the number of rounds can make a rollback wrong.
+--
+-- Each method takes over when the one before makes no progress:
+--
+--   all at once        Nearly every rollback ends here, in one round. A foreign key's action, or
+--                      tables of several owners, can add rounds.
+--   row by row         The transaction has shifted unique values, as from 1, 2 to 2, 3. The server
+--                      checks each row at once, so only one order works. The next method would lock
+--                      the table, and fail under a foreign key with ON DELETE RESTRICT.
+--   delete and insert  No order of UPDATEs works: two rows have swapped a unique value, or a column
+--                      that is GENERATED ALWAYS AS IDENTITY has changed.
+CREATE OR REPLACE FUNCTION treaty_at.restore(me text, steps treaty_at.step[], as_replica boolean)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  method int := 1; -- 1: all at once; 2: row by row; 3: all at once, by DELETE and INSERT
-  written treaty_at.step[];
-  batch treaty_at.step[];
-  missing regclass[] := ARRAY(SELECT rel FROM unnest(steps) WHERE place IS NULL AND target IS NOT NULL);
+  methods CONSTANT text[] := ARRAY['all at once', 'row by row', 'delete and insert'];
+  -- Newest first usually retraces the transaction. But a step has the time of its row's first
+  -- change, so rows that changed twice may need the opposite order.
+  oldest_first_every CONSTANT int := 3;
+  -- In a bad order, each round restores only one row. This ends such a quadratic run.
+  slow_method_round CONSTANT int := 20;
+  -- This leaves the next method ten rounds, one for each level of cascading foreign keys.
+  rounds_max CONSTANT int := 30;
+  methods_left text[] := methods;
+  -- These two list a table once for each row.
+  missing regclass[] := ARRAY(SELECT rel FROM unnest(steps)
+                              WHERE place IS NULL AND target IS NOT NULL);
   inserted regclass[] := '{}';
-  seen text[] := '{}';
-  state text;
+  written treaty_at.step[];
+  digest numeric;
+  earlier_digests numeric[] := '{}';
   error text;
 BEGIN
-  PERFORM set_config('treaty.xid', me, true), set_config('treaty.branch', 'undoing', true);
-  FOR round IN 1..30 LOOP
-    FOR batch IN
-      SELECT array_agg(ROW(s.n, s.rel, NULL, NULL, CASE half WHEN 'delete' THEN NULL ELSE s.target END, NULL, NULL,
-                           CASE half WHEN 'insert' THEN NULL ELSE s.place END, NULL, false)::treaty_at.step)
-      FROM unnest(steps) s JOIN pg_class c ON c.oid = s.rel,
-           unnest(CASE method WHEN 3 THEN '{delete,insert}' ELSE '{both}' END::text[]) half
-      GROUP BY c.relowner, CASE method WHEN 2 THEN s.n END
-      ORDER BY min(s.n) * CASE WHEN round % 3 = 0 THEN 1 ELSE -1 END -- mostly newest first
-    LOOP
-      error := coalesce(treaty_at.try_write(batch), error);
-    END LOOP;
-    WITH own AS (DELETE FROM treaty_at.change c WHERE c.xid = me AND c.local_xact = pg_current_xact_id() RETURNING c)
-    SELECT coalesce(array_agg(treaty_at.as_step(own.c)), '{}') INTO written FROM own;
+  PERFORM set_config('treaty.xid', me, true);
+  PERFORM set_config('treaty.branch', 'undoing', true);
+  FOR round IN 1..rounds_max LOOP
+    error := coalesce(
+      treaty_at.write_round(steps, methods_left[1], round % oldest_first_every = 0), error);
+
+    -- The row triggers have recorded what this round really did.
+    written := ARRAY(SELECT treaty_at.as_step(c) FROM treaty_at.change c
+                     WHERE c.xid = me AND c.local_xact = pg_current_xact_id());
+    DELETE FROM treaty_at.change c WHERE c.xid = me AND c.local_xact = pg_current_xact_id();
     IF as_replica THEN
       PERFORM treaty_at.lock_parents(written);
     END IF;
@@ -245,24 +223,31 @@ BEGIN
     steps := treaty_at.net(steps || written);
     EXIT WHEN cardinality(steps) = 0;
 
-    state := (SELECT sum(hashtextextended(concat(rel, target, '>', expected), 0)) FROM unnest(steps)) || ':' || method;
-    IF cardinality(written) = 0 OR state = ANY (seen) OR round = 20 THEN
-      method := method + 1;
+    -- A method is stuck if it writes nothing, or leaves the same steps as in an earlier round.
+    SELECT sum(hashtextextended(concat(rel, target, '>', expected), 0)) INTO digest
+    FROM unnest(steps);
+    IF cardinality(written) = 0 OR digest = ANY (earlier_digests) OR round = slow_method_round THEN
+      methods_left := methods_left[2:];
+      earlier_digests := '{}';
+    ELSE
+      earlier_digests := earlier_digests || digest;
     END IF;
-    seen := seen || state;
     steps := treaty_at.locate(steps);
-    IF method > 3 AND treaty_at.drop_unfinished_index(ARRAY(SELECT rel FROM unnest(steps))) THEN
-      method := 1;
-      seen := '{}';
+    EXIT WHEN EXISTS (SELECT FROM unnest(steps) WHERE dirty);
+    IF methods_left = '{}' THEN
+      EXIT WHEN NOT treaty_at.drop_unfinished_index(ARRAY(SELECT rel FROM unnest(steps)));
+      methods_left := methods;
     END IF;
-    EXIT WHEN method > 3 OR EXISTS (SELECT FROM unnest(steps) WHERE dirty);
   END LOOP;
+
   IF cardinality(steps) > 0 THEN
-    RAISE 'rows of % cannot be restored, and nothing is undone: %; remove the obstacle and retry', (steps[1]).rel,
-      coalesce(error, 'the database would store other values') USING ERRCODE = 'integrity_constraint_violation';
+    RAISE 'rows of % cannot be restored, and nothing is undone: %; remove the obstacle and retry',
+      (steps[1]).rel, coalesce(error, 'the database would store other values')
+      USING ERRCODE = 'integrity_constraint_violation';
   END IF;
-  -- Beyond the missing rows, it has inserted only rows that it had deleted.
+  -- Each insert beyond the missing rows is of a row that this rollback has deleted, and so moved.
   PERFORM treaty_at.require_exclusive(ARRAY(
-    SELECT DISTINCT rel FROM (SELECT unnest(inserted) EXCEPT ALL SELECT unnest(missing)) again (rel)));
+    SELECT DISTINCT rel
+    FROM (SELECT unnest(inserted) EXCEPT ALL SELECT unnest(missing)) moved (rel)));
   PERFORM set_config('treaty.xid', '', true);
 END $$;

@@ -2,26 +2,39 @@
 -- HTTP request that registers the branch.
 
 -- An agent says how the coordinator knows this server, or why it must not be written.
-CREATE OR REPLACE FUNCTION treaty_at.publish(new_resource text, new_stamp text, new_label text, new_refusal text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION treaty_at.publish(new_resource text, new_stamp text, new_label text,
+                                             new_refusal text)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
+  -- Four fields of a stamp identify the server. Then come a time, and an LSN or 0.
   fields text[] := string_to_array(new_stamp, '.');
-  latest treaty_at.server := ROW(true, pg_postmaster_start_time(), (SELECT oid FROM pg_database WHERE datname = current_database()),
-    current_database(), new_resource, new_label, nullif(new_refusal, ''), array_to_string(fields[1:4], '.'), fields[6] <> '0');
 BEGIN
-  PERFORM treaty_at.require_phase_two(), treaty_at.list_uncovered();
-  -- Agents may reach the server by different addresses, and any of those will do.
-  IF NOT EXISTS (SELECT FROM treaty_at.server s WHERE (s.started, s.database, s.name, s.resource, s.refusal) IS NOT DISTINCT FROM
-                   (latest.started, latest.database, latest.name, latest.resource, latest.refusal)) THEN
-    INSERT INTO treaty_at.server SELECT latest.* ON CONFLICT (single) DO UPDATE
-    SET (single, started, database, name, resource, label, refusal, instance, tells_lsn) = ROW(excluded.*);
+  PERFORM treaty_at.require_phase_two();
+  PERFORM treaty_at.list_uncovered();
+  -- Agents may reach the server by different addresses, so any label will do.
+  PERFORM FROM treaty_at.this_server() s
+  WHERE s.resource = new_resource AND s.refusal IS NOT DISTINCT FROM nullif(new_refusal, '');
+  IF FOUND THEN
+    RETURN;
   END IF;
+  INSERT INTO treaty_at.server
+    (single, started, database, name, resource, label, refusal, instance, tells_lsn)
+  SELECT true, pg_postmaster_start_time(), d.oid, d.datname, new_resource, new_label,
+         nullif(new_refusal, ''), array_to_string(fields[1:4], '.'), fields[6] <> '0'
+  FROM pg_database d WHERE d.datname = current_database()
+  ON CONFLICT (single) DO UPDATE
+  SET (single, started, database, name, resource, label, refusal, instance, tells_lsn)
+    = ROW(excluded.*);
 END $$;
 
 -- A restarted server or a copy has a row that is not its own.
-CREATE OR REPLACE FUNCTION treaty_at.this_server() RETURNS SETOF treaty_at.server LANGUAGE sql STABLE AS $$
-  SELECT * FROM treaty_at.server WHERE single AND started = pg_catalog.pg_postmaster_start_time() AND name = pg_catalog.current_database()
-    AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
+CREATE OR REPLACE FUNCTION treaty_at.this_server() RETURNS SETOF treaty_at.server
+LANGUAGE sql STABLE AS $$
+  SELECT * FROM treaty_at.server
+  WHERE single AND started = pg_catalog.pg_postmaster_start_time()
+    AND name = pg_catalog.current_database()
+    AND database = (SELECT oid FROM pg_catalog.pg_database
+                    WHERE datname = pg_catalog.current_database())
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.has_agent() RETURNS boolean
@@ -30,7 +43,8 @@ BEGIN
   IF pg_is_in_recovery() THEN
     RETURN false;
   END IF;
-  RETURN EXISTS (SELECT FROM treaty_at.this_server() s WHERE s.refusal IS NULL) AND treaty_at.stored_format() = '1';
+  RETURN EXISTS (SELECT FROM treaty_at.this_server() s WHERE s.refusal IS NULL)
+    AND treaty_at.stored_format() = '1';
 END $$;
 
 -- The body of a registration. There is none until an agent has checked the server.
@@ -39,16 +53,19 @@ DECLARE
   s treaty_at.server;
 BEGIN
   IF treaty_at.stored_format() <> '1' THEN
-    RAISE 'refused: the schema treaty_at has format %, which its agents cannot undo; run "treaty at install" with a newer treaty, and upgrade them',
+    RAISE 'refused: the schema treaty_at has format %, which its agents cannot undo;'
+      ' run "treaty at install" with a newer treaty, and upgrade them',
       treaty_at.stored_format() USING ERRCODE = 'object_not_in_prerequisite_state';
   END IF;
+  -- After a restart, an agent gets three seconds.
   FOR attempt IN 1..60 LOOP
     SELECT * INTO s FROM treaty_at.this_server();
     EXIT WHEN FOUND;
     PERFORM pg_sleep(0.05);
   END LOOP;
   IF s.started IS NULL THEN
-    RAISE 'refused: no agent has seen the database % since its server started, so nothing would end the branch; run "treaty agent --database URL"',
+    RAISE 'refused: no agent has seen the database % since its server started,'
+      ' so nothing would end the branch; run "treaty agent --database URL"',
       current_database() USING ERRCODE = 'object_not_in_prerequisite_state';
   ELSIF s.refusal IS NOT NULL THEN
     RAISE '%', s.refusal USING ERRCODE = 'insufficient_privilege';
@@ -56,10 +73,13 @@ BEGIN
   RETURN json_build_object('mode', 'AT', 'resource', s.resource, 'capture', json_build_object(
     'installation', treaty_at.settings() ->> 'id',
     -- The stamp of rm-agent/identity, with the current time and LSN.
-    'instance', concat_ws('.', s.instance, to_hex((date_part('epoch', clock_timestamp()) * 1000)::bigint),
-                          CASE WHEN s.tells_lsn THEN to_hex((pg_current_wal_flush_lsn() - '0/0')::bigint) ELSE '0' END,
+    'instance', concat_ws('.', s.instance,
+                          to_hex((date_part('epoch', clock_timestamp()) * 1000)::bigint),
+                          CASE WHEN s.tells_lsn
+                            THEN to_hex((pg_current_wal_flush_lsn() - '0/0')::bigint) ELSE '0' END,
                           to_hex(s.database::bigint)),
-    'database', s.label, 'user', session_user, 'application', current_setting('application_name'), 'changes', changes));
+    'database', s.label, 'user', session_user, 'application', current_setting('application_name'),
+    'changes', changes));
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.rows_max() RETURNS bigint LANGUAGE sql STABLE AS $$
@@ -67,17 +87,19 @@ CREATE OR REPLACE FUNCTION treaty_at.rows_max() RETURNS bigint LANGUAGE sql STAB
 $$;
 
 -- Runs during the COMMIT of a local transaction that has joined and was not sealed.
-CREATE OR REPLACE FUNCTION treaty_at.on_commit(me text, seals boolean, joined timestamptz) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION treaty_at.on_commit(me text, seals boolean, joined timestamptz)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF seals AND treaty_at.has_written() THEN
-    RAISE 'refused: a local transaction of % has written, and its COMMIT bypassed the hook that registers the branch; commit through the hooked connection',
+    RAISE 'refused: a local transaction of % has written, and its COMMIT bypassed the hook that'
+      ' registers the branch; commit through the hooked connection',
       me USING ERRCODE = 'feature_not_supported';
   ELSIF NOT seals AND statement_timestamp() = joined THEN
-    RAISE 'refused: the local transaction ends with the statement that joins %, so later writes would escape; send BEGIN first, and register the branch before the COMMIT',
+    RAISE 'refused: the local transaction ends with the statement that joins %,'
+      ' so later writes would escape; send BEGIN first, and register the branch before the COMMIT',
       me USING ERRCODE = 'no_active_sql_transaction';
   END IF;
-  PERFORM FROM treaty_at.close_branch(me, treaty_at.rows_max(), 0, false);
+  PERFORM FROM treaty_at.close_branch(me, treaty_at.rows_max(), keys_max => 0, sealed => false);
 END $$;
 
 -- Puts the open local transaction into a global one, and returns the body to register before the
@@ -85,12 +107,17 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  IF xid IS NULL OR NOT (xid = '' AND seal OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
-    RAISE '% is not an xid; expected host:port:number', quote_nullable(left(xid, 140)) USING ERRCODE = 'invalid_parameter_value';
+  IF xid IS NULL OR NOT (
+       xid = '' AND seal
+       OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
+    RAISE '% is not an xid; expected host:port:number', quote_nullable(left(xid, 140))
+      USING ERRCODE = 'invalid_parameter_value';
   ELSIF seal AND current_setting('treaty.xid', true) = xid THEN
     RETURN NULL; -- a new cursor would belong to the current savepoint
-  ELSIF NOT seal AND current_setting('treaty.xid', true) IS DISTINCT FROM xid AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
-    RAISE 'refused: the local transaction has written or locked rows before it joins %, and that could not be undone; join right after BEGIN',
+  ELSIF NOT seal AND current_setting('treaty.xid', true) IS DISTINCT FROM xid
+    AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
+    RAISE 'refused: the local transaction has written or locked rows before it joins %,'
+      ' and that could not be undone; join right after BEGIN',
       xid USING ERRCODE = 'active_sql_transaction';
   END IF;
   PERFORM treaty_at.enter(xid);
@@ -100,20 +127,21 @@ BEGIN
     EXECUTE 'CLOSE treaty_at_commit';
   END IF;
   IF xid <> '' THEN
-    EXECUTE 'DECLARE treaty_at_commit NO SCROLL CURSOR WITH HOLD FOR SELECT treaty_at.on_commit($1, $2, $3)'
-      USING xid, seal, statement_timestamp();
+    EXECUTE 'DECLARE treaty_at_commit NO SCROLL CURSOR WITH HOLD'
+            ' FOR SELECT treaty_at.on_commit($1, $2, $3)' USING xid, seal, statement_timestamp();
   END IF;
   IF seal THEN
     RETURN NULL;
   END IF;
-  IF NOT pg_try_advisory_xact_lock_shared(7092, hashtext(xid)) THEN
+  IF NOT pg_try_advisory_xact_lock_shared(treaty_at.seal_lock(), hashtext(xid)) THEN
     PERFORM treaty_at.await_seal_lock(xid, shared => true);
   END IF;
   RETURN treaty_at.registration(NULL);
 END $$;
 
 -- The values of a key's row literal.
-CREATE OR REPLACE FUNCTION treaty_at.key_values(key text) RETURNS text[] LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+CREATE OR REPLACE FUNCTION treaty_at.key_values(key text) RETURNS text[]
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 BEGIN
   IF strpos(key, '"') = 0 THEN
     RETURN string_to_array(substr(key, 2, length(key) - 2), ',');
@@ -122,18 +150,29 @@ BEGIN
                FROM regexp_matches(key, '"((?:[^"]|"")*)"|([^,()"]+)', 'g') m);
 END $$;
 
+-- Seals the local transaction. Returns the body to register, or NULL if it has changed no row.
+CREATE OR REPLACE FUNCTION treaty_at.close_and_describe(me text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  changes json[];
+  change record;
+BEGIN
+  FOR change IN
+    SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), keys_max => 100, sealed => true)
+  LOOP
+    changes := changes || json_build_object(
+      'schema', change.schema_name, 'table', change.table_name, 'verb', change.verb,
+      'rows', change.row_count, 'key', treaty_at.key_values(change.key));
+  END LOOP;
+  RETURN CASE WHEN FOUND THEN treaty_at.registration(to_json(changes)) END;
+END $$;
+
 CREATE OR REPLACE FUNCTION treaty_at.seal_now(me text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-  changes json[] := '{}';
-  change record;
+  body text := treaty_at.close_and_describe(me);
 BEGIN
-  FOR change IN SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), 100, true) LOOP
-    changes := changes || json_build_object('schema', change.schema_name, 'table', change.table_name, 'verb', change.verb,
-                                            'rows', change.row_count, 'key', treaty_at.key_values(change.key));
-  END LOOP;
-  EXECUTE 'CLOSE treaty_at_commit';
-  RETURN CASE WHEN cardinality(changes) > 0 THEN treaty_at.registration(to_json(changes)) END;
+  EXECUTE 'CLOSE treaty_at_commit'; -- so on_commit() does not run
+  RETURN body;
 END $$;
 
 -- The last statement before the COMMIT, after join(xid, seal => true). If it returns a body, the
@@ -146,15 +185,20 @@ BEGIN
 END $$;
 
 -- For a write without an xid, in a session that has set treaty.strict.
-CREATE OR REPLACE FUNCTION treaty_at.require_context(rel regclass) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION treaty_at.require_context(rel regclass) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
   IF NOT current_setting('treaty.strict')::boolean THEN
     RETURN;
   END IF;
   -- Work behind a barrier is outside on purpose, and has written the barrier's table first.
-  IF NOT EXISTS (SELECT FROM pg_lock_status() l WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
+  IF NOT EXISTS (SELECT FROM pg_lock_status() l
+                 WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
                    AND treaty_at.treatment(l.relation) = 'internal') THEN
-    RAISE 'refused: this write to % has no xid, and treaty.strict is on, so its code may have lost its context; run it in a block, or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes; without one: SET treaty.strict = off)',
+    RAISE 'refused: this write to % has no xid, and treaty.strict is on,'
+      ' so its code may have lost its context; run it in a block,'
+      ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
+      ' without one: SET treaty.strict = off)',
       rel USING ERRCODE = 'feature_not_supported';
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);

@@ -12,22 +12,6 @@
 -- Returns the body to register before the COMMIT, or NULL if the statement has changed no row.
 CREATE OR REPLACE FUNCTION treaty_at.seal_wrapped(me text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-  changes json[];
-  change record;
 BEGIN
-  FOR change IN
-    SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), keys_max => 100, sealed => true)
-  LOOP
-    changes := changes || json_build_object(
-      'schema', change.schema_name,
-      'table', change.table_name,
-      'verb', change.verb,
-      'rows', change.row_count,
-      'key', treaty_at.key_values(change.key));
-  END LOOP;
-  IF changes IS NULL THEN
-    RETURN NULL;
-  END IF;
-  RETURN treaty_at.registration(to_json(changes));
+  RETURN treaty_at.close_and_describe(me);
 END $$;

@@ -2,142 +2,187 @@
 
 -- Every table of the application, with the reason if capture should cover it and does not.
 CREATE OR REPLACE FUNCTION treaty_at.coverage()
-RETURNS TABLE (rel regclass, schema_name text, table_name text, treatment text, problem text, remedy text)
+RETURNS TABLE (rel regclass, schema_name text, table_name text, treatment text, problem text,
+               remedy text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
   SELECT c.oid, n.nspname, c.relname, coalesce(t, 'foreign'), p.*
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, treaty_at.treatment(c.oid) t
   LEFT JOIN LATERAL (
     SELECT format('the admin %I lacks the rights of its owner', current_user),
-           format('GRANT %s TO %I, and run "treaty at install" again; or exclude the table', c.relowner::regrole, current_user)
+           format('GRANT %s TO %I, and run "treaty at install" again; or exclude the table',
+                  c.relowner::regrole, current_user)
     WHERE t IN ('captured', 'undo log') AND NOT pg_has_role(c.relowner, 'USAGE')
     UNION ALL
     SELECT 'its trigger is missing or disabled', 'run "treaty at install" again'
     WHERE t = 'captured' AND NOT treaty_at.is_captured(c.oid)
-       OR t = 'undo log' AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'treaty_capture_only' AND tgenabled = 'A')
+       OR t = 'undo log' AND NOT EXISTS (SELECT FROM pg_trigger
+           WHERE tgrelid = c.oid AND tgname = 'treaty_capture_only' AND tgenabled = 'A')
     LIMIT 1) p ON true
   WHERE c.relkind IN ('r', 'f') AND (t IS NOT NULL OR c.relkind = 'f')
   ORDER BY 2, 3
 $$;
 
 -- Where a global transaction waits too little or too much.
-CREATE OR REPLACE FUNCTION treaty_at.weak_waits() RETURNS TABLE (problem text, remedy text) LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.weak_waits() RETURNS TABLE (problem text, remedy text)
+LANGUAGE sql STABLE AS $$
   WITH code (catalog, object, namespace, name, source) AS (
     SELECT 'pg_proc'::regclass, p.oid, p.pronamespace, format('routine %s', p.oid::regprocedure),
            coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)
-    FROM pg_catalog.pg_proc p WHERE p.oid >= 16384
+    FROM pg_catalog.pg_proc p WHERE treaty_at.is_user_object(p.oid)
     UNION ALL
-    SELECT 'pg_class'::regclass, c.oid, c.relnamespace, format('view %s', c.oid::regclass), pg_get_viewdef(c.oid)
+    SELECT 'pg_class'::regclass, c.oid, c.relnamespace, format('view %s', c.oid::regclass),
+           pg_get_viewdef(c.oid)
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_rewrite r ON r.ev_class = c.oid
-    WHERE c.oid >= 16384 AND c.relkind = 'v' AND r.ev_type = '1' AND r.ev_action::text LIKE '%ROWMARKCLAUSE%'
+    WHERE treaty_at.is_user_object(c.oid) AND c.relkind = 'v' AND r.ev_type = '1'
+      AND r.ev_action::text LIKE '%ROWMARKCLAUSE%'
   )
   SELECT format('the %s locks rows, and does not wait for undecided ones', name),
-         'add "AND treaty_at.wait(alias)" to its locking reads, unless it always updates the rows that it locks'
+         'add "AND treaty_at.wait(alias)" to its locking reads,'
+         ' unless it always updates the rows that it locks'
   FROM code, regexp_replace(source, E'--[^\\n]*|/\\*.*?\\*/', ' ', 'g') uncommented
   WHERE namespace <> 'treaty_at'::regnamespace AND NOT pg_is_other_temp_schema(namespace)
-    AND uncommented ~* E'\\mfor\\s+(no\\s+key\\s+|key\\s+)?(update|share)\\M' AND uncommented !~* 'treaty_at[.]wait'
-    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = catalog AND objid = object AND deptype = 'e')
+    AND uncommented ~* E'\\mfor\\s+(no\\s+key\\s+|key\\s+)?(update|share)\\M'
+    AND uncommented !~* 'treaty_at[.]wait'
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = catalog AND objid = object
+                      AND deptype = 'e')
   UNION ALL
-  SELECT format('capture cannot search the index %s for duplicates, so an INSERT that skips a row of %s waits for unrelated transactions, and can get 40001',
+  SELECT format('capture cannot search the index %s for duplicates,'
+                ' so an INSERT that skips a row of %s waits for unrelated transactions,'
+                ' and can get 40001',
                 i.indexrelid::regclass, g.tgrelid::regclass),
-         CASE WHEN NOT treaty_at.admin_can_read(g.tgrelid) THEN format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS', current_user)
-              ELSE 'if you use ON CONFLICT there, build the index without your own functions and types, or retry' END
+         CASE WHEN NOT treaty_at.admin_can_read(g.tgrelid)
+           THEN format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS',
+                       current_user)
+              ELSE 'if you use ON CONFLICT there, build the index without your own functions and'
+                   ' types, or retry' END
   FROM pg_catalog.pg_trigger g, treaty_at.unique_indexes(g.tgrelid) i
-  WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisvalid AND NOT (treaty_at.admin_can_read(g.tgrelid) AND treaty_at.is_searchable(i))
+  WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisvalid
+    AND NOT (treaty_at.admin_can_read(g.tgrelid) AND treaty_at.is_searchable(i))
   UNION ALL
   SELECT CASE WHEN i.indisvalid
-           THEN format('the trigger of %s does not know the index %s, so writes there are slower', g.tgrelid::regclass, c.oid::regclass)
-           ELSE format('the unique index %s of %s is invalid, because its build is running or has failed; writes there are slower,'
-                       ' and a rollback that restores a duplicate drops the index', c.oid::regclass, g.tgrelid::regclass) END,
+           THEN format('the trigger of %s does not know the index %s, so writes there are slower',
+                       g.tgrelid::regclass, c.oid::regclass)
+           ELSE format('the unique index %s of %s is invalid,'
+                       ' because its build is running or has failed; writes there are slower,'
+                       ' and a rollback that restores a duplicate drops the index', c.oid::regclass,
+                       g.tgrelid::regclass) END,
          CASE WHEN i.indisvalid THEN 'run "treaty at install" again'
-              ELSE format('let the build finish; if it has failed, run DROP INDEX CONCURRENTLY %s before you retry', c.oid::regclass) END
+              ELSE format('let the build finish; if it has failed,'
+                          ' run DROP INDEX CONCURRENTLY %s before you retry', c.oid::regclass) END
   FROM pg_catalog.pg_trigger g JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid
-  JOIN pg_catalog.pg_index i ON i.indrelid = g.tgrelid JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
+  JOIN pg_catalog.pg_index i ON i.indrelid = g.tgrelid
+  JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
   WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisunique
-    AND (NOT i.indisvalid OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
-$$;
-
--- Whether a CHECK may reject a row that it once accepted, because it reads the clock or a setting.
-CREATE OR REPLACE FUNCTION treaty_at.can_expire(k pg_constraint) RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT k.conbin::text LIKE '%SQLVALUEFUNCTION%' OR EXISTS (
-    SELECT FROM regexp_matches(k.conbin::text, 'funcid ([0-9]+)', 'g') m JOIN pg_catalog.pg_proc p ON p.oid = m[1]::oid
-    WHERE p.provolatile <> 'i' AND (p.pronargs = 0 OR p.proname IN ('age', 'current_setting') OR p.oid >= 16384))
+    AND (NOT i.indisvalid
+         OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
 $$;
 
 -- What can make a rollback hang although no row is dirty.
-CREATE OR REPLACE FUNCTION treaty_at.rollback_hazards() RETURNS TABLE (problem text, remedy text) LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION treaty_at.rollback_hazards() RETURNS TABLE (problem text, remedy text)
+LANGUAGE sql STABLE AS $$
   WITH captured AS (
     SELECT c.oid::regclass AS rel, c.relpersistence FROM pg_catalog.pg_class c
-    WHERE c.oid IN (SELECT tgrelid FROM pg_catalog.pg_trigger WHERE tgname = 'treaty_capture_needs_0_5')
+    WHERE c.oid IN (SELECT tgrelid FROM pg_catalog.pg_trigger
+                    WHERE tgname = 'treaty_capture_needs_0_5')
   )
-  SELECT format('the constraint %I of %s depends on more than the row, so a rollback hangs if it rejects an old row by then', conname, rel),
+  SELECT format('the constraint %I of %s depends on more than the row,'
+                ' so a rollback hangs if it rejects an old row by then', conname, rel),
          'drop it, and add it again as NOT VALID, which a rollback passes'
   FROM captured JOIN pg_catalog.pg_constraint k ON k.conrelid = rel
   WHERE k.contype = 'c' AND k.convalidated AND treaty_at.can_expire(k)
   UNION ALL
-  SELECT format('the domain %s of %s.%I depends on more than the value, so a rollback hangs if it rejects an old value by then',
-                k.contypid::regtype, rel, a.attname), 'move its check to the table, as NOT VALID'
-  FROM captured JOIN pg_catalog.pg_attribute a ON a.attrelid = rel JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid
-  WHERE k.contype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND treaty_at.can_expire(k)
+  SELECT format('the domain %s of %s.%I depends on more than the value,'
+                ' so a rollback hangs if it rejects an old value by then',
+                k.contypid::regtype, rel, a.attname),
+         'drop its check, and add it again as NOT VALID, which a rollback passes'
+  FROM captured JOIN pg_catalog.pg_attribute a ON a.attrelid = rel
+  JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid
+  WHERE k.contype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND k.convalidated
+    AND treaty_at.can_expire(k)
   UNION ALL
-  SELECT format('the constraint %I of the domain %s is NOT VALID, so a rollback hangs if it rejects an old value of %s.%I',
-                k.conname, k.contypid::regtype, rel, a.attname), 'validate it, or move it to the table'
-  FROM captured JOIN pg_catalog.pg_attribute a ON a.attrelid = rel JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid
-  WHERE k.contype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND NOT k.convalidated
-  UNION ALL
-  SELECT format('the table %s is unlogged, so after a crash or failover a rollback misses its rows, and hangs', rel),
+  SELECT format('the table %s is unlogged, so after a crash or failover a rollback misses its rows,'
+                ' and hangs', rel),
          'ALTER TABLE … SET LOGGED, or exclude it'
   FROM captured WHERE relpersistence = 'u'
   UNION ALL
-  SELECT format('the event trigger %I fires on the DDL of a rollback, which hangs if the trigger refuses that', e.evtname),
-         $remedy$let its function return at once if current_setting('treaty.internal', true) = 'true'$remedy$
+  SELECT format('the event trigger %I fires on the DDL of a rollback,'
+                ' which hangs if the trigger refuses that', e.evtname),
+         'let its function return at once if current_setting(''treaty.internal'', true) = ''true'''
   FROM pg_catalog.pg_event_trigger e JOIN pg_catalog.pg_proc p ON p.oid = e.evtfoid
   WHERE p.pronamespace <> 'treaty_at'::regnamespace AND p.prosrc NOT LIKE '%treaty.internal%'
     AND e.evtevent IN ('ddl_command_start', 'ddl_command_end', 'sql_drop')
-    AND coalesce(e.evttags && '{ALTER TABLE,CREATE FUNCTION,ALTER FUNCTION,GRANT,REVOKE,COMMENT}', true)
-    AND (e.evtenabled IN ('A', 'R') OR e.evtenabled = 'O' AND NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user))
+    AND coalesce(e.evttags && '{ALTER TABLE,ALTER DOMAIN,CREATE FUNCTION,ALTER FUNCTION,'
+                              'GRANT,REVOKE,COMMENT}', true)
+    AND (e.evtenabled IN ('A', 'R')
+         OR e.evtenabled = 'O'
+            AND NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user))
 $$;
 
 -- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
-CREATE OR REPLACE FUNCTION treaty_at.problems() RETURNS TABLE (fatal boolean, problem text, remedy text)
+CREATE OR REPLACE FUNCTION treaty_at.problems()
+RETURNS TABLE (fatal boolean, problem text, remedy text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-  SELECT true, 'the event triggers of capture are missing or disabled, so global transactions cannot write',
+  SELECT true, 'the event triggers of capture are missing or disabled,'
+               ' so global transactions cannot write',
          'run "treaty at install" again' WHERE NOT treaty_at.watches_ddl()
   UNION ALL
-  SELECT true, 'a restore has left out the privileges of treaty_at, or changed its trigger', 'run "treaty at install" again'
+  SELECT true, 'a restore has left out the privileges of treaty_at, or changed its trigger',
+         'run "treaty at install" again'
   WHERE NOT has_schema_privilege('public', 'treaty_at', 'USAGE')
-     OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A')
+     OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass
+                      AND tgenabled = 'A')
   UNION ALL
-  SELECT false, format('the role %I can write on a direct connection, but cannot run a proxy, libtreaty''s phase two or pg_dump', treaty_at.caller()),
-         format('none, or for pg_dump: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I; for the others, grant DELETE too', treaty_at.caller())
+  SELECT false, format('the role %I can write on a direct connection, but cannot run a proxy,'
+                       ' libtreaty''s phase two or pg_dump', treaty_at.caller()),
+         format('none, or for pg_dump: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I;'
+                ' for the others, grant DELETE too', treaty_at.caller())
   WHERE NOT treaty_at.may_run_phase_two() AND treaty_at.has_agent()
   UNION ALL
-  SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers, which stop unless they have capture with every table excluded', pubname),
-         'publish the application''s tables or schemas instead of ALL TABLES' FROM pg_publication WHERE puballtables
+  SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers,'
+                       ' which stop unless they have capture with every table excluded', pubname),
+         'publish the application''s tables or schemas instead of ALL TABLES'
+  FROM pg_publication WHERE puballtables
   UNION ALL
-  SELECT false, format('the foreign key %I links %s and %s, of which one is excluded, so a write there can make a rollback hang',
-                       conname, conrelid::regclass, confrelid::regclass), 'exclude both tables or neither'
-  FROM pg_constraint WHERE contype = 'f' AND ARRAY[treaty_at.treatment(conrelid), treaty_at.treatment(confrelid)] @> '{captured,excluded}'
+  SELECT false, format('the foreign key %I links %s and %s, of which one is excluded,'
+                       ' so a write there can make a rollback hang',
+                       conname, conrelid::regclass, confrelid::regclass),
+         'exclude both tables or neither'
+  FROM pg_constraint
+  WHERE contype = 'f' AND ARRAY[treaty_at.treatment(conrelid), treaty_at.treatment(confrelid)]
+                          @> '{captured,excluded}'
   UNION ALL
-  SELECT false, format('the %s %s matches nothing', CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'integer version column' END, entry),
+  SELECT false,
+         format('the %s %s matches nothing',
+                CASE list WHEN 'exclude' THEN 'excluded name' ELSE 'integer version column' END,
+                entry),
          'check its spelling, unless the table comes later'
-  FROM unnest('{exclude,version_columns}'::text[]) list, jsonb_array_elements_text(treaty_at.settings() -> list) entry
+  FROM unnest('{exclude,version_columns}'::text[]) list,
+       jsonb_array_elements_text(treaty_at.settings() -> list) entry
   WHERE NOT EXISTS (
     SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
          LATERAL (SELECT '' WHERE list = 'exclude' UNION ALL SELECT '.' || attname FROM pg_attribute
-                  WHERE list <> 'exclude' AND attrelid = c.oid AND attnum > 0 AND entry LIKE '%' || attname
-                    AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])) s (suffix)
+                  WHERE list <> 'exclude' AND attrelid = c.oid AND attnum > 0
+                    AND entry LIKE '%' || attname
+                    AND treaty_at.base_type(atttypid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
+         ) s (suffix)
     WHERE c.relkind IN ('r', 'p', 'f')
-      AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix, n.nspname || '.*' || suffix))
+      AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix,
+                    n.nspname || '.*' || suffix))
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.job_queues()
   UNION ALL
-  SELECT false, format('%s tables still have the triggers of an earlier version, such as %s', count(*), min(tgrelid::regclass::text)),
+  SELECT false, format('%s tables still have the triggers of an earlier version, such as %s',
+                       count(*), min(tgrelid::regclass::text)),
          'run "treaty at install" again'
   FROM pg_trigger g JOIN pg_proc p ON p.oid = g.tgfoid
-  WHERE g.tgname = 'treaty_capture_needs_0_5' AND treaty_at.is_outdated(p.prosrc) HAVING count(*) > 0
+  WHERE g.tgname = 'treaty_capture_needs_0_5' AND treaty_at.is_outdated(p.prosrc)
+  HAVING count(*) > 0
   UNION ALL
-  SELECT false, format('transactions of several coordinators hold rows: %s', string_agg(DISTINCT coordinator, ', ')),
-         'give each coordinator an agent, or end the transactions that none knows with "treaty at resolve"'
-  FROM (SELECT DISTINCT rtrim(rtrim(xid, '0123456789'), ':') FROM treaty_at.change) c (coordinator) HAVING count(*) > 1
+  SELECT false, format('transactions of several coordinators hold rows: %s',
+                       string_agg(DISTINCT coordinator, ', ')),
+         'give each coordinator an agent,'
+         ' or end the transactions that none knows with "treaty at resolve"'
+  FROM (SELECT DISTINCT rtrim(rtrim(xid, '0123456789'), ':') FROM treaty_at.change) c (coordinator)
+  HAVING count(*) > 1
 $$;

@@ -1,96 +1,134 @@
 -- Turns capture on and off, and completes an install or upgrade.
 
--- The transactions of the mode that a switch would end: capture's while it is in use, else the parser's.
+-- The transactions of the mode that a switch would end: capture's while it is in use, else the
+-- parser's.
 CREATE OR REPLACE FUNCTION treaty_at.undecided() RETURNS SETOF text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off AS $$
 DECLARE
   undo_log regclass;
 BEGIN
   RETURN QUERY SELECT DISTINCT xid FROM treaty_at.change;
-  FOR undo_log IN SELECT tgrelid FROM pg_trigger WHERE tgname = 'treaty_capture_only' AND NOT treaty_at.is_in_use() LOOP
-    RETURN QUERY EXECUTE format('SELECT DISTINCT format(''%%s'', xid) FROM ONLY %s WHERE format(''%%s'', log_status) = ''0''', undo_log);
+  FOR undo_log IN SELECT tgrelid FROM pg_trigger
+                  WHERE tgname = 'treaty_capture_only' AND NOT treaty_at.is_in_use() LOOP
+    RETURN QUERY EXECUTE treaty_at.fill($sql$
+      SELECT DISTINCT format('%s', xid) FROM ONLY {undo_log}
+      WHERE format('%s', log_status) = '0'$sql$, 'undo_log', undo_log::text);
   END LOOP;
 END $$;
 
 -- Changes between the parser ('off') and capture ('on'), unless a transaction of the other mode is
 -- undecided. The table locks wait for local transactions that are about to commit one.
-CREATE OR REPLACE FUNCTION treaty_at.switch(mode text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION treaty_at.switch(mode text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   ledger regclass;
   holder text;
 BEGIN
   IF treaty_at.is_in_use() <> (mode = 'on') THEN
-    FOR ledger IN SELECT tgrelid FROM pg_trigger WHERE tgname = 'treaty_capture_only' AND mode = 'on'
+    FOR ledger IN SELECT tgrelid FROM pg_trigger
+                  WHERE tgname = 'treaty_capture_only' AND mode = 'on'
                   UNION ALL SELECT 'treaty_at.change'::regclass WHERE mode = 'off' LOOP
       EXECUTE format('LOCK TABLE %s IN SHARE MODE', ledger);
     END LOOP;
     SELECT * INTO holder FROM treaty_at.undecided() LIMIT 1;
     IF holder IS NOT NULL THEN
-      RAISE 'the global transaction % has undecided rows in this database; let it finish, and try again', holder
+      RAISE 'the global transaction % has undecided rows in this database; let it finish,'
+        ' and try again', holder
         USING ERRCODE = 'object_in_use';
     END IF;
   END IF;
   IF treaty_at.settings() ->> 'mode' <> mode THEN
-    PERFORM treaty_at.configure(jsonb_build_object('mode', mode, 'since', clock_timestamp(), 'until', NULL));
+    PERFORM treaty_at.configure(jsonb_build_object('mode', mode, 'since', clock_timestamp(),
+                                                   'until', NULL));
   END IF;
 END $$;
 
 -- The tables that an install passes to update_triggers().
-CREATE OR REPLACE FUNCTION treaty_at.tables() RETURNS SETOF regclass LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION treaty_at.tables() RETURNS SETOF regclass
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
   SELECT oid FROM pg_class WHERE relkind = 'p' UNION ALL SELECT rel FROM treaty_at.coverage()
 $$;
 
+-- The roles that have a privilege in this list, apart from the owner.
+CREATE OR REPLACE FUNCTION treaty_at.grantees(acl aclitem[], owner oid) RETURNS SETOF text
+LANGUAGE sql STABLE AS $$
+  SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+  FROM pg_catalog.aclexplode(acl) WHERE grantee <> owner
+$$;
+
 -- Creates what the schema's functions need around them, and sets their privileges.
-CREATE OR REPLACE FUNCTION treaty_at.set_up() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION treaty_at.set_up() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   was_internal boolean := treaty_at.set_internal(true);
   item record;
 BEGIN
+  -- Only at the first install.
   IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass) THEN
-    CREATE CONSTRAINT TRIGGER recheck AFTER INSERT ON treaty_at.recheck DEFERRABLE INITIALLY DEFERRED
-      FOR EACH ROW EXECUTE FUNCTION treaty_at.on_recheck();
-    -- Default privileges may have opened the new tables.
-    FOR item IN SELECT DISTINCT c.oid::regclass AS rel, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
-                FROM pg_class c, aclexplode(c.relacl) a WHERE c.relnamespace = 'treaty_at'::regnamespace AND a.grantee <> c.relowner LOOP
-      EXECUTE format('REVOKE ALL ON %s FROM %s', item.rel, item.role);
-    END LOOP;
-    FOR item IN SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
-                FROM pg_namespace n, aclexplode(n.nspacl) a WHERE n.nspname = 'treaty_at' AND a.grantee <> n.nspowner LOOP
-      EXECUTE format('REVOKE ALL ON SCHEMA treaty_at FROM %s', item.role);
+    CREATE CONSTRAINT TRIGGER recheck AFTER INSERT ON treaty_at.recheck
+      DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION treaty_at.on_recheck();
+    -- Default privileges may have opened the new tables and their schema.
+    FOR item IN
+      SELECT oid::regclass::text AS object, treaty_at.grantees(relacl, relowner) AS role
+      FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace
+      UNION ALL
+      SELECT 'SCHEMA treaty_at', treaty_at.grantees(nspacl, nspowner)
+      FROM pg_namespace WHERE nspname = 'treaty_at'
+    LOOP
+      EXECUTE format('REVOKE ALL ON %s FROM %s', item.object, item.role);
     END LOOP;
   END IF;
   -- A restore can disable this trigger for a while, or leave out all privileges.
-  IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
+  IF NOT EXISTS (SELECT FROM pg_trigger
+                 WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
     ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
   END IF;
   -- As make_private() does, but in one statement for each owner.
-  FOR item IN SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
-                     string_agg(DISTINCT ', ' || a.grantee::regrole, '') FILTER (WHERE a.grantee NOT IN (0, p.proowner)) AS roles
-              FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON true
-              WHERE p.pronamespace = 'treaty_at'::regnamespace AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
-              GROUP BY p.proowner LOOP
+  FOR item IN
+    SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
+           string_agg(DISTINCT ', ' || grantee, '') AS roles
+    FROM pg_proc p LEFT JOIN treaty_at.grantees(p.proacl, p.proowner) grantee ON true
+    WHERE p.pronamespace = 'treaty_at'::regnamespace
+      AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
+    GROUP BY p.proowner
+  LOOP
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC%s', item.routines, item.roles);
   END LOOP;
+
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
   GRANT SELECT ON ALL SEQUENCES IN SCHEMA treaty_at TO PUBLIC; -- for pg_dump
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
-  -- The functions of phase two check the caller's right themselves.
-  GRANT EXECUTE ON FUNCTION treaty_at.state, treaty_at.enter, treaty_at.close_branch, treaty_at.wait, treaty_at.image,
-    treaty_at.seal_wrapped,
-    treaty_at.join, treaty_at.seal, treaty_at.seal_now, treaty_at.has_written, treaty_at.check_locked_tables, treaty_at.publish, treaty_at.has_agent,
-    treaty_at.settings, treaty_at.check_pause, treaty_at.pause, treaty_at.drain_blockers,
-    treaty_at.release, treaty_at.undo, treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung,
-    treaty_at.images, treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.version,
-    treaty_at.wait_for_locked_rows, treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
-    treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.wait_for_holder,
-    treaty_at.wait_counts, treaty_at.waiters TO PUBLIC;
+  GRANT EXECUTE ON FUNCTION
+    -- Phase one, for the caller's own local transaction.
+    treaty_at.join, treaty_at.enter, treaty_at.join_lock, treaty_at.check_pause, treaty_at.image,
+    treaty_at.has_written, treaty_at.check_locked_tables,
+    treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
+    -- Locking reads.
+    treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,
+    treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
+    treaty_at.may_be_locked, treaty_at.subxact_id,
+    -- Reports, which show no value of a row.
+    treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
+    treaty_at.holders, treaty_at.coverage, treaty_at.problems,
+    -- Each of these reaches require_phase_two() before it does anything.
+    treaty_at.release, treaty_at.release_many, treaty_at.undo, treaty_at.updates_of,
+    treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images,
+    treaty_at.publish, treaty_at.pause, treaty_at.drain_blockers,
+    treaty_at.wait_counts, treaty_at.waiters
+  TO PUBLIC;
 
-  FOR item IN SELECT * FROM (VALUES ('ddl', 'ddl_command_end'), ('drop', 'sql_drop'), ('rewrite', 'table_rewrite'),
-                                    ('schema', 'ddl_command_start')) e (name, event) LOOP
-    IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'treaty_at_' || item.name) THEN
-      EXECUTE format('CREATE EVENT TRIGGER treaty_at_%s ON %s EXECUTE FUNCTION treaty_at.on_%1$s()', item.name, item.event);
+  FOR item IN
+    SELECT * FROM (VALUES ('treaty_at_ddl', 'ddl_command_end', 'on_ddl'),
+                          ('treaty_at_drop', 'sql_drop', 'on_drop'),
+                          ('treaty_at_rewrite', 'table_rewrite', 'on_rewrite'),
+                          ('treaty_at_schema', 'ddl_command_start', 'on_schema')
+                  ) e (name, event, routine)
+  LOOP
+    IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = item.name) THEN
+      EXECUTE format('CREATE EVENT TRIGGER %s ON %s EXECUTE FUNCTION treaty_at.%s()',
+                     item.name, item.event, item.routine);
     END IF;
-    EXECUTE format('ALTER EVENT TRIGGER treaty_at_%s ENABLE ALWAYS', item.name);
+    EXECUTE format('ALTER EVENT TRIGGER %s ENABLE ALWAYS', item.name);
   END LOOP;
   PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
   -- Last, because in an upgrade it blocks the global transactions' writes until the commit.

@@ -203,6 +203,32 @@ def test_a_validation_blocks_no_writer_and_misses_no_restored_row(w):
         service.sql("COMMIT")
 
 
+def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
+    rule = "CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT $1 > {}';"
+    for setup, migration in (
+        ("", "ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (VALUE > 0) NOT VALID; COMMENT ON CONSTRAINT rule ON DOMAIN amount IS 'why'"),
+        ("", "ALTER TABLE bill ADD CONSTRAINT rule CHECK (n > 0) NOT VALID"),
+        ("ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (fits(VALUE))", rule.format(0)),
+        ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", rule.format(0)),
+    ):
+        db, service = prepare(w, rule.format(-9) + """CREATE DOMAIN amount AS int; CREATE DOMAIN price AS amount;
+            CREATE TABLE bill (id int PRIMARY KEY, n price) PARTITION BY HASH (id);
+            CREATE TABLE part PARTITION OF bill FOR VALUES WITH (MODULUS 1, REMAINDER 0); INSERT INTO bill VALUES (1, -1);""" + setup)
+        xid = hold(service, "DELETE FROM bill")
+        impatient(db).fails(migration, "40001", xid, DRAIN)
+        undo(db, xid)
+        service.sql(migration)
+        db.root, service = db.admin(), db.direct()  # a session keeps the old body inlined in a domain's check
+        before = None if setup else db.dump()
+        for text in "UPDATE bill SET n = 5", "DELETE FROM bill":
+            undo(db, hold(service, text))
+            check_equal(f"the rows after {migration} and {text}", service.sql("TABLE bill"), "1|-1")
+        service.fails("INSERT INTO bill VALUES (2, -1)", "23514", "rule")
+        check_equal("whether it is valid", service.sql("SELECT bool_or(convalidated) FROM pg_constraint WHERE conname = 'rule'"), "f")
+        if before:
+            check_equal("the database", db.dump(), before)
+
+
 def test_ddl_visits_only_the_tables_that_it_affects(w):
     db, _ = prepare(w, MEMBER + """; CREATE SCHEMA tenant CREATE TABLE item (id int);
         CREATE TABLE event (day int PRIMARY KEY, member int REFERENCES member) PARTITION BY RANGE (day);"""

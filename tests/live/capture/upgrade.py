@@ -93,6 +93,22 @@ def test_a_busy_database_is_upgraded(w):
     db.stop()
 
 
+def test_locks_and_images_equal_those_of_0_5_0(w):
+    schema = """CREATE TYPE state AS ENUM ('new'); CREATE TABLE log (n numeric, doc json, at timestamptz);
+        CREATE TABLE parent (z bigint, a text COLLATE "C", s state UNIQUE, n numeric UNIQUE, PRIMARY KEY (z, a));
+        CREATE UNIQUE INDEX ON parent (lower(a)) WHERE z > 0;
+        CREATE TABLE child (id int PRIMARY KEY, x int, y varchar, n int REFERENCES parent (n), at timestamptz,
+                            twice int GENERATED ALWAYS AS (2 * id) STORED, FOREIGN KEY (x, y) REFERENCES parent) PARTITION BY LIST (id);
+        CREATE TABLE part PARTITION OF child DEFAULT"""
+    old, new = w.database(schema, install=False, serve=False), w.database(schema, serve=False)
+    old.root.sql(released_script(w) + "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')")
+    writes = """SET TimeZone = UTC; SELECT FROM treaty_at.enter('tc:7090:1');
+        INSERT INTO parent VALUES (1, 'A', 'new', 2); INSERT INTO child VALUES (1, 1, 'A', 2); INSERT INTO log VALUES (1.0, '{}');
+        UPDATE child SET at = '2020-01-02'; UPDATE log SET at = '2020-01-02'; DELETE FROM child; DELETE FROM parent; DELETE FROM log;
+        SELECT rel::text, lock, old_key, new_key, old_image, new_image FROM treaty_at.change ORDER BY 1, 2, 3, 4, 5, 6"""
+    check_equal("the changes", new.root.sql(writes), old.root.sql(writes))
+
+
 def test_an_older_install_changes_nothing(w):
     db = w.database(SCHEMA, serve=False)
     db.proxy = Agent(w, db)

@@ -1,0 +1,65 @@
+-- Names for capture's advisory locks and transaction state. The planner inlines these functions,
+-- so they cost nothing at run time.
+--
+-- These settings last as long as the local transaction, and follow its savepoints:
+--   treaty.xid       the global transaction that it has joined
+--   treaty.branch    '' at first, then 'written', then 'sealed'. In a rollback it is 'undoing'
+--                    (restore()), or 'reverting' and a table's oid (revert_updates())
+--   treaty.internal  'true' while capture runs its own DDL
+
+-- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
+-- Unless its comment says otherwise, the second key is hashtext() of an xid.
+
+-- Shared by each session that has joined the global transaction.
+CREATE OR REPLACE FUNCTION treaty_at.join_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7090 $$;
+
+-- Shared by the transaction's rollback. It tells waiters to give way.
+CREATE OR REPLACE FUNCTION treaty_at.undo_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7091 $$;
+
+-- Shared from a seal to the local commit. Phase two takes it exclusively.
+CREATE OR REPLACE FUNCTION treaty_at.seal_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7092 $$;
+
+-- Held by the agent that renews treaty_at.uncovered. The second key is 0.
+CREATE OR REPLACE FUNCTION treaty_at.listing_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7093 $$;
+
+-- Shared by each session that waits for the global transaction.
+CREATE OR REPLACE FUNCTION treaty_at.awaited_holder_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7094 $$;
+
+-- Shared by each session that waits for a row. The second key is the table's oid.
+CREATE OR REPLACE FUNCTION treaty_at.awaited_table_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7095 $$;
+
+-- Held by DDL that generates a table's functions. The second key is the table's oid.
+CREATE OR REPLACE FUNCTION treaty_at.generator_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7099 $$;
+
+-- The session's global transaction, or ''. Other functions call this value `me`.
+CREATE OR REPLACE FUNCTION treaty_at.current_xid() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT coalesce(pg_catalog.current_setting('treaty.xid', true), '')
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.branch_state() RETURNS text LANGUAGE sql STABLE AS $$
+  SELECT coalesce(pg_catalog.current_setting('treaty.branch', true), '')
+$$;
+
+-- True under REPEATABLE READ and SERIALIZABLE, where a query misses the latest commits.
+CREATE OR REPLACE FUNCTION treaty_at.has_old_snapshot() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.current_setting('transaction_isolation') NOT LIKE 'read %'
+$$;
+
+-- Whether a lock of treaty_at.change has a copy in treaty_at.claim. lock_sql() sets this bit.
+CREATE OR REPLACE FUNCTION treaty_at.has_claim(lock bigint) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT lock & 1 = 1
+$$;
+
+-- False for the objects that initdb has created.
+CREATE OR REPLACE FUNCTION treaty_at.is_user_object(object oid) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT object >= 16384
+$$;

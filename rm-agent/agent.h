@@ -396,6 +396,11 @@ struct agent_handler {
 	/* Commits a branch without a worker, if that takes no I/O; false leaves
 	 * it to run(). Called under the handle's lock. May be NULL. */
 	bool (*commit_at_once)(void *ctx, struct bytes xid, uint64_t branch);
+	/* Commits several waiting branches together, and sets done[i] for each
+	 * that it has committed. run() gets the others. May block. May be NULL. */
+	void (*commit_many)(void *ctx,
+			    const struct agent_command *const *commands,
+			    size_t n, bool *done);
 	/* For display: "host:port/name", if the resource is a database. Copied. */
 	struct bytes database;
 };

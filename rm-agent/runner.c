@@ -8,16 +8,22 @@
 
 #define ERROR_MAX  4096          /* bytes of an error text */
 #define DETAIL_MAX (1024 * 1024) /* of the difference of a dirty branch */
+#define BATCH_MAX  64            /* commits; PostgreSQL takes a lock for each */
 
 /* ---- answering ---- */
 
-static void answer(struct treaty *t, struct msg m)
+static void queue_answer(struct treaty *t, struct msg m)
 {
 	m.type = MSG_BRANCH_DONE;
 	/* If it is lost the coordinator asks again. */
 	if (session_done(t->agent->session, &m) != OK)
 		LOG_WARN("no room for an answer to the coordinator",
 			 LOG_B("xid", m.xid), LOG_U("branch", m.branch));
+}
+
+static void answer(struct treaty *t, struct msg m)
+{
+	queue_answer(t, m);
 	loop_flush(t);
 }
 
@@ -284,6 +290,74 @@ static void not_served(struct treaty *t, const struct task *k)
 	answer(t, m);
 }
 
+static bool joins_batch(const struct task *k, const struct resource *s)
+{
+	return !k->alone && k->command.type == COMMAND_COMMIT &&
+	       k->command.mode == s->mode &&
+	       strcmp(k->command.resource, s->id) == 0;
+}
+
+/* Answers a task of a batch, or queues it again to run alone. */
+static void leave_batch(struct treaty *t, struct task *k, bool done)
+{
+	struct runner *r = &t->agent->runner;
+	struct msg m = done_msg(k);
+
+	k->running = false;
+	if (!done) {
+		k->alone = true;
+		list_append(&r->own, &k->link);
+		(void)pthread_cond_signal(&r->work);
+		(void)pthread_cond_signal(&r->own_work);
+		return;
+	}
+	m.status = BRANCH_COMMITTED;
+	queue_answer(t, m);
+	task_free(r, k);
+}
+
+/* Runs the waiting commits of a resource. False if there are fewer than two. */
+static bool run_batch(struct treaty *t, struct resource *s)
+{
+	struct runner *r = &t->agent->runner;
+	const struct agent_command *commands[BATCH_MAX];
+	struct task *tasks[BATCH_MAX];
+	bool done[BATCH_MAX] = { false };
+	size_t n = 0;
+
+	LIST_EACH(link, &r->own) {
+		struct task *k = CONTAINER_OF(link, struct task, link);
+
+		if (joins_batch(k, s))
+			tasks[n++] = k;
+		if (n == BATCH_MAX)
+			break;
+	}
+	if (n < 2)
+		return false;
+	for (size_t i = 0; i < n; i++) {
+		list_remove(&tasks[i]->link);
+		tasks[i]->running = true;
+		commands[i] = &tasks[i]->command;
+	}
+	s->running++;
+	r->n_running++;
+	handle_unlock(t);
+	callback_enter();
+	s->handler.commit_many(s->ctx, commands, n, done);
+	callback_leave();
+	handle_lock(t);
+	s->running--;
+	r->n_running--;
+	for (size_t i = 0; i < n; i++)
+		leave_batch(t, tasks[i], done[i]);
+	if (t->state != HANDLE_OPEN)
+		runner_drain(t);
+	loop_flush(t);
+	(void)pthread_cond_broadcast(&t->changed);
+	return true;
+}
+
 void runner_run(struct treaty *t)
 {
 	struct runner *r = &t->agent->runner;
@@ -291,9 +365,13 @@ void runner_run(struct treaty *t)
 	struct resource *s;
 
 	REQUIRE(k);
+	s = resource_find(r, bytes_of(k->command.resource));
+	/* Hooks surround each command, and treaty_process() counts them. */
+	if (s && s->handler.commit_many && t->agent->threaded &&
+	    t->agent->n_hooks == 0 && joins_batch(k, s) && run_batch(t, s))
+		return;
 	list_remove(&k->link);
 	k->running = true;
-	s = resource_find(r, bytes_of(k->command.resource));
 	if (s && fits(s, &k->command))
 		run_on(t, k, s);
 	else

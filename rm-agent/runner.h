@@ -15,6 +15,8 @@
  *    does nothing but AT and XA. A callback may wait for a row or for the end
  *    of a global transaction of its own, and however many do, what they wait
  *    for goes on.
+ *  - A worker commits the waiting branches of a resource together, if its
+ *    handler can. No commit waits for a batch to fill.
  *  - What finds no room, no resource or no memory is answered as retryable, so
  *    that the coordinator comes again.
  *  - A handler may leave the answer to another thread (async_reply.c). Then its task

@@ -29,6 +29,7 @@ struct task {
 	struct treaty *t;
 	uint64_t id; /* the coordinator's newest for this command */
 	bool running;
+	bool alone;           /* commit_many() has left it to run() */
 	bool later;           /* somebody will call agent_answer() */
 	bool answered;        /* … has, while the handler ran */
 	bool forgotten;       /* the coordinator has asked again */

@@ -13,30 +13,53 @@ bool capture_owns(const struct agent_command *command)
 				BYTES(CAPTURE_DATA_PREFIX));
 }
 
-static int release_locks(struct db *db, const char *xid)
+/* Appends a text to an array literal. */
+static void put_element(struct buf *out, struct bytes text)
 {
-	const struct value param = { VALUE_TEXT, bytes_of(xid) };
+	buf_put_text(out, out->len > 1 ? ",\"" : "\"");
+	for (size_t i = 0; i < text.len; i++) {
+		if (text.data[i] == '"' || text.data[i] == '\\')
+			buf_put_char(out, '\\');
+		buf_put_u8(out, text.data[i]);
+	}
+	buf_put_char(out, '"');
+}
+
+/* Runs a prepared statement with one text parameter, and commits it. */
+static int commit_statement(struct db *db, const char *sql, struct bytes text,
+			    struct arena *arena, struct db_result *out)
+{
+	const struct value param = { VALUE_TEXT, text };
 	const struct db_stmt stmt = {
-		.sql = BYTES(
-			"SELECT treaty_at.release($1, true)::pg_catalog.text"),
+		.sql = bytes_of(sql),
 		.params = &param,
 		.n_params = 1,
 		.keep = true,
 	};
 	/* Behind a pooler only a transaction has our settings, such as READ COMMITTED. */
 	const bool pooled = db_facts(db).pooled;
-	struct db_result none;
-	struct arena arena;
 	int rc = pooled ? db_begin(db) : OK;
 
-	arena_init(&arena, &mem_heap, 0);
 	if (rc == OK)
-		rc = db_exec(db, &stmt, &arena, &none);
+		rc = db_exec(db, &stmt, arena, out);
+	return rc == OK && pooled ? db_commit(db) : rc;
+}
+
+static int release_locks(struct db *db, const char *xid)
+{
+	struct db_result none;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = commit_statement(
+		db, "SELECT treaty_at.release($1, true)::pg_catalog.text",
+		bytes_of(xid), &arena, &none);
 	arena_fini(&arena);
 	/* Without the schema there is no lock. */
 	if (rc != OK && strcmp(db_error(db)->sqlstate, "3F000") == 0)
 		return db_rollback(db);
-	return rc == OK && pooled ? db_commit(db) : rc;
+	return rc;
 }
 
 /* Whether the database has some, but not all, local transactions of a committed xid. A backup
@@ -76,6 +99,57 @@ int capture_release(struct at_resource *r, struct db *db,
 			 : OK;
 
 	return rc != OK || incomplete ? rc : release_locks(db, command->xid);
+}
+
+/* Whether the first column of a result has this text. */
+static bool has_value(const struct db_result *rows, struct bytes text)
+{
+	for (size_t i = 0; i < rows->n_rows; i++)
+		if (bytes_equal(db_value(rows, i, 0).data, text))
+			return true;
+	return false;
+}
+
+void capture_release_many(void *ctx,
+			  const struct agent_command *const *commands, size_t n,
+			  bool *done)
+{
+	struct at_resource *r = ctx;
+	struct db_result released;
+	struct db_error error;
+	struct arena arena;
+	struct buf xids;
+	struct db *db;
+	bool usual = true;
+	int rc;
+
+	/* With several servers, each command is for its own. Version 1 has no batches. */
+	if (identity_next(r->identity) || !capture_owns(commands[0]) ||
+	    capture_state_of(r, false).version < 2)
+		return;
+	db = resource_take_unchecked(r, &error, &rc);
+	if (!db)
+		return;
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&xids, &arena.as_mem);
+	buf_put_char(&xids, '{');
+	for (size_t i = 0; usual && i < n; i++) {
+		usual = capture_owns(commands[i]) &&
+			!identity_has_changed(r->identity, db,
+					      commands[i]->participant);
+		put_element(&xids, bytes_of(commands[i]->xid));
+	}
+	buf_put_char(&xids, '}');
+	if (usual && buf_error(&xids) == OK &&
+	    commit_statement(
+		    db,
+		    "SELECT pg_catalog.unnest(treaty_at.release_many($1::pg_catalog.text::pg_catalog.text[]))",
+		    buf_bytes(&xids), &arena, &released) == OK)
+		for (size_t i = 0; i < n; i++)
+			done[i] = has_value(&released,
+					    bytes_of(commands[i]->xid));
+	arena_fini(&arena);
+	resource_give(r, db);
 }
 
 /* ---- the rollback ---- */
@@ -162,15 +236,6 @@ static int offer_columns(struct undoing *u, size_t table)
 	return rc;
 }
 
-static bool has_step(const struct db_result *numbers,
-		     const struct capture_step *s)
-{
-	for (size_t i = 0; i < numbers->n_rows; i++)
-		if (bytes_equal(db_value(numbers, i, 0).data, s->number))
-			return true;
-	return false;
-}
-
 static int make_plan(struct undoing *u, const struct capture_steps *steps)
 {
 	struct db_result interleaved;
@@ -190,21 +255,10 @@ static int make_plan(struct undoing *u, const struct capture_steps *steps)
 		plan_take_verdict(u->plan, s->table,
 				  s->expected ? s->expected : s->target,
 				  s->found, s->dirty,
-				  s->dirty && has_step(&interleaved, s));
+				  s->dirty &&
+					  has_value(&interleaved, s->number));
 	}
 	return rc;
-}
-
-/* Appends a text to an array literal. */
-static void put_element(struct buf *out, struct bytes text)
-{
-	buf_put_text(out, out->len > 1 ? ",\"" : "\"");
-	for (size_t i = 0; i < text.len; i++) {
-		if (text.data[i] == '"' || text.data[i] == '\\')
-			buf_put_char(out, '\\');
-		buf_put_u8(out, text.data[i]);
-	}
-	buf_put_char(out, '"');
 }
 
 /* Repeats the undo with the operator's choice for each dirty row. */

@@ -290,7 +290,9 @@ int resource_fail(struct db *db, int rc, const char *what)
 static void serve_alias(void *resource, struct bytes id)
 {
 	static const struct agent_handler handler = {
-		.run = phase_two_run, .commit_at_once = phase_two_commit_at_once
+		.run = phase_two_run,
+		.commit_at_once = phase_two_commit_at_once,
+		.commit_many = capture_release_many
 	};
 	struct at_resource *r = resource;
 
@@ -387,6 +389,7 @@ static int offer_database(const struct at_link *link, struct at_resource *r,
 	const struct db_client client = db_client(db);
 	struct agent_handler handler = { .run = phase_two_run,
 					 .free = resource_free,
+					 .commit_many = capture_release_many,
 					 .commit_at_once =
 						 phase_two_commit_at_once };
 	struct buf name;

@@ -128,6 +128,14 @@ bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch);
 void phase_two_run(void *ctx, const struct agent_command *command,
 		   struct agent_result *result);
 
+/* ---- capture_undo.c ---- */
+
+/* The agent_handler's commit_many(). It leaves every unusual branch, and all after an error, to
+ * phase_two_run(). */
+void capture_release_many(void *ctx,
+			  const struct agent_command *const *commands, size_t n,
+			  bool *done);
+
 /* ---- keeper.c ---- */
 
 /* The branch is committed: its undo rows may go. E_LIMIT: too many wait. */

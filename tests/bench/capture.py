@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Capture beside the parser: transfers between two PostgreSQL databases, and the guard's cost.
 
-usage: capture.py BUILD [--seconds N] [--rounds N] [--only TEXT] [--python PROGRAM] [--page FILE]
+usage: capture.py BUILD [--seconds N] [--rounds N] [--only REGEX] [--python PROGRAM] [--page FILE]
        capture.py BUILD --bloat MINUTES
 
 The ways take turns, and each figure is the median of the rounds. The books must balance after every run.
@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import statistics
 import subprocess
 import sys
@@ -49,12 +50,13 @@ class Bench:
         self.coordinator = f"tcp://127.0.0.1:{self.treatyd.agents}"
         self.env = {**os.environ, "TREATY_SERVER": f"http://127.0.0.1:{self.treatyd.http}",
                     "TREATY_TOKEN_FILE": str(self.treatyd.data / "token"), "PYTHONPATH": str(ROOT / "clients/python/src")}
-        for name in (name for engine in ENGINES for name in self.names(engine)):
+        for name in (name for engine in (*ENGINES, "baseline") for name in self.names(engine)):
             self.sql("postgres", f"CREATE DATABASE {name}")
             self.sql(name, "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL);"
                      f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account")
             if name.startswith("capture"):
                 Databases.output(measure.treaty, "at", "install", self.dsn(name))
+        self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod
     def names(engine):
@@ -117,9 +119,10 @@ class Bench:
 
     def transfers(self, way, payees=ACCOUNTS):
         """Both loads stay connected, so that they can take short turns."""
+        ways = {"parser": "at", "baseline": way} if way == "2pc" else dict.fromkeys(ENGINES, way)
         with contextlib.ExitStack() as stack:
-            runs = {engine: stack.enter_context(self.load(engine, way, payees)) for engine in ENGINES}
-            return self.compare(lambda engine: runs[engine](int(self.options.seconds * 1000)), rounds=3 * self.options.rounds)
+            runs = {engine: stack.enter_context(self.load(engine, ways[engine], payees)) for engine in ways}
+            return self.compare(lambda engine: runs[engine](int(self.options.seconds * 1000)), tuple(ways), rounds=3 * self.options.rounds)
 
     def bulk_update(self, engine):
         """The second UPDATE is timed, in a table that has just been rewritten."""
@@ -185,13 +188,15 @@ def main():
         for work, compare in {
                 "AT with libtreaty": lambda: b.transfers("at"),
                 "AT with Python: the parser through the proxy, capture directly": lambda: b.transfers("python"),
+                "AT with libtreaty, 10 % rolled back": lambda: b.transfers("declines"),
+                "Baseline: PostgreSQL's two-phase commit in capture's place": lambda: b.transfers("2pc"),
                 "AT with libtreaty, one hot row": lambda: b.transfers("at", 1),
                 "Plain SQL by key, without Treaty": lambda: b.transfers("plain"),
                 "Plain `UPDATE` of 100,000 rows": lambda: b.compare(b.bulk_update),
                 "Rollback of 10,000 rows": lambda: b.compare(lambda engine: b.rollback(engine, 10000)),
                 # The parser's lock keys would not fit in one request.
                 "Rollback of 100,000 rows": lambda: [None, *b.compare(lambda engine: b.rollback(engine, 100000), ("capture",))]}.items():
-            if options.only not in work:
+            if not re.search(options.only, work):
                 continue
             if "Python" in work and not options.python:
                 subprocess.run([ROOT / "tests/clients/python/build", b.build / "bench-python"], check=True)

@@ -45,6 +45,8 @@ def main(build: Path) -> None:
 
     print("| A local transaction with | CPU time, ms |\n|---|---|")
     measure("A locking read by key, and no undecided row", READ, 100)
+    measure("A locking read with `treaty_at.wait()`, and JIT on",
+            "SET LOCAL jit = on; SELECT FROM account a WHERE id = 100000 AND treaty_at.wait(a) FOR UPDATE", 100)
     run("INSERT INTO request SELECT generate_series(1, 50000)", "COMMIT")
     measure("The same beside 50,000 undecided rows of another table", READ, 100)
     run("UPDATE account SET balance = 1 WHERE id <= 10", "COMMIT")

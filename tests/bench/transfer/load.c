@@ -2,7 +2,8 @@
  * transfer_load WAY COORDINATOR POSTGRESQL_DSN MARIADB_PORT|PAYER_DSN THREADS
  *               ACCOUNTS_FROM ACCOUNTS_TO text|prepared autocommit|explicit
  *
- * A payer in PostgreSQL suits the ways plain, coordinator and at, with text.
+ * A payer in PostgreSQL suits the ways plain, coordinator, at and declines, with
+ * text. The way 2pc needs one.
  * Each line of input is a number of milliseconds to run for. The answer is a line
  * of JSON: the transfers, the sums of their accounts' numbers, and the latency.
  */

@@ -31,6 +31,7 @@ struct load_client {
 	int32_t debited; /* its parameter */
 	struct treaty_xa *my_xa, *pg_xa;
 	unsigned number;
+	uint64_t attempts;
 	uint64_t undo_rows; /* written by hand so far */
 	struct treaty_tx *tx;
 };
@@ -41,7 +42,7 @@ struct transfer_way {
 	void (*start)(void);                  /* once; may be NULL */
 	void (*open)(struct load_client *c);  /* once connected */
 	void (*close)(struct load_client *c); /* may be NULL */
-	/* False after a lock conflict; any other failure ends the program. */
+	/* False after a lock conflict or a decline; any other failure ends the program. */
 	bool (*transfer)(struct load_client *c, int32_t from, int32_t to);
 };
 

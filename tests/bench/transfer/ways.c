@@ -143,6 +143,13 @@ static void at_open(struct load_client *c)
 	prepare_updates(c);
 }
 
+/* Every tenth transaction is rolled back after both writes, and then repeated. */
+static bool transfer_with_declines(struct load_client *c, int32_t from,
+				   int32_t to)
+{
+	return transfer_by_sql(c, from, to) && ++c->attempts % 10 != 0;
+}
+
 /* As the client packages do it. */
 static bool transfer_by_proxy(struct load_client *c, int32_t from, int32_t to)
 {
@@ -205,6 +212,30 @@ static void hand_open(struct load_client *c)
 {
 	if (mysql_set_server_option(c->my, MYSQL_OPTION_MULTI_STATEMENTS_ON))
 		load_fail("MariaDB", mysql_error(c->my));
+}
+
+/* ---- PostgreSQL's two-phase commit, with a decision row and no recovery ---- */
+
+static bool transfer_by_2pc(struct load_client *c, int32_t from, int32_t to)
+{
+	char sql[5][SQL_MAX];
+
+	(void)snprintf(sql[0], SQL_MAX,
+		       "BEGIN; " DEBIT "%d; PREPARE TRANSACTION 'debit %u'",
+		       from, c->number);
+	(void)snprintf(sql[1], SQL_MAX,
+		       "BEGIN; " CREDIT "%d; PREPARE TRANSACTION 'credit %u'",
+		       to, c->number);
+	(void)snprintf(sql[2], SQL_MAX,
+		       "INSERT INTO decision VALUES (%u, %" PRIu64 ")",
+		       c->number, ++c->attempts);
+	(void)snprintf(sql[3], SQL_MAX, "COMMIT PREPARED 'debit %u'",
+		       c->number);
+	(void)snprintf(sql[4], SQL_MAX, "COMMIT PREPARED 'credit %u'",
+		       c->number);
+	return payer_text(c, sql[0]) && pg_text(c, sql[1]) &&
+	       payer_text(c, sql[2]) && payer_text(c, sql[3]) &&
+	       pg_text(c, sql[4]);
 }
 
 /* ---- XA ---- */
@@ -377,6 +408,9 @@ const struct transfer_way *transfer_way_find(const char *name)
 		  transfer_beside_branches },
 		{ "hand", false, NULL, hand_open, NULL, transfer_by_hand },
 		{ "at", true, at_start, at_open, NULL, transfer_by_sql },
+		{ "declines", true, at_start, at_open, NULL,
+		  transfer_with_declines },
+		{ "2pc", false, NULL, prepare_updates, NULL, transfer_by_2pc },
 		{ "proxy", true, NULL, prepare_updates, NULL,
 		  transfer_by_proxy },
 		{ "xa", true, NULL, xa_open, xa_close, transfer_by_xa },

@@ -1,16 +1,19 @@
 #!/usr/bin/env python3
-"""Upgrades a deployment of release 0.4.0 to this build, one process at a time, while money moves.
+"""Upgrades a deployment of an earlier release to this build, one process at a time, while money moves.
 
-usage: upgrade.py BUILD_DIR [SCENARIO…]
+usage: upgrade.py BUILD_DIR 0.4.0|0.5.0 [SCENARIO…]
 
   single    one coordinator on a local store; it is upgraded first, as the manual advises
   cluster   two nodes on PostgreSQL; one site is upgraded before them, and each version
             takes over from the other
 
 Each of two sites has a proxy for PostgreSQL, one for MariaDB, and a service in each language.
-The services' source is always that of 0.4.0: only their package changes. Transfers cross the
-sites and compete for a few accounts. At the end the busy PostgreSQL database changes to capture.
-The tables must agree with what the services answered.
+The services' source is always that of the release: only their package changes. Transfers cross the
+sites and compete for a few accounts. The tables must agree with what the services answered.
+
+From 0.4.0, the busy PostgreSQL database changes to capture at the end. From 0.5.0 it has capture
+throughout, the services connect straight to it, and each site has an agent in place of that proxy.
+Capture's functions are upgraded between the two sites, while rows are undecided.
 """
 import collections
 import http.client
@@ -29,9 +32,9 @@ sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/script"))
 from cases import FAIL, block, insert, sql, unique  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
+from released import RELEASES  # noqa: E402
 from world import ROOT, World  # noqa: E402
 
-RELEASE = "16aaf0e8"
 SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
 DATABASES = ("postgresql", "mysql")
 ACCOUNTS = [f"account{n}" for n in range(8)]
@@ -47,6 +50,7 @@ EFFECTS = {
 class Version:
     def __init__(self, build, tree):
         self.treatyd, self.proxy = f"{build}/tc/host/treatyd", f"{build}/proxy/treaty-proxy"
+        self.treaty, self.has_capture = f"{build}/tc/cli/treaty", Path(tree, "capture").is_dir()
         self.services = {}
         for language, program in SERVICES.items():
             out = f"{tree}/build/clients/{language}"
@@ -55,9 +59,9 @@ class Version:
             self.services[language] = f"{out}/{program}"
 
 
-def build_versions(build):
-    old, new = output(ROOT + "/tests/abi/release", RELEASE, timeout=3600), ROOT + "/build/upgrade"
-    output("cmake", "--build", old + "/build", "--target", "treatyd", "treaty-proxy", timeout=3600)
+def build_versions(build, release):
+    old, new = output(ROOT + "/tests/abi/release", RELEASES[release], timeout=3600), f"{ROOT}/build/upgrade/{release}"
+    output("cmake", "--build", old + "/build", "--target", "treatyd", "treaty-proxy", "treaty_cli", timeout=3600)
     for folder, source in {"clients": ROOT, "tests": old, "scripts": old, "docs": old}.items():
         shutil.rmtree(f"{new}/{folder}", ignore_errors=True)
         shutil.copytree(f"{source}/{folder}", f"{new}/{folder}")
@@ -114,8 +118,11 @@ class Site:
         for db, port in self.ports.items():
             url = world.urls[db]
             env[db.upper() + "_PROXY_URL"] = url.replace(f":{urlsplit(url).port}/", f":{port}/")
+            role = [f"--listen={db}://127.0.0.1:{port}"]
+            if version.has_capture and db == "postgresql":
+                env["POSTGRESQL_PROXY_URL"], role = url, ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
             self.proxies[db] = Process(
-                [version.proxy, f"--listen={db}://127.0.0.1:{port}", f"--database={url}", f"--application=bank-{db}",
+                [version.proxy, *role, f"--database={url}", f"--application=bank-{db}",
                  "--coordinator=" + ",".join(node.address for node in nodes)],
                 f"{world.folder}/{self.name}-{db}.log").start().listening(port)
         for service in self.services:
@@ -124,7 +131,7 @@ class Site:
     def upgrade_proxies(self, version):
         for db, proxy in self.proxies.items():
             restart(proxy, version.proxy, self.ports[db])
-            yield f"{self.name}: proxy for {db}"
+            yield f"{self.name}: proxy or agent for {db}"
 
     def upgrade_packages(self, version):
         for service in self.services:
@@ -223,6 +230,9 @@ class Deployment:
             standby.start().listening(standby.http)
         for account in ACCOUNTS:
             self.on_both(insert(account))
+        self.had_capture = old.has_capture
+        if self.had_capture:
+            output(old.treaty, "at", "install", world.urls["postgresql"])
         for site in self.sites:
             site.start(world, old, self.nodes)
 
@@ -245,6 +255,11 @@ class Deployment:
             yield "coordinator"
         yield from east.upgrade_proxies(new)
         yield from east.upgrade_packages(new)
+        if self.had_capture:
+            check("rows are undecided", self.captured_rows())
+            said = output(new.treaty, "at", "install", self.world.urls["postgresql"])
+            check("the install upgrades the functions", "upgraded from version 1" in said, said)
+            yield "capture's functions"
         if first is not last:
             restart(last, new.treatyd, last.http)
             yield "standby"
@@ -293,7 +308,8 @@ class Deployment:
     def audit(self, ledger):
         tc = self.leader()
         until("every transaction ends", lambda: tc.api("transactions?limit=1")["transactions"] == [])
-        until("no undo record is left", lambda: not self.on_both("SELECT xid FROM undo_log WHERE log_status = 0"))
+        on_parsed = self.world.sql["mysql"] if self.had_capture else self.on_both
+        until("no undo record is left", lambda: not on_parsed("SELECT xid FROM undo_log WHERE log_status = 0"))
         until("no captured row is left", lambda: not self.captured_rows())
         effects, moved = collections.defaultdict(list), dict.fromkeys(ACCOUNTS, 0)
         for db in DATABASES:
@@ -328,10 +344,11 @@ def play(world, scenario, old, new):
             deployment.decide(opened)
             load.ledger.extend(opened)
             opened = deployment.open_transactions()
-        print(f"{scenario}: capture", flush=True)
-        deployment.install_capture(opened)
-        load.ledger.extend(opened)
-        opened = deployment.open_transactions()
+        if not old.has_capture:
+            print(f"{scenario}: capture", flush=True)
+            deployment.install_capture(opened)
+            load.ledger.extend(opened)
+            opened = deployment.open_transactions()
         load.every_service_commits()
         check("capture has the open transactions' rows", {(work.xid,) for work in opened} <= set(deployment.captured_rows()))
         deployment.decide(opened)
@@ -344,9 +361,9 @@ def play(world, scenario, old, new):
     print(f"{scenario}: {answers[True]} committed, {answers[False]} not, {answers[None]} unknown; the tables agree")
 
 
-def main(build, *scenarios):
-    check("the scenarios exist", set(scenarios) <= {"single", "cluster"}, __doc__)
-    old, new = build_versions(os.path.abspath(build))
+def main(build, release, *scenarios):
+    check("the release and the scenarios exist", release in RELEASES and set(scenarios) <= {"single", "cluster"}, __doc__)
+    old, new = build_versions(os.path.abspath(build), release)
     for scenario in scenarios or ("single", "cluster"):
         world = World(build)
         try:
@@ -358,4 +375,4 @@ def main(build, *scenarios):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 1 else __doc__)
+    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 2 else __doc__)

@@ -215,9 +215,9 @@ def from_template(name: str, fill: Callable[[str], str]) -> tuple[str, str]:
 
 
 def front_page() -> str:
-    """docs/README.md, with README.md from its first code block up to the section on performance."""
+    """docs/README.md, with README.md from its first code block through the table of languages."""
     readme = (DOCS.parent / "README.md").read_text("utf-8")
-    opening = readme[readme.index("```"):readme.index("## Performance")].replace("](docs/", "](")
+    opening = readme[readme.index("```"):readme.index("## What runs beside")].replace("](docs/", "](")
     before, notice, rest = (DOCS / "README.md").read_text("utf-8").partition(" from ../README.md. -->\n")
     return f"{before}{notice}\n{opening}{rest[rest.index('<!-- end of the copy'):]}"
 

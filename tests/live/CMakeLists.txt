@@ -107,6 +107,7 @@ endfunction()
 live_script(quickstart_docs ${source} ${treaty_BINARY_DIR})
 live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
             ${CMAKE_C_FLAGS})
+live_script(shop_docs ${source} ${treaty_BINARY_DIR})
 live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
 live_page(http_docs docs/reference/http-api.md 70)
 live_page(direct_docs docs/guides/direct.md 13)

@@ -91,7 +91,7 @@ set(TREATY_ASAN_LABELS unit fault sim)
 add_custom_target(asan_tests)
 
 # For tests that scripts/test runs in the background, where they wait for idle processors.
-set(TREATY_BACKGROUND_TIMEOUT 3600)
+set(TREATY_BACKGROUND_TIMEOUT 7200)
 
 # Those that take long begin first, so that nobody waits for one alone.
 set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_test

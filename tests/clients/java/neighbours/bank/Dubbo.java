@@ -97,6 +97,7 @@ public class Dubbo {
 
     @PostMapping("/dubbo-start")
     public void start() {
+        System.setProperty("dubbo.protocol.triple.rest.enabled", "false"); // it does not start on Spring Boot 4
         var application = new ApplicationConfig("bank");
         application.setQosEnable(false);
         var service = new ServiceConfig<Credits>();

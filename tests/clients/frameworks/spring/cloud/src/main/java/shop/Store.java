@@ -70,10 +70,10 @@ class Store {
         return db.queryForObject("SELECT price FROM product WHERE id = ?", Integer.class, order.product());
     }
 
-    @Scheduled(fixedDelay = 1000)
+    @Scheduled(fixedDelay = 3000)
     @Outside
     public void restock() {
-        db.update("UPDATE product SET stock = stock + 1, restocked = restocked + 1 WHERE id = 1");
+        db.update("UPDATE product SET stock = stock + 1, restocked = restocked + 1 WHERE id = 1 AND stock = 0");
     }
 
     @ExceptionHandler(UnknownOutcomeException.class)

@@ -81,6 +81,12 @@ foreach(language IN LISTS languages)
     set_tests_properties(tidy_${script}_${language} PROPERTIES
                          LABELS lint TIMEOUT 600)
   endforeach()
+  if(language MATCHES "python|typescript")
+    add_test(NAME tidy_format_${language}
+             COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/format.py
+                     ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR} ${language} --check)
+    set_tests_properties(tidy_format_${language} PROPERTIES LABELS lint TIMEOUT 600)
+  endif()
 endforeach()
 # These share no files with other tests, so scripts/test runs them in the background.
 set_tests_properties(tidy_lint_c tidy_lint_go tidy_lint_python PROPERTIES

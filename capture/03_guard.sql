@@ -193,8 +193,12 @@ BEGIN
   -- Frees the locks of as_owner(), which a rollback may need before the migration commits.
   -- The code is our own, so that no error of the application's functions is mistaken for it.
   RAISE SQLSTATE '55T02';
-EXCEPTION WHEN SQLSTATE '55T02' THEN
-  RETURN holders;
+EXCEPTION
+  WHEN SQLSTATE '55T02' THEN
+    RETURN holders;
+  -- A domain's check rejects an old image, so any holder may have changed the columns.
+  WHEN check_violation OR data_exception OR raise_exception THEN
+    RETURN ARRAY(SELECT DISTINCT c.xid FROM treaty_at.change c WHERE c.rel = target);
 END $$;
 
 -- The guard must look after the server has checked a constraint, so for a deferrable one it looks

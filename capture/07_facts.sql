@@ -12,13 +12,40 @@ LANGUAGE sql IMMUTABLE AS $$
   SELECT pg_catalog.left(fact, 1) = pg_catalog.left(kind, 1)
 $$;
 
--- A constraint's definition, and the bodies of the application's functions that it calls.
+-- The application's types in a table's columns, also inside domains, arrays, ranges and composite
+-- types. `path` leads from the column to the type.
+CREATE OR REPLACE FUNCTION treaty_at.own_types(rel regclass) RETURNS TABLE (path text, type oid)
+LANGUAGE sql STABLE AS $$
+  WITH RECURSIVE own_type (path, type) AS (
+    SELECT attname::text COLLATE "C", atttypid FROM pg_attribute
+    WHERE attrelid = rel AND attnum > 0 AND treaty_at.is_user_object(atttypid)
+    UNION ALL
+    SELECT path || '.' || part.name, part.type
+    FROM own_type JOIN pg_type t ON t.oid = own_type.type, LATERAL (
+      VALUES ('', t.typbasetype), ('', t.typelem)
+      UNION ALL SELECT '', rngsubtype FROM pg_range
+                WHERE t.typtype IN ('r', 'm') AND t.oid IN (rngtypid, rngmultitypid)
+      UNION ALL SELECT attname::text, atttypid FROM pg_attribute
+                WHERE attrelid = t.typrelid AND attnum > 0
+    ) part (name, type) WHERE treaty_at.is_user_object(part.type)
+  )
+  SELECT * FROM own_type
+$$;
+
+-- The application's functions that a constraint calls.
+CREATE OR REPLACE FUNCTION treaty_at.functions_of(id oid) RETURNS SETOF pg_proc
+LANGUAGE sql STABLE AS $$
+  SELECT p.*
+  FROM pg_depend d JOIN pg_proc p ON d.refclassid = 'pg_proc'::regclass AND p.oid = d.refobjid
+  WHERE d.classid = 'pg_constraint'::regclass AND d.objid = id
+$$;
+
+-- A constraint's definition, and the bodies of its functions.
 CREATE OR REPLACE FUNCTION treaty_at.constraint_text(id oid) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
   RETURN pg_get_constraintdef(id) || ARRAY(
     SELECT concat(p.prosrc, pg_get_function_sqlbody(p.oid)) COLLATE "C"
-    FROM pg_depend d JOIN pg_proc p ON d.refclassid = 'pg_proc'::regclass AND p.oid = d.refobjid
-    WHERE d.classid = 'pg_constraint'::regclass AND d.objid = id ORDER BY 1)::text;
+    FROM treaty_at.functions_of(id) p ORDER BY 1)::text;
 END $$;
 
 -- All that a table's functions, locks and images depend on. Its row trigger lists the facts for
@@ -76,23 +103,10 @@ BEGIN
     ('text', concat(i.indexrelid::regclass, treaty_at.is_safe_to_evaluate(i.indexrelid)))
   ) f (kind, content) WHERE content IS NOT NULL;
 
-  -- The application's types, also inside domains, arrays, ranges and composite types.
+  -- The application's types.
   RETURN QUERY
-  WITH RECURSIVE own_type (path, type) AS (
-    SELECT attname::text COLLATE "C", atttypid FROM pg_attribute
-    WHERE attrelid = rel AND attnum > 0 AND treaty_at.is_user_object(atttypid)
-    UNION ALL
-    SELECT path || '.' || part.name, part.type
-    FROM own_type JOIN pg_type t ON t.oid = own_type.type, LATERAL (
-      VALUES ('', t.typbasetype), ('', t.typelem)
-      UNION ALL SELECT '', rngsubtype FROM pg_range
-                WHERE t.typtype IN ('r', 'm') AND t.oid IN (rngtypid, rngmultitypid)
-      UNION ALL SELECT attname::text, atttypid FROM pg_attribute
-                WHERE attrelid = t.typrelid AND attnum > 0
-    ) part (name, type) WHERE treaty_at.is_user_object(part.type)
-  )
   SELECT treaty_at.fact(kind, path || ' ' || content), NULL::oid
-  FROM own_type JOIN pg_type t ON t.oid = own_type.type, LATERAL (
+  FROM treaty_at.own_types(rel) own JOIN pg_type t ON t.oid = own.type, LATERAL (
     VALUES ('text', t.oid::regtype::text), ('rule', CASE WHEN t.typnotnull THEN 'NOT NULL' END)
     UNION ALL SELECT 'rule', treaty_at.constraint_text(oid) FROM pg_constraint
               WHERE contypid = t.oid

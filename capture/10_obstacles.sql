@@ -182,56 +182,53 @@ BEGIN
                    VARIADIC holes)];
 END $$;
 
--- The CHECK that an error names, if stored rows need not satisfy it; otherwise NULL. That is so if
--- it is NOT VALID, or if it calls an IMMUTABLE function of the application, because the server lets
--- a stricter body replace that function without a look at the rows.
-CREATE OR REPLACE FUNCTION treaty_at.unproven_check(schema_name text, table_name text,
-                                                    domain_name text, check_name text)
-RETURNS pg_constraint LANGUAGE plpgsql AS $$
+-- The checks of these tables and their domains that a stored row need not satisfy: those that are
+-- NOT VALID, and those that call IMMUTABLE `functions` of the application. The server lets a
+-- stricter body replace such a function without a look at the rows.
+CREATE OR REPLACE FUNCTION treaty_at.unproven_checks(tables regclass[])
+RETURNS TABLE (id oid, name name, is_valid boolean, functions name[]) LANGUAGE plpgsql AS $$
 DECLARE
+  -- An inherited check can be dropped only where it was defined.
+  ancestors oid[] := ARRAY(
+    WITH RECURSIVE lineage (rel) AS (
+      SELECT unnest(tables)::oid
+      UNION SELECT inhparent FROM lineage JOIN pg_inherits ON inhrelid = rel)
+    SELECT rel FROM lineage);
+  types oid[] := ARRAY(SELECT t.type FROM unnest(tables) rel, treaty_at.own_types(rel) t);
   k pg_constraint;
 BEGIN
-  IF check_name = '' OR schema_name = '' THEN
-    RETURN NULL;
-  ELSIF domain_name <> '' THEN
-    WITH RECURSIVE lineage (type) AS (
-      SELECT to_regtype(format('%I.%I', schema_name, domain_name))::oid
-      UNION SELECT typbasetype FROM lineage JOIN pg_type ON oid = type WHERE typbasetype <> 0)
-    SELECT c.* INTO k FROM lineage JOIN pg_constraint c ON c.contypid = type
-    WHERE c.conname = check_name;
-  ELSIF table_name <> '' THEN
-    -- An inherited check can be dropped only where it was defined.
-    WITH RECURSIVE lineage (rel) AS (
-      SELECT to_regclass(format('%I.%I', schema_name, table_name))::oid
-      UNION SELECT inhparent FROM lineage JOIN pg_inherits ON inhrelid = rel)
-    SELECT c.* INTO k FROM lineage JOIN pg_constraint c ON c.conrelid = rel
-    WHERE c.conname = check_name AND c.coninhcount = 0 AND c.contype = 'c';
-  END IF;
-  IF NOT k.convalidated THEN
-    RETURN k;
-  ELSIF NOT treaty_at.can_expire(k) AND EXISTS (
-    SELECT FROM pg_depend WHERE classid = 'pg_constraint'::regclass AND objid = k.oid
-                            AND refclassid = 'pg_proc'::regclass) THEN
-    RETURN k;
-  END IF;
-  RETURN NULL;
+  FOR k IN
+    SELECT * FROM pg_constraint
+    WHERE (conrelid = ANY (ancestors) OR contypid = ANY (types))
+      AND contype = 'c' AND coninhcount = 0
+  LOOP
+    functions := ARRAY(SELECT proname FROM treaty_at.functions_of(k.oid));
+    IF NOT k.convalidated OR functions <> '{}' AND NOT treaty_at.can_expire(k) THEN
+      RETURN QUERY SELECT k.oid, k.conname, k.convalidated, functions;
+    END IF;
+  END LOOP;
 END $$;
 
--- Whether a check applies to a table that the transaction has written.
-CREATE OR REPLACE FUNCTION treaty_at.applies_to_rows_of(me text, k pg_constraint) RETURNS boolean
-LANGUAGE plpgsql AS $$
+-- The unproven checks that may have caused an error of the rollback. A check that is false gives
+-- its name. One that raises an error itself gives at most a function in the error's context.
+-- Lifting a NOT VALID check leaves no trace, so it needs no such evidence.
+CREATE OR REPLACE FUNCTION treaty_at.suspect_checks(me text, check_name text, context text,
+                                                    also_valid boolean)
+RETURNS oid[] LANGUAGE plpgsql AS $$
 DECLARE
-  tables regclass[];
+  tables regclass[] := ARRAY(SELECT DISTINCT rel FROM treaty_at.change WHERE xid = me);
 BEGIN
-  IF k.contypid <> 0 THEN
-    tables := treaty_at.dependent_tables(ARRAY['pg_type'::regclass::oid], ARRAY[k.contypid]);
-  ELSE
-    tables := treaty_at.with_descendants(ARRAY[k.conrelid]);
-  END IF;
-  RETURN EXISTS (SELECT FROM treaty_at.change WHERE xid = me AND rel = ANY (tables));
+  RETURN ARRAY(
+    SELECT k.id FROM treaty_at.unproven_checks(tables) k
+    WHERE (also_valid OR NOT k.is_valid)
+      AND CASE WHEN check_name <> '' THEN k.name = check_name
+               WHEN k.is_valid THEN k.functions::text[] && ARRAY(
+                 SELECT m[1]
+                 FROM regexp_matches(context, 'function (?:[^ ]+[.])?"?([^"(]+)', 'g') m)
+               ELSE true END);
 END $$;
 
--- Lifts these results of unproven_check(), and returns the result of suspend(). Another rollback
+-- Lifts these results of suspect_checks(), and returns the result of suspend(). Another rollback
 -- may have replaced one meanwhile, whose successor then fails in its turn.
 CREATE OR REPLACE FUNCTION treaty_at.lift_checks(checks oid[]) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -248,6 +245,9 @@ BEGIN
         ' as NOT VALID', k.conname;
     END IF;
     resume := treaty_at.suspend(ARRAY[treaty_at.lift_sql(k)]) || resume;
+    -- After a domain's DROP CONSTRAINT, DDL in a subtransaction fails with "unprocessed inval
+    -- messages" until a writing statement has run.
+    DELETE FROM treaty_at.recheck WHERE false;
   END LOOP;
   RETURN resume;
 END $$;

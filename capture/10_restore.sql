@@ -87,17 +87,16 @@ DECLARE
   tables regclass[] := ARRAY(SELECT DISTINCT rel FROM unnest(steps));
   statement text := treaty_at.write_sql(tables);
   schema_name text;
-  table_name text;
-  domain_name text;
   violated text;
 BEGIN
   PERFORM FROM treaty_at.as_owner(tables[1], statement, steps);
   RETURN NULL;
 EXCEPTION WHEN integrity_constraint_violation THEN
-  GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, table_name = TABLE_NAME,
-                          domain_name = PG_DATATYPE_NAME, violated = CONSTRAINT_NAME;
-  IF (treaty_at.unproven_check(schema_name, table_name, domain_name, violated)).oid IS NOT NULL THEN
-    RAISE; -- undo() lifts it
+  GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, violated = CONSTRAINT_NAME;
+  IF SQLSTATE = '23514' THEN -- check_violation
+    IF EXISTS (SELECT FROM treaty_at.unproven_checks(tables) k WHERE violated IN (k.name, '')) THEN
+      RAISE; -- undo() lifts the check
+    END IF;
   END IF;
   PERFORM set_config('treaty.violated', format('%I.%I', schema_name, violated), true);
   RETURN SQLERRM;

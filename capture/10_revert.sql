@@ -59,6 +59,8 @@ DECLARE
   one_table regclass;
   resume text;
 BEGIN
+  -- An updated row counts once, by its lock. A second UPDATE of it, an INSERT, a DELETE and a
+  -- further lock each count only as a change.
   SELECT coalesce(array_agg(DISTINCT rel ORDER BY rel), '{}'), count(*),
          count(DISTINCT lock) FILTER (WHERE old_key = new_key AND old_image IS NOT NULL)
   INTO tables, n_changes, n_updated_rows FROM treaty_at.change WHERE xid = me;

@@ -157,11 +157,9 @@ DECLARE
   resume text;
   steps treaty_at.step[];
   detail text;
-  schema_name text;
-  table_name text;
-  domain_name text;
   check_name text;
-  violated pg_constraint;
+  context text;
+  suspects oid[];
 BEGIN
   PERFORM treaty_at.begin_phase_two(me, keep => false);
   PERFORM treaty_at.set_internal(true);
@@ -185,18 +183,15 @@ BEGIN
         END IF;
         tables_to_lock := ARRAY(
           SELECT DISTINCT unnest(tables_to_lock || detail::regclass[]) ORDER BY 1);
-      WHEN check_violation THEN
-        GET STACKED DIAGNOSTICS schema_name = SCHEMA_NAME, table_name = TABLE_NAME,
-                                domain_name = PG_DATATYPE_NAME, check_name = CONSTRAINT_NAME;
-        violated := treaty_at.unproven_check(schema_name, table_name, domain_name, check_name);
-        -- The application's code can forge this error, so the check must be one of these rows.
+      WHEN check_violation OR data_exception OR raise_exception THEN
+        GET STACKED DIAGNOSTICS check_name = CONSTRAINT_NAME, context = PG_EXCEPTION_CONTEXT;
         -- An operator's values were never stored, so they must pass a valid check.
-        IF violated.oid IS NULL OR violated.oid = ANY (checks_to_lift)
-           OR NOT treaty_at.applies_to_rows_of(me, violated)
-           OR violated.convalidated AND cardinality(resolved) > 0 THEN
+        suspects := treaty_at.suspect_checks(me, check_name, context,
+                                             also_valid => cardinality(resolved) = 0);
+        IF suspects <@ checks_to_lift THEN
           RAISE;
         END IF;
-        checks_to_lift := checks_to_lift || violated.oid;
+        checks_to_lift := checks_to_lift || suspects;
       WHEN lock_not_available THEN
         IF brief_attempts_left = 0 THEN
           RAISE;

@@ -205,9 +205,13 @@ def test_a_validation_blocks_no_writer_and_misses_no_restored_row(w):
 
 def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
     rule = "CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT $1 > {}';"
+    raising = """CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS
+        $$ BEGIN IF $1 = -1 THEN RAISE 'too low'; END IF; RETURN $1 > 0; END $$"""
     for setup, migration in (
         ("", "ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (VALUE > 0) NOT VALID; COMMENT ON CONSTRAINT rule ON DOMAIN amount IS 'why'"),
         ("", "ALTER TABLE bill ADD CONSTRAINT rule CHECK (n > 0) NOT VALID"),
+        ("", "ALTER TABLE bill ADD CONSTRAINT rule CHECK (6 / (n + 1) > 0) NOT VALID"),  # a division by zero
+        ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", raising),
         ("ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (fits(VALUE))", rule.format(0)),
         ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", rule.format(0)),
     ):
@@ -223,10 +227,19 @@ def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
         for text in "UPDATE bill SET n = 5", "DELETE FROM bill":
             undo(db, hold(service, text))
             check_equal(f"the rows after {migration} and {text}", service.sql("TABLE bill"), "1|-1")
-        service.fails("INSERT INTO bill VALUES (2, -1)", "23514", "rule")
+        service.fails("INSERT INTO bill VALUES (2, -2)", "23514", "rule")
         check_equal("whether it is valid", service.sql("SELECT bool_or(convalidated) FROM pg_constraint WHERE conname = 'rule'"), "f")
         if before:
             check_equal("the database", db.dump(), before)
+
+
+def test_an_old_value_of_a_domain_stops_neither_an_index_nor_the_first_rollback(w):
+    db = w.database("""CREATE DOMAIN code AS text; CREATE TABLE t (id int PRIMARY KEY, c code, n int); INSERT INTO t VALUES (1, 'x', 1);
+                       ALTER DOMAIN code ADD CHECK (length(VALUE) > 2) NOT VALID""", serve=False)
+    xid = hold(db.direct(), "UPDATE t SET n = 2")
+    build = db.blocked(db.direct(), "CREATE UNIQUE INDEX CONCURRENTLY ON t (id, n)")
+    undo(db, xid)
+    check_equal("the build and the row", (build.result().error, db.root.sql("TABLE t")), (None, "1|x|1"))
 
 
 def test_ddl_visits_only_the_tables_that_it_affects(w):

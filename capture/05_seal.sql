@@ -12,6 +12,7 @@ CREATE OR REPLACE FUNCTION treaty_at.check_branch(me text, n_rows bigint, rows_m
                                                   n_bytes bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
+  -- An uninstall admits new transactions until `since`, and then only those with a branch.
   IF NOT (treaty_at.mode() = 'on' OR treaty_at.mode() = 'stopping'
           AND (clock_timestamp() < (treaty_at.settings() ->> 'since')::timestamptz
                OR EXISTS (SELECT FROM treaty_at.branch b WHERE b.xid = me))) THEN
@@ -116,6 +117,7 @@ $$;
 
 -- The last statement before the COMMIT. If it returns rows, the caller must register a branch
 -- before it commits. The first `keys_max` changes get a row each, and the rest are counted.
+-- `sealed` is the caller's promise to register; on_commit() cannot make it.
 CREATE OR REPLACE FUNCTION treaty_at.close_branch(me text, rows_max bigint, keys_max bigint,
                                                   sealed boolean)
 RETURNS TABLE (schema_name text, table_name text, verb text, row_count bigint, key text)
@@ -160,7 +162,7 @@ BEGIN
     n_rows := n_rows + 1;
     n_bytes := n_bytes + bytes;
   END LOOP;
-  IF NOT FOUND THEN
+  IF NOT FOUND THEN -- the loop's query had no row
     RETURN;
   ELSIF n_rows = keys_max THEN
     FOR rel, verb, row_count, bytes IN

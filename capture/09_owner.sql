@@ -32,7 +32,7 @@ DECLARE
   routine text;
   was_internal boolean;
 BEGIN
-  FOR attempt IN 1..2 LOOP
+  FOR attempt IN 1..2 LOOP -- before and after taking the lock
     -- The owner could have altered its function.
     SELECT oid::regproc INTO routine FROM pg_proc
     WHERE proname LIKE 'run_as_%' AND pronamespace = 'treaty_at'::regnamespace

@@ -123,25 +123,31 @@ EXCEPTION WHEN insufficient_privilege THEN
   RETURN false;
 END $$;
 
+-- These tables, and those that a write to them can change through foreign key actions.
+CREATE OR REPLACE FUNCTION treaty_at.reached_by_actions(tables regclass[]) RETURNS regclass[]
+LANGUAGE plpgsql AS $$
+DECLARE
+  actions CONSTANT "char"[] := '{c,n,d}'; -- CASCADE, SET NULL, SET DEFAULT
+BEGIN
+  RETURN ARRAY(
+    WITH RECURSIVE reached (rel) AS (
+      SELECT unnest(tables)::oid
+      UNION
+      SELECT coalesce(part.relid, k.conrelid) FROM reached JOIN pg_constraint k ON k.confrelid = rel
+      LEFT JOIN pg_partition_tree(k.conrelid) part ON true
+      WHERE k.confdeltype = ANY (actions) OR k.confupdtype = ANY (actions))
+    SELECT rel::regclass FROM reached);
+END $$;
+
 -- Disables the triggers and rules that would still fire. That locks their tables against writers.
 -- Returns the result of suspend().
 CREATE OR REPLACE FUNCTION treaty_at.silence(tables regclass[], as_replica boolean) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-  actions CONSTANT "char"[] := '{c,n,d}'; -- CASCADE, SET NULL, SET DEFAULT
   this_role "char" := CASE WHEN as_replica THEN 'R' ELSE 'O' END;
 BEGIN
-  -- Outside the replica role, foreign key actions write further tables.
   IF NOT as_replica THEN
-    tables := ARRAY(
-      WITH RECURSIVE reached (rel) AS (
-        SELECT unnest(tables)::oid
-        UNION
-        SELECT coalesce(part.relid, k.conrelid) FROM reached
-        JOIN pg_constraint k ON k.confrelid = rel
-        LEFT JOIN pg_partition_tree(k.conrelid) part ON true
-        WHERE k.confdeltype = ANY (actions) OR k.confupdtype = ANY (actions))
-      SELECT rel FROM reached);
+    tables := treaty_at.reached_by_actions(tables);
   END IF;
   RETURN treaty_at.suspend(ARRAY(
     SELECT ARRAY[format('ALTER TABLE ONLY %s DISABLE %s', rel, object),

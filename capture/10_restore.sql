@@ -141,10 +141,21 @@ BEGIN
     JOIN pg_attribute c ON c.attrelid = link.conrelid AND c.attnum = u.child;
 
     SELECT count(*) INTO orphans FROM treaty_at.as_owner(link.rel, statement, link.places);
+    -- Under a valid key, the `lost child` lock has kept each parent.
     IF orphans > 0 AND NOT link.convalidated THEN
       EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', link.rel);
     END IF;
   END LOOP;
+END $$;
+
+-- How many rows this session has changed in the tables without capture that a foreign key's action
+-- can reach from these.
+CREATE OR REPLACE FUNCTION treaty_at.uncaptured_writes(tables regclass[]) RETURNS bigint
+LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN (SELECT sum(pg_stat_get_xact_tuples_deleted(rel) + pg_stat_get_xact_tuples_updated(rel))
+          FROM unnest(treaty_at.reached_by_actions(tables)) rel
+          WHERE NOT treaty_at.is_captured(rel));
 END $$;
 
 -- Tries each step once, by a method of restore(). Returns the last error of a constraint, if any.
@@ -154,8 +165,12 @@ RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   batch treaty_at.step[];
   error text;
+  tables regclass[];
+  uncaptured_before bigint;
 BEGIN
   IF method = 'delete and insert' THEN
+    tables := ARRAY(SELECT DISTINCT rel FROM unnest(steps));
+    uncaptured_before := treaty_at.uncaptured_writes(tables);
     steps := ARRAY(SELECT treaty_at.new_step(n, rel, place => place) FROM unnest(steps)
                    UNION ALL
                    SELECT treaty_at.new_step(n, rel, target => target) FROM unnest(steps));
@@ -168,6 +183,12 @@ BEGIN
   LOOP
     error := coalesce(treaty_at.try_write(batch), error);
   END LOOP;
+  -- Children that the DELETE has taken along come back only if they have images.
+  IF uncaptured_before IS NOT NULL AND treaty_at.uncaptured_writes(tables) > uncaptured_before THEN
+    RAISE 'rows of % cannot be restored, and nothing is undone: a foreign key''s action would'
+      ' change a table that capture does not cover; include that table in "treaty at install",'
+      ' and retry', tables[1] USING ERRCODE = 'integrity_constraint_violation';
+  END IF;
   RETURN error;
 END $$;
 
@@ -218,6 +239,7 @@ BEGIN
     IF as_replica THEN
       PERFORM treaty_at.lock_parents(written);
     END IF;
+    -- A step reverses its write, so one without a target stands for an INSERT.
     inserted := inserted || ARRAY(SELECT rel FROM unnest(written) WHERE target IS NULL);
     steps := treaty_at.net(steps || written);
     EXIT WHEN cardinality(steps) = 0;

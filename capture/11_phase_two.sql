@@ -20,6 +20,7 @@ BEGIN
     PERFORM pg_try_advisory_xact_lock_shared(treaty_at.undo_lock(), hashtext(me));
   END IF;
   PERFORM treaty_at.await_branches(me);
+  -- undo() sets treaty.internal, so that its own call of release() passes.
   IF EXISTS (SELECT FROM treaty_at.overruled WHERE xid = me AND kept <> keep)
      AND current_setting('treaty.internal', true) IS DISTINCT FROM 'true' THEN
     RAISE 'an operator has % the rows of % with "treaty at resolve", against its outcome;'

@@ -235,7 +235,7 @@ BEGIN
     holders := ({duplicates});
     EXIT WHEN holders IS NULL OR NOT treaty_at.await_duplicates(TG_RELID, holders);
   END LOOP;
-  -- 3. Leave a note for check_insert().
+  -- 3. Leave a note. The variables of check_insert() name its fields.
   note := ARRAY[TG_RELID, treaty_at.rows_written(TG_RELID), skipped::int,
                 treaty_at.rollback_count()]::text[];
   IF holders IS NULL THEN

@@ -146,7 +146,7 @@ BEGIN
         EXECUTE format('SELECT * FROM %s($1, $2, $3)', routine) USING me, rel, oldest
       LOOP
         IF treaty_at.has_locked_any(rel, suspects, key_share) THEN
-          RETURN NEXT;
+          RETURN NEXT; -- without places, because the lock is confirmed
         END IF;
       END LOOP;
     ELSE

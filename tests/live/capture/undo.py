@@ -56,6 +56,16 @@ def test_a_row_that_a_cascade_takes_along_is_locked_too(w):
     check_equal("the write", waiting.result().tag, "UPDATE 1")
 
 
+def test_a_cascade_never_takes_rows_of_an_excluded_table_along(w):
+    db = w.database(f"""CREATE TABLE {PLAIN}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
+        CREATE TABLE log (t int REFERENCES t ON DELETE CASCADE); INSERT INTO log VALUES (1)""", "--exclude", "log", serve=False)
+    db.direct().sql(f"SELECT treaty_at.enter('tc:7090:1'); {SWAP}")
+    db.root.fails("SELECT treaty_at.undo('tc:7090:1')", "23000", "does not cover")
+    db.install("--exclude", "")
+    db.root.sql("SELECT treaty_at.undo('tc:7090:1')")
+    check_equal("the rows", db.root.sql("SELECT pos FROM t JOIN log ON log.t = id"), "1")
+
+
 def test_a_rollback_passes_event_triggers(w):
     db = w.database(f"""CREATE TABLE {PLAIN.replace("UNIQUE", "UNIQUE DEFERRABLE")}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
         ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY anyone ON t USING (true);

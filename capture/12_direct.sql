@@ -196,7 +196,7 @@ BEGIN
                  WHERE l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
                    AND treaty_at.treatment(l.relation) = 'internal') THEN
     RAISE 'refused: this write to % has no xid, and treaty.strict is on,'
-      ' so its code may have lost its context; run it in a block,'
+      ' so its code may have lost its context; run it in a block, on a connection with the hook,'
       ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
       ' without one: SET treaty.strict = off)',
       rel USING ERRCODE = 'feature_not_supported';

@@ -35,17 +35,41 @@ function isTrpcBatch(url: string, body: unknown): boolean {
 	return parameters.get('batch') === '1' && (/,|%2C|trpc/i.test(path) || (typeof inputs === 'string' && inputs.startsWith('{"0":')));
 }
 
-let hasWarnedOfBatch = false;
+/** Other APIs have a field `query` too, so it must start as a GraphQL document does. A persisted query has only a hash. */
+function isGraphqlOperation(item: unknown): boolean {
+	const { query, extensions } = (item ?? {}) as { query?: unknown; extensions?: { persistedQuery?: unknown } | null };
+	if (typeof query !== 'string') return extensions?.persistedQuery !== undefined;
+	return /^\s*(?:(?:query|mutation|subscription|fragment)\b[^{]*\{|\{\s*[A-Za-z_.])/.test(query.replace(/#.*/g, ''));
+}
+
+/** Recognizes a JSON array of GraphQL operations, as text, as bytes or parsed. One operation counts, so that the fault shows without load. */
+function isGraphqlBatch(body: unknown): boolean {
+	if (body instanceof ArrayBuffer) body = new Uint8Array(body);
+	if (body instanceof Uint8Array && body[0] === '['.charCodeAt(0)) body = new TextDecoder().decode(body);
+	if (typeof body === 'string' && /^\s*\[/.test(body) && /"(?:query|persistedQuery)"/.test(body)) {
+		try {
+			body = JSON.parse(body);
+		} catch {
+			return false;
+		}
+	}
+	return Array.isArray(body) && body.length > 0 && body.every(isGraphqlOperation);
+}
+
+const BATCH_REMEDIES = {
+	tRPC: 'use splitLink() to send a call through httpLink()',
+	GraphQL: 'send each operation by itself (in Apollo, with ApolloLink.split() and HttpLink)',
+};
+const warnedBatchKinds = new Set<string>();
 
 /** Returns why a request must not run under the xid, if it is a batch. Below compat 0.6, it only warns. */
 export function batchRefusal(xid: string, level: CompatLevel, url: string, body?: unknown): string | undefined {
-	if (!isTrpcBatch(url, body)) return undefined;
-	const message =
-		`a batched tRPC request has the xid ${xid}, but its calls may belong to other transactions; ` +
-		'use splitLink() to send a call through httpLink() whenever currentXid() is set';
+	const kind = isTrpcBatch(url, body) ? 'tRPC' : isGraphqlBatch(body) && 'GraphQL';
+	if (!kind) return undefined;
+	const message = `a batched ${kind} request has the xid ${xid}, but its calls may belong to other transactions; ${BATCH_REMEDIES[kind]} whenever currentXid() is set`;
 	// A refusal is logged too, because tRPC's client does not show the body of a foreign response.
-	if (!hasWarnedOfBatch) warn(message);
-	hasWarnedOfBatch = true;
+	if (!warnedBatchKinds.has(kind)) warn(message);
+	warnedBatchKinds.add(kind);
 	return level >= COMPAT['0.6'] ? `refused: ${message}` : undefined;
 }
 
@@ -71,8 +95,9 @@ export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { 
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
-			// Express removes a router's own path from `url`.
-			const refusal = batchRefusal(xid, level, (request as { originalUrl?: string }).originalUrl ?? request.url ?? '');
+			// Express removes a router's own path from `url`. `body` is set only behind a body parser.
+			const { originalUrl, body } = request as { originalUrl?: string; body?: unknown };
+			const refusal = batchRefusal(xid, level, originalUrl ?? request.url ?? '', body);
 			if (refusal) return sendStored(response, errorResponse(400, 'bad_request', refusal));
 			const scope = new Scope(xid, 'request', level);
 			scope.queues = request.headers[QUEUE_HEADER] === xid;

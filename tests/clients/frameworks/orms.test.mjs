@@ -1,24 +1,31 @@
-// The guide's recipes for Drizzle and TypeORM, read from the guide itself.
+// The guide's recipes for ORMs and Apollo, read from the guide itself.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { ApolloClient, ApolloLink, gql, HttpLink, InMemoryCache } from '@apollo/client';
+import { BatchHttpLink } from '@apollo/client/link/batch-http';
+import { EntitySchema as MikroSchema, MikroORM, raw, RequestContext } from '@mikro-orm/postgresql';
 import { eq, sql } from 'drizzle-orm';
 import { drizzle as onPg } from 'drizzle-orm/node-postgres';
 import { integer, pgTable, text } from 'drizzle-orm/pg-core';
 import { drizzle as onPostgres } from 'drizzle-orm/postgres-js';
+import { Kysely, PostgresDialect } from 'kysely';
 import pg from 'pg';
 import postgres from 'postgres';
-import { hookPg, hookPostgres, isConflict, withXid } from 'treaty';
+import { afterRollback, currentXid, hookPg, hookPostgres, isConflict, outside, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { DataSource, EntitySchema } from 'typeorm';
 import { newItem, stored, treaty } from './support.mjs';
 
 const examples = [...readFileSync(process.env.GUIDE, 'utf8').matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) => code);
 
-/** Runs the example that contains the word, and returns its constant. */
+/** Runs the example that contains the word, and returns its last constant. */
 function fromGuide(word, more) {
 	const scope = { pg, postgres, hookPg, hookPostgres, connectionString: process.env.POSTGRESQL_PROXY_URL, ...more };
-	return new Function(...Object.keys(scope), examples.find((code) => code.includes(word)).replace(/^const \w+ =/, 'return'))(...Object.values(scope));
+	return new Function(...Object.keys(scope), examples.find((code) => code.includes(word)).replace(/^const \w+ =(?: await)?(?!.*^const )/ms, 'return'))(...Object.values(scope));
 }
 
 function drizzleCalls(db) {
@@ -33,7 +40,38 @@ function drizzleCalls(db) {
 }
 
 const Item = new EntitySchema({ name: 'items', columns: { id: { type: 'varchar', primary: true }, n: { type: 'int' } } });
+const MikroItem = new MikroSchema({ name: 'Items', properties: { id: { type: 'string', primary: true }, n: { type: 'number' } } });
+const openMikro = () => fromGuide('MikroORM.init', { MikroORM, RequestContext, currentXid, outside, entities: [MikroItem] });
 const ORMS = {
+	Kysely() {
+		const db = fromGuide('new Kysely', { Kysely, PostgresDialect });
+		return {
+			db,
+			async transaction(on, work) {
+				if (on === db) {
+					const tx = await db.startTransaction().execute();
+					return work(tx).then(() => tx.commit().execute()).catch((error) => tx.rollback().execute().then(() => Promise.reject(error)));
+				}
+				const inner = await on.savepoint('nested').execute();
+				return work(inner).catch((error) => inner.rollbackToSavepoint('nested').execute().then(() => Promise.reject(error)));
+			},
+			insert: (on, id) => on.insertInto('items').values({ id, n: 1 }).execute(),
+			take: (on, id) => on.updateTable('items').set((e) => ({ n: e('n', '-', 1) })).where('id', '=', id).execute(),
+			remove: (on, id) => on.deleteFrom('items').where('id', '=', id).execute(),
+			end: () => db.destroy(),
+		};
+	},
+	async MikroORM() {
+		const orm = await openMikro();
+		return {
+			db: orm.em,
+			transaction: (on, work) => RequestContext.create(orm.em, () => on.transactional(work)),
+			insert: (on, id) => on.insert(MikroItem, { id, n: 1 }),
+			take: (on, id) => on.nativeUpdate(MikroItem, { id }, { n: raw('n - 1') }),
+			remove: (on, id) => on.nativeDelete(MikroItem, { id }),
+			end: () => orm.close(),
+		};
+	},
 	'Drizzle on postgres.js': () => drizzleCalls(fromGuide('drizzle-orm/postgres-js', { drizzle: onPostgres })),
 	'Drizzle on node-pg': () => drizzleCalls(fromGuide('drizzle-orm/node-postgres', { drizzle: onPg })),
 	async TypeORM() {
@@ -49,7 +87,7 @@ const ORMS = {
 };
 
 for (const [name, open] of Object.entries(ORMS)) {
-	const { db, insert, take, remove, end } = await open();
+	const { db, insert, take, remove, end, transaction = (on, work) => on.transaction(work) } = await open();
 	const change = async (on, id) => {
 		await insert(on, `${id}-new`);
 		await insert(on, `${id}-gone`);
@@ -58,11 +96,11 @@ for (const [name, open] of Object.entries(ORMS)) {
 	};
 	const forms = {
 		autocommit: (id) => change(db, id),
-		transaction: (id) => db.transaction((tx) => change(tx, id)),
+		transaction: (id) => transaction(db, (tx) => change(tx, id)),
 		savepoints: (id) =>
-			db.transaction(async (tx) => {
-				await assert.rejects(tx.transaction(async (inner) => (await take(inner, id), assert.fail('undo'))), /undo/);
-				await tx.transaction((inner) => change(inner, id));
+			transaction(db, async (tx) => {
+				await assert.rejects(transaction(tx, async (inner) => (await take(inner, id), assert.fail('undo'))), /undo/);
+				await transaction(tx, (inner) => change(inner, id));
 			}),
 	};
 	for (const [form, write] of Object.entries(forms))
@@ -81,9 +119,64 @@ for (const [name, open] of Object.entries(ORMS)) {
 		// The older transaction waits only briefly.
 		const [id, waiter, holder] = [await newItem(), await treaty.begin('waiter'), await treaty.begin('holder')];
 		await withXid(holder, () => take(db, id));
-		await assert.rejects(withXid(waiter, () => db.transaction((tx) => take(tx, id))), isConflict);
+		await assert.rejects(withXid(waiter, () => transaction(db, (tx) => take(tx, id))), isConflict);
 		for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
 		assert.deepEqual(await stored(id), { '': 10 });
 	});
 	await end();
 }
+
+const orm = await openMikro();
+const flushes = { flush: (work) => work().then(() => orm.em.flush()), transactional: (work) => orm.em.transactional(work) };
+for (const [form, flushed] of Object.entries(flushes)) {
+	await test(`MikroORM, ${form}: retry forgets the failed attempt`, async () => {
+		const id = await newItem();
+		let attempts = 0;
+		const sell = async () => {
+			const item = await orm.em.findOneOrFail(MikroItem, id);
+			if (++attempts === 1) {
+				const holder = await outside(() => treaty.begin('holder'));
+				await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 5 }));
+				afterRollback(() => treaty.commit(holder, { waitMs: 60_000 }));
+			}
+			await flushed(async () => {
+				item.n--;
+				orm.em.create(MikroItem, { id: `${id}-${attempts}`, n: 1 });
+			});
+		};
+		await RequestContext.create(orm.em, () => treaty.retry('sell', sell).then(() => orm.em.flush()));
+		assert.deepEqual(await stored(id), { '': 4, '-2': 1 });
+	});
+
+	await test(`MikroORM, ${form}: an entity from before the block may be read, but not changed`, () =>
+		RequestContext.create(orm.em, async () => {
+			const id = await newItem();
+			const item = await orm.em.findOneOrFail(MikroItem, id);
+			await treaty.retry('copy', () => flushed(async () => orm.em.create(MikroItem, { id: `${id}-new`, n: item.n })));
+			await assert.rejects(treaty.retry('sell', () => flushed(async () => item.n--)), /load it inside the block/);
+			assert.deepEqual(await stored(id), { '': 10, '-new': 10 });
+		}));
+}
+await orm.close();
+
+await test('Apollo: each operation arrives with its own xid, and a batch under an xid is refused', async (t) => {
+	const join = xidMiddleware();
+	const server = createServer((request, response) =>
+		join(request, response, async () => {
+			const [body, result] = [await json(request), { data: { xid: currentXid() ?? 'none' } }];
+			response.setHeader('content-type', 'application/json').end(JSON.stringify(Array.isArray(body) ? body.map(() => result) : result));
+		}),
+	).listen(0, '127.0.0.1');
+	t.after(() => server.close().closeAllConnections());
+	await once(server, 'listening');
+	const uri = `http://127.0.0.1:${server.address().port}/graphql`;
+	const apollo = fromGuide('new ApolloClient', { ApolloClient, ApolloLink, BatchHttpLink, HttpLink, InMemoryCache, currentXid, xidFetch, uri });
+	const mutate = () => apollo.mutate({ mutation: gql('mutation { xid }') });
+	const xids = Array.from({ length: 12 }, (_, i) => (i % 3 ? `tc:1:${i}` : 'none'));
+	for (const call of [mutate, () => apollo.query({ query: gql('{ xid }'), fetchPolicy: 'no-cache' })]) {
+		const results = await Promise.all(xids.map((xid) => (xid === 'none' ? outside(call) : withXid(xid, call))));
+		assert.deepEqual(results.map(({ data }) => data.xid), xids);
+	}
+	apollo.setLink(new BatchHttpLink({ uri, fetch: xidFetch([uri]) }));
+	await assert.rejects(new Treaty({ compat: '0.6' }).transaction('pay', mutate), /refused: a batched GraphQL request/);
+});

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
 from queue_cases import service_with
 from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
+from swallowed_cases import swallowed_conflict
 from world import LIMIT_S, LONG, ROOT, Shell, fetch, until
 
 VALUES = ["0.3", "0.4", "0.5", "0.6"]
@@ -151,6 +152,7 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "code that has no context": write_without_context,
     "missing or empty xid": missing_xid,
     "queues for that row": queueing_attempt,
+    "swallows a failure": swallowed_conflict,
 }
 ELSEWHERE = {
     "`@Retryable`": ("tests/clients/java/neighbours/run.py", "each_retry_has_its_own_transaction"),

@@ -27,6 +27,7 @@ import retry_cases  # noqa: E402, F401
 import rival_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
+import swallowed_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
 from direct_world import Direct, Pooled  # noqa: E402
 from world import ROOT, Process, World  # noqa: E402

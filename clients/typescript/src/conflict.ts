@@ -17,10 +17,16 @@ export const QUEUE_HEADER = 'tx-queue';
 
 const WAIT_MS = 20_000;
 const ROWS_MAX = 16;
+/** Of a refused write, and of the proxy's failed registration. */
+const REFUSAL_STATES: unknown[] = ['0A000', '25000', '58000'];
 
-/** Notes a request's error, if it is a conflict. A block notes only the row, because `retry()` sees its error. */
+/** Notes a request's error, if it is a conflict or a refusal. A block notes only the row, because `retry()` sees its error. */
 export function noteError(scope: Scope | undefined, error: unknown): void {
-	if (!scope || !isConflict(error)) return;
+	if (!scope || !error) return;
+	const { code, sqlState } = error as { code?: unknown; sqlState?: unknown };
+	if (REFUSAL_STATES.includes(sqlState ?? code)) scope.drop(error);
+	if (!isConflict(error)) return;
+	scope.drop(error);
 	scope.conflictRow = conflictRow(error) ?? scope.conflictRow;
 	if (scope.kind === 'request') scope.conflicted = true;
 }

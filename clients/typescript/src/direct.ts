@@ -104,11 +104,13 @@ export class Issued {
 	readonly refusal: Error | undefined;
 	#text: Text | undefined;
 	#work: Finish | undefined;
+	readonly #finishRepeat: Finish | undefined;
 
 	/** `sql` is undefined if the driver does not show it. */
 	constructor(readonly sql: string | undefined) {
 		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : unboundRefusal(sql);
+		this.#finishRepeat = this.writes ? this.scope?.startRepeat() : undefined;
 		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
 	}
 
@@ -125,6 +127,7 @@ export class Issued {
 
 	finish(error?: unknown): void {
 		noteError(this.scope, error);
+		this.#finishRepeat?.(error);
 		this.#work?.(error);
 	}
 }
@@ -284,6 +287,7 @@ export class DirectSession {
 			await this.#noteWrite(local, issued, issued.writes && !/^(?:INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag));
 		} catch (error) {
 			local.doomed ??= error as Error;
+			issued.scope?.drop(error);
 			// The statement has failed for the application, so its write and its locks must go.
 			if (this.wire.status === 'open') await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
 			throw error;
@@ -361,7 +365,12 @@ export class DirectSession {
 		const refusal = scope?.refusal();
 		if (refusal) throw refusal;
 		issued.countAsWrite(scope);
-		await (coordinator ?? new Coordinator(xid)).register(body);
+		try {
+			await (coordinator ?? new Coordinator(xid)).register(body);
+		} catch (error) {
+			scope?.drop(error);
+			throw error;
+		}
 		return true;
 	}
 

@@ -101,11 +101,13 @@ export class WorkTracker {
 		const caller = currentScope();
 		const scope = verb === 'write' ? caller : undefined;
 		const finish = startStatement(verb);
+		const finishRepeat = scope?.startRepeat();
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
 			isDone = true;
 			noteError(caller, error);
+			finishRepeat?.(error);
 			if (scope && inTransaction && changed && !error)
 				this.#open ??= { scope, finish: scope.start('a local transaction that has written is still open'), deadlocked: false };
 			finish?.(error);

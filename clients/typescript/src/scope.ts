@@ -1,10 +1,13 @@
 // The unfinished work of a block, or of a request that joined a transaction.
 import { setImmediate } from 'node:timers/promises';
 import { COMPAT, type CompatLevel } from './compat.js';
-import { isConflict, RejectedError } from './errors.js';
+import { isConflict, RejectedError, warn } from './errors.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
 export type Finish = (error?: unknown) => void;
+
+const DROPPED = 'a statement met a lock conflict, a refusal or a failed registration, and was not repeated';
+let hasWarnedOfDropped = false;
 
 /**
  * A scope closes when its code reports success: the block's function resolves, or the handler starts its
@@ -29,6 +32,7 @@ export class Scope {
 	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
 	readonly #pending = new Map<Finish, string | undefined>();
 	readonly #streams = new WeakSet<Finish>();
+	#dropped: Error | undefined;
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -65,6 +69,27 @@ export class Scope {
 		return finish;
 	}
 
+	/** Records a request's failure that Treaty has caused, and that a framework may swallow. */
+	drop(error: unknown): void {
+		if (this.kind === 'request') this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
+	}
+
+	/** Call it at the start of a write, whose success counts as the repeat of the work dropped until then. */
+	startRepeat(): Finish {
+		let repeats = this.#dropped;
+		return (error) => {
+			if (!error && this.#dropped === repeats) this.#dropped = undefined;
+			repeats = undefined;
+		};
+	}
+
+	#checkDropped(): Error | undefined {
+		if (!this.#dropped || this.compat >= COMPAT['0.6']) return this.#dropped;
+		if (!hasWarnedOfDropped) warn(`a joined request reports no error, although ${DROPPED}; set TREATY_COMPAT=0.6, so that it fails`);
+		hasWarnedOfDropped = true;
+		return undefined;
+	}
+
 	/** Adds the body of a callee's response as work. */
 	startStream(): Finish {
 		const finish = this.start('the response of a call to a service has not ended');
@@ -93,6 +118,6 @@ export class Scope {
 		}
 		this.ended = this.kind === 'block';
 		const state = pending().find(Boolean);
-		return this.lost ?? (state === undefined ? undefined : new Error(state));
+		return this.lost ?? this.#checkDropped() ?? (state === undefined ? undefined : new Error(state));
 	}
 }

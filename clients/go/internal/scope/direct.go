@@ -406,7 +406,7 @@ func (st *Statement) countInFlight() (err error) {
 		st.inFlight, err = st.scope.StartWrite("a write is still in flight")
 	} else if st.MayWrite {
 		// After the block's end it may still read.
-		st.inFlight, _ = st.scope.StartWrite("a statement that may write is still in flight")
+		st.inFlight, _ = st.scope.startPossibleWrite("a statement that may write is still in flight")
 	}
 	return err
 }
@@ -464,6 +464,7 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 	if err == nil {
 		err = client.Register(ctx, l.scope.XID, body)
 	}
+	l.scope.drop(err)
 	return err
 }
 
@@ -608,6 +609,7 @@ func (st *Statement) noteWrite(conn Conn, changed bool) (err error) {
 	}
 	if l.open, err = l.scope.Start("a local transaction that has written is still open"); err == nil && l.scope.Kind != Block {
 		err = l.announce(st.ctx)
+		l.scope.drop(err)
 	}
 	if err != nil {
 		l.refusal = err

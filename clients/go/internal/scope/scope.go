@@ -78,6 +78,7 @@ type Scope struct {
 	pending       map[*Work]struct{}
 	progress      chan struct{} // closed and replaced whenever work finishes
 	lost          error
+	dropped       error // see drop
 	closed, ended bool
 	callbacks     []Callback
 }
@@ -154,6 +155,8 @@ type Work struct {
 	stream bool
 	// optional work is waited for, but cannot fail the scope.
 	optional bool
+	// repeats is the scope's dropped work at the start of a write, whose success makes up for it.
+	repeats error
 }
 
 // Start adds work to the scope. It fails if the scope's block has ended.
@@ -161,6 +164,14 @@ func (s *Scope) Start(state string) (*Work, error) { return s.start(&Work{scope:
 
 // StartWrite is Start for one statement.
 func (s *Scope) StartWrite(state string) (*Work, error) {
+	s.mutex.Lock()
+	repeats := s.dropped
+	s.mutex.Unlock()
+	return s.start(&Work{scope: s, state: state, optional: s.Compat == Compat03, repeats: repeats})
+}
+
+// startPossibleWrite is StartWrite for a statement that may only read, and so repeats no work.
+func (s *Scope) startPossibleWrite(state string) (*Work, error) {
 	return s.start(&Work{scope: s, state: state, optional: s.Compat == Compat03})
 }
 
@@ -198,6 +209,9 @@ func (w *Work) Finish(err error) {
 	if err != nil && !w.optional && s.closed && s.lost == nil {
 		s.lost = fmt.Errorf("work that was still in flight has failed: %w", err)
 	}
+	if err == nil && s.dropped == w.repeats {
+		s.dropped = nil
+	}
 	delete(s.pending, w)
 	close(s.progress)
 	s.progress = make(chan struct{})
@@ -206,7 +220,10 @@ func (w *Work) Finish(err error) {
 // NoteError records a request's conflict, because the middleware sees only the handler's response.
 // A block notes only the row: Retry sees its error. It accepts a nil receiver.
 func (s *Scope) NoteError(err error) {
-	if err == nil || s == nil || !IsConflict(err) {
+	if err == nil || s == nil || !IsConflict(err) && !isRefusal(err) {
+		return
+	}
+	if s.drop(err); !IsConflict(err) {
 		return
 	}
 	if s.NoteRow(rowOf(err)); s.Kind == Request {
@@ -256,6 +273,9 @@ func (s *Scope) settle(limit time.Duration, streams bool) error {
 	s.ended = s.Kind == Block
 	if s.lost != nil {
 		return s.lost
+	}
+	if err := s.checkDropped(); err != nil {
+		return err
 	}
 	return s.unfinished(streams, false)
 }

@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapp
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import wraps
+from functools import cache, wraps
 from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
 from ._coordinator import Compat, Coordinator, process_compat
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Error, InvalidXid, conflict_row, is_conflict, row_token
+from ._errors import Error, InvalidXid, conflict_row, is_conflict, is_refusal, row_token
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -37,6 +37,12 @@ _NEEDS_AIO = "decorate an `async def` function with treaty.aio.transaction()"
 _NEEDS_ASYNC_BLOCK = "an `async def` callback needs an open `async with` block"
 _NEEDS_MIDDLEWARE = ("a block that spans the yield of a FastAPI dependency or stream needs"
                      " treaty.asgi.Middleware; add that to the application")
+_DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
+
+
+@cache
+def _warn_of_dropped_work() -> None:
+    log.warning("a joined request reports no error, although %s; set TREATY_COMPAT=0.6, so that it fails", _DROPPED)
 
 
 class Outcome:
@@ -94,6 +100,8 @@ class Binding:
     undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
     conflict_row: str | None = None  # of the last conflict that named one
+    is_request: bool = False
+    dropped: object = None  # identifies the last failure that Treaty caused, until the request writes again
     queues: bool = False  # retry() will queue for a held row, so a statement waits only briefly
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
@@ -130,6 +138,8 @@ class Binding:
             self.conflict_row = conflict_row(error) or self.conflict_row
         if self.xid and self.pid is None and is_conflict(error):
             self.conflicted = True
+        if self.xid and self.is_request and (is_conflict(error) or is_refusal(error)):
+            self.dropped = object()
 
     def watch(self, key: object, is_unfinished: Callable[[], bool], why: str) -> None:
         self._work[key] = is_unfinished, why
@@ -150,7 +160,16 @@ class Binding:
         finally:
             del self.calls[key]
 
-    def unfinished(self, final: bool = True) -> str | None:
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        """Marks a write in flight. Its success counts as the repeat of work that was dropped before its start."""
+        repeats = self.dropped
+        with self.in_flight(WRITE):
+            yield
+        if self.dropped is repeats:
+            self.dropped = None
+
+    def unfinished(self, final: bool = True, reports_success: bool = True) -> str | None:
         """The reason why the work is not complete, or None.
 
         The check at the start of a stream is not final: that stream may relay a callee's.
@@ -159,6 +178,10 @@ class Binding:
             return "the response of a call to a service was cut or has not ended; read it to its end"
         for subject in filter(self._depends_on, self.calls.copy().values()):
             return f"{subject} is still in flight; wait for it"
+        if self.dropped and reports_success:
+            if self.compat >= Compat.V0_6:
+                return _DROPPED
+            _warn_of_dropped_work()
         return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()),
                     None)
 
@@ -378,7 +401,7 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
 
 
 def request_binding(xid: str | None, queue_header: str | None) -> Binding:
-    return Binding(xid, queues=bool(xid) and queue_header == xid)
+    return Binding(xid, is_request=True, queues=bool(xid) and queue_header == xid)
 
 
 def xid_headers() -> dict[str, str]:

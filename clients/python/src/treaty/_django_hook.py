@@ -12,7 +12,7 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import WRITE, Binding, Block, current_binding, noting_errors, outside, use
+from ._context import Binding, Block, current_binding, noting_errors, outside, use
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import sqlstate
 from ._io import run
@@ -131,7 +131,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
     connection.validate_no_broken_transaction()
     binding, local, handling = current_binding(), _local(connection), sys.exception()
     writes = binding.xid and may_write(sql)
-    with binding.in_flight(WRITE) if writes else nullcontext():
+    with binding.writing() if writes else nullcontext():
         if writes and not local and not connection.autocommit:
             local = _Local(binding, connection)
         try:

@@ -93,6 +93,11 @@ def is_conflict(error: BaseException) -> bool:
         for cause in _causes(error))
 
 
+def is_refusal(error: BaseException) -> bool:
+    """True for the database error of a refused write or a failed registration. 29999 is the proxy's on MySQL."""
+    return any(_sqlstate(cause) in ("0A000", "25000", "58000") or cause.args[:1] == (29999,) for cause in _causes(error))
+
+
 def row_token(text: object) -> str | None:
     """The text, if it is a row's name for the coordinator's queue."""
     return text if isinstance(text, str) and "@" in text and re.fullmatch(r"[!-~]{1,300}", text) else None

@@ -144,7 +144,7 @@ class _HeldResponse:
             if event["type"] == "http.response.start":
                 event["headers"] = list(event.get("headers", ()))
                 self._status, self._length = event["status"], declared_length(_headers(event))
-                self._passes = not self._binding.xid and not self._binding.unfinished()
+                self._passes = not self._binding.xid and not self._unfinished()
                 if self._status in (204, 304):
                     self._length = 0
             if self._refused:
@@ -156,12 +156,12 @@ class _HeldResponse:
             is_body = event["type"] != "http.response.start"
             if self._size >= self._length or is_body and not event.get("more_body"):
                 self._complete = True
-                self._awaited = self._awaited or self._binding.unfinished()
+                self._awaited = self._awaited or self._unfinished()
                 self._finished_at_response = not self._awaited
                 if dependencies := self._scope.get("fastapi_inner_astack"):
                     dependencies.callback(self._dependencies_end)
             elif is_body:
-                why = None if self._started else self._binding.unfinished(final=False)
+                why = None if self._started else self._unfinished(final=False)
                 if not why:
                     return await self._release()
                 if self._size > HOLD_BYTES_MAX:
@@ -169,6 +169,9 @@ class _HeldResponse:
             if not self._timer:
                 with suppress(RuntimeError):  # under trio, only the return releases it
                     self._timer = asyncio.get_running_loop().create_task(self._wait())
+
+    def _unfinished(self, final: bool = True) -> str | None:
+        return self._binding.unfinished(final, reports_success=self._status < 400)
 
     def _dependencies_end(self) -> None:
         self._awaited = self._awaited or "its dependencies have not ended"
@@ -178,7 +181,7 @@ class _HeldResponse:
         while self._held:
             await asyncio.sleep(min(BACKGROUND_WAIT, self._hold))
             async with self._lock:
-                why = self._awaited or self._binding.unfinished(final=self._complete)
+                why = self._awaited or self._unfinished(final=self._complete)
                 if not why or self._status >= 400:
                     await self._release()
                 elif time.monotonic() >= deadline:
@@ -209,7 +212,7 @@ class _HeldResponse:
         try:
             with use(self._binding):
                 await app(self._scope, receive, self.send)
-            why = self._binding.unfinished()
+            why = self._unfinished()
         except Exception as error:
             self._binding.note_error(error)
             if self._finished_at_response and any(

@@ -9,7 +9,7 @@ from sqlalchemy import Connection, Engine, event, text
 from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
-from ._context import WRITE, current_binding
+from ._context import current_binding
 from ._direct.session import iterate
 from ._errors import Error
 from ._hook.private import require
@@ -102,7 +102,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
-        context.treaty_write.enter_context(binding.in_flight(WRITE))
+        context.treaty_write.enter_context(binding.writing())
         transaction = connection.get_transaction()
         if transaction and not _local(connection) and not _in_autocommit(connection):
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)

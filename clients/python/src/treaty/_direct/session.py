@@ -120,7 +120,7 @@ def _join_sql(xid: str, binding: Binding) -> str:
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
     """After the end of its block, a call runs, and is refused only if it has written."""
     if binding.xid and (text.writes or text.may_write and not binding.ended):
-        return binding.in_flight(WRITE)
+        return binding.writing() if text.writes else binding.in_flight(WRITE)
     return _NO_WORK
 
 
@@ -540,7 +540,7 @@ class Session:
                 f"transactions/{_path(local.xid)}/work", {"key": local.work_key, "status": status}, harmless=True)
         except Exception as error:
             if not (isinstance(error, Error) and error.code == "wrong_state"):
-                log.warning("%s; the coordinator will not commit it", error)
+                log.warning("%s; if the coordinator has recorded its start, the global transaction cannot commit", error)
 
     async def _post(self, binding: Binding, verb: str, body: Mapping[str, Any] | bytes, key: str | None = None) -> None:
         """Harmless, because the local transaction does not commit after a failure. Raises the driver's error."""

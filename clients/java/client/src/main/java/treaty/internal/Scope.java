@@ -1,10 +1,13 @@
 package treaty.internal;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.regex.Pattern;
@@ -24,9 +27,13 @@ public final class Scope {
 
     /** Admits no character that has a meaning in an SQL string or a header. */
     private static final Pattern XID = Pattern.compile("[A-Za-z0-9._:\\[\\]-]{1,108}:[1-9][0-9]{0,18}");
+    private static final String DROPPED =
+            "a statement met a lock conflict, a refusal or a failed registration, and was not repeated";
+    private static final AtomicBoolean WARNED_OF_DROPPED = new AtomicBoolean();
 
     private final String xid;
     private final boolean block;
+    private final AtomicReference<Dropped> dropped = new AtomicReference<>();
     private volatile boolean failed;
     private volatile boolean undone;
     private volatile boolean conflicted;
@@ -49,6 +56,8 @@ public final class Scope {
 
     /** Why a scope cannot succeed. The cause may be null. */
     public record Problem(String text, Throwable cause) { }
+
+    private record Dropped(Throwable cause, Compat compat) { }
 
     private Scope(String xid, boolean block) {
         this.xid = xid;
@@ -163,6 +172,28 @@ public final class Scope {
         }
     }
 
+    /** Records a request's failure that Treaty has caused, and that a framework may swallow. */
+    public void drop(Throwable cause, Compat compat) {
+        dropped.set(new Dropped(cause, compat));
+    }
+
+    /** Call it before a write, and run the result after its success, which counts as the repeat of dropped work. */
+    public Runnable startRepeat() {
+        Dropped repeats = dropped.get();
+        return () -> dropped.compareAndSet(repeats, null);
+    }
+
+    private Problem checkDropped() {
+        Dropped last = dropped.get();
+        if (last != null && last.compat().compareTo(Compat.V0_6) >= 0) {
+            return new Problem(DROPPED, last.cause());
+        } else if (last != null && !WARNED_OF_DROPPED.getAndSet(true)) {
+            Coordinator.LOG.log(Level.WARNING, "a joined request reports no error, although " + DROPPED
+                    + "; set TREATY_COMPAT=0.6, so that it fails");
+        }
+        return null;
+    }
+
     /** Adds work, described as in "a try is still in flight". Returns null if the block has ended. */
     public Work tryStart(String state) {
         lock.lock();
@@ -227,7 +258,8 @@ public final class Scope {
             while (lost == null && unfinished(streams, own) != null && left > 0) {
                 left = progress.awaitNanos(left);
             }
-            return lost != null ? lost : unfinished(streams, own);
+            Problem problem = lost != null ? lost : unfinished(streams, own);
+            return problem != null ? problem : checkDropped();
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             return new Problem("the wait for its work was interrupted", e);

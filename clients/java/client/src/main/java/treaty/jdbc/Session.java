@@ -8,6 +8,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import treaty.Computation;
+import treaty.Treaty;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.OutsideWrites;
@@ -17,6 +18,8 @@ import treaty.internal.Scope;
 abstract class Session {
     static final String STILL_OPEN = "a local transaction that has written is still open";
     static final String STORED_NOTHING = "a local COMMIT stored nothing, because an SQL error before it was ignored";
+    /** Of a refused write, and of a failed registration. */
+    private static final List<String> REFUSAL_STATES = List.of("0A000", "25000", "58000");
 
     final Hook hook;
     final Connection connection;
@@ -96,10 +99,21 @@ abstract class Session {
         } else if (text.writes()) {
             OutsideWrites.add();
         }
+        Runnable finishRepeat = scope.startRepeat();
         try {
-            return Context.asWork(inFlight, () -> execute(context, text, repeatable, call));
+            return Context.asWork(inFlight, () -> {
+                Object result = execute(context, text, repeatable, call);
+                if (text.writes()) {
+                    finishRepeat.run();
+                }
+                return result;
+            });
         } catch (SQLException e) {
             scope.note(e);
+            if (scope.xid() != null && !scope.isBlock()
+                    && (Treaty.isConflict(e) || REFUSAL_STATES.contains(String.valueOf(e.getSQLState())))) {
+                scope.drop(e, hook.coordinator(context).compat());
+            }
             throw e;
         }
     }

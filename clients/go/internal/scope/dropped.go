@@ -1,0 +1,41 @@
+package scope
+
+import (
+	"fmt"
+	"log"
+	"sync"
+)
+
+const droppedText = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
+
+var droppedWarning sync.Once
+
+// isRefusal reports whether err has the code of a refused write, or of the proxy's failed registration.
+func isRefusal(err error) bool {
+	state := SQLState(err)
+	if state == "" {
+		state = protocolField(err, 'C')
+	}
+	return state == "0A000" || state == "25000" || state == "58000" || MySQLNumber(err) == 29999
+}
+
+// drop records a request's failure that Treaty has caused, and that a framework may swallow. It ignores nil.
+func (s *Scope) drop(err error) {
+	if err == nil || s.Kind != Request || s.XID == "" {
+		return
+	}
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.dropped = fmt.Errorf("%s: %w", droppedText, err)
+}
+
+// checkDropped fails a request that has not written since such a failure. The caller holds the mutex.
+func (s *Scope) checkDropped() error {
+	if s.dropped == nil || s.Compat >= Compat06 {
+		return s.dropped
+	}
+	droppedWarning.Do(func() {
+		log.Printf("treaty: a joined request reports no error, although %s; set TREATY_COMPAT=0.6, so that it fails", droppedText)
+	})
+	return nil
+}

@@ -1,0 +1,69 @@
+"""With TREATY_COMPAT=0.6, a callee cannot report success after it has swallowed a failure that Treaty caused."""
+import http.client
+import json
+from contextlib import closing
+from typing import Any
+
+from cases import Service, adapter_case, also_direct, catch, insert, problem, same, sql, unique
+from queue_cases import service_with
+from world import LIMIT_S, LONG, Relay, until
+
+
+def call(s: Service, *steps: Any) -> tuple[int, bool]:
+    """Acts as a caller that trusts the status. Returns it, and whether the response tells of a conflict."""
+    xid = s.tc.begin()
+    with closing(http.client.HTTPConnection(s.url.removeprefix("http://"), timeout=LIMIT_S)) as connection:
+        connection.request("POST", "/run", json.dumps({"steps": steps, "client": {}}),
+                           {"Content-Type": "application/json", "TX-XID": xid, "TX-Queue": xid})
+        response = connection.getresponse()
+        response.read()
+    s.tc.decide(xid, "commit" if response.status == 200 else "rollback")
+    return response.status, response.headers["TX-Conflict"] == xid
+
+
+def swallowed_conflict(s: Service, hook: str | None = None, local: str = "auto") -> bool:
+    """Tells whether the callee fails and passes the conflict on. A read is no repeat, but the same write is."""
+    hook = hook or next(iter(s.info["hooks"]))
+    item, holder, rows = unique(), s.tc.begin(), s.world.sql[s.info["hooks"][hook]]
+    take = sql(hook, local, f"UPDATE items SET n = n - 1 WHERE id = '{item}'")
+    rows(f"INSERT INTO items VALUES ('{item}', 100)")
+    s.run(take, xid=holder)
+    answer = call(s, catch(take), sql(hook, "auto", "SELECT count(*) FROM items"))
+    assert answer in ((200, False), (500, True)), answer
+    repeated = call(s, catch(take), s.meanwhile(lambda _: s.tc.decide(holder, "commit") and None), take)
+    # The proxy reports the conflict at the COMMIT, whose failure is lost work for SQLAlchemy's hook at every level.
+    may_be_lost = local == "commit" and hook.startswith("sqlalchemy") and not hasattr(s.world, "admin")
+    assert repeated == (200, False) or may_be_lost and repeated == (500, True), (hook, local, repeated)
+    left = [("98" if repeated[0] == 200 else "99",)]
+    until("the row matches the response", lambda: rows(f"SELECT n FROM items WHERE id = '{item}'") == left)
+    return answer[1]
+
+
+class FailingRelay(Relay):
+    """Rejects each request while `fails` is set, as the coordinator does without a token."""
+
+    fails = False
+
+    def answer(self, request: Any, body: bytes) -> Any:
+        return problem(401, "unauthenticated")(None) if self.fails else super().answer(request, body)
+
+
+@also_direct
+@adapter_case
+def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
+    """The short form takes one hook for each database."""
+    relay, hooks = FailingRelay(s.tc), s.info["hooks"]
+    with service_with(s, "swallowed", {"TREATY_COMPAT": "0.6", "TREATY_SERVER": relay.url}) as callee:
+        for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
+            s.need_proxy(hook)
+            same((hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE escaped (id int)")))), (hook, (500, False)))
+            for local in ("auto", "commit"):
+                assert swallowed_conflict(callee, hook, local), (hook, local)
+                item = unique()
+                write = sql(hook, local, insert(item))
+                if hasattr(s.world, "admin"):  # else the proxy registers
+                    relay.fails = True
+                    same((hook, local, call(callee, catch(write))), (hook, local, (500, False)))
+                    relay.fails = False
+                # A duplicate key is the application's own business.
+                same((call(callee, write, catch(write)), s.items(hook, item)), ((200, False), {item}))

@@ -56,7 +56,7 @@ def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
     with service_with(s, "swallowed", {"TREATY_COMPAT": "0.6", "TREATY_SERVER": relay.url}) as callee:
         for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
             s.need_proxy(hook)
-            same((hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE escaped (id int)")))), (hook, (500, False)))
+            same((hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE not_undoable (id int)")))), (hook, (500, False)))
             for local in ("auto", "commit"):
                 assert swallowed_conflict(callee, hook, local), (hook, local)
                 item = unique()

@@ -3,8 +3,7 @@
 // query(), execute(), a prepared statement's execute() and the promise API all end in the connection's
 // addCommand(), still in their caller's context. The connection runs these commands in order.
 import { errorMonitor, type EventEmitter } from 'node:events';
-import { noteError } from './conflict.js';
-import { bindCallback, bindEmitter, currentScope } from './context.js';
+import { bindCallback, bindEmitter } from './context.js';
 import { bindCallbacksOf, hasMethod, markHooked, requireMembers, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
@@ -107,9 +106,6 @@ function hookConnection(connection: Connection): void {
 	connection.addCommand = (command) => {
 		// A command with parameters runs a statement.
 		if ('values' in command) requireMembers('mysql2', command, 'sql');
-		const { onResult } = command;
-		// The proxy can refuse a statement at its prepare, which the tracker does not see.
-		if (onResult && !('sql' in command)) command.onResult = (...args) => (noteError(currentScope(), args[0]), onResult.apply(command, args));
 		command.onResult &&= bindCallback(command.onResult);
 		bindEmitter(command);
 		const refusal = 'sql' in command ? track(command) : undefined;

@@ -106,6 +106,14 @@ def breakers_and_bulkheads_keep_the_xid(bank: Bank) -> None:
     bank.expect("bulkhead?fails=true", 500, UNTOUCHED, "declined")
 
 
+def a_conflict_passes_breakers_and_fallbacks(bank: Bank) -> None:
+    for how in "feign", "caught", "annotated", "retry", "pooled", "future":
+        bank.expect(f"hot/{how}?conflicts=1", 200, MOVED, "paid, 0 fallbacks, 0 failures")
+        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "row is held")
+    for how in "feign", "annotated", "future":
+        bank.expect(f"hot/{how}?conflicts=0&down=true", 200, DEBITED, "paid, 1 fallbacks, 1 failures")
+
+
 def deferred_work_is_refused(bank: Bank) -> None:
     bank.expect("callable", 500, UNTOUCHED, "Cases.callable returns a Callable")
     bank.expect("task", 500, UNTOUCHED, "Cases.task returns a WebAsyncTask")
@@ -126,6 +134,7 @@ def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
     assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
     bank.expect("retry", 200, [80, 110])
     bank.expect("feign?to=credit-any&fails=true", 500, CREDITED)
+    bank.expect("hot/annotated?conflicts=1", 200, DEBITED, "1 fallbacks, 1 failures")
     bank.expect("callable", 500, DEBITED)
     bank.expect("transfer?to=credit-handled", 200, DEBITED)
     bank.expect("rollback-inner", 200, DEBITED)
@@ -223,7 +232,7 @@ def main(build: str) -> int:
     build_starter(project)
     class_path = build_bank(project)
     guarded = [each_retry_has_its_own_transaction, breakers_and_bulkheads_keep_the_xid, deferred_work_is_refused,
-               a_hidden_failure_rolls_back]
+               a_hidden_failure_rolls_back, a_conflict_passes_breakers_and_fallbacks]
     runs = [(["--treaty.compat=0.6", "--management.health.treaty.enabled=true", f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"],
              [*guarded, dubbo_follows_the_rules_of_http, health_follows_the_coordinator]),
             ([], [the_default_is_as_in_0_5_and_warns, a_block_rolls_back_and_returns, threads_of_libraries_may_write,

@@ -34,6 +34,9 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
             Exception error) {
         Exchange exchange = Exchange.of(request);
         if (exchange != null) {
+            if (safeguard.isOn()) { // the filter does not see an exception that a handler answers
+                Context.current().scope().note(error);
+            }
             exchange.beforeSuccess(() -> hidden(handler, error));
         }
         return null;
@@ -45,7 +48,6 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
             Scope scope = Context.current().scope();
             Coordinator.LOG.log(Level.WARNING, what + ", so " + scope.xid() + " is rolled back");
             treaty.getObject().setRollbackOnly();
-            scope.note(error);
             if (scope.hasConflict()) { // callers look for a conflict only in a failed response
                 scope.lose("an exception handler has hidden a lock conflict", error);
             }

@@ -2,6 +2,7 @@ package treaty.spring.internal;
 
 import java.lang.reflect.Method;
 import java.util.Arrays;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.aspectj.AspectJPrecedenceInformation;
@@ -25,12 +26,14 @@ import treaty.Treaty;
 public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPostProcessor, Ordered {
     private final BeanFactory beans;
     private final Safeguard insideRetries;
+    private final Safeguard circuitBreakers;
     private final Safeguard refuseDeferred;
     private final Safeguard rollBackHandled;
 
     public AdvicePostProcessor(BeanFactory beans, Environment environment) {
         this.beans = beans;
         this.insideRetries = new Safeguard(environment, Safeguard.INSIDE_RETRIES);
+        this.circuitBreakers = new Safeguard(environment, Safeguard.CIRCUIT_BREAKERS);
         this.refuseDeferred = new Safeguard(environment, Safeguard.REFUSE_DEFERRED);
         this.rollBackHandled = new Safeguard(environment, Safeguard.ROLL_BACK_HANDLED);
     }
@@ -66,7 +69,21 @@ public final class AdvicePostProcessor implements SmartInstantiationAwareBeanPos
                                 interceptor.getTransactionAttributeSource(), rollBackHandled)));
             }
         }
+        if (circuitBreakers.isOn()) {
+            addConflictBypass(proxy);
+        }
         return bean;
+    }
+
+    private void addConflictBypass(Advised proxy) {
+        Advisor[] chain = proxy.getAdvisors();
+        int[] aspects = IntStream.range(0, chain.length).filter(i -> chain[i] instanceof AspectJPrecedenceInformation aspect
+                && beans.containsBean(aspect.getAspectName()) && isResilience(beans.getType(aspect.getAspectName()))).toArray();
+        if (aspects.length == 0 || Arrays.stream(chain).anyMatch(ConflictBypass.Guarded.class::isInstance)) {
+            return;
+        }
+        proxy.addAdvisor(aspects[aspects.length - 1] + 1, new ConflictBypass.Guarded(ConflictBypass::inside));
+        proxy.addAdvisor(aspects[0], new ConflictBypass.Guarded(ConflictBypass::outside));
     }
 
     /** Warns of the class's hazards, and returns whether its transactions are to begin inside its retries. */

@@ -44,6 +44,11 @@ public final class CircuitBreakerPostProcessor implements BeanPostProcessor {
             if (caller.scope().xid() == null) {
                 return breaker.run(() -> caller.call(code::get), fallback);
             }
+            var bypass = new ConflictBypass(caller.scope());
+            return bypass.reveal(() -> runIn(caller, () -> bypass.hide(code::get), fallback));
+        }
+
+        private <T> T runIn(Context caller, Supplier<T> code, Function<Throwable, T> fallback) {
             var stage = new AtomicReference<>(Stage.QUEUED);
             return breaker.run(() -> {
                 if (stage.updateAndGet(now -> now == Stage.ABANDONED ? now : Stage.RUNNING) == Stage.ABANDONED) {

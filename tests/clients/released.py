@@ -40,6 +40,12 @@ def export(commit: str, tree: Path, *paths: str) -> None:
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
 
 
+def allow_source_folders(tree: Path) -> None:
+    """A release's script hashes the TypeScript package's sources, and fails on a folder among them."""
+    script = tree / "tests/clients/typescript/build"
+    script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
+
+
 def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
     tree.mkdir(parents=True, exist_ok=True)
@@ -64,9 +70,7 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     for path, text in ADDITIONS.get(release, {}).items():
         with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
             file.write(f"\n{text}\n")
-    # That script hashes the package's sources, and fails on a folder among them.
-    script = tree / "tests/clients/typescript/build"
-    script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
+    allow_source_folders(tree)
     if language != "python" or whole:
         return run("today's package", "proxy", *SLOW) or status
     # The cases leave retries behind, which would reach the servers that Python's extras start on the same port.

@@ -32,7 +32,7 @@ sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/script"))
 from cases import FAIL, block, insert, sql, unique  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
-from released import RELEASES  # noqa: E402
+from released import RELEASES, allow_source_folders  # noqa: E402
 from world import ROOT, World  # noqa: E402
 
 SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
@@ -66,6 +66,7 @@ def build_versions(build, release):
         shutil.rmtree(f"{new}/{folder}", ignore_errors=True)
         shutil.copytree(f"{source}/{folder}", f"{new}/{folder}")
     shutil.copy(ROOT + "/LICENSE", new)
+    allow_source_folders(Path(new))
     return Version(old + "/build", old), Version(build, new)
 
 

@@ -1,4 +1,5 @@
 """Virtual environments of Python for tests, under build/."""
+
 import fcntl
 import os
 import shutil
@@ -6,8 +7,7 @@ import subprocess
 import sys
 
 
-def python_env(out: str, pins: str, python: str = sys.executable,
-               *options: str) -> str:
+def python_env(out: str, pins: str, python: str = sys.executable, *options: str) -> str:
     """The folder of its programs. Made once, for whoever asks at the same time,
     and again when the file of pinned versions has changed. The options are those
     of Python's venv."""
@@ -21,13 +21,15 @@ def python_env(out: str, pins: str, python: str = sys.executable,
                 if was.read() == wanted:
                     return os.path.join(out, "env/bin")
             os.remove(done)
-        for command in ([python, "-m", "venv", "--clear", *options, "env"],
-                        ["env/bin/pip", "install", "--quiet",
-                         "--disable-pip-version-check", "-r", pins]):
-            tried = subprocess.run(command, cwd=out, stdout=subprocess.PIPE,
-                                   stderr=subprocess.STDOUT, text=True)
+        for command in (
+            [python, "-m", "venv", "--clear", *options, "env"],
+            ["env/bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", pins],
+        ):
+            tried = subprocess.run(command, cwd=out, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
             if tried.returncode:
-                sys.exit(f"{tried.stdout}cannot install what {pins} names into"
-                         f" {out}; python3-venv and a package index are needed")
+                sys.exit(
+                    f"{tried.stdout}cannot install what {pins} names into"
+                    f" {out}; python3-venv and a package index are needed"
+                )
         shutil.copy(pins, done)
     return os.path.join(out, "env/bin")

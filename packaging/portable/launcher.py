@@ -1,4 +1,5 @@
 """The entry points of the wheel treaty-server. Each replaces Python with a bundled program."""
+
 import os
 import signal
 import sys

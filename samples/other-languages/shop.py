@@ -5,6 +5,7 @@ The participants of the examples in docs/reference/http-api.md. All state is in
 memory. A real service keeps `done` in its database, and writes it in the same
 local transaction as the work: see wallet.py.
 """
+
 import json
 import sys
 from collections.abc import Callable

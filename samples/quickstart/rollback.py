@@ -6,8 +6,10 @@ treaty.configure(compat="0.6")  # refuses a write that has lost its transaction
 bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_1"], autocommit=True)
 bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_2"], autocommit=True)
 
+
 def show(when: str) -> None:
     print(when, [db.execute("TABLE demo_account").fetchone() for db in (bank_a, bank_b)])
+
 
 with treaty.outside():  # the setup belongs to no global transaction
     for db, name in (bank_a, "ann"), (bank_b, "bob"):
@@ -18,7 +20,7 @@ try:
     with treaty.transaction("transfer"):
         bank_a.execute("UPDATE demo_account SET balance = balance - 30 WHERE id = 'ann'")
         bank_b.execute("UPDATE demo_account SET balance = balance + 30 WHERE id = 'bob'")
-        show("during")                    # each database has committed: 70 and 130
+        show("during")  # each database has committed: 70 and 130
         raise RuntimeError("no receipt")  # Treaty restores both: 100 and 100
 except RuntimeError:
     show("after ")

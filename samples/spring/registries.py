@@ -2,6 +2,7 @@
 
 Each reads its entries the way Seata's client does, without any code of treatyd.
 """
+
 import atexit
 import base64
 import http.client
@@ -78,13 +79,26 @@ class Redis(Registry):
     def __init__(self, folder: str) -> None:
         super().__init__(folder)
         self.url = f"redis://127.0.0.1:{self.port}/3"
-        self.command = ["redis-server", "--bind", "127.0.0.1", "--port", str(self.port),
-                        "--save", "", "--requirepass", PASSWORD]
+        self.command = [
+            "redis-server",
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            str(self.port),
+            "--save",
+            "",
+            "--requirepass",
+            PASSWORD,
+        ]
 
     def call(self, *words: str) -> str:
-        done = subprocess.run(["redis-cli", "-e", "-p", str(self.port), "-n", "3", *words],
-                              env=os.environ | {"REDISCLI_AUTH": PASSWORD},
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            ["redis-cli", "-e", "-p", str(self.port), "-n", "3", *words],
+            env=os.environ | {"REDISCLI_AUTH": PASSWORD},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         if done.returncode != 0:
             raise OSError(done.stderr)
         return done.stdout.strip()
@@ -101,13 +115,30 @@ class Consul(Registry):
         super().__init__(folder)
         self.url = f"consul://127.0.0.1:{self.port}"
         with open(folder + "/consul.json", "w", encoding="ascii") as file:
-            json.dump({"bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "log_level": "warn",
-                       "disable_update_check": True, "connect": {"enabled": False},
-                       "ports": {"http": self.port, "server": free_port(), "serf_lan": free_port(),
-                                 "serf_wan": -1, "dns": -1, "grpc": -1},
-                       "primary_datacenter": "dc1",
-                       "acl": {"enabled": True, "default_policy": "deny",
-                               "tokens": {"master": PASSWORD, "agent": PASSWORD}}}, file)
+            json.dump(
+                {
+                    "bind_addr": "127.0.0.1",
+                    "client_addr": "127.0.0.1",
+                    "log_level": "warn",
+                    "disable_update_check": True,
+                    "connect": {"enabled": False},
+                    "ports": {
+                        "http": self.port,
+                        "server": free_port(),
+                        "serf_lan": free_port(),
+                        "serf_wan": -1,
+                        "dns": -1,
+                        "grpc": -1,
+                    },
+                    "primary_datacenter": "dc1",
+                    "acl": {
+                        "enabled": True,
+                        "default_policy": "deny",
+                        "tokens": {"master": PASSWORD, "agent": PASSWORD},
+                    },
+                },
+                file,
+            )
         self.command = [installed("consul"), "agent", "-dev", "-config-file=consul.json"]
 
     def call(self, method: str, path: str) -> Any:
@@ -117,8 +148,10 @@ class Consul(Registry):
         self.call("GET", "acl/tokens")
 
     def listed(self, cluster: str) -> list[str]:
-        return sorted(f"{entry['Service']['Address']}:{entry['Service']['Port']}"
-                      for entry in self.call("GET", f"health/service/{cluster}?tag=services&passing"))
+        return sorted(
+            f"{entry['Service']['Address']}:{entry['Service']['Port']}"
+            for entry in self.call("GET", f"health/service/{cluster}?tag=services&passing")
+        )
 
 
 class Etcd(Registry):
@@ -129,10 +162,18 @@ class Etcd(Registry):
         self.secured = secured
         self.url = f"etcd://{'root@' if secured else ''}127.0.0.1:{self.port}"
         clients, peers = f"http://127.0.0.1:{self.port}", f"http://127.0.0.1:{free_port()}"
-        self.command = [installed("etcd"), "--data-dir=data", "--initial-cluster=default=" + peers,
-                        "--listen-client-urls=" + clients, "--advertise-client-urls=" + clients,
-                        "--listen-peer-urls=" + peers, "--initial-advertise-peer-urls=" + peers,
-                        "--heartbeat-interval=20", "--election-timeout=100", "--bcrypt-cost=4"]
+        self.command = [
+            installed("etcd"),
+            "--data-dir=data",
+            "--initial-cluster=default=" + peers,
+            "--listen-client-urls=" + clients,
+            "--advertise-client-urls=" + clients,
+            "--listen-peer-urls=" + peers,
+            "--initial-advertise-peer-urls=" + peers,
+            "--heartbeat-interval=20",
+            "--election-timeout=100",
+            "--bcrypt-cost=4",
+        ]
 
     def call(self, path: str, body: object) -> Any:
         headers = {}
@@ -144,16 +185,21 @@ class Etcd(Registry):
     def prepare(self) -> None:
         self.request("GET", "/health", None, {})
         if self.secured and not os.path.exists(self.folder + "/secured"):
-            for path, body in (("user/add", {"name": "root", "password": PASSWORD}),
-                               ("role/add", {"name": "root"}),
-                               ("user/grant", {"user": "root", "role": "root"}), ("enable", {})):
+            for path, body in (
+                ("user/add", {"name": "root", "password": PASSWORD}),
+                ("role/add", {"name": "root"}),
+                ("user/grant", {"user": "root", "role": "root"}),
+                ("enable", {}),
+            ):
                 self.request("POST", "/v3/auth/" + path, body, {})
             os.mkdir(self.folder + "/secured")
 
     def entries(self, cluster: str) -> list[dict[str, str]]:
         first = f"registry-seata-{cluster}".encode()
-        found = self.call("kv/range", {"key": base64.b64encode(first).decode(),
-                                       "range_end": base64.b64encode(first + b"\xff").decode()})
+        found = self.call(
+            "kv/range",
+            {"key": base64.b64encode(first).decode(), "range_end": base64.b64encode(first + b"\xff").decode()},
+        )
         return list(found.get("kvs", []))
 
     def listed(self, cluster: str) -> list[str]:

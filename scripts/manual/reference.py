@@ -24,20 +24,26 @@ BEGIN = '.\\" Begin of the part that `make reference` generates.\n'
 END = '.\\" End of the generated part.\n'
 # A command refers to an earlier one for this many options in common, instead of repeating them.
 SHARED_OPTIONS_MIN = 4
-METRIC_SOURCES = ("tc/host/telemetry/metrics_text.c", "tc/host/telemetry/incident_text.c",
-                  "tc/host/group/report.c", "proxy/metrics.c")
+METRIC_SOURCES = (
+    "tc/host/telemetry/metrics_text.c",
+    "tc/host/telemetry/incident_text.c",
+    "tc/host/group/report.c",
+    "proxy/metrics.c",
+)
 Row = tuple[str, str]
 
 
 def output(program: Path, *args: str) -> str:
     """Runs a program without the TREATY_ variables, which would replace its defaults."""
     env = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
-    return subprocess.run([str(program), *args], env=env, check=True, stdout=subprocess.PIPE,
-                          encoding="utf-8", timeout=60).stdout
+    return subprocess.run(
+        [str(program), *args], env=env, check=True, stdout=subprocess.PIPE, encoding="utf-8", timeout=60
+    ).stdout
 
 
 def prose(text: str) -> str:
     """Turns plain text into one line of Markdown, with options, names and URLs as code."""
+
     def mark(found: re.Match[str]) -> str:
         word = found[0]
         if re.fullmatch(r"docs/\S+\.md", word):
@@ -84,7 +90,7 @@ def help_blocks(text: str) -> Iterator[str | list[Row]]:
 def command_markdown(command: str, page: str, first_use: dict[Row, str]) -> Iterator[str]:
     usage, _, body = page.partition("\n\n")
     yield f"### {command}"
-    yield "\n".join("    " + line[len("usage: "):] for line in usage.splitlines())
+    yield "\n".join("    " + line[len("usage: ") :] for line in usage.splitlines())
     for block in help_blocks(body):
         if isinstance(block, str):
             yield block
@@ -192,17 +198,24 @@ def routes_markdown() -> str:
             node = api["components"][kind][name]
         return node
 
-    tables = {tag["name"]: [f"## {tag['name']}\n", "| Route | Purpose | Takes |", "|---|---|---|"] for tag in api["tags"]}
+    tables = {
+        tag["name"]: [f"## {tag['name']}\n", "| Route | Purpose | Takes |", "|---|---|---|"] for tag in api["tags"]
+    }
     for path, methods in api["paths"].items():
         for method, route in methods.items():
-            takes = {"?" + p["name"]: p.get("required", False)
-                     for p in map(resolve, route.get("parameters", [])) if p["in"] == "query"}
+            takes = {
+                "?" + p["name"]: p.get("required", False)
+                for p in map(resolve, route.get("parameters", []))
+                if p["in"] == "query"
+            }
             if "requestBody" in route:
                 body = resolve(resolve(route["requestBody"])["content"]["application/json"]["schema"])
                 takes |= {name: name in body.get("required", []) for name in body.get("properties", {})}
             names = ", ".join(f"**`{name}`**" if required else f"`{name}`" for name, required in takes.items())
             purpose = prose(f"{route['summary']}. {route.get('description', '')}")
-            tables[route["tags"][0]].append(f"| `{method.upper()} {path.removeprefix('/api/v1/')}` | {purpose} | {names} |")
+            tables[route["tags"][0]].append(
+                f"| `{method.upper()} {path.removeprefix('/api/v1/')}` | {purpose} | {names} |"
+            )
     return "\n\n".join("\n".join(rows) for rows in tables.values())
 
 
@@ -217,9 +230,9 @@ def from_template(name: str, fill: Callable[[str], str]) -> tuple[str, str]:
 def front_page() -> str:
     """docs/README.md, with README.md from its first code block through the table of languages."""
     readme = (DOCS.parent / "README.md").read_text("utf-8")
-    opening = readme[readme.index("```"):readme.index("## What runs beside")].replace("](docs/", "](")
+    opening = readme[readme.index("```") : readme.index("## What runs beside")].replace("](docs/", "](")
     before, notice, rest = (DOCS / "README.md").read_text("utf-8").partition(" from ../README.md. -->\n")
-    return f"{before}{notice}\n{opening}{rest[rest.index('<!-- end of the copy'):]}"
+    return f"{before}{notice}\n{opening}{rest[rest.index('<!-- end of the copy') :]}"
 
 
 def generate(programs: Path) -> Iterator[tuple[Path, str]]:
@@ -227,8 +240,10 @@ def generate(programs: Path) -> Iterator[tuple[Path, str]]:
     treaty = programs / "treaty"
     relay, section = output(programs / "treaty-relay", "--print-config").split("# [redis://cache]\n")
     parts = {
-        "options": table("Option", [row for block in help_blocks(output(treaty, "--help"))
-                                    if isinstance(block, list) for row in block]),
+        "options": table(
+            "Option",
+            [row for block in help_blocks(output(treaty, "--help")) if isinstance(block, list) for row in block],
+        ),
         "commands": "\n\n".join(commands_markdown(treaty)),
         "treatyd": settings_markdown(output(programs / "treatyd", "--config", os.devnull, "--print-config")),
         "treaty-proxy": settings_markdown(output(programs / "treaty-proxy", "--print-config")),
@@ -239,12 +254,15 @@ def generate(programs: Path) -> Iterator[tuple[Path, str]]:
     for name in ("cli.md", "settings.md"):
         page, bodies[name] = from_template(name, parts.__getitem__)
         yield DOCS / "reference" / name, page
-    yield DOCS / "reference/metrics.md", from_template("metrics.md", lambda text: metrics_table(text.removeprefix("metrics")))[0]
+    yield (
+        DOCS / "reference/metrics.md",
+        from_template("metrics.md", lambda text: metrics_table(text.removeprefix("metrics")))[0],
+    )
     yield DOCS / "reference/http-routes.md", from_template("http-routes.md", lambda _: routes_markdown())[0]
     sections = [bodies["cli.md"], *re.split(r"^## .*", bodies["settings.md"], flags=re.M)[1:]]
     for name, body in zip(("treaty.1", "treaty.conf.5", "treaty-proxy.8", "treaty-relay.8"), sections, strict=True):
         old = (DOCS / "man" / name).read_text("utf-8")
-        yield DOCS / "man" / name, old[:old.index(BEGIN)] + BEGIN + mdoc(body) + old[old.index(END):]
+        yield DOCS / "man" / name, old[: old.index(BEGIN)] + BEGIN + mdoc(body) + old[old.index(END) :]
 
 
 def main() -> int:

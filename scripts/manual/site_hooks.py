@@ -79,9 +79,11 @@ def on_files(files: Any, config: Any) -> None:
             pending += sorted(set(targets) - set(pending))
 
     modules = Path(os.environ["MANUAL_NODE_MODULES"])
-    for name, path in (("manual.css", HERE / "manual.css"),
-                       ("mermaid.js", modules / "@mermaid-js/tiny/dist/mermaid.tiny.js"),
-                       ("iframe-worker.js", modules / "iframe-worker/shim/index.js")):
+    for name, path in (
+        ("manual.css", HERE / "manual.css"),
+        ("mermaid.js", modules / "@mermaid-js/tiny/dist/mermaid.tiny.js"),
+        ("iframe-worker.js", modules / "iframe-worker/shim/index.js"),
+    ):
         files.append(File.generated(config, f"assets/{name}", abs_src_path=str(path)))
     # The theme's source maps and its stemmers for other languages are never loaded.
     for file in list(files):
@@ -114,7 +116,9 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
     # In a table's code, Python-Markdown keeps the backslash that escapes a bar.
     html = re.sub(r"<td.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)
     if 'class="diagram"' in html:
-        html += (f'<script src="{"../" * page.url.count("/")}assets/mermaid.js"></script><script>'
-                 'mermaid.initialize({startOnLoad: false, theme: "neutral"});'
-                 'mermaid.run({querySelector: ".diagram"})</script>')
+        html += (
+            f'<script src="{"../" * page.url.count("/")}assets/mermaid.js"></script><script>'
+            'mermaid.initialize({startOnLoad: false, theme: "neutral"});'
+            'mermaid.run({querySelector: ".diagram"})</script>'
+        )
     return html

@@ -13,6 +13,7 @@ that has gained a symbol version.
 The only changes allowed are new functions in a new symbol version, new types and
 enumerators, and members appended to a struct whose first member is `size`.
 """
+
 import os
 import re
 import shutil
@@ -36,22 +37,21 @@ BREAKS = [
     ("treaty.h", r"TREATY_E_UNKNOWN = -10", "TREATY_E_UNKNOWN = -99", "TREATY_E_UNKNOWN"),
     ("treaty.h", r"(define TREATY_XID_MAX) +128", r"\1 256", "TREATY_XID_MAX"),
     ("treaty.h", r"(treaty_commit\(struct treaty_tx \*\w+)", r"\1, int more", "treaty_commit"),
-    ("consume.h", r"(struct treaty_consume_options {\n.*\n)", r"\1long early;\n",
-     "treaty_consume_options"),
+    ("consume.h", r"(struct treaty_consume_options {\n.*\n)", r"\1long early;\n", "treaty_consume_options"),
 ]
 
 
 def output(*command, **options):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True,
-                          **options).stdout
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, **options).stdout
 
 
 def exported(libraries):
     """{variable in the probe: function}"""
     found = {}
     for library in libraries:
-        for name, version in re.findall(r" [^A] (\w+)(?:@@(\S+))?$",
-                                        output("nm", "-D", "--defined-only", library), re.M):
+        for name, version in re.findall(
+            r" [^A] (\w+)(?:@@(\S+))?$", output("nm", "-D", "--defined-only", library), re.M
+        ):
             key = f"{library.stem}__{version or FIRST_VERSION}__{name}"
             found[re.sub(r"\W", "_", key)] = name
     return found
@@ -61,11 +61,15 @@ def probe_source(headers, functions):
     text = "".join(header.read_text() for header in headers)
     lines = [f"#include <treaty/{header.name}>" for header in headers]
     lines += [f"__typeof__({name}) *{variable};" for variable, name in functions.items()]
-    lines += [f"{kind} {name} *{kind}__{name};"
-              for kind, name in re.findall(r"^(struct|union|enum) (treaty_\w+) {", text, re.M)]
-    lines += [f"enum treaty_{name} {{ value_of_{name} = {name} }} macro__{name};"
-              for name in re.findall(r"^#define (TREATY_\w+)\s+[-(0-9]", text, re.M)
-              if not name.startswith("TREATY_VERSION")]
+    lines += [
+        f"{kind} {name} *{kind}__{name};"
+        for kind, name in re.findall(r"^(struct|union|enum) (treaty_\w+) {", text, re.M)
+    ]
+    lines += [
+        f"enum treaty_{name} {{ value_of_{name} = {name} }} macro__{name};"
+        for name in re.findall(r"^#define (TREATY_\w+)\s+[-(0-9]", text, re.M)
+        if not name.startswith("TREATY_VERSION")
+    ]
     return "\n".join(lines) + "\n"
 
 
@@ -75,13 +79,31 @@ def describe(source, functions):
     headers = sorted(header for folder in folders for header in folder.glob("treaty/*.h"))
     with tempfile.TemporaryDirectory() as work:
         Path(work, "probe.c").write_text(probe_source(headers, functions))
-        output("cc", "-g", "-w", "-shared", "-fPIC", "probe.c", "-o", "probe.so",
-               *(f"-I{folder}" for folder in folders),
-               *output("pkg-config", "--cflags", "libpq", "libmariadb", "sqlite3").split(),
-               cwd=work)
-        abi = ElementTree.fromstring(output(
-            "abidw", "--no-corpus-path", "--no-comp-dir-path", "--no-show-locs",
-            "--no-elf-needed", "--no-architecture", "probe.so", cwd=work))
+        output(
+            "cc",
+            "-g",
+            "-w",
+            "-shared",
+            "-fPIC",
+            "probe.c",
+            "-o",
+            "probe.so",
+            *(f"-I{folder}" for folder in folders),
+            *output("pkg-config", "--cflags", "libpq", "libmariadb", "sqlite3").split(),
+            cwd=work,
+        )
+        abi = ElementTree.fromstring(
+            output(
+                "abidw",
+                "--no-corpus-path",
+                "--no-comp-dir-path",
+                "--no-show-locs",
+                "--no-elf-needed",
+                "--no-architecture",
+                "probe.so",
+                cwd=work,
+            )
+        )
     # The contents of the database libraries' types depend on those libraries' versions.
     for kind, member in (("class-decl", "data-member"), ("enum-decl", "enumerator")):
         for foreign in abi.iter(kind):
@@ -93,15 +115,16 @@ def describe(source, functions):
 
 def drop_appended_members(old, new):
     """Cuts each struct that starts with its own size back to the released size."""
-    sizes = {struct.get("name"): int(struct.get("size-in-bits"))
-             for struct in old.iter("class-decl")
-             if struct.find("data-member[1]/var-decl[@name='size']") is not None}
+    sizes = {
+        struct.get("name"): int(struct.get("size-in-bits"))
+        for struct in old.iter("class-decl")
+        if struct.find("data-member[1]/var-decl[@name='size']") is not None
+    }
     for struct in new.iter("class-decl"):
         size = sizes.get(struct.get("name"))
         if size and int(struct.get("size-in-bits", 0)) > size:
             struct.set("size-in-bits", str(size))
-            struct[:] = [member for member in struct
-                         if int(member.get("layout-offset-in-bits", 0)) < size]
+            struct[:] = [member for member in struct if int(member.get("layout-offset-in-bits", 0)) < size]
 
 
 def variables(abi):
@@ -113,23 +136,30 @@ def differences(old, new):
     drop_appended_members(old, new)
     with tempfile.NamedTemporaryFile(suffix=".abi") as file:
         ElementTree.ElementTree(new).write(file.name)
-        done = subprocess.run(["abidiff", "--no-default-suppression", "--no-added-syms",
-                               BASELINE, file.name], check=False, stdout=subprocess.PIPE, text=True)
+        done = subprocess.run(
+            ["abidiff", "--no-default-suppression", "--no-added-syms", BASELINE, file.name],
+            check=False,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
     if done.returncode & 3:
         sys.exit(f"abi.py: abidiff failed with status {done.returncode}")
     released = {name.rpartition("__")[0] for name in variables(old) if name.startswith("lib")}
     return (done.stdout if done.returncode else "") + "".join(
         f"{name} is new, but has a released symbol version; see CONTRIBUTING.md\n"
         for name in sorted(variables(new) - variables(old))
-        if name.rpartition("__")[0] in released)
+        if name.rpartition("__")[0] in released
+    )
 
 
 def check_that_breaks_are_noticed(source, old, functions):
     cases = [(*case, functions) for case in BREAKS]
     first = "libtreaty__TREATY_0_2__"
     without_begin = {key: name for key, name in functions.items() if name != "treaty_begin"}
-    cases += [("treaty.h", "^", "", "treaty_begin", without_begin),
-              ("treaty.h", "^", "", "added", {**functions, first + "added": "treaty_begin"})]
+    cases += [
+        ("treaty.h", "^", "", "treaty_begin", without_begin),
+        ("treaty.h", "^", "", "added", {**functions, first + "added": "treaty_begin"}),
+    ]
     for header, pattern, replacement, name, exports in cases:
         with tempfile.TemporaryDirectory() as work:
             for folder in INCLUDES:
@@ -148,14 +178,37 @@ def check_unversioned_program(old, libraries):
         for library in libraries:
             prefix = library.stem.replace("-", "_") + "__"
             own = [name.rpartition("__")[2] for name in variables(old) if name.startswith(prefix)]
-            output("cc", "-shared", "-fPIC", f"-Wl,-soname,{library.name}.0", "-o", library.name,
-                   "-x", "c", "-", input="".join(f"void {name}(void) {{}}" for name in own), cwd=work)
+            output(
+                "cc",
+                "-shared",
+                "-fPIC",
+                f"-Wl,-soname,{library.name}.0",
+                "-o",
+                library.name,
+                "-x",
+                "c",
+                "-",
+                input="".join(f"void {name}(void) {{}}" for name in own),
+                cwd=work,
+            )
             names += own
         program = "".join(f"void {name}(void), (*use_{name})(void) = {name};" for name in names)
-        output("cc", "-o", "program", "-x", "c", "-", "-L.", "-ltreaty", "-ltreaty-consume",
-               input=program + "int main(void) { return 0; }", cwd=work)
-        output(work + "/program", env={
-            **os.environ, "LD_LIBRARY_PATH": ":".join(str(path.parent) for path in libraries)})
+        output(
+            "cc",
+            "-o",
+            "program",
+            "-x",
+            "c",
+            "-",
+            "-L.",
+            "-ltreaty",
+            "-ltreaty-consume",
+            input=program + "int main(void) { return 0; }",
+            cwd=work,
+        )
+        output(
+            work + "/program", env={**os.environ, "LD_LIBRARY_PATH": ":".join(str(path.parent) for path in libraries)}
+        )
 
 
 def check(source, build):

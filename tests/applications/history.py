@@ -3,6 +3,7 @@
 A worker's order moves money, and adds a user and a page as soon as the migrations have made their
 tables. The oracle is the list of orders that the workers saw commit.
 """
+
 import itertools
 import json
 import logging.handlers
@@ -29,23 +30,48 @@ from django.db.migrations.executor import MigrationExecutor
 from world import World, output, until
 
 WORKERS, ACCOUNTS, FIRST_ORDER = 16, 40, 1_000_000
-APPS = [f"django.contrib.{name}" for name in ("admin", "auth", "contenttypes", "sessions", "sites", "flatpages", "redirects")] + [
-    "taggit", "wagtail", *(f"wagtail.{name}" for name in (
-        "admin", "users", "images", "documents", "embeds", "search", "snippets", "sites",
-        "contrib.forms", "contrib.redirects", "contrib.search_promotions", "contrib.simple_translation"))]
+APPS = [
+    f"django.contrib.{name}"
+    for name in ("admin", "auth", "contenttypes", "sessions", "sites", "flatpages", "redirects")
+] + [
+    "taggit",
+    "wagtail",
+    *(
+        f"wagtail.{name}"
+        for name in (
+            "admin",
+            "users",
+            "images",
+            "documents",
+            "embeds",
+            "search",
+            "snippets",
+            "sites",
+            "contrib.forms",
+            "contrib.redirects",
+            "contrib.search_promotions",
+            "contrib.simple_translation",
+        )
+    ),
+]
 # For each table: a query that has a row once workers can write it, their INSERT, and their orders in it.
 WRITES = {
     "entry": ("SELECT 1", "INSERT INTO entry VALUES (%(order)s)", "SELECT id FROM entry"),
-    "auth_user": ("SELECT 1",
-                  "INSERT INTO auth_user (id, username, password, first_name, last_name, email, is_superuser, is_staff, is_active,"
-                  " last_login, date_joined) VALUES (%(order)s, %(name)s, '', '', '', '', false, false, true, now(), now())",
-                  "SELECT id FROM auth_user"),
+    "auth_user": (
+        "SELECT 1",
+        "INSERT INTO auth_user (id, username, password, first_name, last_name, email, is_superuser, is_staff, is_active,"
+        " last_login, date_joined) VALUES (%(order)s, %(name)s, '', '', '', '', false, false, true, now(), now())",
+        "SELECT id FROM auth_user",
+    ),
     # A copy of the home page has whatever columns the table has by now.
-    "wagtailcore_page": ("SELECT 1 FROM wagtailcore_page WHERE slug = 'home'",
-                         "INSERT INTO wagtailcore_page SELECT copy.* FROM wagtailcore_page p,"
-                         " jsonb_populate_record(p, %(page)s::jsonb || jsonb_build_object('translation_key',"
-                         "   CASE WHEN to_jsonb(p) ->> 'translation_key' IS NOT NULL THEN gen_random_uuid() END)) copy WHERE p.slug = 'home'",
-                         f"SELECT id FROM wagtailcore_page WHERE id >= {FIRST_ORDER}")}
+    "wagtailcore_page": (
+        "SELECT 1 FROM wagtailcore_page WHERE slug = 'home'",
+        "INSERT INTO wagtailcore_page SELECT copy.* FROM wagtailcore_page p,"
+        " jsonb_populate_record(p, %(page)s::jsonb || jsonb_build_object('translation_key',"
+        "   CASE WHEN to_jsonb(p) ->> 'translation_key' IS NOT NULL THEN gen_random_uuid() END)) copy WHERE p.slug = 'home'",
+        f"SELECT id FROM wagtailcore_page WHERE id >= {FIRST_ORDER}",
+    ),
+}
 
 
 class DeclinedError(Exception):
@@ -75,7 +101,12 @@ class Shop:
         try:
             with db.transaction():
                 for table in tables:
-                    assert db.execute(WRITES[table][1], {"order": order, "name": f"u{order}", "page": json.dumps(page)}).rowcount == 1
+                    assert (
+                        db.execute(
+                            WRITES[table][1], {"order": order, "name": f"u{order}", "page": json.dumps(page)}
+                        ).rowcount
+                        == 1
+                    )
         except psycopg.errors.SerializationFailure as error:
             self.xids["paused"] += [xid] * ("treaty at drain" in str(error))
             raise
@@ -87,8 +118,11 @@ class Shop:
         return xid, (order, tables, amounts)
 
     def notice_tables(self) -> None:
-        self.tables = [table for table, (is_ready, _, _) in WRITES.items()
-                       if self.db.admin(f"SELECT 1 WHERE to_regclass('{table}') IS NOT NULL") and self.db.admin(is_ready)]
+        self.tables = [
+            table
+            for table, (is_ready, _, _) in WRITES.items()
+            if self.db.admin(f"SELECT 1 WHERE to_regclass('{table}') IS NOT NULL") and self.db.admin(is_ready)
+        ]
 
     def verify(self) -> None:
         until("all transactions have finished", lambda: not self.db.tc.api("transactions")["transactions"])
@@ -96,7 +130,7 @@ class Shop:
             assert self.db.tc.status(xid) == "Rollbacked", xid
         for table, (_, _, query) in WRITES.items():
             expected = {order for order, tables, _ in self.committed if table in tables}
-            found = {int(order) for order, in self.db.admin(query)}
+            found = {int(order) for (order,) in self.db.admin(query)}
             assert expected and found == expected, (table, found ^ expected)
         balances = Counter(dict.fromkeys(range(ACCOUNTS), 0))
         for _, _, amounts in self.committed:
@@ -108,8 +142,24 @@ class Shop:
 @contextmanager
 def drained(db: Direct) -> Iterator[None]:
     """The body runs as the drain's command would. Starting Django for each migration would take most of the time."""
-    with subprocess.Popen([db.build + "/bin/treaty", "at", "drain", db.url("agent"), "--timeout", "90s", "--", "sh", "-c", "echo started; cat"],
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as drain:
+    with subprocess.Popen(
+        [
+            db.build + "/bin/treaty",
+            "at",
+            "drain",
+            db.url("agent"),
+            "--timeout",
+            "90s",
+            "--",
+            "sh",
+            "-c",
+            "echo started; cat",
+        ],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as drain:
         assert drain.stdout and drain.stdout.readline() == "started\n"
         yield
         complaints, _ = drain.communicate()
@@ -119,13 +169,28 @@ def drained(db: Direct) -> Iterator[None]:
 def main(build: str) -> None:
     world = World(build)
     db = Direct(world)
-    db.admin("CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL); CREATE TABLE entry (id int PRIMARY KEY);"
-             f"INSERT INTO account SELECT generate_series(0, {ACCOUNTS - 1}), 0; GRANT ALL ON account, entry TO shop")
+    db.admin(
+        "CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL); CREATE TABLE entry (id int PRIMARY KEY);"
+        f"INSERT INTO account SELECT generate_series(0, {ACCOUNTS - 1}), 0; GRANT ALL ON account, entry TO shop"
+    )
     db.install()
     os.environ.update(TREATY_SERVER=world.tc.url, TREATY_TOKEN_FILE=world.folder + "/token")
-    settings.configure(INSTALLED_APPS=APPS, SECRET_KEY="test", STATIC_URL="/static/", SITE_ID=1, DATABASES={"default": {
-        "ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "PORT": db.port, "NAME": db.name, "USER": "shop",
-        "OPTIONS": {"options": "-ctreaty.strict=off"}}})
+    settings.configure(
+        INSTALLED_APPS=APPS,
+        SECRET_KEY="test",
+        STATIC_URL="/static/",
+        SITE_ID=1,
+        DATABASES={
+            "default": {
+                "ENGINE": "django.db.backends.postgresql",
+                "HOST": "127.0.0.1",
+                "PORT": db.port,
+                "NAME": db.name,
+                "USER": "shop",
+                "OPTIONS": {"options": "-ctreaty.strict=off"},
+            }
+        },
+    )
     django.setup()
     logging.getLogger("treaty").addHandler(warnings := logging.handlers.BufferingHandler(1_000_000))
     executor = MigrationExecutor(connection)
@@ -138,8 +203,13 @@ def main(build: str) -> None:
 
         def await_orders() -> None:
             before = {decision: len(shop.xids[decision]) for decision in ("commit", "rollback")}
-            until("workers commit and roll back", lambda: [worker.result() for worker in workers if worker.done()]
-                  or all(len(shop.xids[decision]) > n for decision, n in before.items()))
+            until(
+                "workers commit and roll back",
+                lambda: (
+                    [worker.result() for worker in workers if worker.done()]
+                    or all(len(shop.xids[decision]) > n for decision, n in before.items())
+                ),
+            )
 
         try:
             for migration in plan:
@@ -162,7 +232,10 @@ def main(build: str) -> None:
     assert not after.migration_plan(after.loader.graph.leaf_nodes())
     assert n_busy > len(plan) // 4 and shop.xids["paused"], "the drains met too little load"
     assert "not covered" not in output(world.build + "/bin/treaty", "at", "check", db.url("agent"), "--strict")
-    print(f"{len(plan)} migrations, {n_busy} met holders;", ", ".join(f"{len(xids)} {what}" for what, xids in shop.xids.items()))
+    print(
+        f"{len(plan)} migrations, {n_busy} met holders;",
+        ", ".join(f"{len(xids)} {what}" for what, xids in shop.xids.items()),
+    )
 
 
 main(sys.argv[1])

@@ -2,6 +2,7 @@
 
 Each service takes orders at /order, and loses its first response to a delivery. A job adds a row to `mails`.
 """
+
 import re
 import shutil
 import sys
@@ -17,7 +18,12 @@ PAGE = Path(ROOT, "docs/guides/queues.md").read_text(encoding="utf-8")
 
 def install_node() -> None:
     package = OUT / "package"
-    shutil.copytree(Path(ROOT, "clients/typescript"), package, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules", "dist"))
+    shutil.copytree(
+        Path(ROOT, "clients/typescript"),
+        package,
+        dirs_exist_ok=True,
+        ignore=shutil.ignore_patterns("node_modules", "dist"),
+    )
     for name in "package.json", "package-lock.json":
         shutil.copy(HERE / name, OUT)
     for folder in package, OUT:
@@ -27,17 +33,29 @@ def install_node() -> None:
 
 
 def run_recipe(world: World, queue: str, interpreter: str, source: str, language: str) -> None:
-    recipe, = re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
+    (recipe,) = re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
     program = OUT / source.removesuffix(".in")
-    program.write_text(re.sub(r"(#|//) RECIPE", lambda _: recipe.replace("http://shop:8080", world.service_url), (HERE / source).read_text()))
+    program.write_text(
+        re.sub(
+            r"(#|//) RECIPE",
+            lambda _: recipe.replace("http://shop:8080", world.service_url),
+            (HERE / source).read_text(),
+        )
+    )
     db = Direct(world)
-    db.admin("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE mails (id int); GRANT ALL ON orders, mails TO shop")
+    db.admin(
+        "CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE mails (id int); GRANT ALL ON orders, mails TO shop"
+    )
     db.install()
     env = db.service_env() | {"QUEUE_URL": db.url("shop") + "?options=-ctreaty.strict%3Doff"}
     worker = Process([interpreter, program, "worker"], f"{world.folder}/{queue}-worker.log", env).start()
     until("the worker has made its tables", lambda: "ready" in worker.log_text() or not worker.runs())
     assert worker.runs(), worker.tail()
-    service = Process([interpreter, program, "service"], f"{world.folder}/{queue}.log", env).start().listening(world.service_port)
+    service = (
+        Process([interpreter, program, "service"], f"{world.folder}/{queue}.log", env)
+        .start()
+        .listening(world.service_port)
+    )
 
     def place(order: int) -> str:
         xid = world.tc.begin()
@@ -48,7 +66,10 @@ def run_recipe(world: World, queue: str, interpreter: str, source: str, language
         xid = place(order)
         world.tc.decide(xid, "commit")
         assert world.tc.outcome(xid) == "Committed"
-        until(f"the job of order {order} runs", lambda: db.admin(f"SELECT 1 FROM mails WHERE id = {order}") or not worker.runs())
+        until(
+            f"the job of order {order} runs",
+            lambda: db.admin(f"SELECT 1 FROM mails WHERE id = {order}") or not worker.runs(),
+        )
 
     sell(1)
     assert "lost a response" in service.log_text(), service.tail()

@@ -6,6 +6,7 @@ usage: run.py BUILD_DIR history|queues
 history  applies all of Wagtail's migrations, each in a drain, while 16 workers commit and roll back
 queues   runs the recipes of docs/guides/queues.md with Procrastinate and pg-boss
 """
+
 import os
 import sys
 from pathlib import Path
@@ -19,5 +20,12 @@ from python_env import python_env  # noqa: E402
 if len(sys.argv) != 3 or sys.argv[2] not in ("history", "queues"):
     sys.exit(__doc__)
 python = python_env(str(ROOT / "build/applications/python"), str(HERE / "requirements.txt")) + "/python"
-os.execve(python, [python, str(HERE / f"{sys.argv[2]}.py"), sys.argv[1]], os.environ | {
-    "PYTHONPATH": f"{ROOT}/clients/python/src:{ROOT}/tests/clients", "PYTHONPYCACHEPREFIX": f"{ROOT}/build/applications/cache"})
+os.execve(
+    python,
+    [python, str(HERE / f"{sys.argv[2]}.py"), sys.argv[1]],
+    os.environ
+    | {
+        "PYTHONPATH": f"{ROOT}/clients/python/src:{ROOT}/tests/clients",
+        "PYTHONPYCACHEPREFIX": f"{ROOT}/build/applications/cache",
+    },
+)

@@ -7,6 +7,7 @@ usage: capture.py BUILD [--seconds N] [--rounds N] [--only REGEX] [--python PROG
 The ways take turns, and each figure is the median of the rounds. The books must balance after every run.
 --bloat prints the rate and the size of capture's tables, while a transaction stays open for a tenth of the time.
 """
+
 import argparse
 import contextlib
 import json
@@ -38,9 +39,13 @@ class Bench:
         self.options, self.build = options, options.build.resolve()
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-bench-", dir="/var/tmp")))
         folder.chmod(0o711)
-        servers = stack.enter_context(subprocess.Popen(
-            [ROOT / "scripts/servers", "run", folder / "databases", str(os.getpid()), "postgresql"],
-            stdout=subprocess.PIPE, text=True))
+        servers = stack.enter_context(
+            subprocess.Popen(
+                [ROOT / "scripts/servers", "run", folder / "databases", str(os.getpid()), "postgresql"],
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+        )
         stack.callback(servers.terminate)
         self.port = urlsplit(dict(line.split() for line in servers.stdout if " " in line)["postgresql"]).port
         self.server_pid = int((folder / "databases/postgresql/data/postmaster.pid").read_text().split()[0])
@@ -48,12 +53,19 @@ class Bench:
         stack.callback(self.treatyd.kill)
         self.treatyd.start()
         self.coordinator = f"tcp://127.0.0.1:{self.treatyd.agents}"
-        self.env = {**os.environ, "TREATY_SERVER": f"http://127.0.0.1:{self.treatyd.http}",
-                    "TREATY_TOKEN_FILE": str(self.treatyd.data / "token"), "PYTHONPATH": str(ROOT / "clients/python/src")}
+        self.env = {
+            **os.environ,
+            "TREATY_SERVER": f"http://127.0.0.1:{self.treatyd.http}",
+            "TREATY_TOKEN_FILE": str(self.treatyd.data / "token"),
+            "PYTHONPATH": str(ROOT / "clients/python/src"),
+        }
         for name in (name for engine in (*ENGINES, "baseline") for name in self.names(engine)):
             self.sql("postgres", f"CREATE DATABASE {name}")
-            self.sql(name, "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL);"
-                     f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account")
+            self.sql(
+                name,
+                "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL);"
+                f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account",
+            )
             if name.startswith("capture"):
                 Databases.output(measure.treaty, "at", "install", self.dsn(name))
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
@@ -69,16 +81,35 @@ class Bench:
         return Databases.output("psql", "-XAtq", "-vON_ERROR_STOP=1", self.dsn(name), *(f"-c{text}" for text in texts))
 
     def books(self, engine):
-        return [int(n) for name in self.names(engine)
-                for n in self.sql(name, "SELECT sum(balance), sum(balance * id) FROM account").split("|")]
+        return [
+            int(n)
+            for name in self.names(engine)
+            for n in self.sql(name, "SELECT sum(balance), sum(balance * id) FROM account").split("|")
+        ]
 
     def start_sidecar(self, stack, engine, is_proxy):
         """Returns the pid, and the DSNs for clients."""
         port = free_port()
-        where = [f"--listen=postgresql://127.0.0.1:{port}"] if is_proxy else ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
-        process = stack.enter_context(subprocess.Popen(
-            [self.build / "proxy/treaty-proxy", *where, "--coordinator", self.coordinator, "--log-level", "error", "--application", "transfer",
-             *(f"--database={self.dsn(name)}" for name in self.names(engine))]))
+        where = (
+            [f"--listen=postgresql://127.0.0.1:{port}"]
+            if is_proxy
+            else ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
+        )
+        process = stack.enter_context(
+            subprocess.Popen(
+                [
+                    self.build / "proxy/treaty-proxy",
+                    *where,
+                    "--coordinator",
+                    self.coordinator,
+                    "--log-level",
+                    "error",
+                    "--application",
+                    "transfer",
+                    *(f"--database={self.dsn(name)}" for name in self.names(engine)),
+                ]
+            )
+        )
         stack.callback(process.terminate)
         measure.wait_for_port(port, process)
         return process.pid, [self.dsn(name, port if is_proxy else None) for name in self.names(engine)]
@@ -100,17 +131,40 @@ class Bench:
                 time.sleep(0.05)
             for i, moved in enumerate((-done["transfers"], -done["sum_from"], done["transfers"], done["sum_to"])):
                 expected[i] += moved
-            return {"rate": done["transfers"] * 1e6 / done["us"], "p99": done["p99_us"] / 1000,
-                    **{name: (cpu_us(pids[name]) - before[name]) / done["transfers"] if name in pids else 0 for name in PROCESSES}}
+            return {
+                "rate": done["transfers"] * 1e6 / done["us"],
+                "p99": done["p99_us"] / 1000,
+                **{
+                    name: (cpu_us(pids[name]) - before[name]) / done["transfers"] if name in pids else 0
+                    for name in PROCESSES
+                },
+            }
 
         with contextlib.ExitStack() as stack:
             payer, payee = map(self.dsn, self.names(engine))
-            command = [self.build / "tests/bench/transfer_load", way, self.coordinator, payee, payer,
-                       *map(str, (WORKERS, ACCOUNTS, payees)), "text", "autocommit"]
+            command = [
+                self.build / "tests/bench/transfer_load",
+                way,
+                self.coordinator,
+                payee,
+                payer,
+                *map(str, (WORKERS, ACCOUNTS, payees)),
+                "text",
+                "autocommit",
+            ]
             if way == "python":
                 pids["agent or proxy"], dsns = self.start_sidecar(stack, engine, engine == "parser")
-                command = [self.options.python, "-B", ROOT / "tests/bench/capture_worker.py", *dsns, str(WORKERS), str(ACCOUNTS)]
-            client = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=self.env))
+                command = [
+                    self.options.python,
+                    "-B",
+                    ROOT / "tests/bench/capture_worker.py",
+                    *dsns,
+                    str(WORKERS),
+                    str(ACCOUNTS),
+                ]
+            client = stack.enter_context(
+                subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=self.env)
+            )
             pids["client"] = client.pid
             run(WARM_UP_MS)
             yield run
@@ -122,7 +176,11 @@ class Bench:
         ways = {"parser": "at", "baseline": way} if way == "2pc" else dict.fromkeys(ENGINES, way)
         with contextlib.ExitStack() as stack:
             runs = {engine: stack.enter_context(self.load(engine, ways[engine], payees)) for engine in ways}
-            return self.compare(lambda engine: runs[engine](int(self.options.seconds * 1000)), tuple(ways), rounds=3 * self.options.rounds)
+            return self.compare(
+                lambda engine: runs[engine](int(self.options.seconds * 1000)),
+                tuple(ways),
+                rounds=3 * self.options.rounds,
+            )
 
     def bulk_update(self, engine):
         """The second UPDATE is timed, in a table that has just been rewritten."""
@@ -137,7 +195,13 @@ class Bench:
             _, (proxied, _) = self.start_sidecar(stack, engine, True)
             self.sql(name, "VACUUM FULL account")
             xid = self.post("transactions", {"name": "bulk", "timeout_ms": 600000})["xid"]
-            Databases.output("psql", "-Xq", proxied, f"-cSET treaty_xid = '{xid}'", f"-cUPDATE account SET balance = balance + 1 WHERE id <= {rows}")
+            Databases.output(
+                "psql",
+                "-Xq",
+                proxied,
+                f"-cSET treaty_xid = '{xid}'",
+                f"-cUPDATE account SET balance = balance + 1 WHERE id <= {rows}",
+            )
             began = time.monotonic()
             status = self.post(f"transactions/{xid}/rollback", {"wait_ms": 60000})["status"]
             spent = time.monotonic() - began
@@ -150,8 +214,14 @@ class Bench:
         return fetch(f"{self.env['TREATY_SERVER']}/api/v1/{route}", body, {"Authorization": "Bearer " + token})[1]
 
     def compare(self, measure_one, engines=ENGINES, rounds=None):
-        runs = [{engine: measure_one(engine) for engine in random.sample(engines, len(engines))} for _ in range(rounds or self.options.rounds)]
-        return [{figure: statistics.median(r[engine][figure] for r in runs) for figure in runs[0][engine]} for engine in engines]
+        runs = [
+            {engine: measure_one(engine) for engine in random.sample(engines, len(engines))}
+            for _ in range(rounds or self.options.rounds)
+        ]
+        return [
+            {figure: statistics.median(r[engine][figure] for r in runs) for figure in runs[0][engine]}
+            for engine in engines
+        ]
 
     def bloat(self, minutes):
         name, slice_ms = self.names("capture")[0], int(minutes * 60000 / 20)
@@ -159,11 +229,24 @@ class Bench:
         with self.load("capture", "at") as run, contextlib.ExitStack() as stack:
             for n in range(20):
                 if n == 4:
-                    stack.enter_context(subprocess.Popen(
-                        ["psql", "-Xq", "-o", os.devnull, self.dsn(name), f"-cSELECT pg_current_xact_id(), pg_sleep({slice_ms / 500})"]))
+                    stack.enter_context(
+                        subprocess.Popen(
+                            [
+                                "psql",
+                                "-Xq",
+                                "-o",
+                                os.devnull,
+                                self.dsn(name),
+                                f"-cSELECT pg_current_xact_id(), pg_sleep({slice_ms / 500})",
+                            ]
+                        )
+                    )
                 figures = run(slice_ms)
-                print(f"{(n + 1) * slice_ms / 1000:4.0f} s: {figures['rate']:5.0f} transfers/s, p99 {figures['p99']:.0f} ms,"
-                      f" {float(self.sql(name, size)):.1f} MB" + ", beside an open transaction" * (n in (4, 5)), flush=True)
+                print(
+                    f"{(n + 1) * slice_ms / 1000:4.0f} s: {figures['rate']:5.0f} transfers/s, p99 {figures['p99']:.0f} ms,"
+                    f" {float(self.sql(name, size)):.1f} MB" + ", beside an open transaction" * (n in (4, 5)),
+                    flush=True,
+                )
 
 
 def main():
@@ -186,16 +269,20 @@ def main():
             b.bloat(options.bloat)
             return
         for work, compare in {
-                "AT with libtreaty": lambda: b.transfers("at"),
-                "AT with Python: the parser through the proxy, capture directly": lambda: b.transfers("python"),
-                "AT with libtreaty, 10 % rolled back": lambda: b.transfers("declines"),
-                "Baseline: PostgreSQL's two-phase commit in capture's place": lambda: b.transfers("2pc"),
-                "AT with libtreaty, one hot row": lambda: b.transfers("at", 1),
-                "Plain SQL by key, without Treaty": lambda: b.transfers("plain"),
-                "Plain `UPDATE` of 100,000 rows": lambda: b.compare(b.bulk_update),
-                "Rollback of 10,000 rows": lambda: b.compare(lambda engine: b.rollback(engine, 10000)),
-                # The parser's lock keys would not fit in one request.
-                "Rollback of 100,000 rows": lambda: [None, *b.compare(lambda engine: b.rollback(engine, 100000), ("capture",))]}.items():
+            "AT with libtreaty": lambda: b.transfers("at"),
+            "AT with Python: the parser through the proxy, capture directly": lambda: b.transfers("python"),
+            "AT with libtreaty, 10 % rolled back": lambda: b.transfers("declines"),
+            "Baseline: PostgreSQL's two-phase commit in capture's place": lambda: b.transfers("2pc"),
+            "AT with libtreaty, one hot row": lambda: b.transfers("at", 1),
+            "Plain SQL by key, without Treaty": lambda: b.transfers("plain"),
+            "Plain `UPDATE` of 100,000 rows": lambda: b.compare(b.bulk_update),
+            "Rollback of 10,000 rows": lambda: b.compare(lambda engine: b.rollback(engine, 10000)),
+            # The parser's lock keys would not fit in one request.
+            "Rollback of 100,000 rows": lambda: [
+                None,
+                *b.compare(lambda engine: b.rollback(engine, 100000), ("capture",)),
+            ],
+        }.items():
             if not re.search(options.only, work):
                 continue
             if "Python" in work and not options.python:
@@ -203,14 +290,25 @@ def main():
                 options.python = b.build / "bench-python/env/bin/python"
             parsed, captured = both = compare()
             figure, unit = ("rate", "/s") if "rate" in captured else ("ms", " ms")
-            rows.append([work, *(f"{f[figure]:.0f}{unit}" if f else "Refused" for f in both),
-                         f"{captured[figure] / parsed[figure]:.2f}" if parsed else "-"])
+            rows.append(
+                [
+                    work,
+                    *(f"{f[figure]:.0f}{unit}" if f else "Refused" for f in both),
+                    f"{captured[figure] / parsed[figure]:.2f}" if parsed else "-",
+                ]
+            )
             print(*rows[-1], sep=" | ", flush=True)
             for label, f in zip(ENGINES, both, strict=True):
                 if figure == "rate":
-                    print(f"  {label}: p99 {f['p99']:.0f} ms; CPU in µs:", ", ".join(f"{name} {f[name]:.0f}" for name in PROCESSES), flush=True)
+                    print(
+                        f"  {label}: p99 {f['p99']:.0f} ms; CPU in µs:",
+                        ", ".join(f"{name} {f[name]:.0f}" for name in PROCESSES),
+                        flush=True,
+                    )
     if options.page:
-        measure.write_page(options.page, "capture figures", machine + "\n\n" + table(["Work", "Parser", "Capture", "Ratio"], rows))
+        measure.write_page(
+            options.page, "capture figures", machine + "\n\n" + table(["Work", "Parser", "Capture", "Ratio"], rows)
+        )
 
 
 main()

@@ -2,6 +2,7 @@
 
 Each worker is a process. Input and output are those of transfer_load.
 """
+
 import json
 import multiprocessing
 import random
@@ -26,6 +27,7 @@ def run_until(end):
         def transfer(accounts=accounts):
             for connection, amount, account in zip(connections, (-1, 1), accounts, strict=True):
                 connection.execute("UPDATE account SET balance = balance + %s WHERE id = %s", (amount, account))
+
         treaty.retry("transfer", transfer)
         done.append((time.monotonic() - began, *accounts))
     return done
@@ -36,6 +38,17 @@ with multiprocessing.get_context("fork").Pool(int(sys.argv[3]), connect) as pool
         start = time.monotonic()
         runs = pool.map(run_until, [start + int(line) / 1000] * int(sys.argv[3]), 1)
         seconds, payers, payees = zip(*sorted(transfer for run in runs for transfer in run), strict=True)
-        print(json.dumps({"transfers": len(seconds), "conflicts": 0, "sum_from": sum(payers), "sum_to": sum(payees),
-                          "us": (time.monotonic() - start) * 1e6, "p50_us": seconds[len(seconds) // 2] * 1e6,
-                          "p99_us": seconds[len(seconds) * 99 // 100] * 1e6}), flush=True)
+        print(
+            json.dumps(
+                {
+                    "transfers": len(seconds),
+                    "conflicts": 0,
+                    "sum_from": sum(payers),
+                    "sum_to": sum(payees),
+                    "us": (time.monotonic() - start) * 1e6,
+                    "p50_us": seconds[len(seconds) // 2] * 1e6,
+                    "p99_us": seconds[len(seconds) * 99 // 100] * 1e6,
+                }
+            ),
+            flush=True,
+        )

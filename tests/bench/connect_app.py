@@ -1,4 +1,5 @@
 """The Django application of connect.py: connect_app.py migrate|plain|new|kept DSN REQUESTS"""
+
 import sys
 from contextlib import nullcontext
 from typing import Any
@@ -17,14 +18,23 @@ WAY, URL = sys.argv[1], urlsplit(sys.argv[2])
 WITH_TREATY = WAY in ("new", "kept")
 pymysql.install_as_MySQLdb()
 settings.configure(
-    ROOT_URLCONF=__name__, DEBUG_PROPAGATE_EXCEPTIONS=True,
+    ROOT_URLCONF=__name__,
+    DEBUG_PROPAGATE_EXCEPTIONS=True,
     INSTALLED_APPS=["treaty.django.Hook"] * WITH_TREATY,
     MIDDLEWARE=["treaty.django.middleware"] * WITH_TREATY,
-    DATABASES={"default": {
-        "ENGINE": "django.db.backends." + URL.scheme, "NAME": URL.path[1:], "HOST": URL.hostname,
-        "PORT": URL.port, "USER": URL.username, "PASSWORD": URL.password or "",
-        "OPTIONS": {"ssl_disabled": True} if URL.scheme == "mysql" else {},  # as behind the proxy
-        "CONN_MAX_AGE": None if WAY == "kept" else 0}})
+    DATABASES={
+        "default": {
+            "ENGINE": "django.db.backends." + URL.scheme,
+            "NAME": URL.path[1:],
+            "HOST": URL.hostname,
+            "PORT": URL.port,
+            "USER": URL.username,
+            "PASSWORD": URL.password or "",
+            "OPTIONS": {"ssl_disabled": True} if URL.scheme == "mysql" else {},  # as behind the proxy
+            "CONN_MAX_AGE": None if WAY == "kept" else 0,
+        }
+    },
+)
 application = get_wsgi_application()
 
 

@@ -1,5 +1,6 @@
 """Shared by the benchmarks: a private coordinator driven by `treaty bench`, and
 helpers for its results."""
+
 import json
 import os
 import re
@@ -37,8 +38,7 @@ GROUP_ROWS = (MANY, ALONE)
 class Server:
     """A coordinator of this run's own, with its data on the disk of BUILD."""
 
-    def __init__(self, name: str, program: Path, folder: Path,
-                 *settings: str, keep: bool = False) -> None:
+    def __init__(self, name: str, program: Path, folder: Path, *settings: str, keep: bool = False) -> None:
         self.name, self.program, self.settings = name, program, settings
         self.data = folder / name
         self.data.mkdir(mode=0o700, exist_ok=keep)
@@ -46,22 +46,34 @@ class Server:
         self.called = "127.0.0.1:%d" % free_port()  # where participants are
         self.process: subprocess.Popen[bytes] | None = None
         # Release 0.1.0 has neither the Seata listener nor the deferred begin.
-        self.first_release = name == "old" and b"seata" not in subprocess.run(
-            [program, "--print-config"], capture_output=True, check=True).stdout
+        self.first_release = (
+            name == "old"
+            and b"seata" not in subprocess.run([program, "--print-config"], capture_output=True, check=True).stdout
+        )
 
     def begin(self, *more: str) -> None:
         """Without waiting for it."""
-        url, agents = "127.0.0.1:%d" % self.http, \
-            "tcp://127.0.0.1:%d" % self.agents
-        command = [str(self.program), str(self.agents), str(self.http),
-                   str(self.data / "file")]
+        url, agents = "127.0.0.1:%d" % self.http, "tcp://127.0.0.1:%d" % self.agents
+        command = [str(self.program), str(self.agents), str(self.http), str(self.data / "file")]
         if self.name != "bare":
-            command = [str(self.program), "--data-dir", str(self.data),
-                       "--agents-listen", agents, "--http-listen", url,
-                       "--log-level", "error", "--transactions-max=10000000",
-                       "--locks-max=10000000", "--http-rate-known=0",
-                       "--http-targets", "http://%s/" % self.called,
-                       *self.settings, *more]
+            command = [
+                str(self.program),
+                "--data-dir",
+                str(self.data),
+                "--agents-listen",
+                agents,
+                "--http-listen",
+                url,
+                "--log-level",
+                "error",
+                "--transactions-max=10000000",
+                "--locks-max=10000000",
+                "--http-rate-known=0",
+                "--http-targets",
+                "http://%s/" % self.called,
+                *self.settings,
+                *more,
+            ]
         if self.name in ("new", "old") and not self.first_release:
             command += ["--seata-listen", "tcp://127.0.0.1:0"]
         with open(self.data.parent / (self.name + ".log"), "ab") as log:
@@ -72,9 +84,12 @@ class Server:
         began = time.monotonic()
         self.begin(*more)
         while self.process and self.process.poll() is None:
-            if subprocess.run([treaty, "ping", "-s",
-                               "http://127.0.0.1:%d" % self.http],
-                              capture_output=True, check=False).returncode == 0:
+            if (
+                subprocess.run(
+                    [treaty, "ping", "-s", "http://127.0.0.1:%d" % self.http], capture_output=True, check=False
+                ).returncode
+                == 0
+            ):
                 return time.monotonic() - began
             time.sleep(0.02)
         sys.exit("%s does not start; see %s.log" % (self.name, self.data))
@@ -104,12 +119,15 @@ class Server:
         proc = Path("/proc/%d" % self.process.pid)
         times = proc.joinpath("stat").read_text().rsplit(")", 1)[1].split()
         pages = proc.joinpath("statm").read_text().split()[1]
-        return ((int(times[11]) + int(times[12])) * 1e6 / os.sysconf("SC_CLK_TCK"),
-                int(pages) * os.sysconf("SC_PAGESIZE"))
+        return (
+            (int(times[11]) + int(times[12])) * 1e6 / os.sysconf("SC_CLK_TCK"),
+            int(pages) * os.sysconf("SC_PAGESIZE"),
+        )
 
     def counters(self) -> dict[str, int]:
-        done = subprocess.run([treaty, "status", "--json", "--data-dir",
-                               str(self.data)], capture_output=True, check=True)
+        done = subprocess.run(
+            [treaty, "status", "--json", "--data-dir", str(self.data)], capture_output=True, check=True
+        )
         core: dict[str, int] = json.loads(done.stdout)["core"]
         return core
 
@@ -119,8 +137,9 @@ class Server:
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         stream: AbstractContextManager[object] = direct.open(
             urllib.request.Request(
-                "http://127.0.0.1:%d/api/v1/events" % self.http,
-                headers={"Authorization": "Bearer " + token}))
+                "http://127.0.0.1:%d/api/v1/events" % self.http, headers={"Authorization": "Bearer " + token}
+            )
+        )
         return stream
 
     def where(self, door: str = "agents") -> list[str]:
@@ -129,8 +148,7 @@ class Server:
             found += ["--listen", self.called]
         elif door == "agents":
             found += ["--agents", "tcp://127.0.0.1:%d" % self.agents]
-        return found if self.name == "bare" else \
-            [*found, "--data-dir", str(self.data)]
+        return found if self.name == "bare" else [*found, "--data-dir", str(self.data)]
 
     def bench(self, row: Row, seconds: float) -> dict[str, Any] | None:
         """What `treaty bench --json` says of one run."""
@@ -143,12 +161,28 @@ class Server:
         # libtreaty falls back to a plain begin in the same way.
         more = [m for m in row.more if not self.first_release or m != "--deferred"]
         done = subprocess.run(
-            [treaty, "bench", *self.where(row.door), "--json", "-m", row.mode,
-             "-b", str(row.branches), "-c", str(row.clients),
-             "--in-flight", str(row.in_flight),
-             "-d", "%dms" % (seconds * 1000), *more],
-            capture_output=True, text=True, check=False,
-            env={"PATH": os.environ["PATH"]})
+            [
+                treaty,
+                "bench",
+                *self.where(row.door),
+                "--json",
+                "-m",
+                row.mode,
+                "-b",
+                str(row.branches),
+                "-c",
+                str(row.clients),
+                "--in-flight",
+                str(row.in_flight),
+                "-d",
+                "%dms" % (seconds * 1000),
+                *more,
+            ],
+            capture_output=True,
+            text=True,
+            check=False,
+            env={"PATH": os.environ["PATH"]},
+        )
         if done.returncode:
             sys.exit("%s, %s: %s" % (self.name, row.what, done.stderr))
         run: dict[str, Any] = json.loads(done.stdout)["runs"][0]
@@ -157,8 +191,10 @@ class Server:
     def fill(self, n: int, *more: str) -> "subprocess.Popen[bytes]":
         """Have n transactions unfinished, as long as that process lives."""
         bench = subprocess.Popen(
-            [treaty, "bench", *self.where(), "--unfinished", str(n),
-             "-d", "1h", *more], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            [treaty, "bench", *self.where(), "--unfinished", str(n), "-d", "1h", *more],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         while self.counters()["transactions_now"] < n:
             if bench.poll() is not None:
                 sys.exit("%s: they cannot be begun" % self.name)
@@ -170,8 +206,12 @@ class Distance(subprocess.Popen):
     """The relay of distance.h: at .port, the server answers so much later."""
 
     def __init__(self, build, port, delay_us):
-        super().__init__([build / "tests/bench/distance", str(port), str(delay_us)],
-                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        super().__init__(
+            [build / "tests/bench/distance", str(port), str(delay_us)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         self.port = int(self.stdout.readline())
 
     def round_trips(self):
@@ -214,13 +254,16 @@ def table(headings, rows):
 def machine(load: float) -> str:
     """The sentence in front of a block of tables."""
     with open("/proc/cpuinfo", encoding="utf-8") as f:
-        processor = next(line.split(": ")[1].strip() for line in f
-                         if line.startswith("model name"))
+        processor = next(line.split(": ")[1].strip() for line in f if line.startswith("model name"))
     version = re.findall(r"project\(treaty VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text("utf-8"))[0]
     released = "\n## Unreleased\n" not in (ROOT / "CHANGELOG.md").read_text("utf-8")
     return "Measured with %s on %s, on %d CPUs (%s); load average before the run: %.0f." % (
         "Treaty " + version if released else "a development build after " + version,
-        time.strftime("%Y-%m-%d"), os.cpu_count() or 1, processor, load)
+        time.strftime("%Y-%m-%d"),
+        os.cpu_count() or 1,
+        processor,
+        load,
+    )
 
 
 def write_page(path: Path, block: str, tables: str) -> None:

@@ -8,6 +8,7 @@ cpu          CPU time per statement of the proxy and of PgBouncer in session mod
 connections  opens that many connections on each protocol, uses each one, and reports the
              proxy's memory per idle connection. Fails if one does not work, or at 100 kB.
 """
+
 import argparse
 import ctypes
 import os
@@ -28,9 +29,11 @@ from fixture import check, free_port, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, with_port  # noqa: E402
 
 ROUNDS = 5
-STATEMENTS = {"SELECT by key": "SELECT * FROM item WHERE id = 7",
-              "UPDATE by key": "UPDATE item SET n = n + 1 WHERE id = 7",
-              "20,000 rows": "SELECT * FROM item"}
+STATEMENTS = {
+    "SELECT by key": "SELECT * FROM item WHERE id = 7",
+    "UPDATE by key": "UPDATE item SET n = n + 1 WHERE id = 7",
+    "20,000 rows": "SELECT * FROM item",
+}
 POINTER = ctypes.c_void_p
 
 
@@ -45,9 +48,11 @@ def start_pgbouncer(w: ProxyWorld) -> tuple[subprocess.Popen[bytes], str]:
     server, port = urlsplit(w.dsn["postgresql"]), free_port()
     path = w.folder + "/pgbouncer.ini"
     with open(path, "w", encoding="ascii") as file:
-        file.write(f"[databases]\n* = host=127.0.0.1 port={server.port} user={server.username}\n"
-                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
-                   "unix_socket_dir =\nauth_type = any\npool_mode = session\n")
+        file.write(
+            f"[databases]\n* = host=127.0.0.1 port={server.port} user={server.username}\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
+            "unix_socket_dir =\nauth_type = any\npool_mode = session\n"
+        )
     os.chmod(path, 0o644)
     program = shutil.which("pgbouncer") or "/usr/sbin/pgbouncer"
     process = subprocess.Popen([program, "-q", *["-u", "postgres"] * (os.getuid() == 0), path])
@@ -58,24 +63,33 @@ def start_pgbouncer(w: ProxyWorld) -> tuple[subprocess.Popen[bytes], str]:
 
 def microseconds_per_statement(pid: int, dsn: str, statement: str, seconds: int) -> float:
     before = cpu_seconds(pid)
-    done = subprocess.run(["pgbench", "-n", "-M", "prepared", "-T", str(seconds), "-f", "-", dsn],
-                          input=statement, capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        ["pgbench", "-n", "-M", "prepared", "-T", str(seconds), "-f", "-", dsn],
+        input=statement,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     count = int(re.findall(r"actually processed: (\d+)", done.stdout)[0])
     return (cpu_seconds(pid) - before) * 1e6 / count
 
 
 def measure_cpu(w: ProxyWorld, seconds: int) -> None:
-    w.sql(w.dsn["postgresql"], "CREATE UNLOGGED TABLE item AS SELECT id, 0 AS n, md5(id::text)"
-                               " FROM generate_series(1, 20000) id;"
-                               "ALTER TABLE item ADD PRIMARY KEY (id); ANALYZE item")
+    w.sql(
+        w.dsn["postgresql"],
+        "CREATE UNLOGGED TABLE item AS SELECT id, 0 AS n, md5(id::text)"
+        " FROM generate_series(1, 20000) id;"
+        "ALTER TABLE item ADD PRIMARY KEY (id); ANALYZE item",
+    )
     proxy = w.proxy()
     pgbouncer, pooled = start_pgbouncer(w)
     print("| CPU per statement, µs | PgBouncer | treaty-proxy |\n|---|---|---|")
     try:
         sides = ((pgbouncer.pid, pooled), (proxy.process.pid, proxy.dsn["postgresql"]))
         for name, statement in STATEMENTS.items():
-            rounds = [[microseconds_per_statement(pid, dsn, statement, seconds)
-                       for pid, dsn in sides] for _ in range(ROUNDS)]
+            rounds = [
+                [microseconds_per_statement(pid, dsn, statement, seconds) for pid, dsn in sides] for _ in range(ROUNDS)
+            ]
             theirs, ours = (statistics.median(side) for side in zip(*rounds, strict=True))
             print(f"| {name} | {theirs:.1f} | {ours:.1f} |", flush=True)
     finally:
@@ -94,6 +108,7 @@ def connect_postgresql(dsn: str) -> Callable[[str], None]:
         result = POINTER(pq.PQexec(connection, statement.encode()))
         check(statement, pq.PQresultStatus(result) in (1, 2))  # COMMAND_OK, TUPLES_OK
         pq.PQclear(result)
+
     return run
 
 
@@ -103,13 +118,15 @@ def connect_mysql(dsn: str) -> Callable[[str], None]:
     connection = POINTER(my.mysql_init(None))
     login = (url.hostname, url.username, url.password, url.path[1:])
     my.mysql_error.restype = ctypes.c_char_p
-    connected = my.mysql_real_connect(connection, *(str(part).encode() for part in login), url.port,
-                                      None, ctypes.c_ulong(0))
+    connected = my.mysql_real_connect(
+        connection, *(str(part).encode() for part in login), url.port, None, ctypes.c_ulong(0)
+    )
     check("a connection", connected, my.mysql_error(connection))
 
     def run(statement: str) -> None:
         check(statement, my.mysql_query(connection, statement.encode()) == 0)
         my.mysql_free_result(POINTER(my.mysql_store_result(connection)))
+
     return run
 
 
@@ -126,8 +143,7 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
         w.start_servers()
     if "mysql" in w.kinds:
         w.sql(w.dsn["mysql"], f"SET GLOBAL max_connections = {count + 20}")
-    print(f"\n| kB per idle connection, of {count} | after a read | after a write in an xid |"
-          "\n|---|---|---|")
+    print(f"\n| kB per idle connection, of {count} | after a read | after a write in an xid |\n|---|---|---|")
     largest = 0.0
     for kind in w.kinds:
         connect = connect_postgresql if kind == "postgresql" else connect_mysql
@@ -162,9 +178,14 @@ def main() -> None:
     parser.add_argument("--connections", type=int, default=1000)
     parser.add_argument("--only", choices=KINDS)
     args = parser.parse_intermixed_args()
-    w = ProxyWorld(SOURCE, *(os.path.abspath(f"{args.build}/{program}") for program in
-                             ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")),
-                   kinds=(args.only,) if args.only else KINDS)
+    w = ProxyWorld(
+        SOURCE,
+        *(
+            os.path.abspath(f"{args.build}/{program}")
+            for program in ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")
+        ),
+        kinds=(args.only,) if args.only else KINDS,
+    )
     if "cpu" in args.parts and "postgresql" in w.kinds:
         measure_cpu(w, args.seconds)
     if "connections" in args.parts:

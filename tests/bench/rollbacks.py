@@ -6,6 +6,7 @@ usage: rollbacks.py BUILD [TREATY]
 TREATY is another release's CLI, whose capture is then installed. The figures are those of the server's
 session that runs the undo: the median CPU time, and the peak memory apart from shared buffers.
 """
+
 import re
 import statistics
 import subprocess
@@ -36,7 +37,11 @@ WRITES = [
 
 
 def main(build: Path, treaty: str | None = None) -> None:
-    w = ProxyWorld(str(SOURCE), *(str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")), kinds=("postgresql",))
+    w = ProxyWorld(
+        str(SOURCE),
+        *(str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")),
+        kinds=("postgresql",),
+    )
     dsn = w.dsn["postgresql"]
     w.sql(dsn, SCHEMA)
     subprocess.run([treaty or build / "bin/treaty", "at", "install", dsn], check=True, stdout=subprocess.DEVNULL)
@@ -52,7 +57,10 @@ def main(build: Path, treaty: str | None = None) -> None:
                 sys.exit(f"{title}: a row is dirty")
             spent_ms.append((int((process / "schedstat").read_text().split()[0]) - before_ns) / 1e6)
         kb = {name: int(n) for name, n in re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text())}
-        print(f"| {title} | {statistics.median(spent_ms):.1f} | {(kb['VmHWM'] - kb['RssShmem'] - kb['RssFile']) / 1000:.0f} |", flush=True)
+        print(
+            f"| {title} | {statistics.median(spent_ms):.1f} | {(kb['VmHWM'] - kb['RssShmem'] - kb['RssFile']) / 1000:.0f} |",
+            flush=True,
+        )
         agent.close()
 
 

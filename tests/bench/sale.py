@@ -11,6 +11,7 @@ The two take turns, and the median counts. The programs are in sale/.
 The Python pools have two more shapes. In "last" the payment takes 500 ms and comes first.
 In "crossed" each buyer takes two products, half of them in the opposite order.
 """
+
 import argparse
 import os
 import shutil
@@ -26,8 +27,14 @@ sys.path.append(str(SOURCE / "tests/live/script"))
 from fixture import check, check_equal, until  # noqa: E402
 from proxy_world import ProxyWorld  # noqa: E402
 
-LANGUAGES = {"pg": "typescript", "prisma": "typescript", "psycopg_pool": "python", "sqlalchemy": "python",
-             "pgxpool": "go", "hikari": "java"}
+LANGUAGES = {
+    "pg": "typescript",
+    "prisma": "typescript",
+    "psycopg_pool": "python",
+    "sqlalchemy": "python",
+    "pgxpool": "go",
+    "hikari": "java",
+}
 SCHEMA = "CREATE TABLE items (id text PRIMARY KEY, n int); CREATE TABLE sale (buyer int PRIMARY KEY)"
 RESET = "TRUNCATE items, sale; INSERT INTO items SELECT generate_series(0, 2), 0"
 BASELINE_BUYERS_MAX = 80
@@ -62,38 +69,68 @@ def main() -> None:
     parser.add_argument("--shape", choices=("first", "last", "crossed"), default="first")
     args = parser.parse_intermixed_args()
     commands = {pool: prepare(pool) for pool in args.pools}
-    w = ProxyWorld(str(SOURCE), *(str(args.build.resolve() / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")),
-                   kinds=("postgresql",))
+    w = ProxyWorld(
+        str(SOURCE),
+        *(str(args.build.resolve() / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")),
+        kinds=("postgresql",),
+    )
     dsn = w.dsn["postgresql"]
     w.sql(dsn, SCHEMA)
     if not args.parser:
         w.tc.good("at", "install", dsn)
     proxy = w.proxy()  # also for phase two of direct connections
-    environment = os.environ | w.tc.environment() | {
-        "DATABASE_URL": proxy.dsn["postgresql"] if args.proxy or args.parser else dsn, "BUYERS": str(args.buyers), "SHAPE": args.shape,
-        "TIMEOUT": str(max(60, args.buyers)), "GUIDE": str(SOURCE / "docs/guides/typescript.md")}
+    environment = (
+        os.environ
+        | w.tc.environment()
+        | {
+            "DATABASE_URL": proxy.dsn["postgresql"] if args.proxy or args.parser else dsn,
+            "BUYERS": str(args.buyers),
+            "SHAPE": args.shape,
+            "TIMEOUT": str(max(60, args.buyers)),
+            "GUIDE": str(SOURCE / "docs/guides/typescript.md"),
+        }
+    )
 
     def sell(pool: str, products: int, baseline: bool) -> list[float]:
         """Seconds, attempts, and buyers that got an error."""
         w.sql(dsn, RESET)
-        output = subprocess.run(commands[pool], check=True, stdout=subprocess.PIPE, env=environment | {
-            "PRODUCTS": str(products), "POOL": str(args.buyers if baseline else 0),
-            "TREATY_COMPAT": "0.5" if baseline else "0.6"}).stdout
+        output = subprocess.run(
+            commands[pool],
+            check=True,
+            stdout=subprocess.PIPE,
+            env=environment
+            | {
+                "PRODUCTS": str(products),
+                "POOL": str(args.buyers if baseline else 0),
+                "TREATY_COMPAT": "0.5" if baseline else "0.6",
+            },
+        ).stdout
         result = [float(word) for word in output.split()[-3:]]
         until("phase two", lambda: not w.tc.api("transactions")["transactions"])
         sold = args.buyers - int(result[2])
-        check_equal("the books", w.sql(dsn, "SELECT -sum(n), (SELECT count(*) FROM sale) FROM items").replace("\t", "|"),
-                    f"{sold * (2 if args.shape == 'crossed' else 1)}|{sold}")
+        check_equal(
+            "the books",
+            w.sql(dsn, "SELECT -sum(n), (SELECT count(*) FROM sale) FROM items").replace("\t", "|"),
+            f"{sold * (2 if args.shape == 'crossed' else 1)}|{sold}",
+        )
         check("no buyer gets an error", baseline or sold == args.buyers, result)
         return result
 
-    print("| Pool | Products | A connection each, s | Its errors | Default pool, s | Ratio | Attempts |\n|---|---|---|---|---|---|---|")
+    print(
+        "| Pool | Products | A connection each, s | Its errors | Default pool, s | Ratio | Attempts |\n|---|---|---|---|---|---|---|"
+    )
     for pool in args.pools:
         for products in (2,) if args.shape == "crossed" else (1, 3):
-            rounds = [(sell(pool, products, True) if args.buyers <= BASELINE_BUYERS_MAX else [float("nan")] * 3) + sell(pool, products, False)
-                      for _ in range(args.rounds)]
+            rounds = [
+                (sell(pool, products, True) if args.buyers <= BASELINE_BUYERS_MAX else [float("nan")] * 3)
+                + sell(pool, products, False)
+                for _ in range(args.rounds)
+            ]
             each, _, errors, default, attempts, _ = map(statistics.median, zip(*rounds, strict=True))
-            print(f"| {pool} | {products} | {each:.1f} | {errors:.0f} | {default:.1f} | {default / each:.1f} | {attempts:.0f} |", flush=True)
+            print(
+                f"| {pool} | {products} | {each:.1f} | {errors:.0f} | {default:.1f} | {default / each:.1f} | {attempts:.0f} |",
+                flush=True,
+            )
     proxy.stop()
 
 

@@ -7,6 +7,7 @@ The store has 1,000,000 completed transactions (archive_fill.c describes them) a
 100,000 audit entries, and treatyd has 100,000 active ones. Filling takes longer than
 measuring, so --keep reuses the stores in DIR for the seven days of archive_keep.
 """
+
 import argparse
 import contextlib
 import http.client
@@ -79,8 +80,11 @@ def database(kind: str, folder: Path) -> Iterator[str]:
     if kind == "local":
         yield str(folder / "local/treaty.db")
         return
-    with subprocess.Popen([ROOT / "scripts/servers", "run", folder / (kind + "-server"),
-                           str(os.getpid()), kind], stdout=subprocess.PIPE, text=True) as servers:
+    with subprocess.Popen(
+        [ROOT / "scripts/servers", "run", folder / (kind + "-server"), str(os.getpid()), kind],
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as servers:
         assert servers.stdout
         try:
             yield servers.stdout.readline().split()[1].replace(":treaty@", "@")
@@ -120,8 +124,11 @@ def ask_all(server: Server) -> dict[str, float]:
         if has_result is not None and bool(rows) != has_result:
             sys.exit("%s: %d results" % (path, len(rows)))
         figures[what + ", ms"] = statistics.median(ms for ms, _ in runs)
-        print("  %-44s %7.1f ms; the first time %7.1f; treatyd's CPU %3.0f" % (
-            what, figures[what + ", ms"], runs[0][0], cpu_us / 1000 / ROUNDS), flush=True)
+        print(
+            "  %-44s %7.1f ms; the first time %7.1f; treatyd's CPU %3.0f"
+            % (what, figures[what + ", ms"], runs[0][0], cpu_us / 1000 / ROUNDS),
+            flush=True,
+        )
     return figures
 
 
@@ -148,10 +155,20 @@ def export(server: Server, query: str) -> None:
         done.set()
         watcher.join()
     waits.sort()
-    print("  export of %d rows%s: %.1f s; memory %.0f MB before, at most %.0f MB; "
-          "event loop p99 %.1f ms, maximum %.1f ms" % (
-              lines - 1, query, time.monotonic() - began, memory[0] / 1e6, max(memory) / 1e6,
-              waits[len(waits) * 99 // 100], waits[-1]), flush=True)
+    print(
+        "  export of %d rows%s: %.1f s; memory %.0f MB before, at most %.0f MB; "
+        "event loop p99 %.1f ms, maximum %.1f ms"
+        % (
+            lines - 1,
+            query,
+            time.monotonic() - began,
+            memory[0] / 1e6,
+            max(memory) / 1e6,
+            waits[len(waits) * 99 // 100],
+            waits[-1],
+        ),
+        flush=True,
+    )
 
 
 def measure_store(kind: str, folder: Path, args: argparse.Namespace) -> None:
@@ -163,8 +180,7 @@ def measure_store(kind: str, folder: Path, args: argparse.Namespace) -> None:
     with database(kind, folder) as location:
         filled = server.data / "filled"
         if not filled.exists():
-            subprocess.run([args.build / "tests/bench/archive_fill", location, str(args.completed)],
-                           check=True)
+            subprocess.run([args.build / "tests/bench/archive_fill", location, str(args.completed)], check=True)
             filled.touch()
         if args.fill_only:
             return
@@ -188,8 +204,7 @@ def main() -> None:
     parser.add_argument("--stores", default="local,postgresql,mariadb")
     parser.add_argument("--completed", type=int, default=1000000)
     parser.add_argument("--active", type=int, default=100000)
-    parser.add_argument("--export", default="1d", metavar="SINCE,…",
-                        help="how far back each export goes, or none")
+    parser.add_argument("--export", default="1d", metavar="SINCE,…", help="how far back each export goes, or none")
     parser.add_argument("--fill-only", action="store_true")
     args = parser.parse_args()
     measure.treaty = str(args.build / "tc/cli/treaty")

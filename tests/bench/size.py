@@ -6,6 +6,7 @@ Each round has new servers, and each figure is the median of the rounds. The bar
 limit gets the same half load: how late its slowest answers are is the machine's
 doing.
 """
+
 import contextlib
 import os
 import shutil
@@ -53,8 +54,7 @@ def fill_archive(server: Server) -> None:
 def at_rate(server: Server, rate: int, what: str) -> Figures:
     os.sync()  # or what the build and earlier servers wrote holds up a sync
     times = run(server, "--rate", str(rate))["latency_us"]
-    return {what + ": p50, ms": times["p50"] / 1000,
-            what + ": p99, ms": times["p99"] / 1000}
+    return {what + ": p50, ms": times["p50"] / 1000, what + ": p99, ms": times["p99"] / 1000}
 
 
 def on_one_processor(server: Server) -> Figures:
@@ -65,8 +65,7 @@ def on_one_processor(server: Server) -> Figures:
     try:
         with running(server):
             fill_archive(server)
-            return at_rate(server, half_of(run(server)),
-                           "50 % load, full archive, one CPU")
+            return at_rate(server, half_of(run(server)), "50 % load, full archive, one CPU")
     finally:
         os.sched_setaffinity(0, allowed)
 
@@ -75,8 +74,7 @@ def cpu_us_each(server: Server) -> float:
     """Of the transactions that somebody else begins meanwhile."""
     cpu_us, begun = server.cpu_and_memory()[0], server.counters()["begun"]
     time.sleep(SECONDS)
-    return (server.cpu_and_memory()[0] - cpu_us) / \
-        (server.counters()["begun"] - begun)
+    return (server.cpu_and_memory()[0] - cpu_us) / (server.counters()["begun"] - begun)
 
 
 def beside_unfinished(server: Server, n: int) -> Figures:
@@ -85,12 +83,10 @@ def beside_unfinished(server: Server, n: int) -> Figures:
     _, before = server.cpu_and_memory()
     bench = server.fill(n)
     try:
-        found["memory per active transaction, bytes"] = \
-            (server.cpu_and_memory()[1] - before) / n
+        found["memory per active transaction, bytes"] = (server.cpu_and_memory()[1] - before) / n
         found["CPU with %d active, µs/tx" % n] = cpu_us_each(server)
         with server.listen():
-            found["CPU with %d active and a console, µs/tx" % n] = \
-                cpu_us_each(server)
+            found["CPU with %d active and a console, µs/tx" % n] = cpu_us_each(server)
         server.kill()
     finally:
         bench.kill()
@@ -101,8 +97,7 @@ def beside_unfinished(server: Server, n: int) -> Figures:
     return found
 
 
-def one_round(name: str, programs: dict[str, Path], folder: Path,
-              n: int) -> Figures:
+def one_round(name: str, programs: dict[str, Path], folder: Path, n: int) -> Figures:
     found = {}
     with running(Server(name, programs[name], folder, *KEEP_ALL)) as server:
         found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
@@ -116,42 +111,52 @@ def one_round(name: str, programs: dict[str, Path], folder: Path,
     with running(Server(name, programs[name], folder, *SMALL_ARCHIVE)) as server:
         fill_archive(server)
         found |= at_rate(server, rate, "50 % load, full archive")
-        found["CPU with a full archive, µs/tx"] = \
-            run(server)["cpu_us_per_transaction"]
+        found["CPU with a full archive, µs/tx"] = run(server)["cpu_us_per_transaction"]
         return found | beside_unfinished(server, n)
 
 
 def summary(figures):
     """The capacity figures of docs/reference/performance.md."""
+
     def figure(start):
         return next(item for item in figures.items() if item[0].startswith(start))
+
     restart, seconds = figure("restart after kill -9")
-    return ("treatyd takes %.0f MB when idle, and %.0f bytes for each active "
-            "transaction with one AT branch. At half of its maximum throughput, with "
-            "a full archive, p50 is %.1f ms and p99 %.0f ms. A %s transactions takes "
-            "%.2f s." % (figure("memory when idle")[1], figure("memory per active")[1],
-                         figure("50 % load, full archive: p50")[1],
-                         figure("50 % load, full archive: p99")[1],
-                         restart.removesuffix(", s"), seconds))
+    return (
+        "treatyd takes %.0f MB when idle, and %.0f bytes for each active "
+        "transaction with one AT branch. At half of its maximum throughput, with "
+        "a full archive, p50 is %.1f ms and p99 %.0f ms. A %s transactions takes "
+        "%.2f s."
+        % (
+            figure("memory when idle")[1],
+            figure("memory per active")[1],
+            figure("50 % load, full archive: p50")[1],
+            figure("50 % load, full archive: p99")[1],
+            restart.removesuffix(", s"),
+            seconds,
+        )
+    )
 
 
-def compare(programs: dict[str, Path], folder: Path, n: int,
-            rounds: int) -> dict[str, Figures]:
+def compare(programs: dict[str, Path], folder: Path, n: int, rounds: int) -> dict[str, Figures]:
     print("\nCapacity", flush=True)
     folder /= "size"
     folder.mkdir()
-    measured: dict[str, list[Figures]] = {
-        name: [] for name in programs if name != "bare"}
+    measured: dict[str, list[Figures]] = {name: [] for name in programs if name != "bare"}
     for _ in range(rounds):
         for name, runs in measured.items():
             runs.append(one_round(name, programs, folder, n))
-    found = {name: {what: statistics.median(one[what] for one in runs)
-                    for what in runs[0]} for name, runs in measured.items()}
-    print("  %-48s" % "" + "".join("%11s" % name for name in found) +
-          "   new, round by round")
+    found = {
+        name: {what: statistics.median(one[what] for one in runs) for what in runs[0]}
+        for name, runs in measured.items()
+    }
+    print("  %-48s" % "" + "".join("%11s" % name for name in found) + "   new, round by round")
     for what in found["new"]:
-        print("  %-48s" % what +
-              "".join("%11.4g" % values[what] for values in found.values()) +
-              "  " + "".join(" %.4g" % one[what] for one in measured["new"]),
-              flush=True)
+        print(
+            "  %-48s" % what
+            + "".join("%11.4g" % values[what] for values in found.values())
+            + "  "
+            + "".join(" %.4g" % one[what] for one in measured["new"]),
+            flush=True,
+        )
     return found

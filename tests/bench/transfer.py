@@ -9,6 +9,7 @@ turns, and each figure is the median of the rounds; a share of plain SQL is the
 quotient of two such medians. No speed is asserted, but the books must balance
 after every run.
 """
+
 import argparse
 import contextlib
 import json
@@ -42,8 +43,15 @@ WAYS = {
     "xa": "XA",
     "tcc": "TCC with the barrier",
 }
-HEADINGS = {"coordinator": "Coordinator alone", "hand": "Least SQL", "at": "AT", "baseline": "AT, baseline",
-            "proxy": "AT, proxy", "xa": "XA", "tcc": "TCC"}
+HEADINGS = {
+    "coordinator": "Coordinator alone",
+    "hand": "Least SQL",
+    "at": "AT",
+    "baseline": "AT, baseline",
+    "proxy": "AT, proxy",
+    "xa": "XA",
+    "tcc": "TCC",
+}
 PROCESSES = ("client", "proxies", "treatyd", "MariaDB", "PostgreSQL")
 
 
@@ -58,8 +66,12 @@ class Scenario(NamedTuple):
 
     def suits(self, way):
         """Some ways have only one form, which the first scenario measures."""
-        return not (way in ("hand", "tcc") and self.statements != "text" or
-                    way in ("hand", "xa", "tcc") and self.local != "autocommit")
+        return not (
+            way in ("hand", "tcc")
+            and self.statements != "text"
+            or way in ("hand", "xa", "tcc")
+            and self.local != "autocommit"
+        )
 
 
 HEADLINE = Scenario("16 threads, text, autocommit")
@@ -84,43 +96,49 @@ def cpu_us(pid):
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     except (FileNotFoundError, ProcessLookupError):
         return 0
-    return sum(map(int, stat[11:15])) * 1e6 / os.sysconf("SC_CLK_TCK") + \
-        sum(cpu_us(int(child)) for child in children)
+    return sum(map(int, stat[11:15])) * 1e6 / os.sysconf("SC_CLK_TCK") + sum(cpu_us(int(child)) for child in children)
 
 
 class Databases:
     """MariaDB and PostgreSQL, with fsync on, and the accounts in them."""
 
     def __init__(self, stack, folder):
-        process = stack.enter_context(subprocess.Popen(
-            [ROOT / "scripts/servers", "run", folder, str(os.getpid())],
-            stdout=subprocess.PIPE, text=True))
+        process = stack.enter_context(
+            subprocess.Popen(
+                [ROOT / "scripts/servers", "run", folder, str(os.getpid())], stdout=subprocess.PIPE, text=True
+            )
+        )
         stack.callback(process.terminate)
         urls = dict(line.split() for line in process.stdout if " " in line)
         self.my_port = urlsplit(urls["mariadb"]).port
         self.pg_port = urlsplit(urls["postgresql"]).port
         self.pids = {
             "MariaDB": int(Path(self.my("SELECT @@pid_file")).read_text()),
-            "PostgreSQL": int(Path(folder, "postgresql/data/postmaster.pid")
-                              .read_text().split()[0])}
-        self.both("CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, "
-                  "frozen bigint NOT NULL); CREATE TABLE undo_by_hand (client int, "
-                  "n bigint, record text, PRIMARY KEY (client, n))")
-        self.my("INSERT INTO account WITH RECURSIVE s (n) AS (SELECT 0 UNION ALL SELECT n + 1 "
-                "FROM s WHERE n < 999) SELECT a.n * 1000 + b.n + 1, 0, 0 FROM s a, s b "
-                f"WHERE a.n < {ACCOUNTS // 1000} ORDER BY 1")
-        self.pg(f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; "
-                "ANALYZE account")
+            "PostgreSQL": int(Path(folder, "postgresql/data/postmaster.pid").read_text().split()[0]),
+        }
+        self.both(
+            "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, "
+            "frozen bigint NOT NULL); CREATE TABLE undo_by_hand (client int, "
+            "n bigint, record text, PRIMARY KEY (client, n))"
+        )
+        self.my(
+            "INSERT INTO account WITH RECURSIVE s (n) AS (SELECT 0 UNION ALL SELECT n + 1 "
+            "FROM s WHERE n < 999) SELECT a.n * 1000 + b.n + 1, 0, 0 FROM s a, s b "
+            f"WHERE a.n < {ACCOUNTS // 1000} ORDER BY 1"
+        )
+        self.pg(f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account")
         self.expected = [0, 0, 0, 0, 0, 0]
 
     @staticmethod
     def output(*command):
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True,
-                              env={**os.environ, "MYSQL_PWD": "treaty"}).stdout.strip()
+        return subprocess.run(
+            command, check=True, stdout=subprocess.PIPE, text=True, env={**os.environ, "MYSQL_PWD": "treaty"}
+        ).stdout.strip()
 
     def my(self, sql):
-        return self.output("mariadb", "--no-defaults", "-h127.0.0.1", "-utreaty",
-                           f"-P{self.my_port}", "-BN", "test", "-e", sql)
+        return self.output(
+            "mariadb", "--no-defaults", "-h127.0.0.1", "-utreaty", f"-P{self.my_port}", "-BN", "test", "-e", sql
+        )
 
     def pg(self, sql):
         return self.output("psql", "-XAtF\t", pg_url(self.pg_port), "-c", sql)
@@ -129,14 +147,12 @@ class Databases:
         return self.my(sql).split() + self.pg(sql).split()
 
     def book(self, run):
-        moved = (-run["transfers"], -run["sum_from"], 0,
-                 run["transfers"], run["sum_to"], 0)
+        moved = (-run["transfers"], -run["sum_from"], 0, run["transfers"], run["sum_to"], 0)
         self.expected = [a + b for a, b in zip(self.expected, moved, strict=True)]
 
     def audit(self, what):
         """The weighted sums also tell whether the right accounts changed."""
-        found = list(map(int, self.both(
-            "SELECT sum(balance), sum(balance * id), sum(abs(frozen)) FROM account")))
+        found = list(map(int, self.both("SELECT sum(balance), sum(balance * id), sum(abs(frozen)) FROM account")))
         if found != self.expected:
             sys.exit(f"{what}: the books are wrong: {found}, expected {self.expected}")
 
@@ -149,33 +165,45 @@ class Bench:
     def __init__(self, stack, options):
         self.build, self.options = options.build.resolve(), options
         # The servers' own users must be able to reach this folder.
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(
-            prefix="treaty-bench-", dir="/var/tmp")))
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-bench-", dir="/var/tmp")))
         folder.chmod(0o711)
         self.databases = Databases(stack, folder / "databases")
         self.treatyd = Server("new", self.build / "tc/host/treatyd", folder)
         stack.callback(self.treatyd.kill)
         self.treatyd.start()
-        self.near = (self.databases.my_port, self.databases.pg_port,
-                     self.treatyd.agents)
-        self.far = [stack.enter_context(Distance(self.build, port, DISTANCE_US))
-                    for port in self.near]
+        self.near = (self.databases.my_port, self.databases.pg_port, self.treatyd.agents)
+        self.far = [stack.enter_context(Distance(self.build, port, DISTANCE_US)) for port in self.near]
 
     def start_proxy(self, stack, database, coordinator):
         port = free_port()
-        process = stack.enter_context(subprocess.Popen(
-            [self.build / "proxy/treaty-proxy", "--database", database,
-             "--listen", f"{urlsplit(database).scheme}://127.0.0.1:{port}",
-             "--coordinator", coordinator, "--application", "transfer",
-             "--require-xid", "--log-level", "error"]))
+        process = stack.enter_context(
+            subprocess.Popen(
+                [
+                    self.build / "proxy/treaty-proxy",
+                    "--database",
+                    database,
+                    "--listen",
+                    f"{urlsplit(database).scheme}://127.0.0.1:{port}",
+                    "--coordinator",
+                    coordinator,
+                    "--application",
+                    "transfer",
+                    "--require-xid",
+                    "--log-level",
+                    "error",
+                ]
+            )
+        )
         stack.callback(process.terminate)
         measure.wait_for_port(port, process)
         return port, process.pid
 
     def usage(self, pids):
-        return {**{name: sum(map(cpu_us, pids[name])) for name in PROCESSES},
-                "MariaDB trips": self.far[0].round_trips(),
-                "PostgreSQL trips": self.far[1].round_trips()}
+        return {
+            **{name: sum(map(cpu_us, pids[name])) for name in PROCESSES},
+            "MariaDB trips": self.far[0].round_trips(),
+            "PostgreSQL trips": self.far[1].round_trips(),
+        }
 
     def transfers(self, load, ms):
         """Runs the load for so long, and waits for the end of phase two."""
@@ -200,16 +228,26 @@ class Bench:
             env["LD_LIBRARY_PATH"] = str(self.options.baseline)
         with contextlib.ExitStack() as stack:
             if way == "proxy":
-                my, my_pid = self.start_proxy(
-                    stack, f"mysql://treaty:treaty@127.0.0.1:{my}/test", coordinator)
+                my, my_pid = self.start_proxy(stack, f"mysql://treaty:treaty@127.0.0.1:{my}/test", coordinator)
                 pg, pg_pid = self.start_proxy(stack, pg_url(pg), coordinator)
                 pids["proxies"] = [my_pid, pg_pid]
-            load = stack.enter_context(subprocess.Popen(
-                [self.build / "tests/bench/transfer_load",
-                 "at" if way == "baseline" else way, coordinator, pg_url(pg),
-                 *map(str, (my, scenario.threads, scenario.payers, scenario.payees)),
-                 scenario.statements, scenario.local],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env))
+            load = stack.enter_context(
+                subprocess.Popen(
+                    [
+                        self.build / "tests/bench/transfer_load",
+                        "at" if way == "baseline" else way,
+                        coordinator,
+                        pg_url(pg),
+                        *map(str, (my, scenario.threads, scenario.payers, scenario.payees)),
+                        scenario.statements,
+                        scenario.local,
+                    ],
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                    env=env,
+                )
+            )
             pids["client"] = [load.pid]
             self.transfers(load, WARM_UP_MS)
             before = self.usage(pids)
@@ -218,19 +256,24 @@ class Bench:
         self.databases.audit(f"{scenario.name}, {way}")
         if way == "hand":
             self.databases.both("TRUNCATE undo_by_hand")
-        return {"rate": run["transfers"] * 1e6 / run["us"],
-                "p50": run["p50_us"] / 1000, "p99": run["p99_us"] / 1000,
-                "conflicts": run["conflicts"] / run["transfers"],
-                **{name: (after[name] - before[name]) / run["transfers"]
-                   for name in after}}
+        return {
+            "rate": run["transfers"] * 1e6 / run["us"],
+            "p50": run["p50_us"] / 1000,
+            "p99": run["p99_us"] / 1000,
+            "conflicts": run["conflicts"] / run["transfers"],
+            **{name: (after[name] - before[name]) / run["transfers"] for name in after},
+        }
 
     def compare(self, scenario, ways):
         """The medians of each way."""
         ways = [way for way in ways if scenario.suits(way)]
-        rounds = [{way: self.run(scenario, way) for way in random.sample(ways, len(ways))}
-                  for _ in range(self.options.rounds)]
-        medians = {way: {figure: statistics.median(r[way][figure] for r in rounds)
-                         for figure in rounds[0][way]} for way in ways}
+        rounds = [
+            {way: self.run(scenario, way) for way in random.sample(ways, len(ways))} for _ in range(self.options.rounds)
+        ]
+        medians = {
+            way: {figure: statistics.median(r[way][figure] for r in rounds) for figure in rounds[0][way]}
+            for way in ways
+        }
         for figures in medians.values():
             figures["share"] = figures["rate"] / medians["plain"]["rate"]
         return medians
@@ -238,27 +281,49 @@ class Bench:
 
 def ways_table(figures, counted):
     """One scenario in full. `counted` has the round trips, if they were counted."""
+
     def trips(way):
         if way not in counted:
             return "-"
-        return "%.1f, %.1f" % (counted[way]["MariaDB trips"],
-                               counted[way]["PostgreSQL trips"])
+        return "%.1f, %.1f" % (counted[way]["MariaDB trips"], counted[way]["PostgreSQL trips"])
+
     return table(
-        ["Way", "Transfers/s", "Share of plain", "p50, p99 in ms",
-         "Round trips to MariaDB, PostgreSQL", "CPU in µs: " + ", ".join(PROCESSES)],
-        [[WAYS[way], "%.0f" % f["rate"], "%.2f" % f["share"],
-          "%.1f, %.1f" % (f["p50"], f["p99"]), trips(way),
-          ", ".join("%.0f" % f[name] for name in PROCESSES)]
-         for way, f in figures.items()])
+        [
+            "Way",
+            "Transfers/s",
+            "Share of plain",
+            "p50, p99 in ms",
+            "Round trips to MariaDB, PostgreSQL",
+            "CPU in µs: " + ", ".join(PROCESSES),
+        ],
+        [
+            [
+                WAYS[way],
+                "%.0f" % f["rate"],
+                "%.2f" % f["share"],
+                "%.1f, %.1f" % (f["p50"], f["p99"]),
+                trips(way),
+                ", ".join("%.0f" % f[name] for name in PROCESSES),
+            ]
+            for way, f in figures.items()
+        ],
+    )
 
 
 def scenarios_table(results, ways):
     others = [way for way in ways if way != "plain"]
     return table(
         ["Variant", "Plain, transfers/s", *(HEADINGS[way] for way in others)],
-        [[scenario.name, "%.0f" % figures["plain"]["rate"],
-          *("%.2f" % figures[way]["share"] if way in figures else "-" for way in others)]
-         for scenario, figures in results.items() if scenario != HEADLINE])
+        [
+            [
+                scenario.name,
+                "%.0f" % figures["plain"]["rate"],
+                *("%.2f" % figures[way]["share"] if way in figures else "-" for way in others),
+            ]
+            for scenario, figures in results.items()
+            if scenario != HEADLINE
+        ],
+    )
 
 
 def main():
@@ -266,22 +331,23 @@ def main():
     parser.add_argument("build", type=Path)
     parser.add_argument("--seconds", type=float, default=1.5)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", default="", metavar="TEXT",
-                        help="only scenarios with this in their name")
-    parser.add_argument("--ways", default=",".join(WAYS), metavar="A,B",
-                        help="only these beside plain SQL (%(default)s)")
-    parser.add_argument("--baseline", type=Path, metavar="LIBDIR",
-                        help="also measure AT with the libtreaty.so in this folder")
-    parser.add_argument("--page", type=Path, metavar="FILE",
-                        help="write the tables into this page")
+    parser.add_argument("--only", default="", metavar="TEXT", help="only scenarios with this in their name")
+    parser.add_argument(
+        "--ways", default=",".join(WAYS), metavar="A,B", help="only these beside plain SQL (%(default)s)"
+    )
+    parser.add_argument(
+        "--baseline", type=Path, metavar="LIBDIR", help="also measure AT with the libtreaty.so in this folder"
+    )
+    parser.add_argument("--page", type=Path, metavar="FILE", help="write the tables into this page")
     parser.add_argument("--mysql", action="store_true", help="use MySQL in place of MariaDB")
     options = parser.parse_args()
     if options.mysql:
         os.environ["SERVERS_MARIADB"] = "mysql"
     if options.page and (options.only or options.mysql or options.ways != ",".join(WAYS)):
         parser.error("--page needs all scenarios and ways, on MariaDB")
-    ways = [way for way in WAYS if way in ["plain", *options.ways.split(",")] and
-            (way != "baseline" or options.baseline)]
+    ways = [
+        way for way in WAYS if way in ["plain", *options.ways.split(",")] and (way != "baseline" or options.baseline)
+    ]
     measure.treaty = str(options.build.resolve() / "tc/cli/treaty")
     machine = measure.machine(os.getloadavg()[0])
     results = {}
@@ -299,10 +365,18 @@ def main():
     if options.page:
         ways = [way for way in ways if way != "baseline"]
         headline = {way: results[HEADLINE][way] for way in ways}
-        measure.write_page(options.page, "transfer figures", "\n\n".join((
-            machine, ways_table(headline, results[COUNTED]),
-            "Each variant changes only what it names. The figures are shares of plain SQL.",
-            scenarios_table(results, ways))))
+        measure.write_page(
+            options.page,
+            "transfer figures",
+            "\n\n".join(
+                (
+                    machine,
+                    ways_table(headline, results[COUNTED]),
+                    "Each variant changes only what it names. The figures are shares of plain SQL.",
+                    scenarios_table(results, ways),
+                )
+            ),
+        )
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ usage: waits.py BUILD
 
 The figures are the CPU time of the server's session, as the median of five rounds.
 """
+
 import itertools
 import statistics
 import sys
@@ -23,7 +24,11 @@ INSERT = "INSERT INTO account SELECT generate_series({}) ON CONFLICT DO NOTHING"
 
 
 def main(build: Path) -> None:
-    w = ProxyWorld(str(SOURCE), *(str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")), kinds=("postgresql",))
+    w = ProxyWorld(
+        str(SOURCE),
+        *(str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")),
+        kinds=("postgresql",),
+    )
     dsn, numbers = w.dsn["postgresql"], itertools.count(1)
     w.sql(dsn, SCHEMA)
     w.tc.good("at", "install", dsn)
@@ -45,8 +50,11 @@ def main(build: Path) -> None:
 
     print("| A local transaction with | CPU time, ms |\n|---|---|")
     measure("A locking read by key, and no undecided row", READ, 100)
-    measure("A locking read with `treaty_at.wait()`, and JIT on",
-            "SET LOCAL jit = on; SELECT FROM account a WHERE id = 100000 AND treaty_at.wait(a) FOR UPDATE", 100)
+    measure(
+        "A locking read with `treaty_at.wait()`, and JIT on",
+        "SET LOCAL jit = on; SELECT FROM account a WHERE id = 100000 AND treaty_at.wait(a) FOR UPDATE",
+        100,
+    )
     run("INSERT INTO request SELECT generate_series(1, 50000)", "COMMIT")
     measure("The same beside 50,000 undecided rows of another table", READ, 100)
     run("UPDATE account SET balance = 1 WHERE id <= 10", "COMMIT")

@@ -1,4 +1,5 @@
 """The shared cases for stored results, and for the order of try, confirm and cancel."""
+
 import json
 import os
 import threading
@@ -37,8 +38,10 @@ def barrier_keeps_the_ledger_balanced_when_responses_are_lost_and_repeated(s, db
     for losses, copies in ((1, 1), (0, 3), (2, 2)):
         faults = {"losses": losses, "copies": copies}
         booked = faults | {"note": "$.[hold].ticket ?: 'lost'"}
-        steps = [{"name": name, "action": url, "input": data, "compensation": url,
-                  "compensation_input": booked} for name, data in (("hold", faults), ("pay", booked))]
+        steps = [
+            {"name": name, "action": url, "input": data, "compensation": url, "compensation_input": booked}
+            for name, data in (("hold", faults), ("pay", booked))
+        ]
         for outcome, last in (("Committed", []), ("Rollbacked", [{"name": "no", "action": refuse}])):
             runs[s.tc.api("sagas", {"definition": {"name": unique(), "steps": steps + last}})["xid"]] = outcome
     for xid, outcome in runs.items():
@@ -50,17 +53,15 @@ def barrier_keeps_the_ledger_balanced_when_responses_are_lost_and_repeated(s, db
 
 @adapter_case
 def barrier_replays_any_json_value(s, db):
-    for result in ({"text": "ä€😀\0 ' \" \\ %s ? :v0 {}", "long": "x" * 70000}, [2 ** 62 + 1], 0, False, ""):
+    for result in ({"text": "ä€😀\0 ' \" \\ %s ? :v0 {}", "long": "x" * 70000}, [2**62 + 1], 0, False, ""):
         note = unique()
-        same([s.call(db, note, "try", note=note, result=given) for given in (result, "second")],
-             [(200, result)] * 2)
+        same([s.call(db, note, "try", note=note, result=given) for given in (result, "second")], [(200, result)] * 2)
 
 
 @case
 def barrier_stores_nothing_for_a_refusal_or_an_error(s, db):
     note = unique()
-    same([s.call(db, note, "action", note=note, **{how: ["action"]})[0] for how in ("refuse", "fail")],
-         [409, 500])
+    same([s.call(db, note, "action", note=note, **{how: ["action"]})[0] for how in ("refuse", "fail")], [409, 500])
     for table in ("barrier", "barrier_result"):
         same(s.world.sql[db](f"SELECT op FROM {table} WHERE gid = '{note}'"), [])
 
@@ -88,8 +89,10 @@ def barrier_creates_a_missing_result_table(s, db):
 def barrier_runs_only_one_of_confirm_and_cancel(s, db):
     for first, second in (("cancel", "confirm"), ("confirm", "cancel")):
         note = unique()
-        same([s.call(db, note, op, note=note)[0] for op in ("try", first, second, second, first)],
-             [200, 200, 409, 409, 200])
+        same(
+            [s.call(db, note, op, note=note)[0] for op in ("try", first, second, second, first)],
+            [200, 200, 409, 409, 200],
+        )
         same(s.effects(note, db), [first, "try"])
     note = unique()
     same([s.call(db, note, op, note=note)[0] for op in ("cancel", "confirm")], [200, 409])
@@ -101,6 +104,7 @@ def barrier_makes_confirm_wait_for_a_running_try_or_cancel(s, db):
     def confirm_during(op, note):
         confirms = []
         with ThreadPoolExecutor(1) as pool:
+
             def confirm(_):
                 confirms.append(pool.submit(s.call, db, note, "confirm", note=note))
                 time.sleep(0.1)  # either order must give the same result
@@ -151,8 +155,7 @@ def barrier_lets_other_branches_work_during_phase_two(s):
 @case
 def barrier_hangs_a_branch_that_is_confirmed_without_a_try(s, db):
     note, xid, url = unique(), s.tc.begin(), s.participant(db)
-    s.tc.api(f"transactions/{xid}/branches",
-             {"mode": "TCC", "confirm": url, "cancel": url, "data": {"note": note}})
+    s.tc.api(f"transactions/{xid}/branches", {"mode": "TCC", "confirm": url, "cancel": url, "data": {"note": note}})
     s.tc.api(f"transactions/{xid}/commit", {})
     until("the branch hangs", lambda: s.tc.status(xid) == "CommitFailed")
     assert "no successful try" in json.dumps(s.tc.api("transactions/" + xid))
@@ -164,10 +167,14 @@ EARLY_COMMITS = (("postgresql", "COMMIT"), ("mysql", "COMMIT"), ("mysql", "BEGIN
 
 @adapter_case
 def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
-    failures = (([], "try", "refuse", ["confirm", "cancel"]), ([], "action", "fail", ["compensate"]),
-                (["try"], "confirm", "fail", ["cancel"]), (["try"], "cancel", "fail", ["confirm"]))
+    failures = (
+        ([], "try", "refuse", ["confirm", "cancel"]),
+        ([], "action", "fail", ["compensate"]),
+        (["try"], "confirm", "fail", ["cancel"]),
+        (["try"], "cancel", "fail", ["confirm"]),
+    )
     for i, (db, end) in enumerate(EARLY_COMMITS):
-        for before, op, how, later in failures if os.environ.get("LONG") else failures[i::len(EARLY_COMMITS)]:
+        for before, op, how, later in failures if os.environ.get("LONG") else failures[i :: len(EARLY_COMMITS)]:
             note = unique()
             for earlier in before:
                 s.call(db, note, earlier, note=note)
@@ -179,7 +186,7 @@ def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
             s.world.sql[db](f"DELETE FROM barrier WHERE gid = '{note}' AND reason = 'partial'")
             same((s.call(db, note, op, note=note)[0], s.effects(note, db)), (200, sorted([*before, op])))
         note = unique()
-        xid, = s.run(s.message(db, note, {"do": "fail"}) | {"work": [end]}, error="unknown")
+        (xid,) = s.run(s.message(db, note, {"do": "fail"}) | {"work": [end]}, error="unknown")
         same((s.tc.outcome(xid), s.effects(note, db)), ("Rollbacked", ["sent"]))
 
 

@@ -3,6 +3,7 @@
 A shape is a chain of blocks, of which at most one fails. Each block sends one delivery before its inner block
 and one after it. A link says how a block runs its inner block, and whether that one is a new transaction.
 """
+
 import random
 import threading
 import time
@@ -40,8 +41,11 @@ def check_shape(s, links, failing):
         else:
             how, kind = links[level]
             nested = block(*body(level + 1), new=kind == "new")
-            inner = {"await": [nested], "catch": [catch(nested)], "task": [
-                {"do": "task", "steps": [nested]}, s.meanwhile(lambda _: all_entered.wait(LIMIT_S))]}[how]
+            inner = {
+                "await": [nested],
+                "catch": [catch(nested)],
+                "task": [{"do": "task", "steps": [nested]}, s.meanwhile(lambda _: all_entered.wait(LIMIT_S))],
+            }[how]
         if level and links[level - 1][0] == "task":
             inner.append({"do": "sleep", "wait_ms": 40})  # the outer block reaches its end meanwhile
         send = {"do": "send", "delivery": s.delivery(f"{note}{level}")}
@@ -54,8 +58,10 @@ def check_shape(s, links, failing):
         s.tc.outcome(xid)
     delivered = [len(s.effects(f"{note}{level}")) for level in range(len(links) + 1)]
     committed = committed_levels(links, failing)
-    same(delivered, [2 if level in committed and (count or not may_have_given_up) else 0
-                     for level, count in enumerate(delivered)])
+    same(
+        delivered,
+        [2 if level in committed and (count or not may_have_given_up) else 0 for level, count in enumerate(delivered)],
+    )
     same(s.error is None, delivered[0] == 2)
 
 

@@ -4,6 +4,7 @@ A case sends steps to the language's test service (README.md), and then looks at
 coordinator's API and at the tables. A parameter named db, barrier, hook or caller repeats the
 case for each one that the service offers.
 """
+
 import inspect
 import json
 import threading
@@ -33,9 +34,11 @@ def adapter_case(function):
 
 def runs_in(*ways):
     """A case for those of run.py's WAYS. Other cases run only through the proxies."""
+
     def mark(function):
         function.ways = ways
         return function if function in CASES else case(function)
+
     return mark
 
 
@@ -47,9 +50,11 @@ also_direct = runs_in("proxy", "direct")
 
 def needs(member):
     """A case for the services that have this member in /info."""
+
     def mark(function):
         function.needs = member
         return function
+
     return mark
 
 
@@ -60,9 +65,12 @@ def slow(function):
 
 
 def all_for(service, way, is_first, has_own_hooks):
-    choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
-               "caller": service.info["callers"],
-               "barrier": service.info["barriers"] + service.info.get("variants", [])}
+    choices = {
+        "db": service.info["barriers"],
+        "hook": service.info["hooks"],
+        "caller": service.info["callers"],
+        "barrier": service.info["barriers"] + service.info.get("variants", []),
+    }
     assert all(choices.values()), service.info
     for function in CASES:
         if way not in getattr(function, "ways", ["proxy"]):
@@ -80,7 +88,7 @@ def all_for(service, way, is_first, has_own_hooks):
         if not parameters:
             yield function.__name__, function, ()
             continue
-        for choice in list(choices[parameters[0]])[:1 if only_once else None]:
+        for choice in list(choices[parameters[0]])[: 1 if only_once else None]:
             yield f"{function.__name__}[{choice}]", function, (choice,)
 
 
@@ -136,8 +144,12 @@ def problem(status, code, applied=False, **headers):
     def fault(forward):
         if applied:
             forward()
-        return status, headers, json.dumps(
-            {"status": status, "code": code, "title": code, "detail": "injected"}).encode()
+        return (
+            status,
+            headers,
+            json.dumps({"status": status, "code": code, "title": code, "detail": "injected"}).encode(),
+        )
+
     return fault
 
 
@@ -148,14 +160,16 @@ class Service:
         self.world, self.tc, self.url, self.language = world, world.tc, world.service_url, language
         self.info = fetch(self.url + "/info")[1]
         if way != "proxy":  # only PostgreSQL has capture
-            self.info |= {"hooks": {name: db for name, db in self.info["hooks"].items() if db == "postgresql"},
-                          "barriers": ["postgresql"], "shop": self.info.get("shop") == "postgresql" and "postgresql"}
+            self.info |= {
+                "hooks": {name: db for name, db in self.info["hooks"].items() if db == "postgresql"},
+                "barriers": ["postgresql"],
+                "shop": self.info.get("shop") == "postgresql" and "postgresql",
+            }
         self.db = self.info["barriers"][0]
 
     def run(self, *steps, xid=None, error=None, **client):
         """Returns the results; the run must end with that kind of error, or none."""
-        status, answer = fetch(self.url + "/run", {"steps": steps, "client": client},
-                               {"TX-XID": xid} if xid else {})
+        status, answer = fetch(self.url + "/run", {"steps": steps, "client": client}, {"TX-XID": xid} if xid else {})
         same(status, 200)
         self.error = answer["error"]
         assert (answer["error"] or {}).get("kind") == error, f"expected {error}: {answer}"
@@ -163,8 +177,7 @@ class Service:
 
     def meanwhile(self, action):
         """A step that runs `action(xid)` here."""
-        return {"do": "call", "body": {}, "url": self.world.peer.on(
-            lambda request: action(request.headers["TX-XID"]))}
+        return {"do": "call", "body": {}, "url": self.world.peer.on(lambda request: action(request.headers["TX-XID"]))}
 
     def participant(self, db=None):
         return f"{self.url}/participant/{db or self.db}"
@@ -176,31 +189,48 @@ class Service:
         return {"to": self.participant(db), "data": {"note": note}, **more}
 
     def message(self, db, note, *steps, timeout_ms=60000, **more):
-        return {"do": "message", "db": db, "name": note, "note": note, "steps": steps,
-                "check": f"{self.url}/check/{db}", "timeout_ms": timeout_ms,
-                "deliveries": [self.delivery(note, db, **more)]}
+        return {
+            "do": "message",
+            "db": db,
+            "name": note,
+            "note": note,
+            "steps": steps,
+            "check": f"{self.url}/check/{db}",
+            "timeout_ms": timeout_ms,
+            "deliveries": [self.delivery(note, db, **more)],
+        }
 
     def saga(self, note, db=None, **more):
         url = self.participant(db)
-        return {"do": "saga", "wait_ms": 30000, "input": {"note": note}, **more,
-                "definition": {"name": note, "strict": True, "steps": [
-                    {"name": "one", "action": url, "compensation": url}]}}
+        return {
+            "do": "saga",
+            "wait_ms": 30000,
+            "input": {"note": note},
+            **more,
+            "definition": {
+                "name": note,
+                "strict": True,
+                "steps": [{"name": "one", "action": url, "compensation": url}],
+            },
+        }
 
     def call(self, db, gid, op, **data):
         """Calls the participant as the coordinator would."""
-        query = urlencode({"gid": gid, "branch_id": "7", "op": op, "trans_type":
-                           "saga" if op in ("action", "compensate") else "tcc"})
+        query = urlencode(
+            {"gid": gid, "branch_id": "7", "op": op, "trans_type": "saga" if op in ("action", "compensate") else "tcc"}
+        )
         return fetch(f"{self.participant(db)}?{query}", data, {"TX-XID": "orders:1:5"})
 
     def effects(self, note, db=None):
-        rows = self.world.sql[db or self.db](
-            f"SELECT op, bound FROM effects WHERE note = '{note}'")
+        rows = self.world.sql[db or self.db](f"SELECT op, bound FROM effects WHERE note = '{note}'")
         assert not any(bound for _, bound in rows), f"a handler ran with an xid: {rows}"
         return sorted(op for op, _ in rows)
 
     def items(self, hook, prefix):
-        return {row[0] for row in self.world.sql[self.info["hooks"][hook]](
-            f"SELECT id FROM items WHERE id LIKE '{prefix}%'")}
+        return {
+            row[0]
+            for row in self.world.sql[self.info["hooks"][hook]](f"SELECT id FROM items WHERE id LIKE '{prefix}%'")
+        }
 
     def need_proxy(self, hook):
         self.world.need_proxy(self.info["hooks"][hook])
@@ -238,8 +268,7 @@ def a_block_that_timed_out_reports_the_rollback(s):
 
 @case
 def a_nested_block_joins_unless_it_is_new(s):
-    outer, joined, new, again = s.run(
-        block(block(), block(new=True), XID, FAIL), error="application")
+    outer, joined, new, again = s.run(block(block(), block(new=True), XID, FAIL), error="application")
     same((joined, again), (outer, outer))
     same((s.tc.outcome(outer), s.tc.outcome(new)), ("Rollbacked", "Committed"))
 
@@ -271,9 +300,12 @@ def a_wrong_token_is_rejected_and_never_shown(s):
 @case
 def lost_responses_repeat_nothing(s):
     name = unique()
-    relay = Relay(s.tc, transactions=[lose_response, cut_response],
-                  branches=[lose_response, problem(504, "outcome_unknown", applied=True)],
-                  commit=[lose_request, lose_response])
+    relay = Relay(
+        s.tc,
+        transactions=[lose_response, cut_response],
+        branches=[lose_response, problem(504, "outcome_unknown", applied=True)],
+        commit=[lose_request, lose_response],
+    )
     xid, _ = s.run(block(s.tcc(name), name=name), servers=[relay.url])
     same((s.tc.outcome(xid), s.effects(name)), ("Committed", ["confirm", "try"]))
     same(len(until("it is archived", lambda: s.tc.api("transactions/" + xid)["branches"])), 1)
@@ -284,8 +316,9 @@ def lost_responses_repeat_nothing(s):
 def lost_responses_start_one_saga_and_send_one_message(s):
     saga, message = unique(), unique()
     relay = Relay(s.tc, sagas=[lose_response], messages=[lose_response])
-    run, xid = s.run(s.saga(saga), {"do": "publish", "name": message,
-                                    "deliveries": [s.delivery(message)]}, servers=[relay.url])
+    run, xid = s.run(
+        s.saga(saga), {"do": "publish", "name": message, "deliveries": [s.delivery(message)]}, servers=[relay.url]
+    )
     same((run["status"], s.tc.outcome(xid)), ("Committed", "Committed"))
     same((s.effects(saga), s.effects(message)), (["action"], ["action"]))
     same(until("it is listed", lambda: s.tc.named(message)), {xid})
@@ -293,10 +326,13 @@ def lost_responses_start_one_saga_and_send_one_message(s):
 
 @case
 def overload_and_a_gateways_page_are_retried(s):
-    relay = Relay(s.tc, commit=[problem(429, "too_many", **{"Retry-After": 1})], transactions=[
-        problem(503, "closing"), lambda _: (502, {"Content-Type": "text/html"}, b"<p>no</p>")])
+    relay = Relay(
+        s.tc,
+        commit=[problem(429, "too_many", **{"Retry-After": 1})],
+        transactions=[problem(503, "closing"), lambda _: (502, {"Content-Type": "text/html"}, b"<p>no</p>")],
+    )
     began = time.monotonic()
-    xid, = s.run(block(), servers=[relay.url])
+    (xid,) = s.run(block(), servers=[relay.url])
     assert time.monotonic() - began >= 1, "Retry-After was not honoured"
     same(s.tc.outcome(xid), "Committed")
 
@@ -304,7 +340,7 @@ def overload_and_a_gateways_page_are_retried(s):
 @case
 def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
     relay = Relay(s.tc, commit=[lose_request] * 1000)
-    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=300)
+    (xid,) = s.run(block(), error="unknown", servers=[relay.url], retry_ms=300)
     same((s.error["xid"], s.tc.status(xid)), (xid, "Begin"))
     assert "rollback" not in relay.seen
     s.run({"do": "commit", "xid": xid})
@@ -313,18 +349,16 @@ def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
 
 @case
 def a_refusal_after_a_lost_commit_is_unknown(s):
-    for status, code in ((404, "transaction_not_found"), (410, "other_life"),
-                         (401, "unauthenticated")):
+    for status, code in ((404, "transaction_not_found"), (410, "other_life"), (401, "unauthenticated")):
         relay = Relay(s.tc, commit=[lose_response, problem(status, code)])
-        xid, = s.run(block(), error="unknown", servers=[relay.url])
+        (xid,) = s.run(block(), error="unknown", servers=[relay.url])
         same(s.tc.outcome(xid), "Committed")
 
 
 @case
 def a_saga_or_message_without_a_response_is_unknown(s):
     relay = Relay(s.tc, sagas=[lose_request] * 1000, messages=[lose_request] * 1000)
-    for step in (s.saga(unique()),
-                 {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]}):
+    for step in (s.saga(unique()), {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]}):
         s.run(step, error="unknown", servers=[relay.url], retry_ms=BRIEFLY_MS)
 
 
@@ -332,16 +366,15 @@ def a_saga_or_message_without_a_response_is_unknown(s):
 def a_coordinator_that_is_down_is_unavailable(s):
     same(s.run(block(), error="unavailable", servers=[s.world.nowhere], retry_ms=BRIEFLY_MS), [])
     relay = Relay(s.tc, commit=[problem(429, "too_many")] * 1000)
-    xid, = s.run(block(), error="unavailable", servers=[relay.url], retry_ms=BRIEFLY_MS)
+    (xid,) = s.run(block(), error="unavailable", servers=[relay.url], retry_ms=BRIEFLY_MS)
     same(s.tc.status(xid), "Begin")
 
 
 @case
 def a_repeated_commit_that_reaches_no_coordinator_stays_unknown(s):
     """Unavailable would say that nothing was committed, but the first commit was."""
-    xid, = s.run(block())
-    s.run({"do": "commit", "xid": xid}, error="unknown", servers=[s.world.nowhere],
-          retry_ms=BRIEFLY_MS)
+    (xid,) = s.run(block())
+    s.run({"do": "commit", "xid": xid}, error="unknown", servers=[s.world.nowhere], retry_ms=BRIEFLY_MS)
     same(s.error["xid"], xid)
 
 
@@ -355,7 +388,7 @@ def a_retry_reads_the_token_file_again(s):
 
     path.write_text("tty_expired")
     try:
-        xid, = s.run(block(), servers=[Relay(s.tc, transactions=[restart]).url])
+        (xid,) = s.run(block(), servers=[Relay(s.tc, transactions=[restart]).url])
     finally:
         path.write_text(token)
     same(s.tc.outcome(xid), "Committed")
@@ -364,7 +397,7 @@ def a_retry_reads_the_token_file_again(s):
 @case
 def tls_verifies_the_coordinator_and_presents_a_certificate(s):
     url, token = s.world.secure
-    xid, = s.run(block(), servers=[url], token=token)
+    (xid,) = s.run(block(), servers=[url], token=token)
     s.run({"do": "commit", "xid": xid}, servers=[url], token=token)
     s.run(block(), error="unavailable", servers=[s.world.misnamed], retry_ms=BRIEFLY_MS)
     assert "certificate" in s.error["text"].lower(), s.error
@@ -392,7 +425,7 @@ def a_coordinator_that_dies_at_the_commit_reports_it_after_its_restart(s):
 def a_standby_and_a_dead_node_lead_to_the_leader(s):
     nodes, token = s.world.group
     leader, standby = nodes if nodes[0].leads() else nodes[::-1]
-    xid, = s.run(block(), servers=[s.world.nowhere, standby.url], token=token)
+    (xid,) = s.run(block(), servers=[s.world.nowhere, standby.url], token=token)
     same(leader.outcome(xid), "Committed")
 
 
@@ -402,8 +435,11 @@ def a_block_survives_the_death_of_the_leader(s):
     leader, standby = nodes if nodes[0].leads() else nodes[::-1]
     note = unique()
     try:
-        xid, *_ = s.run(block(s.tcc(note), s.meanwhile(lambda _: leader.kill()), s.tcc(note)),
-                        servers=[leader.url, standby.url], token=token)
+        xid, *_ = s.run(
+            block(s.tcc(note), s.meanwhile(lambda _: leader.kill()), s.tcc(note)),
+            servers=[leader.url, standby.url],
+            token=token,
+        )
     finally:
         leader.kill()
         leader.start()
@@ -418,8 +454,10 @@ def a_block_survives_the_death_of_the_leader(s):
 def the_xid_goes_to_listed_origins_only(s, caller):
     peer, stranger = s.world.peer, s.world.stranger
     redirect = peer.on(lambda _: (307, {"Location": stranger.url + "/"}, b""))
-    call = [{"do": "call", "caller": caller, "url": url, "body": {}}
-            for url in (peer.url + "/", stranger.url + "/", redirect)]
+    call = [
+        {"do": "call", "caller": caller, "url": url, "body": {}}
+        for url in (peer.url + "/", stranger.url + "/", redirect)
+    ]
     xid, *seen = s.run(block(*call), call[0])
     same([(h.get("tx_xid"), h.get("tx-xid")) for h in seen], [(xid, xid)] + [(None, None)] * 3)
     assert not any("authorization" in h for h in seen), seen
@@ -428,8 +466,7 @@ def the_xid_goes_to_listed_origins_only(s, caller):
 @adapter_case
 def either_header_binds_the_xid_for_one_request(s):
     for xid in ("orders:1:5", "[::1]:7090:9223372036854775807"):
-        for headers in ({"TX_XID": xid}, {"tx-xid": xid}, {"TX_XID": xid, "TX-XID": xid},
-                        {"TX-XID": f"{xid}, {xid}"}):
+        for headers in ({"TX_XID": xid}, {"tx-xid": xid}, {"TX_XID": xid, "TX-XID": xid}, {"TX-XID": f"{xid}, {xid}"}):
             same(fetch(s.url + "/required", {}, headers), (200, {"xid": xid}))
     same(s.run(XID), [None])
     same(fetch(s.url + "/required", {})[0], 400)
@@ -437,9 +474,21 @@ def either_header_binds_the_xid_for_one_request(s):
 
 @adapter_case
 def a_malformed_or_ambiguous_xid_is_rejected(s):
-    wrong = [{"TX-XID": text} for text in (
-        "", "5", "a:1:0", "a:1:x", "a':1:5", "a\\:1:5", "a b:1:5", "a%s:1:5",
-        "a" * 200 + ":5", "a:1:5,a:1:6")] + [{"TX_XID": "a:1:5", "TX-XID": "a:1:6"}]
+    wrong = [
+        {"TX-XID": text}
+        for text in (
+            "",
+            "5",
+            "a:1:0",
+            "a:1:x",
+            "a':1:5",
+            "a\\:1:5",
+            "a b:1:5",
+            "a%s:1:5",
+            "a" * 200 + ":5",
+            "a:1:5,a:1:6",
+        )
+    ] + [{"TX_XID": "a:1:5", "TX-XID": "a:1:6"}]
     for headers in wrong:
         same((headers, fetch(s.url + "/run", {"steps": []}, headers)[0]), (headers, 400))
 
@@ -460,8 +509,10 @@ def a_try_has_the_headers_of_the_coordinators_calls(s):
     queries = []
     url = s.world.peer.on(lambda request: queries.append(parse_qs(urlsplit(request.path).query)))
     xid, seen = s.run(block({"do": "tcc", "url": url, "data": {}}))
-    same([seen.get(name) for name in ("tx_xid", "tx-xid", "idempotency-key", "authorization")],
-         [xid, xid, f"{xid}/{queries[0]['branch_id'][0]}/try", None])
+    same(
+        [seen.get(name) for name in ("tx_xid", "tx-xid", "idempotency-key", "authorization")],
+        [xid, xid, f"{xid}/{queries[0]['branch_id'][0]}/try", None],
+    )
 
 
 @case
@@ -469,8 +520,8 @@ def a_failed_try_cannot_commit(s):
     note = unique()
     # Not "unknown", which would tell the caller to repeat the commit.
     for data, error in (({"refuse": ["try"]}, "refused"), ({"fail": ["try"]}, "rolled_back")):
-        first, = s.run(block(s.tcc(note, **data)), error=error)
-        second, = s.run(block(catch(s.tcc(note, **data))), error="rolled_back")
+        (first,) = s.run(block(s.tcc(note, **data)), error=error)
+        (second,) = s.run(block(catch(s.tcc(note, **data))), error="rolled_back")
         same([s.tc.outcome(first), s.tc.outcome(second)], ["Rollbacked"] * 2)
     same(s.effects(note), [])
 
@@ -479,8 +530,9 @@ def a_failed_try_cannot_commit(s):
 def a_swallowed_unknown_registration_cannot_commit_even_if_the_rollback_is_lost(s):
     note = unique()
     for step in (s.tcc(note), {"do": "send", "delivery": s.delivery(note)}):
-        relay = Relay(s.tc, branches=[lose_response, problem(401, "unauthenticated")],
-                      rollback=[problem(401, "unauthenticated")])
+        relay = Relay(
+            s.tc, branches=[lose_response, problem(401, "unauthenticated")], rollback=[problem(401, "unauthenticated")]
+        )
         s.run(block(catch(step)), error="rolled_back", servers=[relay.url])
         assert "commit" not in relay.seen, relay.seen
 
@@ -502,10 +554,13 @@ def duplicate_calls_work_once(s, db):
             calls = [pool.submit(s.call, db, note, op, note=note) for _ in range(4)]
             same([call.result()[0] for call in calls], [200] * 4)
     same(s.effects(note, db), ["confirm", "try"])
-    same(s.world.sql[db]("SELECT trans_type, branch_id, op, barrier_id, reason FROM barrier"
-                         f" WHERE gid = '{note}' AND create_time IS NOT NULL ORDER BY op"),
-         [("tcc", "7", "cancel", "01", "confirm")]
-         + [("tcc", "7", op, "01", op) for op in ("confirm", "try")])
+    same(
+        s.world.sql[db](
+            "SELECT trans_type, branch_id, op, barrier_id, reason FROM barrier"
+            f" WHERE gid = '{note}' AND create_time IS NOT NULL ORDER BY op"
+        ),
+        [("tcc", "7", "cancel", "01", "confirm")] + [("tcc", "7", op, "01", op) for op in ("confirm", "try")],
+    )
 
 
 @also_direct
@@ -513,8 +568,7 @@ def duplicate_calls_work_once(s, db):
 def an_early_compensation_is_empty_and_fences_the_late_call(s, db):
     for do, undo in (("try", "cancel"), ("action", "compensate")):
         note = unique()
-        same([s.call(db, note, op, note=note)[0] for op in (undo, do, undo, do)],
-             [200, 409, 200, 409])
+        same([s.call(db, note, op, note=note)[0] for op in (undo, do, undo, do)], [200, 409, 200, 409])
         same(s.effects(note, db), [])
 
 
@@ -536,8 +590,7 @@ def a_cancel_waits_for_a_try_that_is_running(s, db):
 @adapter_case
 def a_refusal_or_an_error_leaves_no_trace(s, db):
     note = unique()
-    same(s.call(db, note, "try", note=note, refuse=["try"]),
-         (409, {"error": "NoMoney", "message": "too little"}))
+    same(s.call(db, note, "try", note=note, refuse=["try"]), (409, {"error": "NoMoney", "message": "too little"}))
     status, body = s.call(db, note, "try", note=note, fail=["try"])
     same((status, "secret" in str(body), s.effects(note, db)), (500, False, []))
     same(s.call(db, note, "try", note=note), (200, {"did": "try"}))
@@ -553,7 +606,7 @@ def work_that_lost_its_local_transaction_is_no_success(s):
     same(s.call("mysql", note, "try", note=note, work=["ROLLBACK"], call=cancel)[0], 500)
     same((s.call("mysql", note, "try", note=note)[0], s.effects(note, "mysql")), (409, []))
 
-    xid, = s.run(catch(s.message("mysql", note) | {"work": ["ROLLBACK"]}))
+    (xid,) = s.run(catch(s.message("mysql", note) | {"work": ["ROLLBACK"]}))
     same((s.tc.outcome(xid), s.effects(note, "mysql")), ("Rollbacked", []))
 
 
@@ -590,7 +643,7 @@ def a_saga_runs_once_for_a_business_key(s):
 def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
     note = unique()
     start = s.saga(note, business_key=note)
-    first, = s.run(start)
+    (first,) = s.run(start)
     for other in (start | {"input": {"note": note, "at": 2}}, s.saga(note, s.info["barriers"][1], business_key=note)):
         s.run(other, error="rejected")
         same(s.error["code"], "idempotency_key_reused")
@@ -600,7 +653,9 @@ def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
 
     lenient = Coordinator(s.world, note, "--saga-compare-starts=no").start().ready()
     start = s.saga(note, business_key=note)
-    first, second = s.run(start, start | {"input": {"note": note, "at": 2}}, servers=[lenient.url], token=lenient.service_token())
+    first, second = s.run(
+        start, start | {"input": {"note": note, "at": 2}}, servers=[lenient.url], token=lenient.service_token()
+    )
     lenient.stop()
     same((second, s.effects(note)), (first, ["action"] * 2))
 
@@ -610,17 +665,15 @@ def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
 def a_refused_step_compensates_the_saga(s):
     note = unique()
     saga = s.saga(note)
-    saga["definition"]["steps"].append({"name": "two", "action": s.world.peer.on(
-        lambda _: (409, {}, b"{}"))})
-    run, = s.run(saga)
+    saga["definition"]["steps"].append({"name": "two", "action": s.world.peer.on(lambda _: (409, {}, b"{}"))})
+    (run,) = s.run(saga)
     same((run["status"], s.effects(note)), ("Rollbacked", ["action", "compensate"]))
 
 
 @case
 def a_refused_commit_rolls_back_a_failed_branch_but_not_a_saga(s):
     xid, url = s.tc.begin(), s.world.peer.url + "/"
-    branch = s.tc.api(f"transactions/{xid}/branches",
-                      {"mode": "XA", "commit": url, "rollback": url})["branch"]
+    branch = s.tc.api(f"transactions/{xid}/branches", {"mode": "XA", "commit": url, "rollback": url})["branch"]
     s.tc.api(f"transactions/{xid}/branches/{branch}/report", {"status": "PhaseOne_Failed"})
     s.run({"do": "commit", "xid": xid}, error="rolled_back")
     same(s.tc.outcome(xid), "Rollbacked")
@@ -628,7 +681,7 @@ def a_refused_commit_rolls_back_a_failed_branch_but_not_a_saga(s):
     release = threading.Event()
     saga = s.saga(unique(), wait_ms=0)
     saga["definition"]["steps"][0]["action"] = s.world.peer.on(lambda _: release.wait(LIMIT_S))
-    run, = s.run(saga)
+    (run,) = s.run(saga)
     try:
         s.run({"do": "commit", "xid": run["xid"]}, error="rejected")
     finally:
@@ -639,26 +692,35 @@ def a_refused_commit_rolls_back_a_failed_branch_but_not_a_saga(s):
 @case
 def a_message_is_published_once_for_a_key(s):
     note = unique()
-    first, second = s.run(*[{"do": "publish", "name": "case", "idempotency_key": note,
-                             "deliveries": [s.delivery(note)]}] * 2)
+    first, second = s.run(
+        *[{"do": "publish", "name": "case", "idempotency_key": note, "deliveries": [s.delivery(note)]}] * 2
+    )
     same((second, s.tc.outcome(first), s.effects(note)), (first, "Committed", ["action"]))
 
 
 @case
 def a_key_whose_message_was_cancelled_is_no_success(s):
     def cancelled(forward):
-        return 200, {}, json.dumps({"xid": "orders:1:5", "status": "Rollbacked",
-                                    "finished": True, "existed": True}).encode()
+        return (
+            200,
+            {},
+            json.dumps({"xid": "orders:1:5", "status": "Rollbacked", "finished": True, "existed": True}).encode(),
+        )
 
-    s.run({"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]},
-          error="rolled_back", servers=[Relay(s.tc, messages=[cancelled]).url])
+    s.run(
+        {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]},
+        error="rolled_back",
+        servers=[Relay(s.tc, messages=[cancelled]).url],
+    )
 
 
 @case
 def a_message_in_a_block_is_delivered_only_on_commit(s):
     kept, dropped = unique(), unique()
-    xids = s.run(block({"do": "send", "delivery": s.delivery(kept)}),
-                 catch(block({"do": "send", "delivery": s.delivery(dropped)}, FAIL)))
+    xids = s.run(
+        block({"do": "send", "delivery": s.delivery(kept)}),
+        catch(block({"do": "send", "delivery": s.delivery(dropped)}, FAIL)),
+    )
     same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
     same((s.effects(kept), s.effects(dropped)), (["action"], []))
 
@@ -668,19 +730,19 @@ def a_message_in_a_block_is_delivered_only_on_commit(s):
 def a_message_follows_its_local_transaction(s, db):
     kept, dropped = unique(), unique()
     relay = Relay(s.tc)
-    xids = s.run(s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL)),
-                 servers=[relay.url], xid="orders:1:5")
+    xids = s.run(
+        s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL)), servers=[relay.url], xid="orders:1:5"
+    )
     same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
     same((s.effects(kept, db), s.effects(dropped, db)), (["action", "sent"], []))
-    same([r for r in relay.seen if r in ("reserve", "submit", "abort")],
-         ["reserve", "submit", "abort"])
+    same([r for r in relay.seen if r in ("reserve", "submit", "abort")], ["reserve", "submit", "abort"])
 
 
 @case
 def the_checkback_delivers_a_message_whose_submit_was_lost(s, db):
     note = unique()
     relay = Relay(s.tc, submit=[problem(401, "unauthenticated")])
-    xid, = s.run(s.message(db, note), servers=[relay.url])
+    (xid,) = s.run(s.message(db, note), servers=[relay.url])
     same((s.tc.status(xid), s.effects(note, db)), ("Begin", ["sent"]))
     query = urlencode({"gid": xid, "trans_type": "msg", "branch_id": "0", "op": "msg"})
     same([fetch(f"{s.url}/check/{db}?{query}")[0] for _ in range(2)], [200, 200])
@@ -706,8 +768,7 @@ def a_checkback_fences_a_sender_that_is_late(s, db):
         return response
 
     note = unique()
-    s.run(s.message(db, note, timeout_ms=200), error="rolled_back",
-          servers=[Relay(s.tc, messages=[delay]).url])
+    s.run(s.message(db, note, timeout_ms=200), error="rolled_back", servers=[Relay(s.tc, messages=[delay]).url])
     same(s.effects(note, db), [])
 
 
@@ -724,9 +785,15 @@ def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
     together = threading.Barrier(len(xids))
     gather = s.meanwhile(lambda _: together.wait(LIMIT_S))
     with ThreadPoolExecutor(len(xids)) as pool:
-        for request in [pool.submit(s.run, gather, sql(
-                hook, "auto" if i % 2 else "commit", "SELECT count(*) FROM items", insert(item)),
-                xid=xid) for i, (item, xid) in enumerate(xids.items())]:
+        for request in [
+            pool.submit(
+                s.run,
+                gather,
+                sql(hook, "auto" if i % 2 else "commit", "SELECT count(*) FROM items", insert(item)),
+                xid=xid,
+            )
+            for i, (item, xid) in enumerate(xids.items())
+        ]:
             request.result()
     left = set(xids)
     same(s.items(hook, prefix), left)
@@ -744,10 +811,16 @@ def hook_follows_the_blocks_of_one_request(s, hook):
     p = unique()
     xids = s.run(
         sql(hook, "auto", "SELECT count(*) FROM items"),
-        catch(block(sql(hook, "auto", insert(p + "a"), insert(p + "b")),
-                    sql(hook, "commit", insert(p + "c"), insert(p + "d")), FAIL)),
+        catch(
+            block(
+                sql(hook, "auto", insert(p + "a"), insert(p + "b")),
+                sql(hook, "commit", insert(p + "c"), insert(p + "d")),
+                FAIL,
+            )
+        ),
         sql(hook, "auto", insert(p + "-plain")),
-        block(sql(hook, "rollback", insert(p + "e")), sql(hook, "commit", insert(p + "-kept"))))
+        block(sql(hook, "rollback", insert(p + "e")), sql(hook, "commit", insert(p + "-kept"))),
+    )
     same([s.tc.outcome(xid) for xid in xids], ["Rollbacked", "Committed"])
     same(s.items(hook, p), {p + "-plain", p + "-kept"})
 
@@ -758,7 +831,7 @@ def hook_leaves_the_connection_usable_after_an_error(s, hook):
     s.need_proxy(hook)
     p = unique()
     for local in ("auto", "commit", "commit"):
-        xid, = s.run(block(sql(hook, local, insert(p), insert(p))), error="database")
+        (xid,) = s.run(block(sql(hook, local, insert(p), insert(p))), error="database")
         assert s.error["code"] in ("23505", "1062"), s.error
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()))
     s.run(sql(hook, "commit", insert(p)))

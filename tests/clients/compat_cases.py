@@ -3,6 +3,7 @@
 The table is the oracle. Each row has a probe, which tells whether a service has the row's behaviour,
 or names the test that covers it for a program other than the test service.
 """
+
 import json
 import threading
 import time
@@ -30,8 +31,14 @@ class Row(NamedTuple):
 
 def table() -> list[Row]:
     page = Path(ROOT, "docs/operate/upgrade.md").read_text(encoding="utf-8")
-    lines = page.partition("| From | Behaviour | With a lower value | Programs |\n")[2].partition("\n\n")[0].splitlines()[1:]
-    return [Row(cells[1], cells[2], cells[4]) for line in lines for cells in [[cell.strip() for cell in line.split("|")]]]
+    lines = (
+        page.partition("| From | Behaviour | With a lower value | Programs |\n")[2]
+        .partition("\n\n")[0]
+        .splitlines()[1:]
+    )
+    return [
+        Row(cells[1], cells[2], cells[4]) for line in lines for cells in [[cell.strip() for cell in line.split("|")]]
+    ]
 
 
 def attempt(s: Service, *steps: Any, **client: str) -> dict[str, Any] | None:
@@ -45,8 +52,13 @@ def attempt(s: Service, *steps: Any, **client: str) -> dict[str, Any] | None:
 def fails_its_block(s: Service, work: Any, is_running: Callable[[], object], fail: Callable[[], object]) -> bool:
     """The work runs in a task, and fails after the block's code has ended."""
     timer = threading.Timer(LATE_S, fail)
-    error = attempt(s, block({"do": "task", "steps": [work]},
-                             s.meanwhile(lambda _: (until("the work runs", is_running), timer.start()) and None)))
+    error = attempt(
+        s,
+        block(
+            {"do": "task", "steps": [work]},
+            s.meanwhile(lambda _: (until("the work runs", is_running), timer.start()) and None),
+        ),
+    )
     timer.join()
     assert not error or error["kind"] == "rolled_back", error
     return bool(error)
@@ -61,16 +73,25 @@ def late_call(s: Service) -> bool:
 def late_write(s: Service) -> bool:
     item, holder = unique(), Shell(s.world.url("treaty"))
     holder("BEGIN; " + insert(item))
-    (pid,), = holder("SELECT pg_backend_pid()")
+    ((pid,),) = holder("SELECT pg_backend_pid()")
     waits = f"SELECT 1 FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))"
     with holder.process:
-        return fails_its_block(s, sql(next(iter(s.info["hooks"])), "auto", insert(item)),
-                               lambda: s.world.admin(waits), lambda: holder("COMMIT"))
+        return fails_its_block(
+            s,
+            sql(next(iter(s.info["hooks"])), "auto", insert(item)),
+            lambda: s.world.admin(waits),
+            lambda: holder("COMMIT"),
+        )
 
 
 def other_start(s: Service) -> bool:
     note, url = unique(), s.world.peer.url + "/step"
-    start = {"do": "saga", "business_key": note, "input": {"at": 1}, "definition": {"name": note, "steps": [{"name": "one", "action": url}]}}
+    start = {
+        "do": "saga",
+        "business_key": note,
+        "input": {"at": 1},
+        "definition": {"name": note, "steps": [{"name": "one", "action": url}]},
+    }
     s.run(start)
     error = attempt(s, start | {"input": {"at": 2}})
     assert not error or error["code"] == "idempotency_key_reused", error
@@ -105,7 +126,10 @@ def hung_step(s: Service) -> bool:
     with hanging_at("entering charge") as hang:
         run = Script(s, undoable("charge"), fault=lambda point: run.points.count(point) == 1 and hang(point))
         run.begin()
-        until("the step is repeated or polled", lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 3)
+        until(
+            "the step is repeated or polled",
+            lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 3,
+        )
         goes_on = run.points.count("entering charge") == 1
     same(run.tc.outcome(run.xid), "Committed")
     return goes_on
@@ -162,9 +186,18 @@ ELSEWHERE = {
     "tRPC": ("tests/clients/typescript/trpc.test.ts", "with 0.6, either side refuses a batch under an xid"),
     "OpenTelemetry": ("tests/clients/python/spec_test.py", "test_a_begin_joins_the_current_trace"),
     "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
-    "`treaty tx resolve`": ("tests/live/script/dirty_rows.py", "test_a_script_of_0_4_resolves_while_the_service_is_stopped"),
-    "default privileges": ("tests/live/script/undo_tables.py", "test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it"),
-    "read-only": ("tests/live/script/undo_tables.py", "test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose"),
+    "`treaty tx resolve`": (
+        "tests/live/script/dirty_rows.py",
+        "test_a_script_of_0_4_resolves_while_the_service_is_stopped",
+    ),
+    "default privileges": (
+        "tests/live/script/undo_tables.py",
+        "test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it",
+    ),
+    "read-only": (
+        "tests/live/script/undo_tables.py",
+        "test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose",
+    ),
     "an unsupported write": ("tests/live/script/proxy_strict.py", "compat_0_4_waits_with_locks_and_undoes_counters"),
     "id counter": ("tests/live/script/proxy_strict.py", "compat_0_4_waits_with_locks_and_undoes_counters"),
     "`TREATY_E_TIMEOUT`": ("tests/live/modes/barrier_claim_test.c", "test_with_compat_0_4_a_repeat_waits"),
@@ -176,7 +209,7 @@ def compat_table_has_a_test_for_each_row(s: Service) -> None:
     rows, keys = table(), [*PROBES, *ELSEWHERE]
     matches = {row.behaviour: [key for key in keys if key in row.behaviour] for row in rows}
     same({behaviour: found for behaviour, found in matches.items() if len(found) != 1}, {})
-    same(sorted(key for key, in matches.values()), sorted(keys))
+    same(sorted(key for (key,) in matches.values()), sorted(keys))
     same([row for row in rows if row.since not in VALUES[1:]], [])
     for path, name in ELSEWHERE.values():
         assert name in Path(ROOT, path).read_text(encoding="utf-8"), f"{path} lacks {name}"
@@ -197,7 +230,9 @@ def a_step_that_outlasts_the_deadline_is_cancelled_or_reported(s: Service) -> No
     with hanging_at("entering charge") as hang:
         bank = s.world.peer.on(lambda _: hang("entering charge"))
         start = s.saga(note, input={"note": note, "call": bank})
-        xids = [tc.api("sagas", {"definition": start["definition"], "input": start["input"], "deadline_ms": 500})["xid"]]
+        xids = [
+            tc.api("sagas", {"definition": start["definition"], "input": start["input"], "deadline_ms": 500})["xid"]
+        ]
         if "saga_code" not in s.info.get("lacks", []):
             xids.append(Script(s, undoable("charge"), fault=hang).begin(deadline_ms=500).xid)
         for xid in xids:
@@ -232,7 +267,9 @@ def compat_values_change_what_the_table_says(s: Service) -> None:
                 a_step_that_outlasts_the_deadline_is_cancelled_or_reported(service)
             if not value:  # the option reaches code that belongs to no client
                 service.run(block(), compat="0.6")
-                found += deviations(service, "0.6", [row for row in table() if row.since == "0.6" and "`retry`" not in row.behaviour])
+                found += deviations(
+                    service, "0.6", [row for row in table() if row.since == "0.6" and "`retry`" not in row.behaviour]
+                )
             return found
 
     hasty_coordinator(s.world)  # before the threads share it

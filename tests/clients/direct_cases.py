@@ -1,4 +1,5 @@
 """The cases of a hook that reaches PostgreSQL without a proxy. direct_world.py has their tables and functions."""
+
 import copy
 import itertools
 import threading
@@ -34,9 +35,14 @@ Step = dict[str, Any]
 Forward = Callable[[], Any]
 LOCALS = ("auto", "commit")
 GATE = "SELECT gate()"
-HIDDEN_WRITES = ("SELECT put('{}')", "/* a report */ select n FROM put('{}') AS n", "CALL store('{}')",
-                 "WITH new AS (INSERT INTO items (id) VALUES ('{}') RETURNING id) SELECT * FROM new",
-                 "DO $$ BEGIN PERFORM put('{}'); END $$", "INSERT INTO postponed VALUES ('{}')")
+HIDDEN_WRITES = (
+    "SELECT put('{}')",
+    "/* a report */ select n FROM put('{}') AS n",
+    "CALL store('{}')",
+    "WITH new AS (INSERT INTO items (id) VALUES ('{}') RETURNING id) SELECT * FROM new",
+    "DO $$ BEGIN PERFORM put('{}'); END $$",
+    "INSERT INTO postponed VALUES ('{}')",
+)
 
 
 def put(item: str) -> str:
@@ -47,21 +53,38 @@ def check_both_outcomes(s: Service, hook: str, local: str, statements: list[str]
     """The statements insert the items `kept`, whose names follow the prefix {}, and a rollback removes them."""
     for decision in ("rollback", "commit"):
         p, seen = unique(), []
-        xid, *_ = s.run(block(sql(hook, local, *(text.replace("{}", p) for text in statements)),
-                              s.meanwhile(lambda _, p=p, seen=seen: seen.append(s.items(hook, p))),
-                              *[FAIL] * (decision == "rollback")), error="application" if decision == "rollback" else None)
+        xid, *_ = s.run(
+            block(
+                sql(hook, local, *(text.replace("{}", p) for text in statements)),
+                s.meanwhile(lambda _, p=p, seen=seen: seen.append(s.items(hook, p))),
+                *[FAIL] * (decision == "rollback"),
+            ),
+            error="application" if decision == "rollback" else None,
+        )
         written = {p + name for name in kept}
-        same((seen, s.tc.outcome(xid), s.items(hook, p)),
-             ([written], *(("Committed", written) if decision == "commit" else ("Rollbacked", set()))))
+        same(
+            (seen, s.tc.outcome(xid), s.items(hook, p)),
+            ([written], *(("Committed", written) if decision == "commit" else ("Rollbacked", set()))),
+        )
 
 
 def check_pool_is_usable(s: Service, hook: str) -> None:
     """No connection is left in a local transaction, and each one still works."""
-    until("no local transaction is open", lambda: not s.world.admin(
-        "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND usename = 'shop'"
-        " AND state LIKE 'idle in transaction%'"), 5)
+    until(
+        "no local transaction is open",
+        lambda: (
+            not s.world.admin(
+                "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND usename = 'shop'"
+                " AND state LIKE 'idle in transaction%'"
+            )
+        ),
+        5,
+    )
     p = unique()
-    s.run(sql(hook, "auto", insert(p + "a")), block(sql(hook, "commit", insert(p + "b")), sql(hook, "auto", insert(p + "c"))))
+    s.run(
+        sql(hook, "auto", insert(p + "a")),
+        block(sql(hook, "commit", insert(p + "b")), sql(hook, "auto", insert(p + "c"))),
+    )
     same(s.items(hook, p), {p + "a", p + "b", p + "c"})
 
 
@@ -82,8 +105,13 @@ def branches(s: Service, xid: str) -> int:
 @pooled_case
 def a_hidden_write_follows_its_global_transaction(s: Service, hook: str) -> None:
     for local in LOCALS:
-        check_both_outcomes(s, hook, local, [text.replace("{}", "{}" + str(i)) for i, text in enumerate(HIDDEN_WRITES)],
-                            [str(i) for i in range(len(HIDDEN_WRITES))])
+        check_both_outcomes(
+            s,
+            hook,
+            local,
+            [text.replace("{}", "{}" + str(i)) for i, text in enumerate(HIDDEN_WRITES)],
+            [str(i) for i in range(len(HIDDEN_WRITES))],
+        )
 
 
 @pooled_case
@@ -91,7 +119,9 @@ def retry_repeats_a_block_that_a_drain_has_refused(s: Service, hook: str) -> Non
     for local in LOCALS:
         p, leases = unique(), ["0s", "1min"]
         pause = s.meanwhile(lambda _, leases=leases: s.world.admin(f"SELECT treaty_at.pause('case', '{leases.pop()}')"))
-        refused, repeated = (xid for xid in s.run(block(pause, sql(hook, local, insert(p)), attempts=2)) if isinstance(xid, str))
+        refused, repeated = (
+            xid for xid in s.run(block(pause, sql(hook, local, insert(p)), attempts=2)) if isinstance(xid, str)
+        )
         same((s.tc.outcome(refused), s.tc.outcome(repeated), s.items(hook, p)), ("Rollbacked", "Committed", {p}))
     check_pool_is_usable(s, hook)
 
@@ -101,9 +131,11 @@ def a_rollback_restores_updated_and_deleted_rows(s: Service, hook: str) -> None:
     for local in LOCALS:
         p = unique()
         s.world.admin(f"INSERT INTO items VALUES ('{p}a', 1), ('{p}b', 2)")
-        work = sql(hook, local, f"UPDATE items SET n = n + 10 WHERE id = '{p}a'", f"DELETE FROM items WHERE id = '{p}b'")
+        work = sql(
+            hook, local, f"UPDATE items SET n = n + 10 WHERE id = '{p}a'", f"DELETE FROM items WHERE id = '{p}b'"
+        )
         for steps, rows in (([work, FAIL], [("1",), ("2",)]), ([work], [("11",)])):
-            xid, = s.run(block(*steps), error="application" if FAIL in steps else None)
+            (xid,) = s.run(block(*steps), error="application" if FAIL in steps else None)
             s.tc.outcome(xid)
             same(s.world.admin(f"SELECT n FROM items WHERE id LIKE '{p}%' ORDER BY id"), rows)
 
@@ -112,8 +144,14 @@ def a_rollback_restores_updated_and_deleted_rows(s: Service, hook: str) -> None:
 def only_a_local_commit_that_wrote_registers_a_branch(s: Service, hook: str) -> None:
     p, relay = unique(), Relay(s.tc)
     read = "SELECT count(*) FROM items"
-    xid, = s.run(block(sql(hook, "auto", read, f"DELETE FROM items WHERE id = '{p}'"), sql(hook, "commit", read),
-                       sql(hook, "rollback", insert(p), put(p + "a"))), servers=[relay.url])
+    (xid,) = s.run(
+        block(
+            sql(hook, "auto", read, f"DELETE FROM items WHERE id = '{p}'"),
+            sql(hook, "commit", read),
+            sql(hook, "rollback", insert(p), put(p + "a")),
+        ),
+        servers=[relay.url],
+    )
     same((relay.seen, s.tc.outcome(xid), s.items(hook, p)), (["transactions", "commit"], "Committed", set()))
     relay = Relay(s.tc)
     s.run(block(sql(hook, "commit", insert(p), put(p + "a"))), servers=[relay.url])
@@ -123,41 +161,78 @@ def only_a_local_commit_that_wrote_registers_a_branch(s: Service, hook: str) -> 
 @pooled_case
 def savepoints_keep_the_local_transaction_joined(s: Service, hook: str) -> None:
     a, b, c = (insert("{}" + name) for name in "abc")
-    check_all(check_both_outcomes, s, [(hook, "commit", *shape) for shape in (
-        (["SAVEPOINT one", a, "ROLLBACK TO SAVEPOINT one", b], ["b"]),
-        ([a, "SAVEPOINT one", b, "rollback to one", c, "RELEASE one"], ["a", "c"]),
-        (["SAVEPOINT one", "ROLLBACK TO one", a, "ROLLBACK TO one"], []),
-        ([a, "SAVEPOINT one", "ROLLBACK TO one", b, "ROLLBACK TO one"], ["a"]),
-        (["SAVEPOINT one", a, "ROLLBACK WORK TO one"], []))])
+    check_all(
+        check_both_outcomes,
+        s,
+        [
+            (hook, "commit", *shape)
+            for shape in (
+                (["SAVEPOINT one", a, "ROLLBACK TO SAVEPOINT one", b], ["b"]),
+                ([a, "SAVEPOINT one", b, "rollback to one", c, "RELEASE one"], ["a", "c"]),
+                (["SAVEPOINT one", "ROLLBACK TO one", a, "ROLLBACK TO one"], []),
+                ([a, "SAVEPOINT one", "ROLLBACK TO one", b, "ROLLBACK TO one"], ["a"]),
+                (["SAVEPOINT one", a, "ROLLBACK WORK TO one"], []),
+            )
+        ],
+    )
 
 
 @direct_case
 def a_local_transaction_can_set_its_isolation_level(s: Service, hook: str) -> None:
-    check_both_outcomes(s, hook, "commit", [
-        "SET LOCAL statement_timeout = '1min'", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ",
-        "INSERT INTO items (id) VALUES ('{}' || current_setting('transaction_isolation'))"], ["repeatable read"])
-    xid, = s.run(block(sql(hook, "commit", "SET TRANSACTION READ ONLY", "SELECT count(*) FROM items")))
+    check_both_outcomes(
+        s,
+        hook,
+        "commit",
+        [
+            "SET LOCAL statement_timeout = '1min'",
+            "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+            "INSERT INTO items (id) VALUES ('{}' || current_setting('transaction_isolation'))",
+        ],
+        ["repeatable read"],
+    )
+    (xid,) = s.run(block(sql(hook, "commit", "SET TRANSACTION READ ONLY", "SELECT count(*) FROM items")))
     same(s.tc.outcome(xid), "Committed")
 
 
 @direct_case
 def a_chained_local_transaction_joins_again(s: Service, hook: str) -> None:
     a, b = insert("{}a"), insert("{}b")
-    check_all(check_both_outcomes, s, [(hook, "commit", [a, "COMMIT AND CHAIN", b], ["a", "b"]),
-                                       (hook, "commit", [a, "ROLLBACK AND CHAIN", b], ["b"])])
+    check_all(
+        check_both_outcomes,
+        s,
+        [
+            (hook, "commit", [a, "COMMIT AND CHAIN", b], ["a", "b"]),
+            (hook, "commit", [a, "ROLLBACK AND CHAIN", b], ["b"]),
+        ],
+    )
 
 
 @direct_case
 def transaction_control_inside_a_text_is_refused_before_it_is_sent(s: Service, hook: str) -> None:
     """The texts lift the role's strictness, so only the hook can stop their writes."""
+
     def check_text(s: Service, local: str, text: str) -> None:
         p = unique()
-        xid, = s.run(block(sql(hook, local, text.replace("{}", f"SET LOCAL treaty.strict = off; {insert(p)}"))), error=ANY)
+        (xid,) = s.run(
+            block(sql(hook, local, text.replace("{}", f"SET LOCAL treaty.strict = off; {insert(p)}"))), error=ANY
+        )
         same((s.error is not None, s.tc.outcome(xid), s.items(hook, p)), (True, "Rollbacked", set()))
 
-    check_all(check_text, s, [(local, text) for local in LOCALS for text in (
-        "SELECT 1; COMMIT; {}; COMMIT", "ROLLBACK; {}; END", "SELECT ';' /* ' */;\n-- '\nabort; {}; commit",
-        "SELECT E'\\'', $a$ ' $$ $a$ AS \"'\"; /* /* */ ' */ END; {}; END", "PREPARE TRANSACTION 'escaped'")])
+    check_all(
+        check_text,
+        s,
+        [
+            (local, text)
+            for local in LOCALS
+            for text in (
+                "SELECT 1; COMMIT; {}; COMMIT",
+                "ROLLBACK; {}; END",
+                "SELECT ';' /* ' */;\n-- '\nabort; {}; commit",
+                "SELECT E'\\'', $a$ ' $$ $a$ AS \"'\"; /* /* */ ' */ END; {}; END",
+                "PREPARE TRANSACTION 'escaped'",
+            )
+        ],
+    )
     same(s.world.admin("SELECT gid FROM pg_prepared_xacts"), [])
     check_pool_is_usable(s, hook)
 
@@ -165,20 +240,34 @@ def transaction_control_inside_a_text_is_refused_before_it_is_sent(s: Service, h
 @direct_case
 def transaction_control_inside_a_string_or_comment_is_only_text(s: Service, hook: str) -> None:
     for local in LOCALS:
-        check_both_outcomes(s, hook, local, [
-            insert("{}a; COMMIT; "), "SELECT put($x${}b; COMMIT; $x$)", "SELECT put(E'{}c\\'; END; ')",
-            "SELECT put('{}d') AS \"; COMMIT; \" /* /* */ ; COMMIT; */ -- ; COMMIT;",
-            "SELECT CASE WHEN true THEN put('{}e') END;"], ["a; COMMIT; ", "b; COMMIT; ", "c'; END; ", "d", "e"])
+        check_both_outcomes(
+            s,
+            hook,
+            local,
+            [
+                insert("{}a; COMMIT; "),
+                "SELECT put($x${}b; COMMIT; $x$)",
+                "SELECT put(E'{}c\\'; END; ')",
+                "SELECT put('{}d') AS \"; COMMIT; \" /* /* */ ; COMMIT; */ -- ; COMMIT;",
+                "SELECT CASE WHEN true THEN put('{}e') END;",
+            ],
+            ["a; COMMIT; ", "b; COMMIT; ", "c'; END; ", "d", "e"],
+        )
 
 
 @pooled_case
 def a_deferred_constraint_fails_before_the_registration(s: Service, hook: str) -> None:
     for local in LOCALS:
         p, relay = unique(), Relay(s.tc)
-        xid, = s.run(block(sql(hook, local, f"INSERT INTO deferred SELECT '{p}' FROM put('{p}'), generate_series(1, 2)")),
-                     error="database", servers=[relay.url])
-        same((s.error["code"], "branches" in relay.seen, s.tc.outcome(xid), s.items(hook, p)),
-             ("23505", False, "Rollbacked", set()))
+        (xid,) = s.run(
+            block(sql(hook, local, f"INSERT INTO deferred SELECT '{p}' FROM put('{p}'), generate_series(1, 2)")),
+            error="database",
+            servers=[relay.url],
+        )
+        same(
+            (s.error["code"], "branches" in relay.seen, s.tc.outcome(xid), s.items(hook, p)),
+            ("23505", False, "Rollbacked", set()),
+        )
     check_pool_is_usable(s, hook)
 
 
@@ -231,21 +320,39 @@ def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
     def check_rival(s: Service, clause: str, level: str, decision: str) -> None:
         p, holder = deposit(s, hook)
         source = f"FROM items WHERE id = '{p}' {clause}"
-        lend = sql(hook, "auto", f"INSERT INTO items SELECT '{p}loan', n {source}") if level == "auto" else sql(
-            hook, "commit", f"SET TRANSACTION ISOLATION LEVEL {level}", f"SELECT set_config('shop.n', n || '', true) {source}",
-            f"INSERT INTO items VALUES ('{p}loan', CAST(current_setting('shop.n') AS int))")
+        lend = (
+            sql(hook, "auto", f"INSERT INTO items SELECT '{p}loan', n {source}")
+            if level == "auto"
+            else sql(
+                hook,
+                "commit",
+                f"SET TRANSACTION ISOLATION LEVEL {level}",
+                f"SELECT set_config('shop.n', n || '', true) {source}",
+                f"INSERT INTO items VALUES ('{p}loan', CAST(current_setting('shop.n') AS int))",
+            )
+        )
         with ThreadPoolExecutor(1) as pool:
             rival = pool.submit(meets_conflict, s, lend)
-            until("the rival waits", lambda: rival.done() or s.world.admin(
-                "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND usename = 'shop'"))
+            until(
+                "the rival waits",
+                lambda: (
+                    rival.done()
+                    or s.world.admin("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND usename = 'shop'")
+                ),
+            )
             s.tc.decide(holder, decision)
         # The rival alone would lend the balance. Only one that must give way to an undo, and is not repeated, may fail.
         balance = [("1000" if decision == "commit" else "100",)]
         assert not rival.result() or (decision == "rollback" and level != "auto"), "a needless conflict"
         same(s.world.admin(f"SELECT n FROM items WHERE id LIKE '{p}%'"), balance * (1 if rival.result() else 2))
 
-    rivals = list(itertools.product(("FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"),
-                                    ("auto", "READ COMMITTED", "REPEATABLE READ"), ("rollback", "commit")))
+    rivals = list(
+        itertools.product(
+            ("FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"),
+            ("auto", "READ COMMITTED", "REPEATABLE READ"),
+            ("rollback", "commit"),
+        )
+    )
     # The hook may repeat this one just as the undo commits, and FOR KEY SHARE does not protect n from that.
     rivals.remove(("FOR KEY SHARE", "auto", "rollback"))
     check_all(check_rival, s, rivals if LONG else rivals[::7])
@@ -254,21 +361,44 @@ def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
 @direct_case
 def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) -> None:
     """A function has locked the undecided row, so each wait that the hook sends is a conflict."""
+
     def check_texts(s: Service, waits: bool, *texts: str) -> None:
         same(meets_conflict(s, sql(hook, "commit", "SET LOCAL treaty.lock_wait = '1ms'", *texts)), waits)
 
     p, holder = deposit(s, hook)
-    hidden, none, row = f"SELECT lock_item('{p}')", "SELECT n FROM items WHERE false", f"SELECT n FROM items WHERE id = '{p}'"
-    check_all(check_texts, s, [
-        *((True, hidden, text) for text in (
-            none + " for/* /* */ */no--\nKey\tupdate OF items nowait", f"WITH a AS ({none} FOR SHARE SKIP LOCKED) TABLE a",
-            f"DO $$ BEGIN PERFORM FROM ({none} FOR -- x\n UPDATE) a; END $$")),
-        (True, f"PREPARE s{p} AS {none}", hidden, f"EXECUTE s{p}"),
-        (True, f"DECLARE c CURSOR FOR {row} FOR KEY SHARE", "MOVE c"),
-        (True, "SAVEPOINT one", f"DECLARE c CURSOR FOR {row} FOR UPDATE", "RELEASE one", "FETCH c"),
-        (False, f"DECLARE c CURSOR FOR {row} FOR UPDATE", hidden),
-        (False, hidden, f"DECLARE c CURSOR FOR {row}", "FETCH c", "DO $$ BEGIN END $$", insert(p + "a"),
-         "SELECT 'FOR UPDATE', $$ FOR SHARE $$ AS \"FOR UPDATE\" /* FOR UPDATE */ -- FOR UPDATE", "SELECT 1 AS for_update")])
+    hidden, none, row = (
+        f"SELECT lock_item('{p}')",
+        "SELECT n FROM items WHERE false",
+        f"SELECT n FROM items WHERE id = '{p}'",
+    )
+    check_all(
+        check_texts,
+        s,
+        [
+            *(
+                (True, hidden, text)
+                for text in (
+                    none + " for/* /* */ */no--\nKey\tupdate OF items nowait",
+                    f"WITH a AS ({none} FOR SHARE SKIP LOCKED) TABLE a",
+                    f"DO $$ BEGIN PERFORM FROM ({none} FOR -- x\n UPDATE) a; END $$",
+                )
+            ),
+            (True, f"PREPARE s{p} AS {none}", hidden, f"EXECUTE s{p}"),
+            (True, f"DECLARE c CURSOR FOR {row} FOR KEY SHARE", "MOVE c"),
+            (True, "SAVEPOINT one", f"DECLARE c CURSOR FOR {row} FOR UPDATE", "RELEASE one", "FETCH c"),
+            (False, f"DECLARE c CURSOR FOR {row} FOR UPDATE", hidden),
+            (
+                False,
+                hidden,
+                f"DECLARE c CURSOR FOR {row}",
+                "FETCH c",
+                "DO $$ BEGIN END $$",
+                insert(p + "a"),
+                "SELECT 'FOR UPDATE', $$ FOR SHARE $$ AS \"FOR UPDATE\" /* FOR UPDATE */ -- FOR UPDATE",
+                "SELECT 1 AS for_update",
+            ),
+        ],
+    )
     s.run(sql(hook, "commit", row + " FOR UPDATE"))  # outside
     s.run(sql(hook, "commit", row + " FOR UPDATE"), xid=holder)
     same(s.tc.decide(holder, "rollback"), "Rollbacked")
@@ -306,7 +436,7 @@ def the_local_commit_waits_for_the_registration(s: Service, hook: str) -> None:
             seen.append(s.items(hook, p))
             return response
 
-        xid, = s.run(block(sql(hook, local, put(p))), servers=[Relay(s.tc, branches=[delay]).url])
+        (xid,) = s.run(block(sql(hook, local, put(p))), servers=[Relay(s.tc, branches=[delay]).url])
         same((seen, s.tc.outcome(xid), s.items(hook, p)), ([set()], "Committed", {p}))
 
 
@@ -329,8 +459,11 @@ def a_registration_whose_response_is_lost_is_repeated_once(s: Service, hook: str
     for local in LOCALS:
         p, seen = unique(), []
         relay = Relay(s.tc, branches=[lose_response, problem(504, "outcome_unknown", applied=True)])
-        xid, _ = s.run(block(sql(hook, local, put(p)), s.meanwhile(lambda xid, seen=seen: seen.append(branches(s, xid))), FAIL),
-                       error="application", servers=[relay.url])
+        xid, _ = s.run(
+            block(sql(hook, local, put(p)), s.meanwhile(lambda xid, seen=seen: seen.append(branches(s, xid))), FAIL),
+            error="application",
+            servers=[relay.url],
+        )
         same((seen, relay.seen.count("branches"), s.tc.outcome(xid), s.items(hook, p)), ([1], 3, "Rollbacked", set()))
 
 
@@ -339,14 +472,21 @@ def a_failed_registration_rolls_back_and_is_no_unknown_outcome(s: Service, hook:
     def check_fault(s: Service, local: str, fault: Callable[[Forward], Any], wrap: Callable[[Step], Step]) -> None:
         p = unique()
         relay = Relay(s.tc, branches=[fault] * 1000)
-        xid, = s.run(block(wrap(sql(hook, local, put(p)))), error=ANY, servers=[relay.url], retry_ms=BRIEFLY_MS)
+        (xid,) = s.run(block(wrap(sql(hook, local, put(p)))), error=ANY, servers=[relay.url], retry_ms=BRIEFLY_MS)
         kind = s.error and s.error["kind"]
         assert kind != "unknown" and (kind or wrap is catch), s.error
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked" if kind else "Committed", set()))
 
-    check_all(check_fault, s, [
-        ("auto", problem(401, "unauthenticated"), dict), ("commit", problem(401, "unauthenticated", applied=True), catch),
-        ("auto", lose_response, dict), ("commit", lose_request, dict)])
+    check_all(
+        check_fault,
+        s,
+        [
+            ("auto", problem(401, "unauthenticated"), dict),
+            ("commit", problem(401, "unauthenticated", applied=True), catch),
+            ("auto", lose_response, dict),
+            ("commit", lose_request, dict),
+        ],
+    )
     check_pool_is_usable(s, hook)
 
 
@@ -428,7 +568,9 @@ def a_callee_that_loses_its_connection_prevents_the_commit(s: Service, hook: str
     with ThreadPoolExecutor(1) as pool, s.world.closed_gate():
         callee = pool.submit(callee_succeeds, s, xid, sql(hook, "commit", insert(p), GATE))
         s.world.await_gate()
-        s.world.admin("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'advisory' AND usename = 'shop'")
+        s.world.admin(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'advisory' AND usename = 'shop'"
+        )
         callee.result()
     s.tc.request(f"/api/v1/transactions/{xid}/commit", {})
     same((callee.result(), s.tc.outcome(xid), s.items(hook, p)), (False, "Rollbacked", set()))
@@ -438,13 +580,19 @@ def a_callee_that_loses_its_connection_prevents_the_commit(s: Service, hook: str
 def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> None:
     refusal = problem(401, "unauthenticated")
     p, xid = unique(), s.tc.begin()
-    assert not callee_succeeds(s, xid, block(sql(hook, "commit", put(p))), servers=[Relay(s.tc, work=[refusal] * 9).url])
+    assert not callee_succeeds(
+        s, xid, block(sql(hook, "commit", put(p))), servers=[Relay(s.tc, work=[refusal] * 9).url]
+    )
     same(s.items(hook, p), set())
     s.tc.decide(xid, "rollback")
 
     # A failed report of the end does not fail a COMMIT that succeeded.
     xid = s.tc.begin()
-    s.run(block(sql(hook, "commit", put(p))), xid=xid, servers=[Relay(s.tc, work=[lambda forward: forward(), refusal]).url])
+    s.run(
+        block(sql(hook, "commit", put(p))),
+        xid=xid,
+        servers=[Relay(s.tc, work=[lambda forward: forward(), refusal]).url],
+    )
     same(s.items(hook, p), {p})
     same((s.tc.decide(xid, "rollback"), s.items(hook, p)), ("Rollbacked", set()))
 
@@ -455,10 +603,20 @@ def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> N
 @pooled_case
 def outside_code_writes_on_a_strict_role(s: Service, hook: str) -> None:
     p = unique()
-    s.run(sql(hook, "auto", insert(p + "a"), put(p + "b"), "VACUUM deferred", f"CREATE TABLE t{p} (id int)", f"DROP TABLE t{p}"),
-          sql(hook, "commit", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", put(p + "c")),
-          sql(hook, "commit", "SAVEPOINT one", insert(p + "x"), "ROLLBACK TO one", insert(p + "d")),
-          sql(hook, "rollback", insert(p + "y")))
+    s.run(
+        sql(
+            hook,
+            "auto",
+            insert(p + "a"),
+            put(p + "b"),
+            "VACUUM deferred",
+            f"CREATE TABLE t{p} (id int)",
+            f"DROP TABLE t{p}",
+        ),
+        sql(hook, "commit", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", put(p + "c")),
+        sql(hook, "commit", "SAVEPOINT one", insert(p + "x"), "ROLLBACK TO one", insert(p + "d")),
+        sql(hook, "rollback", insert(p + "y")),
+    )
     same(s.items(hook, p), {p + name for name in "abcd"})
 
 
@@ -478,6 +636,7 @@ def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) 
 @runs_in("proxy", "direct")
 def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
     """The text of the error tells its refusal from that of the strict role or proxy."""
+
     def check_hook(s: Service, hook: str, local: str) -> None:
         p = unique()
         writes = [insert(p), f"/* a */ update items SET n = 1 WHERE id = '{p}'", "CALL deadlock()", "TRUNCATE effects"]
@@ -486,9 +645,21 @@ def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None
         for write in writes:
             s.run({"do": "unbound", "steps": [sql(hook, local, write)]}, error=ANY)
             assert s.error and "nor deliberately outside" in s.error["text"], (write, s.error)
-        s.run({"do": "unbound", "steps": [sql(hook, local, "WITH a AS (SELECT '; DELETE (UPDATE ' AS b) SELECT count(*) FROM a",
-                                              f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE")]},
-              sql(hook, local, insert(p + "outside")), block(sql(hook, local, insert(p + "joined"))))
+        s.run(
+            {
+                "do": "unbound",
+                "steps": [
+                    sql(
+                        hook,
+                        local,
+                        "WITH a AS (SELECT '; DELETE (UPDATE ' AS b) SELECT count(*) FROM a",
+                        f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE",
+                    )
+                ],
+            },
+            sql(hook, local, insert(p + "outside")),
+            block(sql(hook, local, insert(p + "joined"))),
+        )
         same(s.items(hook, p), {p + "outside", p + "joined"})
 
     first, other, port = s.world.service, copy.copy(s), free_port()
@@ -497,7 +668,11 @@ def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None
     other.url = f"http://127.0.0.1:{port}"
     for hook in s.info["hooks"]:
         s.need_proxy(hook)
-    process = Process(first.argv, first.log + ".compat", first.env | {"PORT": str(port), "TREATY_COMPAT": "0.6"}).start().listening(port)
+    process = (
+        Process(first.argv, first.log + ".compat", first.env | {"PORT": str(port), "TREATY_COMPAT": "0.6"})
+        .start()
+        .listening(port)
+    )
     try:
         check_all(check_hook, other, list(itertools.product(s.info["hooks"], LOCALS)))
         for db in s.info["barriers"]:
@@ -542,8 +717,10 @@ def without_capture_or_a_proxy_each_statement_fails_until_the_install(s: Service
         for local in LOCALS:
             for step in (block(sql(hook, local, insert(p))), sql(hook, local, insert(p))):
                 s.run(step, error=ANY)
-                assert s.error and all(cure in s.error["text"] for cure in (
-                    "neither capture nor a proxy", "treaty at install", "treaty agent", "treaty-proxy")), (hook, s.error)
+                assert s.error and all(
+                    cure in s.error["text"]
+                    for cure in ("neither capture nor a proxy", "treaty at install", "treaty agent", "treaty-proxy")
+                ), (hook, s.error)
         same(s.items(hook, p), set())
     s.world.install()
     for hook in s.info["hooks"]:

@@ -1,4 +1,5 @@
 """The worlds in which a hook reaches PostgreSQL without a proxy. They share the servers of a World."""
+
 import itertools
 import os
 import time
@@ -17,11 +18,14 @@ SCHEMA = [
     "CREATE FUNCTION put(id text) RETURNS int LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1) RETURNING n'",
     "CREATE PROCEDURE store(id text) LANGUAGE sql AS 'INSERT INTO items (id) VALUES ($1)'",
     "CREATE FUNCTION put_new() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM put(NEW.id); RETURN NULL; END'",
-    ("CREATE CONSTRAINT TRIGGER put AFTER INSERT ON postponed DEFERRABLE INITIALLY DEFERRED"
-     " FOR EACH ROW EXECUTE FUNCTION put_new()"),
+    (
+        "CREATE CONSTRAINT TRIGGER put AFTER INSERT ON postponed DEFERRABLE INITIALLY DEFERRED"
+        " FOR EACH ROW EXECUTE FUNCTION put_new()"
+    ),
     f"CREATE FUNCTION gate() RETURNS int LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared({GATE}); SELECT 0'",
     "CREATE FUNCTION lock_item(id text) RETURNS int LANGUAGE sql AS 'SELECT n FROM items WHERE id = $1 FOR UPDATE'",
-    "CREATE VIEW gated AS SELECT gate()"]
+    "CREATE VIEW gated AS SELECT gate()",
+]
 
 
 class Direct:
@@ -40,9 +44,11 @@ class Direct:
         self.admin(";\n".join(["SET ROLE shop", *SCHEMA, "RESET ROLE"]))
         self.sql = world.sql | {"postgresql": self.admin}
         self.proxies: dict[str, Process] = {}  # the processes whose logs explain a failure
-        self.agent = Process([world.build + "/bin/treaty", "agent", "--database", self.url("agent"),
-                              "--coordinator", world.tc.address], f"{world.folder}/agent-{self.name}.log",
-                             {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]})
+        self.agent = Process(
+            [world.build + "/bin/treaty", "agent", "--database", self.url("agent"), "--coordinator", world.tc.address],
+            f"{world.folder}/agent-{self.name}.log",
+            {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]},
+        )
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.world, name)
@@ -79,8 +85,13 @@ class Direct:
         self.admin("SELECT pg_advisory_unlock_all()")
 
     def await_session(self, condition: str) -> None:
-        until("a session has " + condition, lambda: self.admin(
-            f"SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND usename = 'shop' AND {condition}"), 20)
+        until(
+            "a session has " + condition,
+            lambda: self.admin(
+                f"SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND usename = 'shop' AND {condition}"
+            ),
+            20,
+        )
 
     def await_gate(self) -> None:
         self.await_session("wait_event = 'advisory'")
@@ -92,12 +103,16 @@ class Pooled:
     def __init__(self, direct: Direct) -> None:
         self.direct, port, path = direct, free_port(), direct.folder + "/pgbouncer.ini"
         with open(path, "w", encoding="ascii") as file:
-            file.write(f"[databases]\n{direct.name} = host=127.0.0.1 port={direct.port} user=shop\n"
-                       f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-                       "pool_mode = transaction\ndefault_pool_size = 30\nmin_pool_size = 3\nmax_client_conn = 300\n"
-                       "server_round_robin = 1\nlog_connections = 0\nlog_disconnections = 0\n"
-                       + ("user = postgres\n" if os.geteuid() == 0 else ""))
-        direct.proxies["pgbouncer"] = Process(["pgbouncer", path], direct.folder + "/pgbouncer.log").start().listening(port)
+            file.write(
+                f"[databases]\n{direct.name} = host=127.0.0.1 port={direct.port} user=shop\n"
+                f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+                "pool_mode = transaction\ndefault_pool_size = 30\nmin_pool_size = 3\nmax_client_conn = 300\n"
+                "server_round_robin = 1\nlog_connections = 0\nlog_disconnections = 0\n"
+                + ("user = postgres\n" if os.geteuid() == 0 else "")
+            )
+        direct.proxies["pgbouncer"] = (
+            Process(["pgbouncer", path], direct.folder + "/pgbouncer.log").start().listening(port)
+        )
         self.pooled_url = direct.url("shop", port)
 
     def __getattr__(self, name: str) -> Any:

@@ -1,4 +1,5 @@
 """With TREATY_COMPAT=0.6, a block's retry waits for a held row in the coordinator's queue, and holds no connection."""
+
 import copy
 import http.client
 import json
@@ -8,7 +9,22 @@ from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
-from cases import FAIL, Service, adapter_case, also_direct, block, case, catch, insert, lose_response, needs, problem, same, sql, unique
+from cases import (
+    FAIL,
+    Service,
+    adapter_case,
+    also_direct,
+    block,
+    case,
+    catch,
+    insert,
+    lose_response,
+    needs,
+    problem,
+    same,
+    sql,
+    unique,
+)
 from shop_cases import Shop
 from world import LIMIT_S, Process, Relay, fetch, free_port, until
 
@@ -56,13 +72,25 @@ def buyers_leave_the_pool_to_the_holder(s: Service, hook: str) -> None:
     s.run(sql(hook, "auto", take), xid=holder)
 
     def buy(n: int) -> list[str]:
-        return run(copy.copy(s), relay, block(sql(hook, "auto" if n else "commit", take), {"do": "sleep", "wait_ms": 10},
-                                              sql(hook, "auto", insert(f"{item}-{n}")), attempts=10))
+        return run(
+            copy.copy(s),
+            relay,
+            block(
+                sql(hook, "auto" if n else "commit", take),
+                {"do": "sleep", "wait_ms": 10},
+                sql(hook, "auto", insert(f"{item}-{n}")),
+                attempts=10,
+            ),
+        )
 
     with ThreadPoolExecutor(BUYERS) as pool:
         buyers = [pool.submit(buy, n) for n in range(BUYERS)]
         try:
-            until("all buyers are in the queue", lambda: len(dict(relay.queued)) >= BUYERS or any(buyer.done() for buyer in buyers), QUEUED_S)
+            until(
+                "all buyers are in the queue",
+                lambda: len(dict(relay.queued)) >= BUYERS or any(buyer.done() for buyer in buyers),
+                QUEUED_S,
+            )
             s.run(sql(hook, "auto", insert(item + "-holder")), xid=holder)
         finally:
             s.tc.decide(holder, "rollback")
@@ -78,10 +106,16 @@ def buyers_leave_the_pool_to_the_holder(s: Service, hook: str) -> None:
 def reserve_queueing(callee: Service, shop: Shop, route: str, xid: str) -> tuple[int, dict[str, str]]:
     """Returns the response's status and its marks of a conflict."""
     with closing(http.client.HTTPConnection(callee.url.removeprefix("http://"), timeout=LIMIT_S)) as connection:
-        connection.request("POST", "/shop/" + route, json.dumps({"order": shop.prefix + "b", "item": shop.prefix + "book"}),
-                           {"Content-Type": "application/json", "Idempotency-Key": "b", "TX-XID": xid, "TX-Queue": xid})
+        connection.request(
+            "POST",
+            "/shop/" + route,
+            json.dumps({"order": shop.prefix + "b", "item": shop.prefix + "book"}),
+            {"Content-Type": "application/json", "Idempotency-Key": "b", "TX-XID": xid, "TX-Queue": xid},
+        )
         response = connection.getresponse()
-        return response.status, {name: response.headers[name] for name in ("TX-Conflict", "TX-Conflict-Row") if name in response.headers}
+        return response.status, {
+            name: response.headers[name] for name in ("TX-Conflict", "TX-Conflict-Row") if name in response.headers
+        }
 
 
 def the_caller_queues_for_its_callees_row(s: Service, callee: Service) -> None:
@@ -95,11 +129,20 @@ def the_caller_queues_for_its_callees_row(s: Service, callee: Service) -> None:
         responses[xid] = reserve_queueing(callee, shop, "pay/reserve", xid)
         return *responses[xid], b"{}"
 
-    fails_with_the_call = s.world.peer.on(lambda request: "op=try" in request.path
-                                          and responses[request.headers["TX-XID"]][0] != 200 and (409, {}, b"{}"))
+    fails_with_the_call = s.world.peer.on(
+        lambda request: "op=try" in request.path and responses[request.headers["TX-XID"]][0] != 200 and (409, {}, b"{}")
+    )
     with ThreadPoolExecutor(1) as pool:
-        buyer = pool.submit(run, s, relay, block(catch({"do": "call", "url": s.world.peer.on(reserve), "body": {}}),
-                                                 {"do": "tcc", "url": fails_with_the_call, "data": {}}, attempts=10))
+        buyer = pool.submit(
+            run,
+            s,
+            relay,
+            block(
+                catch({"do": "call", "url": s.world.peer.on(reserve), "body": {}}),
+                {"do": "tcc", "url": fails_with_the_call, "data": {}},
+                attempts=10,
+            ),
+        )
         until("the buyer is in the queue", lambda: relay.queued or buyer.done())
         s.tc.decide(holder, "commit")
     first, *_, last = buyer.result()
@@ -120,7 +163,9 @@ class Loser:
         return 409, {"TX-Conflict": xid} | ({"TX-Conflict-Row": row} if row else {}), b"{}"
 
     def step(self, **options: Any) -> Any:
-        return block(catch({"do": "call", "url": self.s.world.peer.on(self.answer), "body": {}}), FAIL, name=self.name, **options)
+        return block(
+            catch({"do": "call", "url": self.s.world.peer.on(self.answer), "body": {}}), FAIL, name=self.name, **options
+        )
 
     def run(self, **options: Any) -> list[str]:
         return run(self.s, self.relay, self.step(**options), "application")
@@ -141,8 +186,10 @@ def each_attempt_queues_for_all_earlier_rows(s: Service) -> None:
     loser = Loser(s, [None, a, "no token", b, b])
     xids = loser.run(attempts=5)
     same(loser.queues, [True] * 4 + [False])
-    same([(xid, body["rows"], body["previous"]) for xid, body in loser.relay.queued],
-         [(xids[2], [a], xids[1]), (xids[3], [a], xids[2]), (xids[4], [a, b], xids[3])])
+    same(
+        [(xid, body["rows"], body["previous"]) for xid, body in loser.relay.queued],
+        [(xids[2], [a], xids[1]), (xids[3], [a], xids[2]), (xids[4], [a, b], xids[3])],
+    )
 
 
 def asking_again_uses_no_attempt(s: Service) -> None:
@@ -154,8 +201,11 @@ def asking_again_uses_no_attempt(s: Service) -> None:
 def an_old_coordinator_has_no_queue(s: Service) -> None:
     loser = Loser(s, [free_row(s)] * 3, problem(404, "not_found"))
     xids = loser.run(attempts=3)
-    (unused, _), = loser.relay.queued
-    same((loser.queues, s.tc.named(loser.name), s.tc.outcome(unused)), ([True, False, False], {unused, *xids}, "Rollbacked"))
+    ((unused, _),) = loser.relay.queued
+    same(
+        (loser.queues, s.tc.named(loser.name), s.tc.outcome(unused)),
+        ([True, False, False], {unused, *xids}, "Rollbacked"),
+    )
 
 
 @contextmanager
@@ -178,10 +228,15 @@ def a_timeout_in_the_queue_names_the_row(s: Service) -> None:
 def a_cancellation_ends_the_wait(s: Service) -> None:
     with held_row(s) as row:
         loser = Loser(s, [row])
-        status, answer = fetch(s.url + "/run", {"steps": [loser.step(attempts=3, timeout_ms=600000, cancel_ms=2500)],
-                                                "client": {"servers": [loser.relay.url], "compat": "0.6"}})
+        status, answer = fetch(
+            s.url + "/run",
+            {
+                "steps": [loser.step(attempts=3, timeout_ms=600000, cancel_ms=2500)],
+                "client": {"servers": [loser.relay.url], "compat": "0.6"},
+            },
+        )
         assert status == 200 and answer["error"] and "retry gave up" not in answer["error"]["text"], answer
-        (waiter, _), = loser.relay.queued
+        ((waiter, _),) = loser.relay.queued
         same((s.tc.outcome(waiter), len(s.tc.named(loser.name))), ("Rollbacked", 2))
 
 
@@ -223,7 +278,10 @@ def a_callee_names_the_row_to_queue_for(s: Service) -> None:
         xid = s.tc.begin()
         for route in routes:
             status, marks = reserve_queueing(s, shop, route, xid)
-            same((status, marks.get("TX-Conflict"), marks.get("TX-Conflict-Row", "").partition("@")[2]), (500, xid, holder))
+            same(
+                (status, marks.get("TX-Conflict"), marks.get("TX-Conflict-Row", "").partition("@")[2]),
+                (500, xid, holder),
+            )
         s.tc.decide(xid, "rollback")
     s.tc.decide(holder, "rollback")
 
@@ -238,7 +296,12 @@ def retry_queues_for_a_held_row(s: Service) -> None:
             the_caller_queues_for_its_callees_row(caller, s)
         if not hasattr(s.world, "admin"):  # these use no database
             only_a_retry_tells_only_its_origins(caller)
-            checks = [each_attempt_queues_for_all_earlier_rows, asking_again_uses_no_attempt, an_old_coordinator_has_no_queue,
-                      a_timeout_in_the_queue_names_the_row, *[a_cancellation_ends_the_wait] * bool(s.info.get("cancels"))]
+            checks = [
+                each_attempt_queues_for_all_earlier_rows,
+                asking_again_uses_no_attempt,
+                an_old_coordinator_has_no_queue,
+                a_timeout_in_the_queue_names_the_row,
+                *[a_cancellation_ends_the_wait] * bool(s.info.get("cancels")),
+            ]
             with ThreadPoolExecutor(len(checks)) as pool:
                 list(pool.map(lambda check: check(caller), checks))

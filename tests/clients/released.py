@@ -8,6 +8,7 @@ The short form runs a language's first service, and leaves out the slowest cases
 Of the release's own packages, it runs only Go's.
 WHOLE=1 runs everything.
 """
+
 import os
 import shutil
 import subprocess
@@ -18,15 +19,29 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97"}
 # Words for run.py. Today's tests have these cases too.
-SLOW = ["-saga_code_survives", "-any_", "-ledger", "-shop_counts", "-hung", "-hangs", "-outlasts", "-counts_only", "-in_a_pool",
-        "-stays_open", "-[mysql]", "-[sqlite]"]
+SLOW = [
+    "-saga_code_survives",
+    "-any_",
+    "-ledger",
+    "-shop_counts",
+    "-hung",
+    "-hangs",
+    "-outlasts",
+    "-counts_only",
+    "-in_a_pool",
+    "-stays_open",
+    "-[mysql]",
+    "-[sqlite]",
+]
 PYTHON_EXTRAS = "package_test"  # they run twice on one database, which guide_test cannot
 FIRST_SERVICE = {"python": "asgi", "go": "service", "typescript": "service", "java": "service"}
 # Text that is appended to a release's files before they meet today's package. It may complete a
 # test's own scaffolding, but must change no assertion: a failing one is a broken promise.
 ADDITIONS = {
     # The mock lacks this method of its interface, which CreateTable now calls.
-    "0.4.0": {"go/barrier_test.go": 'func (*statementLog) QueryString(context.Context, int, string, ...any) (string, error) { return "", nil }'},
+    "0.4.0": {
+        "go/barrier_test.go": 'func (*statementLog) QueryString(context.Context, int, string, ...any) (string, error) { return "", nil }'
+    },
 }
 
 
@@ -57,8 +72,11 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
         print(f"--- the tests of {release}, with {title}", flush=True)
         began = time.monotonic()
         words = [language] if whole else [f"{language}/{FIRST_SERVICE[language]}", *short]
-        status = subprocess.run([sys.executable, tree / "tests/clients/run.py", os.path.abspath(build), *words],
-                                env=env if whole else env | {"WAYS": ways, "TESTS": PYTHON_EXTRAS}, check=False).returncode
+        status = subprocess.run(
+            [sys.executable, tree / "tests/clients/run.py", os.path.abspath(build), *words],
+            env=env if whole else env | {"WAYS": ways, "TESTS": PYTHON_EXTRAS},
+            check=False,
+        ).returncode
         print(f"--- {'FAILED' if status else 'passed'} with {title}, in {time.monotonic() - began:.0f} s", flush=True)
         return status
 

@@ -1,4 +1,5 @@
 """A second process of the test service, for what must also hold between replicas."""
+
 import copy
 
 from cases import Service
@@ -13,7 +14,10 @@ def start_replica(s: Service) -> Service:
         running.popitem()[1][1].kill()
     replica, port, first = copy.copy(s), free_port(), s.world.service
     replica.url = f"http://127.0.0.1:{port}"
-    running[s] = replica, Process(first.argv, f"{first.log}.replica", first.env | {"PORT": str(port)}).start().listening(port)
+    running[s] = (
+        replica,
+        Process(first.argv, f"{first.log}.replica", first.env | {"PORT": str(port)}).start().listening(port),
+    )
     return replica
 
 

@@ -2,6 +2,7 @@
 
 The oracle is the same rival, run alone through psql. The short form draws a sample, and LONG=1 a larger one with a new seed.
 """
+
 import itertools
 import json
 import random
@@ -19,9 +20,11 @@ LEVELS = ("auto", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 WAITERS = "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event_type IN ('Lock', 'Timeout')"
 # The first fails also alone, and the second skips a row that is locked locally.
 LEFT_OUT = ("reference", "skip locked")
-CASES = [(holder, rival, level, is_open)
-         for holder, rival, level, is_open in itertools.product(HOLDERS, RIVALS, LEVELS, (False, True))
-         if can_meet(holder, rival, is_open) and rival not in LEFT_OUT and (level != "auto" or runs_in_autocommit(rival))]
+CASES = [
+    (holder, rival, level, is_open)
+    for holder, rival, level, is_open in itertools.product(HOLDERS, RIVALS, LEVELS, (False, True))
+    if can_meet(holder, rival, is_open) and rival not in LEFT_OUT and (level != "auto" or runs_in_autocommit(rival))
+]
 
 
 @direct_case
@@ -38,7 +41,11 @@ def a_rollback_leaves_no_trace_in_a_rival(s: Service, hook: str) -> None:
         s.tc.api(f"transactions/{xid}/branches", json.loads(body))
         if not is_open:
             holders("COMMIT")
-        step = sql(hook, "auto", *statements) if level == "auto" else sql(hook, "commit", f"SET TRANSACTION ISOLATION LEVEL {level}", *statements)
+        step = (
+            sql(hook, "auto", *statements)
+            if level == "auto"
+            else sql(hook, "commit", f"SET TRANSACTION ISOLATION LEVEL {level}", *statements)
+        )
         with ThreadPoolExecutor(1) as pool:
             running = pool.submit(fetch, s.url + "/run", {"steps": [block(step)], "client": {}})
             until("the rival waits or ends", lambda: running.done() or admin(WAITERS))
@@ -46,7 +53,10 @@ def a_rollback_leaves_no_trace_in_a_rival(s: Service, hook: str) -> None:
                 holders("COMMIT")
             s.tc.decide(xid, "rollback")
         error = running.result()[1]["error"]
-        until("phase two of both", lambda: not admin("SELECT 1 FROM treaty_at.change WHERE rel::text IN ('account', 'card', 'loan')"))
+        until(
+            "phase two of both",
+            lambda: not admin("SELECT 1 FROM treaty_at.change WHERE rel::text IN ('account', 'card', 'loan')"),
+        )
         assert not error or error["kind"] == "conflict" or error["code"] in (*CONFLICTS, *["23505"] * is_open), error
         same(admin(STATE), untouched if error else alone)
 

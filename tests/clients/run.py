@@ -9,6 +9,7 @@ as a case named "extras". LONG=1 selects the long form, and ROUNDS=N repeats the
 WAYS=direct,pgbouncer limits the ways in which the hooks reach PostgreSQL.
 NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one.
 """
+
 import glob
 import os
 import subprocess
@@ -37,8 +38,7 @@ WAYS = os.environ.get("WAYS", "proxy,direct,pgbouncer,bare").split(",")
 
 def is_wanted(name, words):
     chosen = [w for w in words if not w.startswith("-")]
-    return (not any(w[1:] in name for w in words if w.startswith("-"))
-            and (not chosen or any(w in name for w in chosen)))
+    return not any(w[1:] in name for w in words if w.startswith("-")) and (not chosen or any(w in name for w in chosen))
 
 
 def attempt(name, function, *arguments):
@@ -55,8 +55,11 @@ def attempt(name, function, *arguments):
 def run_cases(world, way, program, hook_sets, words):
     """`hook_sets` has the hooks of the services that have run in this way, and gets this one's."""
     variant = os.path.basename(program) + ("" if way == "proxy" else ", " + way)
-    process = Process([program], f"{world.folder}/{os.path.basename(program)}.log",
-                      world.service_env()).start().listening(world.service_port)
+    process = (
+        Process([program], f"{world.folder}/{os.path.basename(program)}.log", world.service_env())
+        .start()
+        .listening(world.service_port)
+    )
     world.service = process
     service = cases.Service(world, way, os.path.basename(os.path.dirname(program)))
     hooks = set(service.info["hooks"])
@@ -65,9 +68,12 @@ def run_cases(world, way, program, hook_sets, words):
     if way == "proxy" and "lacks" in service.info:
         print(f"{variant}: left out, because the package lacks them: {', '.join(service.info['lacks'])}", flush=True)
     rounds = 1 if way == "bare" else int(os.environ.get("ROUNDS", 1))  # its case installs capture
-    results = [attempt(f"{variant}: {name}", case, service, *arguments)
-               for _ in range(rounds)
-               for name, case, arguments in chosen if is_wanted(name, words)]
+    results = [
+        attempt(f"{variant}: {name}", case, service, *arguments)
+        for _ in range(rounds)
+        for name, case, arguments in chosen
+        if is_wanted(name, words)
+    ]
     process.kill()
     if not all(results):
         for server in (process, *world.proxies.values()):
@@ -77,15 +83,21 @@ def run_cases(world, way, program, hook_sets, words):
 
 def main(build, target, *words):
     language, _, variant = target.partition("/")
-    source, out = f"{ROOT}/tests/clients/{language}", f"{ROOT}/build/{'newest' if os.environ.get('NEWEST') else 'clients'}/{language}"
+    source, out = (
+        f"{ROOT}/tests/clients/{language}",
+        f"{ROOT}/build/{'newest' if os.environ.get('NEWEST') else 'clients'}/{language}",
+    )
     os.makedirs(out, exist_ok=True)
     subprocess.run([source + "/build", out], check=True)
     world = World(build)
     direct = Direct(world)
     direct.install()
     worlds = {"proxy": world, "direct": direct, "pgbouncer": Pooled(direct)}
-    programs = [program for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*"))
-                if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK)]
+    programs = [
+        program
+        for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*"))
+        if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK)
+    ]
     results = []
     for way in WAYS:
         hook_sets = []
@@ -94,9 +106,16 @@ def main(build, target, *words):
     if os.path.exists(source + "/check") and is_wanted("extras", words):
         for db in world.urls if is_wanted("extras hook", words) else ():
             results.append(attempt("the proxy for " + db, world.need_proxy, db))
-        env = os.environ | world.service_env() | {
-            "POSTGRESQL_DIRECT_URL": direct.url("shop"), "POSTGRESQL_ADMIN_URL": direct.url("treaty"),
-            "POSTGRESQL_PGBOUNCER_URL": worlds["pgbouncer"].pooled_url, "POSTGRESQL_BARE_URL": Direct(world).url("shop")}
+        env = (
+            os.environ
+            | world.service_env()
+            | {
+                "POSTGRESQL_DIRECT_URL": direct.url("shop"),
+                "POSTGRESQL_ADMIN_URL": direct.url("treaty"),
+                "POSTGRESQL_PGBOUNCER_URL": worlds["pgbouncer"].pooled_url,
+                "POSTGRESQL_BARE_URL": Direct(world).url("shop"),
+            }
+        )
         results.append(attempt("extras", lambda: subprocess.run([source + "/check", out], check=True, env=env)))
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

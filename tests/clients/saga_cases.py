@@ -3,6 +3,7 @@
 The oracles are the table `effects` and the ledger of an outside bank. The coordinator
 reaches the service through a relay, which sees every step boundary.
 """
+
 import json
 import threading
 import time
@@ -20,7 +21,7 @@ from world import LIMIT_S, LONG, Coordinator, World, fetch, until
 Json = dict[str, Any]
 Reply = tuple[int, Json, bytes]
 SOLD = ["reserve", "charge", "ship", "mail"]
-ANSWER = {"by": "Zoë \"🙂\""}
+ANSWER = {"by": 'Zoë "🙂"'}
 
 
 def reply(status: int, body: object) -> Reply:
@@ -30,8 +31,15 @@ def reply(status: int, body: object) -> Reply:
 class Order:
     """One run. `fault(point)` says whether the call is lost at that point."""
 
-    def __init__(self, s: Service, db: str | None = None, *, refuse: tuple[str, ...] = ("voucher",),
-                 fault: Callable[[str], bool] = lambda point: False, **members: Any) -> None:
+    def __init__(
+        self,
+        s: Service,
+        db: str | None = None,
+        *,
+        refuse: tuple[str, ...] = ("voucher",),
+        fault: Callable[[str], bool] = lambda point: False,
+        **members: Any,
+    ) -> None:
         self.s, self.db, self.refuse, self.fault, self.note = s, db or s.db, refuse, fault, unique()
         self.tc = s.tc
         self.ledger: dict[str, Json] = {}
@@ -40,8 +48,10 @@ class Order:
         self.calls: list[tuple[str, Json, tuple[int, Any]]] = []
         self.rewrite: Callable[[Json], object] = lambda body: None
         self.request = {
-            "definition": {"name": "order", "code": s.world.peer.on(self.relay)}, "business_key": self.note,
-            "input": {"note": self.note, "bank": s.world.peer.on(self.bank), "extra": [], "timeout": 600000, **members}}
+            "definition": {"name": "order", "code": s.world.peer.on(self.relay)},
+            "business_key": self.note,
+            "input": {"note": self.note, "bank": s.world.peer.on(self.bank), "extra": [], "timeout": 600000, **members},
+        }
 
     def start(self, answer: str | None = None) -> "Order":
         self.xid = self.s.run({"do": "saga", **self.request})[0]["xid"]
@@ -100,14 +110,23 @@ class Order:
         same(self.tc.outcome(self.xid), status)
         same([entry["name"] for key, entry in self.ledger.items() if key not in self.undone], standing)
         same(self.s.effects(self.note, self.db), sorted([*standing, *undone, *("undo " + name for name in undone)]))
-        same([result for result in self.undone.values() if result],
-             [entry for name in undone for entry in self.ledger.values() if entry["name"] == name])
+        same(
+            [result for result in self.undone.values() if result],
+            [entry for name in undone for entry in self.ledger.values() if entry["name"] == name],
+        )
         return self.show()["run"]
 
     def judge_answer(self, verb: str) -> None:
         if verb == "complete":
-            same(self.judge("Committed", SOLD)["data"]["result"],
-                 {"seat": next(iter(self.ledger.values())), "answer": ANSWER, "version": 2, "caught": "NoMoney: too little"})
+            same(
+                self.judge("Committed", SOLD)["data"]["result"],
+                {
+                    "seat": next(iter(self.ledger.values())),
+                    "answer": ANSWER,
+                    "version": 2,
+                    "caught": "NoMoney: too little",
+                },
+            )
         else:
             run = self.judge("Rollbacked", [], ("charge", "reserve"))
             same((run["error"], run["message"], run.get("uncompensated") or []), ("Declined", "no thanks", []))
@@ -115,8 +134,22 @@ class Order:
 
 @cache
 def hasty_coordinator(world: World) -> Coordinator:
-    return Coordinator(world, "hasty-" + unique(), "--command-timeout", "1200ms", "--call-timeout", "1200ms", "--saga-ask-again", "50ms",
-                       "--http-targets", "loopback").start().ready()
+    return (
+        Coordinator(
+            world,
+            "hasty-" + unique(),
+            "--command-timeout",
+            "1200ms",
+            "--call-timeout",
+            "1200ms",
+            "--saga-ask-again",
+            "50ms",
+            "--http-targets",
+            "loopback",
+        )
+        .start()
+        .ready()
+    )
 
 
 class Script(Order):
@@ -173,17 +206,27 @@ def saga_code_never_takes_one_step_of_a_loop_for_another(s: Service) -> None:
 @case
 def saga_code_refuses_options_that_its_coordinator_would_ignore(s: Service) -> None:
     url = f"{s.url}/saga/{s.db}?gid={unique()}&branch_id=0&op=action&trans_type=saga"
-    for item in ({}, {"argument": "a"}, {"harmless": True}, {"timeout_ms": 5}, {"max_attempts": 1},
-                 {"wait": True, "timeout_ms": 5, "undo": True}):
-        status, body = fetch(url, {"saga": "order", "version": None, "journal": [], "input": {"script": [{"name": "x", **item}]}})
+    for item in (
+        {},
+        {"argument": "a"},
+        {"harmless": True},
+        {"timeout_ms": 5},
+        {"max_attempts": 1},
+        {"wait": True, "timeout_ms": 5, "undo": True},
+    ):
+        status, body = fetch(
+            url, {"saga": "order", "version": None, "journal": [], "input": {"script": [{"name": "x", **item}]}}
+        )
         same((status, "upgrade treatyd" in str(body)), (500, True) if item else (200, False))
 
 
 @adapter_case
 def saga_code_completes_a_step_that_outlasts_its_calls(s: Service) -> None:
     with hanging_at("entering render") as fault:
-        runs = [Script(s, undoable("render", **limits), fault=fault).begin()
-                for limits in ({}, {"max_attempts": 1}, {"max_attempts": 1, "timeout_ms": 600000})]
+        runs = [
+            Script(s, undoable("render", **limits), fault=fault).begin()
+            for limits in ({}, {"max_attempts": 1}, {"max_attempts": 1, "timeout_ms": 600000})
+        ]
         for run in runs:
             until("the step is polled", lambda run=run: run.path() and run.show()["run"]["path"][-1]["attempts"] > 2)
         Script(s, undoable("quick")).begin().judge("Committed", ["quick"])
@@ -212,12 +255,16 @@ def saga_code_catches_a_step_whose_attempts_are_used_up(s: Service, db: str) -> 
 @adapter_case
 def saga_code_gives_up_on_a_step_that_hangs(s: Service) -> None:
     with hanging_at("leaving charge") as fault:
-        run = Script(s, undoable("charge", max_attempts=1, timeout_ms=300, catch=True), undoable("invoice"), fault=fault).begin()
+        run = Script(
+            s, undoable("charge", max_attempts=1, timeout_ms=300, catch=True), undoable("invoice"), fault=fault
+        ).begin()
         run.reaches("invoice", "done")
     assert "attempts_exhausted" in run.judge("Committed", ["invoice"])["data"]["result"][0]
 
     # An attempt that fails after its call has ended counts too, and a poll starts no other.
-    run = Script(s, undoable("charge", max_attempts=2), fault=lambda point: point == "leaving charge" and not time.sleep(1.3))
+    run = Script(
+        s, undoable("charge", max_attempts=2), fault=lambda point: point == "leaving charge" and not time.sleep(1.3)
+    )
     run.begin().judge("Rollbacked", [])
     same(run.points.count("entering charge"), 2)
 
@@ -235,8 +282,10 @@ def saga_code_counts_only_calls_that_start_the_action(s: Service) -> None:
         run = Script(s, undoable("charge", max_attempts=2, timeout_ms=1100), deaf=True)
         run.fault = lambda point: run.points.count(point) == 1 and fault(point)
         run.begin()
-        until("calls are turned away, or the action was cancelled", lambda: run.show()["finished"] or (
-            run.path() and run.show()["run"]["path"][-1]["attempts"] > 3))
+        until(
+            "calls are turned away, or the action was cancelled",
+            lambda: run.show()["finished"] or (run.path() and run.show()["run"]["path"][-1]["attempts"] > 3),
+        )
     run.judge("Committed", ["charge"])
     same(run.points.count("entering charge"), 2)
 
@@ -270,8 +319,15 @@ saga_code_keeps_its_limits_when_hung_steps_fill_the_pool.needs = "shares_connect
 
 @adapter_case
 def saga_code_does_not_repeat_an_action_that_the_function_overtakes(s: Service) -> None:
-    run = Script(s, {"name": "ups", "race": undoable("dhl")}, fault=lambda point: point == "entering dhl" and bool(time.sleep(0.4))).begin()
-    until("the run ends or is retried", lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 2)
+    run = Script(
+        s,
+        {"name": "ups", "race": undoable("dhl")},
+        fault=lambda point: point == "entering dhl" and bool(time.sleep(0.4)),
+    ).begin()
+    until(
+        "the run ends or is retried",
+        lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 2,
+    )
     assert run.points.count("entering dhl") <= 1, run.points
     if not run.show()["finished"]:
         run.order("compensate")
@@ -308,7 +364,9 @@ def saga_code_resumes_a_step_whose_attempts_are_used_up(s: Service, db: str) -> 
 
 @case
 def saga_code_undoes_a_resumed_step_whose_response_was_lost(s: Service) -> None:
-    run = Script(s, {"name": "ship", "pivot": True}, undoable("mail", max_attempts=1), relayed=True, fault="entering mail".__eq__).begin()
+    run = Script(
+        s, {"name": "ship", "pivot": True}, undoable("mail", max_attempts=1), relayed=True, fault="entering mail".__eq__
+    ).begin()
     run.reaches("fail", "hung")
     run.fault = "after action mail".__eq__
     run.order("forward")
@@ -354,8 +412,14 @@ saga_code_with_overlapping_steps_says_so_and_is_compensated.needs = "shares_conn
 def saga_code_refunds_every_payment_that_a_wait_has_taken(s: Service, db: str) -> None:
     for answer, is_early in (("complete", False), ("complete", True), ("refuse", True)):
         with hanging_at("entering seat" if is_early else "") as fault:
-            run = Script(s, undoable("seat"), undoable("paid", wait=True, timeout_ms=600000), undoable("voucher"),
-                         db=db, fault=fault).begin()
+            run = Script(
+                s,
+                undoable("seat"),
+                undoable("paid", wait=True, timeout_ms=600000),
+                undoable("voucher"),
+                db=db,
+                fault=fault,
+            ).begin()
             if not is_early:
                 run.reaches("paid", "awaiting")
             run.order(answer, step="paid", **{"result": ANSWER} if answer == "complete" else {})
@@ -367,13 +431,19 @@ def saga_code_refunds_every_payment_that_a_wait_has_taken(s: Service, db: str) -
 
 @case
 def saga_code_keeps_its_deadline_at_a_harmless_step(s: Service) -> None:
-    run = Script(s, undoable("seat"), {"name": "mail", "harmless": True}, undoable("card"), fault="entering mail".__eq__)
+    run = Script(
+        s, undoable("seat"), {"name": "mail", "harmless": True}, undoable("card"), fault="entering mail".__eq__
+    )
     same(run.begin(deadline_ms=700).judge("Rollbacked", [], ("seat",))["error"], "deadline")
 
 
 @adapter_case
 def saga_code_replays_a_stored_run_against_changed_code(s: Service) -> None:
-    script = [undoable("reserve", argument="a"), undoable("voucher", catch=True), {"name": "go", "wait": True, "timeout_ms": 600000}]
+    script = [
+        undoable("reserve", argument="a"),
+        undoable("voucher", catch=True),
+        {"name": "go", "wait": True, "timeout_ms": 600000},
+    ]
     run = Script(s, *script).begin()
     run.reaches("go", "awaiting")
     stored = [run.show()]
@@ -381,13 +451,23 @@ def saga_code_replays_a_stored_run_against_changed_code(s: Service) -> None:
     run.judge("Committed", ["reserve a"])
     stored.append(run.show())
     points = list(run.points)
-    changes = [(script, None), ([*script, undoable("added")], None), (script[:2], '"go"'), (script[1:], '"reserve"'),
-               ([undoable("reserve", argument="b"), *script[1:]], "another argument"),
-               ([script[0], undoable("voucher"), script[2]], '"go"')]
+    changes = [
+        (script, None),
+        ([*script, undoable("added")], None),
+        (script[:2], '"go"'),
+        (script[1:], '"reserve"'),
+        ([undoable("reserve", argument="b"), *script[1:]], "another argument"),
+        ([script[0], undoable("voucher"), script[2]], '"go"'),
+    ]
     for document in stored:
-        replays = [{"name": "replay", "catch": True,
-                    "replay": document | {"run": document["run"] | {"data": document["run"]["data"] | {"script": changed}}}}
-                   for changed, _ in changes]
+        replays = [
+            {
+                "name": "replay",
+                "catch": True,
+                "replay": document | {"run": document["run"] | {"data": document["run"]["data"] | {"script": changed}}},
+            }
+            for changed, _ in changes
+        ]
         errors = Script(s, *replays).begin().judge("Committed", [])["data"]["result"]
         for error, (_, words) in zip(errors, changes, strict=True):
             assert words in error and run.xid in error if words else error is None, (error, words)
@@ -417,6 +497,7 @@ def kill_at(s: Service, db: str, *groups: list[tuple[str, str]]) -> None:
     def stop_at(target: str, verb: str) -> Order:
         def fault(point: str) -> bool:
             return target in order.points and not restarted.is_set() and restarted.wait(3 * LIMIT_S)
+
         order = Order(s, db, fault=fault)
         return order.start(verb)
 
@@ -451,11 +532,23 @@ def saga_code_survives_kills_at_every_boundary_and_inside_every_step(s: Service)
 def saga_code_shows_its_own_names_and_takes_one_answer(s: Service) -> None:
     order = Order(s).start()
     order.reaches("confirmed", "awaiting")
-    same(order.path(), [("reserve", "done"), ("voucher", "refused"), ("charge", "done"),
-                        ("cool-off", "done"), ("confirmed", "awaiting")])
+    same(
+        order.path(),
+        [
+            ("reserve", "done"),
+            ("voucher", "refused"),
+            ("charge", "done"),
+            ("cool-off", "done"),
+            ("confirmed", "awaiting"),
+        ],
+    )
     for name, _ in order.path():
-        until("the history names " + name, lambda name=name: any(
-            f'"{name}"' in line["text"] for line in s.tc.api("transactions/" + order.xid)["history"]))
+        until(
+            "the history names " + name,
+            lambda name=name: any(
+                f'"{name}"' in line["text"] for line in s.tc.api("transactions/" + order.xid)["history"]
+            ),
+        )
     xid = order.xid
     same(order.start().xid, xid)
     order.answer("complete", xid=xid)
@@ -474,9 +567,12 @@ def saga_code_that_changed_is_never_replayed(s: Service) -> None:
         lambda body: body["input"].update(extra=["log", "added"]),
         lambda body: body["journal"][1].update(kind="undoable"),
         lambda body: body["journal"].extend(
-            {"kind": kind, "name": name, "result": None} for kind, name in (("pivot", "ship"), ("step", "mail"), ("step", "gone"))),
+            {"kind": kind, "name": name, "result": None}
+            for kind, name in (("pivot", "ship"), ("step", "mail"), ("step", "gone"))
+        ),
         lambda body: body.update(version=3),
-        lambda body: body.update(saga="other")]
+        lambda body: body.update(saga="other"),
+    ]
     orders = [Order(s, extra=["log"]).start() for _ in changes]
     for order, change in zip(orders, changes, strict=True):
         order.reaches("confirmed", "awaiting")
@@ -520,9 +616,18 @@ def saga_code_only_goes_forward_past_its_point_of_no_return(s: Service) -> None:
 def saga_code_gets_the_result_of_a_skipped_step(s: Service) -> None:
     order = Order(s, fault="entering reserve".__eq__).start("complete")
     token = s.tc.api("tokens", {"label": unique(), "scopes": ["operate"]})["token"]
-    until("the step is skipped between two attempts", lambda: "entering reserve" in order.points and fetch(
-        f"{s.tc.url}/api/v1/sagas/{order.xid}/skip", {"result": {"id": "7"}, "reason": "by hand"},
-        {"Authorization": "Bearer " + token})[0] == 200)
+    until(
+        "the step is skipped between two attempts",
+        lambda: (
+            "entering reserve" in order.points
+            and fetch(
+                f"{s.tc.url}/api/v1/sagas/{order.xid}/skip",
+                {"result": {"id": "7"}, "reason": "by hand"},
+                {"Authorization": "Bearer " + token},
+            )[0]
+            == 200
+        ),
+    )
     same(order.judge("Committed", SOLD[1:])["data"]["result"]["seat"], {"id": "7"})
 
 
@@ -539,8 +644,10 @@ def saga_code_rejects_other_calls_and_nested_steps(s: Service) -> None:
 def a_delayed_message_is_cancelled(s: Service) -> None:
     note = unique()
     later = s.delivery(note, deliver_after_ms=3600000)
-    whole, partial = (s.tc.api("messages", {"name": note, "submit": True, "deliveries": deliveries})["xid"]
-                      for deliveries in ([later], [s.delivery(note), later]))
+    whole, partial = (
+        s.tc.api("messages", {"name": note, "submit": True, "deliveries": deliveries})["xid"]
+        for deliveries in ([later], [s.delivery(note), later])
+    )
     until("the first delivery is made", lambda: s.effects(note))
     s.run({"do": "cancel", "xid": partial}, error="rejected")
     s.run(*[{"do": "cancel", "xid": whole}, {"do": "cancel", "xid": partial, "remaining": True}] * 2)

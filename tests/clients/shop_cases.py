@@ -1,4 +1,5 @@
 """The cases of the shop that a service builds on a real web framework; see README.md."""
+
 import http.client
 import json
 import threading
@@ -21,12 +22,14 @@ class Shop:
         db = service.info["shop"]
         service.world.need_proxy(db)
         self.sql = service.world.sql[db]
-        self.sql("INSERT INTO items VALUES " + ", ".join(
-            f"('{self.prefix}{name}', {n})" for name, n in rows.items()))
+        self.sql("INSERT INTO items VALUES " + ", ".join(f"('{self.prefix}{name}', {n})" for name, n in rows.items()))
 
     def post(self, route, headers=(), **body):
-        return fetch(f"{self.url}/shop/{route}", {
-            k: self.prefix + v if isinstance(v, str) else v for k, v in body.items()}, headers)
+        return fetch(
+            f"{self.url}/shop/{route}",
+            {k: self.prefix + v if isinstance(v, str) else v for k, v in body.items()},
+            headers,
+        )
 
     def pay(self, xid, key="pay", price=30):
         return self.post("pay", {"TX-XID": xid, "Idempotency-Key": key}, buyer="ann", price=price)
@@ -35,14 +38,20 @@ class Shop:
         """The status and the mark of a conflict."""
         connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=LIMIT_S)
         with closing(connection):
-            connection.request("POST", "/shop/" + route, json.dumps({"order": self.prefix + order, "item": self.prefix + item}),
-                               {"Content-Type": "application/json", "TX-XID": xid, "Idempotency-Key": order})
+            connection.request(
+                "POST",
+                "/shop/" + route,
+                json.dumps({"order": self.prefix + order, "item": self.prefix + item}),
+                {"Content-Type": "application/json", "TX-XID": xid, "Idempotency-Key": order},
+            )
             response = connection.getresponse()
             return response.status, response.headers["TX-Conflict"]
 
     def rows(self):
-        return {name.removeprefix(self.prefix): int(n) for name, n in self.sql(
-            f"SELECT id, n FROM items WHERE id LIKE '{self.prefix}%'")}
+        return {
+            name.removeprefix(self.prefix): int(n)
+            for name, n in self.sql(f"SELECT id, n FROM items WHERE id LIKE '{self.prefix}%'")
+        }
 
 
 def active(service):
@@ -63,8 +72,7 @@ def shop_counts_the_money_of_20_concurrent_buyers(s):
     shop, declined, earlier = Shop(s, book=12, **wallets), range(0, 20, 4), active(s)
 
     def buy(i):
-        return shop.post("buy", order=f"order{i}", buyer=f"buyer{i}", item="book", price=30,
-                         decline=i in declined)[0]
+        return shop.post("buy", order=f"order{i}", buyer=f"buyer{i}", item="book", price=30, decline=i in declined)[0]
 
     def top_up(i):
         for _ in range(3):
@@ -77,18 +85,21 @@ def shop_counts_the_money_of_20_concurrent_buyers(s):
         assert not any(t["hung"] for t in left), json.dumps(left)
         return not left
 
-    statuses = at_once(*(lambda i=i: buy(i) for i in range(20)),
-                       *(lambda i=i: top_up(i) for i in declined))[:20]
+    statuses = at_once(*(lambda i=i: buy(i) for i in range(20)), *(lambda i=i: top_up(i) for i in declined))[:20]
     until("all purchases are complete", settled)
     served = [i for i, status in enumerate(statuses) if status == 200]
     # A buyer may find the shelf empty while a declined one holds a book.
     assert set(statuses) == {200, 409} and 11 <= len(served) <= 12, statuses
     assert not set(served) & {1, *declined}, statuses
-    same(shop.rows(), {
-        "book": 12 - len(served),
-        **{name: n - 30 * (i in served) + 15 * (i in declined)
-           for i, (name, n) in enumerate(wallets.items())},
-        **{f"order{i}": 30 for i in served}, **{f"order{i}-mail": 0 for i in served}})
+    same(
+        shop.rows(),
+        {
+            "book": 12 - len(served),
+            **{name: n - 30 * (i in served) + 15 * (i in declined) for i, (name, n) in enumerate(wallets.items())},
+            **{f"order{i}": 30 for i in served},
+            **{f"order{i}-mail": 0 for i in served},
+        },
+    )
 
 
 @shop_case
@@ -111,9 +122,17 @@ def shop_retries_after_a_lock_conflict_of_its_callee_and_after_no_other_error(s)
         return len(s.tc.named(shop.prefix + order))
 
     def release():
-        until("the buyer tries again, or waits under capture", lambda: attempts("b") > 1 or hasattr(s.world, "admin") and shop.sql(
-            "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event = 'PgSleep'"), 20)
+        until(
+            "the buyer tries again, or waits under capture",
+            lambda: (
+                attempts("b") > 1
+                or hasattr(s.world, "admin")
+                and shop.sql("SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event = 'PgSleep'")
+            ),
+            20,
+        )
         s.tc.decide(holder, "rollback")
+
     same(at_once(lambda: shop.post("order", order="b", item="book")[0], release)[0], 200)
     assert attempts("b") > 1
     same((shop.post("order", order="c", item="pen")[0], attempts("c")), (409, 1))
@@ -140,15 +159,20 @@ def shop_forgets_a_call_that_was_rolled_back(s):
     same(shop.pay(xid)[0], 200)
     same(s.tc.decide(xid, "rollback"), "Rollbacked")
     assert shop.pay(xid)[0] >= 400
-    same((shop.sql(f"SELECT id FROM treaty_calls WHERE xid = '{xid}'"), shop.rows()),
-         ([], {"ann": 100}))
+    same((shop.sql(f"SELECT id FROM treaty_calls WHERE xid = '{xid}'"), shop.rows()), ([], {"ann": 100}))
 
 
 @shop_case
 def shop_ignores_an_xid_on_a_public_route(s):
     shop, xid = Shop(s, ann=100, book=5), s.tc.begin()
-    same([shop.post("buy", {"TX-XID": header}, order=order, buyer="ann", item="book", price=30,
-                    decline=order == "a")[0]
-          for order, header in (("a", xid), ("b", xid), ("c", "no xid"))], [409, 200, 200])
+    same(
+        [
+            shop.post("buy", {"TX-XID": header}, order=order, buyer="ann", item="book", price=30, decline=order == "a")[
+                0
+            ]
+            for order, header in (("a", xid), ("b", xid), ("c", "no xid"))
+        ],
+        [409, 200, 200],
+    )
     same((s.tc.status(xid), s.tc.decide(xid, "rollback")), ("Begin", "Rollbacked"))
     same(shop.rows(), {"ann": 40, "book": 3, "b": 30, "b-mail": 0, "c": 30, "c-mail": 0})

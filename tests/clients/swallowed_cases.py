@@ -1,4 +1,5 @@
 """With TREATY_COMPAT=0.6, a callee cannot report success after it has swallowed a failure that Treaty caused."""
+
 import http.client
 import json
 from contextlib import closing
@@ -13,8 +14,12 @@ def call(s: Service, *steps: Any) -> tuple[int, bool]:
     """Acts as a caller that trusts the status. Returns it, and whether the response tells of a conflict."""
     xid = s.tc.begin()
     with closing(http.client.HTTPConnection(s.url.removeprefix("http://"), timeout=LIMIT_S)) as connection:
-        connection.request("POST", "/run", json.dumps({"steps": steps, "client": {}}),
-                           {"Content-Type": "application/json", "TX-XID": xid, "TX-Queue": xid})
+        connection.request(
+            "POST",
+            "/run",
+            json.dumps({"steps": steps, "client": {}}),
+            {"Content-Type": "application/json", "TX-XID": xid, "TX-Queue": xid},
+        )
         response = connection.getresponse()
         response.read()
     s.tc.decide(xid, "commit" if response.status == 200 else "rollback")
@@ -56,7 +61,10 @@ def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
     with service_with(s, "swallowed", {"TREATY_COMPAT": "0.6", "TREATY_SERVER": relay.url}) as callee:
         for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
             s.need_proxy(hook)
-            same((hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE not_undoable (id int)")))), (hook, (500, False)))
+            same(
+                (hook, call(callee, catch(sql(hook, "auto", "CREATE TABLE not_undoable (id int)")))),
+                (hook, (500, False)),
+            )
             for local in ("auto", "commit"):
                 assert swallowed_conflict(callee, hook, local), (hook, local)
                 item = unique()

@@ -15,6 +15,7 @@ From 0.4.0, the busy PostgreSQL database changes to capture at the end. From 0.5
 throughout, the services connect straight to it, and each site has an agent in place of that proxy.
 Capture's functions are upgraded between the two sites, while rows are undecided.
 """
+
 import collections
 import http.client
 import os
@@ -44,7 +45,8 @@ EFFECTS = {
     "transfer": {True: [["action", "confirm", "mysql", "postgresql", "try"]], False: [[], ["cancel", "try"]]},
     "saga": {True: [["action", "action"]], False: [[], ["action", "compensate"]]},
     "message": {True: [["action", "sent"]], False: [[]]},
-    "open": {True: [["mysql", "postgresql"]], False: [[]]}}
+    "open": {True: [["mysql", "postgresql"]], False: [[]]},
+}
 
 
 class Version:
@@ -100,13 +102,21 @@ class Service:
     def supervise(self):
         """node-postgres ends a program that has no error listener when its connection closes."""
         if not self.process.runs():
-            check("a service exits only for that reason", "Unhandled 'error' event" in self.process.log_text(), self.process.tail())
+            check(
+                "a service exits only for that reason",
+                "Unhandled 'error' event" in self.process.log_text(),
+                self.process.tail(),
+            )
             self.process.start().listening(self.port)
 
     def book(self, db, work):
         amount = work.amount if db == "mysql" else -work.amount
-        return sql(self.hooks[db], "commit", insert(work.note),
-                   f"UPDATE items SET n = n + {amount} WHERE id = '{work.account}'")
+        return sql(
+            self.hooks[db],
+            "commit",
+            insert(work.note),
+            f"UPDATE items SET n = n + {amount} WHERE id = '{work.account}'",
+        )
 
 
 class Site:
@@ -122,10 +132,20 @@ class Site:
             role = [f"--listen={db}://127.0.0.1:{port}"]
             if version.has_capture and db == "postgresql":
                 env["POSTGRESQL_PROXY_URL"], role = url, ["--agent", f"--metrics-listen=127.0.0.1:{port}"]
-            self.proxies[db] = Process(
-                [version.proxy, *role, f"--database={url}", f"--application=bank-{db}",
-                 "--coordinator=" + ",".join(node.address for node in nodes)],
-                f"{world.folder}/{self.name}-{db}.log").start().listening(port)
+            self.proxies[db] = (
+                Process(
+                    [
+                        version.proxy,
+                        *role,
+                        f"--database={url}",
+                        f"--application=bank-{db}",
+                        "--coordinator=" + ",".join(node.address for node in nodes),
+                    ],
+                    f"{world.folder}/{self.name}-{db}.log",
+                )
+                .start()
+                .listening(port)
+            )
         for service in self.services:
             service.start(version.services[service.language], f"{world.folder}/{self.name}-{service.language}.log", env)
 
@@ -170,18 +190,35 @@ class Load:
         participant, data = f"{callee.url}/participant/{other}", {"note": work.note}
         ending = [FAIL] if fails else []
         if work.kind == "message":
-            return {"do": "message", "db": db, "name": "message", "note": work.note, "steps": ending, "timeout_ms": 5000,
-                    "check": f"{caller.url}/check/{db}", "deliveries": [{"to": participant, "data": data}]}
+            return {
+                "do": "message",
+                "db": db,
+                "name": "message",
+                "note": work.note,
+                "steps": ending,
+                "timeout_ms": 5000,
+                "check": f"{caller.url}/check/{db}",
+                "deliveries": [{"to": participant, "data": data}],
+            }
         if work.kind == "saga":
             steps = [{"name": name, "action": participant, "compensation": participant} for name in ("one", "two")]
             steps[1]["input"] = data | {"refuse": ["action"] if fails else []}
-            return {"do": "saga", "wait_ms": 5000, "input": data,
-                    "definition": {"name": "saga", "strict": True, "steps": steps}}
+            return {
+                "do": "saga",
+                "wait_ms": 5000,
+                "input": data,
+                "definition": {"name": "saga", "strict": True, "steps": steps},
+            }
         work.account, work.amount = random.choice(ACCOUNTS), random.randint(1, 1000)
         self.credits[work.note] = callee, callee.book("mysql", work)
-        return block(caller.book("postgresql", work), {"do": "call", "url": f"{self.forwarder}?{work.note}", "body": {}},
-                     {"do": "tcc", "url": participant, "data": data},
-                     {"do": "send", "delivery": {"to": participant, "data": data}}, *ending, timeout_ms=10000)
+        return block(
+            caller.book("postgresql", work),
+            {"do": "call", "url": f"{self.forwarder}?{work.note}", "body": {}},
+            {"do": "tcc", "url": participant, "data": data},
+            {"do": "send", "delivery": {"to": participant, "data": data}},
+            *ending,
+            timeout_ms=10000,
+        )
 
     def run(self):
         while not self.stopping.is_set():
@@ -217,8 +254,13 @@ class Deployment:
     def __init__(self, world, scenario, old):
         self.world, self.sites = world, [Site("east"), Site("west")]
         # Steps are retried without limit, so only a refusal may compensate a saga.
-        flags = ["--retry-first=50ms", "--retry-max=1s", "--saga-attempts=0", "--coordinator=bank:1",
-                 "--http-targets=" + " ".join(service.url + "/" for site in self.sites for service in site.services)]
+        flags = [
+            "--retry-first=50ms",
+            "--retry-max=1s",
+            "--saga-attempts=0",
+            "--coordinator=bank:1",
+            "--http-targets=" + " ".join(service.url + "/" for site in self.sites for service in site.services),
+        ]
         if scenario == "cluster":
             world.sql["postgresql"]("CREATE DATABASE store")
             flags.append("--store=" + world.urls["postgresql"].rsplit("/", 1)[0] + "/store")
@@ -244,7 +286,9 @@ class Deployment:
         return until("a node leads", lambda: next((node for node in self.nodes if node.leads()), None))
 
     def move_leadership(self, node):
-        output(self.world.build + "/bin/treaty", f"--data-dir={self.leader().data}", "group", "move", Path(node.data).name)
+        output(
+            self.world.build + "/bin/treaty", f"--data-dir={self.leader().data}", "group", "move", Path(node.data).name
+        )
         node.ready()
 
     def upgrade(self, new):
@@ -278,9 +322,14 @@ class Deployment:
     def install_capture(self, opened):
         """The install waits for the parser's open transactions, so it decides them meanwhile."""
         url = self.world.urls["postgresql"]
-        install = Process([self.world.build + "/bin/treaty", "at", "install", url, "--grant", urlsplit(url).username],
-                          self.world.folder + "/install.log").start()
-        until("the install has begun", lambda: self.world.sql["postgresql"]("SELECT 1 FROM pg_namespace WHERE nspname = 'treaty_at'"))
+        install = Process(
+            [self.world.build + "/bin/treaty", "at", "install", url, "--grant", urlsplit(url).username],
+            self.world.folder + "/install.log",
+        ).start()
+        until(
+            "the install has begun",
+            lambda: self.world.sql["postgresql"]("SELECT 1 FROM pg_namespace WHERE nspname = 'treaty_at'"),
+        )
         check("the install waits for open transactions", install.runs(), install.tail())
         self.decide(opened)
         until("the install ends", lambda: not install.runs())
@@ -314,7 +363,9 @@ class Deployment:
         until("no captured row is left", lambda: not self.captured_rows())
         effects, moved = collections.defaultdict(list), dict.fromkeys(ACCOUNTS, 0)
         for db in DATABASES:
-            for note, effect in self.world.sql[db](f"SELECT note, op FROM effects UNION ALL SELECT id, '{db}' FROM items"):
+            for note, effect in self.world.sql[db](
+                f"SELECT note, op FROM effects UNION ALL SELECT id, '{db}' FROM items"
+            ):
                 effects[note].append(effect)
         for work in ledger:
             found = sorted(effects[work.note])
@@ -329,8 +380,11 @@ class Deployment:
             if done and work.account:
                 moved[work.account] += work.amount
         for account, amount in moved.items():
-            check_equal("the balances of " + account, self.on_both(f"SELECT n FROM items WHERE id = '{account}'"),
-                        [(str(-amount),), (str(amount),)])
+            check_equal(
+                "the balances of " + account,
+                self.on_both(f"SELECT n FROM items WHERE id = '{account}'"),
+                [(str(-amount),), (str(amount),)],
+            )
 
 
 def play(world, scenario, old, new):
@@ -351,7 +405,10 @@ def play(world, scenario, old, new):
             load.ledger.extend(opened)
             opened = deployment.open_transactions()
         load.every_service_commits()
-        check("capture has the open transactions' rows", {(work.xid,) for work in opened} <= set(deployment.captured_rows()))
+        check(
+            "capture has the open transactions' rows",
+            {(work.xid,) for work in opened} <= set(deployment.captured_rows()),
+        )
         deployment.decide(opened)
     finally:
         load.stopping.set()
@@ -363,7 +420,9 @@ def play(world, scenario, old, new):
 
 
 def main(build, release, *scenarios):
-    check("the release and the scenarios exist", release in RELEASES and set(scenarios) <= {"single", "cluster"}, __doc__)
+    check(
+        "the release and the scenarios exist", release in RELEASES and set(scenarios) <= {"single", "cluster"}, __doc__
+    )
     old, new = build_versions(os.path.abspath(build), release)
     for scenario in scenarios or ("single", "cluster"):
         world = World(build)

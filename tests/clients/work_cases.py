@@ -2,6 +2,7 @@
 
 The work makes a numbered write before and after each act, and catches every SQL error.
 """
+
 import threading
 from itertools import cycle, product
 from unittest.mock import ANY
@@ -10,11 +11,19 @@ from cases import FAIL, adapter_case, case, check_all, same, unique
 from replica import replica_of
 from world import LIMIT_S, LONG
 
-SQL = {"commit": "COMMIT", "begin": "BEGIN", "rollback": "ROLLBACK",
-       "error": "INSERT INTO items (id, n) VALUES ('', NULL)", "deadlock": "CALL deadlock()"}
+SQL = {
+    "commit": "COMMIT",
+    "begin": "BEGIN",
+    "rollback": "ROLLBACK",
+    "error": "INSERT INTO items (id, n) VALUES ('', NULL)",
+    "deadlock": "CALL deadlock()",
+}
 # SQLite's barriers cannot recognise their own row, so they promise nothing after a commit or a duplicate.
-ACTS = {"postgresql": ("commit", "begin", "rollback", "error", "duplicate"),
-        "mysql": (*SQL, "duplicate"), "sqlite": ("rollback", "error")}
+ACTS = {
+    "postgresql": ("commit", "begin", "rollback", "error", "duplicate"),
+    "mysql": (*SQL, "duplicate"),
+    "sqlite": ("rollback", "error"),
+}
 EARLIER = {"confirm": "try", "cancel": "try", "compensate": "action"}
 OPPOSITE = {"try": "cancel", "action": "compensate", "confirm": "cancel", "cancel": "confirm"}
 POOL_SIZE = 5
@@ -41,8 +50,11 @@ def sequences(db, length_max):
     found = [acts for length in range(length_max + 1) for acts in product(ACTS[db], repeat=length)]
     if (db, length_max) == ("postgresql", 2):  # some drivers send this BEGIN themselves
         found += [("commit", "begin", act) for act in ACTS[db]]
-    return [acts for acts in found
-            if "duplicate" not in acts or first_end(db, acts[:acts.index("duplicate")]) in ("rollback", "deadlock")]
+    return [
+        acts
+        for acts in found
+        if "duplicate" not in acts or first_end(db, acts[: acts.index("duplicate")]) in ("rollback", "deadlock")
+    ]
 
 
 def promised_writes(db, acts):
@@ -63,7 +75,10 @@ def write(note, name):
 
 
 def script(note, acts, duplicate=None):
-    return [write(note, 0), *(line for n, act in enumerate(acts, 1) for line in (SQL.get(act, duplicate), write(note, n)))]
+    return [
+        write(note, 0),
+        *(line for n, act in enumerate(acts, 1) for line in (SQL.get(act, duplicate), write(note, n))),
+    ]
 
 
 def check_participant(s, barrier, acts, ending, op, head_start=None):
@@ -106,7 +121,7 @@ def check_participant(s, barrier, acts, ending, op, head_start=None):
 
 def check_sender(s, db, acts, fails):
     note = unique()
-    xid, = s.run(s.message(db, note, *[FAIL] * fails) | {"work": script(note, acts)}, error=ANY)
+    (xid,) = s.run(s.message(db, note, *[FAIL] * fails) | {"work": script(note, acts)}, error=ANY)
     outcome, error = s.tc.outcome(xid), s.error and s.error["kind"]
     promised = promised_writes(db, acts) | {"action"}  # the delivery
     stored = promised & set(s.effects(note, db))
@@ -120,15 +135,26 @@ def check_sender(s, db, acts, fails):
 def any_work_applies_once_or_blocks_its_branch(s, barrier):
     endings = ["return", "refuse", "fail"]
     ops = cycle(OPS)
-    check_all(check_participant, s, [
-        (barrier, acts, ending, next(ops)) for acts in sequences(barrier.partition("-")[0], 3 if LONG else 2)
-        for ending in (endings if LONG or len(acts) < 2 else endings[:1])])
+    check_all(
+        check_participant,
+        s,
+        [
+            (barrier, acts, ending, next(ops))
+            for acts in sequences(barrier.partition("-")[0], 3 if LONG else 2)
+            for ending in (endings if LONG or len(acts) < 2 else endings[:1])
+        ],
+    )
 
 
 @adapter_case
 def any_work_that_fails_takes_its_tasks_writes_with_it(s, barrier):
-    check_all(check_participant, s, list(product(
-        [barrier], sequences(barrier.partition("-")[0], int(LONG)), ("refuse", "fail"), ["try"], range(4))))
+    check_all(
+        check_participant,
+        s,
+        list(
+            product([barrier], sequences(barrier.partition("-")[0], int(LONG)), ("refuse", "fail"), ["try"], range(4))
+        ),
+    )
 
 
 any_work_that_fails_takes_its_tasks_writes_with_it.needs = "shares_connections"
@@ -136,5 +162,13 @@ any_work_that_fails_takes_its_tasks_writes_with_it.needs = "shares_connections"
 
 @case
 def any_work_of_a_sender_agrees_with_its_message(s, db):
-    check_all(check_sender, s, [(db, acts, fails) for acts in sequences(db, 3 if LONG else 2) for fails in (False, True)
-                                if "duplicate" not in acts and (LONG or len(acts) < 2 or acts[0] == "commit")])
+    check_all(
+        check_sender,
+        s,
+        [
+            (db, acts, fails)
+            for acts in sequences(db, 3 if LONG else 2)
+            for fails in (False, True)
+            if "duplicate" not in acts and (LONG or len(acts) < 2 or acts[0] == "commit")
+        ],
+    )

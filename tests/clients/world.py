@@ -2,6 +2,7 @@
 
 Everything starts at its first use and stops when the process ends.
 """
+
 import atexit
 import http.client
 import json
@@ -25,17 +26,26 @@ __all__ = ["LIMIT_S", "fetch", "output"]  # for the cases
 
 LONG = bool(os.environ.get("LONG"))
 TABLES = [
-    "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64),"
-    " bound varchar(128))",
+    "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64), bound varchar(128))",
     "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)",
-    ("CREATE TABLE treaty_calls (id varchar(64) PRIMARY KEY, xid varchar(128) NOT NULL,"
-     " request varchar(64) NOT NULL, response text, created bigint NOT NULL)")]
+    (
+        "CREATE TABLE treaty_calls (id varchar(64) PRIMARY KEY, xid varchar(128) NOT NULL,"
+        " request varchar(64) NOT NULL, response text, created bigint NOT NULL)"
+    ),
+]
 
 
 class Coordinator(Treatyd):
     def __init__(self, world, name, *more):
-        super().__init__(world.build + "/bin/treatyd", f"{world.folder}/{name}", "--retry-first", "50ms",
-                         "--http-targets", f"{world.service_url}/ {world.peer.url}/", *more)
+        super().__init__(
+            world.build + "/bin/treatyd",
+            f"{world.folder}/{name}",
+            "--retry-first",
+            "50ms",
+            "--http-targets",
+            f"{world.service_url}/ {world.peer.url}/",
+            *more,
+        )
 
     def start(self):
         return super().start().listening(self.http)
@@ -55,8 +65,7 @@ class Coordinator(Treatyd):
 
     def named(self, name):
         """The xids of all transactions with that name."""
-        return {t["xid"] for t in self.api(
-            f"transactions?state=all&name={name}")["transactions"]}
+        return {t["xid"] for t in self.api(f"transactions?state=all&name={name}")["transactions"]}
 
 
 class Mock:
@@ -71,15 +80,15 @@ class Mock:
             disable_nagle_algorithm = True
 
             def do_POST(self):
-                answer = mock.answer(self, self.rfile.read(
-                    int(self.headers.get("Content-Length", 0))))
+                answer = mock.answer(self, self.rfile.read(int(self.headers.get("Content-Length", 0))))
                 if answer is None:
                     self.close_connection = True
                     return
                 status, headers, body = answer
                 self.send_response(status)
-                for name, value in ({"Content-Type": "application/json",
-                                     "Content-Length": len(body)} | headers).items():
+                for name, value in (
+                    {"Content-Type": "application/json", "Content-Length": len(body)} | headers
+                ).items():
                     self.send_header(name, str(value))
                 self.end_headers()
                 self.wfile.write(body)
@@ -101,8 +110,7 @@ class Mock:
         if tls:
             self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, args=(3600,),
-                         daemon=True).start()
+        threading.Thread(target=self.server.serve_forever, args=(3600,), daemon=True).start()
 
 
 class Peer(Mock):
@@ -142,11 +150,14 @@ class Relay(Mock):
         def forward():
             connection = http.client.HTTPConnection("127.0.0.1", self.coordinator.http)
             try:
-                connection.request(request.command, request.path, body, {
-                    k: v for k, v in request.headers.items() if k.lower() != "host"})
+                connection.request(
+                    request.command,
+                    request.path,
+                    body,
+                    {k: v for k, v in request.headers.items() if k.lower() != "host"},
+                )
                 response = connection.getresponse()
-                return (response.status, {"Content-Type": response.headers["Content-Type"]},
-                        response.read())
+                return (response.status, {"Content-Type": response.headers["Content-Type"]}, response.read())
             except OSError:
                 return None
             finally:
@@ -163,12 +174,22 @@ class Shell:
 
     def __init__(self, url):
         self.url, parts = url, urlsplit(url)
-        argv = (["psql", "-XqAt", "-F", "\t", "-v", "ON_ERROR_STOP=1", url]
-                if parts.scheme == "postgresql" else
-                [shutil.which("mariadb") or "mysql", "--no-defaults", "-NBn", "-h127.0.0.1",
-                 f"-P{parts.port}", "-utreaty", parts.path[1:]])
-        self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                        text=True, env=ENV | {"MYSQL_PWD": "treaty"})
+        argv = (
+            ["psql", "-XqAt", "-F", "\t", "-v", "ON_ERROR_STOP=1", url]
+            if parts.scheme == "postgresql"
+            else [
+                shutil.which("mariadb") or "mysql",
+                "--no-defaults",
+                "-NBn",
+                "-h127.0.0.1",
+                f"-P{parts.port}",
+                "-utreaty",
+                parts.path[1:],
+            ]
+        )
+        self.process = subprocess.Popen(
+            argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ENV | {"MYSQL_PWD": "treaty"}
+        )
         self.lock = threading.Lock()
 
     def __call__(self, sql):
@@ -201,22 +222,53 @@ class World:
 
     def make_certificates(self):
         """ca.pem, and both.pem: one key and certificate for the server and its clients."""
+
         def make(name, *more):
             subprocess.run(
-                ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-                 "-nodes", "-subj", "/CN=" + name, "-keyout", name + ".pem", "-out", name + ".pem",
-                 *more], cwd=self.folder, check=True, capture_output=True)
+                [
+                    "openssl",
+                    "req",
+                    "-x509",
+                    "-newkey",
+                    "ec",
+                    "-pkeyopt",
+                    "ec_paramgen_curve:P-256",
+                    "-nodes",
+                    "-subj",
+                    "/CN=" + name,
+                    "-keyout",
+                    name + ".pem",
+                    "-out",
+                    name + ".pem",
+                    *more,
+                ],
+                cwd=self.folder,
+                check=True,
+                capture_output=True,
+            )
 
         make("ca", "-addext", "keyUsage=keyCertSign")
-        make("both", "-CA", "ca.pem", "-addext", "basicConstraints=CA:FALSE",
-             "-addext", "subjectAltName=IP:127.0.0.1",
-             "-addext", "extendedKeyUsage=serverAuth,clientAuth")
+        make(
+            "both",
+            "-CA",
+            "ca.pem",
+            "-addext",
+            "basicConstraints=CA:FALSE",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-addext",
+            "extendedKeyUsage=serverAuth,clientAuth",
+        )
 
     def start_databases(self):
         servers = subprocess.Popen(
             [ROOT + "/scripts/servers", "run", self.folder + "/db", str(os.getpid())],
-            stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
-            env=os.environ | {"TREATY_TEMPLATES": ROOT + "/build/server-templates"}, start_new_session=True)
+            stdout=subprocess.PIPE,
+            stdin=subprocess.DEVNULL,
+            text=True,
+            env=os.environ | {"TREATY_TEMPLATES": ROOT + "/build/server-templates"},
+            start_new_session=True,
+        )
         atexit.register(lambda: (servers.terminate(), servers.wait()))
         words = servers.stdout.read().split()
         assert words[-1:] == ["ready"], "the databases did not start"
@@ -227,8 +279,10 @@ class World:
             for table in TABLES:
                 run(table)
         # Ends the caller's transaction as a deadlock does.
-        self.sql["mysql"]("DELIMITER //\nCREATE PROCEDURE deadlock() BEGIN ROLLBACK; SIGNAL SQLSTATE '40001'; END//\n"
-                          "DELIMITER ;\nDO 0")
+        self.sql["mysql"](
+            "DELIMITER //\nCREATE PROCEDURE deadlock() BEGIN ROLLBACK; SIGNAL SQLSTATE '40001'; END//\n"
+            "DELIMITER ;\nDO 0"
+        )
 
     def sqlite(self, sql):
         db = sqlite3.connect(self.folder + "/sqlite.db", LIMIT_S, isolation_level=None)
@@ -244,11 +298,25 @@ class World:
     def need_proxy(self, db):
         if db not in self.proxies:
             port = self.proxy_ports[db]
-            self.proxies[db] = Process(
-                [self.build + "/proxy/treaty-proxy", "--listen", f"{db}://127.0.0.1:{port}",
-                 "--database", self.urls[db], "--application", "cases-" + db, "--strict",
-                 "--coordinator", f"tcp://127.0.0.1:{self.tc.agents}"],
-                f"{self.folder}/proxy-{db}.log").start().listening(port)
+            self.proxies[db] = (
+                Process(
+                    [
+                        self.build + "/proxy/treaty-proxy",
+                        "--listen",
+                        f"{db}://127.0.0.1:{port}",
+                        "--database",
+                        self.urls[db],
+                        "--application",
+                        "cases-" + db,
+                        "--strict",
+                        "--coordinator",
+                        f"tcp://127.0.0.1:{self.tc.agents}",
+                    ],
+                    f"{self.folder}/proxy-{db}.log",
+                )
+                .start()
+                .listening(port)
+            )
 
     @cached_property
     def mortal(self):
@@ -260,8 +328,7 @@ class World:
     def secure(self):
         """The URL of a coordinator that requires mutual TLS, and a token for it."""
         ca, both = self.folder + "/ca.pem", self.folder + "/both.pem"
-        tc = Coordinator(self, "secure", "--http-tls-cert", both, "--http-tls-key", both,
-                         "--http-tls-client-ca", ca)
+        tc = Coordinator(self, "secure", "--http-tls-cert", both, "--http-tls-key", both, "--http-tls-client-ca", ca)
         tc.url, tc.tls = tc.url.replace("http", "https"), ssl.create_default_context(cafile=ca)
         tc.tls.load_cert_chain(both)
         return tc.url, tc.start().ready().service_token()
@@ -278,15 +345,22 @@ class World:
         """Two nodes on a PostgreSQL store, and a token for them."""
         self.sql["postgresql"]("CREATE DATABASE store")
         store = self.urls["postgresql"].rsplit("/", 1)[0] + "/store"
-        a, b = (Coordinator(self, "node-" + name, "--node", name, "--store", store,
-                            "--coordinator", "orders:1") for name in "ab")
+        a, b = (
+            Coordinator(self, "node-" + name, "--node", name, "--store", store, "--coordinator", "orders:1")
+            for name in "ab"
+        )
         token = a.start().ready().service_token()
         return [a, b.start()], token
 
     def service_env(self):
-        return {"PORT": str(self.service_port), "PEERS": self.peer.url,
-                "TREATY_SERVER": self.tc.url, "TREATY_TOKEN_FILE": self.folder + "/token",
-                "TREATY_CA_FILE": self.folder + "/ca.pem", "TREATY_CERT": self.folder + "/both.pem",
-                "SQLITE_PATH": self.folder + "/sqlite.db",
-                **{db.upper() + "_URL": url for db, url in self.urls.items()},
-                **{db.upper() + "_PROXY_URL": self.proxy_url(db) for db in self.urls}}
+        return {
+            "PORT": str(self.service_port),
+            "PEERS": self.peer.url,
+            "TREATY_SERVER": self.tc.url,
+            "TREATY_TOKEN_FILE": self.folder + "/token",
+            "TREATY_CA_FILE": self.folder + "/ca.pem",
+            "TREATY_CERT": self.folder + "/both.pem",
+            "SQLITE_PATH": self.folder + "/sqlite.db",
+            **{db.upper() + "_URL": url for db, url in self.urls.items()},
+            **{db.upper() + "_PROXY_URL": self.proxy_url(db) for db in self.urls},
+        }

@@ -1,4 +1,5 @@
 """Renders the Helm chart, for the tests in this folder."""
+
 import sys
 from pathlib import Path
 
@@ -19,8 +20,15 @@ def tool(name):
 
 def helm_command(*verb):
     """It reads the values from standard input."""
-    return [tool("helm"), *verb, CHART, "--namespace", NAMESPACE, "--values=-",
-            "--set=image.repository=registry.example/treaty"]
+    return [
+        tool("helm"),
+        *verb,
+        CHART,
+        "--namespace",
+        NAMESPACE,
+        "--values=-",
+        "--set=image.repository=registry.example/treaty",
+    ]
 
 
 def render(values):

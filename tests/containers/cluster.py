@@ -5,6 +5,7 @@ network and mount namespaces of its own. As in a cluster, a recreated pod has a 
 address, the old one drops packets, and DNS follows. The caller must be root, and in
 private network and mount namespaces itself.
 """
+
 import base64
 import http.client
 import itertools
@@ -30,10 +31,14 @@ class Network:
     def __init__(self, folder):
         self.addresses, self.numbers = {}, itertools.count(2)
         (folder / "resolv.conf").write_text(f"nameserver {GATEWAY}\n")
-        output("sh", "-ec", f"""mount --bind {folder}/resolv.conf /etc/resolv.conf
+        output(
+            "sh",
+            "-ec",
+            f"""mount --bind {folder}/resolv.conf /etc/resolv.conf
             mkdir -p /run/netns; mount -t tmpfs none /run/netns
             ip link set lo up; ip link add pods address 02:00:00:00:00:01 type bridge
-            ip address add {GATEWAY}/24 dev pods; ip link set pods up""")
+            ip address add {GATEWAY}/24 dev pods; ip link set pods up""",
+        )
         self.dns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.dns.bind((GATEWAY, 53))
         threading.Thread(target=self.serve_dns, daemon=True).start()
@@ -43,20 +48,24 @@ class Network:
             query, client = self.dns.recvfrom(4096)
             labels, at = [], 12
             while query[at]:
-                labels.append(query[at + 1:at + 1 + query[at]].decode())
+                labels.append(query[at + 1 : at + 1 + query[at]].decode())
                 at += 1 + query[at]
             address = self.addresses.get(".".join(labels))
-            has_record = bool(address) and query[at + 1:at + 3] == b"\0\1"
+            has_record = bool(address) and query[at + 1 : at + 3] == b"\0\1"
             header = query[:2] + bytes([0x81, 0x80 if address else 0x83, 0, 1, 0, has_record, 0, 0, 0, 0])
             record = b"\xc0\x0c\0\1\0\1\0\0\0\5\0\4" + socket.inet_aton(address) if has_record else b""
-            self.dns.sendto(header + query[12:at + 5] + record, client)
+            self.dns.sendto(header + query[12 : at + 5] + record, client)
 
     def attach(self, name):
         """Returns a new network namespace and its address."""
         n = next(self.numbers)
-        output("sh", "-ec", f"""ip netns add pod{n}; ip link add pod{n} type veth peer eth0 netns pod{n}
+        output(
+            "sh",
+            "-ec",
+            f"""ip netns add pod{n}; ip link add pod{n} type veth peer eth0 netns pod{n}
             ip link set pod{n} master pods up; ip -n pod{n} link set lo up
-            ip -n pod{n} address add 10.77.0.{n}/24 dev eth0; ip -n pod{n} link set eth0 up""")
+            ip -n pod{n} address add 10.77.0.{n}/24 dev eth0; ip -n pod{n} link set eth0 up""",
+        )
         self.addresses[name] = f"10.77.0.{n}"
         return f"pod{n}", self.addresses[name]
 
@@ -70,8 +79,11 @@ def fetch(scheme, host, path, timeout=10, body=None, **headers):
     host, port = host
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    connection = (http.client.HTTPSConnection(host, port, timeout=timeout, context=context)
-                  if scheme.lower() == "https" else http.client.HTTPConnection(host, port, timeout=timeout))
+    connection = (
+        http.client.HTTPSConnection(host, port, timeout=timeout, context=context)
+        if scheme.lower() == "https"
+        else http.client.HTTPConnection(host, port, timeout=timeout)
+    )
     try:
         connection.request("POST" if body else "GET", path, body, headers)
         response = connection.getresponse()
@@ -96,12 +108,27 @@ class Pod:
         script = "mount -t tmpfs none /var/lib; mount -t tmpfs -o mode=755 none /run\n"
         script += f"touch /run/program; mount --bind {program} /run/program\n"
         script += "".join(self.mount_command(mount) for mount in self.container["volumeMounts"])
-        script += (f"exec setpriv --reuid={user['runAsUser']} --regid={user['runAsGroup']} --groups={user['fsGroup']}"
-                   ' --no-new-privs --pdeathsig=KILL /run/program "$@"')
+        script += (
+            f"exec setpriv --reuid={user['runAsUser']} --regid={user['runAsGroup']} --groups={user['fsGroup']}"
+            ' --no-new-privs --pdeathsig=KILL /run/program "$@"'
+        )
         with open(self.log, "a", encoding="utf-8") as log:
             self.process = subprocess.Popen(
-                ["ip", "netns", "exec", self.namespace, "sh", "-ec", script, "sh",
-                 *self.container.get("command", [])[1:]], env=self.variables(), stdout=log, stderr=log)
+                [
+                    "ip",
+                    "netns",
+                    "exec",
+                    self.namespace,
+                    "sh",
+                    "-ec",
+                    script,
+                    "sh",
+                    *self.container.get("command", [])[1:],
+                ],
+                env=self.variables(),
+                stdout=log,
+                stderr=log,
+            )
         self.live = True
         if "livenessProbe" in self.container:
             threading.Thread(target=self.watch_liveness, daemon=True).start()
@@ -133,8 +160,12 @@ class Pod:
     def passes(self, kind):
         probe = self.container[kind]
         request = probe["httpGet"]
-        return fetch(request["scheme"], (self.address, self.port(request["port"])), request["path"],
-                   probe["timeoutSeconds"])[0] == 200
+        return (
+            fetch(
+                request["scheme"], (self.address, self.port(request["port"])), request["path"], probe["timeoutSeconds"]
+            )[0]
+            == 200
+        )
 
     def wait_for(self, kind, seconds=0):
         """Until the probe has passed for so many seconds."""
@@ -182,7 +213,8 @@ class Release:
         self.pods = [self.create_pod(n, program) for n in range(self.set["spec"]["replicas"])]
         self.proxies = [
             Pod(self, "haproxy", "haproxy", manifest["spec"]["template"]["spec"], Path(shutil.which("haproxy")))
-            for manifest in of_kind(manifests, "Deployment")]
+            for manifest in of_kind(manifests, "Deployment")
+        ]
         for pod in self.pods:
             pod.wait_for("startupProbe")
         for pod in self.proxies:
@@ -190,13 +222,22 @@ class Release:
 
     def create_pod(self, ordinal, program):
         name = f"{self.set['metadata']['name']}-{ordinal}"
-        return Pod(self, name, f"{name}.{self.set['spec']['serviceName']}.{NAMESPACE}.svc.cluster.local",
-                   self.set["spec"]["template"]["spec"], program)
+        return Pod(
+            self,
+            name,
+            f"{name}.{self.set['spec']['serviceName']}.{NAMESPACE}.svc.cluster.local",
+            self.set["spec"]["template"]["spec"],
+            program,
+        )
 
     def leader(self):
         scheme = self.pods[0].container["readinessProbe"]["httpGet"]["scheme"]
-        return until("a pod leads", lambda: next(
-            (pod for pod in self.pods if fetch(scheme, (pod.address, pod.port("http")), "/readyz")[0] == 200), None))
+        return until(
+            "a pod leads",
+            lambda: next(
+                (pod for pod in self.pods if fetch(scheme, (pod.address, pod.port("http")), "/readyz")[0] == 200), None
+            ),
+        )
 
     def roll(self, program):
         """A StatefulSet's rolling update: from the highest ordinal down, each pod when the

@@ -8,6 +8,7 @@ No container engine runs. Each service of compose.yaml is a process in its expor
 image, with the image's user, a read-only root, and the file's command, variables and
 volumes. They share one private network, and this machine's PostgreSQL.
 """
+
 import json
 import os
 import re
@@ -33,8 +34,12 @@ def build_images(packages, base, folder):
     container = output(*buildah, "from", "scratch")
     output(*buildah, "add", container, base, "/")
     output(*buildah, "commit", "--rm", container, "localhost/base")
-    output(CONTAINER / "build", packages, timeout=3600, env=os.environ | {
-        "ENGINE": " ".join(buildah), "BASE": "localhost/base", "BUILDAH_ISOLATION": "chroot"})
+    output(
+        CONTAINER / "build",
+        packages,
+        timeout=3600,
+        env=os.environ | {"ENGINE": " ".join(buildah), "BASE": "localhost/base", "BUILDAH_ISOLATION": "chroot"},
+    )
     for service in "treatyd", "sender":
         image = SERVICES[service]["image"]
         name = image.split(":")[0]
@@ -66,9 +71,19 @@ class Container:
             exec {shutil.which("chroot")} --userspec={user["uid"]}:{user["gid"]} --groups= {self.root} "$@" """
         variables = {"PATH": "/usr/local/bin:/usr/bin"} | dict(v.split("=", 1) for v in self.image["env"])
         return subprocess.Popen(
-            [shutil.which("unshare"), "--mount", "sh", "-ec", script, "sh",
-             *(command or self.service.get("command") or self.service.get("entrypoint") or self.image["args"])],
-            env=variables | self.service.get("environment", {}), text=True, **more)
+            [
+                shutil.which("unshare"),
+                "--mount",
+                "sh",
+                "-ec",
+                script,
+                "sh",
+                *(command or self.service.get("command") or self.service.get("entrypoint") or self.image["args"]),
+            ],
+            env=variables | self.service.get("environment", {}),
+            text=True,
+            **more,
+        )
 
     def execute(self, *command):
         """The exit status and the output."""
@@ -91,8 +106,9 @@ def stop(process):
 
 
 def a_bare_first_start_makes_its_credentials(folder):
-    bare = Container(folder, {"image": SERVICES["treatyd"]["image"], "read_only": True,
-                              "volumes": ["bare:/var/lib/treaty"]})
+    bare = Container(
+        folder, {"image": SERVICES["treatyd"]["image"], "read_only": True, "volumes": ["bare:/var/lib/treaty"]}
+    )
     process = bare.spawn(stderr=subprocess.PIPE)
     bare.wait_until_healthy()
     check("it makes a key", "secret" in bare.output("treaty", "key", "create", "order"))
@@ -108,11 +124,16 @@ def the_proxy_undoes_a_write(containers: dict[str, Container], token: str) -> No
     psql = ["psql", "-XAtq", "postgresql://postgres@127.0.0.1:6432/bank_a", "-c"]
     read = "SELECT balance FROM account"
     proxy = containers["proxy"].spawn()
-    before = until("the proxy listens", lambda: subprocess.run(
-        [*psql, read], capture_output=True, text=True, check=False).stdout.strip())
+    before = until(
+        "the proxy listens",
+        lambda: subprocess.run([*psql, read], capture_output=True, text=True, check=False).stdout.strip(),
+    )
     post, url = ["curl", "-fsS", "--oauth2-bearer", token, "--json"], "http://127.0.0.1:7091/api/v1/transactions"
     xid = json.loads(output(*post, '{"name": "psql"}', url))["xid"]
-    check("it writes", output(*psql, f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 0", "-c", read) == "0")
+    check(
+        "it writes",
+        output(*psql, f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 0", "-c", read) == "0",
+    )
     output(*post, "{}", f"{url}/{xid}/rollback")
     until("the write is undone", lambda: output(*psql, read) == before)
     stop(proxy)
@@ -120,15 +141,35 @@ def the_proxy_undoes_a_write(containers: dict[str, Container], token: str) -> No
 
 def the_compose_file_moves_money(folder):
     server = output(ROOT / "scripts/servers", "start", folder / "pg", "postgresql").split()[1]
-    output("psql", "-Xq", "-v", "ON_ERROR_STOP=1", server, "-c", "CREATE ROLE postgres LOGIN SUPERUSER",
-           "-f", CONTAINER / "banks.sql")
+    output(
+        "psql",
+        "-Xq",
+        "-v",
+        "ON_ERROR_STOP=1",
+        server,
+        "-c",
+        "CREATE ROLE postgres LOGIN SUPERUSER",
+        "-f",
+        CONTAINER / "banks.sql",
+    )
     port = re.search(r":(\d+)/", server)[1]
-    containers = {name: Container(folder, service | {"environment": service.get("environment", {}) | {"PGPORT": port}})
-                  for name, service in SERVICES.items() if name != "postgres"}
+    containers = {
+        name: Container(folder, service | {"environment": service.get("environment", {}) | {"PGPORT": port}})
+        for name, service in SERVICES.items()
+        if name != "postgres"
+    }
 
     def transfer(to):
-        return containers["sender"].output("curl", "-sS", "--retry", "30", "--retry-connrefused", "-X", "POST",
-                                           f"http://127.0.0.1:8081/?from=alice&to={to}&amount=30")
+        return containers["sender"].output(
+            "curl",
+            "-sS",
+            "--retry",
+            "30",
+            "--retry-connrefused",
+            "-X",
+            "POST",
+            f"http://127.0.0.1:8081/?from=alice&to={to}&amount=30",
+        )
 
     for balances in ["70", "30"], ["40", "60"]:  # the second start finds the first one's volumes
         containers["credentials"].output()
@@ -137,15 +178,31 @@ def the_compose_file_moves_money(folder):
         services = [containers[name].spawn() for name in ("receiver", "sender")]
         until("the receiver listens", lambda: containers["sender"].execute("curl", "http://127.0.0.1:8082/")[0] == 0)
         committed, refused = transfer("bob"), transfer("carol")
-        check("one commits and one rolls back", committed.startswith("committed") and refused.startswith("rolled back"),
-              committed, refused)
-        until("the balances are right", lambda balances=balances: balances == [
-            output("psql", "-XAt", server.removesuffix("postgres") + bank, "-c", "SELECT balance FROM account")
-            for bank in ("bank_a", "bank_b")])
+        check(
+            "one commits and one rolls back",
+            committed.startswith("committed") and refused.startswith("rolled back"),
+            committed,
+            refused,
+        )
+        until(
+            "the balances are right",
+            lambda balances=balances: (
+                balances
+                == [
+                    output("psql", "-XAt", server.removesuffix("postgres") + bank, "-c", "SELECT balance FROM account")
+                    for bank in ("bank_a", "bank_b")
+                ]
+            ),
+        )
         containers["treatyd"].output("treaty", "tx", "show", committed.split()[1])
         password = (folder / "credentials/admin-password").read_text().strip()
-        containers["sender"].output("curl", "-fsS", "--json", json.dumps({"user": "admin", "password": password}),
-                                    "http://127.0.0.1:7091/api/v1/login")
+        containers["sender"].output(
+            "curl",
+            "-fsS",
+            "--json",
+            json.dumps({"user": "admin", "password": password}),
+            "http://127.0.0.1:7091/api/v1/login",
+        )
         for process in services:
             stop(process)
         the_proxy_undoes_a_write(containers, (folder / "store/token").read_text().strip())
@@ -164,11 +221,17 @@ def main():
         folder.chmod(0o711)
         build_images(*sys.argv[1:], folder)
         # As the first process of a PID namespace, it leaves nothing running.
-        subprocess.run(["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, __file__, folder],
-                       check=True)
-        packed, unpacked = (int(output("du", "-sb", folder / part).split()[0]) for part in ("treaty.oci", "treaty/rootfs"))
-        check("the image is small, and has no shell", packed < PACKED_MAX
-              and not (folder / "treaty/rootfs/usr/bin/sh").exists(), packed)
+        subprocess.run(
+            ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, __file__, folder], check=True
+        )
+        packed, unpacked = (
+            int(output("du", "-sb", folder / part).split()[0]) for part in ("treaty.oci", "treaty/rootfs")
+        )
+        check(
+            "the image is small, and has no shell",
+            packed < PACKED_MAX and not (folder / "treaty/rootfs/usr/bin/sh").exists(),
+            packed,
+        )
         print(f"the image has {unpacked / 1e6:.0f} MB, {packed / 1e6:.0f} MB compressed")
 
 

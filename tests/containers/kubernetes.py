@@ -6,6 +6,7 @@ usage: kubernetes.py BUILD_DIR      as root
 Everything runs in a private network namespace, with the control plane on its loopback.
 There is no kubelet: cluster.py runs the pods that the API server has admitted.
 """
+
 import json
 import os
 import re
@@ -48,8 +49,12 @@ def pods(selector: str, count: int) -> list[Object]:
 
 
 def apply(version: str, kind: str, name: str, **members: Any) -> None:
-    output("kubectl", "apply", "-f-",
-           input=json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name}, **members}))
+    output(
+        "kubectl",
+        "apply",
+        "-f-",
+        input=json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name}, **members}),
+    )
 
 
 def start_control_plane() -> None:
@@ -69,22 +74,35 @@ def start_control_plane() -> None:
         --endpoint-reconciler-type=none --tls-cert-file=crt --tls-private-key-file=key --token-auth-file=tokens
         --authorization-mode=RBAC --service-account-issuer=test --service-account-key-file=key
         --service-account-signing-key-file=key --service-cluster-ip-range=10.96.0.0/24""")
-    until("the API server is ready", lambda: fetch(
-        "https", ("127.0.0.1", 6443), "/readyz", Authorization="Bearer " + token)[0] == 200, 300)
+    until(
+        "the API server is ready",
+        lambda: fetch("https", ("127.0.0.1", 6443), "/readyz", Authorization="Bearer " + token)[0] == 200,
+        300,
+    )
     start("kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0")
     sh(f"""kubectl create namespace {NAMESPACE}
         kubectl label namespace {NAMESPACE} pod-security.kubernetes.io/enforce=restricted""")
     apply("storage.k8s.io/v1", "StorageClass", "disk", provisioner="disk.example", allowVolumeExpansion=True)
-    apply("v1", "PersistentVolume", "disk", spec={
-        "storageClassName": "disk", "capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"],
-        "csi": {"driver": "disk.example", "volumeHandle": "disk"}})
+    apply(
+        "v1",
+        "PersistentVolume",
+        "disk",
+        spec={
+            "storageClassName": "disk",
+            "capacity": {"storage": "10Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "csi": {"driver": "disk.example", "volumeHandle": "disk"},
+        },
+    )
 
 
 def the_chart_installs_and_grows() -> None:
     install, store_secret, _ = manual("The Helm chart")
     sh(store_secret)
-    notes = sh(install + " --set ipv6=true,userId=1000660000,podLabels.team=pay,serviceAccount.create=true"
-               ",persistence.storageClass=disk --set-string 'extraEnv[0].name=PGAPPNAME,extraEnv[0].value=pay'")
+    notes = sh(
+        install + " --set ipv6=true,userId=1000660000,podLabels.team=pay,serviceAccount.create=true"
+        ",persistence.storageClass=disk --set-string 'extraEnv[0].name=PGAPPNAME,extraEnv[0].value=pay'"
+    )
     [pod] = pods("team=pay", 1)
     check("it has its service account", pod["spec"]["serviceAccountName"] == "treaty" and "WARNING" not in notes)
     check("and its variable", {"name": "PGAPPNAME", "value": "pay"} in pod["spec"]["containers"][0]["env"])
@@ -99,8 +117,12 @@ def the_chart_installs_and_grows() -> None:
         sh(command)
     claims = get("pvc") + get("statefulsets")[0]["spec"]["volumeClaimTemplates"]
     check("the size is new", {claim["spec"]["resources"]["requests"]["storage"] for claim in claims} == {"20Gi"})
-    until("the same pod is adopted", lambda: any(
-        p["metadata"]["uid"] == pod["metadata"]["uid"] and "ownerReferences" in p["metadata"] for p in get("pods")))
+    until(
+        "the same pod is adopted",
+        lambda: any(
+            p["metadata"]["uid"] == pod["metadata"]["uid"] and "ownerReferences" in p["metadata"] for p in get("pods")
+        ),
+    )
 
 
 def inside(pod: Pod, *command: str | Path) -> str:
@@ -116,7 +138,8 @@ def answers_on_ipv6(pod: Pod) -> None:
 
 def run_release(network: Network) -> Release:
     manifests = get("secrets", "--field-selector=type=Opaque") + get(
-        "configmaps,statefulsets,deployments", "-l", "app.kubernetes.io/name=treaty")
+        "configmaps,statefulsets,deployments", "-l", "app.kubernetes.io/name=treaty"
+    )
     release = Release(network, Path.cwd(), manifests, {}, TREATYD)
     for pod in release.pods + release.proxies:
         answers_on_ipv6(pod)
@@ -128,7 +151,9 @@ def run_proxy(release: Release, pod: Object) -> Pod:
     name, spec = pod["metadata"]["name"], pod["spec"]
     [container] = spec.get("initContainers", spec["containers"])
     [settings] = get("configmaps", "--field-selector=metadata.name=" + container["envFrom"][0]["configMapRef"]["name"])
-    container["env"] = [{"name": key, "value": value} for key, value in settings["data"].items()] + container.get("env", [])
+    container["env"] = [{"name": key, "value": value} for key, value in settings["data"].items()] + container.get(
+        "env", []
+    )
     proxy = Pod(release, name, name, spec | {"containers": [container]}, PROXY)
     proxy.wait_for("startupProbe")
     answers_on_ipv6(proxy)
@@ -139,8 +164,18 @@ def run_proxy(release: Release, pod: Object) -> Pod:
 def post(release: Release, path: str, **body: Any) -> Object:
     leader = release.leader()
     token = (leader.volume / "data/token").read_text().strip()
-    return json.loads(inside(leader, "curl", "-fsS", "--oauth2-bearer", token, "--json", json.dumps(body),
-                             "http://[::1]:7091/api/v1/transactions" + path))
+    return json.loads(
+        inside(
+            leader,
+            "curl",
+            "-fsS",
+            "--oauth2-bearer",
+            token,
+            "--json",
+            json.dumps(body),
+            "http://[::1]:7091/api/v1/transactions" + path,
+        )
+    )
 
 
 def migrate(release: Release) -> Release:
@@ -148,8 +183,11 @@ def migrate(release: Release) -> Release:
     sh(begin)
     pods("app.kubernetes.io/component=coordinator", 0)
     [job] = pods("app.kubernetes.io/component=migration", 1)
-    check("the Job mounts the node's volume",
-          {"claimName": get("pvc")[0]["metadata"]["name"]} in (v.get("persistentVolumeClaim") for v in job["spec"]["volumes"]))
+    check(
+        "the Job mounts the node's volume",
+        {"claimName": get("pvc")[0]["metadata"]["name"]}
+        in (v.get("persistentVolumeClaim") for v in job["spec"]["volumes"]),
+    )
 
     def copy() -> int:
         return Pod(release, "treaty-0", "job", job["spec"], TREATY).process.wait(90)
@@ -157,8 +195,15 @@ def migrate(release: Release) -> Release:
     check("the copy is refused while treatyd runs", copy() != 0)
     release.uninstall()
     check("then it succeeds", copy() == 0)
-    output("kubectl", "patch", "pod", job["metadata"]["name"], "--subresource=status", "-p",
-           json.dumps({"status": {"phase": "Succeeded"}}))
+    output(
+        "kubectl",
+        "patch",
+        "pod",
+        job["metadata"]["name"],
+        "--subresource=status",
+        "-p",
+        json.dumps({"status": {"phase": "Succeeded"}}),
+    )
     sh(wait)
     sh(end)
     pods("app.kubernetes.io/component=coordinator", 3)
@@ -171,10 +216,20 @@ def play(top: Path) -> None:
     network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
     (top / "pg").mkdir()
     (top / "pg/postgresql.port").write_text("5432")  # the manual's URLs name no port
-    server = output(ROOT / "scripts/servers", "start", top / "pg", "postgresql",
-                    env=os.environ | {"SERVERS_HOST": GATEWAY}).split()[1]
-    output("psql", "-X", server, "-c", "CREATE DATABASE treaty", "-c", "CREATE DATABASE orders",
-           "-c", 'CREATE USER "order" SUPERUSER')
+    server = output(
+        ROOT / "scripts/servers", "start", top / "pg", "postgresql", env=os.environ | {"SERVERS_HOST": GATEWAY}
+    ).split()[1]
+    output(
+        "psql",
+        "-X",
+        server,
+        "-c",
+        "CREATE DATABASE treaty",
+        "-c",
+        "CREATE DATABASE orders",
+        "-c",
+        'CREATE USER "order" SUPERUSER',
+    )
     psql = ["psql", "-XAt", server.removesuffix("postgres") + "orders", "-c"]
     output(*psql, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
 
@@ -189,8 +244,16 @@ def play(top: Path) -> None:
     standing.wait_for("readinessProbe")
     inside(release.leader(), TREATY, "--data-dir", release.leader().volume / "data", "key", "create", "billing")
     xid = post(release, "", name="order", timeout_ms=3600000)["xid"]
-    inside(sidecar, "psql", "-X", service["spec"]["containers"][0]["env"][0]["value"],
-           "-c", f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 70 WHERE id = 1")
+    inside(
+        sidecar,
+        "psql",
+        "-X",
+        service["spec"]["containers"][0]["env"][0]["value"],
+        "-c",
+        f"SET treaty_xid = '{xid}'",
+        "-c",
+        "UPDATE account SET balance = 70 WHERE id = 1",
+    )
     sh("kubectl scale deployment order --replicas=0")
     pods("app=order", 0)
     sidecar.delete()
@@ -220,8 +283,20 @@ def main() -> None:
         path[:0] = output(ROOT / "scripts/conda", "prefix", "kubernetes") + "/bin", str(tool("helm").parent)
         # As the first process of a PID namespace, it leaves nothing running.
         status = subprocess.call(
-            ["unshare", "--net", "--ipc", "--pid", "--mount-proc", "--kill-child", sys.executable, Path(__file__).resolve(), BUILD],
-            cwd=top, env={"PATH": ":".join(path), "HOME": name, "KUBECONFIG": f"{top}/kubeconfig"})
+            [
+                "unshare",
+                "--net",
+                "--ipc",
+                "--pid",
+                "--mount-proc",
+                "--kill-child",
+                sys.executable,
+                Path(__file__).resolve(),
+                BUILD,
+            ],
+            cwd=top,
+            env={"PATH": ":".join(path), "HOME": name, "KUBECONFIG": f"{top}/kubeconfig"},
+        )
         for log in top.glob("*.log") if status else ():
             print(f"---- {log.name}", *log.read_text().splitlines()[-8:], sep="\n")
         sys.exit(status)

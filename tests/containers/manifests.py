@@ -3,6 +3,7 @@
 
 usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY
 """
+
 import re
 import subprocess
 import sys
@@ -20,24 +21,43 @@ build, treatyd, proxy = sys.argv[1:]
 STORE = {"url": "postgresql://treaty@db1,db2/treaty", "passwordSecret": "store"}
 VARIANTS = {
     "single": {"credentials": {"applications": ["order"]}},
-    "agent": {"credentials": {"applications": ["treaty-agent"]}, "phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}},
+    "agent": {
+        "credentials": {"applications": ["treaty-agent"]},
+        "phaseTwo": {"databases": ["postgresql://treaty@db/shop"]},
+    },
     "group": {"store": STORE, "podMonitor": {"enabled": True}},
     "migration": {"store": STORE | {"migrate": True, "passwordKey": "pw"}, "userId": "auto"},
     "everything": {
-        "store": STORE, "group": {"replicas": 5}, "image": {"pullSecrets": ["pull"]},
-        "persistence": {"storageClass": "fast"}, "credentials": {"existingSecret": "mine"},
+        "store": STORE,
+        "group": {"replicas": 5},
+        "image": {"pullSecrets": ["pull"]},
+        "persistence": {"storageClass": "fast"},
+        "credentials": {"existingSecret": "mine"},
         "agents": {"tlsSecret": "tls", "clientCASecret": "ca"},
-        "phaseTwo": {"databases": ["postgresql://treaty@db1,db2/shop", "mysql://treaty@my/wallet"], "passwordSecret": "db",
-                     "tlsSecret": "client", "secrets": ["db-ca"]},
+        "phaseTwo": {
+            "databases": ["postgresql://treaty@db1,db2/shop", "mysql://treaty@my/wallet"],
+            "passwordSecret": "db",
+            "tlsSecret": "client",
+            "secrets": ["db-ca"],
+        },
         "http": {"tlsSecret": "tls", "names": ["treaty.example"]},
         "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
         "settings": {"archive_max": 2000000, "core_dumps": False, "late_after": "5min"},
-        "secrets": ["webhook"], "podAnnotations": {"team": "pay"}, "nodeSelector": {"disk": "ssd"},
-        "tolerations": [{"key": "db", "operator": "Exists"}], "priorityClassName": "high",
-        "ipv6": True, "userId": 1000660000, "podLabels": {"team": "pay"}, "serviceAccount": {"create": True},
-        "extraEnv": [{"name": "TREATY_LATE_AFTER", "value": "1min"}], "extraVolumes": [{"name": "more", "emptyDir": {}}],
+        "secrets": ["webhook"],
+        "podAnnotations": {"team": "pay"},
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "db", "operator": "Exists"}],
+        "priorityClassName": "high",
+        "ipv6": True,
+        "userId": 1000660000,
+        "podLabels": {"team": "pay"},
+        "serviceAccount": {"create": True},
+        "extraEnv": [{"name": "TREATY_LATE_AFTER", "value": "1min"}],
+        "extraVolumes": [{"name": "more", "emptyDir": {}}],
         "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
-        "affinity": {"podAntiAffinity": {}}}}
+        "affinity": {"podAntiAffinity": {}},
+    },
+}
 
 
 def check_selectors(name, manifests):
@@ -51,9 +71,13 @@ def check_selectors(name, manifests):
         found = [pod for pod in pods if labels.items() <= pod["metadata"]["labels"].items()]
         check(f"{name}: one workload matches", len(found) == 1, manifest)
         wanted = {port["targetPort"] for port in spec.get("ports", [])} | {
-            endpoint["port"] for endpoint in spec.get("podMetricsEndpoints", [])}
-        check(f"{name}: the ports exist",
-              wanted <= {port["name"] for port in found[0]["spec"]["containers"][0]["ports"]}, manifest)
+            endpoint["port"] for endpoint in spec.get("podMetricsEndpoints", [])
+        }
+        check(
+            f"{name}: the ports exist",
+            wanted <= {port["name"] for port in found[0]["spec"]["containers"][0]["ports"]},
+            manifest,
+        )
 
 
 def check_settings(name, variables):
@@ -70,10 +94,19 @@ def check_agent(name, manifests):
     [container] = agent["spec"]["template"]["spec"]["containers"]
     variables = {v["name"]: v["value"] for v in container["env"]}
     files = {key: value for key, value in variables.items() if key.endswith("_FILE")}
-    check(f"{name}: the agent's files", {str(Path(path).parent) for path in files.values()}
-          <= {mount["mountPath"] for mount in container["volumeMounts"]}, files)
+    check(
+        f"{name}: the agent's files",
+        {str(Path(path).parent) for path in files.values()}
+        <= {mount["mountPath"] for mount in container["volumeMounts"]},
+        files,
+    )
     check(f"{name}: the agent's variables", set(variables) <= proxy_variables(), variables)
-    output(proxy, *container["command"][1:], "--check-config", env={key: variables[key] for key in variables.keys() - files})
+    output(
+        proxy,
+        *container["command"][1:],
+        "--check-config",
+        env={key: variables[key] for key in variables.keys() - files},
+    )
 
 
 def proxy_variables():
@@ -90,14 +123,19 @@ def check_variant(name, values, folder):
     check(f"{name}: no variable is repeated", len(container["env"]) == len(variables) + 1)
     user = values.get("userId", 65532)
     for pod in (m["spec"]["template"] for m in manifests if "template" in m.get("spec", {})):
-        check(f"{name}: the user", {pod["spec"]["securityContext"].get(key, "auto")
-                                    for key in ("runAsUser", "runAsGroup", "fsGroup")} == {user})
+        check(
+            f"{name}: the user",
+            {pod["spec"]["securityContext"].get(key, "auto") for key in ("runAsUser", "runAsGroup", "fsGroup")}
+            == {user},
+        )
         check(f"{name}: the labels", values.get("podLabels", {}).items() <= pod["metadata"]["labels"].items())
     mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
     for value in variables.values():
         check(f"{name}: {value} is mounted", value[0] != "/" or mounts & {value, str(Path(value).parent)})
-    check(f"{name}: a group and the agent have budgets",
-          len(of_kind(manifests, "PodDisruptionBudget")) == 2 * ("store" in values) + ("phaseTwo" in values))
+    check(
+        f"{name}: a group and the agent have budgets",
+        len(of_kind(manifests, "PodDisruptionBudget")) == 2 * ("store" in values) + ("phaseTwo" in values),
+    )
     if "phaseTwo" in values:
         check_agent(name, manifests)
     # The validator has no schema for the Prometheus Operator's resources.
@@ -111,13 +149,18 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         files = [check_variant(name, values, folder) for name, values in VARIANTS.items()]
         output(f"{validate}/kubernetes-validate", "--strict", RECIPE, *files)
-    for values, says in (({"stoer": STORE}, "stoer"), ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
-                         ({"store": {"migrate": True}}, "needs store.url"), ({"userId": 0}, "userId"),
-                         ({"phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}}, "phaseTwo needs a key"),
-                         ({"podLabels": {"app.kubernetes.io/name": "x"}}, "the chart sets"),
-                         ({"store": {"passwordSecret": "store"}}, "needs store.url")):
-        done = subprocess.run(helm_command("template", RELEASE), input=yaml.safe_dump(values),
-                              capture_output=True, text=True, check=False)
+    for values, says in (
+        ({"stoer": STORE}, "stoer"),
+        ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
+        ({"store": {"migrate": True}}, "needs store.url"),
+        ({"userId": 0}, "userId"),
+        ({"phaseTwo": {"databases": ["postgresql://treaty@db/shop"]}}, "phaseTwo needs a key"),
+        ({"podLabels": {"app.kubernetes.io/name": "x"}}, "the chart sets"),
+        ({"store": {"passwordSecret": "store"}}, "needs store.url"),
+    ):
+        done = subprocess.run(
+            helm_command("template", RELEASE), input=yaml.safe_dump(values), capture_output=True, text=True, check=False
+        )
         check(f"{values} is refused", done.returncode != 0 and says in done.stderr, done.stderr)
 
     compose = ROOT / "packaging/container/compose.yaml"
@@ -127,8 +170,11 @@ def main():
     used = set(re.findall(r"TREATY_PROXY_\w+", compose.read_text() + RECIPE.read_text()))
     check("the proxy knows its variables", used and used <= known, used - known)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    versions = {chart["version"], chart["appVersion"],
-                *re.findall(r"image: \S*treaty.*:(\S+)", compose.read_text() + RECIPE.read_text())}
+    versions = {
+        chart["version"],
+        chart["appVersion"],
+        *re.findall(r"image: \S*treaty.*:(\S+)", compose.read_text() + RECIPE.read_text()),
+    }
     check("the versions are treatyd's", versions == {output(treatyd, "--version").split()[1]}, versions)
 
 

@@ -10,6 +10,7 @@ usage: rolling.py BUILD_DIR [SCENARIO…]      as root
 
 The load is the services of samples/two-services. The ledger is what the sender answered.
 """
+
 import collections
 import json
 import os
@@ -46,13 +47,24 @@ class Transfers(threading.Thread):
         self.counts, self.paid, self.unknown, self.longest_pause = collections.Counter(), 0, {}, 0.0
         for bank, balance in zip(banks, (FUNDS, 0), strict=True):
             sql(bank, f"INSERT INTO account VALUES ('{self.account}', {balance})")
-        arguments = ([self.port, address, banks[0], f"http://127.0.0.1:{self.port + 1}/"],
-                     [self.port + 1, address, banks[1]])
+        arguments = (
+            [self.port, address, banks[0], f"http://127.0.0.1:{self.port + 1}/"],
+            [self.port + 1, address, banks[1]],
+        )
         with open(credentials.parents[1] / "services.log", "a", encoding="utf-8") as log:
-            self.services = [subprocess.Popen(
-                ["setpriv", "--pdeathsig=KILL", BUILD / f"samples/two-services/two-services-{name}", *map(str, argv)],
-                env={"PATH": os.environ["PATH"], "TREATY_KEY_FILE": f"{credentials}/{name}.key", **variables},
-                stderr=log) for name, argv in zip(APPLICATIONS, arguments, strict=True)]
+            self.services = [
+                subprocess.Popen(
+                    [
+                        "setpriv",
+                        "--pdeathsig=KILL",
+                        BUILD / f"samples/two-services/two-services-{name}",
+                        *map(str, argv),
+                    ],
+                    env={"PATH": os.environ["PATH"], "TREATY_KEY_FILE": f"{credentials}/{name}.key", **variables},
+                    stderr=log,
+                )
+                for name, argv in zip(APPLICATIONS, arguments, strict=True)
+            ]
         for port in self.port, self.port + 1:
             until("the service listens", lambda port=port: fetch("http", ("127.0.0.1", port), "/")[0])
         self.start()
@@ -84,8 +96,9 @@ class Transfers(threading.Thread):
         until("transfers commit", lambda: self.counts["committed"] >= enough)
 
     def check_balances(self, api):
-        paid = self.paid + sum(amount for xid, amount in self.unknown.items()
-                               if api("transactions/" + xid)["status"] == "Committed")
+        paid = self.paid + sum(
+            amount for xid, amount in self.unknown.items() if api("transactions/" + xid)["status"] == "Committed"
+        )
         balances = [int(sql(bank, f"SELECT balance FROM account WHERE name = '{self.account}'")) for bank in self.banks]
         check("the balances are the ledger's", balances == [FUNDS - paid, paid], balances, paid)
 
@@ -101,8 +114,10 @@ def treaty(release, *command):
 
 def create_credentials_by_hand(release, credentials):
     """0.2.0 does not read credentials_dir."""
-    for name, command in (("prometheus.read.token", ["token", "create", "prometheus", "--scope=read"]),
-                          *((f"{name}.key", ["key", "create", name]) for name in APPLICATIONS)):
+    for name, command in (
+        ("prometheus.read.token", ["token", "create", "prometheus", "--scope=read"]),
+        *((f"{name}.key", ["key", "create", name]) for name in APPLICATIONS),
+    ):
         (credentials / name).unlink()
         treaty(release, *command, f"--out={credentials / name}")
 
@@ -113,18 +128,36 @@ def use_new_features(release, credentials):
     headers = {"Host": SERVICE, "Content-Type": "application/json"}
     bearer = {"Authorization": "Bearer " + (leader.volume / "data/token").read_text().strip()}
     for path, body, more in (
-            ("login", {"user": "admin", "password": (credentials / "admin-password").read_text()}, {}),
-            ("transactions", {"name": "abandoned", "business_key": "order-1", "timeout_ms": 600000}, bearer)):
-        status, text = fetch("http", (leader.address, 7091), "/api/v1/" + path, body=json.dumps(body), **headers, **more)
+        ("login", {"user": "admin", "password": (credentials / "admin-password").read_text()}, {}),
+        ("transactions", {"name": "abandoned", "business_key": "order-1", "timeout_ms": 600000}, bearer),
+    ):
+        status, text = fetch(
+            "http", (leader.address, 7091), "/api/v1/" + path, body=json.dumps(body), **headers, **more
+        )
         check("POST " + path, status in (200, 201), status, text)
     treaty(release, "tx", "rollback", "--all-matching", "--text=abandoned", "--reason=test", "--yes")
 
 
 def make_certificate(folder):
     """One that is its own CA, for the servers and the agents."""
-    output("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-           "-subj", "/CN=treaty", "-keyout", folder / "key", "-out", folder / "crt", "-addext",
-           f"subjectAltName=DNS:{SERVICE},DNS:*.{RELEASE}-nodes.{NAMESPACE}.svc.cluster.local")
+    output(
+        "openssl",
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        "/CN=treaty",
+        "-keyout",
+        folder / "key",
+        "-out",
+        folder / "crt",
+        "-addext",
+        f"subjectAltName=DNS:{SERVICE},DNS:*.{RELEASE}-nodes.{NAMESPACE}.svc.cluster.local",
+    )
     return {name: (folder / name[-3:]).read_text() for name in ("tls.crt", "tls.key", "ca.crt")}
 
 
@@ -137,11 +170,16 @@ def configure(scenario, folder, server):
         values["store"] = {"url": f"{server}store_{scenario}", "passwordSecret": "store"}
         secrets["store"] = {"password": "the server trusts this network"}
     if scenario == "tls":
-        values |= {"agents": {"tlsSecret": "tls", "clientCASecret": "tls"}, "http": {"tlsSecret": "tls"},
-                   "settings": {"http_base_path": "/treaty"}}
+        values |= {
+            "agents": {"tlsSecret": "tls", "clientCASecret": "tls"},
+            "http": {"tlsSecret": "tls"},
+            "settings": {"http_base_path": "/treaty"},
+        }
         secrets["tls"] = make_certificate(folder)
-        variables = {f"TREATY_TLS_{what}_FILE": f"{folder}/files/tls/{name}"
-                     for what, name in (("CA", "ca.crt"), ("CERT", "tls.crt"), ("KEY", "tls.key"))}
+        variables = {
+            f"TREATY_TLS_{what}_FILE": f"{folder}/files/tls/{name}"
+            for what, name in (("CA", "ca.crt"), ("CERT", "tls.crt"), ("KEY", "tls.key"))
+        }
     return values, secrets, variables
 
 
@@ -157,14 +195,18 @@ def play(scenario, first_program, network, folder, server):
     credentials = release.files / scrape["authorization"]["credentials"]["name"]
     if scenario == "upgrade":
         create_credentials_by_hand(release, credentials)
-    bearer = {"Authorization": "Bearer " + (credentials / scrape["authorization"]["credentials"]["key"]).read_text().strip()}
+    bearer = {
+        "Authorization": "Bearer " + (credentials / scrape["authorization"]["credentials"]["key"]).read_text().strip()
+    }
 
     def api(path):
         """Through the Service, which must lead to the leader without a redirect."""
+
         def attempt():
             behind = (release.proxies or release.pods)[0]
             status, text = fetch(scrape["scheme"], (behind.address, 7091), "/api/v1/" + path, Host=SERVICE, **bearer)
             return status == 200 and json.loads(text)
+
         return until("the Service serves " + path, attempt)
 
     release.leader()
@@ -194,19 +236,27 @@ def play(scenario, first_program, network, folder, server):
         pair.join()
     until("every transaction ends", lambda: api("transactions?limit=1")["transactions"] == [])
     for bank in banks:
-        until("no undo record is left", lambda bank=bank: sql(bank, "SELECT count(*) FROM undo_log WHERE log_status = 0") == "0")
+        until(
+            "no undo record is left",
+            lambda bank=bank: sql(bank, "SELECT count(*) FROM undo_log WHERE log_status = 0") == "0",
+        )
     for pair in load:
         pair.check_balances(api)
         for service in pair.services:
             service.terminate()
             service.wait(30)
     for pod in release.pods:
-        check(f"{pod.name} is scraped by its address",
-              fetch(scrape["scheme"], (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200)
+        check(
+            f"{pod.name} is scraped by its address",
+            fetch(scrape["scheme"], (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200,
+        )
         check(f"{pod.name} uses all that the chart gives it", " ignored" not in pod.log.read_text())
     release.uninstall()
-    print(f"{scenario}: {dict(sum((pair.counts for pair in load), collections.Counter()))}; slowest transfer "
-          f"{max(pair.longest_pause for pair in load):.1f} s; leaders' versions: {', '.join(leaders)}", flush=True)
+    print(
+        f"{scenario}: {dict(sum((pair.counts for pair in load), collections.Counter()))}; slowest transfer "
+        f"{max(pair.longest_pause for pair in load):.1f} s; leaders' versions: {', '.join(leaders)}",
+        flush=True,
+    )
 
 
 def treatyd_0_2_0():
@@ -214,6 +264,7 @@ def treatyd_0_2_0():
         return Path(os.environ["TREATYD_0_2_0"])
     sys.path.insert(0, str(ROOT / "tests/bench"))  # first, because the demo has a group.py too
     from compare import build_baseline
+
     program = build_baseline(BUILD, RELEASE_0_2_0)
     check("release 0.2.0 builds", program)
     return program
@@ -230,8 +281,13 @@ def main():
     top.chmod(0o711)
     try:
         network = Network(top)
-        server = output(ROOT / "scripts/servers", "start", top / "pg", "postgresql",
-                        env=os.environ | {"SERVERS_HOST": GATEWAY}).split()[1].removesuffix("postgres")
+        server = (
+            output(
+                ROOT / "scripts/servers", "start", top / "pg", "postgresql", env=os.environ | {"SERVERS_HOST": GATEWAY}
+            )
+            .split()[1]
+            .removesuffix("postgres")
+        )
         for scenario in scenarios:
             (top / scenario).mkdir()
             play(scenario, treatyd_0_2_0() if scenario == "upgrade" else TREATYD, network, top / scenario, server)

@@ -4,6 +4,7 @@ says, and Ctrl-C leaves neither a process nor a file. scripts/soak runs all scen
 
   polyglot.py DEMO BUILD REPORT
 """
+
 import json
 import os
 import re
@@ -15,19 +16,29 @@ import tempfile
 import interrupted
 import keep
 
-SCENARIOS = ("success", "the same checkout twice", "balance too low", "timeout",
-             "two buyers of the last item", "an answer lost on the network",
-             "a request that comes after the end", "goods killed before its commit",
-             "order proxy killed after its rollback", "user proxy killed once it has registered",
-             "goods proxy killed before its rollback", "saga as code: confirmed",
-             "saga as code: cancelled and killed")
+SCENARIOS = (
+    "success",
+    "the same checkout twice",
+    "balance too low",
+    "timeout",
+    "two buyers of the last item",
+    "an answer lost on the network",
+    "a request that comes after the end",
+    "goods killed before its commit",
+    "order proxy killed after its rollback",
+    "user proxy killed once it has registered",
+    "goods proxy killed before its rollback",
+    "saga as code: confirmed",
+    "saga as code: cancelled and killed",
+)
 
 
 def check_what_is_kept(text):
     left = dict(re.findall(r"^  (\S+:\d+)  (hung|undecided)", text, re.M))
     listed = keep.copied(text)
     if sorted(left.values()) != ["hung", "undecided"] or not all(
-            (xid in listed) == (state == "hung") for xid, state in left.items()):
+        (xid in listed) == (state == "hung") for xid, state in left.items()
+    ):
         sys.exit(f"the transactions that it names are not there:\n{text}\n{listed}")
     curl = re.search(r"^  (curl .*/checkout .*)$", text, re.M)[1]
     if "order" not in json.loads(subprocess.check_output(curl, shell=True)):
@@ -38,10 +49,22 @@ def main(demo, build, report):
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o711)
         process = subprocess.Popen(
-            [demo, "--build", build, "--services", "polyglot", "--keep", "--report", report,
-             *(f"--only={name}" for name in SCENARIOS)],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
-            env={**os.environ, "TMPDIR": folder, "PYTHONUNBUFFERED": "1"})
+            [
+                demo,
+                "--build",
+                build,
+                "--services",
+                "polyglot",
+                "--keep",
+                "--report",
+                report,
+                *(f"--only={name}" for name in SCENARIOS),
+            ],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            text=True,
+            env={**os.environ, "TMPDIR": folder, "PYTHONUNBUFFERED": "1"},
+        )
         try:
             text = keep.said(process)
             print(text)

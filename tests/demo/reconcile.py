@@ -4,6 +4,7 @@ demo fails when check-backs are answered without the barrier's fence.
 
   reconcile.py DEMO BUILD
 """
+
 import contextlib
 import json
 import os
@@ -46,13 +47,11 @@ class PlantedDiscrepancies(unittest.TestCase):
             INSERT INTO sale_order VALUES ('{self.ann}', 'hat', 'ann', 'paid'),
                                           ('{self.bob}', 'hat', 'bob', 'cancelled')""")
         self.stack.redis("DEL", LOG)
-        self.stack.redis("RPUSH", LOG, f"sold {self.ann} ann", f"sold {self.bob} bob",
-                         f"returned {self.bob} bob")
+        self.stack.redis("RPUSH", LOG, f"sold {self.ann} ann", f"sold {self.bob} bob", f"returned {self.bob} bob")
         self.stack.redis("SET", STOCK, "4")
 
     def reconcile(self, *more):
-        return subprocess.run([*self.stack.reconcile_command(), *more],
-                              capture_output=True, text=True)
+        return subprocess.run([*self.stack.reconcile_command(), *more], capture_output=True, text=True)
 
     def finds(self, text):
         done = self.reconcile()
@@ -123,10 +122,23 @@ class NaiveCheck(unittest.TestCase):
     def test_a_late_script_undersells_and_the_demo_fails(self):
         with tempfile.TemporaryDirectory() as folder:
             done = subprocess.run(
-                [sys.executable, DEMO, "--build", BUILD, "--mode", "flash-sale",
-                 "--naive-check", "--only", "a script comes after the check-back",
-                 "--report", folder + "/report.json"],
-                capture_output=True, text=True, env={**os.environ, "TMPDIR": folder})
+                [
+                    sys.executable,
+                    DEMO,
+                    "--build",
+                    BUILD,
+                    "--mode",
+                    "flash-sale",
+                    "--naive-check",
+                    "--only",
+                    "a script comes after the check-back",
+                    "--report",
+                    folder + "/report.json",
+                ],
+                capture_output=True,
+                text=True,
+                env={**os.environ, "TMPDIR": folder},
+            )
             self.assertEqual(done.returncode, 1, done)
             self.assertIn("deducted in Redis, but there is no order", done.stdout, done)
             with open(folder + "/report.json", encoding="utf-8") as f:

@@ -5,6 +5,7 @@ usage: run.py BUILD_DIR [SERVER…] [CLIENT or LANGUAGE…]
 
 table.py has the names; without any, everything runs. README.md has the contract.
 """
+
 import difflib
 import os
 import subprocess
@@ -44,8 +45,9 @@ class Server:
     def __init__(self, build, name):
         self.name, self.kind = name, "postgresql" if name in PG else "mysql"
         os.environ["SERVERS_POSTGRESQL" if name in PG else "SERVERS_MARIADB"] = name
-        self.world = ProxyWorld(str(ROOT), build + "/tc/host/treatyd", build + "/tc/cli/treaty",
-                                build + "/proxy/treaty-proxy", [self.kind])
+        self.world = ProxyWorld(
+            str(ROOT), build + "/tc/host/treatyd", build + "/tc/cli/treaty", build + "/proxy/treaty-proxy", [self.kind]
+        )
         self.direct = self.world.dsn[self.kind]
         self.sql(schema.create(self.kind))
         self.proxy = self.world.proxy()
@@ -64,13 +66,23 @@ class Server:
     def run(self, client, url, xid=""):
         """Runs the client's program on fresh rows, and returns the lines that it prints."""
         done = subprocess.run(
-            [OUT / client.language / "program", client.name, url], capture_output=True,
-            encoding="utf-8", timeout=LIMIT_S, stdin=subprocess.DEVNULL,
-            env=os.environ | {"TZ": "UTC", "LC_ALL": "C.UTF-8", "DIRECT_URL": self.direct,
-                              "INIT_SQL": xid and f"SET treaty_xid = '{xid}'"})
+            [OUT / client.language / "program", client.name, url],
+            capture_output=True,
+            encoding="utf-8",
+            timeout=LIMIT_S,
+            stdin=subprocess.DEVNULL,
+            env=os.environ
+            | {
+                "TZ": "UTC",
+                "LC_ALL": "C.UTF-8",
+                "DIRECT_URL": self.direct,
+                "INIT_SQL": xid and f"SET treaty_xid = '{xid}'",
+            },
+        )
         if done.returncode:
-            raise Fault(f"exit status {done.returncode} on {url} with xid '{xid}':\n"
-                        f"{done.stdout[-1500:]}{done.stderr[-3000:]}")
+            raise Fault(
+                f"exit status {done.returncode} on {url} with xid '{xid}':\n{done.stdout[-1500:]}{done.stderr[-3000:]}"
+            )
         return done.stdout.splitlines()
 
     def reset(self):
@@ -97,14 +109,17 @@ class Server:
             faults.append(f"{decision} ended as {status}")
         for refusal in REFUSALS:
             if refusal.client == client.name and self.name in refusal.servers:
-                if not any(line.startswith(refusal.step + "\tERROR") and refusal.message in line
-                           for line in got):
-                    faults.append(f"not refused with '{refusal.message}': "
-                                  f"{[line for line in got if step_of(line) == refusal.step]}")
-                output, got = ([line for line in lines if step_of(line) != refusal.step]
-                               for lines in (output, got))
-        return branches, (faults + differences(f"output, {decision}", output, got)
-                          + differences(f"tables, {decision}", tables, self.tables()))
+                if not any(line.startswith(refusal.step + "\tERROR") and refusal.message in line for line in got):
+                    faults.append(
+                        f"not refused with '{refusal.message}': "
+                        f"{[line for line in got if step_of(line) == refusal.step]}"
+                    )
+                output, got = ([line for line in lines if step_of(line) != refusal.step] for lines in (output, got))
+        return branches, (
+            faults
+            + differences(f"output, {decision}", output, got)
+            + differences(f"tables, {decision}", tables, self.tables())
+        )
 
     def check(self, client):
         self.reset()

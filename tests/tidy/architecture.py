@@ -6,6 +6,7 @@ usage: architecture.py SOURCE_DIR
 Each function or table that it names in a row with a file is defined in that
 file, and each folder that it names exists.
 """
+
 import os
 import re
 import sys
@@ -20,36 +21,41 @@ def defines(code: str, name: str) -> bool:
     """Whether `name()` or `name[]` has a body there."""
     if name.endswith("[]"):
         return re.search(rf"\b{name[:-2]}\[.*?\] = {{", code) is not None
-    return re.search(rf"^\w[^;{{}}]*\b{name[:-2]}\([^;{{}}]*\)\n{{", code,
-                     re.M) is not None
+    return re.search(rf"^\w[^;{{}}]*\b{name[:-2]}\([^;{{}}]*\)\n{{", code, re.M) is not None
 
 
 def folders_of(root: str) -> list[str]:
     found = []
     for at, inside, _ in os.walk(root):
-        inside[:] = [name for name in inside
-                     if name not in (".git", "build", "node_modules")]
-        found += [os.path.relpath(os.path.join(at, name), root) + "/"
-                  for name in inside]
+        inside[:] = [name for name in inside if name not in (".git", "build", "node_modules")]
+        found += [os.path.relpath(os.path.join(at, name), root) + "/" for name in inside]
     return found
 
 
 def main(root: str) -> int:
-    page = "".join(read(root, path) for path in (
-        "docs/internals/architecture.md", "tc/core/README.md", "tc/door/README.md",
-        "rm-agent/at/README.md", "brokers/README.md"))
+    page = "".join(
+        read(root, path)
+        for path in (
+            "docs/internals/architecture.md",
+            "tc/core/README.md",
+            "tc/door/README.md",
+            "rm-agent/at/README.md",
+            "brokers/README.md",
+        )
+    )
     places = re.findall(r"`(\w+(?:\(\)|\[\]))`[^|]*\| `([\w/.-]+\.c)`", page)
     folders = re.findall(r"`((?:[\w-]+/)+)`", page)
     if len(places) < 20 or len(folders) < 20:
-        sys.exit(f"architecture.py: only {len(places)} functions and "
-                 f"{len(folders)} folders were found")
-    wrong = [f"{name} is not defined in {path}" for name, path in places
-             if not os.path.exists(os.path.join(root, path))
-             or not defines(read(root, path), name)]
+        sys.exit(f"architecture.py: only {len(places)} functions and {len(folders)} folders were found")
+    wrong = [
+        f"{name} is not defined in {path}"
+        for name, path in places
+        if not os.path.exists(os.path.join(root, path)) or not defines(read(root, path), name)
+    ]
     rooms = folders_of(root)
-    wrong += [f"there is no folder {name}" for name in folders
-              if not any(("/" + room).endswith("/" + name)
-                         for room in rooms)]
+    wrong += [
+        f"there is no folder {name}" for name in folders if not any(("/" + room).endswith("/" + name) for room in rooms)
+    ]
     for line in wrong:
         print("architecture.md or a part's README:", line)
     return 1 if wrong else 0

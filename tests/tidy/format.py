@@ -5,6 +5,7 @@ usage: format.py SOURCE BUILD python|typescript [--check]
 
 With --check it changes nothing, names the files that it would change, and then exits with 1.
 """
+
 import subprocess
 import sys
 from pathlib import Path

@@ -10,6 +10,7 @@ if they say anything.
 clang's analyzer takes seconds for a file, so it looks at those that the last COMMITS
 changed. With ANALYZE=all it looks at each.
 """
+
 import contextlib
 import hashlib
 import json
@@ -28,17 +29,28 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.dirname(HERE))
 from python_env import python_env  # noqa: E402
 
-SUFFIX = {"c": (".c", ".h"), "go": (".go",), "java": (".java",), "python": (".py",),
-          "typescript": (".ts", ".tsx", ".cts", ".mts", ".js", ".cjs", ".mjs")}
+SUFFIX = {
+    "c": (".c", ".h"),
+    "go": (".go",),
+    "java": (".java",),
+    "python": (".py",),
+    "typescript": (".ts", ".tsx", ".cts", ".mts", ".js", ".cjs", ".mjs"),
+}
 TS_PACKAGE, TS_SERVICE = "clients/typescript", "tests/clients/typescript"
 
 # Bugs, no style. bugprone: without those that judge names and layout, and
 # without what gcc's own warnings cover. insecureAPI wants functions of C11's
 # Annex K, which no libc here has.
-CLANG_TIDY = ",".join((
-    "-*", "bugprone-*",
-    "-bugprone-branch-clone", "-bugprone-easily-swappable-parameters",
-    "-bugprone-narrowing-conversions", "-bugprone-reserved-identifier"))
+CLANG_TIDY = ",".join(
+    (
+        "-*",
+        "bugprone-*",
+        "-bugprone-branch-clone",
+        "-bugprone-easily-swappable-parameters",
+        "-bugprone-narrowing-conversions",
+        "-bugprone-reserved-identifier",
+    )
+)
 ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*"
 COMMITS = 10
 # The analyzer sees one file at a time. What these functions of ours return, it
@@ -46,14 +58,20 @@ COMMITS = 10
 MODELS = f"{HERE}/models"
 # Syntax, names, bugbear's likely bugs, pylint's errors. Not B028 and B904,
 # which are about the wording of warnings and tracebacks.
-RUFF = ["--isolated", "--no-cache", "--quiet", "--output-format=concise",
-        "--select=E9,F,B,PLE", "--ignore=B028,B904"]
+RUFF = ["--isolated", "--no-cache", "--quiet", "--output-format=concise", "--select=E9,F,B,PLE", "--ignore=B028,B904"]
 # Every function says its types; old modules that it imports need not.
-MYPY = ["--config-file=", "--cache-dir=/dev/null", "--no-error-summary",
-        "--follow-imports=silent", "--ignore-missing-imports",
-        "--disallow-untyped-defs", "--disallow-incomplete-defs",
-        "--check-untyped-defs", "--warn-unreachable",
-        "--scripts-are-modules"]
+MYPY = [
+    "--config-file=",
+    "--cache-dir=/dev/null",
+    "--no-error-summary",
+    "--follow-imports=silent",
+    "--ignore-missing-imports",
+    "--disallow-untyped-defs",
+    "--disallow-incomplete-defs",
+    "--check-untyped-defs",
+    "--warn-unreachable",
+    "--scripts-are-modules",
+]
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # classfile and path are about the libraries' jars.
 JAVAC = ["--release", "17", "-proc:none", "-Xlint:all,-classfile,-path", "-Xdoclint:all,-missing", "-Werror"]
@@ -70,31 +88,31 @@ def language_of(root, path):
 
 
 def new_files(root, language):
-    listed = subprocess.run(["git", "-C", root, "ls-files", "-co",
-                             "--exclude-standard"], check=True,
-                            capture_output=True, text=True).stdout.splitlines()
+    listed = subprocess.run(
+        ["git", "-C", root, "ls-files", "-co", "--exclude-standard"], check=True, capture_output=True, text=True
+    ).stdout.splitlines()
     with open(os.path.join(root, tidy.OLD)) as f:
         old = set(f.read().splitlines())
-    return sorted(p for p in set(listed) - old
-                  if os.path.isfile(os.path.join(root, p))
-                  and language_of(root, p) == language)
+    return sorted(
+        p for p in set(listed) - old if os.path.isfile(os.path.join(root, p)) and language_of(root, p) == language
+    )
 
 
 def run(command, cwd):
     """What it said and whether it was content."""
-    done = subprocess.run(command, cwd=cwd, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, text=True)
+    done = subprocess.run(command, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     return done.returncode == 0, done.stdout
 
 
 def changed_lately(root, files):
     if os.environ.get("ANALYZE") == "all":
         return set(files)
-    asked = [["log", f"-{COMMITS}", "--name-only", "--format="],
-             ["ls-files", "-mo", "--exclude-standard"]]
-    return {name for words in asked for name in subprocess.run(
-        ["git", "-C", root, *words], capture_output=True,
-        text=True).stdout.splitlines()}
+    asked = [["log", f"-{COMMITS}", "--name-only", "--format="], ["ls-files", "-mo", "--exclude-standard"]]
+    return {
+        name
+        for words in asked
+        for name in subprocess.run(["git", "-C", root, *words], capture_output=True, text=True).stdout.splitlines()
+    }
 
 
 def write_one_command_per_file(build, folder):
@@ -114,25 +132,33 @@ def model_options(path, scratch):
     for model in os.listdir(MODELS):
         if model.removesuffix(".model") not in defined:
             os.symlink(f"{MODELS}/{model}", f"{folder}/{model}")
-    return [f"--extra-arg={word}" for word in (
-        "-Xclang", "-analyzer-config", "-Xclang", f"model-path={folder}")]
+    return [f"--extra-arg={word}" for word in ("-Xclang", "-analyzer-config", "-Xclang", f"model-path={folder}")]
 
 
 def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
-    known = [f"--extra-arg=-I{root}/brokers/consume/include",
-             "--extra-arg=-Werror", "--extra-arg=-Wno-unused-function"]
+    known = [f"--extra-arg=-I{root}/brokers/consume/include", "--extra-arg=-Werror", "--extra-arg=-Wno-unused-function"]
     lately = changed_lately(root, files)
 
     def one(path):
-        return run(["clang-tidy", "-p", database, "--quiet", *known,
-                    "--checks=" + CLANG_TIDY +
-                    (ANALYZER if path in lately else ""), "--config={}",
-                    "--warnings-as-errors=*",
-                    *model_options(os.path.join(root, path), database), path], root)
-    with tempfile.TemporaryDirectory(prefix="lint-") as database, \
-            ThreadPoolExecutor(os.cpu_count()) as pool:
+        return run(
+            [
+                "clang-tidy",
+                "-p",
+                database,
+                "--quiet",
+                *known,
+                "--checks=" + CLANG_TIDY + (ANALYZER if path in lately else ""),
+                "--config={}",
+                "--warnings-as-errors=*",
+                *model_options(os.path.join(root, path), database),
+                path,
+            ],
+            root,
+        )
+
+    with tempfile.TemporaryDirectory(prefix="lint-") as database, ThreadPoolExecutor(os.cpu_count()) as pool:
         write_one_command_per_file(build, database)
         yield from pool.map(one, files)
 
@@ -158,12 +184,27 @@ def lint_java(root, build, files):
     if not os.path.isdir(jars):
         with tempfile.TemporaryDirectory(dir=tools) as fetched:
             shutil.copy(f"{HERE}/java/pom.xml", fetched)
-            subprocess.run(["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=jars"],
-                           cwd=fetched, env=os.environ | {"MAVEN_OPTS": " ".join(QUICK_JVM)}, check=True)
+            subprocess.run(
+                ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=jars"],
+                cwd=fetched,
+                env=os.environ | {"MAVEN_OPTS": " ".join(QUICK_JVM)},
+                check=True,
+            )
             with contextlib.suppress(OSError):  # the linter's own test may have come first
                 os.rename(fetched + "/jars", jars)
-    yield run(["java", *QUICK_JVM, "-cp", jars + "/*", "com.puppycrawl.tools.checkstyle.Main",
-               "-c", f"{HERE}/java/checkstyle.xml", *files], root)
+    yield run(
+        [
+            "java",
+            *QUICK_JVM,
+            "-cp",
+            jars + "/*",
+            "com.puppycrawl.tools.checkstyle.Main",
+            "-c",
+            f"{HERE}/java/checkstyle.xml",
+            *files,
+        ],
+        root,
+    )
 
     # The build of the test programs fails on a warning, and has the libraries for the other projects.
     yield run([f"{HERE}/../clients/java/build", out], root)
@@ -175,13 +216,23 @@ def lint_java(root, build, files):
         pom = pathlib.Path(root, project, "pom.xml")
         if project == "clients/java" or pom.is_file() and "invalid.treaty" in pom.read_text():
             with tempfile.TemporaryDirectory(prefix="lint-") as classes:
-                yield run(["javac", *("-J" + option for option in QUICK_JVM), *JAVAC, "-d", classes,
-                           "-cp", f"{out}/boot3/jars/*:{jars}/*", *sources], root)
+                yield run(
+                    [
+                        "javac",
+                        *("-J" + option for option in QUICK_JVM),
+                        *JAVAC,
+                        "-d",
+                        classes,
+                        "-cp",
+                        f"{out}/boot3/jars/*:{jars}/*",
+                        *sources,
+                    ],
+                    root,
+                )
 
 
 def lint_python(root, build, files):
-    tools = python_env(os.path.join(os.path.dirname(build), "lint"),
-                       os.path.join(HERE, "requirements.txt"))
+    tools = python_env(os.path.join(os.path.dirname(build), "lint"), os.path.join(HERE, "requirements.txt"))
     yield run([tools + "/ruff", "check", *RUFF, *files], root)
     product = [f for f in files if not f.startswith("tests/")]
     # The tutorial's Django app has the name of another sample's module.
@@ -198,8 +249,7 @@ def lint_typescript(root, build, files):
     if not os.path.exists(out + "/node_modules/eslint"):
         sys.exit(f"lint: {out} has no eslint; build the console first")
     with tempfile.TemporaryDirectory(prefix="lint-", dir=out) as copy:
-        shutil.copytree(console, copy, dirs_exist_ok=True,
-                        ignore=shutil.ignore_patterns("node_modules", "dist"))
+        shutil.copytree(console, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules", "dist"))
         # Files from elsewhere keep their paths below this folder.
         rest = copy + "/repository"
         inside = []
@@ -209,9 +259,10 @@ def lint_typescript(root, build, files):
             else:
                 os.makedirs(os.path.dirname(f"{rest}/{f}"), exist_ok=True)
                 inside.append(shutil.copy(os.path.join(root, f), f"{rest}/{f}"))
-        results = [*check_ts_package(root, build, rest),
-                   run([out + "/node_modules/.bin/eslint", "--max-warnings=0",
-                        *inside], copy)]
+        results = [
+            *check_ts_package(root, build, rest),
+            run([out + "/node_modules/.bin/eslint", "--max-warnings=0", *inside], copy),
+        ]
         for fine, said in results:
             yield fine, said.replace(rest + "/", "").replace(copy, "tc/console")
 
@@ -229,12 +280,10 @@ def check_ts_package(root, build, copy):
             shutil.copy(f"{root}/{folder}/{name}", f"{copy}/{folder}")
         os.symlink(out + "/app/node_modules", f"{copy}/{folder}/node_modules")
     if TS_PACKAGE in folders:
-        yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc",
-                   "--noEmit", "-p", TS_PACKAGE], copy)
+        yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc", "--noEmit", "-p", TS_PACKAGE], copy)
 
 
-LINT = {"c": lint_c, "go": lint_go, "java": lint_java, "python": lint_python,
-        "typescript": lint_typescript}
+LINT = {"c": lint_c, "go": lint_go, "java": lint_java, "python": lint_python, "typescript": lint_typescript}
 
 
 def main(root, build, language):

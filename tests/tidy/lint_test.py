@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """lint_test.py SOURCE BUILD LANGUAGE: in a small tree of its own, each linter
 must report a bad new file, pass a good one and leave a listed one alone."""
+
 import contextlib
 import io
 import os
@@ -33,64 +34,83 @@ int f(int *n)
 # language: [(path, bad text, what is said of it, good text)]
 CASES = {
     "c": [
-        ("base/b.c",  # a function that models/ has, whose failure is ignored
-         AGENT_FAIL + "\tif (get(&p, n) != 0)\n\t\tagent_fail(-1, \"no\");\n"
-         "\treturn *p;\n}\n",
-         "clang-analyzer-core.NullDereference",
-         AGENT_FAIL + "\tif (get(&p, n) != 0)\n\t\treturn 0;\n"
-         "\treturn *p;\n}\n"),
-        ("base/a.c",
-         "int f(const int *p);\nint f(const int *p)\n{\n"
-         "\tif (!p)\n\t\treturn *p;\n\treturn 0;\n}\n",
-         "clang-analyzer-core.NullDereference",
-         "int f(const int *p);\nint f(const int *p)\n{\n"
-         "\treturn p ? *p : 0;\n}\n"),
-        ("base/a.h",
-         "static inline int f(const char *s)\n{\n"
-         "\treturn sizeof(s) / sizeof(s[0]) == 3;\n}\n",
-         "bugprone-sizeof-expression",
-         "static inline int f(const char *s)\n{\n\treturn s[0] == 'a';\n}\n"),
+        (
+            "base/b.c",  # a function that models/ has, whose failure is ignored
+            AGENT_FAIL + '\tif (get(&p, n) != 0)\n\t\tagent_fail(-1, "no");\n\treturn *p;\n}\n',
+            "clang-analyzer-core.NullDereference",
+            AGENT_FAIL + "\tif (get(&p, n) != 0)\n\t\treturn 0;\n\treturn *p;\n}\n",
+        ),
+        (
+            "base/a.c",
+            "int f(const int *p);\nint f(const int *p)\n{\n\tif (!p)\n\t\treturn *p;\n\treturn 0;\n}\n",
+            "clang-analyzer-core.NullDereference",
+            "int f(const int *p);\nint f(const int *p)\n{\n\treturn p ? *p : 0;\n}\n",
+        ),
+        (
+            "base/a.h",
+            "static inline int f(const char *s)\n{\n\treturn sizeof(s) / sizeof(s[0]) == 3;\n}\n",
+            "bugprone-sizeof-expression",
+            "static inline int f(const char *s)\n{\n\treturn s[0] == 'a';\n}\n",
+        ),
     ],
     "go": [
-        ("clients/go/a.go", "package a\n\nvar  A = 1\n", "gofmt",
-         "package a\n\nvar A = 1\n"),
-        ("clients/go/b/b.go", "package b\n\nfunc B(n int) { n = n }\n",
-         "self-assignment", "package b\n\nfunc B(n int) {}\n"),
+        ("clients/go/a.go", "package a\n\nvar  A = 1\n", "gofmt", "package a\n\nvar A = 1\n"),
+        (
+            "clients/go/b/b.go",
+            "package b\n\nfunc B(n int) { n = n }\n",
+            "self-assignment",
+            "package b\n\nfunc B(n int) {}\n",
+        ),
     ],
     "java": [
-        ("samples/A.java", "class A {\n    boolean f(String s) {\n        return s == \"a\";\n    }\n}\n",
-         "StringLiteralEquality", "class A { }\n"),
-        ("clients/java/client/treaty/C.java", "public class C { }\n", "Missing a Javadoc", "/** C. */\npublic class C { }\n"),
+        (
+            "samples/A.java",
+            'class A {\n    boolean f(String s) {\n        return s == "a";\n    }\n}\n',
+            "StringLiteralEquality",
+            "class A { }\n",
+        ),
+        (
+            "clients/java/client/treaty/C.java",
+            "public class C { }\n",
+            "Missing a Javadoc",
+            "/** C. */\npublic class C { }\n",
+        ),
         ("clients/java/B.java", "class B {\n    java.util.List list;\n}\n", "[rawtypes]", "class B { }\n"),
     ],
     "python": [
-        ("samples/a.py", "def f() -> int:\n    return missing\n", "F821",
-         "def f() -> int:\n    return 1\n"),
-        ("samples/b.py", "def f(x):\n    return x\n", "[no-untyped-def]",
-         "def f(x: int) -> int:\n    return x\n"),
-        ("samples/run", "#!/usr/bin/env python3\nx: int = 'a'\n",
-         "[assignment]", "#!/usr/bin/env python3\nx: int = 1\n"),
-        ("tests/a.py", "def f(x=[]):\n    return x\n", "B006",
-         "def f(x):\n    return x\n"),
+        ("samples/a.py", "def f() -> int:\n    return missing\n", "F821", "def f() -> int:\n    return 1\n"),
+        ("samples/b.py", "def f(x):\n    return x\n", "[no-untyped-def]", "def f(x: int) -> int:\n    return x\n"),
+        (
+            "samples/run",
+            "#!/usr/bin/env python3\nx: int = 'a'\n",
+            "[assignment]",
+            "#!/usr/bin/env python3\nx: int = 1\n",
+        ),
+        ("tests/a.py", "def f(x=[]):\n    return x\n", "B006", "def f(x):\n    return x\n"),
     ],
     "typescript": [
-        ("tc/console/src/a.ts",
-         "async function f(): Promise<void> {\n\tawait Promise.resolve();\n}\n"
-         "export function g(): void {\n\tf();\n}\n",
-         "no-floating-promises",
-         "async function f(): Promise<void> {\n\tawait Promise.resolve();\n}\n"
-         "export function g(): void {\n\tvoid f();\n}\n"),
-        ("tc/console/tests/a.test.ts",
-         "export const same = (a: number): boolean => a === a;\n",
-         "no-self-compare", "export const one = 1;\n"),
-        ("clients/typescript/src/a.ts", "export const one: string = 1;\n",
-         "TS2322", "export const one: number = 1;\n"),
-        ("clients/typescript/src/b.ts",  # needs the types of Node
-         "import { rm } from 'node:fs/promises';\nrm('x');\n",
-         "no-floating-promises",
-         "import { rm } from 'node:fs/promises';\nvoid rm('x');\n"),
-        ("samples/a.mjs", "console.log(proces.argv);\n", "no-undef",
-         "console.log(process.argv);\n"),
+        (
+            "tc/console/src/a.ts",
+            "async function f(): Promise<void> {\n\tawait Promise.resolve();\n}\n"
+            "export function g(): void {\n\tf();\n}\n",
+            "no-floating-promises",
+            "async function f(): Promise<void> {\n\tawait Promise.resolve();\n}\n"
+            "export function g(): void {\n\tvoid f();\n}\n",
+        ),
+        (
+            "tc/console/tests/a.test.ts",
+            "export const same = (a: number): boolean => a === a;\n",
+            "no-self-compare",
+            "export const one = 1;\n",
+        ),
+        ("clients/typescript/src/a.ts", "export const one: string = 1;\n", "TS2322", "export const one: number = 1;\n"),
+        (
+            "clients/typescript/src/b.ts",  # needs the types of Node
+            "import { rm } from 'node:fs/promises';\nrm('x');\n",
+            "no-floating-promises",
+            "import { rm } from 'node:fs/promises';\nvoid rm('x');\n",
+        ),
+        ("samples/a.mjs", "console.log(proces.argv);\n", "no-undef", "console.log(process.argv);\n"),
     ],
 }
 
@@ -113,9 +133,14 @@ class Notices(unittest.TestCase):
         if LANGUAGE == "go":
             write(self.root, "clients/go/go.mod", "module a\n\ngo 1.19\n")
         if LANGUAGE == "typescript":
-            for path in (ESLINT_CONFIG, *(
-                    f"{folder}/{name}" for folder in ("tc/console", lint.TS_PACKAGE)
-                    for name in ("package.json", "tsconfig.json"))):
+            for path in (
+                ESLINT_CONFIG,
+                *(
+                    f"{folder}/{name}"
+                    for folder in ("tc/console", lint.TS_PACKAGE)
+                    for name in ("package.json", "tsconfig.json")
+                ),
+            ):
                 with open(f"{SOURCE}/{path}") as f:
                     write(self.root, path, f.read())
             write(self.root, ".gitignore", ESLINT_CONFIG)  # not one of the cases

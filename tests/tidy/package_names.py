@@ -3,6 +3,7 @@
 
 usage: package_names.py SOURCE_DIR
 """
+
 import re
 import sys
 from pathlib import Path
@@ -17,24 +18,34 @@ RULES = {  # by file name
     r"pyproject\.toml$": rf"(?:^|[\[,])\s*\"{NAME}",
     r"package\.json$": rf"\"{NAME}\":\s*\"(?!file:)",
 }
-WRONG = [("a.md", "pip install -U 'treaty[django]'"), ("a.py", "run npm install treaty@0.5"),
-         ("requirements.txt", "treaty-server==0.5.0"), ("pyproject.toml", 'all = ["treaty[celery]"]'),
-         ("package.json", '"treaty": "^0.5.0"')]
-RIGHT = [("a.md", "pip install treaty_server-*.whl && treaty dev"), ("pyproject.toml", 'name = "treaty"'),
-         ("requirements.txt", "treaty[django] @ git+file:///clone")]
+WRONG = [
+    ("a.md", "pip install -U 'treaty[django]'"),
+    ("a.py", "run npm install treaty@0.5"),
+    ("requirements.txt", "treaty-server==0.5.0"),
+    ("pyproject.toml", 'all = ["treaty[celery]"]'),
+    ("package.json", '"treaty": "^0.5.0"'),
+]
+RIGHT = [
+    ("a.md", "pip install treaty_server-*.whl && treaty dev"),
+    ("pyproject.toml", 'name = "treaty"'),
+    ("requirements.txt", "treaty[django] @ git+file:///clone"),
+]
 
 
 def requests_in(path: str, text: str) -> list[str]:
-    return [found for files, pattern in RULES.items() if re.search(files, path)
-            for found in re.findall(pattern, text, re.M)]
+    return [
+        found for files, pattern in RULES.items() if re.search(files, path) for found in re.findall(pattern, text, re.M)
+    ]
 
 
 def main(source: str) -> int:
     assert all(requests_in(*case) for case in WRONG) and not any(requests_in(*case) for case in RIGHT)
-    findings = [f"{path}: {found}: install from a path, a file or a git URL"
-                for path in tidy.tracked(source)
-                if path != "tests/tidy/package_names.py" and Path(source, path).is_file()
-                for found in requests_in(path, Path(source, path).read_text(errors="replace"))]
+    findings = [
+        f"{path}: {found}: install from a path, a file or a git URL"
+        for path in tidy.tracked(source)
+        if path != "tests/tidy/package_names.py" and Path(source, path).is_file()
+        for found in requests_in(path, Path(source, path).read_text(errors="replace"))
+    ]
     print(*findings, f"{len(findings)} findings", sep="\n")
     return 1 if findings else 0
 

@@ -3,12 +3,12 @@
 
 porting.py SOURCE
 """
+
 import os
 import re
 import sys
 
-PREFIX = {"pq.h": "treaty_PQ", "mysql.h": "treaty_mysql_",
-          "sqlite.h": "treaty_sqlite3_"}
+PREFIX = {"pq.h": "treaty_PQ", "mysql.h": "treaty_mysql_", "sqlite.h": "treaty_sqlite3_"}
 
 
 def read(*path: str) -> str:
@@ -19,8 +19,7 @@ def read(*path: str) -> str:
 def declared(source: str) -> set[str]:
     calls: set[str] = set()
     for header, prefix in PREFIX.items():
-        text = re.sub(r"/\*.*?\*/", "", read(
-            source, "rm-agent/include/treaty", header), flags=re.S)
+        text = re.sub(r"/\*.*?\*/", "", read(source, "rm-agent/include/treaty", header), flags=re.S)
         calls |= set(re.findall(rf"\b({prefix}\w+)\(", text))
     return calls
 

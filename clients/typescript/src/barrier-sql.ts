@@ -31,12 +31,14 @@ const COLUMNS = '(trans_type, gid, branch_id, op, barrier_id, reason, create_tim
 const TEXT_COLUMNS = `trans_type varchar(45) NOT NULL DEFAULT '', gid varchar(128) NOT NULL DEFAULT '',
 	branch_id varchar(128) NOT NULL DEFAULT '', op varchar(45) NOT NULL DEFAULT '',
 	barrier_id varchar(45) NOT NULL DEFAULT '', reason varchar(45) NOT NULL DEFAULT ''`;
-const RESULT_KEY_COLUMNS = 'gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL';
+const RESULT_KEY_COLUMNS =
+	'gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL';
 
 export function postgresqlStatements(table: string): Statements {
 	const results = `${table}_result`;
 	const byKey = "WHERE gid = $1 AND branch_id = $2 AND op = $3 AND barrier_id = '01'";
-	const index = (on: string) => `CREATE INDEX IF NOT EXISTS ${on.replace(/.*\./, '')}_create_time ON ${on} (create_time)`;
+	const index = (on: string) =>
+		`CREATE INDEX IF NOT EXISTS ${on.replace(/.*\./, '')}_create_time ON ${on} (create_time)`;
 	return {
 		selectTable: `SELECT 1 WHERE to_regclass(${table.includes('.') ? "'" : "quote_ident(current_schema()) || '."}${table}') IS NOT NULL`,
 		claim: `SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('${table}')::oid::bigint)) IS NOT FALSE`,
@@ -75,7 +77,8 @@ export function mysqlStatements(table: string): Statements {
 		selectTable: `SELECT 1 FROM information_schema.tables WHERE ${inSchema} AND table_name = '${name}'`,
 		lockWait: {
 			// COALESCE keeps the original value if an earlier call has not restored it.
-			shorten: 'SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout), innodb_lock_wait_timeout = 1',
+			shorten:
+				'SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout), innodb_lock_wait_timeout = 1',
 			restore: 'SET innodb_lock_wait_timeout = CAST(@treaty_lock_wait AS UNSIGNED), @treaty_lock_wait = NULL',
 		},
 		create: [
@@ -98,6 +101,7 @@ export function mysqlStatements(table: string): Statements {
 		insertResult: `INSERT IGNORE INTO ${results} (${KEY}, result, create_time) VALUES (?, ?, ?, '01', UNHEX(?), UTC_TIMESTAMP())`,
 		selectResult: `SELECT result FROM ${results} ${byKey} LOCK IN SHARE MODE`,
 		deleteResult: `DELETE FROM ${results} ${byKey}`,
-		purge: (from, seconds) => `DELETE FROM ${from} WHERE create_time < UTC_TIMESTAMP() - INTERVAL ${seconds} SECOND LIMIT ${PURGE_ROWS_MAX}`,
+		purge: (from, seconds) =>
+			`DELETE FROM ${from} WHERE create_time < UTC_TIMESTAMP() - INTERVAL ${seconds} SECOND LIMIT ${PURGE_ROWS_MAX}`,
 	};
 }

@@ -25,10 +25,15 @@ export interface RunOptions {
 	requireTry?: boolean | undefined;
 }
 
-export type BarrierResult<T> = { verdict: 'run'; result: T } | { verdict: 'duplicate' | 'empty' | 'suspended'; result?: T };
+export type BarrierResult<T> =
+	{ verdict: 'run'; result: T } | { verdict: 'duplicate' | 'empty' | 'suspended'; result?: T };
 
 interface PgConnection {
-	query(config: { text: string; values: string[]; rowMode: 'array' }): Promise<{ rows: unknown[][]; rowCount: number | null }>;
+	query(config: {
+		text: string;
+		values: string[];
+		rowMode: 'array';
+	}): Promise<{ rows: unknown[][]; rowCount: number | null }>;
 	release(destroy?: boolean): void;
 	on(event: 'error', listener: () => void): unknown;
 	off(event: 'error', listener: () => void): unknown;
@@ -58,7 +63,10 @@ export class InProgressError extends Error {}
 shareAcrossCopies({ CommitError, InProgressError });
 
 const DIAGNOSES = Symbol.for('treaty.diagnoses');
-const diagnoses = ((globalThis as { [DIAGNOSES]?: WeakMap<object, string> })[DIAGNOSES] ??= new WeakMap<object, string>());
+const diagnoses = ((globalThis as { [DIAGNOSES]?: WeakMap<object, string> })[DIAGNOSES] ??= new WeakMap<
+	object,
+	string
+>());
 
 /** Marks a fault that the package has found. Its text has none of the user's data, so operators may see it. */
 export function diagnosis<E extends Error>(error: E, code = 'internal'): E {
@@ -93,7 +101,10 @@ function ownRows(op: string): string[] {
 }
 
 function partialError({ gid, branchId, op }: BarrierKey, cause?: unknown): Error {
-	const remedy = op === 'msg' ? 'the message is aborted, so check the data' : "undo its writes, then delete its barrier rows that have the reason 'partial'";
+	const remedy =
+		op === 'msg'
+			? 'the message is aborted, so check the data'
+			: "undo its writes, then delete its barrier rows that have the reason 'partial'";
 	const what = `the work of ${gid}, branch ${branchId}, committed the barrier's transaction itself (on MySQL, BEGIN and DDL also commit)`;
 	return diagnosis(new UnknownOutcomeError(`${what}, and may be partly applied; ${remedy}`, { xid: gid, cause }));
 }
@@ -106,7 +117,8 @@ function tableName({ table = 'barrier' }: BarrierOptions): string {
 
 /** Tells whether the key fits the table. INSERT IGNORE would truncate a longer one, and so confuse two keys. */
 export function isValidKey(key: BarrierKey): boolean {
-	const fits = (value: string, max: number) => typeof value === 'string' && value.length <= max && /^[!-~]+$/.test(value);
+	const fits = (value: string, max: number) =>
+		typeof value === 'string' && value.length <= max && /^[!-~]+$/.test(value);
 	return fits(key.transType, 45) && fits(key.gid, 128) && fits(key.branchId, 128) && fits(key.op, 45);
 }
 
@@ -138,7 +150,8 @@ export class BarrierTransaction<Connection> {
 	async reason(op = this.key.op): Promise<string> {
 		const { gid, branchId } = this.key;
 		const { count, value } = await this.session.query(this.sql.selectReason, [gid, branchId, op]);
-		if (count === 0) throw diagnosis(new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`));
+		if (count === 0)
+			throw diagnosis(new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`));
 		if (String(value) === 'partial') throw partialError(this.key);
 		return String(value);
 	}
@@ -180,7 +193,8 @@ export class BarrierTransaction<Connection> {
 	async #fence(op: string): Promise<boolean> {
 		const { gid, branchId } = this.key;
 		// On MySQL an ignored insert blocks all other inserts until the commit.
-		if (this.sql.selectWaits && (await this.session.query(this.sql.selectReason, [gid, branchId, op])).count > 0) return false;
+		if (this.sql.selectWaits && (await this.session.query(this.sql.selectReason, [gid, branchId, op])).count > 0)
+			return false;
 		return this.insert(op);
 	}
 
@@ -201,7 +215,8 @@ export class BarrierTransaction<Connection> {
 			if ((error as { code?: unknown }).code === '25P02') this.#rowId = ownId;
 			throw error;
 		}
-		if ((await this.reason()) !== op || hasId) throw diagnosis(new Error(`the local transaction for ${gid} was rolled back`));
+		if ((await this.reason()) !== op || hasId)
+			throw diagnosis(new Error(`the local transaction for ${gid} was rolled back`));
 	}
 
 	/** Rolls failed work back. A row that survives would make the retry succeed and the compensation run. */
@@ -304,7 +319,10 @@ export class Barrier<Connection> {
 		const connect = async (): Promise<Session<Connection>> => {
 			const connection = await pool.getConnection();
 			const succeeds = (sql: string) =>
-				connection.query({ sql, values: [], rowsAsArray: true, nestTables: false }).then(() => true, () => false);
+				connection.query({ sql, values: [], rowsAsArray: true, nestTables: false }).then(
+					() => true,
+					() => false,
+				);
 			let suspended: Promise<boolean> | undefined;
 			return {
 				connection,
@@ -340,7 +358,8 @@ export class Barrier<Connection> {
 	 */
 	async purge(ageMs: number): Promise<number> {
 		const seconds = Math.floor(ageMs / 1000);
-		if (!Number.isSafeInteger(seconds) || seconds < 1) throw new RangeError(`cannot purge ${this.#table}: the age must be a second or more`);
+		if (!Number.isSafeInteger(seconds) || seconds < 1)
+			throw new RangeError(`cannot purge ${this.#table}: the age must be a second or more`);
 		const purge = (table: string) =>
 			this.#withSession(async (session) => {
 				await session.query('BEGIN');
@@ -361,7 +380,11 @@ export class Barrier<Connection> {
 	 * Runs `work` in one local transaction with the barrier's row, unless the operation is a duplicate, has nothing
 	 * to undo (`empty`) or finds its branch ended the other way (`suspended`). `work` runs in no global transaction.
 	 */
-	async run<T>(key: BarrierKey, work: (connection: Connection) => T | PromiseLike<T>, options: RunOptions = {}): Promise<BarrierResult<T>> {
+	async run<T>(
+		key: BarrierKey,
+		work: (connection: Connection) => T | PromiseLike<T>,
+		options: RunOptions = {},
+	): Promise<BarrierResult<T>> {
 		const hasResults = options.storeResult && (await this.hasResults());
 		return this.transact(key, async (tx): Promise<BarrierResult<T>> => {
 			const verdict = await tx.enter(options.requireTry);
@@ -420,7 +443,8 @@ export class Barrier<Connection> {
 
 	/** @internal Runs `work` in a local transaction, and commits unless it throws. */
 	async transact<T>(key: BarrierKey, work: (tx: BarrierTransaction<Connection>) => Promise<T>): Promise<T> {
-		if (!isValidKey(key)) throw new TypeError('a barrier key must be printable ASCII without spaces, and fit its columns');
+		if (!isValidKey(key))
+			throw new TypeError('a barrier key must be printable ASCII without spaces, and fit its columns');
 		return this.#withSession(async (session) => {
 			await session.query('BEGIN');
 			// After an error the result table may be gone, so the retry looks for it again.
@@ -435,7 +459,10 @@ export class Barrier<Connection> {
 				return result;
 			}
 			await session.query('COMMIT').catch((cause: unknown) => {
-				throw new CommitError(`the local COMMIT for ${key.gid} failed, and its outcome is unknown`, { xid: key.gid, cause });
+				throw new CommitError(`the local COMMIT for ${key.gid} failed, and its outcome is unknown`, {
+					xid: key.gid,
+					cause,
+				});
 			});
 			return result;
 		});

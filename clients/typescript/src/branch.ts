@@ -44,8 +44,13 @@ export class Coordinator {
 			announced,
 			async end(status) {
 				// An announcement without a response may have arrived.
-				const mayBeOpen = announced.then(() => true, (error: unknown) => error instanceof UnavailableError);
-				const reported = mayBeOpen.then((isOpen) => isOpen && report(status)).catch((error: unknown) => error instanceof RolledBackError || warn(error));
+				const mayBeOpen = announced.then(
+					() => true,
+					(error: unknown) => error instanceof UnavailableError,
+				);
+				const reported = mayBeOpen
+					.then((isOpen) => isOpen && report(status))
+					.catch((error: unknown) => error instanceof RolledBackError || warn(error));
 				let timer: NodeJS.Timeout | undefined;
 				await Promise.race([reported, new Promise((resolve) => (timer = setTimeout(resolve, REPORT_WAIT_MS)))]);
 				clearTimeout(timer);

@@ -49,7 +49,8 @@ function backOff(failures: number, signal: AbortSignal | undefined): Promise<voi
 }
 
 function addNote(error: unknown, text: string): void {
-	if (error instanceof Error) for (const member of ['stack', 'message'] as const) Reflect.set(error, member, `${error[member]}\n${text}`);
+	if (error instanceof Error)
+		for (const member of ['stack', 'message'] as const) Reflect.set(error, member, `${error[member]}\n${text}`);
 }
 
 /** Logs `text`, and returns the error to throw, for which `rollbackHung()` is true. */
@@ -81,7 +82,11 @@ export class Treaty {
 	 * @throws RolledBackError if the transaction could not commit.
 	 * @throws UnknownOutcomeError if it may have committed; `commit(error.xid)` asks again.
 	 */
-	async transaction<T>(name: string, work: (xid: string) => T | PromiseLike<T>, options: api.TransactionOptions = {}): Promise<T> {
+	async transaction<T>(
+		name: string,
+		work: (xid: string) => T | PromiseLike<T>,
+		options: api.TransactionOptions = {},
+	): Promise<T> {
 		const { independent, waitMs, ...begin } = options;
 		const run = async (xid: string) => {
 			const result = await work(xid);
@@ -91,7 +96,9 @@ export class Treaty {
 		const joined = independent ? undefined : currentXid();
 		if (joined !== undefined) {
 			const takeBack = lendTransport(joined, this.#transport);
-			return tracked('a nested block is still in flight', () => this.#rollbackOnError(joined, () => run(joined))).finally(takeBack);
+			return tracked('a nested block is still in flight', () =>
+				this.#rollbackOnError(joined, () => run(joined)),
+			).finally(takeBack);
 		}
 
 		const xid = await this.begin(name, begin);
@@ -105,7 +112,10 @@ export class Treaty {
 			const result = await withScope(block, () => run(xid));
 			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
 			if (unfinished)
-				throw new RolledBackError(`${xid} is rolled back, because ${unfinished.message}; finish all work inside the block`, { xid, cause: unfinished.cause });
+				throw new RolledBackError(
+					`${xid} is rolled back, because ${unfinished.message}; finish all work inside the block`,
+					{ xid, cause: unfinished.cause },
+				);
 			if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a part of it failed`, { xid });
 			options.signal?.throwIfAborted();
 			committing = true;
@@ -119,13 +129,21 @@ export class Treaty {
 			callbacks = block.callbacks.rollback;
 			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw await this.#abandon(xid, error);
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
-			throw await this.#abandon(xid, new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, { xid, cause: error }));
+			throw await this.#abandon(
+				xid,
+				new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, {
+					xid,
+					cause: error,
+				}),
+			);
 		} finally {
 			openBlocks.delete(xid);
 			takeBack();
 			// The block's caller would take a callback's error for the outcome.
 			for (const callback of callbacks)
-				await outside(async () => await callback()).catch((error: unknown) => warn(`a callback of ${xid} failed: ${inspect(error)}`));
+				await outside(async () => await callback()).catch((error: unknown) =>
+					warn(`a callback of ${xid} failed: ${inspect(error)}`),
+				);
 		}
 	}
 
@@ -140,7 +158,11 @@ export class Treaty {
 	 * With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues for that row at the
 	 * coordinator. That time counts towards its timeout.
 	 */
-	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
+	async retry<T>(
+		name: string,
+		work: (xid: string) => T | PromiseLike<T>,
+		{ attempts = 10, ...options }: api.RetryOptions = {},
+	): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
 		const queue = new Queue(this.#transport, this.#transport.compat >= COMPAT['0.6']);
 		let failures = 0;
@@ -165,7 +187,12 @@ export class Treaty {
 				}
 				conflict = error;
 				const conflicted = isConflict(error) || (block?.conflicted && block.failed && block.compat >= COMPAT['0.5']);
-				if (!(begins && ++failures < attempts && conflicted) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
+				if (
+					!(begins && ++failures < attempts && conflicted) ||
+					error instanceof UnknownOutcomeError ||
+					rollbackHung(error)
+				)
+					throw error;
 				const why = block && !block.undone && (await this.#awaitUndo(block.xid, options.signal));
 				if (block && why) {
 					const text = `retry gave up, because the rollback of ${block.xid} ${why}; some of its changes may remain, see \`treaty tx show ${block.xid}\``;
@@ -192,11 +219,14 @@ export class Treaty {
 			} catch (error) {
 				signal?.throwIfAborted();
 				// A transaction without a record has no undo to come.
-				return error instanceof RejectedError && error.code === 'transaction_not_found' ? undefined : `is in an unknown state (${String(error)})`;
+				return error instanceof RejectedError && error.code === 'transaction_not_found'
+					? undefined
+					: `is in an unknown state (${String(error)})`;
 			}
 			const branches = found.branches?.filter((branch) => branch.mode === 'AT') ?? [];
 			if (found.hung) return 'is hung';
-			if (found.status.includes('Commit') || found.ended === 'deleted' || branches.some((branch) => branch.given_up)) return 'was overruled';
+			if (found.status.includes('Commit') || found.ended === 'deleted' || branches.some((branch) => branch.given_up))
+				return 'was overruled';
 			if (found.finished || branches.every((branch) => UNDONE.includes(branch.status))) return undefined;
 			if (found.age_ms > found.timeout_ms) return "has outlasted the transaction's timeout";
 		}
@@ -226,7 +256,9 @@ export class Treaty {
 		} catch (error) {
 			if (!(error instanceof RejectedError && error.transactionStatus === 'Begin')) throw error;
 			// A running saga gets the same response, and must be left to run.
-			const state: { status: string; kind?: string } | undefined = await this.status(xid, { signal }).catch(() => undefined);
+			const state: { status: string; kind?: string } | undefined = await this.status(xid, { signal }).catch(
+				() => undefined,
+			);
 			if (state?.kind !== 'plain') throw error;
 			// An XA branch failed in phase one, so the transaction can only roll back.
 			await this.rollback(xid, { why: 'a branch failed in phase one', waitMs: 3000 }).catch(warn);
@@ -235,14 +267,29 @@ export class Treaty {
 	}
 
 	/** Rolls back. `why` is recorded in the transaction's history. It is safe to repeat. */
-	async rollback(xid: string, { why, waitMs, signal }: api.WaitOptions & { why?: string } = {}): Promise<api.TransactionState> {
-		const request = { action: `rollback of ${xid}`, path: `${pathOf('transactions', xid)}/rollback`, xid, waitMs, signal };
+	async rollback(
+		xid: string,
+		{ why, waitMs, signal }: api.WaitOptions & { why?: string } = {},
+	): Promise<api.TransactionState> {
+		const request = {
+			action: `rollback of ${xid}`,
+			path: `${pathOf('transactions', xid)}/rollback`,
+			xid,
+			waitMs,
+			signal,
+		};
 		return this.#transport.request({ ...request, effect: 'change', body: { why, wait_ms: waitMs } });
 	}
 
 	/** Reads the status. A RejectedError with `transaction_not_found` does not mean that it was rolled back. */
 	async status(xid: string, { signal }: api.CallOptions = {}): Promise<api.TransactionState> {
-		return this.#transport.request({ action: `query of ${xid}`, path: pathOf('transactions', xid), effect: 'none', xid, signal });
+		return this.#transport.request({
+			action: `query of ${xid}`,
+			path: pathOf('transactions', xid),
+			effect: 'none',
+			xid,
+			signal,
+		});
 	}
 
 	/**
@@ -265,7 +312,13 @@ export class Treaty {
 	}
 
 	async saga(xid: string, { signal }: api.CallOptions = {}): Promise<api.SagaState> {
-		return this.#transport.request({ action: `query of ${xid}`, path: pathOf('sagas', xid), effect: 'none', xid, signal });
+		return this.#transport.request({
+			action: `query of ${xid}`,
+			path: pathOf('sagas', xid),
+			effect: 'none',
+			xid,
+			signal,
+		});
 	}
 
 	/** Completes a saga's waiting step, also before the saga reaches it. It is safe to repeat. */
@@ -278,17 +331,36 @@ export class Treaty {
 		await this.#answer('refuse', step, { error }, options);
 	}
 
-	#answer(verb: string, step: api.WaitingStep, answer: object, { signal, reason }: api.AnswerOptions): Promise<unknown> {
+	#answer(
+		verb: string,
+		step: api.WaitingStep,
+		answer: object,
+		{ signal, reason }: api.AnswerOptions,
+	): Promise<unknown> {
 		const { xid, ...address } = { xid: undefined, ...step };
 		const path = `${xid === undefined ? 'sagas' : pathOf('sagas', xid)}/${verb}`;
 		const body = { ...snakeCase(address), ...answer, reason };
-		return this.#transport.request({ action: `answer to step ${JSON.stringify(step.step)}`, path, body, effect: 'change', xid, signal });
+		return this.#transport.request({
+			action: `answer to step ${JSON.stringify(step.step)}`,
+			path,
+			body,
+			effect: 'change',
+			xid,
+			signal,
+		});
 	}
 
 	/** Cancels a delayed message. Throws RejectedError if it is too late. It is safe to repeat. */
 	async cancelMessage(xid: string, { signal, why, remaining }: api.CancelOptions = {}): Promise<void> {
 		const body = { why, ...(remaining && { remaining }) };
-		await this.#transport.request({ action: `cancel of ${xid}`, path: `${pathOf('messages', xid)}/cancel`, body, effect: 'change', xid, signal });
+		await this.#transport.request({
+			action: `cancel of ${xid}`,
+			path: `${pathOf('messages', xid)}/cancel`,
+			body,
+			effect: 'change',
+			xid,
+			signal,
+		});
 	}
 
 	/** Sends a message that is tied to no transaction, and returns its xid. */
@@ -297,7 +369,10 @@ export class Treaty {
 		const action = `sending of message ${JSON.stringify(name)}`;
 		const { xid, status } = await this.#create({ action, path: 'messages', effect: 'change' }, message);
 		if (status.includes('Rollback'))
-			throw new RolledBackError(`message ${xid}, which has this idempotency key, was cancelled`, { xid, transactionStatus: status });
+			throw new RolledBackError(`message ${xid}, which has this idempotency key, was cancelled`, {
+				xid,
+				transactionStatus: status,
+			});
 		return xid;
 	}
 
@@ -305,7 +380,9 @@ export class Treaty {
 	async send(delivery: api.Delivery, { signal }: api.CallOptions = {}): Promise<void> {
 		const xid = requireXid('send');
 		try {
-			await tracked('the registration of a branch is still in flight', () => this.#register(xid, 'change', { mode: 'MSG', ...delivery, signal }));
+			await tracked('the registration of a branch is still in flight', () =>
+				this.#register(xid, 'change', { mode: 'MSG', ...delivery, signal }),
+			);
 		} catch (error) {
 			// The delivery may exist, so a caller that catches the error must not commit.
 			if (error instanceof UnknownOutcomeError) await this.#abandon(xid, error);
@@ -329,7 +406,13 @@ export class Treaty {
 			{ ...options, submit: false, deliveries: deliveries.length ? deliveries.map(snakeCase) : undefined },
 		);
 		const post = (step: string) =>
-			this.#transport.request({ action: `${step} of ${xid}`, path: `${pathOf('messages', xid)}/${step}`, body: {}, effect: 'none', xid });
+			this.#transport.request({
+				action: `${step} of ${xid}`,
+				path: `${pathOf('messages', xid)}/${step}`,
+				body: {},
+				effect: 'none',
+				xid,
+			});
 		let keyed = deliveries.some((delivery) => delivery.key !== undefined);
 		const additions: Promise<void>[] = [];
 		const add = (delivery: api.Delivery) => {
@@ -340,13 +423,16 @@ export class Treaty {
 		};
 		let result: T;
 		try {
-			const outcome = await barrier.run({ transType: 'msg', gid: xid, branchId: '00', op: 'msg' }, async (connection) => {
-				const value = await work(connection, { xid, add });
-				// A delivery that could not be added stops the commit, even if `work` ignored the error.
-				await Promise.all(additions);
-				if (keyed) await post('reserve');
-				return value;
-			});
+			const outcome = await barrier.run(
+				{ transType: 'msg', gid: xid, branchId: '00', op: 'msg' },
+				async (connection) => {
+					const value = await work(connection, { xid, add });
+					// A delivery that could not be added stops the commit, even if `work` ignored the error.
+					await Promise.all(additions);
+					if (keyed) await post('reserve');
+					return value;
+				},
+			);
 			if (outcome.verdict !== 'run')
 				throw new RolledBackError(`message ${xid} timed out before its local transaction began; run it again`, { xid });
 			result = outcome.result;
@@ -376,7 +462,8 @@ export class Treaty {
 		const why = error instanceof Error ? error.constructor.name : typeof error;
 		const state = await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
 		const scope = currentScope();
-		if (!state && scope?.xid === xid) scope.lost ??= new Error('a part of the transaction failed, and so did the rollback request');
+		if (!state && scope?.xid === xid)
+			scope.lost ??= new Error('a part of the transaction failed, and so did the rollback request');
 		if (block) block.undone = state?.finished === true && !('ended' in state);
 		return state?.hung ? markHung(error, `the rollback of ${xid} is hung; see \`treaty tx show ${xid}\``) : error;
 	}
@@ -393,7 +480,11 @@ export class Treaty {
 		return this.#transport.request({ ...request, body, idempotencyKey, signal, waitMs: options.waitMs });
 	}
 
-	async #register(xid: string, effect: ApiRequest['effect'], branch: api.TccOptions & Record<string, unknown>): Promise<string> {
+	async #register(
+		xid: string,
+		effect: ApiRequest['effect'],
+		branch: api.TccOptions & Record<string, unknown>,
+	): Promise<string> {
 		const { signal, ...members } = branch;
 		const registered = await this.#transport.request<api.TransactionState & { branch: string }>({
 			action: `registration of a branch in ${xid}`,
@@ -410,10 +501,19 @@ export class Treaty {
 }
 
 /** Calls try in the form in which the coordinator calls confirm and cancel. */
-async function callTry(url: string, xid: string, branch: string, data: unknown, options: api.TccOptions): Promise<unknown> {
+async function callTry(
+	url: string,
+	xid: string,
+	branch: string,
+	data: unknown,
+	options: api.TccOptions,
+): Promise<unknown> {
 	const query = new URLSearchParams({ gid: xid, trans_type: 'tcc', branch_id: branch, op: 'try' });
 	const unknown = (why: string, details: object) =>
-		new UnknownOutcomeError(`the outcome of try at ${new URL(url).origin} is unknown (${why}), so ${xid} must roll back`, { xid, ...details });
+		new UnknownOutcomeError(
+			`the outcome of try at ${new URL(url).origin} is unknown (${why}), so ${xid} must roll back`,
+			{ xid, ...details },
+		);
 	const controller = new AbortController();
 	const abort = () => controller.abort();
 	const timer = setTimeout(abort, options.timeoutMs ?? 30_000);
@@ -445,7 +545,10 @@ async function callTry(url: string, xid: string, branch: string, data: unknown, 
 	}
 	if (response.status === 409) {
 		const refusal = parseObject(text);
-		throw new RefusedError(asString(refusal?.['error']) ?? 'refused', asString(refusal?.['message']), { xid, httpStatus: 409 });
+		throw new RefusedError(asString(refusal?.['error']) ?? 'refused', asString(refusal?.['message']), {
+			xid,
+			httpStatus: 409,
+		});
 	}
 	if (!response.ok) throw unknown(`HTTP ${response.status}`, { httpStatus: response.status });
 	try {

@@ -11,7 +11,10 @@ const shared = globalThis as { [OPTED_IN]?: true };
 export function selectCompat(option: string | undefined): CompatLevel {
 	const value = option ?? (process.env['TREATY_COMPAT'] || '0.5');
 	const level = Object.entries(COMPAT).find(([name]) => name === value)?.[1];
-	if (!level) throw new TypeError(`compat (TREATY_COMPAT) must be ${Object.keys(COMPAT).join(' or ')}, not ${JSON.stringify(value)}`);
+	if (!level)
+		throw new TypeError(
+			`compat (TREATY_COMPAT) must be ${Object.keys(COMPAT).join(' or ')}, not ${JSON.stringify(value)}`,
+		);
 	if (option === '0.6') shared[OPTED_IN] = true;
 	return level;
 }

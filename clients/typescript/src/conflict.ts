@@ -32,7 +32,10 @@ export function noteError(scope: Scope | undefined, error: unknown): void {
 }
 
 /** Notes a callee's response, if it is marked. */
-export function noteResponse(scope: Scope | undefined, { status, headers }: { status: number; headers: Pick<Headers, 'get'> }): void {
+export function noteResponse(
+	scope: Scope | undefined,
+	{ status, headers }: { status: number; headers: Pick<Headers, 'get'> },
+): void {
 	if (!scope || status < 400 || headers.get(CONFLICT_HEADER) !== scope.xid) return;
 	scope.conflictRow = rowToken(headers.get(ROW_HEADER)) ?? scope.conflictRow;
 	scope.conflicted = true;
@@ -72,9 +75,16 @@ export class Queue {
 	/** Tells whether the next attempt queues for this conflict's row, and so needs no backoff. */
 	noteConflict(block: Scope | undefined, error: unknown): boolean {
 		const row = conflictRow(error) ?? block?.conflictRow;
-		if (row !== undefined && this.#previous !== undefined && this.transport.compat < COMPAT['0.6'] && !Queue.#isSuggested) {
+		if (
+			row !== undefined &&
+			this.#previous !== undefined &&
+			this.transport.compat < COMPAT['0.6'] &&
+			!Queue.#isSuggested
+		) {
 			Queue.#isSuggested = true;
-			warn('retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection');
+			warn(
+				'retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection',
+			);
 		}
 		this.#previous = block?.xid ?? this.#previous;
 		if (row === undefined || !block?.queues) return false;
@@ -85,10 +95,20 @@ export class Queue {
 	/** Resolves once the block's function may run. After a QueueError, the call's attempts wait in the database. */
 	async takeTurn(block: Scope, isLast: boolean, signal: AbortSignal | undefined): Promise<void> {
 		const { xid } = block;
-		const request = { action: `queueing of ${xid}`, path: `transactions/${encodeURIComponent(xid)}/queue`, xid, waitMs: WAIT_MS, signal };
-		for (const began = performance.now(); this.isOn && this.#rows.length > 0; ) {
+		const request = {
+			action: `queueing of ${xid}`,
+			path: `transactions/${encodeURIComponent(xid)}/queue`,
+			xid,
+			waitMs: WAIT_MS,
+			signal,
+		};
+		for (const began = performance.now(); this.isOn && this.#rows.length > 0;) {
 			try {
-				await this.transport.request({ ...request, effect: 'none', body: { rows: this.#rows, previous: this.#previous, wait_ms: WAIT_MS } });
+				await this.transport.request({
+					...request,
+					effect: 'none',
+					body: { rows: this.#rows, previous: this.#previous, wait_ms: WAIT_MS },
+				});
 				break;
 			} catch (error) {
 				signal?.throwIfAborted();
@@ -97,8 +117,14 @@ export class Queue {
 				if (error.code === 'lock_conflict') await sleep(500 + 1000 * Math.random(), undefined, { signal });
 				if (error.code === 'lock_conflict' || error.code === 'lock_timeout') continue;
 				if (error.transactionStatus?.includes('Timeout')) {
-					const [seconds, row] = [((performance.now() - began) / 1000).toFixed(1), this.#rows.at(-1)?.replace(/@[^@]*$/, '')];
-					throw new QueueError(`retry gave up, because ${xid} timed out after ${seconds} s in the queue for the row ${row}; raise the transaction's timeout, unless \`treaty lock blockers\` shows a stuck holder`, true);
+					const [seconds, row] = [
+						((performance.now() - began) / 1000).toFixed(1),
+						this.#rows.at(-1)?.replace(/@[^@]*$/, ''),
+					];
+					throw new QueueError(
+						`retry gave up, because ${xid} timed out after ${seconds} s in the queue for the row ${row}; raise the transaction's timeout, unless \`treaty lock blockers\` shows a stuck holder`,
+						true,
+					);
 				}
 				warn(`${error.message}; retry waits in the database instead`);
 				this.isOn = false;

@@ -9,10 +9,12 @@ import { watchUpload } from './upload.js';
 // Two installed copies of the package must see the same xid, so the store is global.
 // It holds null where code runs in no transaction on purpose.
 const STORE = Symbol.for('treaty.xid');
-const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | undefined> })[STORE] ??= new AsyncLocalStorage());
+const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | undefined> })[STORE] ??=
+	new AsyncLocalStorage());
 // The scope has a store of its own, because another copy may know only the first.
 const SCOPES = Symbol.for('treaty.scope');
-const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??= new AsyncLocalStorage());
+const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??=
+	new AsyncLocalStorage());
 
 const BLOCKS = Symbol.for('treaty.blocks');
 /** The running blocks that began their transactions, by xid. */
@@ -39,7 +41,9 @@ export function currentXid(): string | undefined {
 /** Runs `work` and everything that it starts in the given transaction. `undefined` is an error with compat 0.6, and otherwise means `outside()`. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
 	if (!xid && processCompat() >= COMPAT['0.6'])
-		throw new TypeError("withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction");
+		throw new TypeError(
+			"withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction",
+		);
 	return runIn(xid, work);
 }
 
@@ -88,7 +92,11 @@ export function withScope<T>(scope: Scope | undefined, work: () => T): T {
 }
 
 /** Runs the rest of a request in the scope, or outside. */
-export function enterRequest(scope: Scope | undefined, emitters: [request: IncomingMessage, response: EventEmitter], next: () => void): void {
+export function enterRequest(
+	scope: Scope | undefined,
+	emitters: [request: IncomingMessage, response: EventEmitter],
+	next: () => void,
+): void {
 	watchUpload(emitters[0]);
 	bindListenersOfBlocks(emitters[0]);
 	withScope(scope, () => {
@@ -137,7 +145,9 @@ export async function tracked<T>(state: string, work: () => Promise<T>): Promise
 function callbacksOfBlock(): Scope['callbacks'] {
 	const scope = currentScope();
 	if (scope?.kind !== 'block')
-		throw new TypeError('only the block that began a transaction learns its outcome; register the callback there, or use send() in a callee');
+		throw new TypeError(
+			'only the block that began a transaction learns its outcome; register the callback there, or use send() in a callee',
+		);
 	const refusal = scope.refusal();
 	if (refusal) throw refusal;
 	return scope.callbacks;

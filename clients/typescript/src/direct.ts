@@ -69,11 +69,13 @@ export function isRealServer(error: unknown): boolean {
 
 /** Throws the server's refusal of the SET, with advice, unless the database has capture. */
 export async function requireCapture(wire: Wire, refusal: Error): Promise<void> {
-	if ((await wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")) !== 't') throw lacksCapture(refusal);
+	if ((await wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")) !== 't')
+		throw lacksCapture(refusal);
 }
 
 function lacksCapture(error: Error): Error {
-	const advice = 'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy';
+	const advice =
+		'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy';
 	const message = `${advice} (${error.message})`;
 	return Object.assign(error, { message, stack: error.stack?.replace(error.message, () => message) });
 }
@@ -185,7 +187,8 @@ export class DirectSession {
 			// A query in autocommit can leave only the hook's own transaction open.
 			if (failure && (explicit ? local?.ending : issued.text.kind === 'query')) await this.#rollback();
 			if (!this.#inTransaction) await this.#endLocal(this.wire.status === 'lost' ? 'failed' : 'rolled_back', failure);
-			else if (issued.xid !== undefined && (!explicit || (issued.text.chains && !failure))) this.#local ??= { xid: issued.xid, joined: false };
+			else if (issued.xid !== undefined && (!explicit || (issued.text.chains && !failure)))
+				this.#local ??= { xid: issued.xid, joined: false };
 		};
 		// After a timeout the server may take any time, and a failed stream ends only once it has its error.
 		const early = this.wire.status === 'busy';
@@ -211,12 +214,17 @@ export class DirectSession {
 		if (text.kind === 'rollback_to' || ((text.kind === 'commit' || text.kind === 'rollback') && !text.chains)) return;
 		if (this.#inTransaction && xid !== this.#local?.xid) throw mismatchError(xid, this.#local?.xid);
 		if (xid === undefined) return;
-		if (sql === undefined) throw unsupported('the hook cannot read the text of this query, so it cannot run in a global transaction without treaty-proxy');
+		if (sql === undefined)
+			throw unsupported(
+				'the hook cannot read the text of this query, so it cannot run in a global transaction without treaty-proxy',
+			);
 		let escapes = text.kind === 'escape';
 		if (!escapes && this.wire.status !== 'failed' && sql.includes('\\') && classify(sql, true).kind === 'escape')
 			escapes = (await this.wire.query('SHOW standard_conforming_strings')) === 'off';
 		if (escapes)
-			throw unsupported(`in ${xid}, transaction control must be sent as a statement of its own, and PREPARE TRANSACTION is not possible`);
+			throw unsupported(
+				`in ${xid}, transaction control must be sent as a statement of its own, and PREPARE TRANSACTION is not possible`,
+			);
 	}
 
 	async #runInAutocommit(issued: Issued, call: Call): Promise<void> {
@@ -246,7 +254,8 @@ export class DirectSession {
 				return;
 			} catch (error) {
 				const { hint, severity } = error as ServerError;
-				if (step === 'commit' && severity !== 'ERROR') loseWork(issued.scope, 'the COMMIT of a write has an unknown outcome', error);
+				if (step === 'commit' && severity !== 'ERROR')
+					loseWork(issued.scope, 'the COMMIT of a write has an unknown outcome', error);
 				if (step !== 'statement' && call.detached && (issued.writes || issued.text.mayWrite))
 					loseWork(issued.scope, 'the write of a closed cursor or stream was not committed', error);
 				if (hint !== REPEATABLE_HINT || !call.repeatable || performance.now() + pauseMs > deadline) throw error;
@@ -260,8 +269,10 @@ export class DirectSession {
 
 	async #runInLocal(issued: Issued, call: Call): Promise<void> {
 		const { xid, text } = issued;
-		if (text.kind === 'commit' && this.#local?.xid !== undefined) return this.#commit(this.#local, this.#local.xid, issued, call);
-		const enters = (text.kind === 'query' || text.kind === 'savepoint' || text.kind === 'release') && this.wire.status === 'open';
+		if (text.kind === 'commit' && this.#local?.xid !== undefined)
+			return this.#commit(this.#local, this.#local.xid, issued, call);
+		const enters =
+			(text.kind === 'query' || text.kind === 'savepoint' || text.kind === 'release') && this.wire.status === 'open';
 		if (enters && !this.#local && (await this.#needsMark(issued))) {
 			await this.wire.query(MARK_OUTSIDE);
 			this.#local = { xid: undefined, joined: false };
@@ -289,7 +300,8 @@ export class DirectSession {
 			local.doomed ??= error as Error;
 			issued.scope?.drop(error);
 			// The statement has failed for the application, so its write and its locks must go.
-			if (this.wire.status === 'open') await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
+			if (this.wire.status === 'open')
+				await this.wire.query("DO $$BEGIN RAISE 'Treaty has refused a write'; END$$").catch(() => undefined);
 			throw error;
 		}
 	}
@@ -298,9 +310,14 @@ export class DirectSession {
 	async #waitFor(lock: number): Promise<string | undefined> {
 		if (lock === Lock.NONE) return undefined;
 		if (!this.target.canWait) {
-			const found = (await this.wire.query("SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL")) === 't';
+			const found =
+				(await this.wire.query(
+					"SELECT pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL",
+				)) === 't';
 			if (!found && this.target.canWait === undefined)
-				warn(`capture's functions in the database ${this.wire.database} are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`);
+				warn(
+					`capture's functions in the database ${this.wire.database} are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`,
+				);
 			this.target.canWait = found;
 			if (!found) return undefined;
 		}
@@ -333,7 +350,8 @@ export class DirectSession {
 		try {
 			if ((await call.send()) === undefined) throw new Error('the COMMIT was closed before it was sent');
 		} catch (error) {
-			if (registered && !local.written) loseWork(local.scope, 'a local COMMIT failed, or has an unknown outcome', error);
+			if (registered && !local.written)
+				loseWork(local.scope, 'a local COMMIT failed, or has an unknown outcome', error);
 			if (this.wire.status !== 'open') await this.#endLocal(registered ? 'failed' : 'rolled_back', error);
 			throw error;
 		}
@@ -354,13 +372,19 @@ export class DirectSession {
 	}
 
 	/** Seals the local transaction, and registers its branch if it has written. Returns whether it has. */
-	async #seal(xid: string, { scope, coordinator }: Pick<Local, 'scope' | 'coordinator'>, issued: Issued): Promise<boolean> {
+	async #seal(
+		xid: string,
+		{ scope, coordinator }: Pick<Local, 'scope' | 'coordinator'>,
+		issued: Issued,
+	): Promise<boolean> {
 		const body = await this.wire.query(`SELECT coalesce(treaty_at.seal('${xid}'), '${UNWRITTEN}')`);
 		if (body === UNWRITTEN) return false;
 		// The response to a stray Sync of a cursor must not pass for "nothing to register".
 		if (body === null) {
 			this.wire.destroy();
-			throw new Error('the driver is out of step with the server, so the connection is closed and its local transaction rolled back');
+			throw new Error(
+				'the driver is out of step with the server, so the connection is closed and its local transaction rolled back',
+			);
 		}
 		const refusal = scope?.refusal();
 		if (refusal) throw refusal;
@@ -377,7 +401,9 @@ export class DirectSession {
 	/** Tells whether the caller is outside on purpose, and the role is strict. */
 	async #needsMark({ xid, unbound }: Issued): Promise<boolean> {
 		if (xid !== undefined || unbound) return false;
-		this.role.strict ??= /^\s*(?:on|t|y|1)/i.test((await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '');
+		this.role.strict ??= /^\s*(?:on|t|y|1)/i.test(
+			(await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '',
+		);
 		return this.role.strict;
 	}
 
@@ -392,9 +418,12 @@ export class DirectSession {
 		this.#local = undefined;
 		if (!local?.written) return;
 		// A callee's report has this effect at the coordinator.
-		if (end === 'failed' && !local.written.work) loseWork(local.scope, 'a local transaction that had written has failed', error);
+		if (end === 'failed' && !local.written.work)
+			loseWork(local.scope, 'a local transaction that had written has failed', error);
 		await local.written.work?.end(end);
-		local.written.finish?.(end === 'committed' ? undefined : (error ?? new Error('a local transaction was rolled back')));
+		local.written.finish?.(
+			end === 'committed' ? undefined : (error ?? new Error('a local transaction was rolled back')),
+		);
 	}
 }
 

@@ -80,7 +80,15 @@ export function shareAcrossCopies(classes: Record<string, { prototype: Error }>)
 		});
 	}
 }
-shareAcrossCopies({ TreatyError, RolledBackError, UnknownOutcomeError, UnavailableError, ConflictError, RejectedError, RefusedError });
+shareAcrossCopies({
+	TreatyError,
+	RolledBackError,
+	UnknownOutcomeError,
+	UnavailableError,
+	ConflictError,
+	RejectedError,
+	RefusedError,
+});
 
 /** Tells whether the refusal's class is the application's own. */
 export function isRefusalSubclass(error: RefusedError): boolean {
@@ -91,7 +99,11 @@ export function isRefusalSubclass(error: RefusedError): boolean {
 function causesOf(error: unknown): Record<string, unknown>[] {
 	type Link = Record<string, unknown> & { meta?: { driverAdapterError?: unknown } | null };
 	const chain: Link[] = [];
-	for (let link = error as Link; Object(link) === link && !chain.includes(link); link = (link['cause'] ?? link['original'] ?? link.meta?.driverAdapterError) as Link)
+	for (
+		let link = error as Link;
+		Object(link) === link && !chain.includes(link);
+		link = (link['cause'] ?? link['original'] ?? link.meta?.driverAdapterError) as Link
+	)
 		chain.push(link);
 	return chain;
 }
@@ -115,7 +127,9 @@ export function rowToken(text: unknown): string | undefined {
 /** Returns the row that capture or the proxy names in the error or a cause of it. */
 export function conflictRow(error: unknown): string | undefined {
 	const named = ({ code, errno, message, constraint, constraint_name }: Record<string, unknown>) =>
-		errno === 1213 || errno === 1205 ? / \[row (\S+)\]$/.exec(String(message))?.[1] : code === '40001' && (constraint ?? constraint_name);
+		errno === 1213 || errno === 1205
+			? / \[row (\S+)\]$/.exec(String(message))?.[1]
+			: code === '40001' && (constraint ?? constraint_name);
 	return causesOf(error).map(named).map(rowToken).find(Boolean);
 }
 

@@ -20,14 +20,24 @@ export type Middleware = (
 /** Throws if a function for Node's objects got a `Request` or Hono's context. `instead` names its counterpart. */
 export function requireNode(response: unknown, instead: string): void {
 	if (!('writeHead' in Object(response) || 'raw' in Object(response)))
-		throw new TypeError(`this function takes Node's request and response; in Hono, Next.js and others with Request and Response, use ${instead}`);
+		throw new TypeError(
+			`this function takes Node's request and response; in Hono, Next.js and others with Request and Response, use ${instead}`,
+		);
 }
 
 /** Gives `handle` Node's own objects in any framework, and the parsed body if there is one. */
-export function middleware(instead: string, handle: (request: IncomingMessage, response: ServerResponse, next: () => void, body: unknown) => void): Middleware {
+export function middleware(
+	instead: string,
+	handle: (request: IncomingMessage, response: ServerResponse, next: () => void, body: unknown) => void,
+): Middleware {
 	return (request, response, next) => {
 		requireNode(response, instead);
-		handle('rawHeaders' in request ? request : request.raw, 'writeHead' in response ? response : response.raw, next, Reflect.get(request, 'body'));
+		handle(
+			'rawHeaders' in request ? request : request.raw,
+			'writeHead' in response ? response : response.raw,
+			next,
+			Reflect.get(request, 'body'),
+		);
 	};
 }
 
@@ -40,18 +50,30 @@ export interface StoredResponse {
 }
 
 export function errorResponse(status: number, error: string, message: string): StoredResponse {
-	return { status, headers: [['content-type', 'application/json']], body: Buffer.from(JSON.stringify({ error, message })).toString('base64') };
+	return {
+		status,
+		headers: [['content-type', 'application/json']],
+		body: Buffer.from(JSON.stringify({ error, message })).toString('base64'),
+	};
 }
 
 /** Logs why a request must not report success, and returns its response. An SQL error may hold private data, so that has no cause. */
 export function unfinishedResponse({ xid }: Scope, failure: Error): StoredResponse {
 	warn(`failing a response in ${xid}: ${failure.message}; commit before responding`);
-	return errorResponse(500, 'Unfinished', `the request's work in ${xid} is still open or has failed; roll back, and see the service's log`);
+	return errorResponse(
+		500,
+		'Unfinished',
+		`the request's work in ${xid} is still open or has failed; roll back, and see the service's log`,
+	);
 }
 
 export const TOO_LARGE = errorResponse(500, 'TooLarge', 'the response exceeds the 1 MiB that can be stored; roll back');
 
-export function sendStored(response: ServerResponse, { status, headers, body }: StoredResponse, end: (body: Buffer) => unknown = response.end.bind(response)): void {
+export function sendStored(
+	response: ServerResponse,
+	{ status, headers, body }: StoredResponse,
+	end: (body: Buffer) => unknown = response.end.bind(response),
+): void {
 	response.statusCode = status;
 	setHeaders(response, headers);
 	end(Buffer.from(body, 'base64'));
@@ -68,15 +90,24 @@ function setHeaders(response: ServerResponse, headers: [string, string][]): void
 /** Lists headers in any form that writeHead() takes. */
 function headerPairs(headers: OutgoingHttpHeaders | unknown[]): [string, string][] {
 	const list = Array.isArray(headers) ? headers : Object.entries(headers);
-	const pairs = Array.isArray(list[0]) ? (list as unknown[][]) : list.flatMap((name, i) => (i % 2 ? [] : [[name, list[i + 1]]]));
-	return pairs.flatMap(([name, values]) => [values].flat().map((value): [string, string] => [String(name), String(value)]));
+	const pairs = Array.isArray(list[0])
+		? (list as unknown[][])
+		: list.flatMap((name, i) => (i % 2 ? [] : [[name, list[i + 1]]]));
+	return pairs.flatMap(([name, values]) =>
+		[values].flat().map((value): [string, string] => [String(name), String(value)]),
+	);
 }
 
 /**
  * Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller
  * gets a 500, or a cut stream. With `store`, the whole response is held, and `store` returns the one to send.
  */
-export function holdResponse(response: ServerResponse, scope: Scope, limitMs: number, store?: (complete: StoredResponse) => Promise<StoredResponse>): void {
+export function holdResponse(
+	response: ServerResponse,
+	scope: Scope,
+	limitMs: number,
+	store?: (complete: StoredResponse) => Promise<StoredResponse>,
+): void {
 	const inner = {} as Record<Method, (...args: unknown[]) => unknown>;
 	let state: 'new' | 'held' | 'streaming' | 'released' | 'replaced' = 'new';
 	let head: Omit<StoredResponse, 'body'>;
@@ -87,7 +118,8 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 	let flush = false;
 
 	// Frameworks read these to learn whether the handler has responded.
-	const pretend = (name: 'headersSent' | 'writableEnded') => Object.defineProperty(response, name, { value: true, configurable: true });
+	const pretend = (name: 'headersSent' | 'writableEnded') =>
+		Object.defineProperty(response, name, { value: true, configurable: true });
 
 	async function release(): Promise<void> {
 		const failure = head.status < 400 ? await scope.settle(limitMs, () => ended) : undefined;
@@ -150,7 +182,10 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 		if (state === 'held' && !ended) {
 			const [data, encoding] = args;
 			if (method !== 'writeHead' && (typeof data === 'string' || data instanceof Uint8Array)) {
-				const chunk = typeof data === 'string' ? Buffer.from(data, typeof encoding === 'string' ? (encoding as BufferEncoding) : 'utf8') : Buffer.from(data);
+				const chunk =
+					typeof data === 'string'
+						? Buffer.from(data, typeof encoding === 'string' ? (encoding as BufferEncoding) : 'utf8')
+						: Buffer.from(data);
 				size += chunk.length;
 				if (!store || size <= HOLD_MAX_BYTES) chunks.push(chunk);
 			}

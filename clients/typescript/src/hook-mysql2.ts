@@ -4,7 +4,16 @@
 // addCommand(), still in their caller's context. The connection runs these commands in order.
 import { errorMonitor, type EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, requireMembers, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
+import {
+	bindCallbacksOf,
+	hasMethod,
+	markHooked,
+	requireMembers,
+	setStatementFor,
+	trackQueuedWrites,
+	transactionGuard,
+	WorkTracker,
+} from './hook.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
@@ -69,7 +78,13 @@ function checkDriver(connection: Connection): void {
 	if (checked.has(connection.constructor)) return;
 	requireMembers('mysql2', connection, 'addCommand');
 	requireMembers('mysql2', connection.constructor, 'createQuery');
-	requireMembers('mysql2', connection.constructor.createQuery({ sql: '' }, undefined, () => undefined, {}), 'sql', 'start', 'onResult');
+	requireMembers(
+		'mysql2',
+		connection.constructor.createQuery({ sql: '' }, undefined, () => undefined, {}),
+		'sql',
+		'start',
+		'onResult',
+	);
 	checked.add(connection.constructor);
 }
 
@@ -89,11 +104,13 @@ function hookConnection(connection: Connection): void {
 		const { onResult } = command;
 		if (onResult) command.onResult = (...args) => (fail(args[0]), onResult.apply(command, args));
 		let changed: boolean | undefined;
-		command.on(errorMonitor, fail).prependListener('result', (result: { serverStatus: number; affectedRows: number }) => {
-			if (result.constructor?.name !== 'ResultSetHeader') return;
-			inTransaction = Boolean(result.serverStatus & SERVER_STATUS_IN_TRANS);
-			changed ||= result.affectedRows !== 0;
-		});
+		command
+			.on(errorMonitor, fail)
+			.prependListener('result', (result: { serverStatus: number; affectedRows: number }) => {
+				if (result.constructor?.name !== 'ResultSetHeader') return;
+				inTransaction = Boolean(result.serverStatus & SERVER_STATUS_IN_TRANS);
+				changed ||= result.affectedRows !== 0;
+			});
 		command.prependListener('end', () => {
 			// After a failed prepare, mysql2 cancels the execute without calling onResult.
 			if (Object.hasOwn(command, 'start')) fail(new Error('a statement could not be prepared'));

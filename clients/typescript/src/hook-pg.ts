@@ -3,7 +3,16 @@
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
 import { DirectSession, directVerbOf, isRealServer, Issued, requireCapture, type Target } from './direct.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, verbOf, WorkTracker } from './hook.js';
+import {
+	bindCallbacksOf,
+	hasMethod,
+	markHooked,
+	setStatementFor,
+	trackQueuedWrites,
+	transactionGuard,
+	verbOf,
+	WorkTracker,
+} from './hook.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
@@ -21,7 +30,9 @@ export function hookPg<T extends { query: unknown; connect: unknown }>(target: T
 		let address = '';
 		// Pool.query() gets its client through connect(), whose callback waits in the pool's queue.
 		bindCallbacksOf(target, 'connect', 'query');
-		trackQueuedWrites(target, 'connect', ['query'], (sql) => (peers.get(address) === 'proxy' ? verbOf(sql) : directVerbOf(sql)));
+		trackQueuedWrites(target, 'connect', ['query'], (sql) =>
+			peers.get(address) === 'proxy' ? verbOf(sql) : directVerbOf(sql),
+		);
 		(target as unknown as EventEmitter).prependListener('acquire', (client: Client & T) => {
 			address ||= addressOf(client);
 			hookPg(client);
@@ -56,15 +67,25 @@ function hookClient(client: Client): void {
 	/** A prepared statement needs its text only the first time. */
 	function textOf({ name, text, cursor }: Submittable): string | undefined {
 		if (name && text) namedTexts.set(name, text);
-		const found = name && !text ? (namedTexts.get(name) ?? client.connection?.parsedStatements[name]) : (text ?? cursor?.text);
+		const found =
+			name && !text ? (namedTexts.get(name) ?? client.connection?.parsedStatements[name]) : (text ?? cursor?.text);
 		return typeof found === 'string' ? found : undefined;
 	}
 
 	/** Tracks a query for the proxy. The result sends it, after its SET has succeeded. */
-	function trackForProxy(query: Submittable, isAbandoned: () => boolean): { refusal: Error | undefined; send(set: string | undefined): void } {
+	function trackForProxy(
+		query: Submittable,
+		isAbandoned: () => boolean,
+	): { refusal: Error | undefined; send(set: string | undefined): void } {
 		const { refusal, done } = tracker.issue(query.text, textOf(query));
 		watchResult(query, (error, tag) =>
-			done({ error, inTransaction: wire.inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag), rolledBack: tag === 'ROLLBACK' }));
+			done({
+				error,
+				inTransaction: wire.inTransaction,
+				changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag),
+				rolledBack: tag === 'ROLLBACK',
+			}),
+		);
 		const send = (set: string | undefined) => {
 			const mismatch = refusal ?? (set === undefined ? undefined : guard(set, wire.inTransaction));
 			if (mismatch) throw mismatch;
@@ -94,7 +115,11 @@ function hookClient(client: Client): void {
 			peer = 'proxy';
 		} catch (error) {
 			if (peer || !isRealServer(error)) throw error;
-			if (!client.connection) throw new Error('pg-native cannot use capture by itself; connect through treaty-proxy, or use the JavaScript client', { cause: error });
+			if (!client.connection)
+				throw new Error(
+					'pg-native cannot use capture by itself; connect through treaty-proxy, or use the JavaScript client',
+					{ cause: error },
+				);
 			await wire.ready();
 			await requireCapture(wire, error as Error);
 			peer = 'capture';
@@ -164,13 +189,20 @@ function hookClient(client: Client): void {
 		bindCallbacksOf(query, 'read', 'close');
 
 		// An exception in the application's callback must not break the chain.
-		previous = previous.then(turn).catch((error: Error) => process.nextTick(() => query.handleError(error, client.connection)));
+		previous = previous
+			.then(turn)
+			.catch((error: Error) => process.nextTick(() => query.handleError(error, client.connection)));
 		return result;
 	};
 }
 
 /** Does what Client.query() does with its arguments: returns the query, and the result for the caller. */
-function toSubmittable(client: Client, config: unknown, values: unknown, callback: unknown): { query: Submittable; result: unknown } {
+function toSubmittable(
+	client: Client,
+	config: unknown,
+	values: unknown,
+	callback: unknown,
+): { query: Submittable; result: unknown } {
 	if (hasMethod(config, 'submit')) {
 		const query = config as Submittable;
 		query.callback ??= (typeof values === 'function' ? values : callback) as Callback | undefined;

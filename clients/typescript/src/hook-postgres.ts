@@ -5,9 +5,28 @@
 import { readFileSync } from 'node:fs';
 import { bindCallback, currentXid } from './context.js';
 import { DirectSession, isRealServer, Issued, requireCapture, type Target } from './direct.js';
-import { hasMethod, markHooked, requireMembers, setStatementFor, startStatement, transactionGuard, unsupportedDriver, verbOf, WorkTracker } from './hook.js';
+import {
+	hasMethod,
+	markHooked,
+	requireMembers,
+	setStatementFor,
+	startStatement,
+	transactionGuard,
+	unsupportedDriver,
+	verbOf,
+	WorkTracker,
+} from './hook.js';
 import { classify } from './pg-text.js';
-import { driverError, type PoolSql, PostgresCall, PostgresWire, type Query, reserveOf, type Sql, textOf } from './postgres-wire.js';
+import {
+	driverError,
+	type PoolSql,
+	PostgresCall,
+	PostgresWire,
+	type Query,
+	reserveOf,
+	type Sql,
+	textOf,
+} from './postgres-wire.js';
 
 /** A query whose handler has this member goes there instead of to the driver. */
 const ROUTE = Symbol.for('treaty.route');
@@ -31,15 +50,27 @@ interface Pool extends Target {
  */
 export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begin: unknown }>(target: T): T {
 	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin'))
-		throw new TypeError('hookPostgres() takes the result of postgres(), of version 3.4 or later; for node-pg, use hookPg()');
+		throw new TypeError(
+			'hookPostgres() takes the result of postgres(), of version 3.4 or later; for node-pg, use hookPg()',
+		);
 	const sql = target as unknown as PoolSql;
 	const sample = sql.unsafe('');
 	installRouting(sql, sample);
 	if (!markHooked(sql)) return target;
-	const pool: Pool = { sql, reserve: reserveOf(sql), database: sql.options.database, peer: undefined, role: { since: performance.now() } };
+	const pool: Pool = {
+		sql,
+		reserve: reserveOf(sql),
+		database: sql.options.database,
+		peer: undefined,
+		role: { since: performance.now() },
+	};
 
 	const route: Route = (query) => {
-		if (query.parts) return answer(query, begin(pool, '', (tx) => runBatch(query, Reflect.get(tx.unsafe('').handler, ROUTE) as Route)));
+		if (query.parts)
+			return answer(
+				query,
+				begin(pool, '', (tx) => runBatch(query, Reflect.get(tx.unsafe('').handler, ROUTE) as Route)),
+			);
 		const lease = new Lease(pool, true);
 		lease.issue(query);
 		lease.release();
@@ -48,15 +79,19 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 
 	return Object.assign(target, {
 		file: fileMethod(sql),
-		begin: (mode: string | Work, work: Work) => (typeof mode === 'string' ? begin(pool, mode, work) : begin(pool, '', mode)),
+		begin: (mode: string | Work, work: Work) =>
+			typeof mode === 'string' ? begin(pool, mode, work) : begin(pool, '', mode),
 		async reserve() {
 			const lease = new Lease(pool);
 			await lease.connected;
 			const release = () => lease.release();
 			const issue: Route = (query) =>
-				query.parts ? query.reject(driverError('BATCH_UNSUPPORTED', 'run a batch on the pool, or in sql.begin()')) : lease.issue(query);
+				query.parts
+					? query.reject(driverError('BATCH_UNSUPPORTED', 'run a batch on the pool, or in sql.begin()'))
+					: lease.issue(query);
 			const reserved = Object.assign(routedSql(sql, issue), { release, cancel: () => lease.cancel() });
-			for (const name of ['dispose', 'asyncDispose']) if (name in Symbol) Reflect.set(reserved, Reflect.get(Symbol, name) as symbol, release);
+			for (const name of ['dispose', 'asyncDispose'])
+				if (name in Symbol) Reflect.set(reserved, Reflect.get(Symbol, name) as symbol, release);
 			return reserved;
 		},
 	});
@@ -64,7 +99,20 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 
 /** Makes the driver's queries follow the route of their handler, and proves without a connection that they do. */
 function installRouting(sql: Sql, sample: Query): void {
-	requireMembers('postgres', sample, 'handle', 'handler', 'executed', 'active', 'options', 'strings', 'args', 'tagged', 'resolve', 'reject');
+	requireMembers(
+		'postgres',
+		sample,
+		'handle',
+		'handler',
+		'executed',
+		'active',
+		'options',
+		'strings',
+		'args',
+		'tagged',
+		'resolve',
+		'reject',
+	);
 	const prototype = Object.getPrototypeOf(sample) as Query;
 	if (markHooked(prototype)) {
 		const handle = Reflect.get(prototype, 'handle');
@@ -79,8 +127,12 @@ function installRouting(sql: Sql, sample: Query): void {
 
 	const ignore = () => undefined;
 	const calls: [method: string, args: unknown[], ...members: string[]][] = [
-		['execute', []], ['forEach', [ignore], 'forEachFn'], ['cursor', [1, ignore], 'cursorFn', 'cursorRows'],
-		['raw', [], 'isRaw'], ['describe', [], 'onlyDescribe'], ['readable', [], 'streaming'],
+		['execute', []],
+		['forEach', [ignore], 'forEachFn'],
+		['cursor', [1, ignore], 'cursorFn', 'cursorRows'],
+		['raw', [], 'isRaw'],
+		['describe', [], 'onlyDescribe'],
+		['readable', [], 'streaming'],
 	];
 	for (const [method, args, ...members] of calls) {
 		const probe = sql`SELECT` as Query;
@@ -95,7 +147,10 @@ function installRouting(sql: Sql, sample: Query): void {
 }
 
 function answer(query: Query, result: Promise<unknown>): void {
-	result.then((value) => query.resolve(value), (error) => query.reject(error));
+	result.then(
+		(value) => query.resolve(value),
+		(error) => query.reject(error),
+	);
 }
 
 /** The driver's own `file()` bypasses the route. The hook needs a statement's text when it is issued. */
@@ -115,14 +170,19 @@ function fileMethod(sql: Sql) {
 function routedSql(base: Sql, route: Route): Sql {
 	const sample = base.unsafe('');
 	const handler = { ...sample.handler, [ROUTE]: route };
-	const routed = (create: (...args: never[]) => unknown) => (...args: never[]) => {
-		const value = create(...args);
-		return value instanceof sample.constructor ? Object.assign(value, { handler }) : value;
-	};
+	const routed =
+		(create: (...args: never[]) => unknown) =>
+		(...args: never[]) => {
+			const value = create(...args);
+			return value instanceof sample.constructor ? Object.assign(value, { handler }) : value;
+		};
 	const sql = routed(base) as Sql;
-	for (const name of ['types', 'typed', 'identifier', 'array', 'json']) if (name in base) Reflect.set(sql, name, Reflect.get(base, name));
-	for (const name of ['unsafe', 'batch']) if (name in base) Reflect.set(sql, name, routed(Reflect.get(base, name) as Sql));
-	const notify = async (channel: string, payload: unknown) => await sql.unsafe('SELECT pg_notify($1, $2)', [channel, String(payload)]);
+	for (const name of ['types', 'typed', 'identifier', 'array', 'json'])
+		if (name in base) Reflect.set(sql, name, Reflect.get(base, name));
+	for (const name of ['unsafe', 'batch'])
+		if (name in base) Reflect.set(sql, name, routed(Reflect.get(base, name) as Sql));
+	const notify = async (channel: string, payload: unknown) =>
+		await sql.unsafe('SELECT pg_notify($1, $2)', [channel, String(payload)]);
 	return Object.assign(sql, { file: fileMethod(sql), notify });
 }
 
@@ -161,7 +221,8 @@ async function begin(pool: Pool, mode: string, work: Work): Promise<unknown> {
 		let rolledBack: PromiseLike<unknown> | undefined;
 		let ended = false;
 		const isOver = () => ended || rolledBack !== undefined || isOuterOver();
-		const rollback = () => (rolledBack ??= isOuterOver() ? Promise.resolve() : send(savepoint ? `ROLLBACK TO ${savepoint}` : 'ROLLBACK'));
+		const rollback = () =>
+			(rolledBack ??= isOuterOver() ? Promise.resolve() : send(savepoint ? `ROLLBACK TO ${savepoint}` : 'ROLLBACK'));
 		const nest = async (...args: unknown[]): Promise<unknown> => {
 			if (isOver()) throw driverError('UNSAFE_TRANSACTION', 'the transaction has ended');
 			const inner: Work = Array.isArray(args[0]) ? (tx) => tx(...args) : (args.at(-1) as Work);
@@ -190,7 +251,8 @@ async function begin(pool: Pool, mode: string, work: Work): Promise<unknown> {
 			if (uncaught) throw uncaught;
 			if (savepoint) return result;
 			ended = true;
-			if ((await send(end)).command === 'ROLLBACK') throw driverError('TRANSACTION_ROLLED_BACK', 'the server rolled the transaction back instead of committing it');
+			if ((await send(end)).command === 'ROLLBACK')
+				throw driverError('TRANSACTION_ROLLED_BACK', 'the server rolled the transaction back instead of committing it');
 			return result;
 		} catch (error) {
 			if (!ended) await rollback().then(undefined, () => undefined);
@@ -240,7 +302,8 @@ class Lease {
 			if (this.#released) throw driverError('UNSAFE_TRANSACTION', 'the connection was released');
 			// describe() runs nothing.
 			text = Reflect.get(query, 'onlyDescribe') ? 'SELECT' : textOf(query);
-			if (this.single && classify(text).opens) throw driverError('UNSAFE_TRANSACTION', 'begin a transaction with sql.begin() or sql.reserve()');
+			if (this.single && classify(text).opens)
+				throw driverError('UNSAFE_TRANSACTION', 'begin a transaction with sql.begin() or sql.reserve()');
 		} catch (error) {
 			onError(error as Error);
 			return query.reject(error);
@@ -261,7 +324,11 @@ class Lease {
 				const mismatch = refusal ?? (set === undefined ? undefined : this.#guard(set, wire.inTransaction));
 				if (mismatch) throw mismatch;
 				const tag = await call.send();
-				done({ inTransaction: wire.inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE) 0$/.test(tag), rolledBack: tag === 'ROLLBACK' });
+				done({
+					inTransaction: wire.inTransaction,
+					changed: !/^(INSERT|UPDATE|DELETE|MERGE) 0$/.test(tag),
+					rolledBack: tag === 'ROLLBACK',
+				});
 			} catch (error) {
 				done({ error: error as Error, inTransaction: wire.inTransaction });
 				throw error;

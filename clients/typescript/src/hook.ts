@@ -109,7 +109,11 @@ export class WorkTracker {
 			noteError(caller, error);
 			finishRepeat?.(error);
 			if (scope && inTransaction && changed && !error)
-				this.#open ??= { scope, finish: scope.start('a local transaction that has written is still open'), deadlocked: false };
+				this.#open ??= {
+					scope,
+					finish: scope.start('a local transaction that has written is still open'),
+					deadlocked: false,
+				};
 			finish?.(error);
 			if (!this.#open) return;
 			this.#open.deadlocked ||= error?.errno === 1213;

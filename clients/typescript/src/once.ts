@@ -5,7 +5,15 @@ import { mysqlStatements, postgresqlStatements } from './barrier-sql.js';
 import { conflictHeaders } from './conflict.js';
 import { currentScope, currentXid, enterRequest, outside, withScope } from './context.js';
 import { warn } from './errors.js';
-import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
+import {
+	errorResponse,
+	HOLD_MS,
+	holdResponse,
+	type Middleware,
+	middleware,
+	sendStored,
+	type StoredResponse,
+} from './hold.js';
 import { stringifyJson } from './json.js';
 import { Scope } from './scope.js';
 import { isUpload, uploadDigest } from './upload.js';
@@ -26,7 +34,11 @@ interface FirstCall {
 	store: (complete: StoredResponse) => Promise<StoredResponse>;
 }
 
-export const NO_KEY = errorResponse(400, 'BadRequest', 'this route needs a global transaction and an Idempotency-Key header');
+export const NO_KEY = errorResponse(
+	400,
+	'BadRequest',
+	'this route needs a global transaction and an Idempotency-Key header',
+);
 
 const digest = (...lines: string[]) => createHash('sha256').update(lines.join('\n')).digest('hex');
 
@@ -50,14 +62,22 @@ export class Once {
 		return new Once(false, async (sql, values) => {
 			let position = 0;
 			const text = sql.replaceAll('?', () => `$${++position}`);
-			if ('unsafe' in pool) return pool.unsafe(text, values).then((rows) => ({ count: rows.count, row: rows[0] as Row | undefined }));
+			if ('unsafe' in pool)
+				return pool.unsafe(text, values).then((rows) => ({ count: rows.count, row: rows[0] as Row | undefined }));
 			const { rows, rowCount } = await pool.query(text, values);
 			return { count: rowCount ?? 0, row: rows[0] as Row | undefined };
 		});
 	}
 
 	/** On a pool of mysql2/promise. */
-	static mysql(pool: { execute(options: { sql: string; values: Values; rowsAsArray: false; nestTables: false }): Promise<[unknown, unknown]> }): Once {
+	static mysql(pool: {
+		execute(options: {
+			sql: string;
+			values: Values;
+			rowsAsArray: false;
+			nestTables: false;
+		}): Promise<[unknown, unknown]>;
+	}): Once {
 		return new Once(true, async (sql, values) => {
 			const [result] = await pool.execute({ sql, values, rowsAsArray: false, nestTables: false });
 			return { count: (result as { affectedRows: number }).affectedRows, row: (result as Row[])[0] };
@@ -99,9 +119,18 @@ export class Once {
 			if (xid === undefined || typeof key !== 'string' || key === '') return answer(NO_KEY);
 			const hasBody = Number(request.headers['content-length']) > 0 || 'transfer-encoding' in request.headers;
 			if (hasBody && (body === undefined || !request.readableEnded))
-				return answer(errorResponse(415, 'Unparsed', 'no parser has read the body; check its content type, and mount Once after the parser'));
+				return answer(
+					errorResponse(
+						415,
+						'Unparsed',
+						'no parser has read the body; check its content type, and mount Once after the parser',
+					),
+				);
 			const content = !hasBody ? '' : isUpload(request) ? uploadDigest(request) : stringifyJson(body);
-			if (content === undefined) return answer(errorResponse(415, 'Unparsed', 'the upload was read too early; mount xidMiddleware() before its parser'));
+			if (content === undefined)
+				return answer(
+					errorResponse(415, 'Unparsed', 'the upload was read too early; mount xidMiddleware() before its parser'),
+				);
 
 			// Express strips the path of a mounted router from `url`.
 			const target = String(Reflect.get(request, 'originalUrl') ?? request.url);
@@ -114,19 +143,30 @@ export class Once {
 	}
 
 	/** @internal Returns the response to a repeat, or to a call that cannot be recorded. `target` is the path with its query. */
-	async enter(xid: string, key: string, method: string, target: string, content: string): Promise<FirstCall | StoredResponse> {
+	async enter(
+		xid: string,
+		key: string,
+		method: string,
+		target: string,
+		content: string,
+	): Promise<FirstCall | StoredResponse> {
 		const [path = '', ...query] = target.split('?');
 		const id = digest(xid, path, key);
 		const unknown = (error: Error) => {
 			warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
-			return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
+			return errorResponse(
+				503,
+				'Unknown',
+				`the result of this call in ${xid} is unknown; roll back, and see the service's log`,
+			);
 		};
 		const scope = new Scope(xid, 'request', currentScope()?.compat);
 		scope.queues = currentScope()?.queues ?? false;
 		const store = (response: StoredResponse) => {
 			// A repeated call gets the mark too.
 			const complete = { ...response, headers: [...response.headers, ...conflictHeaders(scope, response.status)] };
-			const update = () => this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id]);
+			const update = () =>
+				this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id]);
 			return withScope(scope, update).then(() => complete, unknown);
 		};
 		return (await this.#claim(id, xid, digest(method, query.join('?'), content)).catch(unknown)) ?? { scope, store };
@@ -137,14 +177,16 @@ export class Once {
 		// In AT mode, INSERT IGNORE takes a gap lock, on which concurrent calls deadlock.
 		const insert = `INSERT INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)${this.#isMysql ? '' : ' ON CONFLICT (id) DO NOTHING'}`;
 		try {
-			if ((await this.#query(insert, [id, xid, fingerprint, Math.floor(Date.now() / 1000)])).count > 0) return undefined;
+			if ((await this.#query(insert, [id, xid, fingerprint, Math.floor(Date.now() / 1000)])).count > 0)
+				return undefined;
 		} catch (error) {
 			if ((error as { code?: string }).code !== 'ER_DUP_ENTRY') throw error;
 		}
 		for (const deadline = performance.now() + REPLAY_WAIT_MS; performance.now() < deadline; await setTimeout(100)) {
 			const { row } = await this.#query('SELECT request, response FROM treaty_calls WHERE id = ?', [id]);
 			if (!row) throw new Error('the first call was rolled back');
-			if (row.request !== fingerprint) return errorResponse(422, 'KeyReused', 'this Idempotency-Key was used for a different request');
+			if (row.request !== fingerprint)
+				return errorResponse(422, 'KeyReused', 'this Idempotency-Key was used for a different request');
 			if (row.response !== null) {
 				const stored = JSON.parse(row.response) as StoredResponse;
 				return { ...stored, headers: [...stored.headers, ['Idempotent-Replayed', 'true']] };

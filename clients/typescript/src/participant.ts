@@ -1,7 +1,15 @@
 // HTTP handlers for the coordinator's calls, as docs/guides/http-participants.md specifies them.
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout } from 'node:timers/promises';
-import { type Barrier, type BarrierKey, diagnosis, diagnosisCode, InProgressError, isValidKey, workKey } from './barrier.js';
+import {
+	type Barrier,
+	type BarrierKey,
+	diagnosis,
+	diagnosisCode,
+	InProgressError,
+	isValidKey,
+	workKey,
+} from './barrier.js';
 import { COMPAT, processCompat } from './compat.js';
 import { RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
@@ -73,7 +81,11 @@ const REPEAT_POLL_MS = 200;
 type Alone = (key: BarrierKey, work: () => Promise<string>) => Promise<string>;
 
 /** `instead` names the function that takes a `Request`. */
-export function serve(instead: string, options: ParticipantOptions, handle: (request: AnyRequest, alone: Alone) => Promise<string>): RequestHandler {
+export function serve(
+	instead: string,
+	options: ParticipantOptions,
+	handle: (request: AnyRequest, alone: Alone) => Promise<string>,
+): RequestHandler {
 	const running = new Map<string, number>(); // when each call began, by its work key
 	const alone: Alone = async (key, work) => {
 		const id = workKey(key);
@@ -93,13 +105,20 @@ export function serve(instead: string, options: ParticipantOptions, handle: (req
 			(json) => answer(200, json),
 			(thrown: unknown) => {
 				const [error, started] = thrown instanceof NotStarted ? [thrown.cause, false] : [thrown, undefined];
-				if (error instanceof RefusedError) return answer(409, stringifyJson({ error: error.code, message: error.message }));
-				if (error instanceof CallError) return answer(error.status, stringifyJson({ error: error.code, message: error.message, started }));
+				if (error instanceof RefusedError)
+					return answer(409, stringifyJson({ error: error.code, message: error.message }));
+				if (error instanceof CallError)
+					return answer(error.status, stringifyJson({ error: error.code, message: error.message, started }));
 				if (error instanceof InProgressError)
-					return answer(425, stringifyJson({ error: 'in_progress', message: 'an earlier call for this branch is still running' }));
+					return answer(
+						425,
+						stringifyJson({ error: 'in_progress', message: 'an earlier call for this branch is still running' }),
+					);
 				// Operators see the body, so the text of the user's error stays in this service's log.
 				const code = diagnosisCode(error);
-				const message = code ? (error as Error).message : `the call failed with ${errorType(error)}; see the participant's log`;
+				const message = code
+					? (error as Error).message
+					: `the call failed with ${errorType(error)}; see the participant's log`;
 				answer(500, stringifyJson({ error: code ?? 'internal', message, started }));
 				(options.onError ?? console.error)(error);
 			},
@@ -121,7 +140,9 @@ export function parseKey(request: AnyRequest, method: string): BarrierKey {
 	const only = (name: string) => (query.getAll(name).length === 1 && query.get(name)) || '';
 	const key = { transType: only('trans_type'), gid: only('gid'), branchId: only('branch_id'), op: only('op') };
 	if (!isValidKey(key))
-		throw new CallError('the query needs gid, branch_id, op and trans_type, once each, in printable ASCII and within their limits');
+		throw new CallError(
+			'the query needs gid, branch_id, op and trans_type, once each, in printable ASCII and within their limits',
+		);
 	return key;
 }
 
@@ -141,19 +162,32 @@ async function readBytes(body: AsyncIterable<Uint8Array> | null, maxBytes: numbe
 	return Buffer.concat(chunks);
 }
 
-export async function readData(request: (IncomingMessage & { body?: unknown }) | Request, maxBytes: number): Promise<unknown> {
+export async function readData(
+	request: (IncomingMessage & { body?: unknown }) | Request,
+	maxBytes: number,
+): Promise<unknown> {
 	let bytes: Buffer;
 	if ('bodyUsed' in request) {
-		if (request.bodyUsed) throw diagnosis(new Error('the body was read before the participant; read a clone() of the request instead'));
+		if (request.bodyUsed)
+			throw diagnosis(new Error('the body was read before the participant; read a clone() of the request instead'));
 		bytes = await readBytes(request.body, maxBytes);
 	} else if (!request.readableEnded) {
 		bytes = await readBytes(request, maxBytes);
 	} else if (Buffer.isBuffer(request.body)) {
 		bytes = request.body;
-	} else if (request.body === undefined && (Number(request.headers['content-length']) > 0 || request.headers['transfer-encoding'])) {
-		throw diagnosis(new Error("a body parser has consumed the body; mount the participant before it (in Fastify, in the route's onRequest hook)"));
+	} else if (
+		request.body === undefined &&
+		(Number(request.headers['content-length']) > 0 || request.headers['transfer-encoding'])
+	) {
+		throw diagnosis(
+			new Error(
+				"a body parser has consumed the body; mount the participant before it (in Fastify, in the route's onRequest hook)",
+			),
+		);
 	} else if (hasRoundedInteger(request.body)) {
-		throw diagnosis(new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser'));
+		throw diagnosis(
+			new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser'),
+		);
 	} else {
 		return request.body;
 	}
@@ -174,15 +208,24 @@ export function participant<Connection, Data = unknown>(
 	handlers: Handlers<Connection, Data>,
 	options: ParticipantOptions = {},
 ): RequestHandler {
-	const apply = async (handler: NonNullable<typeof handlers.action>, key: BarrierKey, data: Data, request: IncomingMessage) => {
+	const apply = async (
+		handler: NonNullable<typeof handlers.action>,
+		key: BarrierKey,
+		data: Data,
+		request: IncomingMessage,
+	) => {
 		const duplicate = key.op === 'try' || key.op === 'action' ? handlers.duplicate : undefined;
 		const hasResults = await barrier.hasResults();
 		return barrier.transact(key, async (tx) => {
 			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
-			const call = async (work: typeof handler) => stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
+			const call = async (work: typeof handler) =>
+				stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
 			switch (await tx.claim(() => tx.enter(options.requireTry || handlers.try !== undefined))) {
 				case 'suspended':
-					throw new RefusedError('suspended', `${key.op} arrived after its branch was ${key.op === 'cancel' ? 'confirmed' : 'undone'}`);
+					throw new RefusedError(
+						'suspended',
+						`${key.op} arrived after its branch was ${key.op === 'cancel' ? 'confirmed' : 'undone'}`,
+					);
 				case 'empty':
 					return '{}';
 				case 'duplicate':
@@ -203,7 +246,8 @@ export function participant<Connection, Data = unknown>(
 	};
 	return serve('web.participant()', options, async (request, alone) => {
 		const key = parseKey(request, 'POST');
-		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		const handler =
+			key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
 		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
@@ -220,7 +264,10 @@ export function participant<Connection, Data = unknown>(
 }
 
 /** Serves the check-backs for messages that `sendOnCommit()` sends with the same barrier. */
-export function checkBack<Connection>(barrier: Barrier<Connection>, options: Pick<ParticipantOptions, 'onError'> = {}): RequestHandler {
+export function checkBack<Connection>(
+	barrier: Barrier<Connection>,
+	options: Pick<ParticipantOptions, 'onError'> = {},
+): RequestHandler {
 	return serve('web.checkBack()', options, async (request, alone) => {
 		const key = parseKey(request, 'GET');
 		return alone(key, async () => {

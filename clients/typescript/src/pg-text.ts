@@ -6,7 +6,8 @@
  * - `escape` has several statements with transaction control among them, or is PREPARE TRANSACTION.
  * - `query` is every text without another kind.
  */
-export type Kind = 'begin' | 'commit' | 'rollback' | 'rollback_to' | 'savepoint' | 'release' | 'passive' | 'escape' | 'query';
+export type Kind =
+	'begin' | 'commit' | 'rollback' | 'rollback_to' | 'savepoint' | 'release' | 'passive' | 'escape' | 'query';
 
 /** A text's locking clauses. A foreign key's check takes the lock `KEY_SHARE` too, so the wait ignores that one unless told. */
 export const Lock = { NONE: 0, ROWS: 1, KEY_SHARE: 2 } as const;
@@ -46,7 +47,8 @@ interface Statement {
 }
 
 const HEAD_MAX = 40;
-const TOKEN = /--[^\n\r]*|\/\*|[eE]?'|"[^"]*"|\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*|[;()]/g;
+const TOKEN =
+	/--[^\n\r]*|\/\*|[eE]?'|"[^"]*"|\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*|[;()]/g;
 /** Two strings with a line break between them are one, and the second keeps the escapes of the first. */
 const CONTINUATION = /[ \t\f]*(?:--[^\n\r]*)?[\n\r](?:\s|--[^\n\r]*[\n\r])*'/y;
 
@@ -87,7 +89,7 @@ function endOfString(sql: string, start: number, escapes: boolean): number {
 function endOfComment(sql: string, start: number): number {
 	const delimiter = /\/\*|\*\//g;
 	delimiter.lastIndex = start;
-	for (let depth = 1, match; (match = delimiter.exec(sql)); ) {
+	for (let depth = 1, match; (match = delimiter.exec(sql));) {
 		depth += match[0] === '/*' ? 1 : -1;
 		if (depth === 0) return delimiter.lastIndex;
 	}
@@ -95,7 +97,10 @@ function endOfComment(sql: string, start: number): number {
 }
 
 function lockOf(words: string): number {
-	return [...words.matchAll(LOCKING_CLAUSE)].reduce<number>((lock, [, key]) => Math.max(lock, key ? Lock.KEY_SHARE : Lock.ROWS), Lock.NONE);
+	return [...words.matchAll(LOCKING_CLAUSE)].reduce<number>(
+		(lock, [, key]) => Math.max(lock, key ? Lock.KEY_SHARE : Lock.ROWS),
+		Lock.NONE,
+	);
 }
 
 function addWord(statement: Statement, word: string, sql: string): void {
@@ -112,14 +117,22 @@ function addWord(statement: Statement, word: string, sql: string): void {
 }
 
 function split(sql: string, backslashEscapes: boolean): Statement[] {
-	const empty = (): Statement => ({ head: '', hasParenthesis: false, clause: '', hasInnerWrite: false, hasTo: false, lock: Lock.NONE });
+	const empty = (): Statement => ({
+		head: '',
+		hasParenthesis: false,
+		clause: '',
+		hasInnerWrite: false,
+		hasTo: false,
+		lock: Lock.NONE,
+	});
 	let last = empty();
 	const statements = [last];
 	TOKEN.lastIndex = 0;
-	for (let match, previous = ''; (match = TOKEN.exec(sql)); ) {
+	for (let match, previous = ''; (match = TOKEN.exec(sql));) {
 		const [token, next] = [match[0], TOKEN.lastIndex];
 		if (token.startsWith('--')) continue;
-		last.hasInnerWrite ||= (previous === '(' || previous === ')') && /^(?:INSERT|UPDATE|DELETE|MERGE)$/i.test(token) && sql[next] !== '(';
+		last.hasInnerWrite ||=
+			(previous === '(' || previous === ')') && /^(?:INSERT|UPDATE|DELETE|MERGE)$/i.test(token) && sql[next] !== '(';
 		if (token !== '/*') previous = token;
 		if (token === ')' || token.startsWith('"')) continue;
 		if (token === ';') statements.push((last = empty()));
@@ -141,19 +154,30 @@ export function classify(sql: string, backslashEscapes = false): Text {
 	let kind = KINDS.find(([pattern]) => pattern.test(first))?.[1] ?? 'query';
 	if (statements.length > 1 && statements.some(({ head }) => CONTROL.test(head))) kind = 'escape';
 	else if (statements.every(({ head }) => /^(?:SET|SHOW|LOCK|RESET|DISCARD) /.test(head))) kind = 'passive';
-	const writers = kind === 'query' ? statements.filter(({ head, hasParenthesis }) => hasParenthesis || RUNS.test(head)) : [];
-	const last = statements.filter(({ head }) => CONTROL.test(head) && !/^(?:SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO) /.test(head)).at(-1)?.head ?? '';
+	const writers =
+		kind === 'query' ? statements.filter(({ head, hasParenthesis }) => hasParenthesis || RUNS.test(head)) : [];
+	const last =
+		statements
+			.filter(({ head }) => CONTROL.test(head) && !/^(?:SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO) /.test(head))
+			.at(-1)?.head ?? '';
 	return {
 		kind,
 		opens: /^(?:BEGIN|START) | AND CHAIN $/.test(last),
 		chains: (kind === 'commit' || kind === 'rollback') && first.endsWith(' AND CHAIN '),
-		writes: statements.some(({ head, hasInnerWrite }) => WRITES.test(head) || (head.startsWith('WITH ') && hasInnerWrite)),
+		writes: statements.some(
+			({ head, hasInnerWrite }) => WRITES.test(head) || (head.startsWith('WITH ') && hasInnerWrite),
+		),
 		mayWrite: writers.length > 0,
 		changesRows: writers.some(({ head }) => RUNS.test(head) || READS.test(head)),
 		lock: statements.reduce<number>((highest, { lock }) => Math.max(highest, lock), Lock.NONE),
-		cursorLock: statements.reduce<number>((highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest), Lock.NONE),
+		cursorLock: statements.reduce<number>(
+			(highest, { head, lock }) => (head.startsWith('DECLARE ') ? Math.max(highest, lock) : highest),
+			Lock.NONE,
+		),
 		fetches: statements.some(({ head }) => /^(?:FETCH|MOVE) /.test(head)),
-		statesWrite: statements.some(({ head, hasInnerWrite, hasTo }) =>
-			STATED_WRITE.test(head) || (head.startsWith('WITH ') && hasInnerWrite) || (head.startsWith('COPY ') && !hasTo)),
+		statesWrite: statements.some(
+			({ head, hasInnerWrite, hasTo }) =>
+				STATED_WRITE.test(head) || (head.startsWith('WITH ') && hasInnerWrite) || (head.startsWith('COPY ') && !hasTo),
+		),
 	};
 }

@@ -99,7 +99,8 @@ export class PgWire implements Wire {
 
 	async query(text: string): Promise<string | null> {
 		try {
-			const results = (await this.submit({ text, rowMode: 'array', types: AS_TEXT, query_timeout: this.timeoutMs })) as Rows | Rows[];
+			const results = (await this.submit({ text, rowMode: 'array', types: AS_TEXT, query_timeout: this.timeoutMs })) as
+				Rows | Rows[];
 			this.checkDriver();
 			return [results].flat().at(-1)?.rows[0]?.[0] ?? null;
 		} catch (error) {
@@ -110,7 +111,12 @@ export class PgWire implements Wire {
 
 	/** Call it after a query has succeeded. It proves that the wire sees the state of the client, except with pg-native. */
 	checkDriver(): void {
-		if (this.client.connection ? this.#hasStatus && typeof this.client.readyForQuery === 'boolean' : 'native' in this.client) return;
+		if (
+			this.client.connection
+				? this.#hasStatus && typeof this.client.readyForQuery === 'boolean'
+				: 'native' in this.client
+		)
+			return;
 		this.destroy();
 		throw unsupportedDriver('pg', 'it does not show the status of its transaction');
 	}
@@ -148,7 +154,8 @@ export class PgCall implements Call {
 		private readonly isAbandoned: () => boolean,
 	) {
 		const inner = query.cursor ?? query;
-		if (hasMethod(inner, 'read') && hasMethod(inner, 'close') && !(inner instanceof Readable)) requireMembers('pg-cursor', inner, 'state', 'handlePortalSuspended');
+		if (hasMethod(inner, 'read') && hasMethod(inner, 'close') && !(inner instanceof Readable))
+			requireMembers('pg-cursor', inner, 'state', 'handlePortalSuspended');
 		this.#cursor = typeof inner.state === 'string' && inner.close ? inner : undefined;
 		this.#fail = query.handleError.bind(query);
 	}
@@ -193,7 +200,8 @@ export class PgCall implements Call {
 		try {
 			if (error) {
 				// A Cursor that has sent its Sync would ignore the error, or send another. In this state it only reports it.
-				if (this.#sent && this.#cursor && (this.#cursor.state === 'done' || this.detached)) this.#cursor.state = 'initialized';
+				if (this.#sent && this.#cursor && (this.#cursor.state === 'done' || this.detached))
+					this.#cursor.state = 'initialized';
 				this.#fail(error, this.wire.client.connection);
 			} else if (this.#sent) {
 				this.#release();
@@ -220,7 +228,10 @@ export class PgCall implements Call {
 		for (const call of [...this.#rows, ...this.#success]) call();
 	}
 
-	#replace<A extends unknown[]>(name: string, replacement: (original: (...args: A) => unknown, ...args: A) => unknown): void {
+	#replace<A extends unknown[]>(
+		name: string,
+		replacement: (original: (...args: A) => unknown, ...args: A) => unknown,
+	): void {
 		const original = Reflect.get(this.query, name) as ((...args: A) => unknown) | undefined;
 		if (!original) return;
 		Reflect.set(this.query, name, (...args: A) => replacement(original.bind(this.query), ...args));
@@ -246,7 +257,9 @@ export class PgCall implements Call {
 			return original(message, connection);
 		});
 		if (wait) {
-			this.#replace<unknown[]>('emit', (original, ...args) => (args[0] === 'row' ? this.#rows.push(() => original(...args)) > 0 : original(...args)));
+			this.#replace<unknown[]>('emit', (original, ...args) =>
+				args[0] === 'row' ? this.#rows.push(() => original(...args)) > 0 : original(...args),
+			);
 			if (this.#cursor) this.#waitAfterEachPage(wait);
 		} else if (query.listenerCount?.('row')) {
 			this.#replace<[unknown]>('handleDataRow', (original, row) => ((this.#rowsSeen = true), original(row)));
@@ -287,7 +300,12 @@ export class PgCall implements Call {
 				this.#onDelivery.push((error) => (error ? reject(error) : resolve()));
 				close(() => undefined);
 			});
-			return callback ? void closed.then(() => process.nextTick(callback), (error: Error) => process.nextTick(callback, error)) : closed;
+			return callback
+				? void closed.then(
+						() => process.nextTick(callback),
+						(error: Error) => process.nextTick(callback, error),
+					)
+				: closed;
 		};
 	}
 
@@ -308,7 +326,18 @@ export class PgCall implements Call {
 /** Proves that a Query has the members that `PgCall` intercepts. With pg-native there is no `PgCall`. */
 export function checkQuery({ connection, constructor }: Client): true {
 	if (connection)
-		requireMembers('pg', new constructor.Query(''), 'text', 'handleError', 'handleDataRow', 'handleCommandComplete', 'handleReadyForQuery', '_result', '_results', '_rowMode');
+		requireMembers(
+			'pg',
+			new constructor.Query(''),
+			'text',
+			'handleError',
+			'handleDataRow',
+			'handleCommandComplete',
+			'handleReadyForQuery',
+			'_result',
+			'_results',
+			'_rowMode',
+		);
 	return true;
 }
 
@@ -322,5 +351,6 @@ function forgetResult(query: Submittable): void {
 
 /** Ends a query that was closed before it was sent. A destroyed COPY FROM waits for the server's error. */
 export function endAbandoned(query: Submittable): void {
-	if (query instanceof Writable) query.handleError(query.errored ?? new Error('the COPY was destroyed before it was sent'), undefined);
+	if (query instanceof Writable)
+		query.handleError(query.errored ?? new Error('the COPY was destroyed before it was sent'), undefined);
 }

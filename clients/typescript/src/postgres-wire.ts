@@ -47,7 +47,18 @@ export interface Sql {
 	CLOSE?: unknown;
 }
 
-const COPIED = ['strings', 'args', 'tagged', 'built', 'isRaw', 'untransformed', 'ownParsers', 'onlyDescribe', 'cursorRows', 'streaming'];
+const COPIED = [
+	'strings',
+	'args',
+	'tagged',
+	'built',
+	'isRaw',
+	'untransformed',
+	'ownParsers',
+	'onlyDescribe',
+	'cursorRows',
+	'streaming',
+];
 /** True only in a transaction's first statement. */
 const IS_IDLE = 'SELECT pg_catalog.now() = pg_catalog.statement_timestamp()';
 
@@ -73,7 +84,10 @@ export interface PoolSql extends Sql {
 export function reserveOf(sql: PoolSql): () => Promise<Sql> {
 	const reserve = sql.reserve.bind(sql);
 	if (hasMethod(sql, 'batch')) return reserve;
-	if (sql.options.fetch_types === false) throw new TypeError('in postgres.js 3, reserve() hangs with fetch_types: false; remove that option, or use version 4');
+	if (sql.options.fetch_types === false)
+		throw new TypeError(
+			'in postgres.js 3, reserve() hangs with fetch_types: false; remove that option, or use version 4',
+		);
 	const waiting: { resolve(reserved: Sql): void; reject(error: unknown): void }[] = [];
 	const grant = (reserved: Sql) => (waiting.length ? waiting.shift()?.resolve(reserved) : reserved.release());
 	const request = () => void reserve().then(grant, (error: unknown) => waiting.shift()?.reject(error));
@@ -152,7 +166,8 @@ export class PostgresWire implements Wire {
 		if (this.status === 'lost') return result;
 		if (kind === 'begin' || kind === 'rollback_to' || chains) this.status = 'open';
 		else if (kind === 'commit' || kind === 'rollback') this.status = 'idle';
-		else if (kind === 'escape' || (text.includes('\\') && classify(text, true).kind === 'escape')) await this.#askStatus();
+		else if (kind === 'escape' || (text.includes('\\') && classify(text, true).kind === 'escape'))
+			await this.#askStatus();
 		return result;
 	}
 
@@ -238,8 +253,10 @@ export class PostgresCall implements Call {
 		for (const name of COPIED) if (name in query) Reflect.set(attempt, name, Reflect.get(query, name));
 		const held: Held = (this.#held = { rows: [], pages: [] });
 		let lastPage: Promise<unknown> | undefined;
-		if (query.forEachFn) attempt.forEachFn = (row, result) => (wait ? held.rows.push([row, result]) : this.#giveRow(row, result));
-		if (query.cursorFn) attempt.cursorFn = (rows) => (wait ? void held.pages.push(rows) : (lastPage = this.#givePage(rows)));
+		if (query.forEachFn)
+			attempt.forEachFn = (row, result) => (wait ? held.rows.push([row, result]) : this.#giveRow(row, result));
+		if (query.cursorFn)
+			attempt.cursorFn = (rows) => (wait ? void held.pages.push(rows) : (lastPage = this.#givePage(rows)));
 		const run = async () => {
 			const result = await wire.execute((this.#attempt = attempt)).finally(() => (this.#attempt = undefined));
 			if (wait && result instanceof Readable && !(result instanceof Writable)) held.chunks = await result.toArray();
@@ -291,7 +308,10 @@ export class PostgresCall implements Call {
 			stream = new Writable({
 				write: (chunk, encoding, done) => void copy.write(chunk, encoding, () => done()),
 				final: (done) => void ((finish = done), copy.end()),
-				destroy: (error, done) => (copy.writableFinished || copy.destroy(error ?? new Error('the COPY was destroyed')), done(error)),
+				destroy: (error, done) => (
+					copy.writableFinished || copy.destroy(error ?? new Error('the COPY was destroyed')),
+					done(error)
+				),
 			});
 			this.#endStream = (error) => (error ? stream.destroy(error) : finish?.());
 		}

@@ -3,7 +3,15 @@ import { COMPAT, type CompatLevel, processCompat, selectCompat } from './compat.
 import { noteResponse, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { RejectedError, warn } from './errors.js';
-import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
+import {
+	errorResponse,
+	HOLD_MS,
+	holdResponse,
+	type Middleware,
+	middleware,
+	sendStored,
+	type StoredResponse,
+} from './hold.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
 import type { Compat } from './types.js';
@@ -16,7 +24,9 @@ const BODY_HEADERS = ['content-encoding', 'content-language', 'content-length', 
 export const NO_XID = errorResponse(400, 'bad_request', 'this route needs an xid in TX_XID or TX-XID');
 
 /** Returns the xid in a request's headers, if any, or the response to invalid ones. */
-export function readXid(header: (name: string) => string | string[] | null | undefined): string | StoredResponse | undefined {
+export function readXid(
+	header: (name: string) => string | string[] | null | undefined,
+): string | StoredResponse | undefined {
 	const values = XID_HEADERS.flatMap((name) => header(name.toLowerCase()) ?? []).flatMap((value) => value.split(','));
 	const [xid, ...others] = new Set(values.map((value) => value.trim()));
 	if (xid === undefined || (others.length === 0 && isXid(xid))) return xid;
@@ -32,7 +42,10 @@ function isTrpcBatch(url: string, body: unknown): boolean {
 	if (path === undefined) return false;
 	const parameters = new URLSearchParams(query);
 	const inputs = parameters.get('input') ?? body;
-	return parameters.get('batch') === '1' && (/,|%2C|trpc/i.test(path) || (typeof inputs === 'string' && inputs.startsWith('{"0":')));
+	return (
+		parameters.get('batch') === '1' &&
+		(/,|%2C|trpc/i.test(path) || (typeof inputs === 'string' && inputs.startsWith('{"0":')))
+	);
 }
 
 /** Other APIs have a field `query` too, so it must start as a GraphQL document does. A persisted query has only a hash. */
@@ -78,7 +91,9 @@ const heldResponses = new WeakMap<object, Scope>();
 
 /** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
 export function publicMiddleware(): Middleware {
-	return middleware('web.publicRoute()', (request, response, next) => enterRequest(heldResponses.get(response), [request, response], next));
+	return middleware('web.publicRoute()', (request, response, next) =>
+		enterRequest(heldResponses.get(response), [request, response], next),
+	);
 }
 
 /**
@@ -89,7 +104,11 @@ export function publicMiddleware(): Middleware {
  * open after `holdMs` (default: 10,000), it responds with 500. An error response after a lock conflict is marked for the caller's `retry()`.
  * `compat` is the client's option of that name, for the request's calls and writes.
  */
-export function xidMiddleware({ required = false, holdMs = HOLD_MS, compat }: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
+export function xidMiddleware({
+	required = false,
+	holdMs = HOLD_MS,
+	compat,
+}: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
 	const level = selectCompat(compat);
 	return middleware('web.join()', (request, response, next) => {
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
@@ -145,7 +164,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 		let url = new URL(original?.url ?? (input as string | URL));
 		let method = init.method ?? original?.method ?? 'GET';
 		let body = init.body ?? (original?.body ? await original.arrayBuffer() : null);
-		const refusal = allowed.has(url.origin) && batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
+		const refusal =
+			allowed.has(url.origin) && batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
 		if (refusal) throw new RejectedError(refusal, { xid });
 		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
 		for (let hops = 0; hops <= 20; hops++) {
@@ -155,7 +175,14 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 			}
 			if (allowed.has(url.origin) && currentScope()?.queues) headers.set(QUEUE_HEADER, xid);
 			else headers.delete(QUEUE_HEADER);
-			const call = send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
+			const call = send(url, {
+				...init,
+				method,
+				headers,
+				body,
+				...(signal && { signal }),
+				redirect: redirect === 'follow' ? 'manual' : redirect,
+			});
 			const mayWrite = allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method);
 			const response = await (mayWrite ? trackCall(call) : call);
 			if (allowed.has(url.origin)) noteResponse(currentScope(), response);

@@ -6,7 +6,16 @@ import { type Barrier, type BarrierKey, type BarrierTransaction, diagnosis, diag
 import { outside } from './context.js';
 import { isRefusalSubclass, RefusedError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
-import { CallError, errorType, NotStarted, parseKey, type ParticipantOptions, readData, type RequestHandler, serve } from './participant.js';
+import {
+	CallError,
+	errorType,
+	NotStarted,
+	parseKey,
+	type ParticipantOptions,
+	readData,
+	type RequestHandler,
+	serve,
+} from './participant.js';
 
 export interface StepCall {
 	xid: string;
@@ -23,7 +32,8 @@ export interface ActionCall extends StepCall {
  * An action that is not `completed` may still have reached an outside service. The undo's local transaction
  * is then rolled back, as the action's was.
  */
-export type UndoCall<Result> = StepCall & ({ completed: true; result: Result } | { completed: false; result: undefined });
+export type UndoCall<Result> = StepCall &
+	({ completed: true; result: Result } | { completed: false; result: undefined });
 
 /** A `harmless` step needs no undo, and does not suspend the deadline. */
 export type StepOptions<Connection, Result> = (
@@ -134,7 +144,10 @@ function isOpaque(item: object): boolean {
 	if (item instanceof Map || item instanceof Set || ArrayBuffer.isView(item)) return true;
 	if (Array.isArray(item) || Object.keys(item).length > 0) return false;
 	const inherited = Object.entries(Object.getOwnPropertyDescriptors(Reflect.getPrototypeOf(item) ?? {}));
-	return Object.prototype.toString.call(item) !== '[object Object]' || inherited.some(([name, member]) => name !== '__proto__' && 'get' in member);
+	return (
+		Object.prototype.toString.call(item) !== '[object Object]' ||
+		inherited.some(([name, member]) => name !== '__proto__' && 'get' in member)
+	);
 }
 
 /** Rejects a value that the undo and the later steps would receive as `{}` or null. */
@@ -142,7 +155,10 @@ function toJson(what: string, value: unknown): string {
 	return stringifyJson(value, (item) => {
 		if (typeof item === 'number' ? !Number.isFinite(item) : typeof item === 'object' && item && isOpaque(item)) {
 			const name = typeof item === 'number' ? item : `an instance of ${(item as object).constructor.name}`;
-			throw diagnosis(new TypeError(`${what} is stored as JSON, which cannot hold ${name}; convert the value, or leave it out`), 'NotJSON');
+			throw diagnosis(
+				new TypeError(`${what} is stored as JSON, which cannot hold ${name}; convert the value, or leave it out`),
+				'NotJSON',
+			);
 		}
 	});
 }
@@ -153,11 +169,15 @@ function stepPlan<Connection, Result>(name: string, options: StepOptions<Connect
 		throw diagnosis(new TypeError(`step "${name}" can have only one of undo, pointOfNoReturn and harmless`), 'BadStep');
 	const plan: Entry = { kind: pointOfNoReturn ? 'pivot' : undo ? 'undoable' : 'step', name };
 	if (harmless) plan.harmless = true;
-	if (argument !== undefined) [plan.argument] = parseJson(toJson(`the argument of step "${name}"`, [argument])) as unknown[];
+	if (argument !== undefined)
+		[plan.argument] = parseJson(toJson(`the argument of step "${name}"`, [argument])) as unknown[];
 	if (timeoutMs !== undefined) plan.timeout_ms = Math.ceil(timeoutMs);
 	if (maxAttempts !== undefined) plan.max_attempts = maxAttempts;
 	if (![plan.timeout_ms ?? 1, plan.max_attempts ?? 1].every((limit) => Number.isSafeInteger(limit) && limit > 0))
-		throw diagnosis(new RangeError(`step "${name}" needs a positive timeoutMs, and a positive integer as maxAttempts`), 'BadStep');
+		throw diagnosis(
+			new RangeError(`step "${name}" needs a positive timeoutMs, and a positive integer as maxAttempts`),
+			'BadStep',
+		);
 	return plan;
 }
 
@@ -240,7 +260,10 @@ class Pass<Connection> implements SagaRun<Connection> {
 	/** Returns the plan's entry, if the pass goes on. Past the last entry, the plan is the response. */
 	reach(plan: Entry): Entry | undefined {
 		const { kind, name } = plan;
-		if (this.#returned) this.host.report(new Error(`saga ${this.xid}: step "${name}" never runs, because the function has returned; await each step`));
+		if (this.#returned)
+			this.host.report(
+				new Error(`saga ${this.xid}: step "${name}" never runs, because the function has returned; await each step`),
+			);
 		if (this.#ended || this.#undoing) return undefined;
 		this.#returned = kind === 'done';
 		const entry = this.#entries[this.#position++];
@@ -248,14 +271,21 @@ class Pass<Connection> implements SagaRun<Connection> {
 		if (count) this.#unnamed.set(`${kind} ${name}`, count);
 		if (this.#busy) {
 			const what = kind === 'done' || kind === 'fail' ? 'the function ends' : `step "${name}" starts`;
-			const rule = 'steps run one at a time: await each one, without Promise.all(), and limit one with its timeoutMs option';
+			const rule =
+				'steps run one at a time: await each one, without Promise.all(), and limit one with its timeoutMs option';
 			void this.stop(diagnosis(new Error(`${what} while another step is running; ${rule}`), 'ConcurrentSteps'));
 		} else if (!entry) {
 			this.#announce(plan, count);
 		} else if (entry.kind !== kind || entry.name !== name) {
-			void this.stop(codeChanged(`step ${this.#position} was "${entry.name}" (${entry.kind}), but the code now reaches "${name}" (${kind})`));
+			void this.stop(
+				codeChanged(
+					`step ${this.#position} was "${entry.name}" (${entry.kind}), but the code now reaches "${name}" (${kind})`,
+				),
+			);
 		} else if ('argument' in entry && !isDeepStrictEqual(entry.argument, plan.argument)) {
-			void this.stop(codeChanged(`step ${this.#position}, "${name}", had another argument; a loop needs a fixed order`));
+			void this.stop(
+				codeChanged(`step ${this.#position}, "${name}", had another argument; a loop needs a fixed order`),
+			);
 		} else {
 			// Steps that overlap are no reason to withhold an undo.
 			this.#busy = this.key.op === 'action';
@@ -267,10 +297,16 @@ class Pass<Connection> implements SagaRun<Connection> {
 
 	/** `count` says how many steps without an argument have this name. */
 	#announce(plan: Entry, count: number): void {
-		const option = plan.kind === 'undoable_wait' ? 'undo' : Object.entries(OPTIONS).find(([member]) => member in plan)?.[1];
+		const option =
+			plan.kind === 'undoable_wait' ? 'undo' : Object.entries(OPTIONS).find(([member]) => member in plan)?.[1];
 		const repeats = `step "${plan.name}" repeats without an argument, so a replay in another order would take one step for another; give each an argument`;
 		if (option && (this.request.protocol ?? 1) < PROTOCOL)
-			return void this.stop(diagnosis(new Error(`step "${plan.name}" has the option ${option}, which treatyd 0.4.0 lacks; upgrade treatyd`), 'Unsupported'));
+			return void this.stop(
+				diagnosis(
+					new Error(`step "${plan.name}" has the option ${option}, which treatyd 0.4.0 lacks; upgrade treatyd`),
+					'Unsupported',
+				),
+			);
 		if (count > 1 && this.host.strict) return void this.stop(diagnosis(new Error(repeats), 'RepeatedStep'));
 		if (count === 2) process.emitWarning(`saga ${this.xid}: ${repeats}`, 'TreatyWarning');
 		const json = stringifyJson({ result: this.#result, next: { ...plan, version: this.version } });
@@ -300,9 +336,12 @@ class Pass<Connection> implements SagaRun<Connection> {
 		const call = { xid: this.xid, key: `${this.xid}/${this.key.branchId}` };
 		// The function sees only outcomes that a replay will see too.
 		try {
-			if (barrier && !(await barrier.hasResults())) throw diagnosis(new Error("a saga as code needs the barrier's result table"));
+			if (barrier && !(await barrier.hasResults()))
+				throw diagnosis(new Error("a saga as code needs the barrier's result table"));
 			if (barrier && this.#undoing) {
-				await this.#undo(barrier, entry, (connection, result) => undo?.(connection, { ...call, completed: result !== undefined, result } as UndoCall<Result>));
+				await this.#undo(barrier, entry, (connection, result) =>
+					undo?.(connection, { ...call, completed: result !== undefined, result } as UndoCall<Result>),
+				);
 			} else if (barrier) {
 				if (!action) throw diagnosis(new Error(`step "${plan.name}" has no action`));
 				const stored = await this.#act(barrier, plan, (connection, signal) => action(connection, { ...call, signal }));
@@ -331,7 +370,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 	/** In a transaction of its own, because InnoDB's gap lock would deadlock two steps. */
 	#load(barrier: Barrier<Connection>, timeoutMs: number): Promise<string | undefined> {
 		return new Promise((resolve, reject) => {
-			const why = "the barrier's pool gave no connection in time: steps that hang may hold them all, or the database is down";
+			const why =
+				"the barrier's pool gave no connection in time: steps that hang may hold them all, or the database is down";
 			const waitMs = Math.min(Math.max(timeoutMs / 2, POOL_WAIT_MIN_MS), POOL_WAIT_MAX_MS);
 			const timer = setTimeout(() => reject(diagnosis(new Error(why), 'NoConnection')), waitMs).unref();
 			const load = (tx: BarrierTransaction<Connection>) => {
@@ -343,13 +383,22 @@ class Pass<Connection> implements SagaRun<Connection> {
 	}
 
 	/** Returns the step's stored outcome. The result table's primary key admits only one. */
-	async #act(barrier: Barrier<Connection>, plan: Entry, action: (connection: Connection, signal: AbortSignal) => unknown): Promise<string> {
+	async #act(
+		barrier: Barrier<Connection>,
+		plan: Entry,
+		action: (connection: Connection, signal: AbortSignal) => unknown,
+	): Promise<string> {
 		const { name, timeout_ms: timeoutMs = Infinity } = plan;
 		const stored = await this.#load(barrier, timeoutMs);
 		if (stored !== undefined) return stored;
 		if (this.request.give_up !== undefined)
-			return this.#refuse(barrier, 'attempts_exhausted', `step "${name}" has used up its attempts: ${this.request.give_up}`);
-		const timedOut = () => diagnosis(new Error(`step "${name}" has exceeded its timeout, and is rolled back`), 'StepTimeout');
+			return this.#refuse(
+				barrier,
+				'attempts_exhausted',
+				`step "${name}" has used up its attempts: ${this.request.give_up}`,
+			);
+		const timedOut = () =>
+			diagnosis(new Error(`step "${name}" has exceeded its timeout, and is rolled back`), 'StepTimeout');
 		const timeLeft = () => {
 			const ms = Math.ceil(this.#began + timeoutMs - performance.now());
 			if (ms <= 0) throw timedOut();
@@ -362,7 +411,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 				if (this.#ended) throw new Error('the call has been answered as not started');
 				const ms = timeLeft();
 				this.attempted = true;
-				if (this.request.poll) throw diagnosis(new Error("the attempt has ended without a result; see the participant's log"));
+				if (this.request.poll)
+					throw diagnosis(new Error("the attempt has ended without a result; see the participant's log"));
 				const signal = ms <= TIMER_MAX_MS ? AbortSignal.timeout(ms) : new AbortController().signal;
 				// An action that ignores the signal loses its connection, which refuses its further statements.
 				const result = await new Promise((resolve, reject) => {
@@ -376,7 +426,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 				timeLeft(); // the action may have blocked the timer
 				const outcome = `{"result":${toJson("a step's result", result ?? null)}}`;
 				await tx.confirmIntact(true);
-				if (!(await tx.insertResult(outcome, this.#outcomeOp))) throw diagnosis(new Error('this step was refused or given up while the attempt ran'));
+				if (!(await tx.insertResult(outcome, this.#outcomeOp)))
+					throw diagnosis(new Error('this step was refused or given up while the attempt ran'));
 				return outcome;
 			});
 		} catch (error) {
@@ -390,11 +441,16 @@ class Pass<Connection> implements SagaRun<Connection> {
 		}
 	}
 
-	async #undo(barrier: Barrier<Connection>, { result }: Outcome, undo: (connection: Connection, result: unknown) => unknown): Promise<void> {
+	async #undo(
+		barrier: Barrier<Connection>,
+		{ result }: Outcome,
+		undo: (connection: Connection, result: unknown) => unknown,
+	): Promise<void> {
 		if (result === undefined) {
 			await barrier.transact({ ...this.key, op: 'action' }, async (tx) => {
 				await tx.claim(() => tx.insert('action', 'compensate')); // fences a late action
-				if ((await tx.reason()) === 'action') ({ result } = parseJson(await storedOutcome(tx, this.#outcomeOp)) as Outcome);
+				if ((await tx.reason()) === 'action')
+					({ result } = parseJson(await storedOutcome(tx, this.#outcomeOp)) as Outcome);
 			});
 		}
 		await barrier.transact(this.key, async (tx) => {
@@ -410,7 +466,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 /** Makes an action's saga methods throw: an unsettled promise would hold its local transaction open. */
 function guardActions<Connection>(pass: Pass<Connection>): SagaRun<Connection> {
 	const unlessInAction = <T>(call: () => T): T => {
-		if (inAction.getStore() === pass) throw diagnosis(new Error('an action or undo cannot start a step, sleep or wait'), 'ConcurrentSteps');
+		if (inAction.getStore() === pass)
+			throw diagnosis(new Error('an action or undo cannot start a step, sleep or wait'), 'ConcurrentSteps');
 		return inAction.run(pass, call);
 	};
 	return {
@@ -431,7 +488,8 @@ export function defineSaga<Connection, Input = unknown>(
 	{ name, version = 1, strict = false }: { name: string; version?: number; strict?: boolean },
 	code: (saga: SagaRun<Connection>, input: Input) => Promise<unknown>,
 ): SagaFunction<Connection> {
-	if (!Number.isInteger(version) || version < 1) throw new RangeError("a saga's version must be an integer of at least 1");
+	if (!Number.isInteger(version) || version < 1)
+		throw new RangeError("a saga's version must be an integer of at least 1");
 	const run = async (pass: Pass<Connection>, input: Input) => {
 		try {
 			pass.reach({ kind: 'done', name: '', result: await code(guardActions(pass), input) });
@@ -440,16 +498,32 @@ export function defineSaga<Connection, Input = unknown>(
 			pass.reach({ kind: 'fail', name: refusalName(error), message: error.message });
 		}
 	};
-	const runPass = (barrier: Barrier<Connection> | undefined, key: BarrierKey, request: PassRequest, report: (error: unknown) => void) =>
+	const runPass = (
+		barrier: Barrier<Connection> | undefined,
+		key: BarrierKey,
+		request: PassRequest,
+		report: (error: unknown) => void,
+	) =>
 		new Promise<string>((respond, reject: (error: unknown) => void) => {
 			const began = request.version ?? version;
-			const fail = (cause: unknown) => reject(barrier && key.op === 'action' && !pass.attempted ? new NotStarted('', { cause }) : cause);
+			const fail = (cause: unknown) =>
+				reject(barrier && key.op === 'action' && !pass.attempted ? new NotStarted('', { cause }) : cause);
 			const pass: Pass<Connection> = new Pass({ barrier, strict, respond, fail, report }, key, request, began);
 			if (request.saga !== name || began > version)
-				return fail(codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`));
+				return fail(
+					codeChanged(
+						`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`,
+					),
+				);
 			outside(() => run(pass, request.input as Input)).catch((error: unknown) => {
 				if (!barrier || diagnosisCode(error)) return pass.stop(error);
-				void pass.stop(new CallError(`the saga's function failed with ${errorType(error)} outside its steps; see the participant's log`, 500, 'internal'));
+				void pass.stop(
+					new CallError(
+						`the saga's function failed with ${errorType(error)} outside its steps; see the participant's log`,
+						500,
+						'internal',
+					),
+				);
 				return report(error);
 			});
 		});
@@ -467,9 +541,13 @@ export function defineSaga<Connection, Input = unknown>(
 			}),
 		async replay(stored) {
 			// A copy, since the function may change its input and its results.
-			const document = parseJson(typeof stored === 'string' ? stored : stringifyJson(stored)) as StoredRun & { xid?: string; run?: StoredRun | null };
+			const document = parseJson(typeof stored === 'string' ? stored : stringifyJson(stored)) as StoredRun & {
+				xid?: string;
+				run?: StoredRun | null;
+			};
 			const { machine, status, data, journal, code_version: began = null } = document.run ?? document;
-			if (!journal) throw new Error('the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it');
+			if (!journal)
+				throw new Error('the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it');
 			if (status === 'succeeded') delete data['result'];
 			const request: PassRequest = { saga: machine, version: began, protocol: PROTOCOL, input: data, journal };
 			const last = journal.at(-1);

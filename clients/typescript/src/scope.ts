@@ -71,7 +71,8 @@ export class Scope {
 
 	/** Records a request's failure that Treaty has caused, and that a framework may swallow. */
 	drop(error: unknown): void {
-		if (this.kind === 'request') this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
+		if (this.kind === 'request')
+			this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
 	}
 
 	/** Call it at the start of a write, whose success counts as the repeat of the work dropped until then. */
@@ -85,7 +86,8 @@ export class Scope {
 
 	#checkDropped(): Error | undefined {
 		if (!this.#dropped || this.compat >= COMPAT['0.6']) return this.#dropped;
-		if (!hasWarnedOfDropped) warn(`a joined request reports no error, although ${DROPPED}; set TREATY_COMPAT=0.6, so that it fails`);
+		if (!hasWarnedOfDropped)
+			warn(`a joined request reports no error, although ${DROPPED}; set TREATY_COMPAT=0.6, so that it fails`);
 		hasWarnedOfDropped = true;
 		return undefined;
 	}
@@ -102,7 +104,8 @@ export class Scope {
 	 * The start of a streamed response is not final, and ignores callees' streams, which it may be relaying.
 	 */
 	async settle(limitMs: number, isFinal = () => true): Promise<Error | undefined> {
-		const pending = () => [...this.#pending].filter(([finish]) => isFinal() || !this.#streams.has(finish)).map(([, state]) => state);
+		const pending = () =>
+			[...this.#pending].filter(([finish]) => isFinal() || !this.#streams.has(finish)).map(([, state]) => state);
 		this.closed = true;
 		const deadline = performance.now() + limitMs;
 		for (;;) {

@@ -8,7 +8,8 @@ const DRAIN_MS = 2000;
 /** Makes the scope wait for the end of a successful response, and returns the response to use instead. */
 export function watchBody(scope: Scope, response: Response): Response {
 	const source: unknown = response.body;
-	if (!response.ok || response.bodyUsed || !(source instanceof ReadableStream || source instanceof Readable)) return response;
+	if (!response.ok || response.bodyUsed || !(source instanceof ReadableStream || source instanceof Readable))
+		return response;
 	const finish = scope.startStream();
 	const cut = () => {
 		scope.lost ??= new Error('the response of a call to a service was cut');
@@ -47,5 +48,8 @@ export function watchBody(scope: Scope, response: Response): Response {
 		},
 		{ highWaterMark: READ_AHEAD_BYTES },
 	);
-	return Object.defineProperties(new Response(body, response), { url: { value: response.url }, type: { value: response.type } });
+	return Object.defineProperties(new Response(body, response), {
+		url: { value: response.url },
+		type: { value: response.type },
+	});
 }

@@ -86,8 +86,12 @@ function toError(request: ApiRequest, last: Attempt, maybeApplied: boolean, know
 
 	const forgotten = request.effect === 'decision' && (last.status === 404 || last.status === 410);
 	if (forgotten || (maybeApplied && request.effect !== 'none' && !stateKnown))
-		return new UnknownOutcomeError(`the outcome of the ${request.action} is unknown; repeat only that request: ${why}`, details);
-	if (!isFinal(last)) return new UnavailableError(`${request.action} failed; no coordinator is available: ${why}`, details);
+		return new UnknownOutcomeError(
+			`the outcome of the ${request.action} is unknown; repeat only that request: ${why}`,
+			details,
+		);
+	if (!isFinal(last))
+		return new UnavailableError(`${request.action} failed; no coordinator is available: ${why}`, details);
 	const conflict = ['lock_conflict', 'lock_timeout', 'deadlock'].includes(details.code ?? '');
 	return new (conflict ? ConflictError : RejectedError)(`${request.action} failed: ${why}`, details);
 }
@@ -108,10 +112,13 @@ interface Span {
 
 /** Returns the W3C header for OpenTelemetry's active span, if there is a valid one. */
 function traceHeaders(): http.OutgoingHttpHeaders {
-	const api = (globalThis as { [OTEL_API]?: { context?: { active(): { getValue(key: symbol): Span | undefined } } } })[OTEL_API];
+	const api = (globalThis as { [OTEL_API]?: { context?: { active(): { getValue(key: symbol): Span | undefined } } } })[
+		OTEL_API
+	];
 	const span = api?.context?.active().getValue(OTEL_SPAN)?.spanContext();
 	if (!span) return {};
-	const traceparent = `00-${span.traceId}-${span.spanId}-${(span.traceFlags ?? 0).toString(16).padStart(2, '0')}`.toLowerCase();
+	const traceparent =
+		`00-${span.traceId}-${span.spanId}-${(span.traceFlags ?? 0).toString(16).padStart(2, '0')}`.toLowerCase();
 	return /^00-(?!0+-)[\da-f]{32}-(?!0+-)[\da-f]{16}-[\da-f]{2}$/.test(traceparent) ? { traceparent } : {};
 }
 
@@ -157,7 +164,7 @@ export class Transport {
 		let { xid } = request;
 		let maybeApplied = false;
 		let redirected = false;
-		for (let failures = 0; ; ) {
+		for (let failures = 0; ;) {
 			const last = await this.#attempt(origin, request, payload);
 			if (last.status === undefined) {
 				maybeApplied ||= last.sent;
@@ -241,7 +248,9 @@ export class Transport {
 				let text = '';
 				response.setEncoding('utf8').on('error', fail);
 				response.on('data', (chunk: string) => (text += chunk));
-				response.on('end', () => finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }));
+				response.on('end', () =>
+					finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }),
+				);
 			});
 			outgoing.end(payload);
 		});

@@ -31,7 +31,9 @@ type KeyOptions = Optional<{
 	/** What operators search for, such as `order-4711`. It need not be unique. */
 	businessKey: string;
 }>;
-export type BeginOptions = CallOptions & KeyOptions & Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
+export type BeginOptions = CallOptions &
+	KeyOptions &
+	Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
 export type TransactionOptions = WaitOptions &
 	KeyOptions &
 	Optional<{
@@ -41,7 +43,8 @@ export type TransactionOptions = WaitOptions &
 		independent: boolean;
 	}>;
 
-export type RetryOptions = TransactionOptions & Optional<{ /** The most transactions to begin. Default: 10. */ attempts: number }>;
+export type RetryOptions = TransactionOptions &
+	Optional<{ /** The most transactions to begin. Default: 10. */ attempts: number }>;
 
 type TargetOptions = Optional<{
 	headers: Readonly<Record<string, string>>;
@@ -96,7 +99,8 @@ export type SagaStart = ({ machine: string; version?: string | undefined } | { d
 
 /** A saga's waiting step. `machine` is the saga's name, which tells apart the sagas of one business key. */
 export type WaitingStep = { step: string } & ({ xid: string } | { businessKey: string; machine?: string | undefined });
-export type AnswerOptions = CallOptions & Optional<{ /** For the history; in a refusal also its message. */ reason: string }>;
+export type AnswerOptions = CallOptions &
+	Optional<{ /** For the history; in a refusal also its message. */ reason: string }>;
 export type CancelOptions = CallOptions &
 	Optional<{ why: string; /** Drops the deliveries that are not due, even if others were made. */ remaining: boolean }>;
 

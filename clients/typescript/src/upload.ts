@@ -4,14 +4,16 @@ import type { IncomingMessage } from 'node:http';
 
 const digests = new WeakMap<IncomingMessage, () => string>();
 
-export const isUpload = (request: IncomingMessage): boolean => /^multipart\//i.test(request.headers['content-type'] ?? '');
+export const isUpload = (request: IncomingMessage): boolean =>
+	/^multipart\//i.test(request.headers['content-type'] ?? '');
 
 /** Returns the hash of the parts read so far, or undefined if reading began before `watchUpload()`. */
 export const uploadDigest = (request: IncomingMessage): string | undefined => digests.get(request)?.();
 
 /** Starts the hash of an upload with an Idempotency-Key. It omits the boundary, which changes with each retry. */
 export function watchUpload(request: IncomingMessage): void {
-	if (!isUpload(request) || !request.headers['idempotency-key'] || request.readableDidRead || digests.has(request)) return;
+	if (!isUpload(request) || !request.headers['idempotency-key'] || request.readableDidRead || digests.has(request))
+		return;
 	const [, quoted, plain] = /;\s*boundary=(?:"([^"]+)"|([^;\s]+))/i.exec(request.headers['content-type'] ?? '') ?? [];
 	const delimiter = `\r\n--${quoted ?? plain ?? ''}`;
 	const whole = createHash('sha256');

@@ -28,7 +28,9 @@ export interface Context {
 /** Middleware for Hono. Elsewhere, `wrap()` applies it to a handler. */
 export interface Middleware {
 	(context: Context, next: () => Promise<void>): Promise<void>;
-	wrap<R extends Request, Rest extends unknown[]>(handler: (request: R, ...rest: Rest) => Response | PromiseLike<Response>): (request: R, ...rest: Rest) => Promise<Response>;
+	wrap<R extends Request, Rest extends unknown[]>(
+		handler: (request: R, ...rest: Rest) => Response | PromiseLike<Response>,
+	): (request: R, ...rest: Rest) => Promise<Response>;
 }
 
 /** A route's handler, also in Hono. */
@@ -78,24 +80,33 @@ async function responseOf(next: Next): Promise<Response> {
 	const response = (await next()) as Partial<Response> | null | undefined;
 	// Response.error() has the status 0.
 	if (response?.status && typeof response.headers?.get === 'function') return response as Response;
-	throw new TypeError(`the handler in ${currentXid()} returned no Response; check for a missing \`return\` or \`await next()\``);
+	throw new TypeError(
+		`the handler in ${currentXid()} returned no Response; check for a missing \`return\` or \`await next()\``,
+	);
 }
 
 function middleware(name: string, around: (source: Source, next: Next) => Promise<Response>): Middleware {
 	const forHono = (context: Context, next: () => Promise<void>) => {
 		if (typeof next !== 'function' || !('req' in context))
-			throw new TypeError(`${name} is middleware for Hono; wrap a handler of Request with its wrap(), and in Express use xidMiddleware() and its kin`);
+			throw new TypeError(
+				`${name} is middleware for Hono; wrap a handler of Request with its wrap(), and in Express use xidMiddleware() and its kin`,
+			);
 		failBlocksOnError(context);
 		let inner: Response | undefined;
 		// Until a handler has responded, `res` makes up an empty 200.
-		return around(context, async () => (await next(), (inner = context.finalized ? context.res : undefined))).then((response) => {
-			if (response === inner) return;
-			// Hono would copy the old response's headers into the new one.
-			if (inner) Reflect.set(context, 'res', undefined);
-			context.res = response;
-		});
+		return around(context, async () => (await next(), (inner = context.finalized ? context.res : undefined))).then(
+			(response) => {
+				if (response === inner) return;
+				// Hono would copy the old response's headers into the new one.
+				if (inner) Reflect.set(context, 'res', undefined);
+				context.res = response;
+			},
+		);
 	};
-	const wrap: Middleware['wrap'] = (handler) => (request, ...rest) => around(request, async () => handler(request, ...rest));
+	const wrap: Middleware['wrap'] =
+		(handler) =>
+		(request, ...rest) =>
+			around(request, async () => handler(request, ...rest));
 	return Object.assign(forHono, { wrap });
 }
 
@@ -117,7 +128,12 @@ function discard(response: Response): void {
 }
 
 /** Runs `work` in the scope. Any error gets a response of at least 400. */
-async function respondIn(scope: Scope, source: Source, work: Next, { onError = console.error }: RouteOptions): Promise<Response> {
+async function respondIn(
+	scope: Scope,
+	source: Source,
+	work: Next,
+	{ onError = console.error }: RouteOptions,
+): Promise<Response> {
 	const earlier = 'req' in source ? source.error : undefined;
 	try {
 		const response = await withScope(scope, () => responseOf(work));
@@ -131,7 +147,13 @@ async function respondIn(scope: Scope, source: Source, work: Next, { onError = c
 		noteError(scope, error);
 		onError(error);
 	}
-	return toResponse(errorResponse(500, 'Failed', `the handler in ${scope.xid} threw an error or returned no response; roll back, and see the service's log`));
+	return toResponse(
+		errorResponse(
+			500,
+			'Failed',
+			`the handler in ${scope.xid} threw an error or returned no response; roll back, and see the service's log`,
+		),
+	);
 }
 
 /** Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller gets a 500, or a cut stream. */
@@ -196,7 +218,9 @@ export function join(options: JoinOptions = {}): Middleware {
 /** Hashes the body, and leaves it readable. A retry may change an upload's boundary, so the hash omits that. */
 async function bodyDigest(source: Source): Promise<string> {
 	const request = requestOf(source);
-	let body = Buffer.from(await (request.bodyUsed && 'req' in source ? source.req : request.clone()).arrayBuffer()).toString('latin1');
+	let body = Buffer.from(
+		await (request.bodyUsed && 'req' in source ? source.req : request.clone()).arrayBuffer(),
+	).toString('latin1');
 	const delimiter = /^multipart\//i.test(request.headers.get('content-type') ?? '') && /^--[^\r\n]+/.exec(body)?.[0];
 	if (delimiter) body = body.replaceAll(delimiter, '--');
 	return createHash('sha256').update(body, 'latin1').digest('hex');
@@ -238,9 +262,15 @@ function serve(handler: node.RequestHandler): Handler {
 		let request = requestOf(source);
 		// Hono keeps a body that its middleware has read.
 		if (request.bodyUsed && 'req' in source)
-			request = new Request(request.url, { method: request.method, headers: request.headers, body: await source.req.arrayBuffer() });
+			request = new Request(request.url, {
+				method: request.method,
+				headers: request.headers,
+				body: await source.req.arrayBuffer(),
+			});
 		return new Promise<Response>((resolve) => {
-			endpoint(request, (status, json) => resolve(new Response(json, { status, headers: { 'content-type': 'application/json' } })));
+			endpoint(request, (status, json) =>
+				resolve(new Response(json, { status, headers: { 'content-type': 'application/json' } })),
+			);
 		});
 	};
 }
@@ -255,11 +285,18 @@ export function participant<Connection, Data = unknown>(
 }
 
 /** `checkBack()` for `Request` and `Response`. */
-export function checkBack<Connection>(barrier: Barrier<Connection>, options?: Pick<node.ParticipantOptions, 'onError'>): Handler {
+export function checkBack<Connection>(
+	barrier: Barrier<Connection>,
+	options?: Pick<node.ParticipantOptions, 'onError'>,
+): Handler {
 	return serve(node.checkBack(barrier, options));
 }
 
 /** The `handler()` of a saga as code, for `Request` and `Response`. */
-export function saga<Connection>(code: SagaFunction<Connection>, barrier: Barrier<Connection>, options?: Omit<node.ParticipantOptions, 'requireTry'>): Handler {
+export function saga<Connection>(
+	code: SagaFunction<Connection>,
+	barrier: Barrier<Connection>,
+	options?: Omit<node.ParticipantOptions, 'requireTry'>,
+): Handler {
 	return serve(code.handler(barrier, options));
 }

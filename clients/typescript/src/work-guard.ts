@@ -4,7 +4,9 @@
 type Method = (...args: unknown[]) => unknown;
 
 function refuse(args: unknown[]): unknown {
-	const error = new Error("the handler has failed and the barrier's transaction is rolled back, so the statement was not sent");
+	const error = new Error(
+		"the handler has failed and the barrier's transaction is rolled back, so the statement was not sent",
+	);
 	const callback = args.at(-1);
 	if (typeof callback === 'function') return process.nextTick(callback, error);
 	if (typeof args[0] === 'object' && args[0] && 'submit' in args[0]) throw error; // a cursor of node-pg
@@ -15,7 +17,11 @@ function refuse(args: unknown[]): unknown {
  * Wraps a connection and its prepared statements, so that they refuse to run once `isRevoked()`. `onDoubt` runs before
  * a statement whose predecessor has failed or is still in flight, and so may have ended the transaction.
  */
-export function guardWork<Connection>(connection: Connection, isRevoked: () => boolean, onDoubt?: () => void): Connection {
+export function guardWork<Connection>(
+	connection: Connection,
+	isRevoked: () => boolean,
+	onDoubt?: () => void,
+): Connection {
 	let unconfirmed = 0;
 	const guard: ProxyHandler<object> = {
 		get(target, name) {

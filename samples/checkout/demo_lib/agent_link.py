@@ -5,6 +5,7 @@ single messages back. docs/reference/protocol.md describes the messages.
     "phase two"        a commit or rollback command, before the proxy receives it
     "phase two done"   the command's result, before treatyd receives it
 """
+
 import contextlib
 import io
 import socket
@@ -37,7 +38,7 @@ def messages(stream: io.BufferedIOBase) -> Iterator[Message]:
         while at < size:
             tag, length = struct.unpack_from(">BI", body, at)
             if tag == XID_TAG:
-                xid = body[at + 5:at + 5 + length].decode()
+                xid = body[at + 5 : at + 5 + length].decode()
             at += 5 + length
         yield Message(head + body, kind, number, xid)
 
@@ -82,11 +83,9 @@ class AgentLink:
             threading.Thread(target=self.serve, args=(proxy,), daemon=True).start()
 
     def serve(self, proxy: socket.socket) -> None:
-        with proxy, contextlib.suppress(OSError), \
-                socket.create_connection(("127.0.0.1", self.treatyd_port)) as treatyd:
+        with proxy, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.treatyd_port)) as treatyd:
             registrations: dict[int, str] = {}
-            down = threading.Thread(target=self.to_proxy, daemon=True,
-                                    args=(treatyd, proxy, registrations))
+            down = threading.Thread(target=self.to_proxy, daemon=True, args=(treatyd, proxy, registrations))
             down.start()
             self.carry(proxy, treatyd, registrations)
             with self.changed:  # held messages are lost with the connection
@@ -96,16 +95,14 @@ class AgentLink:
                 treatyd.shutdown(socket.SHUT_RDWR)
             down.join()
 
-    def to_proxy(self, treatyd: socket.socket, proxy: socket.socket,
-                 registrations: dict[int, str]) -> None:
+    def to_proxy(self, treatyd: socket.socket, proxy: socket.socket, registrations: dict[int, str]) -> None:
         self.carry(treatyd, proxy, registrations)
         with self.changed:  # a command that treatyd has sent arrives even after treatyd's death
             self.changed.wait_for(lambda: all(held.receiver != proxy for held in self.held))
         with contextlib.suppress(OSError):
             proxy.shutdown(socket.SHUT_WR)
 
-    def carry(self, sender: socket.socket, receiver: socket.socket,
-              registrations: dict[int, str]) -> None:
+    def carry(self, sender: socket.socket, receiver: socket.socket, registrations: dict[int, str]) -> None:
         with contextlib.suppress(OSError), sender.makefile("rb") as stream:
             receiver.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             receiver.sendall(stream.read(8))  # the greeting

@@ -1,4 +1,5 @@
 """A large order waits until somebody approves it. The scenario does, or not."""
+
 from __future__ import annotations
 
 import threading
@@ -18,25 +19,26 @@ PATIENT_MS = 50000
 def waiting(stack: Stack, token: str, ms: int) -> tuple[Background, str]:
     """A checkout that waits for its approval, and its xid."""
     checkout = Background(stack, token, approval_ms=ms * stack.patience)
-    xid = until("the order to wait for its approval", lambda: next(
-        (t["xid"] for t in stack.transactions()
-         if t["awaited"] and t["awaited"]["step"] == STEP), None))
+    xid = until(
+        "the order to wait for its approval",
+        lambda: next((t["xid"] for t in stack.transactions() if t["awaited"] and t["awaited"]["step"] == STEP), None),
+    )
     return checkout, xid
 
 
 def answer(stack: Stack, xid: str, word: str, *more: str) -> None:
     """As a person does it: again, until the coordinator has said yes."""
-    until(f"the coordinator to take the {word}", lambda: stack.treaty(
-        "saga", word, xid, STEP, "-y", "-r", "the demo's boss",
-        *more).returncode == 0)
+    until(
+        f"the coordinator to take the {word}",
+        lambda: stack.treaty("saga", word, xid, STEP, "-y", "-r", "the demo's boss", *more).returncode == 0,
+    )
 
 
 @scenario("a large order is approved", "committed", "saga")
 def approved(stack: Stack) -> str:
     checkout, xid = waiting(stack, "approved", PATIENT_MS)
     shown = stack.treaty("saga", "list").stdout
-    check(f'waiting for an answer to "{STEP}"' in shown,
-          f"treaty saga list does not tell it:\n{shown}")
+    check(f'waiting for an answer to "{STEP}"' in shown, f"treaty saga list does not tell it:\n{shown}")
     answer(stack, xid, "complete", "--result", '{"by": "the boss"}')
     return ending(checkout.result())
 
@@ -56,8 +58,7 @@ def forgotten(stack: Stack) -> str:
     return ending(Background(stack, "forgotten", approval_ms=300).result())
 
 
-@scenario("treatyd killed again and again around an approval",
-          "committed once", "saga")
+@scenario("treatyd killed again and again around an approval", "committed once", "saga")
 def killed(stack: Stack) -> str:
     """What was acknowledged counts, and nothing else does."""
     before = stack.audit()["orders"]
@@ -71,6 +72,7 @@ def killed(stack: Stack) -> str:
             treatyd.kill()
             treatyd.start()
         over.set()
+
     killer = threading.Thread(target=kills)
     killer.start()
     answers = 0
@@ -78,8 +80,7 @@ def killed(stack: Stack) -> str:
         answer(stack, xid, "complete", "--result", "1")
         answers += 1
     killer.join()
-    other = stack.treaty("saga", "complete", xid, STEP, "--result", "2", "-y",
-                         "-r", "another one")
+    other = stack.treaty("saga", "complete", xid, STEP, "--result", "2", "-y", "-r", "another one")
     check(other.returncode != 0, "another answer was taken, too")
     stack.note = f"approved {answers} times, always the same"
     end = ending(checkout.result())

@@ -1,5 +1,6 @@
 """The same events by further brokers at once; whatever dies on the way, each
 order gets one parcel or mail by each of them."""
+
 import contextlib
 import time
 from collections.abc import Iterator
@@ -15,13 +16,11 @@ also("brokers", "an order is an event", "the relay killed")
 @contextlib.contextmanager
 def consumers_killed(stack: Stack) -> Iterator[None]:
     """Not Kafka's: it would take 45 s to believe it."""
-    with killed_at(stack, "parcels-nats", "event done"), \
-            killed_at(stack, "parcels-rabbitmq", "event done"):
+    with killed_at(stack, "parcels-nats", "event done"), killed_at(stack, "parcels-rabbitmq", "event done"):
         yield
 
 
-@scenario("consumers killed after their commit", "heard once by each",
-          "brokers")
+@scenario("consumers killed after their commit", "heard once by each", "brokers")
 def after_their_commit(stack: Stack) -> str:
     return buy(stack, consumers_killed(stack))
 

@@ -1,5 +1,6 @@
 """What takes "paid" to further services, each by another broker: RabbitMQ, NATS
 and, where it can run, Kafka."""
+
 import glob
 import os
 import shutil
@@ -45,9 +46,10 @@ def lacking_kafka(build: str) -> str | None:
     folder = jars(build)
     if shutil.which("java") and os.path.exists(os.path.join(folder, "done")):
         return None
-    return ("it needs a JRE and its jars (45 MB). To get them: scripts/setup "
-            f"kafka && {os.path.relpath(KAFKA, ROOT)} fetch "
-            + os.path.relpath(folder, ROOT))
+    return (
+        "it needs a JRE and its jars (45 MB). To get them: scripts/setup "
+        f"kafka && {os.path.relpath(KAFKA, ROOT)} fetch " + os.path.relpath(folder, ROOT)
+    )
 
 
 def listens(port: int) -> bool:
@@ -59,12 +61,12 @@ def listens(port: int) -> bool:
 
 
 def run(stack: Stack, name: str, argv: list[str], port: int) -> None:
-    stack.processes[name] = Broker(name, argv, f"{stack.dir}/{name}.log",
-                                   lambda: listens(port))
+    stack.processes[name] = Broker(name, argv, f"{stack.dir}/{name}.log", lambda: listens(port))
     stack.processes[name].start()
 
 
 # ---- one of each ----
+
 
 def start_rabbitmq(stack: Stack, port: int) -> None:
     """With an epmd of its own, by which Erlang's nodes find each other: the one
@@ -76,39 +78,46 @@ def start_rabbitmq(stack: Stack, port: int) -> None:
         f.write(f"listeners.tcp.1 = 127.0.0.1:{port}\n")
     with open(f"{home}/plugins", "w", encoding="ascii") as f:
         f.write("[].\n")
-    run(stack, "epmd", ["env", "ERL_EPMD_ADDRESS=127.0.0.1", "epmd", "-port",
-                        str(epmd)], epmd)
-    run(stack, "rabbitmq", [
-        "env", f"HOME={home}", f"ERL_EPMD_PORT={epmd}",
-        "ERL_EPMD_ADDRESS=127.0.0.1", f"RABBITMQ_DIST_PORT={node}",
-        f"RABBITMQ_NODENAME=shop-{port}@localhost",
-        f"RABBITMQ_MNESIA_BASE={home}/data", f"RABBITMQ_LOG_BASE={home}/log",
-        f"RABBITMQ_CONFIG_FILE={home}/rabbitmq.conf",
-        f"RABBITMQ_ENABLED_PLUGINS_FILE={home}/plugins",
-        f"RABBITMQ_PID_FILE={home}/pid", "RABBITMQ_CONF_ENV_FILE=/dev/null",
-        "RABBITMQ_LOGS=-", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="
-        "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
-        "detached=yes",  # the script becomes the server
-        RABBITMQ], port)
+    run(stack, "epmd", ["env", "ERL_EPMD_ADDRESS=127.0.0.1", "epmd", "-port", str(epmd)], epmd)
+    run(
+        stack,
+        "rabbitmq",
+        [
+            "env",
+            f"HOME={home}",
+            f"ERL_EPMD_PORT={epmd}",
+            "ERL_EPMD_ADDRESS=127.0.0.1",
+            f"RABBITMQ_DIST_PORT={node}",
+            f"RABBITMQ_NODENAME=shop-{port}@localhost",
+            f"RABBITMQ_MNESIA_BASE={home}/data",
+            f"RABBITMQ_LOG_BASE={home}/log",
+            f"RABBITMQ_CONFIG_FILE={home}/rabbitmq.conf",
+            f"RABBITMQ_ENABLED_PLUGINS_FILE={home}/plugins",
+            f"RABBITMQ_PID_FILE={home}/pid",
+            "RABBITMQ_CONF_ENV_FILE=/dev/null",
+            "RABBITMQ_LOGS=-",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+            "detached=yes",  # the script becomes the server
+            RABBITMQ,
+        ],
+        port,
+    )
 
 
 def has_queue(stack: Stack) -> bool:
     """RabbitMQ 3 does so half a second after it was made. Who kills it before
     that never gets this quorum queue back."""
     files = glob.glob(f"{stack.dir}/rabbitmq/data/*/quorum/*/names.dets")
-    return not files or any(b"_paid" in Path(file).read_bytes()
-                            for file in files)
+    return not files or any(b"_paid" in Path(file).read_bytes() for file in files)
 
 
 def start_nats(stack: Stack, port: int) -> None:
-    run(stack, "nats", ["nats-server", "-a", "127.0.0.1", "-p", str(port),
-                        "-js", "-sd", f"{stack.dir}/nats"], port)
+    run(stack, "nats", ["nats-server", "-a", "127.0.0.1", "-p", str(port), "-js", "-sd", f"{stack.dir}/nats"], port)
 
 
 def start_kafka(stack: Stack, port: int) -> None:
     where = [jars(stack.build), f"{stack.dir}/kafka"]
-    subprocess.run([KAFKA, "make", *where, str(port), str(free_port())],
-                   check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([KAFKA, "make", *where, str(port), str(free_port())], check=True, stdout=subprocess.DEVNULL)
     with open(f"{where[1]}/server.properties", "a", encoding="ascii") as f:
         f.write("auto.create.topics.enable=true\n")
     run(stack, "kafka", [KAFKA, "run", *where], port)
@@ -149,18 +158,23 @@ def start(stack: Stack) -> None:
     together(lambda name: KINDS[name].start(stack, ports[name]), names)
     with open(f"{stack.dir}/relay.conf", "a", encoding="ascii") as f:
         for name in names:
-            f.write(f"[{KINDS[name].scheme}://shop]\ntopics = paid\ntimeout = 2s\n"
-                    f"address = 127.0.0.1:{ports[name]}\n")
+            f.write(f"[{KINDS[name].scheme}://shop]\ntopics = paid\ntimeout = 2s\naddress = 127.0.0.1:{ports[name]}\n")
     stack.processes["relay"].popen.send_signal(signal.SIGHUP)
-    until("the relay to read its file", lambda: events.says(
-        f"{stack.dir}/relay.log", "was read again"))
+    until("the relay to read its file", lambda: events.says(f"{stack.dir}/relay.log", "was read again"))
     for name in names:
         scheme, _, service = KINDS[name]
         hearer = f"{service}-{name}"
         events.add_service(
-            stack, hearer, f"{scheme}://127.0.0.1:{ports[name]}/paid", [
+            stack,
+            hearer,
+            f"{scheme}://127.0.0.1:{ports[name]}/paid",
+            [
                 os.path.join(stack.build, f"samples/checkout/checkout-{service}"),
-                "--treaty", stack.agents, "--db",
-                f"sqlite:{stack.dir}/{hearer}.db"])
+                "--treaty",
+                stack.agents,
+                "--db",
+                f"sqlite:{stack.dir}/{hearer}.db",
+            ],
+        )
         events.subscribe(stack, name, f"{scheme}://shop/paid")
     until("RabbitMQ to write its queue down", lambda: has_queue(stack))

@@ -1,5 +1,6 @@
 """A way to a server that can be cut, as a bad switch does it: nothing is
 refused, nothing arrives, and what was on its way comes when it is whole again."""
+
 import contextlib
 import socket
 import threading
@@ -18,8 +19,7 @@ class Cable:
         with contextlib.suppress(OSError):
             while True:
                 client, _ = self.listener.accept()
-                threading.Thread(target=self.connect, args=(client,),
-                                 daemon=True).start()
+                threading.Thread(target=self.connect, args=(client,), daemon=True).start()
 
     def connect(self, client: socket.socket) -> None:
         """Where nobody listens any more connections are refused from now on."""
@@ -35,8 +35,7 @@ class Cable:
 
     def carry_both(self, client: socket.socket, server: socket.socket) -> None:
         with server:
-            back = threading.Thread(target=self.carry, args=(server, client),
-                                    daemon=True)
+            back = threading.Thread(target=self.carry, args=(server, client), daemon=True)
             back.start()
             self.carry(client, server)
             back.join()

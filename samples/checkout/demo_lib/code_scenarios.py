@@ -1,4 +1,5 @@
 """The polyglot checkout as a saga in code (../polyglot/order/saga.py)."""
+
 from functools import partial
 
 from matrix import check, scenario
@@ -8,6 +9,7 @@ from stack import until
 
 def checkout(token: str, answer: str | None, points: list[str], quantity: int, stack: PolyglotStack) -> str:
     """Kills the order service at each breakpoint: the first is before the wait, and the second after it."""
+
     def kill_at(point: str) -> None:
         until(f"the saga to reach {point}", lambda: stack.how_many_hold("order", point))
         stack.processes["order"].kill_service()
@@ -16,7 +18,9 @@ def checkout(token: str, answer: str | None, points: list[str], quantity: int, s
     before = stack.audit()["orders"]
     if points:
         stack.arm("order", points[0])
-    xid = stack.must("POST", "order", "/saga/checkout", {"token": token, "user": "u1", "item": "book", "quantity": quantity})["xid"]
+    xid = stack.must(
+        "POST", "order", "/saga/checkout", {"token": token, "user": "u1", "item": "book", "quantity": quantity}
+    )["xid"]
     if points:
         kill_at(points[0])
         stack.arm("order", points[1])
@@ -34,6 +38,10 @@ for name, expected, run in (
     ("confirmed", "committed", partial(checkout, "code-confirmed", "confirm", [], 1)),
     ("balance too low", "rolled back", partial(checkout, "code-poor", None, [], 1000)),
     ("killed in two steps", "committed", partial(checkout, "code-killed", "confirm", ["deduct action", "record"], 1)),
-    ("cancelled and killed", "rolled back", partial(checkout, "code-cancelled", "cancel", ["pick action", "deduct compensate"], 1)),
+    (
+        "cancelled and killed",
+        "rolled back",
+        partial(checkout, "code-cancelled", "cancel", ["pick action", "deduct compensate"], 1),
+    ),
 ):
     scenario("saga as code: " + name, expected, services="polyglot")(run)

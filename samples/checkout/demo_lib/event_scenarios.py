@@ -2,6 +2,7 @@
 treaty-relay to a Redis stream, and from there to `mails`, which uses
 libtreaty-consume, and to `stamps`, which uses nothing. Whatever dies on the
 way, each order gets one mail and one stamp."""
+
 import contextlib
 import time
 from collections.abc import Iterator
@@ -15,19 +16,15 @@ def heard(stack: Stack) -> list[int]:
     return [now[name] for name in stack.hearers]
 
 
-def buy(stack: Stack,
-        trouble: contextlib.AbstractContextManager[None] | None = None) -> str:
+def buy(stack: Stack, trouble: contextlib.AbstractContextManager[None] | None = None) -> str:
     """How often each has heard of a checkout that is made amid the trouble."""
     before = heard(stack)
     with trouble or contextlib.nullcontext():
-        answer = stack.checkout(f"event-{sum(before)}", user="u24",
-                                item="book")
+        answer = stack.checkout(f"event-{sum(before)}", user="u24", item="book")
         check(ending(answer) == "committed", str(answer))
-    until("each to have heard of it", lambda: all(
-        now > then for now, then in zip(heard(stack), before, strict=True)))
+    until("each to have heard of it", lambda: all(now > then for now, then in zip(heard(stack), before, strict=True)))
     until("the message to end", lambda: not stack.transactions())
-    got = [now - then
-           for now, then in zip(heard(stack), before, strict=True)]
+    got = [now - then for now, then in zip(heard(stack), before, strict=True)]
     return "heard once by each" if set(got) == {1} else f"heard {got}"
 
 
@@ -75,8 +72,7 @@ def redis_frozen(stack: Stack) -> str:
     return buy(stack, still(stack, "redis"))
 
 
-@scenario("a consumer killed after its commit", "heard once by each",
-          "events")
+@scenario("a consumer killed after its commit", "heard once by each", "events")
 def consumer_killed(stack: Stack) -> str:
     end = buy(stack, killed_at(stack, "mails", "event done"))
     stack.note = "it came twice, mailed once"

@@ -1,5 +1,6 @@
 """What takes "paid" to two services that know nothing of the shop: a relay, a
 Redis stream, and the services `mails` and `stamps`, each a consumer group."""
+
 import os
 import shutil
 import socket
@@ -39,44 +40,70 @@ def add_service(stack: Stack, name: str, stream: str, argv: list[str]) -> None:
     before = stack.audit()["to_tell"]
     port = free_port()
     stack.url[name] = f"http://127.0.0.1:{port}"
-    stack.add(name, [*argv, "--port", str(port), "--events", stream],
-              lambda: ask("GET", stack.url[name] + "/audit")[0] == 200,
-              under=[] if name == "stamps" else None)
+    stack.add(
+        name,
+        [*argv, "--port", str(port), "--events", stream],
+        lambda: ask("GET", stack.url[name] + "/audit")[0] == 200,
+        under=[] if name == "stamps" else None,
+    )
     stack.hearers[name] = before
 
 
 def subscribe(stack: Stack, name: str, to: str) -> None:
     """From then on each order that is paid by message is an event there."""
-    done = stack.treaty("topic", "subscribe", "checkout-paid", name,
-                        "msg:" + to)
+    done = stack.treaty("topic", "subscribe", "checkout-paid", name, "msg:" + to)
     if done.returncode != 0:
         raise RuntimeError(done.stdout)
 
 
-def start_redis_and_relay(stack: Stack, redis: int, name: str,
-                          settings: str) -> None:
+def start_redis_and_relay(stack: Stack, redis: int, name: str, settings: str) -> None:
     """`redis` is the port; `settings` go into the relay's section redis://NAME."""
     config = f"{stack.dir}/relay.conf"
     with open(config, "w", encoding="ascii") as f:
-        f.write(f"address = {stack.agents}\n[redis://{name}]\n"
-                f"address = 127.0.0.1:{redis}\n{settings}\ntimeout = 2s\n")
-    stack.add("redis", [
-        "redis-server", "--port", str(redis), "--bind", "127.0.0.1", "--dir",
-        stack.dir, "--save", "", "--appendonly", "yes", "--appendfsync",
-        "always"], lambda: answers(redis), under=[])
-    stack.add("relay", [
-        os.path.join(stack.build, "relay/treaty-relay"), "--config", config],
-        lambda: says(f"{stack.dir}/relay.log", "relaying"), under=[])
+        f.write(f"address = {stack.agents}\n[redis://{name}]\naddress = 127.0.0.1:{redis}\n{settings}\ntimeout = 2s\n")
+    stack.add(
+        "redis",
+        [
+            "redis-server",
+            "--port",
+            str(redis),
+            "--bind",
+            "127.0.0.1",
+            "--dir",
+            stack.dir,
+            "--save",
+            "",
+            "--appendonly",
+            "yes",
+            "--appendfsync",
+            "always",
+        ],
+        lambda: answers(redis),
+        under=[],
+    )
+    stack.add(
+        "relay",
+        [os.path.join(stack.build, "relay/treaty-relay"), "--config", config],
+        lambda: says(f"{stack.dir}/relay.log", "relaying"),
+        under=[],
+    )
 
 
 def start(stack: Stack) -> None:
     redis = free_port()
     stream = f"redis://127.0.0.1:{redis}/paid"
     start_redis_and_relay(stack, redis, "shop", "topics = paid")
-    add_service(stack, "mails", stream, [
-        os.path.join(stack.build, "samples/checkout/checkout-mails"),
-        "--treaty", stack.agents, "--db", f"sqlite:{stack.dir}/mails.db"])
-    add_service(stack, "stamps", stream, [
-        os.path.join(HERE, "../events/stamps"),
-        "--db", f"{stack.dir}/stamps.db"])
+    add_service(
+        stack,
+        "mails",
+        stream,
+        [
+            os.path.join(stack.build, "samples/checkout/checkout-mails"),
+            "--treaty",
+            stack.agents,
+            "--db",
+            f"sqlite:{stack.dir}/mails.db",
+        ],
+    )
+    add_service(stack, "stamps", stream, [os.path.join(HERE, "../events/stamps"), "--db", f"{stack.dir}/stamps.db"])
     subscribe(stack, "redis", "redis://shop/paid")

@@ -1,5 +1,6 @@
 """Three treatyds with one store: a PostgreSQL and its synchronous replica. One
 leads, and has one trouble after the other."""
+
 from __future__ import annotations
 
 import os
@@ -36,24 +37,26 @@ class Store:
         dsn = stack.start_servers("store", "postgresql")["postgresql"]
         with Starting():
             replica = subprocess.run(
-                [SERVERS, "replica", self.folder], check=True, text=True,
-                stdout=subprocess.PIPE, start_new_session=True).stdout.split()[1]
+                [SERVERS, "replica", self.folder], check=True, text=True, stdout=subprocess.PIPE, start_new_session=True
+            ).stdout.split()[1]
         self.ports = [urlsplit(url).port or 0 for url in (dsn, replica)]
 
         def psql(sql: str) -> str:
-            return subprocess.run(["psql", "-qXAt", dsn, "-c", sql], check=True,
-                                  text=True, stdout=subprocess.PIPE).stdout
+            return subprocess.run(
+                ["psql", "-qXAt", dsn, "-c", sql], check=True, text=True, stdout=subprocess.PIPE
+            ).stdout
+
         psql("ALTER SYSTEM SET synchronous_standby_names = '*'")
         psql("SELECT pg_reload_conf()")
-        until("commits to wait for the replica", lambda: "sync" in psql(
-            "SELECT sync_state FROM pg_stat_replication").split())
+        until(
+            "commits to wait for the replica",
+            lambda: "sync" in psql("SELECT sync_state FROM pg_stat_replication").split(),
+        )
 
     def fail_over(self) -> None:
         """The server is gone for good, and its replica takes its place."""
-        for words in (["kill", self.folder, "postgresql"],
-                      ["promote", self.folder]):
-            subprocess.run([SERVERS, *words], check=True,
-                           start_new_session=True)
+        for words in (["kill", self.folder, "postgresql"], ["promote", self.folder]):
+            subprocess.run([SERVERS, *words], check=True, start_new_session=True)
 
 
 class Node:
@@ -61,16 +64,27 @@ class Node:
         self.stack, self.name = stack, name
         self.cables = [Cable(port) for port in stack.store.ports]
         hosts = ",".join(f"127.0.0.1:{cable.port}" for cable in self.cables)
-        self.agents, stack.url[name] = stack.add_treatyd(name, [
-            *args, "--node", name, "--coordinator", "shop:1",
-            "--store", f"postgresql://treaty@{hosts}/postgres",
-            "--store-timeout", f"{3 * stack.patience}s",
-            "--lease", f"{LEASE_S * stack.patience}s"], "/healthz")
+        self.agents, stack.url[name] = stack.add_treatyd(
+            name,
+            [
+                *args,
+                "--node",
+                name,
+                "--coordinator",
+                "shop:1",
+                "--store",
+                f"postgresql://treaty@{hosts}/postgres",
+                "--store-timeout",
+                f"{3 * stack.patience}s",
+                "--lease",
+                f"{LEASE_S * stack.patience}s",
+            ],
+            "/healthz",
+        )
         self.process: Any = stack.processes[name]
 
     def leads(self) -> bool:
-        return ask("GET", self.stack.url[self.name] + "/readyz",
-                   timeout=5)[0] == 200
+        return ask("GET", self.stack.url[self.name] + "/readyz", timeout=5)[0] == 200
 
     def freeze(self) -> None:
         self.process.popen.send_signal(signal.SIGSTOP)
@@ -89,8 +103,7 @@ class Node:
     def relieve(self) -> None:
         """By the next one, as soon as that is known to be there."""
         then = NODES[(NODES.index(self.name) + 1) % len(NODES)]
-        until(f"{then} to take over", lambda: self.stack.treaty(
-            "group", "move", then).returncode == 0)
+        until(f"{then} to take over", lambda: self.stack.treaty("group", "move", then).returncode == 0)
 
 
 class Trouble(NamedTuple):
@@ -99,12 +112,15 @@ class Trouble(NamedTuple):
     end: Callable[[Node], None]
 
 
-TROUBLES = {t.name: t for t in (
-    Trouble("killed", lambda n: n.process.kill(), lambda n: n.process.start()),
-    Trouble("frozen", Node.freeze, Node.go_on),
-    Trouble("cut off", Node.cut, Node.join),
-    Trouble("relieved", Node.relieve, lambda n: None),
-)}
+TROUBLES = {
+    t.name: t
+    for t in (
+        Trouble("killed", lambda n: n.process.kill(), lambda n: n.process.start()),
+        Trouble("frozen", Node.freeze, Node.go_on),
+        Trouble("cut off", Node.cut, Node.join),
+        Trouble("relieved", Node.relieve, lambda n: None),
+    )
+}
 
 
 class Leader:
@@ -137,8 +153,7 @@ class Leader:
         if victim is None:
             return
         then = self.stack.at_work()
-        self.stack.took_over(victim.name, self.trouble.name, then,
-                             time.monotonic() - self.since)
+        self.stack.took_over(victim.name, self.trouble.name, then, time.monotonic() - self.since)
         self.trouble.end(victim)
         self.victim = None
 
@@ -159,9 +174,12 @@ class GroupStack(Stack):
 
     def at_work(self) -> str:
         """Who leads, and has no trouble."""
-        return until("somebody to lead", lambda: next(
-            (name for name, node in self.nodes.items()
-             if node is not self.leader.victim and node.leads()), None))
+        return until(
+            "somebody to lead",
+            lambda: next(
+                (name for name, node in self.nodes.items() if node is not self.leader.victim and node.leads()), None
+            ),
+        )
 
     def own(self, token: str) -> str:
         """… and with another trouble, too."""
@@ -169,9 +187,11 @@ class GroupStack(Stack):
 
     def coordinator(self, path: str) -> tuple[int, dict]:
         """Somebody else may lead before the question arrives."""
+
         def question() -> tuple[int, dict]:
             status, answer = super(GroupStack, self).coordinator(path)
             return (503 if status in (0, 401) else status), answer
+
         return until_known(question)
 
     def took_over(self, old: str, trouble: str, new: str, after: float) -> None:
@@ -185,8 +205,7 @@ class GroupStack(Stack):
     def said(self) -> str:
         text = ""
         for name in self.nodes:
-            with open(os.path.join(self.dir, name + ".log"),
-                      encoding="utf-8") as f:
+            with open(os.path.join(self.dir, name + ".log"), encoding="utf-8") as f:
                 text += f.read()
         return text
 
@@ -200,6 +219,6 @@ class GroupStack(Stack):
         super().revive()
 
     def wait_for_enter(self, left: list[str]) -> None:
-        super().wait_for_enter([
-            *left, "and two more treatyds: see `treaty group`, and let another "
-            "one lead with `treaty group move b`"])
+        super().wait_for_enter(
+            [*left, "and two more treatyds: see `treaty group`, and let another one lead with `treaty group move b`"]
+        )

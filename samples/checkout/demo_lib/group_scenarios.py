@@ -1,5 +1,6 @@
 """What is done to one treatyd elsewhere is done to the leader of three here, in
 each of four ways; and all of them in the middle of a crowd."""
+
 from __future__ import annotations
 
 import threading
@@ -16,11 +17,11 @@ BUYERS = 8
 MUGS = 10000
 
 
-def in_trouble(trouble: str, run: Callable[[GroupStack], str]
-               ) -> Callable[[GroupStack], str]:
+def in_trouble(trouble: str, run: Callable[[GroupStack], str]) -> Callable[[GroupStack], str]:
     def play(stack: GroupStack) -> str:
         stack.leader.trouble = TROUBLES[trouble]
         return run(stack)
+
     return play
 
 
@@ -31,11 +32,16 @@ def with_group() -> list[Scenario]:
     known = [s for s in SCENARIOS if s.name.startswith(KILLED)]
     for n, old in enumerate(known):
         for t, trouble in enumerate(TROUBLES):
-            modes = [mode for m, mode in enumerate(old.modes)
-                     if m == 0 or (n + m) % len(TROUBLES) == t]
-            found.append(Scenario(
-                f"the leader {trouble} {old.name.removeprefix(KILLED)}",
-                old.expectations, modes, in_trouble(trouble, old.run), "group"))
+            modes = [mode for m, mode in enumerate(old.modes) if m == 0 or (n + m) % len(TROUBLES) == t]
+            found.append(
+                Scenario(
+                    f"the leader {trouble} {old.name.removeprefix(KILLED)}",
+                    old.expectations,
+                    modes,
+                    in_trouble(trouble, old.run),
+                    "group",
+                )
+            )
     return found
 
 
@@ -43,8 +49,7 @@ def buy(stack: GroupStack, over: threading.Event, who: int) -> Counter[str]:
     """One after the other, of something that nobody else wants."""
     ends: Counter[str] = Counter()
     while not over.is_set():
-        ends[ending(stack.checkout(f"mug-{who}-{sum(ends.values())}",
-                                   user=f"u{who}", item=mug(stack, who)))] += 1
+        ends[ending(stack.checkout(f"mug-{who}-{sum(ends.values())}", user=f"u{who}", item=mug(stack, who)))] += 1
     return ends
 
 
@@ -52,12 +57,10 @@ def mug(stack: GroupStack, who: int) -> str:
     return f"mug-{stack.mode}-{who}"
 
 
-@scenario("a crowd buys while all that happens", "every answer was true",
-          "at tcc xa saga msg", store="group")
+@scenario("a crowd buys while all that happens", "every answer was true", "at tcc xa saga msg", store="group")
 def crowd(stack: GroupStack) -> str:
     for who in range(BUYERS):
-        stack.must("POST", "goods", "/stock", {
-            "item": mug(stack, who), "quantity": MUGS, "price": 1})
+        stack.must("POST", "goods", "/stock", {"item": mug(stack, who), "quantity": MUGS, "price": 1})
         stack.stock_before += MUGS
     before = stack.audit()["orders"]
     over = threading.Event()
@@ -77,12 +80,10 @@ def crowd(stack: GroupStack) -> str:
     made = stack.audit()["orders"] - before
     stack.note = ", ".join(f"{n} {end}" for end, n in sorted(ends.items()))
     check(set(ends) <= {"committed", "rolled back"}, stack.note)
-    return "every answer was true" if made == ends["committed"] > 0 \
-        else f"{made} orders"
+    return "every answer was true" if made == ends["committed"] > 0 else f"{made} orders"
 
 
-@scenario("the database gone, its replica promoted", "committed", "mixed",
-          store="group")
+@scenario("the database gone, its replica promoted", "committed", "mixed", store="group")
 def fail_over(stack: GroupStack) -> str:
     stack.store.fail_over()
     return ending(stack.checkout("fail-over", item="book"))

@@ -1,4 +1,5 @@
 """The checkout with the services of ../polyglot, each behind its own treaty-proxy."""
+
 import contextlib
 import os
 import signal
@@ -22,8 +23,9 @@ def folder_of(build: str) -> str:
 def install(build: str, wallet: str = "go") -> None:
     if not os.path.exists(os.path.join(build, "proxy/treaty-proxy")):
         sys.exit(f"demo: there is no treaty-proxy in {build}; `make demo SERVICES=polyglot` builds it")
-    installer = subprocess.Popen([sys.executable, os.path.join(HERE, "../polyglot/install"),
-                                  folder_of(build), wallet], start_new_session=True)
+    installer = subprocess.Popen(
+        [sys.executable, os.path.join(HERE, "../polyglot/install"), folder_of(build), wallet], start_new_session=True
+    )
     try:
         if installer.wait():
             sys.exit("demo: the services could not be installed")
@@ -61,13 +63,14 @@ class PolyglotStack(Stack):
     wallet = "Go"
 
     def start(self) -> None:
-        print("demo: starting PostgreSQL, MariaDB, treatyd, three proxies and three services",
-              flush=True)
+        print("demo: starting PostgreSQL, MariaDB, treatyd, three proxies and three services", flush=True)
         servers = self.start_servers("db")
-        subprocess.run(["psql", "-qX", servers["postgresql"], "-c", "CREATE DATABASE goods"],
-                       check=True)
-        self.dsn = {"order": servers["postgresql"], "user": servers["mariadb"],
-                    "goods": servers["postgresql"].rsplit("/", 1)[0] + "/goods"}
+        subprocess.run(["psql", "-qX", servers["postgresql"], "-c", "CREATE DATABASE goods"], check=True)
+        self.dsn = {
+            "order": servers["postgresql"],
+            "user": servers["mariadb"],
+            "goods": servers["postgresql"].rsplit("/", 1)[0] + "/goods",
+        }
         ports = {name: free_port() for name in SERVICES}
         self.url = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
         self.lossy = LossyProxy(ports["user"])
@@ -85,39 +88,77 @@ class PolyglotStack(Stack):
         self.fill()
 
     def pod(self, service: str, port: int, proxy: Process, proxy_port: int) -> Pod:
-        return Pod(service, [*self.command(service, proxy_port), "--port", str(port)],
-                   f"{self.dir}/{service}.log", self.url[service], proxy)
+        return Pod(
+            service,
+            [*self.command(service, proxy_port), "--port", str(port)],
+            f"{self.dir}/{service}.log",
+            self.url[service],
+            proxy,
+        )
 
     def proxy(self, service: str, name: str, port: int, coordinator: str) -> Process:
         metrics = f"127.0.0.1:{free_port()}"
-        return Process(name, [
-            os.path.join(self.build, "proxy/treaty-proxy"),
-            "--listen", f"{urlsplit(self.dsn[service]).scheme}://127.0.0.1:{port}",
-            "--database", self.dsn[service], "--coordinator", coordinator,
-            "--application", service, "--strict", "--metrics-listen", metrics],
-            f"{self.dir}/{name}.log", lambda: ask("GET", f"http://{metrics}/readyz")[0] == 200)
+        return Process(
+            name,
+            [
+                os.path.join(self.build, "proxy/treaty-proxy"),
+                "--listen",
+                f"{urlsplit(self.dsn[service]).scheme}://127.0.0.1:{port}",
+                "--database",
+                self.dsn[service],
+                "--coordinator",
+                coordinator,
+                "--application",
+                service,
+                "--strict",
+                "--metrics-listen",
+                metrics,
+            ],
+            f"{self.dir}/{name}.log",
+            lambda: ask("GET", f"http://{metrics}/readyz")[0] == 200,
+        )
 
     def command(self, service: str, proxy_port: int) -> list[str]:
         home = os.path.join(folder_of(self.build), service)
         db = urlsplit(self.dsn[service])
-        return ["env", "TREATY_COMPAT=0.6", *{
-            "order": [f"PGPORT={proxy_port}", f"PGUSER={db.username}", f"PGDATABASE={db.path[1:]}",
-                      f"GOODS_URL={self.url['goods']}", f"USER_URL=http://127.0.0.1:{self.lossy.port}",
-                      f"ORDER_URL={self.url['order']}", f"TREATY_SERVER={self.url['treatyd']}",
-                      f"TREATY_TOKEN_FILE={self.dir}/order.token",
-                      f"PYTHONPATH={home}", home + "/env/bin/python", "-m", "order"],
-            "user": [f"DATABASE_DSN={db.username}:{db.password}@tcp(127.0.0.1:{proxy_port}){db.path}",
-                     home + "/user"],
-            "goods": [f"DATABASE_URL=postgresql://{db.username}@127.0.0.1:{proxy_port}{db.path}",
-                      "node", home + "/main.js"],
-        }[service]]
+        return [
+            "env",
+            "TREATY_COMPAT=0.6",
+            *{
+                "order": [
+                    f"PGPORT={proxy_port}",
+                    f"PGUSER={db.username}",
+                    f"PGDATABASE={db.path[1:]}",
+                    f"GOODS_URL={self.url['goods']}",
+                    f"USER_URL=http://127.0.0.1:{self.lossy.port}",
+                    f"ORDER_URL={self.url['order']}",
+                    f"TREATY_SERVER={self.url['treatyd']}",
+                    f"TREATY_TOKEN_FILE={self.dir}/order.token",
+                    f"PYTHONPATH={home}",
+                    home + "/env/bin/python",
+                    "-m",
+                    "order",
+                ],
+                "user": [
+                    f"DATABASE_DSN={db.username}:{db.password}@tcp(127.0.0.1:{proxy_port}){db.path}",
+                    home + "/user",
+                ],
+                "goods": [
+                    f"DATABASE_URL=postgresql://{db.username}@127.0.0.1:{proxy_port}{db.path}",
+                    "node",
+                    home + "/main.js",
+                ],
+            }[service],
+        ]
 
     def use(self, mode: str) -> None:
         self.mode = mode
 
     def describe(self) -> str:
-        return (f"order in Django on PostgreSQL, user in {self.wallet} on MariaDB, goods in Node.js on "
-                "PostgreSQL, each behind a treaty-proxy")
+        return (
+            f"order in Django on PostgreSQL, user in {self.wallet} on MariaDB, goods in Node.js on "
+            "PostgreSQL, each behind a treaty-proxy"
+        )
 
     @contextlib.contextmanager
     def another(self, name: str) -> Iterator[None]:
@@ -162,12 +203,24 @@ class JavaWalletStack(PolyglotStack):
         if service != "user":
             return super().pod(service, port, proxy, proxy_port)
         db = urlsplit(self.dsn[service])
-        pod = Pod(service, [
-            "env", f"SERVER_PORT={port}", f"SPRING_DATASOURCE_URL=jdbc:mariadb://127.0.0.1:{proxy_port}{db.path}",
-            f"SPRING_DATASOURCE_USERNAME={db.username}", f"SPRING_DATASOURCE_PASSWORD={db.password}",
-            "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",  # it restarts often
-            "-Dcom.zaxxer.hikari.aliveBypassWindowMs=0",  # so does its proxy: test each pooled connection
-            "-jar", os.path.join(folder_of(self.build), "user-java/target/wallet-1.jar")],
-            f"{self.dir}/{service}.log", self.url[service], proxy)
+        pod = Pod(
+            service,
+            [
+                "env",
+                f"SERVER_PORT={port}",
+                f"SPRING_DATASOURCE_URL=jdbc:mariadb://127.0.0.1:{proxy_port}{db.path}",
+                f"SPRING_DATASOURCE_USERNAME={db.username}",
+                f"SPRING_DATASOURCE_PASSWORD={db.password}",
+                "java",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:+UseSerialGC",  # it restarts often
+                "-Dcom.zaxxer.hikari.aliveBypassWindowMs=0",  # so does its proxy: test each pooled connection
+                "-jar",
+                os.path.join(folder_of(self.build), "user-java/target/wallet-1.jar"),
+            ],
+            f"{self.dir}/{service}.log",
+            self.url[service],
+            proxy,
+        )
         pod.clean_status = 128 + signal.SIGTERM  # a JVM's, after an orderly shutdown
         return pod

@@ -1,4 +1,5 @@
 """Ports for servers that may be killed and started again."""
+
 import random
 import socket
 

@@ -1,4 +1,5 @@
 """kill -9 of each treaty-proxy while its service keeps running, and the reverse."""
+
 from functools import partial
 
 from matrix import Background, check, ending, scenario

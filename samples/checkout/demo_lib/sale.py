@@ -1,4 +1,5 @@
 """The processes of the flash sale, and the reconciliation that ends it."""
+
 import json
 import os
 import re
@@ -22,6 +23,7 @@ FOLDER = os.path.normpath(os.path.join(HERE, "../flash_sale"))
 class NaiveCheck(BaseHTTPRequestHandler):
     """The obvious answer to a check-back: is the xid in Redis? It is wrong,
     because a script that is merely late can still run after the answer "no"."""
+
     stack: "SaleStack"
 
     def do_GET(self) -> None:
@@ -38,8 +40,7 @@ class NaiveCheck(BaseHTTPRequestHandler):
 class SaleStack(Stack):
     """treatyd, Redis, the relay, the shop and its database."""
 
-    def __init__(self, build: str, db: str, valgrind: bool = False,
-                 naive_check: bool = False) -> None:
+    def __init__(self, build: str, db: str, valgrind: bool = False, naive_check: bool = False) -> None:
         super().__init__(build, db, valgrind)
         self.naive_check = naive_check
         self.problems: set[str] = set()
@@ -52,16 +53,28 @@ class SaleStack(Stack):
         port = free_port()
         self.url = {"shop": f"http://127.0.0.1:{port}"}
         check = self.start_naive_check() if self.naive_check else None
-        self.start_treatyd(["--retry-first", "100ms", "--retry-max", "1s",
-                            *(["--http-targets", check] if check else [])])
-        events.start_redis_and_relay(self, self.redis_port, "cache",
-                                     "barrier_tags = sale")
-        self.add("shop", [
-            os.path.join(self.build, "samples/checkout/checkout-shop"),
-            "--port", str(port), "--db", self.shop_dsn, "--treaty", self.agents,
-            "--redis", str(self.redis_port), "--scripts", FOLDER,
-            *(["--producer", check] if check else [])],
-            lambda: ask("GET", self.url["shop"] + "/holding")[0] == 200)
+        self.start_treatyd(
+            ["--retry-first", "100ms", "--retry-max", "1s", *(["--http-targets", check] if check else [])]
+        )
+        events.start_redis_and_relay(self, self.redis_port, "cache", "barrier_tags = sale")
+        self.add(
+            "shop",
+            [
+                os.path.join(self.build, "samples/checkout/checkout-shop"),
+                "--port",
+                str(port),
+                "--db",
+                self.shop_dsn,
+                "--treaty",
+                self.agents,
+                "--redis",
+                str(self.redis_port),
+                "--scripts",
+                FOLDER,
+                *(["--producer", check] if check else []),
+            ],
+            lambda: ask("GET", self.url["shop"] + "/holding")[0] == 200,
+        )
 
     def start_naive_check(self) -> str:
         NaiveCheck.stack = self
@@ -71,15 +84,22 @@ class SaleStack(Stack):
 
     def redis(self, *words: str) -> str | None:
         """The reply; None if Redis failed."""
-        done = subprocess.run(["redis-cli", "-e", "-p", str(self.redis_port),
-                               *words], capture_output=True, text=True)
+        done = subprocess.run(["redis-cli", "-e", "-p", str(self.redis_port), *words], capture_output=True, text=True)
         return None if done.returncode else done.stdout.strip()
 
     def reconcile_command(self) -> list[str]:
-        return [sys.executable, os.path.join(FOLDER, "reconcile"),
-                "--redis", str(self.redis_port),
-                "--db", self.shop_dsn, "--data-dir", f"{self.dir}/treatyd",
-                "--treaty", os.path.join(self.build, "tc/cli/treaty")]
+        return [
+            sys.executable,
+            os.path.join(FOLDER, "reconcile"),
+            "--redis",
+            str(self.redis_port),
+            "--db",
+            self.shop_dsn,
+            "--data-dir",
+            f"{self.dir}/treatyd",
+            "--treaty",
+            os.path.join(self.build, "tc/cli/treaty"),
+        ]
 
     # ---- what report.run_one() calls around each scenario ----
 
@@ -91,8 +111,7 @@ class SaleStack(Stack):
             return len(self.transactions())
 
     def audit(self) -> dict[str, Any]:
-        done = subprocess.run([*self.reconcile_command(), "--json"],
-                              stdout=subprocess.PIPE, text=True)
+        done = subprocess.run([*self.reconcile_command(), "--json"], stdout=subprocess.PIPE, text=True)
         if not done.stdout:
             raise RuntimeError("the reconciliation could not be run")
         return json.loads(done.stdout)
@@ -119,28 +138,36 @@ class SaleStack(Stack):
         """What --keep prints."""
         password = re.search(r"one-time password: (\S+)", self.said())
         console = ask("GET", self.url["treatyd"] + "/")[0] != 404 and password
-        return "\nStill running. " + (
-            f"The console is at {self.url['treatyd']}/\nLog in as admin with the "
-            f"one-time password {console[1]}\n" if console else "") + (
-            "Try in another terminal:\n"
-            f"""  curl -s {self.url['shop']}/stock -d '{{"item":"hat","quantity":1}}'\n"""
-            f"""  curl -s {self.url['shop']}/buy -d '{{"item":"hat","buyer":"me","pay_ms":5000}}'\n"""
-            f"  redis-cli -p {self.redis_port} LRANGE '{{sale}}:hat:log' 0 -1\n"
-            f"  {shlex.join(self.reconcile_command())}")
+        return (
+            "\nStill running. "
+            + (
+                f"The console is at {self.url['treatyd']}/\nLog in as admin with the one-time password {console[1]}\n"
+                if console
+                else ""
+            )
+            + (
+                "Try in another terminal:\n"
+                f"""  curl -s {self.url["shop"]}/stock -d '{{"item":"hat","quantity":1}}'\n"""
+                f"""  curl -s {self.url["shop"]}/buy -d '{{"item":"hat","buyer":"me","pay_ms":5000}}'\n"""
+                f"  redis-cli -p {self.redis_port} LRANGE '{{sale}}:hat:log' 0 -1\n"
+                f"  {shlex.join(self.reconcile_command())}"
+            )
+        )
 
 
 def play(stack: SaleStack, scenarios: list[Scenario], path: str) -> bool:
     """Run the scenarios, reconcile and write the report. True if all is well."""
-    print("flash sale: stock in Redis, orders in "
-          + ("PostgreSQL" if stack.db == "servers" else "SQLite")
-          + "; check-backs are answered "
-          + ("naively, WITHOUT the barrier's fence" if stack.naive_check
-             else "by treaty-relay"), flush=True)
+    print(
+        "flash sale: stock in Redis, orders in "
+        + ("PostgreSQL" if stack.db == "servers" else "SQLite")
+        + "; check-backs are answered "
+        + ("naively, WITHOUT the barrier's fence" if stack.naive_check else "by treaty-relay"),
+        flush=True,
+    )
     rows = [report.run_one(stack, "flash-sale", s) for s in scenarios]
     print("\nreconciliation:", flush=True)
     agree = subprocess.run(stack.reconcile_command()).returncode == 0
     report.write({"scenarios": rows, "audit": stack.audit()}, path)
     fine = agree and all(map(report.good, rows))
-    print(f"{'all as expected' if fine else 'SOMETHING IS OFF'}; "
-          f"report in {os.path.relpath(path)}", flush=True)
+    print(f"{'all as expected' if fine else 'SOMETHING IS OFF'}; report in {os.path.relpath(path)}", flush=True)
     return fine

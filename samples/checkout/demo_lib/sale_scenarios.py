@@ -1,5 +1,6 @@
 """The flash sale: first one failure at a time, each with an item of its own,
 then the crowd with all failures together."""
+
 import json
 import time
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
@@ -19,8 +20,7 @@ Answer = tuple[int, dict[str, Any]]
 class Sale:
     """One item on sale, and what its buyers can do."""
 
-    def __init__(self, stack: SaleStack, item: str, quantity: int,
-                 pay_ms: int = 100) -> None:
+    def __init__(self, stack: SaleStack, item: str, quantity: int, pay_ms: int = 100) -> None:
         self.stack, self.item, self.pay_ms = stack, item, pay_ms
         self.closed = False
         self.threads = ThreadPoolExecutor(16)
@@ -47,6 +47,7 @@ class Sale:
 
     def insist(self, path: str, **body: Any) -> Answer:
         """Repeat the request until the shop says yes or no."""
+
         def definite() -> Answer | None:
             if self.closed:
                 raise RuntimeError("the sale is over")
@@ -55,11 +56,13 @@ class Sale:
                 time.sleep(0.1)
                 return None
             return answer
+
         return until(f"an answer to {path} {body}", definite)
 
     def click(self, buyer: str, pays: bool = False) -> Answer:
-        answer = self.insist("/buy", item=self.item, buyer=buyer, pay_ms=self.pay_ms,
-                             timeout_ms=2000 * self.stack.patience)
+        answer = self.insist(
+            "/buy", item=self.item, buyer=buyer, pay_ms=self.pay_ms, timeout_ms=2000 * self.stack.patience
+        )
         if pays and answer[0] == 200:
             self.insist("/pay", xid=answer[1]["xid"])
         return answer
@@ -72,24 +75,27 @@ class Sale:
         xid and its answer. A busy machine may need a longer timeout to get there."""
         for n in range(8):
             answer = self.threads.submit(
-                self.post, "/buy", item=self.item, buyer=buyer, pay_ms=self.pay_ms,
-                timeout_ms=CHECK_BACK_MS << n, **{"stall_" + where: UNTIL_RELEASED_MS})
-            until(f"{buyer} to stall", lambda a=answer: a.done() or
-                  self.stack.holding(buyer, "shop"))
+                self.post,
+                "/buy",
+                item=self.item,
+                buyer=buyer,
+                pay_ms=self.pay_ms,
+                timeout_ms=CHECK_BACK_MS << n,
+                **{"stall_" + where: UNTIL_RELEASED_MS},
+            )
+            until(f"{buyer} to stall", lambda a=answer: a.done() or self.stack.holding(buyer, "shop"))
             if answer.done():
                 check(answer.result()[0] == 503, f"{buyer}: {answer.result()}")
                 continue
             xid = self.stack.holding(buyer, "shop")
-            if where == "before" or xid == self.stack.redis(
-                    "HGET", f"{{sale}}:{self.item}:buyers", buyer):
+            if where == "before" or xid == self.stack.redis("HGET", f"{{sale}}:{self.item}:buyers", buyer):
                 return xid, answer
             self.stack.go_on("shop", buyer)
             answer.result()
         raise TimeoutError(f"{buyer} never got as far as the script")
 
     def await_check_back(self, xid: str) -> None:
-        until(f"the check-back of {xid}",
-              lambda: self.stack.status(xid) not in (None, "Begin"))
+        until(f"the check-back of {xid}", lambda: self.stack.status(xid) not in (None, "Begin"))
 
     def totals(self) -> dict[str, int]:
         """The reconciliation's figures, once all messages have finished."""
@@ -117,8 +123,7 @@ def double_click(stack: SaleStack) -> str:
         return sale.outcome()
 
 
-@scenario("the shop killed before its script", "0 deducted, 0 ordered",
-          "flash-sale")
+@scenario("the shop killed before its script", "0 deducted, 0 ordered", "flash-sale")
 def killed_before(stack: SaleStack) -> str:
     with Sale(stack, "cup", 5) as sale:
         sale.stall("bob", "before")
@@ -127,8 +132,7 @@ def killed_before(stack: SaleStack) -> str:
         return sale.outcome()
 
 
-@scenario("the shop killed after its script", "1 deducted, 1 ordered",
-          "flash-sale")
+@scenario("the shop killed after its script", "1 deducted, 1 ordered", "flash-sale")
 def killed_after(stack: SaleStack) -> str:
     with Sale(stack, "bag", 5) as sale:
         sale.stall("cat", "after")
@@ -137,15 +141,15 @@ def killed_after(stack: SaleStack) -> str:
         return sale.outcome()
 
 
-@scenario("a script comes after the check-back", "0 deducted, 0 ordered",
-          "flash-sale")
+@scenario("a script comes after the check-back", "0 deducted, 0 ordered", "flash-sale")
 def late_script(stack: SaleStack) -> str:
     with Sale(stack, "book", 5) as sale:
         xid, answer = sale.stall("dan", "before")
         sale.await_check_back(xid)
         stack.go_on("shop", "dan")
-        stack.note = ("the barrier kept it out" if answer.result()[0] == 408
-                      else "it ran although its message was dropped")
+        stack.note = (
+            "the barrier kept it out" if answer.result()[0] == 408 else "it ran although its message was dropped"
+        )
         return sale.outcome()
 
 
@@ -160,14 +164,11 @@ def unpaid(stack: SaleStack) -> str:
         return f"{sale.totals()['returned']} returned"
 
 
-def crash_under_load(sale: Sale, victim: str,
-                     buyers: list[str]) -> dict[str, list[Future[Answer]]]:
+def crash_under_load(sale: Sale, victim: str, buyers: list[str]) -> dict[str, list[Future[Answer]]]:
     """Kill a process while these buyers buy. Four of them stall, two before
     their script and two after it: they die with the shop, or else go on late."""
-    stalled = {buyer: sale.stall(buyer, where) for buyer, where in zip(
-        buyers, ["before", "after"] * 2, strict=False)}
-    clicks = {buyer: sale.click_twice(buyer, pays=n % 5 > 0)
-              for n, buyer in enumerate(buyers[len(stalled):])}
+    stalled = {buyer: sale.stall(buyer, where) for buyer, where in zip(buyers, ["before", "after"] * 2, strict=False)}
+    clicks = {buyer: sale.click_twice(buyer, pays=n % 5 > 0) for n, buyer in enumerate(buyers[len(stalled) :])}
     pending = [click for both in clicks.values() for click in both]
     wait(pending, return_when=FIRST_COMPLETED)
     crash(sale.stack, victim, down_s=0.5)
@@ -191,8 +192,7 @@ def crowd(stack: SaleStack) -> str:
         for victim in ("redis", "relay", "treatyd", "shop"):
             clicks |= crash_under_load(sale, victim, buyers[:20])
             del buyers[:20]
-        clicks |= {buyer: sale.click_twice(buyer, pays=n % 5 > 0)
-                   for n, buyer in enumerate(buyers)}
+        clicks |= {buyer: sale.click_twice(buyer, pays=n % 5 > 0) for n, buyer in enumerate(buyers)}
 
         waiting = []
         for buyer, both in clicks.items():
@@ -204,17 +204,18 @@ def crowd(stack: SaleStack) -> str:
                 waiting.append(buyer)
             for xid in xids:
                 sale.await_check_back(xid)
-                check(stack.status(xid) not in ("Rollbacked", "TimeoutRollbacked"),
-                      f"{buyer} was promised a phone, but {xid} is rolled back")
-        print(f"     {len(waiting)} buyers heard \"sold out\"", flush=True)
+                check(
+                    stack.status(xid) not in ("Rollbacked", "TimeoutRollbacked"),
+                    f"{buyer} was promised a phone, but {xid} is rolled back",
+                )
+        print(f'     {len(waiting)} buyers heard "sold out"', flush=True)
 
         # Unpaid orders return their phones, and some of those buyers try again.
         while (totals := sale.totals())["left_in_redis"] > 0 and waiting:
             n = totals["left_in_redis"]
             print(f"     {n} phones of unpaid orders are on sale again", flush=True)
-            wait([click for buyer in waiting[:2 * n]
-                  for click in sale.click_twice(buyer, pays=True)])
-            del waiting[:2 * n]
+            wait([click for buyer in waiting[: 2 * n] for click in sale.click_twice(buyer, pays=True)])
+            del waiting[: 2 * n]
             sale.pay_ms *= 2  # on a busy machine, payments may have been too slow
         stack.note = f"{totals['cancelled']} unpaid orders were cancelled"
         return f"{totals['paid']} paid, {totals['left_in_redis']} left"

@@ -1,4 +1,5 @@
 """Being told to end: at any moment, and nothing that was started is left."""
+
 import signal
 import sys
 import threading
@@ -35,6 +36,7 @@ class Starting:
     ends behind it, as it would leave a process that it does not know yet.
     Python interrupts the main thread only. Another one may be starting
     something when all is over: it asks `over` behind it."""
+
     now = told = over = False
 
     def __enter__(self) -> None:
@@ -43,8 +45,7 @@ class Starting:
         if threading.current_thread() is threading.main_thread():
             Starting.now = True
 
-    def __exit__(self, _: type[BaseException] | None,
-                 __: BaseException | None, ___: TracebackType | None) -> None:
+    def __exit__(self, _: type[BaseException] | None, __: BaseException | None, ___: TracebackType | None) -> None:
         if threading.current_thread() is threading.main_thread():
             Starting.now = False
             if Starting.told:

@@ -3,14 +3,22 @@ import { test } from 'node:test';
 import { canGiveBack, revertColumns, revertDocument } from '../src/lib/revert';
 import type { Difference, DirtyRow } from '../src/lib/types';
 
-const columns = ['balance', 'version', 'note', 'constructor'].map((name) => ({ name, before: '1', after: '2', now: '3' }));
+const columns = ['balance', 'version', 'note', 'constructor'].map((name) => ({
+	name,
+	before: '1',
+	after: '2',
+	now: '3',
+}));
 const differenceOf = (...rows: Partial<DirtyRow>[]): Difference => ({
-	dirty: rows.length, rows: rows.map((row) => ({ table: 't', key: {}, seen: '9f', columns, ...row })),
+	dirty: rows.length,
+	rows: rows.map((row) => ({ table: 't', key: {}, seen: '9f', columns, ...row })),
 });
 
 /* The values for each row, after the operator has clicked these columns. */
 function written(difference: Difference, ...clicked: string[]): unknown[] | undefined {
-	const picks = revertColumns(difference).filter((c) => clicked.includes(c.name)).map((c): [string, boolean] => [c.id, !c.selected]);
+	const picks = revertColumns(difference)
+		.filter((c) => clicked.includes(c.name))
+		.map((c): [string, boolean] => [c.id, !c.selected]);
 	const document = revertDocument(difference, Object.fromEntries(picks)) as { rows: { values: unknown }[] } | null;
 	return document?.rows.map((row) => row.values);
 }
@@ -25,7 +33,10 @@ test('numeric columns are proposed, and only selected columns are written', () =
 });
 
 test('a column that one row cannot compute blocks the revert until it is deselected', () => {
-	const difference = differenceOf({ back: { balance: '1', version: '2' } }, { back: null, back_numeric: { balance: '5', version: false } });
+	const difference = differenceOf(
+		{ back: { balance: '1', version: '2' } },
+		{ back: null, back_numeric: { balance: '5', version: false } },
+	);
 	assert.equal(written(difference), undefined);
 	assert.deepEqual(written(difference, 'version'), [{ balance: '1' }, { balance: '5' }]);
 });

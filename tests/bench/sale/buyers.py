@@ -1,4 +1,5 @@
 """The buyers of sale.py, on psycopg_pool or SQLAlchemy. Prints seconds, attempts and errors."""
+
 import os
 import sys
 import time
@@ -15,7 +16,9 @@ BUYERS, PRODUCTS, POOL, TIMEOUT = (int(os.environ[name]) for name in ("BUYERS", 
 attempts = []
 
 if sys.argv[1] == "psycopg_pool":
-    pool = ConnectionPool(URL, open=True, connection_class=treaty.psycopg.Connection, **({"min_size": POOL} if POOL else {}))
+    pool = ConnectionPool(
+        URL, open=True, connection_class=treaty.psycopg.Connection, **({"min_size": POOL} if POOL else {})
+    )
     pool.wait()
 
     def write(sql):

@@ -1,4 +1,5 @@
 """Installs the packages, and builds the probes and the guide's examples. Each function returns its probes' commands."""
+
 import hashlib
 import os
 import re
@@ -18,23 +19,47 @@ QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 def write_examples():
     """Makes a file of each of the guide's examples, whose first line names it."""
     shutil.rmtree(APP, ignore_errors=True)
-    for text, name in re.findall(r"(?ms)^```\w+\n((?:#|//) ([\w/]+\.\w+)\n.*?)^```", Path(ROOT, "docs/guides/grpc.md").read_text()):
+    for text, name in re.findall(
+        r"(?ms)^```\w+\n((?:#|//) ([\w/]+\.\w+)\n.*?)^```", Path(ROOT, "docs/guides/grpc.md").read_text()
+    ):
         (APP / name).parent.mkdir(parents=True, exist_ok=True)
         (APP / name).write_text(text)
 
 
 def python():
-    output(sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-index", "--force-reinstall", CLIENTS / "python")
+    output(
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "--no-build-isolation",
+        "--no-index",
+        "--force-reinstall",
+        CLIENTS / "python",
+    )
     command = [sys.executable, "-B"]
-    return {"python": [*command, HERE / "probe.py"], "asyncio": [*command, HERE / "probe_async.py"],
-            "mixed": [*command, HERE / "probe_async.py", "mixed"]}
+    return {
+        "python": [*command, HERE / "probe.py"],
+        "asyncio": [*command, HERE / "probe_async.py"],
+        "mixed": [*command, HERE / "probe_async.py", "mixed"],
+    }
 
 
 def run_go(*words):
     proxies = f"file://{APP}/proxy," + output("go", "env", "GOPROXY").strip()
-    return output("go", *words, cwd=APP, env=os.environ | {
-        "GOPROXY": proxies, "GONOSUMDB": "treaty.invalid", "GOWORK": "off", "GOBIN": str(APP / "bin"),
-        "GOFLAGS": "-mod=mod -buildvcs=false -ldflags=-s"})
+    return output(
+        "go",
+        *words,
+        cwd=APP,
+        env=os.environ
+        | {
+            "GOPROXY": proxies,
+            "GONOSUMDB": "treaty.invalid",
+            "GOWORK": "off",
+            "GOBIN": str(APP / "bin"),
+            "GOFLAGS": "-mod=mod -buildvcs=false -ldflags=-s",
+        },
+    )
 
 
 def go():
@@ -60,10 +85,30 @@ def java():
     jars = OUT / ("jars-" + hashlib.sha256((HERE / "pom.xml").read_bytes()).hexdigest()[:16])
     if not jars.exists():
         shutil.copy(HERE / "pom.xml", APP)
-        output("mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=jars", cwd=APP,
-               env=os.environ | {"MAVEN_OPTS": " ".join(QUICK_JVM)})
+        output(
+            "mvn",
+            "-q",
+            "-B",
+            "dependency:copy-dependencies",
+            "-DoutputDirectory=jars",
+            cwd=APP,
+            env=os.environ | {"MAVEN_OPTS": " ".join(QUICK_JVM)},
+        )
         (APP / "jars").rename(jars)
-    output("javac", *("-J" + option for option in QUICK_JVM), "--release", "17", "-Xlint:all,-classfile,-path", "-Werror",
-           "-cp", f"{jars}/*", "-sourcepath", CLIENTS / "java/client/src/main/java", "-d", APP / "classes",
-           HERE / "Probe.java", APP / "Wiring.java")
+    output(
+        "javac",
+        *("-J" + option for option in QUICK_JVM),
+        "--release",
+        "17",
+        "-Xlint:all,-classfile,-path",
+        "-Werror",
+        "-cp",
+        f"{jars}/*",
+        "-sourcepath",
+        CLIENTS / "java/client/src/main/java",
+        "-d",
+        APP / "classes",
+        HERE / "Probe.java",
+        APP / "Wiring.java",
+    )
     return {"java": ["java", *QUICK_JVM, "-cp", f"{APP}/classes:{jars}/*", "Probe"]}

@@ -1,4 +1,5 @@
 """The cases for every package's gRPC interceptors. They use plain grpcio, as a caller and as a mock callee."""
+
 import itertools
 import json
 import threading
@@ -40,7 +41,14 @@ def catch(*steps):
 
 
 def call(address, method, requests, mode="wait", timeout_ms=60_000):
-    return {"op": "call", "address": address, "method": method, "requests": requests, "mode": mode, "timeout_ms": timeout_ms}
+    return {
+        "op": "call",
+        "address": address,
+        "method": method,
+        "requests": requests,
+        "mode": mode,
+        "timeout_ms": timeout_ms,
+    }
 
 
 def requests_of(kind, steps):
@@ -66,7 +74,9 @@ class Mock:
 
         self.actions = {}
         methods = dict.fromkeys(KINDS, grpc.stream_stream_rpc_method_handler(serve))
-        methods["Unary"] = grpc.unary_unary_rpc_method_handler(lambda request, context: list(serve([request], context))[0])
+        methods["Unary"] = grpc.unary_unary_rpc_method_handler(
+            lambda request, context: list(serve([request], context))[0]
+        )
         self.server = grpc.server(ThreadPoolExecutor(32), [grpc.method_handlers_generic_handler("Mock", methods)])
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
         self.server.start()
@@ -87,8 +97,12 @@ class Probe:
     def __init__(self, db, mock, name, command):
         self.db, self.tc, self.mock, self.name, self.port = db, db.tc, mock, name, free_port()
         self.address = f"127.0.0.1:{self.port}"
-        self.process = Process(command, f"{db.folder}/{name}.log", db.service_env() | {
-            "PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop"), "TREATY_COMPAT": "0.6"}).start()
+        self.process = Process(
+            command,
+            f"{db.folder}/{name}.log",
+            db.service_env()
+            | {"PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop"), "TREATY_COMPAT": "0.6"},
+        ).start()
         self.channel = grpc.insecure_channel(self.address)
 
     def __str__(self):
@@ -100,7 +114,8 @@ class Probe:
 
     def ask(self, service, kind, steps, metadata=()):
         stream = self.channel.stream_stream(f"/{service}/{kind}", str.encode, bytes.decode)(
-            iter(requests_of(kind, steps)), metadata=metadata, timeout=LIMIT_S)
+            iter(requests_of(kind, steps)), metadata=metadata, timeout=LIMIT_S
+        )
         try:
             replies = list(stream)
         except grpc.RpcError:
@@ -123,7 +138,7 @@ class Probe:
         self.tc.outcome(xid)
 
     def value(self, row):
-        return next((int(n) for n, in self.db.admin(f"SELECT n FROM items WHERE id = '{row}'")), None)
+        return next((int(n) for (n,) in self.db.admin(f"SELECT n FROM items WHERE id = '{row}'")), None)
 
     def held_row(self):
         """A row with the value 0, and a transaction that has changed it."""
@@ -155,7 +170,9 @@ def a_missing_or_bad_xid_is_refused(p, kind):
 @case()
 def a_malformed_method_name_stops_the_server(p):
     server = Process(p.process.argv, p.process.log + ".malformed", p.process.env | {"JOIN": "Join/Unary"}).start()
-    assert server.process.wait(LIMIT_S) and "is not of the form /package.Service/Method" in server.log_text(), server.tail()
+    assert server.process.wait(LIMIT_S) and "is not of the form /package.Service/Method" in server.log_text(), (
+        server.tail()
+    )
 
 
 @case(KINDS)
@@ -187,28 +204,43 @@ def the_status_waits_for_a_write(p, kind, fate):
 
     p.db.admin(f"SELECT pg_advisory_lock({row})")
     zero = f"length(pg_advisory_xact_lock({row})::text)"
-    result = p.join(xid, kind, insert(row, zero if fate == "succeeds" else "1 / " + zero, "spawn"), p.mock.step(unlock_later))
+    result = p.join(
+        xid, kind, insert(row, zero if fate == "succeeds" else "1 / " + zero, "spawn"), p.mock.step(unlock_later)
+    )
     same((result.code, p.value(row)), ("OK", 0) if fate == "succeeds" else ("INTERNAL", None))
 
 
 @case(KINDS)
 def only_an_error_after_a_conflict_is_marked(p, kind):
     row, rival = p.held_row()
-    for steps, code, keys in (([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
-                              ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
-                              ([catch(add(row, 1))], "OK", set()), ([FAIL], "OUT_OF_RANGE", {"own"})):
+    for steps, code, keys in (
+        ([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
+        ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
+        ([catch(add(row, 1))], "OK", set()),
+        ([FAIL], "OUT_OF_RANGE", {"own"}),
+    ):
         xid = p.tc.begin()
         result = p.join(xid, kind, *steps)
-        same((result.code, result.trailers.keys() - {"date"}, result.trailers.get("tx-conflict", xid)), (code, keys, xid))
+        same(
+            (result.code, result.trailers.keys() - {"date"}, result.trailers.get("tx-conflict", xid)), (code, keys, xid)
+        )
     p.end(rival, "rollback")
 
 
 @case(KINDS)
 def a_caller_sends_only_its_own_xid(p, kind):
     seen, xid = [], p.tc.begin()
-    step = p.mock.step(lambda context: seen.append(
-        sorted(tuple(pair) for pair in context.invocation_metadata() if pair[0].startswith(("tx", "own")))), kind)
-    results = p.join(xid, "Unary", step), p.ask("Join", "Unary", [step], [("tx-xid", xid)]), p.ask("Public", "Unary", [step])
+    step = p.mock.step(
+        lambda context: seen.append(
+            sorted(tuple(pair) for pair in context.invocation_metadata() if pair[0].startswith(("tx", "own")))
+        ),
+        kind,
+    )
+    results = (
+        p.join(xid, "Unary", step),
+        p.ask("Join", "Unary", [step], [("tx-xid", xid)]),
+        p.ask("Public", "Unary", [step]),
+    )
     same([result.code for result in results], ["OK"] * 3)
     own, xids = ("own", "kept"), [("tx-xid", xid), ("tx_xid", xid)]
     same(seen, [[own, ("tx-queue", xid), *xids], [own, *xids], [own]])
@@ -296,7 +328,9 @@ def a_conflict_is_retried_through(p, callee, kind):
 def no_write_outlives_the_deadline_at(p, callee):
     row = next(numbers)
     p.db.admin(f"SELECT pg_advisory_lock({row})")
-    assert not p.transact(callee.step("Unary", insert(row, f"length(pg_advisory_xact_lock({row})::text)"), timeout_ms=500))
+    assert not p.transact(
+        callee.step("Unary", insert(row, f"length(pg_advisory_xact_lock({row})::text)"), timeout_ms=500)
+    )
     p.db.admin(f"SELECT pg_advisory_unlock({row})")
     until("the write has ended", lambda: not p.db.admin(f"SELECT 1 FROM pg_locks WHERE objid = {row}"))
     same(p.value(row), None)
@@ -313,7 +347,11 @@ def run_probe(p, callees, words):
                 print(f"ok {time.monotonic() - began:5.2f}s {name}\n", end="", flush=True)
                 results.append(True)
             except (Exception, SystemExit):
-                print(f"FAILED {name}\n{traceback.format_exc()}--- the end of its log\n{p.process.tail()}\n", end="", flush=True)
+                print(
+                    f"FAILED {name}\n{traceback.format_exc()}--- the end of its log\n{p.process.tail()}\n",
+                    end="",
+                    flush=True,
+                )
                 results.append(False)
     return results
 

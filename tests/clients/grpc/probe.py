@@ -1,4 +1,5 @@
 """The probe for blocking grpcio; see README.md."""
+
 import json
 import os
 import threading
@@ -23,8 +24,10 @@ def reply():
 
 
 def services(*handlers):
-    methods = {name: getattr(grpc, kind + "_rpc_method_handler")(handler, json.loads)
-               for (name, kind), handler in zip(KINDS.items(), handlers, strict=True)}
+    methods = {
+        name: getattr(grpc, kind + "_rpc_method_handler")(handler, json.loads)
+        for (name, kind), handler in zip(KINDS.items(), handlers, strict=True)
+    }
     return [grpc.method_handlers_generic_handler(name, methods) for name in ("Join", "May", "Public")]
 
 
@@ -36,9 +39,13 @@ def prepare(channel, step):
         for request in step["requests"]:
             assert reply() == xid
             yield request
-    return kind, getattr(channel, kind)(step["method"], str.encode), (
-        requests() if kind.startswith("stream") else step["requests"][0]), {
-        "metadata": METADATA, "timeout": step["timeout_ms"] / 1000}
+
+    return (
+        kind,
+        getattr(channel, kind)(step["method"], str.encode),
+        (requests() if kind.startswith("stream") else step["requests"][0]),
+        {"metadata": METADATA, "timeout": step["timeout_ms"] / 1000},
+    )
 
 
 @cache

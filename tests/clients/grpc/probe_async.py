@@ -1,4 +1,5 @@
 """The probe for grpc.aio; see README.md. With the argument "mixed", its server runs the blocking handlers."""
+
 import asyncio
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -69,8 +70,11 @@ async def chat(requests, context):
 
 
 async def main():
-    server = grpc.aio.server(ThreadPoolExecutor(32), SERVICES if "mixed" in sys.argv else services(run, upload, download, chat),
-                             interceptors=[treaty.grpc.AsyncServerInterceptor(**METHODS)])
+    server = grpc.aio.server(
+        ThreadPoolExecutor(32),
+        SERVICES if "mixed" in sys.argv else services(run, upload, download, chat),
+        interceptors=[treaty.grpc.AsyncServerInterceptor(**METHODS)],
+    )
     server.add_insecure_port(ADDRESS)
     await server.start()
     await server.wait_for_termination()

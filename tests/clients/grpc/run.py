@@ -5,6 +5,7 @@ usage: run.py BUILD_DIR [WORD…] | run.py BUILD_DIR shop
 
 With words, only the cases whose names contain all of them run. LONG=1 lets each probe call every other.
 """
+
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,5 @@
 """The guide's shop: Python, Go and TypeScript call each other only by gRPC. The books must match what the buyers were told."""
+
 import importlib
 import os
 import random
@@ -22,11 +23,32 @@ FUNDS = {f"buyer{i}": 1_000_000 if i % 4 else 15 for i in range(BUYERS)}
 
 def build():
     run_go("install", "tool")
-    output("sh", "-e", "generate.sh", cwd=APP, env=os.environ | {
-        "PATH": os.pathsep.join([f"{APP}/bin", f"{APP}/node_modules/.bin", os.path.dirname(sys.executable), os.environ["PATH"]])})
+    output(
+        "sh",
+        "-e",
+        "generate.sh",
+        cwd=APP,
+        env=os.environ
+        | {
+            "PATH": os.pathsep.join(
+                [f"{APP}/bin", f"{APP}/node_modules/.bin", os.path.dirname(sys.executable), os.environ["PATH"]]
+            )
+        },
+    )
     run_go("build", "-o", "bin/stock", "./stock")
-    output("node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--types", "node",
-           "wallet.ts", cwd=APP)
+    output(
+        "node_modules/.bin/tsc",
+        "--strict",
+        "--skipLibCheck",
+        "--module",
+        "node16",
+        "--target",
+        "es2022",
+        "--types",
+        "node",
+        "wallet.ts",
+        cwd=APP,
+    )
     sys.path.append(str(APP))
 
 
@@ -34,20 +56,34 @@ class Shop:
     def __init__(self, world):
         services = {
             "orders": ([sys.executable, "orders.py"], "CREATE TABLE orders (id text PRIMARY KEY, total int)"),
-            "stock": (["bin/stock"], "CREATE TABLE stock (item text PRIMARY KEY, price int, n int); INSERT INTO stock VALUES "
-                      + ", ".join(str((*pair, STOCK)) for pair in PRICES.items())),
-            "wallet": (["node", "wallet.js"], "CREATE TABLE accounts (buyer text PRIMARY KEY, balance int); INSERT INTO accounts VALUES "
-                       + ", ".join(map(str, FUNDS.items())))}
+            "stock": (
+                ["bin/stock"],
+                "CREATE TABLE stock (item text PRIMARY KEY, price int, n int); INSERT INTO stock VALUES "
+                + ", ".join(str((*pair, STOCK)) for pair in PRICES.items()),
+            ),
+            "wallet": (
+                ["node", "wallet.js"],
+                "CREATE TABLE accounts (buyer text PRIMARY KEY, balance int); INSERT INTO accounts VALUES "
+                + ", ".join(map(str, FUNDS.items())),
+            ),
+        }
         ports = {name: free_port() for name in services}
-        env = world.service_env() | {name.upper(): f"127.0.0.1:{port}" for name, port in ports.items()} | {"TREATY_COMPAT": "0.6"}
+        env = (
+            world.service_env()
+            | {name.upper(): f"127.0.0.1:{port}" for name, port in ports.items()}
+            | {"TREATY_COMPAT": "0.6"}
+        )
         self.tc, self.sql, self.processes = world.tc, {}, {"treatyd": world.tc}
         for name, (command, schema) in services.items():
             db = Direct(world)
             db.admin(f"SET ROLE shop; {schema}; RESET ROLE")
             db.install()
             self.sql[name] = db.admin
-            self.processes[name] = Process(command, f"{world.folder}/{name}.log", env | {"DATABASE_URL": db.url("shop")},
-                                           str(APP)).start().listening(ports[name])
+            self.processes[name] = (
+                Process(command, f"{world.folder}/{name}.log", env | {"DATABASE_URL": db.url("shop")}, str(APP))
+                .start()
+                .listening(ports[name])
+            )
             self.processes[name + "'s agent"] = db.agent
         self.stub = importlib.import_module("shop_pb2_grpc").OrdersStub(grpc.insecure_channel(env["ORDERS"]))
         self.order = importlib.import_module("shop_pb2").Order

@@ -3,6 +3,7 @@
 
 It runs on MySQL through the proxy. LONG=1 adds PostgreSQL under capture, and BOOT=4 follows the guide's note for Boot 4.
 """
+
 import os
 import re
 import subprocess
@@ -18,10 +19,28 @@ from world import LONG, ROOT, Process, Shell, fetch, until  # noqa: E402
 
 GUIDE = Path(ROOT, "docs/guides/java.md").read_text(encoding="utf-8")
 PORT = os.environ["PORT"]
-HEAD = "package bank;\n" + "".join(f"import {name}.*;\n" for name in (
-    "treaty", "treaty.spring", *("org.springframework." + name for name in (
-        "beans.factory.annotation", "boot", "boot.autoconfigure", "context.annotation", "http", "jdbc.core",
-        "web.bind.annotation", "web.client", "web.server", "web.servlet.function"))))
+HEAD = "package bank;\n" + "".join(
+    f"import {name}.*;\n"
+    for name in (
+        "treaty",
+        "treaty.spring",
+        *(
+            "org.springframework." + name
+            for name in (
+                "beans.factory.annotation",
+                "boot",
+                "boot.autoconfigure",
+                "context.annotation",
+                "http",
+                "jdbc.core",
+                "web.bind.annotation",
+                "web.client",
+                "web.server",
+                "web.servlet.function",
+            )
+        ),
+    )
+)
 MAIN = "@SpringBootApplication public class Bank { public static void main(String[] a) { SpringApplication.run(Bank.class, a); } }\n"
 
 
@@ -36,7 +55,9 @@ def build(project: Path, scheme: str) -> None:
     if os.environ.get("BOOT") == "4":
         version = re.findall("<boot.version>(.*)<", Path(__file__).with_name("pom.xml").read_text(encoding="utf-8"))[-1]
         pom = re.sub(r"(starter-parent</artifactId><version>)[^<]*", rf"\g<1>{version}", pom)
-        pom = re.sub(r".*starter-web<.*\n", lambda line: line[0] + line[0].replace("starter-web", "starter-restclient"), pom)
+        pom = re.sub(
+            r".*starter-web<.*\n", lambda line: line[0] + line[0].replace("starter-web", "starter-restclient"), pom
+        )
     (project / "pom.xml").write_text(pom, encoding="utf-8")
     (project / "src/main/java/bank").mkdir(parents=True)
     (project / "src/main/java/bank/Bank.java").write_text(HEAD + MAIN + blocks("java"), encoding="utf-8")
@@ -52,8 +73,13 @@ def check(project: Path, url: str, admin_url: str) -> None:
     if parts.scheme == "postgresql":
         sql(f"ALTER TABLE account OWNER TO {parts.username}")
         properties = re.sub("jdbc:mysql.*", "jdbc:postgresql://127.0.0.1:6306/bank", properties)
-    for example, real in (("http://127.0.0.1:7091", os.environ["TREATY_SERVER"]), ("/etc/bank/token", os.environ["TREATY_TOKEN_FILE"]),
-                          ("6306/bank", f"{parts.port}{parts.path}"), ("=bank", f"={parts.username}"), ("=secret", f"={parts.password or ''}")):
+    for example, real in (
+        ("http://127.0.0.1:7091", os.environ["TREATY_SERVER"]),
+        ("/etc/bank/token", os.environ["TREATY_TOKEN_FILE"]),
+        ("6306/bank", f"{parts.port}{parts.path}"),
+        ("=bank", f"={parts.username}"),
+        ("=secret", f"={parts.password or ''}"),
+    ):
         assert example in properties, example
         properties = properties.replace(example, real)
     (project / "application.properties").write_text(properties, encoding="utf-8")
@@ -64,12 +90,24 @@ def check(project: Path, url: str, admin_url: str) -> None:
         return fetch(f"http://127.0.0.1:{PORT}/{route}", body or {})[0]
 
     def balances() -> list[int]:
-        return [int(balance) for balance, in sql("SELECT balance FROM account ORDER BY id")]
+        return [int(balance) for (balance,) in sql("SELECT balance FROM account ORDER BY id")]
 
     # Without the harness's TREATY_ variables, the properties alone lead to the coordinator.
-    bank = Process(["env", "-i", "PATH=" + os.environ["PATH"], "java", *os.environ["MAVEN_OPTS"].split(), "-jar", f"{project}/target/bank-1.jar",
-                    "--server.address=127.0.0.1", "--server.port=" + PORT, f"--spring.config.location={project}/application.properties"],
-                   f"{project}/bank.log").start()
+    bank = Process(
+        [
+            "env",
+            "-i",
+            "PATH=" + os.environ["PATH"],
+            "java",
+            *os.environ["MAVEN_OPTS"].split(),
+            "-jar",
+            f"{project}/target/bank-1.jar",
+            "--server.address=127.0.0.1",
+            "--server.port=" + PORT,
+            f"--spring.config.location={project}/application.properties",
+        ],
+        f"{project}/bank.log",
+    ).start()
     try:
         bank.listening(int(PORT))
         same((post("transfer?from=ann&to=bob&amount=30"), balances()), (200, [70, 30]))

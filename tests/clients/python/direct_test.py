@@ -3,6 +3,7 @@
 With C_DRIVERS=1 it runs psycopg2 in place of the others. Django's settings get further databases,
 so it needs a process of its own.
 """
+
 import asyncio
 import contextvars
 import io
@@ -52,9 +53,17 @@ if not C_DRIVERS:
 DIRECT, POOLED = ENV["POSTGRESQL_DIRECT_URL"], ENV["POSTGRESQL_PGBOUNCER_URL"]
 INSERT = "INSERT INTO items (id) VALUES ('{}')"
 admin = Shell(ENV["POSTGRESQL_ADMIN_URL"])
-connections.settings.update(connections.configure_settings({
-    "default": {}, "direct": database("POSTGRESQL_DIRECT_URL"), "bare": database("POSTGRESQL_BARE_URL"),
-    "pooled": database("POSTGRESQL_PGBOUNCER_URL")}) | {"default": connections.settings["default"]})
+connections.settings.update(
+    connections.configure_settings(
+        {
+            "default": {},
+            "direct": database("POSTGRESQL_DIRECT_URL"),
+            "bare": database("POSTGRESQL_BARE_URL"),
+            "pooled": database("POSTGRESQL_PGBOUNCER_URL"),
+        }
+    )
+    | {"default": connections.settings["default"]}
+)
 urlpatterns: list[Any] = []
 
 
@@ -92,18 +101,32 @@ def on_cursors(name: str, cursor: Callable[[], Any], named: Callable[[], Any], b
 def connect(name: str, url: str, autocommit: bool) -> Iterator[Db]:
     library, _, driver = name.partition(" ")
     if library == "psycopg":
-        with treaty.psycopg.Connection.connect(url, autocommit=autocommit, **connect_args("psycopg", url == POOLED)) as db:
-            yield on_cursors(name, db.cursor, partial(db.cursor, "rows", withhold=autocommit),
-                             nullcontext if autocommit else db.transaction)
+        with treaty.psycopg.Connection.connect(
+            url, autocommit=autocommit, **connect_args("psycopg", url == POOLED)
+        ) as db:
+            yield on_cursors(
+                name,
+                db.cursor,
+                partial(db.cursor, "rows", withhold=autocommit),
+                nullcontext if autocommit else db.transaction,
+            )
     elif library == "django":
         with closing(wrapper := connections[{POOLED: "pooled", DIRECT: "direct"}.get(url, "default")]):
-            yield on_cursors(name, wrapper.cursor, wrapper.chunked_cursor,
-                             nullcontext if autocommit else partial(transaction.atomic, wrapper.alias))
+            yield on_cursors(
+                name,
+                wrapper.cursor,
+                wrapper.chunked_cursor,
+                nullcontext if autocommit else partial(transaction.atomic, wrapper.alias),
+            )
     else:
         make: Any = create_async_engine if "async" in driver else sqlalchemy.create_engine
-        engine = treaty.sqlalchemy.install(make(
-            url.replace(":", f"+{driver}:", 1), connect_args=connect_args(driver.removesuffix("_async"), url == POOLED),
-            **({"isolation_level": "AUTOCOMMIT"} if autocommit else {})))
+        engine = treaty.sqlalchemy.install(
+            make(
+                url.replace(":", f"+{driver}:", 1),
+                connect_args=connect_args(driver.removesuffix("_async"), url == POOLED),
+                **({"isolation_level": "AUTOCOMMIT"} if autocommit else {}),
+            )
+        )
         engine = getattr(engine, "sync_engine", engine)
         with ExitStack() as stack:
             stack.callback(engine.dispose)
@@ -112,18 +135,31 @@ def connect(name: str, url: str, autocommit: bool) -> Iterator[Db]:
             if library == "raw":
                 yield on_cursors(name, raw.cursor, partial(raw.cursor, True if driver == "asyncpg" else "rows"), begin)
             else:
-                yield Db(name, c.exec_driver_sql,
-                         lambda ids: c.execute(sqlalchemy.text("INSERT INTO items (id) VALUES (:id)"), [{"id": id} for id in ids]),
-                         lambda sql: iter(c.execute(sqlalchemy.text(sql).execution_options(stream_results=True))), begin, raw.cursor)
+                yield Db(
+                    name,
+                    c.exec_driver_sql,
+                    lambda ids: c.execute(
+                        sqlalchemy.text("INSERT INTO items (id) VALUES (:id)"), [{"id": id} for id in ids]
+                    ),
+                    lambda sql: iter(c.execute(sqlalchemy.text(sql).execution_options(stream_results=True))),
+                    begin,
+                    raw.cursor,
+                )
 
 
 DRIVERS = ["psycopg2"] if C_DRIVERS else ["psycopg", "psycopg_async", "asyncpg"]
-HOOKS = [*(f"{library} {driver}" for library in ("sqlalchemy", "raw") for driver in DRIVERS),
-         *([] if C_DRIVERS else ["psycopg"]), "django"]
+HOOKS = [
+    *(f"{library} {driver}" for library in ("sqlalchemy", "raw") for driver in DRIVERS),
+    *([] if C_DRIVERS else ["psycopg"]),
+    "django",
+]
 
 
-def on_each_hook(*modes: str, urls: tuple[str, ...] = (DIRECT,)) -> Callable[[Callable[[Any, Db], None]], Callable[[Any], None]]:
+def on_each_hook(
+    *modes: str, urls: tuple[str, ...] = (DIRECT,)
+) -> Callable[[Callable[[Any, Db], None]], Callable[[Any], None]]:
     """A mode is "auto" or "explicit". An asynchronous engine runs the test in SQLAlchemy's greenlet."""
+
     def decorate(test: Callable[[Any, Db], None]) -> Callable[[Any], None]:
         def run(case: "Case", name: str, url: str, mode: str) -> None:
             with connect(name, url, mode == "auto") as db:
@@ -139,7 +175,9 @@ def on_each_hook(*modes: str, urls: tuple[str, ...] = (DIRECT,)) -> Callable[[Ca
                         asyncio.run(greenlet_spawn(run, case, *arguments))
                     else:
                         run(case, *arguments)
+
         return each
+
     return decorate
 
 
@@ -148,7 +186,7 @@ class Case(unittest.TestCase):
         self.p = uuid.uuid4().hex
 
     def items(self) -> set[str]:
-        return {id.removeprefix(self.p) for id, in admin(f"SELECT id FROM items WHERE id LIKE '{self.p}%'")}
+        return {id.removeprefix(self.p) for (id,) in admin(f"SELECT id FROM items WHERE id LIKE '{self.p}%'")}
 
     def put(self, name: str = "") -> str:
         return f"SELECT put('{self.p}{name}')"
@@ -159,8 +197,10 @@ class Case(unittest.TestCase):
     @contextmanager
     def undone(self, *written: str, why: str = "") -> Iterator[None]:
         """A block that commits those items locally and then fails, or that must roll back for that reason."""
-        with (self.assertRaisesRegex(treaty.RolledBack, why) if why else self.assertRaises(Failure),
-              treaty.transaction("test") as tx):
+        with (
+            self.assertRaisesRegex(treaty.RolledBack, why) if why else self.assertRaises(Failure),
+            treaty.transaction("test") as tx,
+        ):
             yield
             self.assertEqual(self.items(), set(written))
             if not why:
@@ -295,13 +335,17 @@ class LockingReads(Case):
         with connect("django", DIRECT, True) as db:
             treaty.bind(self.holder)(db.execute)(f"UPDATE items SET n = 1000 WHERE id = '{self.p}150'")
 
-    def check(self, transaction: Callable[[], AbstractContextManager[Any]], readers: list[Callable[[], Iterable[Any]]]) -> None:
+    def check(
+        self, transaction: Callable[[], AbstractContextManager[Any]], readers: list[Callable[[], Iterable[Any]]]
+    ) -> None:
         for read in readers:
             seen: list[int] = []
             with self.assertRaises(Exception) as caught, treaty.transaction("rival"), transaction():
                 for row in read():
                     seen.append(int(row[0]))
-            self.assertTrue(treaty.is_conflict(caught.exception) and self.holder in str(caught.exception), caught.exception)
+            self.assertTrue(
+                treaty.is_conflict(caught.exception) and self.holder in str(caught.exception), caught.exception
+            )
             self.assertNotIn(1000, seen)
         treaty.rollback(self.holder)
         self.assertEqual(outcome(self.holder), "Rollbacked")
@@ -319,13 +363,17 @@ class LockingReads(Case):
 
     def test_no_reader_gets_an_undecided_row(self) -> None:
         def check(case: Any, db: Db) -> None:
-            readers: list[Callable[[], Any]] = [lambda: db.execute(self.sql).fetchall(), partial(read_after_failure, db, self.sql)]
+            readers: list[Callable[[], Any]] = [
+                lambda: db.execute(self.sql).fetchall(),
+                partial(read_after_failure, db, self.sql),
+            ]
             if db.transaction is not nullcontext:
                 readers.append(partial(db.server_rows, self.sql))
             if "async" not in db.name:
                 readers.append(partial(read_copy, db, self.sql))
                 readers += [] if C_DRIVERS else [lambda: db.cursor().stream(self.sql)]
             self.check(db.transaction, readers)
+
         on_each_hook("auto", "explicit")(check)(self)
 
     def test_select_for_update_and_with_for_update_wait(self) -> None:
@@ -335,15 +383,29 @@ class LockingReads(Case):
             class Meta:
                 app_label, db_table = "shop", "items"
 
-        rows = Item.objects.using("direct").filter(id__startswith=self.p).order_by("n").select_for_update().values_list("n")
+        rows = (
+            Item.objects.using("direct")
+            .filter(id__startswith=self.p)
+            .order_by("n")
+            .select_for_update()
+            .values_list("n")
+        )
         self.check(partial(transaction.atomic, "direct"), [rows.all, partial(rows.iterator, 7)])
         self.setUp()
         items = sqlalchemy.table("items", sqlalchemy.column("id"), sqlalchemy.column("n"))
-        query = sqlalchemy.select(items.c.n).where(items.c.id.startswith(self.p)).order_by("n").with_for_update(key_share=True, read=True)
+        query = (
+            sqlalchemy.select(items.c.n)
+            .where(items.c.id.startswith(self.p))
+            .order_by("n")
+            .with_for_update(key_share=True, read=True)
+        )
         engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(DIRECT.replace(":", f"+{DRIVERS[0]}:", 1)))
         self.addCleanup(engine.dispose)
         with sqlalchemy.orm.Session(engine) as session:
-            self.check(session.begin, [partial(session.execute, each) for each in (query, query.execution_options(yield_per=7))])
+            self.check(
+                session.begin,
+                [partial(session.execute, each) for each in (query, query.execution_options(yield_per=7))],
+            )
 
     def test_a_savepoint_recovers_from_the_conflict(self) -> None:
         def check(case: Any, db: Db) -> None:
@@ -355,6 +417,7 @@ class LockingReads(Case):
                 db.execute(self.insert("x"))
             treaty.rollback(self.holder)
             self.assertIn("x", self.items())
+
         on_each_hook("explicit")(check)(self)
 
     @unittest.skipIf(C_DRIVERS, "it is about psycopg 3")
@@ -385,7 +448,10 @@ class LockingReads(Case):
                 return [first, *[row async for row in read]]
 
         with treaty.psycopg.Connection.connect(DIRECT, autocommit=True) as db:
-            self.check(nullcontext, [pipelined, batched, lambda: asyncio.run(collect(stream)), lambda: asyncio.run(collect(copy))])
+            self.check(
+                nullcontext,
+                [pipelined, batched, lambda: asyncio.run(collect(stream)), lambda: asyncio.run(collect(copy))],
+            )
 
 
 class Django(Case):
@@ -405,8 +471,10 @@ class Django(Case):
                 self.execute(self.insert(uuid.uuid4().hex))
             return [call.args[0] for call in query.mock_calls]
 
-        with mock.patch("treaty._direct.session.STRICT_REUSE_TIME", LIMIT_S), \
-                mock.patch.dict("treaty._direct.session._targets", clear=True):
+        with (
+            mock.patch("treaty._direct.session.STRICT_REUSE_TIME", LIMIT_S),
+            mock.patch.dict("treaty._direct.session._targets", clear=True),
+        ):
             self.assertGreater(len(statements()), 2)
             self.assertEqual(statements(), ["BEGIN; SET LOCAL treaty.strict = off", "COMMIT"])
 
@@ -452,16 +520,30 @@ class Django(Case):
             self.execute(self.put(uuid.uuid4().hex))
             return HttpResponse(status=201)
 
-        urlpatterns[:] = [path("once", view), path("plain", treaty.django.require_xid(
-            lambda request: HttpResponse(self.execute(self.put()), status=201)))]
+        urlpatterns[:] = [
+            path("once", view),
+            path(
+                "plain", treaty.django.require_xid(lambda request: HttpResponse(self.execute(self.put()), status=201))
+            ),
+        ]
         xid = treaty.begin("caller")
-        with override_settings(ROOT_URLCONF=__name__), mock.patch.dict(connections.settings["direct"], ATOMIC_REQUESTS=True):
-            self.assertEqual([Client().post(route, headers={"TX-XID": xid, "Idempotency-Key": "a"}).status_code
-                              for route in ("/once", "/once", "/plain")], [201] * 3)
+        with (
+            override_settings(ROOT_URLCONF=__name__),
+            mock.patch.dict(connections.settings["direct"], ATOMIC_REQUESTS=True),
+        ):
+            self.assertEqual(
+                [
+                    Client().post(route, headers={"TX-XID": xid, "Idempotency-Key": "a"}).status_code
+                    for route in ("/once", "/once", "/plain")
+                ],
+                [201] * 3,
+            )
         self.assertEqual(len(self.items()), 2)
         treaty.rollback(xid)
-        self.assertEqual((outcome(xid), self.items(), admin(f"SELECT id FROM treaty_calls WHERE xid = '{xid}'")),
-                         ("Rollbacked", set(), []))
+        self.assertEqual(
+            (outcome(xid), self.items(), admin(f"SELECT id FROM treaty_calls WHERE xid = '{xid}'")),
+            ("Rollbacked", set(), []),
+        )
 
     def test_the_test_runner_reaches_the_database_postgres(self) -> None:
         with connections["direct"]._nodb_cursor() as cursor:
@@ -555,8 +637,10 @@ class Psycopg(Case):
                     raise Failure
                 with cursor.copy("COPY (SELECT 1) TO STDOUT") as copy:
                     self.assertEqual(list(copy.rows()), [("1",)])
-            with self.undone(why="stream was dropped"), closing(rows := cursor.stream(
-                    f"INSERT INTO deferred VALUES ('{self.p}'), ('{self.p}') RETURNING id")):
+            with (
+                self.undone(why="stream was dropped"),
+                closing(rows := cursor.stream(f"INSERT INTO deferred VALUES ('{self.p}'), ('{self.p}') RETURNING id")),
+            ):
                 next(rows)
                 with suppress(psycopg.errors.UniqueViolation):  # the garbage collector would drop it too
                     rows.close()
@@ -587,7 +671,11 @@ class Psycopg(Case):
             db.rollback()
 
     def test_executemany_outlasts_the_rollback_of_a_holder(self) -> None:
-        db, holder, add = self.connect(autocommit=True), treaty.begin("holder"), "UPDATE items SET n = n + 1 WHERE id = %s"
+        db, holder, add = (
+            self.connect(autocommit=True),
+            treaty.begin("holder"),
+            "UPDATE items SET n = n + 1 WHERE id = %s",
+        )
         admin(self.insert())
         treaty.bind(holder)(db.execute)(add, [self.p])
         with ThreadPoolExecutor(1) as pool:
@@ -606,8 +694,11 @@ class Psycopg(Case):
         self.assertEqual(self.items(), set("abc"))
 
     def test_an_engine_on_hooked_connections_registers_once(self) -> None:
-        engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(
-            "postgresql+psycopg://", creator=partial(treaty.psycopg.Connection.connect, DIRECT)))
+        engine = treaty.sqlalchemy.install(
+            sqlalchemy.create_engine(
+                "postgresql+psycopg://", creator=partial(treaty.psycopg.Connection.connect, DIRECT)
+            )
+        )
         self.addCleanup(engine.dispose)
         with self.undone(""):
             with engine.begin() as db:
@@ -616,6 +707,7 @@ class Psycopg(Case):
 
     def test_a_task_that_is_cancelled_during_the_registration_commits_nothing(self) -> None:
         """The cancelling task runs only if the registration leaves the event loop free."""
+
         def register(coordinator: Any, url: str, *rest: Any) -> Any:
             if url.endswith("/branches"):
                 arrived.set()
@@ -635,20 +727,26 @@ class Psycopg(Case):
                 await write(self.put(uuid.uuid4().hex))
 
         async def on_engine(driver: str, level: str) -> None:
-            engine = treaty.sqlalchemy.install(create_async_engine(
-                DIRECT.replace(":", f"+{driver}:", 1), isolation_level=level, pool_size=1, max_overflow=0))
+            engine = treaty.sqlalchemy.install(
+                create_async_engine(
+                    DIRECT.replace(":", f"+{driver}:", 1), isolation_level=level, pool_size=1, max_overflow=0
+                )
+            )
 
             async def write(sql: str) -> None:
                 async with engine.begin() as db:
                     await db.exec_driver_sql(sql)
+
             await cancel(write)
             await engine.dispose()
 
         async def run() -> None:
             async with await treaty.psycopg.AsyncConnection.connect(DIRECT, autocommit=True) as db:
+
                 async def explicit(sql: str) -> None:
                     async with db.transaction():
                         await db.execute(sql)
+
                 await cancel(db.execute)
                 await cancel(explicit)
             for driver in "psycopg", "asyncpg":
@@ -668,7 +766,9 @@ class Psycopg(Case):
             self.assertEqual(len([row async for row in db.cursor().stream(self.put(name + "3"))]), 1)
 
         async def run() -> None:
-            async with await treaty.psycopg.AsyncConnection.connect(POOLED, autocommit=True, prepare_threshold=None) as db:
+            async with await treaty.psycopg.AsyncConnection.connect(
+                POOLED, autocommit=True, prepare_threshold=None
+            ) as db:
                 await asyncio.gather(*(treaty.bind(xid)(work)(db, name) for name, xid in xids.items()))
 
         xids = {"k": treaty.begin("kept"), "u": treaty.begin("undone"), "j": None}
@@ -680,13 +780,35 @@ class Psycopg(Case):
     def test_the_scanner_ends_a_statement_where_the_server_does(self) -> None:
         """Each text hides or has a second statement. The server's results say which."""
         db = self.enterContext(psycopg.connect(DIRECT, autocommit=True))
-        parts = ("1 AS a$b$", "1 AS é$$", "'\\'", "'\\''", "E'\\''", "E'a'\n'\\''", "E'a' -- '\n '\\''", "name'\\'", "$é$ $$ $é$",
-                 "1 /* /* */ */", "1 /*/ */", "1 -- \r", '1 AS """"', "''''", "1 /* /* */", "$a$", "'", "1 --")
+        parts = (
+            "1 AS a$b$",
+            "1 AS é$$",
+            "'\\'",
+            "'\\''",
+            "E'\\''",
+            "E'a'\n'\\''",
+            "E'a' -- '\n '\\''",
+            "name'\\'",
+            "$é$ $$ $é$",
+            "1 /* /* */ */",
+            "1 /*/ */",
+            "1 -- \r",
+            '1 AS """"',
+            "''''",
+            "1 /* /* */",
+            "$a$",
+            "'",
+            "1 --",
+        )
         for setting in "on", "off":
             db.execute(f"SET standard_conforming_strings = {setting}")
-            for sql in (f"SELECT {part}; COMMIT; -- {tail}" for part in parts for tail in ("", "'", "*/", "$a$", "$b$")):
+            for sql in (
+                f"SELECT {part}; COMMIT; -- {tail}" for part in parts for tail in ("", "'", "*/", "$a$", "$b$")
+            ):
                 with self.subTest(setting=setting, sql=sql), suppress(psycopg.errors.SyntaxError):
-                    self.assertEqual(classify(sql, setting == "off").kind is Kind.ESCAPE, bool(db.execute(sql).nextset()))
+                    self.assertEqual(
+                        classify(sql, setting == "off").kind is Kind.ESCAPE, bool(db.execute(sql).nextset())
+                    )
 
 
 if C_DRIVERS:

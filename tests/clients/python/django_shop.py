@@ -1,4 +1,5 @@
 """The shop on Django and MySQL."""
+
 import json
 import uuid
 
@@ -46,8 +47,9 @@ def charge(request, sign):
 
 def place_order(order, buyer, item, price, decline):
     for _ in range(2):
-        paid = http.post(URL + "/shop/pay", json={"buyer": buyer, "price": price},
-                         headers={"Idempotency-Key": "pay"}, timeout=60)
+        paid = http.post(
+            URL + "/shop/pay", json={"buyer": buyer, "price": price}, headers={"Idempotency-Key": "pay"}, timeout=60
+        )
         if paid.status_code == 402:
             raise Declined
         if paid.status_code == 423:
@@ -81,6 +83,7 @@ def order(request):
     def call():
         if not http.post(URL + "/shop/reserve", data=request.body, timeout=60).ok:
             raise Declined
+
     try:
         treaty.retry(json.loads(request.body)["order"], call, attempts=50)
     except Declined:
@@ -88,6 +91,11 @@ def order(request):
     return JsonResponse({})
 
 
-urlpatterns = [path("order", order), path("reserve", treaty.django.require_xid(reserve)), path("pay/reserve", once(reserve)),
-               path("buy", buy), path("pay", once(charge), {"sign": 1}),
-               path("top-up", charge, {"sign": -1})]
+urlpatterns = [
+    path("order", order),
+    path("reserve", treaty.django.require_xid(reserve)),
+    path("pay/reserve", once(reserve)),
+    path("buy", buy),
+    path("pay", once(charge), {"sign": 1}),
+    path("top-up", charge, {"sign": -1}),
+]

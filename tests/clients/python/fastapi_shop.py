@@ -1,4 +1,5 @@
 """The shop on FastAPI, with a session dependency that commits after its yield."""
+
 import uuid
 from typing import Annotated
 
@@ -18,11 +19,15 @@ import treaty.sqlalchemy
 
 URL = "http://127.0.0.1:" + ENV["PORT"]
 wallets = treaty.sqlalchemy.install(engine("POSTGRESQL_PROXY_URL", "psycopg"))
-orders = async_sessionmaker(treaty.sqlalchemy.install(create_async_engine(
-    ENV["POSTGRESQL_PROXY_URL"].replace(":", "+asyncpg:", 1), connect_args=connect_args("asyncpg"))))
+orders = async_sessionmaker(
+    treaty.sqlalchemy.install(
+        create_async_engine(
+            ENV["POSTGRESQL_PROXY_URL"].replace(":", "+asyncpg:", 1), connect_args=connect_args("asyncpg")
+        )
+    )
+)
 once = treaty.Once(treaty.sqlalchemy.Barrier(wallets))
-http = treaty.httpx.install(httpx.AsyncClient(trust_env=False, timeout=60,
-                                              headers={"Connection": "close"}), [URL])
+http = treaty.httpx.install(httpx.AsyncClient(trust_env=False, timeout=60, headers={"Connection": "close"}), [URL])
 router = APIRouter(prefix="/shop")
 
 
@@ -104,6 +109,7 @@ async def order(wanted: Reservation):
     async def call():
         if (await http.post(URL + "/shop/reserve", json=wanted.model_dump())).status_code != 200:
             raise HTTPException(409)
+
     await treaty.aio.retry(wanted.order, call, attempts=50)
 
 
@@ -116,8 +122,11 @@ async def buy(purchase: Purchase):
     async def place_order():
         treaty.after_commit(mail)
         for _ in range(2):
-            paid = await http.post(URL + "/shop/pay", headers={"Idempotency-Key": "pay"},
-                                   json={"buyer": purchase.buyer, "price": purchase.price})
+            paid = await http.post(
+                URL + "/shop/pay",
+                headers={"Idempotency-Key": "pay"},
+                json={"buyer": purchase.buyer, "price": purchase.price},
+            )
             if paid.status_code == 402:
                 raise HTTPException(409)
             if paid.status_code == 423:

@@ -1,4 +1,5 @@
 """Enumerates saga results, late steps, and responses behind the middleware."""
+
 import asyncio
 import io
 import json
@@ -50,9 +51,15 @@ class Sagas(unittest.TestCase):
         self.log = self.enterContext(mock.patch("logging.Logger.error"))
 
     def call(self, code, gid, op, **body):
-        return treaty.saga(name="s")(code).endpoint(self.barrier).handle(
-            "POST", f"gid={gid}&branch_id=1&trans_type=saga&op={op}",
-            json.dumps({"saga": "s", "version": 1, "input": {}, "journal": []} | body).encode())
+        return (
+            treaty.saga(name="s")(code)
+            .endpoint(self.barrier)
+            .handle(
+                "POST",
+                f"gid={gid}&branch_id=1&trans_type=saga&op={op}",
+                json.dumps({"saga": "s", "version": 1, "input": {}, "journal": []} | body).encode(),
+            )
+        )
 
     def check_result(self, value, must_pass):
         def code(saga, _):
@@ -66,9 +73,34 @@ class Sagas(unittest.TestCase):
             self.assertEqual(self.db.execute("SELECT op FROM barrier WHERE gid = ?", [gid]).fetchall(), [])
 
     def test_any_result_is_replayed_equal_or_rejected(self):
-        plain = [None, False, 0, "", [], {}, 2 ** 53 + 1, -2 ** 70, 0.1, 1e300, "ä😀\0\udc80", HTTPStatus.OK, Counter("a")]
-        other = [float("nan"), float("inf"), {1}, b"a", Decimal("0.1"), date.min, uuid.UUID(int=1), Failure(), range(1),
-                 {1: "a", "1": "b"}, *({key: 0} for key in (7, 0.5, True, None, (1,)))]
+        plain = [
+            None,
+            False,
+            0,
+            "",
+            [],
+            {},
+            2**53 + 1,
+            -(2**70),
+            0.1,
+            1e300,
+            "ä😀\0\udc80",
+            HTTPStatus.OK,
+            Counter("a"),
+        ]
+        other = [
+            float("nan"),
+            float("inf"),
+            {1},
+            b"a",
+            Decimal("0.1"),
+            date.min,
+            uuid.UUID(int=1),
+            Failure(),
+            range(1),
+            {1: "a", "1": "b"},
+            *({key: 0} for key in (7, 0.5, True, None, (1,))),
+        ]
         for leaf in plain + other:
             with self.subTest(leaf=leaf):
                 for value in nested(leaf, 2):
@@ -77,16 +109,25 @@ class Sagas(unittest.TestCase):
     def test_a_repeated_name_is_logged_once_and_goes_on(self):
         for n in range(3):
             with mock.patch("logging.Logger.warning") as warning:
-                response = self.call(lambda saga, _: [saga.step("item", self.fail) for _ in range(3)], "a", "action",
-                                     journal=[{"kind": "step", "name": "item", "result": None}] * n)
+                response = self.call(
+                    lambda saga, _: [saga.step("item", self.fail) for _ in range(3)],
+                    "a",
+                    "action",
+                    journal=[{"kind": "step", "name": "item", "result": None}] * n,
+                )
             self.assertEqual((json.loads(response.body)["next"]["name"], warning.called), ("item", n == 1))
 
     def test_any_late_step_is_logged_if_the_run_succeeded_without_it(self):
-        steps = (lambda saga: saga.step("late", self.fail), lambda saga: saga.step("late", self.fail, undo=self.fail),
-                 lambda saga: saga.sleep("late", 0), lambda saga: saga.wait("late", timeout=0))
+        steps = (
+            lambda saga: saga.step("late", self.fail),
+            lambda saga: saga.step("late", self.fail, undo=self.fail),
+            lambda saga: saga.sleep("late", 0),
+            lambda saga: saga.wait("late", timeout=0),
+        )
         journals = ([], [{"kind": "sleep", "name": "first", "result": None}])
         runs = []
         for step, journal, ending in product(steps, journals, (None, treaty.Refused("no"), Failure())):
+
             def code(saga, _, ending=ending):
                 runs.append(saga)
                 saga.sleep("first", 0)
@@ -116,7 +157,8 @@ def serve_wsgi(middleware, acts, lazy):
     out, errors = io.BytesIO(), io.StringIO()
     environ = {"REQUEST_METHOD": "POST", "SERVER_PROTOCOL": "HTTP/1.1", "HTTP_TX_XID": XID}
     BaseCGIHandler(io.BytesIO(), out, errors, environ).run(
-        middleware(lambda _, start: body(start) if lazy else list(body(start))))
+        middleware(lambda _, start: body(start) if lazy else list(body(start)))
+    )
     head, _, content = out.getvalue().partition(b"\r\n\r\n")
     return "failure" if errors.getvalue() else (head.split()[1], content)
 
@@ -126,8 +168,11 @@ def serve_asgi(middleware, acts, streamed):
         for act in acts:
             if act == "raise":
                 raise Failure
-            await send({"type": "http.response.body", "body": b"text", "more_body": streamed} if act == "body"
-                       else {"type": "http.response.start", "status": act, "headers": []})
+            await send(
+                {"type": "http.response.body", "body": b"text", "more_body": streamed}
+                if act == "body"
+                else {"type": "http.response.start", "status": act, "headers": []}
+            )
 
     async def record(event):
         events.append(event)

@@ -1,4 +1,5 @@
 """Runs the Python examples of the guides."""
+
 import asyncio
 import contextlib
 import re
@@ -63,10 +64,28 @@ class Guide(unittest.TestCase):
         self.addCleanup(server.shutdown)
 
     def test_every_example_is_run(self):
-        self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", guides()), [
-            "effects.py", "middleware.py", "settings.py", "views.py", "tests.py", "pools.py",
-            "api.py", "wallet.py", "routes.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py",
-            "checkout.py", "cart.py", "version.py"])
+        self.assertEqual(
+            re.findall(r"```python\n(?:# )?(.*)", guides()),
+            [
+                "effects.py",
+                "middleware.py",
+                "settings.py",
+                "views.py",
+                "tests.py",
+                "pools.py",
+                "api.py",
+                "wallet.py",
+                "routes.py",
+                "order.py",
+                "hold.py",
+                "saga.py",
+                "send.py",
+                "outcomes.py",
+                "checkout.py",
+                "cart.py",
+                "version.py",
+            ],
+        )
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
@@ -76,24 +95,44 @@ class Guide(unittest.TestCase):
             f'"{sys.executable}" -m pip install -q --disable-pip-version-check --no-index'
             ' --no-build-isolation --target site "git+file://$PWD#subdirectory=clients/python" &&'
             f' cd site && test -f treaty/py.typed && "{sys.executable}" -S -c'
-            ' "import treaty, treaty.asgi, treaty.wsgi"', shell=True, cwd=folder, check=True)
+            ' "import treaty, treaty.asgi, treaty.wsgi"',
+            shell=True,
+            cwd=folder,
+            check=True,
+        )
 
     def test_alembics_own_env_py_migrates_through_a_strict_proxy_with_treaty_outside(self):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
         def alembic(url, *words, **env):
             ini.write_text(re.sub(r"(?m)^sqlalchemy.url = .*", "sqlalchemy.url = " + url, ini.read_text()))
-            return subprocess.run([sys.executable, "-Bm", "alembic", *words], cwd=folder, env=ENV | env,
-                                  capture_output=True, text=True, check=False)
+            return subprocess.run(
+                [sys.executable, "-Bm", "alembic", *words],
+                cwd=folder,
+                env=ENV | env,
+                capture_output=True,
+                text=True,
+                check=False,
+            )
 
-        for template, db, driver in (("generic", "postgresql", "psycopg"), ("generic", "mysql", "pymysql"), ("async", "postgresql", "asyncpg")):
+        for template, db, driver in (
+            ("generic", "postgresql", "psycopg"),
+            ("generic", "mysql", "pymysql"),
+            ("async", "postgresql", "asyncpg"),
+        ):
             ini = folder / "alembic.ini"
             ini.unlink(missing_ok=True)
-            subprocess.run([sys.executable, "-Bm", "alembic", "-q", "init", "-t", template, driver], cwd=folder, check=True, capture_output=True)
+            subprocess.run(
+                [sys.executable, "-Bm", "alembic", "-q", "init", "-t", template, driver],
+                cwd=folder,
+                check=True,
+                capture_output=True,
+            )
             (folder / driver / "versions/first.py").write_text(
                 "from alembic import op\nrevision, down_revision = 'first', None\n"
                 "def upgrade():\n    op.execute('CREATE TABLE migrated (id int PRIMARY KEY)')\n    op.execute('INSERT INTO migrated VALUES (1)')\n"
-                "def downgrade():\n    op.drop_table('migrated')\n")
+                "def downgrade():\n    op.drop_table('migrated')\n"
+            )
             server, proxy = (ENV[db.upper() + name].replace(":", f"+{driver}:", 1) for name in ("_URL", "_PROXY_URL"))
             if driver == "psycopg":
                 self.assertIn("has not said", alembic(proxy, "upgrade", "head").stderr)
@@ -114,10 +153,19 @@ class Guide(unittest.TestCase):
         self.addCleanup(setattr, server, "should_exit", True)
         until("uvicorn listens", lambda: server.started)
         self.assertEqual((example("saga.py", scope)["buy"]("order-9", 30), wallet()), ("Committed", (40, 0)))
-        sent = treaty.message("sale", scope["barrier"], check=URL + "/check", timeout=1,
-                              deliveries=[{"to": URL + "/pay", "data": {"amount": 5}}])
+        sent = treaty.message(
+            "sale",
+            scope["barrier"],
+            check=URL + "/check",
+            timeout=1,
+            deliveries=[{"to": URL + "/pay", "data": {"amount": 5}}],
+        )
         real = treaty.AsyncClient._post
-        with mock.patch.object(treaty.AsyncClient, "_post", lambda *args, **kwargs: real(*args[:3], "lost", {})), self.assertLogs("treaty"), sent:
+        with (
+            mock.patch.object(treaty.AsyncClient, "_post", lambda *args, **kwargs: real(*args[:3], "lost", {})),
+            self.assertLogs("treaty"),
+            sent,
+        ):
             pass
         until("the check-back has sent the message", lambda: wallet() == (35, 0))
 
@@ -129,17 +177,21 @@ class Guide(unittest.TestCase):
 
     def test_effects(self):
         calls = mock.Mock(**{"work.side_effect": [treaty.Conflict("locked"), 7]})
-        scope = example("effects.py", {"treaty": treaty, **{
-            name: getattr(calls, name) for name in ("work", "send_receipt", "apologize")}})
-        self.assertEqual((scope["order"], [call[0] for call in calls.mock_calls]),
-                         (7, ["work", "apologize", "work", "send_receipt"]))
+        scope = example(
+            "effects.py",
+            {"treaty": treaty, **{name: getattr(calls, name) for name in ("work", "send_receipt", "apologize")}},
+        )
+        self.assertEqual(
+            (scope["order"], [call[0] for call in calls.mock_calls]), (7, ["work", "apologize", "work", "send_receipt"])
+        )
 
     def test_a_view_in_djangos_testcase(self):
         views = example("views.py", {"Order": Order, "session": treaty.requests.Session([URL])})
         urlpatterns.append(path("checkout", views["checkout"]))
         SQL["postgresql"]("DELETE FROM orders")
-        result = unittest.defaultTestLoader.loadTestsFromTestCase(
-            example("tests.py", views)["CheckoutTest"]).run(unittest.TestResult())
+        result = unittest.defaultTestLoader.loadTestsFromTestCase(example("tests.py", views)["CheckoutTest"]).run(
+            unittest.TestResult()
+        )
         self.assertEqual((result.testsRun, result.errors, result.failures), (1, [], []))
         self.assertEqual(SQL["postgresql"]("SELECT id FROM orders"), [])
 
@@ -160,17 +212,22 @@ class Guide(unittest.TestCase):
         self.assertEqual(scope["session"].get(URL + "/internal/").status_code, 400)
 
     def test_django(self):
-        views = example("views.py", {"Order": Order, "Stock": Stock,
-                                     "session": treaty.requests.Session([URL])})
+        views = example("views.py", {"Order": Order, "Stock": Stock, "session": treaty.requests.Session([URL])})
         urlpatterns.append(path("internal/take", views["take"]))
         self.serve(get_wsgi_application())
         SQL["postgresql"]("UPDATE stock SET n = 1")
         views["checkout"](RequestFactory().get("/?order=first"))
         with self.assertRaises(requests.HTTPError):
             views["checkout"](RequestFactory().get("/?order=second"))
-        until("the second order is undone", lambda: SQL["postgresql"](
-            "SELECT orders.id, n FROM orders, stock WHERE orders.id <> 'order-7'",
-        ) == [("first", "0")])
+        until(
+            "the second order is undone",
+            lambda: (
+                SQL["postgresql"](
+                    "SELECT orders.id, n FROM orders, stock WHERE orders.id <> 'order-7'",
+                )
+                == [("first", "0")]
+            ),
+        )
 
     def test_pools(self):
         scope = example("pools.py", {})
@@ -181,11 +238,15 @@ class Guide(unittest.TestCase):
         until("the second apple is back", lambda: SQL["mysql"]("SELECT n FROM stock") == [("4",)])
 
         async def take_twice(app):
-            async with (httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client,
-                        treaty.aio.transaction("order")):
-                return [(await client.post(URL + "/internal/take", headers={
-                    "Idempotency-Key": "apple", **treaty.xid_headers()})).status_code
-                    for _ in range(2)]
+            async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client, treaty.aio.transaction("order"):
+                return [
+                    (
+                        await client.post(
+                            URL + "/internal/take", headers={"Idempotency-Key": "apple", **treaty.xid_headers()}
+                        )
+                    ).status_code
+                    for _ in range(2)
+                ]
 
         SQL["mysql"]("DROP TABLE treaty_calls")
         self.assertEqual(asyncio.run(take_twice(example("api.py", scope)["app"])), [200, 200])
@@ -195,9 +256,11 @@ class Guide(unittest.TestCase):
         """Returns the scope of wallet.py, and a function that reads balance and frozen."""
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         db = self.enterContext(contextlib.closing(sqlite3.connect("wallet.db")))
-        db.executescript("CREATE TABLE wallet (balance, frozen);"
-                         "INSERT INTO wallet VALUES (100, 0);"
-                         "CREATE TABLE sales (id integer PRIMARY KEY)")
+        db.executescript(
+            "CREATE TABLE wallet (balance, frozen);"
+            "INSERT INTO wallet VALUES (100, 0);"
+            "CREATE TABLE sales (id integer PRIMARY KEY)"
+        )
         scope = example("wallet.py", {})
         if serves:
             self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
@@ -213,8 +276,9 @@ class Guide(unittest.TestCase):
         until("the reservation is released", lambda: wallet() == (70, 0))
         with self.assertRaises(treaty.Refused) as caught:
             buy(71, self.fail)
-        self.assertEqual((caught.exception.code, outcome(caught.exception.xid), wallet()),
-                         ("NoMoney", "Rollbacked", (70, 0)))
+        self.assertEqual(
+            (caught.exception.code, outcome(caught.exception.xid), wallet()), ("NoMoney", "Rollbacked", (70, 0))
+        )
 
     def test_a_saga_pays_twice_or_refunds_the_deposit(self):
         scope, wallet = self.serve_wallet()
@@ -223,32 +287,52 @@ class Guide(unittest.TestCase):
         self.assertEqual((buy("order-8", 30), wallet()), ("Rollbacked", (40, 0)))
 
     def test_a_saga_as_code_charges_after_a_refused_voucher(self):
-        calls = mock.Mock(**{"reserve.return_value": "14C", "ship.return_value": None,
-                             "redeem.side_effect": treaty.Refused("expired")})
+        calls = mock.Mock(
+            **{
+                "reserve.return_value": "14C",
+                "ship.return_value": None,
+                "redeem.side_effect": treaty.Refused("expired"),
+            }
+        )
         treaty.django.Barrier().create_table()
-        scope = example("checkout.py", {"treaty": treaty, "path": path, "COOL_OFF_SECONDS": 0.01, **{
-            name: getattr(calls, name)
-            for name in ("bank", "reserve", "release", "redeem", "restore", "ship")}})
+        scope = example(
+            "checkout.py",
+            {
+                "treaty": treaty,
+                "path": path,
+                "COOL_OFF_SECONDS": 0.01,
+                **{name: getattr(calls, name) for name in ("bank", "reserve", "release", "redeem", "restore", "ship")},
+            },
+        )
         urlpatterns.insert(0, *scope["urlpatterns"])
         self.addCleanup(urlpatterns.pop, 0)
         self.serve(get_wsgi_application())
         self.assertEqual(outcome(scope["run"].xid), "Committed")
-        self.assertEqual([call[0] for call in calls.mock_calls],
-                         ["reserve", "redeem", "bank.charge", "ship"])
+        self.assertEqual([call[0] for call in calls.mock_calls], ["reserve", "redeem", "bank.charge", "ship"])
         self.assertEqual(example("version.py", scope)["checkout"].version, 2)
 
     def test_a_cart_reserves_each_item_and_its_stored_run_replays(self):
         calls = mock.Mock(**{name + ".return_value": None for name in ("reserve", "print_label", "mail")})
         treaty.django.Barrier().create_table()
-        cart = example("cart.py", {"treaty": treaty, **{
-            name: getattr(calls, name) for name in ("reserve", "release", "refund", "print_label", "void_label", "mail")}})["cart"]
+        cart = example(
+            "cart.py",
+            {
+                "treaty": treaty,
+                **{
+                    name: getattr(calls, name)
+                    for name in ("reserve", "release", "refund", "print_label", "void_label", "mail")
+                },
+            },
+        )["cart"]
         self.serve(treaty.wsgi.App(cart.endpoint(treaty.django.Barrier())))
         xid = treaty.start_saga(cart.at(URL), {"items": ["pear", "apple"]}).xid
         treaty.complete_step("paid", xid=xid)
         self.assertEqual(outcome(xid), "Committed")
         cart.replay(treaty.saga_state(xid).run)
-        self.assertEqual([(call[0], call.args[1].argument) for call in calls.mock_calls],
-                         [("reserve", "apple"), ("reserve", "pear"), ("print_label", None), ("mail", None)])
+        self.assertEqual(
+            [(call[0], call.args[1].argument) for call in calls.mock_calls],
+            [("reserve", "apple"), ("reserve", "pear"), ("print_label", None), ("mail", None)],
+        )
 
     def test_messages(self):
         scope, wallet = self.serve_wallet()

@@ -1,4 +1,5 @@
 """The test service on FastAPI, with the asyncio forms of psycopg, SQLAlchemy and httpx."""
+
 import asyncio
 import contextvars
 from contextlib import suppress
@@ -23,7 +24,9 @@ import treaty.sqlalchemy
 
 
 def engine(variable, driver, **options):
-    return create_async_engine(ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options)
+    return create_async_engine(
+        ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options
+    )
 
 
 def psycopg_hook(pool):
@@ -34,12 +37,12 @@ def psycopg_hook(pool):
                 await db.execute(statement)
             if local == "rollback":
                 await db.rollback()
+
     return "postgresql", run
 
 
 def sqlalchemy_hook(db, driver):
-    pool = treaty.sqlalchemy.install(
-        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0))
+    pool = treaty.sqlalchemy.install(engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0))
 
     async def run(statements, local):
         async with pool.connect() as connection:
@@ -49,6 +52,7 @@ def sqlalchemy_hook(db, driver):
                 await connection.execute(sqlalchemy.text(statement))
             if local == "commit":
                 await connection.commit()
+
     return db, run
 
 
@@ -75,8 +79,7 @@ class Service(steps.Service):
     async def run(self, request):
         results = []
         try:
-            await self.steps(steps.client_of(request, treaty.AsyncClient, treaty.aio),
-                             request["steps"], results)
+            await self.steps(steps.client_of(request, treaty.AsyncClient, treaty.aio), request["steps"], results)
         except Exception as error:
             return {"results": results, "error": steps.describe(error)}
         finally:
@@ -92,12 +95,19 @@ class Service(steps.Service):
                         await self.steps(client, step["steps"], results)
                 case "transaction" if "attempts" in step:
                     async with asyncio.timeout(seconds(step, "cancel_ms")):
-                        await client.retry(step["name"], partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
-                                           attempts=step["attempts"], timeout=seconds(step, "timeout_ms"))
+                        await client.retry(
+                            step["name"],
+                            partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
+                            attempts=step["attempts"],
+                            timeout=seconds(step, "timeout_ms"),
+                        )
                 case "transaction":
-                    async with client.transaction(step["name"], new=step.get("new", False),
-                                                  business_key=step.get("business_key"),
-                                                  timeout=seconds(step, "timeout_ms")) as tx:
+                    async with client.transaction(
+                        step["name"],
+                        new=step.get("new", False),
+                        business_key=step.get("business_key"),
+                        timeout=seconds(step, "timeout_ms"),
+                    ) as tx:
                         results.append(tx.xid)
                         await self.steps(client, step["steps"], results)
                 case "commit":
@@ -117,27 +127,36 @@ class Service(steps.Service):
                 case "sql":
                     await self.hooks[step["hook"]][1](step["statements"], step["local"])
                 case "tcc":
-                    results.append(await client.tcc(step["url"], step["data"],
-                                                    lock_keys=step.get("lock_keys")))
+                    results.append(await client.tcc(step["url"], step["data"], lock_keys=step.get("lock_keys")))
                 case "saga":
-                    saga = await client.start_saga(step["definition"], step["input"],
-                                                   business_key=step.get("business_key"),
-                                                   wait=seconds(step, "wait_ms", 0))
+                    saga = await client.start_saga(
+                        step["definition"],
+                        step["input"],
+                        business_key=step.get("business_key"),
+                        wait=seconds(step, "wait_ms", 0),
+                    )
                     results.append({"xid": saga.xid, "status": saga.status})
                 case "publish":
-                    results.append(await client.publish(
-                        step["name"], step["deliveries"],
-                        business_key=step.get("business_key"),
-                        idempotency_key=step.get("idempotency_key")))
+                    results.append(
+                        await client.publish(
+                            step["name"],
+                            step["deliveries"],
+                            business_key=step.get("business_key"),
+                            idempotency_key=step.get("idempotency_key"),
+                        )
+                    )
                 case "complete" | "refuse" | "cancel":
                     await order_saga.answer_or_cancel(client, step)
                 case "send":
                     await client.send(**step["delivery"])
                 case "message":
-                    async with client.message(step["name"], self.barriers[step["db"]],
-                                              business_key=step.get("business_key"),
-                                              check=step["check"],
-                                              timeout=seconds(step, "timeout_ms")) as message:
+                    async with client.message(
+                        step["name"],
+                        self.barriers[step["db"]],
+                        business_key=step.get("business_key"),
+                        check=step["check"],
+                        timeout=seconds(step, "timeout_ms"),
+                    ) as message:
                         results.append(message.xid)
                         await execute(message.db, effect_sql(message.xid, "sent", step["note"]))
                         await self.work(message.db, step.get("work", ()))
@@ -150,8 +169,13 @@ class Service(steps.Service):
 
 def application(service):
     app = FastAPI()
-    app.add_middleware(treaty.asgi.Middleware, join=["/shop/pay"], once=fastapi_shop.once,
-                       may_join=["/run", "/shop/reserve"], require=["/required"])
+    app.add_middleware(
+        treaty.asgi.Middleware,
+        join=["/shop/pay"],
+        once=fastapi_shop.once,
+        may_join=["/run", "/shop/reserve"],
+        require=["/required"],
+    )
     app.include_router(fastapi_shop.router)
     app.add_exception_handler(sqlalchemy.exc.DBAPIError, fastapi_shop.database_error)
     for path, endpoint in service.endpoints.items():
@@ -173,29 +197,60 @@ def application(service):
 
 
 async def main():
-    async with (AsyncConnectionPool(ENV["POSTGRESQL_URL"], open=False) as direct,
-                AsyncConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=False,
-                                    connection_class=treaty.psycopg.AsyncConnection, kwargs=connect_args("psycopg")) as proxied):
+    async with (
+        AsyncConnectionPool(ENV["POSTGRESQL_URL"], open=False) as direct,
+        AsyncConnectionPool(
+            ENV["POSTGRESQL_PROXY_URL"],
+            min_size=0,
+            max_size=2,
+            open=False,
+            connection_class=treaty.psycopg.AsyncConnection,
+            kwargs=connect_args("psycopg"),
+        ) as proxied,
+    ):
         service = Service(
-            {"psycopg": psycopg_hook(proxied),
-             # In autocommit, asyncpg needs a pooler that has prepared statements.
-             **({} if steps.POOLED else {"sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg")}),
-             **({"sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
-                 "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")} if LONG else {})},
-            {"postgresql": treaty.psycopg.AsyncBarrier(direct),
-             "mysql": treaty.sqlalchemy.AsyncBarrier(engine("MYSQL_URL", "aiomysql")),
-             **({"postgresql-" + driver: treaty.sqlalchemy.AsyncBarrier(engine("POSTGRESQL_URL", driver))
-                 for driver in ("asyncpg", "psycopg")} if LONG else {}),
-             "sqlite": treaty.sqlalchemy.AsyncBarrier(create_async_engine(
-                 "sqlite+aiosqlite:///" + ENV["SQLITE_PATH"], connect_args={"timeout": 60}))},
-            {"httpx": treaty.httpx.install(
-                httpx.AsyncClient(follow_redirects=True, trust_env=False, timeout=60), PEERS)},
-            execute)
+            {
+                "psycopg": psycopg_hook(proxied),
+                # In autocommit, asyncpg needs a pooler that has prepared statements.
+                **({} if steps.POOLED else {"sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg")}),
+                **(
+                    {
+                        "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
+                        "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql"),
+                    }
+                    if LONG
+                    else {}
+                ),
+            },
+            {
+                "postgresql": treaty.psycopg.AsyncBarrier(direct),
+                "mysql": treaty.sqlalchemy.AsyncBarrier(engine("MYSQL_URL", "aiomysql")),
+                **(
+                    {
+                        "postgresql-" + driver: treaty.sqlalchemy.AsyncBarrier(engine("POSTGRESQL_URL", driver))
+                        for driver in ("asyncpg", "psycopg")
+                    }
+                    if LONG
+                    else {}
+                ),
+                "sqlite": treaty.sqlalchemy.AsyncBarrier(
+                    create_async_engine("sqlite+aiosqlite:///" + ENV["SQLITE_PATH"], connect_args={"timeout": 60})
+                ),
+            },
+            {
+                "httpx": treaty.httpx.install(
+                    httpx.AsyncClient(follow_redirects=True, trust_env=False, timeout=60), PEERS
+                )
+            },
+            execute,
+        )
         for barrier in service.barriers.values():
             await barrier.create_table()
-        await uvicorn.Server(uvicorn.Config(
-            application(service), host="127.0.0.1",
-            port=int(ENV["PORT"]), lifespan="off", log_level="warning")).serve()
+        await uvicorn.Server(
+            uvicorn.Config(
+                application(service), host="127.0.0.1", port=int(ENV["PORT"]), lifespan="off", log_level="warning"
+            )
+        ).serve()
 
 
 asyncio.run(main())

@@ -2,6 +2,7 @@
 
 With the argument "c-drivers" it uses psycopg2 and mysqlclient, also under SQLAlchemy.
 """
+
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -26,21 +27,28 @@ else:
 # PyMySQL would load the system's certificates for each request's connection.
 NO_TLS = {} if C_DRIVERS else {"ssl_disabled": True}
 settings.configure(
-    ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], INSTALLED_APPS=["treaty.django.Hook"],
+    ROOT_URLCONF=__name__,
+    ALLOWED_HOSTS=["127.0.0.1"],
+    INSTALLED_APPS=["treaty.django.Hook"],
     MIDDLEWARE=["treaty.django.route_middleware"],
-    LOGGING={"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler"}},
-             "root": {"handlers": ["stderr"]}, "disable_existing_loggers": False},
+    LOGGING={
+        "version": 1,
+        "handlers": {"stderr": {"class": "logging.StreamHandler"}},
+        "root": {"handlers": ["stderr"]},
+        "disable_existing_loggers": False,
+    },
     DATABASES={
-        "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"],
-                    "OPTIONS": {"timeout": 60}},
+        "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"], "OPTIONS": {"timeout": 60}},
         # A request keeps its connection between saga steps, and one case pauses ten requests.
-        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={
-            "pool": not C_DRIVERS and {"max_size": 16}}),
+        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={"pool": not C_DRIVERS and {"max_size": 16}}),
         "mysql": database("MYSQL_URL", TREATY=False, OPTIONS=NO_TLS),
-        "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
-            "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),
+        "postgresql-proxy": database(
+            "POSTGRESQL_PROXY_URL", OPTIONS={"pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}
+        ),
         "shop": database("MYSQL_PROXY_URL", OPTIONS=NO_TLS),
-        "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
+        "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None),
+    },
+)
 app = get_wsgi_application()
 # Django has no pool for MySQL or psycopg2: a connection belongs to a worker thread.
 workers = ThreadPoolExecutor(2)
@@ -69,21 +77,34 @@ def django_hook(db):
 
 
 service = Service(
-    {"django-postgresql": django_hook("postgresql"), "django-mysql": django_hook("mysql"),
-     **({"sqlalchemy-psycopg2": sqlalchemy_hook("postgresql", "psycopg2"),
-         "sqlalchemy-mysqlclient": sqlalchemy_hook("mysql", "mysqldb")} if C_DRIVERS else {})},
-    {"postgresql": treaty.django.Barrier("postgresql"), "mysql": treaty.django.Barrier("mysql"),
-     "sqlite": treaty.django.Barrier()},
-    {"requests": treaty.requests.Session(PEERS)}, execute)
+    {
+        "django-postgresql": django_hook("postgresql"),
+        "django-mysql": django_hook("mysql"),
+        **(
+            {
+                "sqlalchemy-psycopg2": sqlalchemy_hook("postgresql", "psycopg2"),
+                "sqlalchemy-mysqlclient": sqlalchemy_hook("mysql", "mysqldb"),
+            }
+            if C_DRIVERS
+            else {}
+        ),
+    },
+    {
+        "postgresql": treaty.django.Barrier("postgresql"),
+        "mysql": treaty.django.Barrier("mysql"),
+        "sqlite": treaty.django.Barrier(),
+    },
+    {"requests": treaty.requests.Session(PEERS)},
+    execute,
+)
 service.callers["requests"].trust_env = False
 urlpatterns = [
     path("info", lambda request: JsonResponse(service.info | {"shop": "mysql"})),
-    path("run", treaty.django.may_join(
-        lambda request: JsonResponse(service.run(json.loads(request.body))))),
+    path("run", treaty.django.may_join(lambda request: JsonResponse(service.run(json.loads(request.body))))),
     path("shop/", include("django_shop")),
-    path("required", treaty.django.require_xid(
-        lambda request: JsonResponse({"xid": treaty.current_xid()}))),
-    *(path(name, treaty.django.view(endpoint)) for name, endpoint in service.endpoints.items())]
+    path("required", treaty.django.require_xid(lambda request: JsonResponse({"xid": treaty.current_xid()}))),
+    *(path(name, treaty.django.view(endpoint)) for name, endpoint in service.endpoints.items()),
+]
 
 for barrier in service.barriers.values():
     barrier.create_table()

@@ -1,4 +1,5 @@
 """The test service on plain WSGI, with psycopg, SQLAlchemy, requests and httpx."""
+
 import json
 import sqlite3
 from functools import partial
@@ -15,9 +16,15 @@ import treaty.wsgi
 
 
 def psycopg_hook():
-    pool = ConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=True,
-                          connection_class=treaty.psycopg.Connection, kwargs=connect_args("psycopg"),
-                          check=ConnectionPool.check_connection)
+    pool = ConnectionPool(
+        ENV["POSTGRESQL_PROXY_URL"],
+        min_size=0,
+        max_size=2,
+        open=True,
+        connection_class=treaty.psycopg.Connection,
+        kwargs=connect_args("psycopg"),
+        check=ConnectionPool.check_connection,
+    )
 
     def run(statements, local):
         with pool.connection() as db:
@@ -26,6 +33,7 @@ def psycopg_hook():
                 db.execute(statement)
             if local == "rollback":
                 db.rollback()
+
     return "postgresql", run
 
 
@@ -34,15 +42,25 @@ def execute(db, sql):
 
 
 service = Service(
-    {"psycopg": psycopg_hook(), "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
-     "sqlalchemy-pymysql": sqlalchemy_hook("mysql", "pymysql")},
-    {"postgresql": treaty.psycopg.Barrier(ConnectionPool(ENV["POSTGRESQL_URL"], open=True)),
-     "mysql": treaty.sqlalchemy.Barrier(engine("MYSQL_URL", "pymysql")),
-     "mysql-dbapi": treaty.DBAPIBarrier(engine("MYSQL_URL", "pymysql", isolation_level="AUTOCOMMIT").raw_connection, "mysql"),
-     "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], 60), "sqlite")},
-    {"requests": treaty.requests.Session(PEERS),
-     "httpx": treaty.httpx.install(httpx.Client(follow_redirects=True, trust_env=False), PEERS)},
-    execute)
+    {
+        "psycopg": psycopg_hook(),
+        "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
+        "sqlalchemy-pymysql": sqlalchemy_hook("mysql", "pymysql"),
+    },
+    {
+        "postgresql": treaty.psycopg.Barrier(ConnectionPool(ENV["POSTGRESQL_URL"], open=True)),
+        "mysql": treaty.sqlalchemy.Barrier(engine("MYSQL_URL", "pymysql")),
+        "mysql-dbapi": treaty.DBAPIBarrier(
+            engine("MYSQL_URL", "pymysql", isolation_level="AUTOCOMMIT").raw_connection, "mysql"
+        ),
+        "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], 60), "sqlite"),
+    },
+    {
+        "requests": treaty.requests.Session(PEERS),
+        "httpx": treaty.httpx.install(httpx.Client(follow_redirects=True, trust_env=False), PEERS),
+    },
+    execute,
+)
 service.callers["requests"].trust_env = False
 
 
@@ -53,8 +71,13 @@ def app(environ, start_response):
         yield from treaty.wsgi.App(service.endpoints[path])(environ, start_response)
         return
     body = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
-    answer = (service.run(json.loads(body)) if path == "run" else
-              service.info if path == "info" else {"xid": treaty.current_xid()})
+    answer = (
+        service.run(json.loads(body))
+        if path == "run"
+        else service.info
+        if path == "info"
+        else {"xid": treaty.current_xid()}
+    )
     start_response("200 OK", [("Content-Type", "application/json")])
     yield json.dumps(answer).encode()
 

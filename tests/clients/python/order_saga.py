@@ -1,4 +1,5 @@
 """The saga of ../README.md, synchronous and asynchronous."""
+
 import asyncio
 import json
 import urllib.request
@@ -15,11 +16,15 @@ bank_threads = ThreadPoolExecutor(64)  # calls that hang would fill the default 
 
 
 def effect(name: str, step: treaty.Step) -> str:
-    return f"INSERT INTO effects VALUES ('{step.xid}', '{name}', '{step.input['note']}', '{treaty.current_xid() or ''}')"
+    return (
+        f"INSERT INTO effects VALUES ('{step.xid}', '{name}', '{step.input['note']}', '{treaty.current_xid() or ''}')"
+    )
 
 
 def call_bank(name: str, step: treaty.Step) -> Json:
-    with opener.open(step.input["bank"], json.dumps({"name": name, "key": step.key, "result": step.result}).encode()) as response:
+    with opener.open(
+        step.input["bank"], json.dumps({"name": name, "key": step.key, "result": step.result}).encode()
+    ) as response:
         answer = json.load(response)
     if "refuse" in answer:
         raise treaty.Refused("too little", code="NoMoney")
@@ -48,6 +53,7 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
                 if name == "nested":
                     saga.sleep("inside", 0)
                 return call_bank(name, step)
+
             return run
 
         def perform(item: Json) -> object:
@@ -59,7 +65,11 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
                 if "replay" in item:
                     order.replay(item["replay"])
                     return None
-                return saga.wait(item["name"], **given) if "wait" in item else saga.step(item["name"], work(label(item)), **given)
+                return (
+                    saga.wait(item["name"], **given)
+                    if "wait" in item
+                    else saga.step(item["name"], work(label(item)), **given)
+                )
             except treaty.Error as error:
                 if "catch" not in item:
                     raise
@@ -80,6 +90,7 @@ def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
         saga.step("ship", work("ship"), point_of_no_return=True)
         saga.step("mail", work("mail"))
         return {"seat": seat, "answer": answer, "version": saga.version, "caught": caught}
+
     return order
 
 
@@ -92,11 +103,16 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
                 if name == "nested":
                     await saga.sleep("inside", 0)
                 return await asyncio.get_running_loop().run_in_executor(bank_threads, call_bank, name, step)
+
             return run
 
         def begin(item: Json) -> Awaitable[object]:
             given = options(item, work("undo " + label(item)))
-            return saga.wait(item["name"], **given) if "wait" in item else saga.step(item["name"], work(label(item)), **given)
+            return (
+                saga.wait(item["name"], **given)
+                if "wait" in item
+                else saga.step(item["name"], work(label(item)), **given)
+            )
 
         async def perform(item: Json) -> object:
             if "bug" in item:
@@ -130,6 +146,7 @@ def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.Sag
         await saga.step("ship", work("ship"), point_of_no_return=True)
         await saga.step("mail", work("mail"))
         return {"seat": seat, "answer": answer, "version": saga.version, "caught": caught}
+
     return order
 
 

@@ -1,4 +1,5 @@
 """What the shared cases cannot express, because only Python has it."""
+
 import asyncio
 import contextlib
 import json
@@ -40,8 +41,9 @@ class Failure(Exception):
 
 def connect_mysql():
     url = urlsplit(ENV["MYSQL_URL"])
-    return pymysql.connect(host=url.hostname, port=url.port, user=url.username,
-                           password=url.password, database=url.path[1:])
+    return pymysql.connect(
+        host=url.hostname, port=url.port, user=url.username, password=url.password, database=url.path[1:]
+    )
 
 
 def query(gid, op):
@@ -59,25 +61,28 @@ class Case(unittest.TestCase):
 class Hooks(Case):
     def engine(self, db, **options):
         driver = {"postgresql": "+psycopg:", "mysql": "+pymysql:"}[db]
-        engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(
-            ENV[db.upper() + "_PROXY_URL"].replace(":", driver, 1), **options))
+        engine = treaty.sqlalchemy.install(
+            sqlalchemy.create_engine(ENV[db.upper() + "_PROXY_URL"].replace(":", driver, 1), **options)
+        )
         self.addCleanup(engine.dispose)
         return engine
 
     def psycopg(self, **options):
-        return self.enterContext(
-            treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"], **options))
+        return self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"], **options))
 
     def test_a_barrier_on_a_hooked_pool_is_outside(self):
         for db in ("postgresql", "mysql"):
             barrier = treaty.sqlalchemy.Barrier(self.engine(db), "b" + self.prefix)
             participant = treaty.Participant(barrier)
             participant.on("try", "confirm")(
-                lambda db, call: db.exec_driver_sql(INSERT, (self.prefix + call.op,)).rowcount)
+                lambda db, call: db.exec_driver_sql(INSERT, (self.prefix + call.op,)).rowcount
+            )
             with self.assertNoLogs("treaty", "WARNING"):
                 barrier.create_table()
-                self.assertEqual([participant.handle("POST", query("a", op), b"")
-                                  for op in ("try", "confirm") * 2], [(200, b"1")] * 4)
+                self.assertEqual(
+                    [participant.handle("POST", query("a", op), b"") for op in ("try", "confirm") * 2],
+                    [(200, b"1")] * 4,
+                )
                 self.assertEqual((barrier.purge(3600), self.count(db)), (0, 2))
 
     def assert_undone(self, db, rows, work):
@@ -96,15 +101,17 @@ class Hooks(Case):
             with self.engine(db, isolation_level="AUTOCOMMIT").connect() as connection:
                 self.assert_undone(db, 3, partial(connection.exec_driver_sql, sql, rows))
             self.assert_undone(db, 3, partial(connections[alias].cursor().executemany, sql, rows))
-        self.assert_undone("postgresql", 3, partial(
-            self.psycopg(autocommit=True).cursor().executemany, sql, rows))
+        self.assert_undone("postgresql", 3, partial(self.psycopg(autocommit=True).cursor().executemany, sql, rows))
 
     def test_callproc_keeps_its_binding_and_leaves_none(self):
-        SQL["mysql"](f"DELIMITER //\nCREATE PROCEDURE p{self.prefix}(name text) BEGIN INSERT INTO items (id) VALUES (name);"
-                     " SELECT 7; END//\nDELIMITER ;\nDO 0")
+        SQL["mysql"](
+            f"DELIMITER //\nCREATE PROCEDURE p{self.prefix}(name text) BEGIN INSERT INTO items (id) VALUES (name);"
+            " SELECT 7; END//\nDELIMITER ;\nDO 0"
+        )
         raw = self.enterContext(contextlib.closing(self.engine("mysql", isolation_level="AUTOCOMMIT").raw_connection()))
-        for i, (cursor, driver) in enumerate(((connections["mysql"].cursor(), connections["mysql"].connection),
-                                              (raw.cursor(), raw.driver_connection))):
+        for i, (cursor, driver) in enumerate(
+            ((connections["mysql"].cursor(), connections["mysql"].connection), (raw.cursor(), raw.driver_connection))
+        ):
             with treaty.outside():
                 cursor.callproc("p" + self.prefix, [f"{self.prefix}{i}"])
             self.assertEqual(list(cursor.fetchall()), [(7,)])
@@ -121,6 +128,7 @@ class Hooks(Case):
             with db.pipeline():
                 for i in range(3):
                     db.execute(INSERT, [f"{self.prefix}b{i}"])
+
         self.assert_undone("postgresql", 6, work)
 
     def test_a_savepoint_recovers_from_an_error(self):
@@ -133,8 +141,7 @@ class Hooks(Case):
 
         for db, alias in (("postgresql", "default"), ("mysql", "mysql")):
             atomic = partial(transaction.atomic, alias)
-            self.assert_undone(db, 2, partial(work, connections[alias].cursor().execute,
-                                              atomic, atomic))
+            self.assert_undone(db, 2, partial(work, connections[alias].cursor().execute, atomic, atomic))
             with self.engine(db).connect() as c:
                 self.assert_undone(db, 2, partial(work, c.exec_driver_sql, c.begin, c.begin_nested))
         c = self.psycopg()
@@ -142,11 +149,12 @@ class Hooks(Case):
 
     def test_a_block_does_not_commit_before_its_local_transaction(self):
         plain, alchemy = self.psycopg(), self.enterContext(self.engine("postgresql").connect())
-        for begin, execute in ((plain.transaction, plain.execute),
-                               (alchemy.begin, alchemy.exec_driver_sql),
-                               (transaction.atomic, connections["default"].cursor().execute)):
-            with (self.assertRaisesRegex(treaty.Error, "still open"), begin(),
-                  treaty.transaction("test") as tx):
+        for begin, execute in (
+            (plain.transaction, plain.execute),
+            (alchemy.begin, alchemy.exec_driver_sql),
+            (transaction.atomic, connections["default"].cursor().execute),
+        ):
+            with self.assertRaisesRegex(treaty.Error, "still open"), begin(), treaty.transaction("test") as tx:
                 execute(INSERT, (self.prefix,))
             self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Rollbacked", 0))
 
@@ -160,8 +168,10 @@ class Hooks(Case):
         self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Committed", 1))
 
     def test_an_address_with_neither_capture_nor_a_proxy_fails(self):
-        with (treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db,
-              self.assertRaisesRegex(psycopg.Error, "neither capture nor a proxy")):
+        with (
+            treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db,
+            self.assertRaisesRegex(psycopg.Error, "neither capture nor a proxy"),
+        ):
             db.execute(INSERT, [self.prefix])
 
 
@@ -194,9 +204,13 @@ class Sagas(Case):
         self.assertIn('step "ship" never runs', logs.output[0])
 
     def test_a_finished_run_is_fetched_with_its_data(self) -> None:
-        xid = treaty.start_saga({"name": "nap", "steps": [{"name": "nap", "sleep_ms": 1}]}, {"seat": "14C"}, wait=30).xid
+        xid = treaty.start_saga(
+            {"name": "nap", "steps": [{"name": "nap", "sleep_ms": 1}]}, {"seat": "14C"}, wait=30
+        ).xid
         state = treaty.saga_state(xid)
-        self.assertEqual((state.status, state.finished, state.run and state.run["data"]["seat"]), ("Committed", True, "14C"))
+        self.assertEqual(
+            (state.status, state.finished, state.run and state.run["data"]["seat"]), ("Committed", True, "14C")
+        )
 
     def test_an_integer_code_is_sent_as_text(self) -> None:
         self.assertEqual(self.refuse(treaty.Refused("declined", code=402)), (409, "402"))
@@ -210,14 +224,23 @@ class Sagas(Case):
 class Barriers(Case):
     def barriers(self):
         pool = self.enterContext(ConnectionPool(ENV["POSTGRESQL_URL"], min_size=1))
-        return [treaty.DBAPIBarrier(connect_mysql, "mysql"), treaty.psycopg.Barrier(pool), *(
-            treaty.DBAPIBarrier(partial(psycopg.connect, ENV["POSTGRESQL_URL"], autocommit=auto,
-                                        row_factory=psycopg.rows.dict_row), "postgresql")
-            for auto in (False, True))]
+        return [
+            treaty.DBAPIBarrier(connect_mysql, "mysql"),
+            treaty.psycopg.Barrier(pool),
+            *(
+                treaty.DBAPIBarrier(
+                    partial(psycopg.connect, ENV["POSTGRESQL_URL"], autocommit=auto, row_factory=psycopg.rows.dict_row),
+                    "postgresql",
+                )
+                for auto in (False, True)
+            ),
+        ]
 
     def test_once_runs_no_ddl_for_a_table_that_exists(self):
         for read_only in ("off", "on"):  # a read-only session fails at any DDL
-            connect = partial(psycopg.connect, ENV["POSTGRESQL_URL"], options="-c default_transaction_read_only=" + read_only)
+            connect = partial(
+                psycopg.connect, ENV["POSTGRESQL_URL"], options="-c default_transaction_read_only=" + read_only
+            )
             treaty.Once(treaty.DBAPIBarrier(connect, "postgresql")).create_table()
         treaty.django.Once().create_table()
         with mock.patch.object(treaty.django.Once, "ddl", side_effect=AssertionError("DDL")):
@@ -229,8 +252,8 @@ class Barriers(Case):
         barriers = [treaty.DBAPIBarrier(None, dialect) for dialect in ("postgresql", "mysql", "sqlite")]
         for ddl, text in zip((ddl for b in barriers for ddl in (b.ddl(), b.result_ddl())), blocks, strict=True):
             self.assertEqual(
-                re.findall(r"\w+|\S", ";".join(ddl) + ";"),
-                re.findall(r"\w+|\S", text.replace("UNIQUE KEY", "UNIQUE")))
+                re.findall(r"\w+|\S", ";".join(ddl) + ";"), re.findall(r"\w+|\S", text.replace("UNIQUE KEY", "UNIQUE"))
+            )
         with self.assertRaises(ValueError):
             treaty.DBAPIBarrier(None, "sqlite", "barrier; DROP TABLE items")
 
@@ -242,8 +265,7 @@ class Barriers(Case):
             if call.body:
                 with contextlib.suppress(psycopg.Error):
                     # A deadlock does to MySQL's transaction what ROLLBACK does.
-                    db.cursor().execute("SELECT 1 / 0" if isinstance(db, psycopg.Connection)
-                                        else "ROLLBACK")
+                    db.cursor().execute("SELECT 1 / 0" if isinstance(db, psycopg.Connection) else "ROLLBACK")
 
         for barrier in self.barriers():
             self.setUp()
@@ -251,8 +273,10 @@ class Barriers(Case):
             participant = treaty.Participant(barrier)
             participant.on("try")(swallow)
             with self.assertLogs("treaty"):
-                statuses = [participant.handle("POST", query(self.prefix, "try"), body).status
-                            for body in (b"error", b"rollback", b"", b"")]
+                statuses = [
+                    participant.handle("POST", query(self.prefix, "try"), body).status
+                    for body in (b"error", b"rollback", b"", b"")
+                ]
             self.assertEqual((statuses, self.count(barrier.dialect)), ([500, 500, 200, 200], 1))
 
     def test_a_duplicate_is_answered_until_its_rows_are_purged(self):
@@ -270,10 +294,16 @@ class Barriers(Case):
                     barrier.execute(db, f"UPDATE {table} SET create_time = '2020-01-01' WHERE gid = ?", [old])
             self.assertEqual(barrier.purge(86400), 1)
             with barrier.transaction() as db:
-                self.assertEqual([bool(barrier.execute(db, "SELECT 1 FROM barrier_result WHERE gid = ?", [gid]).row)
-                                  for gid in (old, new)], [False, True])
-            self.assertEqual([participant.handle("POST", query(gid, "try"), b"").body for gid in (old, new)],
-                             [b"1", b"2"])
+                self.assertEqual(
+                    [
+                        bool(barrier.execute(db, "SELECT 1 FROM barrier_result WHERE gid = ?", [gid]).row)
+                        for gid in (old, new)
+                    ],
+                    [False, True],
+                )
+            self.assertEqual(
+                [participant.handle("POST", query(gid, "try"), b"").body for gid in (old, new)], [b"1", b"2"]
+            )
             self.assertEqual(participant.handle("POST", query(new, "duplicate"), b"").status, 400)
             self.assertRaises(ValueError, barrier.purge, 0)
 
@@ -281,9 +311,13 @@ class Barriers(Case):
         user = "u" + self.prefix[:20]
         url = urlsplit(ENV["MYSQL_URL"])
         for owner, role, connect in (
-                (self.barriers()[0], f"{user}@'127.0.0.1'",
-                 partial(pymysql.connect, host=url.hostname, port=url.port, user=user, database=url.path[1:])),
-                (self.barriers()[1], user, partial(psycopg.connect, ENV["POSTGRESQL_URL"], user=user))):
+            (
+                self.barriers()[0],
+                f"{user}@'127.0.0.1'",
+                partial(pymysql.connect, host=url.hostname, port=url.port, user=user, database=url.path[1:]),
+            ),
+            (self.barriers()[1], user, partial(psycopg.connect, ENV["POSTGRESQL_URL"], user=user)),
+        ):
             sql = SQL[owner.dialect]
             owner.create_table()
             sql(f"CREATE USER {role}; GRANT SELECT, INSERT ON barrier TO {role}")
@@ -292,12 +326,14 @@ class Barriers(Case):
             participant = treaty.Participant(treaty.DBAPIBarrier(connect, owner.dialect))
             participant.on("try")(lambda db, call: 1)
             with self.assertLogs("treaty", "WARNING") as logged:
-                self.assertEqual([participant.handle("POST", query(user, "try"), b"") for _ in "12"],
-                                 [(200, b"1"), (200, b"{}")])
+                self.assertEqual(
+                    [participant.handle("POST", query(user, "try"), b"") for _ in "12"], [(200, b"1"), (200, b"{}")]
+                )
             self.assertEqual(["loses its result" in line for line in logged.output], [True])
             sql(f"GRANT SELECT, INSERT ON barrier_result TO {role}")
-            self.assertEqual([participant.handle("POST", query(self.prefix, "try"), b"") for _ in "12"],
-                             [(200, b"1")] * 2)
+            self.assertEqual(
+                [participant.handle("POST", query(self.prefix, "try"), b"") for _ in "12"], [(200, b"1")] * 2
+            )
 
     def test_confirm_needs_a_try_only_if_try_uses_the_barrier(self):
         barrier = self.barriers()[0]
@@ -317,13 +353,14 @@ class Barriers(Case):
     def test_a_failed_local_commit_leaves_the_message_to_the_checkback(self):
         barrier = self.barriers()[1]
         barrier.create_table()
-        with (self.assertRaises(treaty.Unknown) as caught,
-              treaty.message("test", barrier, check=URL + "/check") as message):
+        with (
+            self.assertRaises(treaty.Unknown) as caught,
+            treaty.message("test", barrier, check=URL + "/check") as message,
+        ):
             message.db.execute("CREATE TEMP TABLE t (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
             message.db.execute("INSERT INTO t VALUES (1), (1)")
         self.assertEqual(api("transactions/" + caught.exception.xid)["status"], "Begin")
-        self.assertEqual(
-            treaty.CheckBack(barrier).handle("GET", query(message.xid, "msg"), b"").status, 409)
+        self.assertEqual(treaty.CheckBack(barrier).handle("GET", query(message.xid, "msg"), b"").status, 409)
 
 
 class Blocks(Case):
@@ -340,6 +377,7 @@ class Blocks(Case):
             with self.assertRaises(asyncio.CancelledError):
                 await task
             return xid
+
         self.assertEqual(outcome(asyncio.run(cancel())), "Rollbacked")
 
     def test_any_exception_rolls_back_and_propagates(self):
@@ -364,17 +402,34 @@ class Blocks(Case):
 
     def test_tls_is_verified_and_a_redirect_cannot_drop_it(self):
         pem = self.enterContext(tempfile.TemporaryDirectory()) + "/pem"
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
-                        "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test", "-addext",
-                        "subjectAltName=IP:127.0.0.1", "-keyout", pem + ".key", "-out", pem],
-                       check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-subj",
+                "/CN=test",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-keyout",
+                pem + ".key",
+                "-out",
+                pem,
+            ],
+            check=True,
+            capture_output=True,
+        )
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=pem)
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_cert_chain(pem, pem + ".key")
         server = Peer(context)
         server.answer = lambda *_: (201, {}, b'{"xid": "orders:1:5"}')
-        client = partial(treaty.Client, servers=server.url,
-                         cert=pem, key=pem + ".key", retry_time=0)
+        client = partial(treaty.Client, servers=server.url, cert=pem, key=pem + ".key", retry_time=0)
         self.assertEqual(client(ca_file=pem).begin("test"), "orders:1:5")
         with self.assertRaisesRegex(treaty.Unavailable, "CERTIFICATE_VERIFY_FAILED"):
             client().begin("test")
@@ -393,8 +448,12 @@ async def main():
         print(treaty.current_xid())
 asyncio.run(main())
 """
-        for first in ("import treaty.aio; begin = treaty.aio.transaction", "import treaty.aio as aio; begin = aio.transaction",
-                      "from treaty.aio import transaction as begin", "from treaty import aio; begin = aio.transaction"):
+        for first in (
+            "import treaty.aio; begin = treaty.aio.transaction",
+            "import treaty.aio as aio; begin = aio.transaction",
+            "from treaty.aio import transaction as begin",
+            "from treaty import aio; begin = aio.transaction",
+        ):
             with self.subTest(first):
                 xid = subprocess.check_output([sys.executable, "-c", first + program], text=True).strip()
                 self.assertEqual(outcome(xid), "Committed")
@@ -402,8 +461,7 @@ asyncio.run(main())
 
 class DjangoMiddleware(unittest.TestCase):
     def test_a_streamed_response_keeps_the_xid(self):
-        handle = treaty.django.middleware(lambda request: StreamingHttpResponse(
-            treaty.current_xid() for _ in range(1)))
+        handle = treaty.django.middleware(lambda request: StreamingHttpResponse(treaty.current_xid() for _ in range(1)))
         response = handle(RequestFactory().get("/", headers={"TX-XID": "orders:1:5"}))
         self.assertEqual(list(response), [b"orders:1:5"])
 
@@ -423,7 +481,8 @@ class DjangoMiddleware(unittest.TestCase):
 
         def get(body):
             return treaty.django.middleware(lambda request: StreamingHttpResponse(body))(
-                RequestFactory().get("/", headers={"TX-XID": "orders:1:5"}))
+                RequestFactory().get("/", headers={"TX-XID": "orders:1:5"})
+            )
 
         expected = [b"orders:1:6", b"orders:1:6", b"orders:1:5"]
         self.assertEqual(list(get(chunks())), expected)
@@ -443,5 +502,6 @@ class DjangoMiddleware(unittest.TestCase):
             request.scope["headers"] = headers
             response = await treaty.django.middleware(view)(request)
             return [c async for c in response] if response.streaming else response.status_code
+
         self.assertEqual(asyncio.run(get((b"tx_xid", b"orders:1:5"))), [b"orders:1:5"])
         self.assertEqual(asyncio.run(get()), 400)

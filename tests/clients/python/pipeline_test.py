@@ -1,4 +1,5 @@
 """treaty.psycopg's write in autocommit, which takes one round trip up to its seal."""
+
 import asyncio
 import tempfile
 import unittest
@@ -27,7 +28,7 @@ class Pipeline(unittest.TestCase):
 
     def items(self) -> set[str]:
         rows = self.admin.execute("SELECT id FROM items WHERE starts_with(id, %s)", [self.prefix])
-        return {id.removeprefix(self.prefix) for id, in rows}
+        return {id.removeprefix(self.prefix) for (id,) in rows}
 
     def put(self, db: Any, name: str) -> None:
         self.assertEqual(db.execute(INSERT, [self.prefix + name]).fetchall(), [(self.prefix + name,)])
@@ -62,11 +63,12 @@ class Pipeline(unittest.TestCase):
             with self.subTest(threshold=threshold), self.undone("a", "b"):
                 self.put(db, "a")
                 for error, cursor, sql, values in (
-                        (psycopg.ProgrammingError, db, INSERT, [object()]),
-                        (psycopg.errors.UndefinedFunction, db, INSERT + ", missing()", lost),
-                        (psycopg.errors.UniqueViolation, db, INSERT, [self.prefix + "a"]),
-                        (psycopg.errors.FeatureNotSupported, db, INSERT + ", set_config('treaty.xid', '', true)", lost),
-                        (ZeroDivisionError, db.cursor(row_factory=no_rows), INSERT, lost)):
+                    (psycopg.ProgrammingError, db, INSERT, [object()]),
+                    (psycopg.errors.UndefinedFunction, db, INSERT + ", missing()", lost),
+                    (psycopg.errors.UniqueViolation, db, INSERT, [self.prefix + "a"]),
+                    (psycopg.errors.FeatureNotSupported, db, INSERT + ", set_config('treaty.xid', '', true)", lost),
+                    (ZeroDivisionError, db.cursor(row_factory=no_rows), INSERT, lost),
+                ):
                     for _ in range(3):
                         self.assertRaises(error, cursor.execute, sql, values)
                         self.assertEqual(db.info.transaction_status, psycopg.pq.TransactionStatus.IDLE)
@@ -84,8 +86,15 @@ class Pipeline(unittest.TestCase):
             async with await treaty.psycopg.AsyncConnection.connect(DIRECT, autocommit=True) as db:
                 pid = [db.info.backend_pid]
                 task = asyncio.create_task(db.execute(INSERT + ", pg_sleep(100)", [self.prefix + "x"]))
-                await asyncio.to_thread(until, "the statement runs", lambda: self.admin.execute(
-                    "SELECT FROM pg_stat_activity WHERE pid = %s AND wait_event = 'PgSleep'", pid).rowcount)
+                await asyncio.to_thread(
+                    until,
+                    "the statement runs",
+                    lambda: (
+                        self.admin.execute(
+                            "SELECT FROM pg_stat_activity WHERE pid = %s AND wait_event = 'PgSleep'", pid
+                        ).rowcount
+                    ),
+                )
                 if terminates:
                     self.admin.execute("SELECT pg_terminate_backend(%s)", pid)
                 else:

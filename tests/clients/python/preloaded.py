@@ -1,4 +1,5 @@
 """An application that gunicorn imports before gevent patches the standard library."""
+
 import time
 
 import treaty

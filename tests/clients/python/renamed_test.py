@@ -2,6 +2,7 @@
 
 As a program, it takes the library, the name and the hook, writes once in a global transaction, and prints the result.
 """
+
 import importlib.machinery
 import importlib.metadata
 import os
@@ -14,13 +15,28 @@ from typing import Any
 
 # The distribution, the name, and a function below that meets it. The short form takes the first of each function.
 RENAMES = [
-    *(("psycopg", name, "on_psycopg") for name in (
-        "_enter_gen", "_execute_gen", "_fetch_gen", "_sync_gen", "_start_query", "_exec_command", "query", "_get_tx_start_command")),
-    *(("SQLAlchemy", name, "on_asyncpg") for name in ("_start_transaction", "_is_server_side", "_delete_impl", "_modified_event")),
+    *(
+        ("psycopg", name, "on_psycopg")
+        for name in (
+            "_enter_gen",
+            "_execute_gen",
+            "_fetch_gen",
+            "_sync_gen",
+            "_start_query",
+            "_exec_command",
+            "query",
+            "_get_tx_start_command",
+        )
+    ),
+    *(
+        ("SQLAlchemy", name, "on_asyncpg")
+        for name in ("_start_transaction", "_is_server_side", "_delete_impl", "_modified_event")
+    ),
     ("asyncpg", "_addr", "on_asyncpg"),
     *(("Django", name, "on_django") for name in ("_prepare_cursor", "_commit")),
     ("PyMySQL", "_query", "on_callproc"),
-    ("fastapi", "solve_dependencies", "on_fastapi")]
+    ("fastapi", "solve_dependencies", "on_fastapi"),
+]
 WRITE = "INSERT INTO items (id) VALUES ('renamed')"
 
 
@@ -28,7 +44,9 @@ def rename(package: str, name: str) -> None:
     def get_code(loader: Any, module: str) -> Any:
         if module.partition(".")[0] != package or name not in (source := loader.get_source(module)):
             return original(loader, module)
-        return loader.source_to_code(re.sub(rf"(?<![\w\"']){name}\b|(?<=[\"']){name}(?=[\"'])", name + "_2", source), loader.path)
+        return loader.source_to_code(
+            re.sub(rf"(?<![\w\"']){name}\b|(?<=[\"']){name}(?=[\"'])", name + "_2", source), loader.path
+        )
 
     original = importlib.machinery.SourceFileLoader.get_code
     importlib.machinery.SourceFileLoader.get_code = get_code  # type: ignore[method-assign]
@@ -49,9 +67,12 @@ def on_asyncpg() -> None:
     import treaty.sqlalchemy
 
     async def write() -> None:
-        engine = treaty.sqlalchemy.install(create_async_engine(os.environ["POSTGRESQL_DIRECT_URL"].replace(":", "+asyncpg:", 1)))
+        engine = treaty.sqlalchemy.install(
+            create_async_engine(os.environ["POSTGRESQL_DIRECT_URL"].replace(":", "+asyncpg:", 1))
+        )
         async with engine.begin() as db:
             await db.exec_driver_sql(WRITE)
+
     asyncio.run(write())
 
 
@@ -67,7 +88,9 @@ def on_callproc() -> None:
 
     import treaty.sqlalchemy
 
-    treaty.sqlalchemy.install(steps.engine("MYSQL_PROXY_URL", "pymysql")).raw_connection().cursor().callproc("missing", [1])
+    treaty.sqlalchemy.install(steps.engine("MYSQL_PROXY_URL", "pymysql")).raw_connection().cursor().callproc(
+        "missing", [1]
+    )
 
 
 def on_fastapi() -> None:
@@ -94,11 +117,14 @@ def on_stream() -> None:
     async def read() -> None:
         async for _ in iterate_in_threadpool(chunks()):
             pass
+
     asyncio.run(read())
 
 
 def run(*arguments: str) -> str:
-    return subprocess.run([sys.executable, "-B", __file__, *arguments], capture_output=True, text=True, check=True).stdout
+    return subprocess.run(
+        [sys.executable, "-B", __file__, *arguments], capture_output=True, text=True, check=True
+    ).stdout
 
 
 class Renamed(unittest.TestCase):
@@ -118,7 +144,10 @@ class Renamed(unittest.TestCase):
         def new_operation(sql: bytes) -> Any:
             yield from db._exec_command(sql)
 
-        with treaty.psycopg.Connection.connect(os.environ["POSTGRESQL_DIRECT_URL"], autocommit=True) as db, treaty.transaction("test"):
+        with (
+            treaty.psycopg.Connection.connect(os.environ["POSTGRESQL_DIRECT_URL"], autocommit=True) as db,
+            treaty.transaction("test"),
+        ):
             db.execute("SELECT 1")
             for sql in WRITE.encode(), b"SAVEPOINT one", b"FETCH c":
                 self.assertRaisesRegex(treaty.Error, "does not support psycopg", db.wait, new_operation(sql))

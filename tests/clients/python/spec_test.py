@@ -1,4 +1,5 @@
 """The shared SQL cases of clients/README.md, and the trace context of a begin."""
+
 import asyncio
 import json
 import os
@@ -30,8 +31,11 @@ class Specification(unittest.TestCase):
         for line in cases:
             expected, _, quoted = line.partition(" | ")
             text = classify(json.loads(quoted), "backslashes" in expected)
-            words = {name if value is True else f"{name}={value.name.lower()}" for name, value in text._asdict().items()
-                     if value and name != "kind" and text.kind is not Kind.ESCAPE}
+            words = {
+                name if value is True else f"{name}={value.name.lower()}"
+                for name, value in text._asdict().items()
+                if value and name != "kind" and text.kind is not Kind.ESCAPE
+            }
             with self.subTest(line):  # Python learns of a chained transaction from the driver
                 self.assertEqual({text.kind.name.lower(), *words}, set(expected.split()) - {"backslashes", "chains"})
 
@@ -60,13 +64,26 @@ class Specification(unittest.TestCase):
         begins = {
             "transaction": in_block,
             "saga": lambda compat: treaty.Client(compat=compat).start_saga(
-                {"name": "traced", "steps": [{"name": "one", "action": url, "compensation": url}]}),
-            "message with asyncio": lambda compat: asyncio.run(treaty.AsyncClient(compat=compat).publish("traced", [delivery]))}
+                {"name": "traced", "steps": [{"name": "one", "action": url, "compensation": url}]}
+            ),
+            "message with asyncio": lambda compat: asyncio.run(
+                treaty.AsyncClient(compat=compat).publish("traced", [delivery])
+            ),
+        }
         for name, begin in begins.items():
-            for compat, flags, expected in (("0.5", 1, None), ("0.6", None, None),
-                                            ("0.6", 1, f"00-{TRACE}-{SPAN}-01"), ("0.6", 0, f"00-{TRACE}-{SPAN}-00")):
-                span = trace.INVALID_SPAN if flags is None else trace.NonRecordingSpan(
-                    trace.SpanContext(int(TRACE, 16), int(SPAN, 16), False, trace.TraceFlags(flags)))
+            for compat, flags, expected in (
+                ("0.5", 1, None),
+                ("0.6", None, None),
+                ("0.6", 1, f"00-{TRACE}-{SPAN}-01"),
+                ("0.6", 0, f"00-{TRACE}-{SPAN}-00"),
+            ):
+                span = (
+                    trace.INVALID_SPAN
+                    if flags is None
+                    else trace.NonRecordingSpan(
+                        trace.SpanContext(int(TRACE, 16), int(SPAN, 16), False, trace.TraceFlags(flags))
+                    )
+                )
                 with self.subTest(name, compat=compat, flags=flags), trace.use_span(span):
                     begin(compat)
                     self.assertEqual(received.get(timeout=60), expected)

@@ -1,4 +1,5 @@
 """The hook and the barriers on SQLAlchemy. `check` runs this file on 2.0 and on 2.1."""
+
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
@@ -33,6 +34,7 @@ class Item(Base):
 
 def on_async_engines(test: Callable[[Any, AsyncEngine], Awaitable[None]]) -> Callable[[Case], None]:
     """Runs a test with each driver, on a hooked pool of one connection."""
+
     async def run(case: Case, url: str) -> None:
         engine = treaty.sqlalchemy.install(create_async_engine(url, pool_size=1, max_overflow=0))
         try:
@@ -45,6 +47,7 @@ def on_async_engines(test: Callable[[Any, AsyncEngine], Awaitable[None]]) -> Cal
             with case.subTest(driver):
                 case.setUp()
                 asyncio.run(run(case, ENV[db.upper() + "_PROXY_URL"].replace(":", f"+{driver}:", 1)))
+
     return each
 
 
@@ -57,15 +60,21 @@ class SharedConnection(Case):
             await db.execute(INSERT, [{"id": name}, {"id": name + "2"}] if style == "many" else {"id": name})
 
     def names(self, engine: AsyncEngine) -> set[str]:
-        return {name.removeprefix(self.prefix) for name, in SQL[engine.name](
-            f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")}
+        return {
+            name.removeprefix(self.prefix)
+            for (name,) in SQL[engine.name](f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")
+        }
 
     @on_async_engines
     async def test_each_statement_runs_under_the_xid_of_its_task(self, engine: AsyncEngine) -> None:
         xids = {"kept": treaty.begin("kept"), "undone": treaty.begin("undone"), "job": None}
         async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as db:
-            await asyncio.gather(*(treaty.bind(xids[name])(self.write)(db, name + style, style)
-                                   for style, name in product(("one", "many", "raw"), xids)))
+            await asyncio.gather(
+                *(
+                    treaty.bind(xids[name])(self.write)(db, name + style, style)
+                    for style, name in product(("one", "many", "raw"), xids)
+                )
+            )
         with treaty.bind(xids["undone"]):
             async with engine.begin() as db:
                 await asyncio.gather(*(self.write(db, style, style) for style in ("one", "many", "raw")))
@@ -73,7 +82,9 @@ class SharedConnection(Case):
         treaty.commit(xids["kept"])
         treaty.rollback(xids["undone"])
         self.assertEqual(outcome(xids["undone"]), "Rollbacked")
-        self.assertEqual(self.names(engine), set(map("".join, product(("kept", "job"), ("one", "many", "many2", "raw")))))
+        self.assertEqual(
+            self.names(engine), set(map("".join, product(("kept", "job"), ("one", "many", "many2", "raw"))))
+        )
 
     @on_async_engines
     @treaty.outside()
@@ -83,7 +94,8 @@ class SharedConnection(Case):
                 await self.write(db, f"{name}{i}")
 
         for begin, head_start, cancels in product(
-                (engine.begin, treaty.sqlalchemy.AsyncBarrier(engine).transaction), (0, 1, 4), (False, True)):
+            (engine.begin, treaty.sqlalchemy.AsyncBarrier(engine).transaction), (0, 1, 4), (False, True)
+        ):
             self.setUp()
             with self.assertRaises(Exception if cancels else Failure):
                 async with begin() as db:
@@ -134,9 +146,13 @@ class SharedConnection(Case):
 
 class Handlers(Case):
     def barrier(self, db: str) -> treaty.sqlalchemy.Barrier:
-        engine = sqlalchemy.create_engine({
-            "postgresql": ENV["POSTGRESQL_URL"].replace(":", "+psycopg:", 1),
-            "mysql": ENV["MYSQL_URL"].replace(":", "+pymysql:", 1), "sqlite": "sqlite:///" + ENV["SQLITE_PATH"]}[db])
+        engine = sqlalchemy.create_engine(
+            {
+                "postgresql": ENV["POSTGRESQL_URL"].replace(":", "+psycopg:", 1),
+                "mysql": ENV["MYSQL_URL"].replace(":", "+pymysql:", 1),
+                "sqlite": "sqlite:///" + ENV["SQLITE_PATH"],
+            }[db]
+        )
         self.addCleanup(engine.dispose)
         barrier = treaty.sqlalchemy.Barrier(engine)
         barrier.create_table()
@@ -149,8 +165,13 @@ class Handlers(Case):
         else:
             endpoint = treaty.Participant(barrier)
             endpoint.on("action")(lambda db, _: work(db))
-        response = endpoint.handle("POST", query(self.prefix, "action"), json.dumps(
-            {"saga": "s", "version": 1, "input": {}, "journal": [], "step": {"kind": "step", "name": "a"}}).encode())
+        response = endpoint.handle(
+            "POST",
+            query(self.prefix, "action"),
+            json.dumps(
+                {"saga": "s", "version": 1, "input": {}, "journal": [], "step": {"kind": "step", "name": "a"}}
+            ).encode(),
+        )
         body = json.loads(response.body)
         return response.status, body.get("result") if isinstance(body, dict) else body
 
@@ -166,11 +187,15 @@ class Handlers(Case):
 
             self.setUp()
             self.assertEqual(self.call(kind, barrier, work)[0], 500)
-            self.assertEqual(self.call(kind, barrier, lambda _: "retry"),
-                             (200, {"commit": result, "rollback": "retry", "duplicate": "duplicate"}[end]))
+            self.assertEqual(
+                self.call(kind, barrier, lambda _: "retry"),
+                (200, {"commit": result, "rollback": "retry", "duplicate": "duplicate"}[end]),
+            )
 
-        barriers = [*map(self.barrier, (*SQL, "sqlite")),
-                    treaty.DBAPIBarrier(lambda: psycopg.connect(ENV["POSTGRESQL_URL"]), "postgresql")]
+        barriers = [
+            *map(self.barrier, (*SQL, "sqlite")),
+            treaty.DBAPIBarrier(lambda: psycopg.connect(ENV["POSTGRESQL_URL"]), "postgresql"),
+        ]
         for case in product(barriers, ("handler", "step"), ("commit", "rollback", "duplicate"), ("first", None)):
             with self.subTest(case), self.assertLogs("treaty"):
                 check(*case)
@@ -179,8 +204,10 @@ class Handlers(Case):
         barrier, direct = self.barrier("postgresql"), SQL["postgresql"]
         direct("ALTER TABLE barrier_result ADD CONSTRAINT storable CHECK (result NOT LIKE '%unstorable%')")
         self.addCleanup(direct, "ALTER TABLE barrier_result DROP CONSTRAINT storable")
-        for kind, work in product(("handler", "step"), (lambda db: db.commit() or "unstorable",
-                                                        lambda db: db.exec_driver_sql("COMMIT") and "unstorable")):
+        for kind, work in product(
+            ("handler", "step"),
+            (lambda db: db.commit() or "unstorable", lambda db: db.exec_driver_sql("COMMIT") and "unstorable"),
+        ):
             self.setUp()
             with self.assertLogs("treaty"):
                 self.assertEqual([self.call(kind, barrier, work)[0] for _ in range(2)], [500, 500])
@@ -204,15 +231,17 @@ class Handlers(Case):
             direct(f"INSERT INTO items VALUES ('{self.prefix}', 0)")
             fails = not end and change != "none"
             if kind == "sender":
-                with (self.assertRaisesRegex(treaty.Error, "unflushed") if fails else nullcontext(),
-                      treaty.message("m", barrier, check=URL + "/check") as message):
+                with (
+                    self.assertRaisesRegex(treaty.Error, "unflushed") if fails else nullcontext(),
+                    treaty.message("m", barrier, check=URL + "/check") as message,
+                ):
                     message.add(to=URL + "/never", deliver_after_ms=3600000)
                     work(message.db)
             else:
                 with self.assertLogs("treaty") if fails else nullcontext():
                     self.assertEqual(self.call(kind, barrier, work)[0], 500 if fails else 200)
             stored = direct(f"SELECT n FROM items WHERE id LIKE '{self.prefix}%' ORDER BY n")
-            self.assertEqual([int(n) for n, in stored], [0] if fails else changes[change])
+            self.assertEqual([int(n) for (n,) in stored], [0] if fails else changes[change])
 
         barrier, direct = self.barrier("postgresql"), SQL["postgresql"]
         changes = {"add": [0, 2], "update": [1], "delete": [], "none": [0]}
@@ -235,5 +264,9 @@ class Handlers(Case):
             return call.data
 
         with self.assertLogs("treaty"):
-            responses = [await participant.handle_async("POST", query(self.prefix, "action"), b"%d" % i) for i in range(3)]
-        self.assertEqual(([r.status for r in responses], responses[2].body, self.count(engine.name)), ([500, 500, 200], b"1", 1))
+            responses = [
+                await participant.handle_async("POST", query(self.prefix, "action"), b"%d" % i) for i in range(3)
+            ]
+        self.assertEqual(
+            ([r.status for r in responses], responses[2].body, self.count(engine.name)), ([500, 500, 200], b"1", 1)
+        )

@@ -1,4 +1,5 @@
 """What the test services share, and the steps for the synchronous ones."""
+
 import contextvars
 import os
 import socketserver
@@ -24,9 +25,14 @@ POOLED = bool(ENV.get("POOLER"))
 PEERS = ENV["PEERS"].split(",")
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 OPS = ("try", "confirm", "cancel", "action", "compensate")
-KINDS = {treaty.RolledBack: "rolled_back", treaty.Unknown: "unknown",
-         treaty.Unavailable: "unavailable", treaty.Conflict: "conflict",
-         treaty.Rejected: "rejected", treaty.Refused: "refused"}
+KINDS = {
+    treaty.RolledBack: "rolled_back",
+    treaty.Unknown: "unknown",
+    treaty.Unavailable: "unavailable",
+    treaty.Conflict: "conflict",
+    treaty.Rejected: "rejected",
+    treaty.Refused: "refused",
+}
 
 
 class ApplicationError(Exception):
@@ -34,8 +40,12 @@ class ApplicationError(Exception):
 
 
 def describe(error):
-    found = {"kind": KINDS.get(type(error), "other"), "text": "\n".join([repr(error), *getattr(error, "__notes__", ())]),
-             "code": getattr(error, "code", None), "xid": getattr(error, "xid", None)}
+    found = {
+        "kind": KINDS.get(type(error), "other"),
+        "text": "\n".join([repr(error), *getattr(error, "__notes__", ())]),
+        "code": getattr(error, "code", None),
+        "xid": getattr(error, "xid", None),
+    }
     if isinstance(error, ApplicationError):
         found["kind"] = "application"
     while error and found["kind"] == "other":
@@ -81,9 +91,13 @@ class Service:
 
     def __init__(self, hooks, barriers, callers, execute):
         self.hooks, self.barriers, self.callers, self.execute = hooks, barriers, callers, execute
-        self.info = {"hooks": {name: db for name, (db, _) in hooks.items()},
-                     "barriers": [name for name in barriers if "-" not in name],
-                     "variants": [name for name in barriers if "-" in name], "callers": list(callers), "unbound": True}
+        self.info = {
+            "hooks": {name: db for name, (db, _) in hooks.items()},
+            "barriers": [name for name in barriers if "-" not in name],
+            "variants": [name for name in barriers if "-" in name],
+            "callers": list(callers),
+            "unbound": True,
+        }
         self.tasks = []
         self.endpoints = {}
         for db, barrier in barriers.items():
@@ -123,12 +137,19 @@ class Service:
                     with treaty.bind(None):
                         self.steps(client, step["steps"], results)
                 case "transaction" if "attempts" in step:
-                    client.retry(step["name"], partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
-                                 attempts=step["attempts"], timeout=seconds(step, "timeout_ms"))
+                    client.retry(
+                        step["name"],
+                        partial(self.steps, client, [{"do": "xid"}, *step["steps"]], results),
+                        attempts=step["attempts"],
+                        timeout=seconds(step, "timeout_ms"),
+                    )
                 case "transaction":
-                    with client.transaction(step["name"], timeout=seconds(step, "timeout_ms"),
-                                            business_key=step.get("business_key"),
-                                            new=step.get("new", False)) as tx:
+                    with client.transaction(
+                        step["name"],
+                        timeout=seconds(step, "timeout_ms"),
+                        business_key=step.get("business_key"),
+                        new=step.get("new", False),
+                    ) as tx:
                         results.append(tx.xid)
                         self.steps(client, step["steps"], results)
                 case "commit":
@@ -139,7 +160,9 @@ class Service:
                     with suppress(Exception):
                         self.steps(client, step["steps"], results)
                 case "task":
-                    task = threading.Thread(target=treaty.bind(self.steps), args=(client, [step | {"do": "catch"}], results))
+                    task = threading.Thread(
+                        target=treaty.bind(self.steps), args=(client, [step | {"do": "catch"}], results)
+                    )
                     task.start()
                     self.tasks.append(task)
                 case "unbound":
@@ -152,26 +175,37 @@ class Service:
                 case "sql":
                     self.hooks[step["hook"]][1](step["statements"], step["local"])
                 case "tcc":
-                    results.append(client.tcc(step["url"], step["data"],
-                                              lock_keys=step.get("lock_keys")))
+                    results.append(client.tcc(step["url"], step["data"], lock_keys=step.get("lock_keys")))
                 case "saga":
-                    saga = client.start_saga(step["definition"], step["input"],
-                                             business_key=step.get("business_key"),
-                                             wait=seconds(step, "wait_ms", 0))
+                    saga = client.start_saga(
+                        step["definition"],
+                        step["input"],
+                        business_key=step.get("business_key"),
+                        wait=seconds(step, "wait_ms", 0),
+                    )
                     results.append({"xid": saga.xid, "status": saga.status})
                 case "publish":
-                    results.append(client.publish(step["name"], step["deliveries"],
-                                                  business_key=step.get("business_key"),
-                                                  idempotency_key=step.get("idempotency_key")))
+                    results.append(
+                        client.publish(
+                            step["name"],
+                            step["deliveries"],
+                            business_key=step.get("business_key"),
+                            idempotency_key=step.get("idempotency_key"),
+                        )
+                    )
                 case "complete" | "refuse" | "cancel":
                     order_saga.answer_or_cancel(client, step)
                 case "send":
                     client.send(**step["delivery"])
                 case "message":
-                    with client.message(step["name"], self.barriers[step["db"]],
-                                        business_key=step.get("business_key"),
-                                        check=step["check"], deliveries=step["deliveries"],
-                                        timeout=seconds(step, "timeout_ms")) as message:
+                    with client.message(
+                        step["name"],
+                        self.barriers[step["db"]],
+                        business_key=step.get("business_key"),
+                        check=step["check"],
+                        deliveries=step["deliveries"],
+                        timeout=seconds(step, "timeout_ms"),
+                    ) as message:
                         results.append(message.xid)
                         self.execute(message.db, effect_sql(message.xid, "sent", step["note"]))
                         self.work(message.db, step.get("work", ()))
@@ -182,18 +216,25 @@ def connect_args(driver: str, pooled: bool = POOLED) -> dict[str, Any]:
     """What a driver needs behind a PgBouncer that has no prepared statements."""
     options: dict[str, dict[str, Any]] = {
         "psycopg": {"prepare_threshold": None},
-        "asyncpg": {"statement_cache_size": 0, "prepared_statement_cache_size": 0,
-                    "prepared_statement_name_func": lambda: uuid.uuid4().hex}}
+        "asyncpg": {
+            "statement_cache_size": 0,
+            "prepared_statement_cache_size": 0,
+            "prepared_statement_name_func": lambda: uuid.uuid4().hex,
+        },
+    }
     return options.get(driver, {}) if pooled else {}
 
 
 def engine(variable, driver, **options):
-    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options)
+    return sqlalchemy.create_engine(
+        ENV[variable].replace(":", f"+{driver}:", 1), connect_args=connect_args(driver), **options
+    )
 
 
 def sqlalchemy_hook(db, driver):
     pool = treaty.sqlalchemy.install(
-        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True))
+        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True)
+    )
 
     def run(statements, local):
         with pool.connect() as connection:
@@ -203,15 +244,22 @@ def sqlalchemy_hook(db, driver):
                 connection.execute(sqlalchemy.text(statement))
             if local == "commit":
                 connection.commit()
+
     return db, run
 
 
 def database(variable, **more):
     """An entry of Django's DATABASES."""
     url = urlsplit(ENV[variable])
-    return {"ENGINE": "django.db.backends." + url.scheme, "NAME": url.path[1:],
-            "HOST": url.hostname, "PORT": url.port, "USER": url.username,
-            "PASSWORD": url.password or "", **more}
+    return {
+        "ENGINE": "django.db.backends." + url.scheme,
+        "NAME": url.path[1:],
+        "HOST": url.hostname,
+        "PORT": url.port,
+        "USER": url.username,
+        "PASSWORD": url.password or "",
+        **more,
+    }
 
 
 def wsgi_server(app):

@@ -1,4 +1,5 @@
 """Oracles and Django's settings for guide_test.py and package_test.py."""
+
 import os
 import re
 import sys
@@ -18,8 +19,9 @@ SQL = {db: Shell(ENV[db.upper() + "_URL"]) for db in ("postgresql", "mysql")}
 
 def api(path):
     with open(ENV["TREATY_TOKEN_FILE"]) as f:
-        return fetch(f"{ENV['TREATY_SERVER']}/api/v1/{path}",
-                     headers={"Authorization": "Bearer " + f.read().strip()})[1]
+        return fetch(f"{ENV['TREATY_SERVER']}/api/v1/{path}", headers={"Authorization": "Bearer " + f.read().strip()})[
+            1
+        ]
 
 
 def outcome(xid):
@@ -29,16 +31,19 @@ def outcome(xid):
 
 def guides() -> str:
     """The guides whose Python examples guide_test.py runs."""
-    return "".join(Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8")
-                   for page in ("python", "at", "tcc", "sagas", "messages", "errors",
-                                "sagas-as-code"))
+    return "".join(
+        Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8")
+        for page in ("python", "at", "tcc", "sagas", "messages", "errors", "sagas-as-code")
+    )
 
 
 def example(name, scope):
     """Runs the guides' code block of that name, with this test's addresses."""
     code = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", guides(), re.DOTALL))[name]
     for shown, real in {
-        "http://stock:8080": URL, "http://wallet:8080": URL, "http://shop:8000": URL,
+        "http://stock:8080": URL,
+        "http://wallet:8080": URL,
+        "http://shop:8000": URL,
         "postgresql://shop@127.0.0.1:5433/shop": ENV["POSTGRESQL_PROXY_URL"],
         "://shop@127.0.0.1:3307/shop": ENV["MYSQL_PROXY_URL"].removeprefix("mysql"),
     }.items():
@@ -50,8 +55,14 @@ def example(name, scope):
 
 pymysql.install_as_MySQLdb()
 settings.configure(
-    ALLOWED_HOSTS=["*"], ROOT_URLCONF="guide_test", DEBUG_PROPAGATE_EXCEPTIONS=True,
+    ALLOWED_HOSTS=["*"],
+    ROOT_URLCONF="guide_test",
+    DEBUG_PROPAGATE_EXCEPTIONS=True,
     DATABASES={"default": database("POSTGRESQL_PROXY_URL"), "mysql": database("MYSQL_PROXY_URL")},
-    **{name: value for name, value in example(
-        "settings.py", {"INSTALLED_APPS": [], "MIDDLEWARE": []}).items() if name.isupper()})
+    **{
+        name: value
+        for name, value in example("settings.py", {"INSTALLED_APPS": [], "MIDDLEWARE": []}).items()
+        if name.isupper()
+    },
+)
 django.setup()

@@ -1,4 +1,5 @@
 """Checks that "committed" and a callee's success cover all of the work, in ordinary framework code."""
+
 import asyncio
 import contextvars
 import http.client
@@ -68,8 +69,10 @@ class Case(package_test.Case):
         direct(f"INSERT INTO items VALUES ('{self.prefix}', 100)")
 
     def rows(self):
-        return {name.removeprefix(self.prefix): int(n) for name, n in direct(
-            f"SELECT id, n FROM items WHERE id LIKE '{self.prefix}%'")}
+        return {
+            name.removeprefix(self.prefix): int(n)
+            for name, n in direct(f"SELECT id, n FROM items WHERE id LIKE '{self.prefix}%'")
+        }
 
     def event(self):
         self.addCleanup((event := threading.Event()).set)
@@ -79,8 +82,10 @@ class Case(package_test.Case):
     def undone(self, why=None):
         """A block that must roll back for that reason. Without one, it raises at its end."""
         before = self.rows()
-        with (self.assertRaisesRegex(treaty.RolledBack, why) if why else self.assertRaises(Failure),
-              treaty.transaction("test") as tx):
+        with (
+            self.assertRaisesRegex(treaty.RolledBack, why) if why else self.assertRaises(Failure),
+            treaty.transaction("test") as tx,
+        ):
             self.write("first")
             yield tx
             if not why:
@@ -113,8 +118,10 @@ class UnfinishedWork(Case):
             self.assertTrue(task.done())
 
         xids: list[str] = []
-        with (mock.patch("treaty._client.IN_FLIGHT_WAIT", 0.01),
-              self.assertRaisesRegex(treaty.RolledBack, "nested block is still in flight")):
+        with (
+            mock.patch("treaty._client.IN_FLIGHT_WAIT", 0.01),
+            self.assertRaisesRegex(treaty.RolledBack, "nested block is still in flight"),
+        ):
             asyncio.run(order(resumes=False))
         self.assertEqual((outcome(xids[0]), self.rows()), ("Rollbacked", {}))
         with mock.patch("treaty._client.IN_FLIGHT_WAIT", LIMIT_S):
@@ -135,9 +142,11 @@ class UnfinishedWork(Case):
     def test_a_commit_that_silently_rolls_back(self):
         plain = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
         alchemy = self.enterContext(wallets.connect())
-        for begin, execute in ((plain.transaction, plain.execute),
-                               (alchemy.begin, alchemy.exec_driver_sql),
-                               (transaction.atomic, connections["default"].cursor().execute)):
+        for begin, execute in (
+            (plain.transaction, plain.execute),
+            (alchemy.begin, alchemy.exec_driver_sql),
+            (transaction.atomic, connections["default"].cursor().execute),
+        ):
             with self.subTest(begin), self.undone("lost its writes"), begin():
                 execute(INSERT, (self.prefix,))
                 with self.assertRaisesRegex(Exception, "duplicate"):
@@ -147,9 +156,10 @@ class UnfinishedWork(Case):
         plain = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
         alchemy = self.enterContext(wallets.connect())
         for begin, savepoint, execute in (
-                (plain.transaction, plain.transaction, plain.execute),
-                (alchemy.begin, alchemy.begin_nested, alchemy.exec_driver_sql),
-                (transaction.atomic, transaction.atomic, connections["default"].cursor().execute)):
+            (plain.transaction, plain.transaction, plain.execute),
+            (alchemy.begin, alchemy.begin_nested, alchemy.exec_driver_sql),
+            (transaction.atomic, transaction.atomic, connections["default"].cursor().execute),
+        ):
             self.setUp()
             with treaty.transaction("test"), begin():
                 execute(INSERT, (self.prefix,))
@@ -181,8 +191,11 @@ class UnfinishedWork(Case):
     def test_a_sessions_unflushed_changes_are_never_stored_later(self):
         self.open_wallet()
         session = self.enterContext(Session(wallets))
-        for change in (lambda item: session.add(Item(id=self.prefix + "order")),
-                       lambda item: setattr(item, "n", 70), session.delete):
+        for change in (
+            lambda item: session.add(Item(id=self.prefix + "order")),
+            lambda item: setattr(item, "n", 70),
+            session.delete,
+        ):
             for why in ("unflushed", None):
                 item = session.get(Item, self.prefix)
                 with self.undone(why):
@@ -212,9 +225,11 @@ class UnfinishedWork(Case):
 
         arrived, returned = threading.Semaphore(0), threading.Semaphore(0)
         self.serve_wsgi(refuse_late)
-        for call in (self.enterContext(treaty.requests.Session([URL])).post,
-                     self.enterContext(treaty.httpx.install(httpx.Client(), [URL])).post,
-                     lambda url: asyncio.run(post(url))):
+        for call in (
+            self.enterContext(treaty.requests.Session([URL])).post,
+            self.enterContext(treaty.httpx.install(httpx.Client(), [URL])).post,
+            lambda url: asyncio.run(post(url)),
+        ):
             with ThreadPoolExecutor() as pool, self.undone("a call to a service"):
                 pool.submit(contextvars.copy_context().run, call, URL)
                 arrived.acquire(timeout=LIMIT_S)
@@ -238,8 +253,10 @@ class UnfinishedWork(Case):
                 r.raise_for_status()
 
         async def with_async(url):
-            async with (treaty.httpx.install(httpx.AsyncClient(), [URL]) as client,
-                        client.stream("POST", url) as response):
+            async with (
+                treaty.httpx.install(httpx.AsyncClient(), [URL]) as client,
+                client.stream("POST", url) as response,
+            ):
                 response.raise_for_status()
 
         def first_chunk(url):
@@ -248,8 +265,15 @@ class UnfinishedWork(Case):
 
         self.serve_wsgi(treaty.wsgi.Middleware(callee))
         post = partial(self.enterContext(treaty.requests.Session([URL])).post, stream=True)
-        for i, call in enumerate((with_httpx, lambda url: asyncio.run(with_async(url)), first_chunk,
-                                  lambda url: post(url).close(), lambda url: post(url).raw.read())):
+        for i, call in enumerate(
+            (
+                with_httpx,
+                lambda url: asyncio.run(with_async(url)),
+                first_chunk,
+                lambda url: post(url).close(),
+                lambda url: post(url).raw.read(),
+            )
+        ):
             with treaty.transaction("test"):
                 call(f"{URL}/{i}")
             self.assertIn(f"/{i}", self.rows())
@@ -275,8 +299,10 @@ class UnfinishedWork(Case):
         self.serve_wsgi(participant)
         release = self.event()
         for answer, wait, why in (("no", LIMIT_S, "Refused"), ("never", 0.2, "still in flight")):
-            with (mock.patch("treaty._client.IN_FLIGHT_WAIT", wait),
-                  self.assertRaisesRegex(treaty.RolledBack, why) as caught):
+            with (
+                mock.patch("treaty._client.IN_FLIGHT_WAIT", wait),
+                self.assertRaisesRegex(treaty.RolledBack, why) as caught,
+            ):
                 asyncio.run(block(answer))
             self.assertEqual(outcome(caught.exception.xid), "Rollbacked")
         with mock.patch("treaty._client.IN_FLIGHT_WAIT", LIMIT_S):
@@ -300,10 +326,16 @@ class LostContext(Case):
                             pool.apply(*task)
                         print("done", file=sys.stderr)
         """
-        done = subprocess.run([sys.executable, "-c", program, ENV["POSTGRESQL_PROXY_URL"]],
-                              capture_output=True, text=True, check=True, timeout=LIMIT_S)
-        self.assertEqual(["was forked" in part for part in done.stderr.split("done\n")[:-1]],
-                         [True, False, True, False])
+        done = subprocess.run(
+            [sys.executable, "-c", program, ENV["POSTGRESQL_PROXY_URL"]],
+            capture_output=True,
+            text=True,
+            check=True,
+            timeout=LIMIT_S,
+        )
+        self.assertEqual(
+            ["was forked" in part for part in done.stderr.split("done\n")[:-1]], [True, False, True, False]
+        )
 
     def test_a_worker_is_refused_unless_it_is_bound(self):
         async def in_executor(function):
@@ -311,8 +343,11 @@ class LostContext(Case):
 
         pool = self.enterContext(ThreadPoolExecutor(1))
         gevent.get_hub().exception_stream = None
-        for run in (lambda f: pool.submit(f).result(), lambda f: gevent.spawn(f).get(),
-                    lambda f: asyncio.run(in_executor(f))):
+        for run in (
+            lambda f: pool.submit(f).result(),
+            lambda f: gevent.spawn(f).get(),
+            lambda f: asyncio.run(in_executor(f)),
+        ):
             with self.undone():
                 with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "not bound"):
                     run(self.write)
@@ -347,8 +382,9 @@ class LostContext(Case):
 
     def test_a_raw_cursor_follows_its_caller(self):
         for db, driver in (("postgresql", "psycopg"), ("mysql", "pymysql")):
-            engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(
-                ENV[db.upper() + "_PROXY_URL"].replace("://", f"+{driver}://")))
+            engine = treaty.sqlalchemy.install(
+                sqlalchemy.create_engine(ENV[db.upper() + "_PROXY_URL"].replace("://", f"+{driver}://"))
+            )
             self.addCleanup(engine.dispose)
             with treaty.outside(), engine.connect() as connection:
                 connection.exec_driver_sql("SELECT 1")
@@ -364,8 +400,13 @@ class LostContext(Case):
                     raw.commit()
             with self.undone(), engine.execution_options(isolation_level="AUTOCOMMIT").connect() as auto:
                 auto.connection.cursor().executemany(INSERT, [(self.prefix + n,) for n in "ab"])
-            self.assertEqual(sorted(row[0].removeprefix(self.prefix) for row in SQL[db](
-                f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")), ["job", "kept"])
+            self.assertEqual(
+                sorted(
+                    row[0].removeprefix(self.prefix)
+                    for row in SQL[db](f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")
+                ),
+                ["job", "kept"],
+            )
 
     def test_djangos_copy_follows_its_caller(self):
         def copy(name):
@@ -428,8 +469,13 @@ class LostContext(Case):
         db = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
         with treaty.transaction("test"):
             late = contextvars.copy_context()
-        for work in (self.write, self.django_write, partial(db.execute, INSERT, [self.prefix]),
-                     partial(treaty.tcc, URL), partial(treaty.send, to=URL)):
+        for work in (
+            self.write,
+            self.django_write,
+            partial(db.execute, INSERT, [self.prefix]),
+            partial(treaty.tcc, URL),
+            partial(treaty.send, to=URL),
+        ):
             with self.assertRaisesRegex(treaty.Error, "has ended"):
                 late.run(work)
         self.assertEqual((late.run(db.execute, "SELECT 1").fetchone(), self.rows()), ((1,), {}))
@@ -439,14 +485,12 @@ class LostContext(Case):
             self.write()
 
         app = celery.Celery(broker="memory://", backend="cache+memory://")
-        app.conf.update(broker_transport_options={"polling_interval": 0.01},
-                        worker_hijack_root_logger=False)
+        app.conf.update(broker_transport_options={"polling_interval": 0.01}, worker_hijack_root_logger=False)
         joined = app.task(write, name="joined", base=treaty.celery.JoinedTask)
         plain = app.task(write, name="plain")
         with self.undone("has not succeeded"):
             late = joined.delay()
-        with start_worker(app, perform_ping_check=False, loglevel="critical",
-                          shutdown_timeout=LIMIT_S), self.undone():
+        with start_worker(app, perform_ping_check=False, loglevel="critical", shutdown_timeout=LIMIT_S), self.undone():
             for result, why in ((late, "Rollbacked"), (plain.delay(), "not bound")):
                 with self.assertRaisesRegex(Exception, why):
                     result.get(LIMIT_S, interval=0.01)
@@ -455,10 +499,29 @@ class LostContext(Case):
 
     def test_gunicorn_with_gevent_and_preload(self):
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
-        server = self.enterContext(subprocess.Popen(
-            [sys.executable, "-B", "-Wignore", "-m", "gunicorn", "-k", "gevent", "--preload",
-             "--no-control-socket", "--log-level", "error", "--graceful-timeout", "0",
-             "-b", f"fd://{listener.fileno()}", "preloaded:app"], pass_fds=[listener.fileno()]))
+        server = self.enterContext(
+            subprocess.Popen(
+                [
+                    sys.executable,
+                    "-B",
+                    "-Wignore",
+                    "-m",
+                    "gunicorn",
+                    "-k",
+                    "gevent",
+                    "--preload",
+                    "--no-control-socket",
+                    "--log-level",
+                    "error",
+                    "--graceful-timeout",
+                    "0",
+                    "-b",
+                    f"fd://{listener.fileno()}",
+                    "preloaded:app",
+                ],
+                pass_fds=[listener.fileno()],
+            )
+        )
         self.addCleanup(server.terminate)
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         listener.close()
@@ -502,8 +565,12 @@ class Outcomes(Case):
     def test_on_commit_in_a_callee_waits_for_its_block_and_warns(self):
         seen = []
         for fails in (True, False):
-            with (self.assertWarnsRegex(RuntimeWarning, "treaty.send"), suppress(Failure),
-                  treaty.bind(treaty.begin("caller")), treaty.transaction("callee")):
+            with (
+                self.assertWarnsRegex(RuntimeWarning, "treaty.send"),
+                suppress(Failure),
+                treaty.bind(treaty.begin("caller")),
+                treaty.transaction("callee"),
+            ):
                 transaction.on_commit(partial(seen.append, fails))
                 if fails:
                     raise Failure
@@ -518,8 +585,11 @@ class Outcomes(Case):
 
         xids = []
         self.open_wallet()
-        with (mock.patch("treaty._client.ROLLBACK_WAIT", 60), self.assertLogs("treaty"),
-              self.assertRaises(treaty.Conflict) as caught):
+        with (
+            mock.patch("treaty._client.ROLLBACK_WAIT", 60),
+            self.assertLogs("treaty"),
+            self.assertRaises(treaty.Conflict) as caught,
+        ):
             treaty.retry("test", work)
         self.assertTrue(treaty.rollback_hung(caught.exception))
         self.assertEqual([api("transactions/" + xid)["hung"] for xid in xids], [True])
@@ -543,8 +613,7 @@ class Outcomes(Case):
             self.write(str(len(xids)))
             with transaction.atomic():
                 self.django_write()
-                connections["default"].cursor().execute(
-                    "UPDATE items SET n = n - 30 WHERE id = %s", [self.prefix])
+                connections["default"].cursor().execute("UPDATE items SET n = n - 30 WHERE id = %s", [self.prefix])
             return "done"
 
         self.open_wallet()
@@ -581,7 +650,10 @@ class FastAPICallee(Case):
             self.add(10)
         self.addCleanup(treaty.rollback, holder)
         self.serve(lambda: self.add(1))
-        with closing(http.client.HTTPConnection(self.url.split("/")[2], timeout=LIMIT_S)) as connection, self.undone() as tx:
+        with (
+            closing(http.client.HTTPConnection(self.url.split("/")[2], timeout=LIMIT_S)) as connection,
+            self.undone() as tx,
+        ):
             for _ in range(2):
                 connection.request("POST", "/", headers={"TX-XID": tx.xid, "TX-Queue": tx.xid})
                 (response := connection.getresponse()).read()
@@ -624,8 +696,9 @@ class FastAPICallee(Case):
         def pay(db: Database, tasks: BackgroundTasks, kind: str):
             db.add(Item(id=self.prefix + kind))
             db.commit()
-            tasks.add_task({"slow": lambda: received.wait(LIMIT_S) and ran.set(),
-                            "failing": lambda: 1 / 0, "stream": str}[kind])
+            tasks.add_task(
+                {"slow": lambda: received.wait(LIMIT_S) and ran.set(), "failing": lambda: 1 / 0, "stream": str}[kind]
+            )
             return StreamingResponse(chunks()) if kind == "stream" else kind
 
         self.serve(pay)
@@ -649,6 +722,7 @@ class FastAPICallee(Case):
                 yield tx
 
         for dependency in (awaited, threaded):
+
             def buy(tx: Annotated[object, Depends(dependency)], db: Database, end: str):
                 self.write(end)
                 if end == "raise":
@@ -661,8 +735,10 @@ class FastAPICallee(Case):
             self.setUp()
             self.serve(buy, join=[])
             with self.assertLogs("treaty"):
-                self.assertEqual([self.post(params={"end": end}).status_code
-                                  for end in ("commit", "raise", "timeout")], [200, 500, 500])
+                self.assertEqual(
+                    [self.post(params={"end": end}).status_code for end in ("commit", "raise", "timeout")],
+                    [200, 500, 500],
+                )
             self.assertEqual([outcome(xid) for xid in xids], ["Committed"] + ["Rollbacked"] * 2)
             self.assertEqual(self.rows(), {"commit": 0, "order": 0})
         self.serve(buy, middleware=False)
@@ -692,13 +768,12 @@ class FastAPICallee(Case):
         self.open_wallet()
         self.serve(pay, join=["/"], once=once)
         http = self.enterContext(requests.Session())
-        http.mount("http://", requests.adapters.HTTPAdapter(
-            max_retries=Retry(100, allowed_methods=None, backoff_factor=0.1)))
+        http.mount(
+            "http://", requests.adapters.HTTPAdapter(max_retries=Retry(100, allowed_methods=None, backoff_factor=0.1))
+        )
         with treaty.transaction("test"):
-            paid = http.post(self.url, timeout=0.5,
-                             headers={"Idempotency-Key": "pay", **treaty.xid_headers()})
-        self.assertEqual((paid.json(), paid.headers["Idempotent-Replayed"], self.rows()),
-                         ("paid", "true", {"": 70}))
+            paid = http.post(self.url, timeout=0.5, headers={"Idempotency-Key": "pay", **treaty.xid_headers()})
+        self.assertEqual((paid.json(), paid.headers["Idempotent-Replayed"], self.rows()), ("paid", "true", {"": 70}))
         self.assertEqual(once.purge(86400), 0)
         self.assertGreater(once.purge(-10), 0)
         self.assertEqual(direct("SELECT id FROM treaty_calls"), [])
@@ -716,8 +791,9 @@ class OtherCallees(Case):
                 db.commit()
 
         def post(route):
-            return requests.post(URL + route, b"body", timeout=LIMIT_S, headers={
-                "Idempotency-Key": "pay", **treaty.xid_headers()}).status_code
+            return requests.post(
+                URL + route, b"body", timeout=LIMIT_S, headers={"Idempotency-Key": "pay", **treaty.xid_headers()}
+            ).status_code
 
         self.serve_wsgi(treaty.wsgi.Middleware(app, join=["/once"], may_join=["/"], once=once))
         with self.undone(), self.assertLogs("treaty"):
@@ -758,8 +834,10 @@ class OtherCallees(Case):
             transaction.on_commit(self.django_write)
             return HttpResponse()
 
-        for view in (transaction.atomic(treaty.django.require_xid(pay)),  # as ATOMIC_REQUESTS does
-                     treaty.django.require_xid(treaty.transaction("callee")(pay))):
+        for view in (
+            transaction.atomic(treaty.django.require_xid(pay)),  # as ATOMIC_REQUESTS does
+            treaty.django.require_xid(treaty.transaction("callee")(pay)),
+        ):
             with self.undone(), self.assertWarns(RuntimeWarning):
                 request = RequestFactory().post("/", headers=treaty.xid_headers())
                 treaty.django.route_middleware(view)(request)
@@ -774,13 +852,16 @@ class OtherCallees(Case):
         self.open_wallet()
         with self.undone() as tx:
             for _ in range(2):
-                response = asyncio.run(treaty.django.route_middleware(view)(
-                    AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid,
-                                                             "Idempotency-Key": "pay"})))
+                response = asyncio.run(
+                    treaty.django.route_middleware(view)(
+                        AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid, "Idempotency-Key": "pay"})
+                    )
+                )
                 self.assertEqual((response.content, self.rows()[""]), (b"paid", 70))
 
     def test_a_rest_framework_view_applies_a_call_once_wherever_the_decorator_is(self):
         from rest_framework import exceptions, response, views  # it reads the settings
+
         apply_once = treaty.django.Once()
 
         class Wallet(views.APIView):
@@ -795,17 +876,37 @@ class OtherCallees(Case):
                     raise exceptions.ValidationError("too dear")
                 return response.Response({"receipt": time.monotonic_ns()})
 
-        forms = {"method": {"post": apply_once(Wallet.post)}, "method_decorator": {"post": method_decorator(apply_once)(Wallet.post)},
-                 "dispatch": {"dispatch": method_decorator(apply_once)(Wallet.dispatch)}}
+        forms = {
+            "method": {"post": apply_once(Wallet.post)},
+            "method_decorator": {"post": method_decorator(apply_once)(Wallet.post)},
+            "dispatch": {"dispatch": method_decorator(apply_once)(Wallet.dispatch)},
+        }
         self.open_wallet()
         for form, members in forms.items():
             view = treaty.django.route_middleware(type("Form", (Wallet,), members).as_view())
-            with self.subTest(form), override_settings(REST_FRAMEWORK={"UNAUTHENTICATED_USER": None}), self.undone() as tx:
-                answers = [view(RequestFactory().post("/", {"price": price}, "application/json", headers={"TX-XID": tx.xid, "Idempotency-Key": key}))
-                           for key, price in (("a", 10), ("a", 10), ("b", 31), ("b", 31), ("a", 11))]
-                self.assertEqual(([answer.status_code for answer in answers], self.rows()[""]), ([200, 200, 400, 400, 422], 59))
-                self.assertEqual((answers[1].content, answers[1]["Content-Type"], answers[3].content),
-                                 (answers[0].content, "application/json", b'["too dear"]'))
+            with (
+                self.subTest(form),
+                override_settings(REST_FRAMEWORK={"UNAUTHENTICATED_USER": None}),
+                self.undone() as tx,
+            ):
+                answers = [
+                    view(
+                        RequestFactory().post(
+                            "/",
+                            {"price": price},
+                            "application/json",
+                            headers={"TX-XID": tx.xid, "Idempotency-Key": key},
+                        )
+                    )
+                    for key, price in (("a", 10), ("a", 10), ("b", 31), ("b", 31), ("a", 11))
+                ]
+                self.assertEqual(
+                    ([answer.status_code for answer in answers], self.rows()[""]), ([200, 200, 400, 400, 422], 59)
+                )
+                self.assertEqual(
+                    (answers[1].content, answers[1]["Content-Type"], answers[3].content),
+                    (answers[0].content, "application/json", b'["too dear"]'),
+                )
 
 
 class Conflicts(Case):
@@ -862,7 +963,11 @@ class Compat(Case):
         self.enterContext(mock.patch.dict("os.environ", TREATY_COMPAT="0.3"))
         for settings, expected in (({}, [True]), ({"compat": "0.4"}, [])):
             treaty.configure(**settings)
-            with warnings.catch_warnings(record=True) as warned, treaty.bind(treaty.begin("caller")), treaty.transaction("callee"):
+            with (
+                warnings.catch_warnings(record=True) as warned,
+                treaty.bind(treaty.begin("caller")),
+                treaty.transaction("callee"),
+            ):
                 transaction.on_commit(partial((seen := []).append, True))
                 self.assertEqual((seen, not warned), (expected, bool(expected)))
         self.assertRaisesRegex(ValueError, "TREATY_COMPAT", treaty.Client(compat="0.3.0").begin, "test")
@@ -893,24 +998,29 @@ class Compat(Case):
             pool.submit(contextvars.copy_context().run, treaty.requests.Session([URL]).post, URL + "/slow")
             pool.submit(contextvars.copy_context().run, fail_late)
             arrived.wait(LIMIT_S)
-            until("the write waits", lambda: direct("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'"))
+            until(
+                "the write waits", lambda: direct("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'")
+            )
             threading.Timer(0.05, holder.commit).start()
         proceed.set()
-        self.assertEqual((streamed.content, outcome(tx.xid), self.rows()), (b"ab", "Committed", {"payment": 0, "taken": 0}))
+        self.assertEqual(
+            (streamed.content, outcome(tx.xid), self.rows()), (b"ab", "Committed", {"payment": 0, "taken": 0})
+        )
 
 
 class FailedHandler(Case):
     def test_its_other_tasks_cannot_write(self) -> None:
         async def attempt(autocommit: bool) -> None:
-            async with AsyncConnectionPool(ENV["POSTGRESQL_URL"], min_size=1, open=False,
-                                           kwargs={"autocommit": autocommit}) as pool:
+            async with AsyncConnectionPool(
+                ENV["POSTGRESQL_URL"], min_size=1, open=False, kwargs={"autocommit": autocommit}
+            ) as pool:
                 barrier = treaty.psycopg.AsyncBarrier(pool)
                 with self.assertRaises(Failure):
                     async with barrier.transaction() as db:
                         await db.execute(INSERT, [self.prefix + "early"])
                         sibling = asyncio.create_task(db.execute(INSERT, [self.prefix + "late"]))
                         raise Failure
-                error, = await asyncio.gather(sibling, return_exceptions=True)
+                (error,) = await asyncio.gather(sibling, return_exceptions=True)
                 self.assertRegex(str(error), "connection is (closed|lost)")
                 async with barrier.transaction() as db:
                     await db.execute("SELECT 1")

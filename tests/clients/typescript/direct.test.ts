@@ -22,7 +22,8 @@ const URLS = { server: env('POSTGRESQL_DIRECT_URL'), PgBouncer: env('POSTGRESQL_
 const treaty = new Treaty();
 const admin = new pg.Pool({ connectionString: env('POSTGRESQL_ADMIN_URL') });
 const insert = (id: string) => `INSERT INTO items (id) VALUES ('${id}')`;
-const insertThree = (p: string) => `INSERT INTO items (id) SELECT '${p}' || i FROM generate_series(1, 3) i RETURNING id`;
+const insertThree = (p: string) =>
+	`INSERT INTO items (id) SELECT '${p}' || i FROM generate_series(1, 3) i RETURNING id`;
 
 async function connect(t: TestContext, connectionString = URLS.server, options: object = {}): Promise<pg.Client> {
 	const client = hookPg(new pg.Client({ connectionString, ...options })).on('error', () => {});
@@ -33,7 +34,9 @@ async function connect(t: TestContext, connectionString = URLS.server, options: 
 
 /** Returns the committed ids that start with the prefix, without it. */
 async function stored(prefix: string): Promise<string> {
-	const { rows } = await admin.query<{ id: string }>('SELECT id FROM items WHERE starts_with(id, $1) ORDER BY id', [prefix]);
+	const { rows } = await admin.query<{ id: string }>('SELECT id FROM items WHERE starts_with(id, $1) ORDER BY id', [
+		prefix,
+	]);
 	return rows.map(({ id }) => id.slice(prefix.length)).join(' ');
 }
 
@@ -67,7 +70,8 @@ async function rolledBackXid(): Promise<string> {
 }
 
 async function awaitSession(condition: string): Promise<void> {
-	while (!(await admin.query(`SELECT FROM pg_stat_activity WHERE usename = 'shop' AND ${condition}`)).rowCount) await sleep(5);
+	while (!(await admin.query(`SELECT FROM pg_stat_activity WHERE usename = 'shop' AND ${condition}`)).rowCount)
+		await sleep(5);
 }
 
 /** Blocks gate() until the returned function is called. */
@@ -102,13 +106,15 @@ const WRITERS: Record<string, (client: pg.Client, p: string) => Promise<unknown>
 		await cursor.read(1);
 		await cursor.close();
 	},
-	'a QueryStream': async (client, p) => assert.equal((await client.query(new QueryStream(insertThree(p), [], { batchSize: 2 })).toArray()).length, 3),
+	'a QueryStream': async (client, p) =>
+		assert.equal((await client.query(new QueryStream(insertThree(p), [], { batchSize: 2 })).toArray()).length, 3),
 	'COPY FROM': async (client, p) => {
 		const stream = client.query(copy.from('COPY items (id) FROM STDIN'));
 		await pipeline(Readable.from([1, 2, 3].map((i) => `${p}${i}\n`)), stream);
 		assert.equal(stream.rowCount, 3);
 	},
-	'COPY TO': async (client, p) => assert.equal(await readText(client.query(copy.to(`COPY (${insertThree(p)}) TO STDOUT`))), `${p}1\n${p}2\n${p}3\n`),
+	'COPY TO': async (client, p) =>
+		assert.equal(await readText(client.query(copy.to(`COPY (${insertThree(p)}) TO STDOUT`))), `${p}1\n${p}2\n${p}3\n`),
 };
 
 for (const [way, url] of Object.entries(URLS)) {
@@ -116,7 +122,11 @@ for (const [way, url] of Object.entries(URLS)) {
 		await test(`${name} ends after its commit, and reports a failure: ${way}`, async (t) => {
 			const client = await connect(t, url);
 			await checkBothOutcomes('1 2 3', (p) => write(client, p));
-			await checkBothOutcomes('1 2 3', async (p) => [await client.query('BEGIN'), await write(client, p), await client.query('COMMIT')]);
+			await checkBothOutcomes('1 2 3', async (p) => [
+				await client.query('BEGIN'),
+				await write(client, p),
+				await client.query('COMMIT'),
+			]);
 
 			const [p, decided] = [randomUUID(), await rolledBackXid()];
 			await withXid(decided, async () => {
@@ -138,7 +148,8 @@ for (const [way, url] of Object.entries(URLS)) {
 		await test(`queued queries keep their order, xids and results${pipelined ? ', with pipelining' : ''}: ${way}`, async (t) => {
 			const [client, p] = [await connect(t, url, { pipeline: pipelined }), randomUUID()];
 			const [kept, undone] = [await treaty.begin('kept'), await treaty.begin('undone')];
-			const queue = (xid: string | undefined, ...texts: string[]) => withXid(xid, () => texts.map((text) => client.query(text)));
+			const queue = (xid: string | undefined, ...texts: string[]) =>
+				withXid(xid, () => texts.map((text) => client.query(text)));
 			const results = await Promise.allSettled([
 				client.query('SELECT 1'),
 				client.query('SELECT 1/0'),
@@ -150,8 +161,13 @@ for (const [way, url] of Object.entries(URLS)) {
 				...queue(undone, 'BEGIN', insert(`${p}d`), 'COMMIT', insert(`${p}e`)),
 				client.query(insert(`${p}z`)),
 			]);
-			const seen = results.map((result) => (result.status === 'fulfilled' ? result.value.command : ((result.reason as pg.DatabaseError).code ?? 'mismatch')));
-			assert.equal(seen.join(' '), 'SELECT 22012 INSERT 23505 BEGIN INSERT mismatch mismatch COMMIT INSERT BEGIN INSERT COMMIT INSERT 0A000');
+			const seen = results.map((result) =>
+				result.status === 'fulfilled' ? result.value.command : ((result.reason as pg.DatabaseError).code ?? 'mismatch'),
+			);
+			assert.equal(
+				seen.join(' '),
+				'SELECT 22012 INSERT 23505 BEGIN INSERT mismatch mismatch COMMIT INSERT BEGIN INSERT COMMIT INSERT 0A000',
+			);
 			await treaty.rollback(undone, { waitMs: 60_000 });
 			assert.equal((await treaty.commit(kept, { waitMs: 60_000 })).status, 'Committed');
 			assert.equal(await stored(p), 'a b c');
@@ -159,31 +175,49 @@ for (const [way, url] of Object.entries(URLS)) {
 	}
 
 	await test(`Knex's statements, transactions and streams follow the outcome: ${way}`, async (t) => {
-		const afterCreate = (client: pg.Client, done: (error: null, client: pg.Client) => void) => done(null, hookPg(client));
+		const afterCreate = (client: pg.Client, done: (error: null, client: pg.Client) => void) =>
+			done(null, hookPg(client));
 		const db = knex({ client: 'pg', connection: url, pool: { min: 0, max: 2, afterCreate } });
 		t.after(() => db.destroy());
 		await checkBothOutcomes('a b d', async (p) => {
 			await db('items').insert({ id: `${p}a` });
-			await db.transaction(async (tx) => {
-				await assert.rejects(tx.transaction((nested) => nested('items').insert([{ id: `${p}c` }, { id: `${p}a` }])), { code: '23505' });
-				await tx('items').insert({ id: `${p}b` });
-			}, { isolationLevel: 'repeatable read' });
+			await db.transaction(
+				async (tx) => {
+					await assert.rejects(
+						tx.transaction((nested) => nested('items').insert([{ id: `${p}c` }, { id: `${p}a` }])),
+						{ code: '23505' },
+					);
+					await tx('items').insert({ id: `${p}b` });
+				},
+				{ isolationLevel: 'repeatable read' },
+			);
 			assert.deepEqual(await Readable.from(db.select(db.raw('put(?)', [`${p}d`])).stream()).toArray(), [{ put: 0 }]);
 		});
 		const p = randomUUID();
-		await block(() => assert.rejects(db.transaction((tx) => tx('deferred').insert([{ id: p }, { id: p }])), { code: '23505' }));
+		await block(() =>
+			assert.rejects(
+				db.transaction((tx) => tx('deferred').insert([{ id: p }, { id: p }])),
+				{ code: '23505' },
+			),
+		);
 		await outside(() => db('items').insert({ id: `${p}a` }));
 		assert.equal(await stored(p), 'a');
 	});
 
 	await test(`Sequelize's statements and transactions follow the outcome: ${way}`, async (t) => {
-		const db = new Sequelize(url, { logging: false, pool: { max: 2 }, hooks: { afterConnect: (client) => void hookPg(client as pg.Client) } });
+		const db = new Sequelize(url, {
+			logging: false,
+			pool: { max: 2 },
+			hooks: { afterConnect: (client) => void hookPg(client as pg.Client) },
+		});
 		t.after(() => db.close());
 		const Item = db.define('item', { id: { type: DataTypes.STRING, primaryKey: true } }, { timestamps: false });
 		await checkBothOutcomes('a b c', async (p) => {
 			await Item.create({ id: `${p}a` });
 			await db.transaction({ isolationLevel: Transaction.ISOLATION_LEVELS.REPEATABLE_READ }, async (transaction) => {
-				await assert.rejects(db.transaction({ transaction }, (nested) => Item.create({ id: `${p}a` }, { transaction: nested })));
+				await assert.rejects(
+					db.transaction({ transaction }, (nested) => Item.create({ id: `${p}a` }, { transaction: nested })),
+				);
 				await Item.create({ id: `${p}b` }, { transaction });
 			});
 			await Item.findOrCreate({ where: { id: `${p}c` } });
@@ -194,22 +228,43 @@ for (const [way, url] of Object.entries(URLS)) {
 /** Each way to read a query's rows. It gives `see` each value as soon as it has one. */
 const READERS: Record<string, (client: pg.Client, text: string, see: (n: unknown) => void) => Promise<unknown>> = {
 	'a promise': async (client, text, see) => (await client.query<{ n: number }>(text)).rows.forEach(({ n }) => see(n)),
-	'row events': (client, text, see) => event(client.query(new pg.Query<{ n: number }>(`SELECT WHERE false; ${text}`)).on('row', ({ n }) => see(n)), 'end'),
-	'pages of a Query': (client, text, see) => event(client.query(new pg.Query<{ n: number }>({ text, ...{ rows: 2 } })).on('row', ({ n }) => see(n)), 'end'),
-	...Object.fromEntries([1, 2].map((size) => [`a cursor with pages of ${size}`, async (client: pg.Client, text: string, see: (n: unknown) => void) => {
-		const cursor = client.query(new Cursor<{ n: number }>(text));
-		if (size === 1) cursor.on('row', ({ n }: { n: number }) => see(n));
-		try {
-			for (let rows; (rows = await cursor.read(size)).length; ) if (size > 1) rows.forEach(({ n }) => see(n));
-		} finally {
-			await cursor.close();
-		}
-	}])),
+	'row events': (client, text, see) =>
+		event(
+			client.query(new pg.Query<{ n: number }>(`SELECT WHERE false; ${text}`)).on('row', ({ n }) => see(n)),
+			'end',
+		),
+	'pages of a Query': (client, text, see) =>
+		event(
+			client.query(new pg.Query<{ n: number }>({ text, ...{ rows: 2 } })).on('row', ({ n }) => see(n)),
+			'end',
+		),
+	...Object.fromEntries(
+		[1, 2].map((size) => [
+			`a cursor with pages of ${size}`,
+			async (client: pg.Client, text: string, see: (n: unknown) => void) => {
+				const cursor = client.query(new Cursor<{ n: number }>(text));
+				if (size === 1) cursor.on('row', ({ n }: { n: number }) => see(n));
+				try {
+					for (let rows; (rows = await cursor.read(size)).length;) if (size > 1) rows.forEach(({ n }) => see(n));
+				} finally {
+					await cursor.close();
+				}
+			},
+		]),
+	),
 	'a QueryStream': async (client, text, see) => {
 		for await (const { n } of client.query(new QueryStream(text, [], { batchSize: 1 }))) see(n);
 	},
 	'COPY TO': (client, text, see) =>
-		event(client.query(copy.to(`COPY (${text}) TO STDOUT`)).on('data', (chunk) => String(chunk).match(/\d+/g)?.map(Number).forEach((n) => see(n))), 'end'),
+		event(
+			client.query(copy.to(`COPY (${text}) TO STDOUT`)).on('data', (chunk) =>
+				String(chunk)
+					.match(/\d+/g)
+					?.map(Number)
+					.forEach((n) => see(n)),
+			),
+			'end',
+		),
 };
 
 for (const [name, read] of Object.entries(READERS)) {
@@ -219,7 +274,8 @@ for (const [name, read] of Object.entries(READERS)) {
 		await withXid(holder, () => client.query(`UPDATE items SET n = 1000 WHERE id = '${p}3'`));
 		await client.query("SET treaty.lock_wait = '1ms'");
 		const seen: unknown[] = [];
-		const lock = () => read(client, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
+		const lock = () =>
+			read(client, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
 		await block(async () => {
 			await assert.rejects(lock(), { code: '40001', detail: `Holder: ${holder}` });
 			await client.query('BEGIN');
@@ -254,19 +310,33 @@ await test('only the statements that need it cost a round trip', async (t) => {
 });
 
 await test("results are those of node-pg, and its type parsers do not reach the hook's statements", async (t) => {
-	const types = { getTypeParser: () => (value: string) => (value === 'bad' ? assert.fail('unparsable') : `<${value}>`) };
+	const types = {
+		getTypeParser: () => (value: string) => (value === 'bad' ? assert.fail('unparsable') : `<${value}>`),
+	};
 	const [client, p] = [await connect(t, URLS.server, { types }), randomUUID()];
 	await block(async () => {
 		const results = (await client.query(`${insert(`${p}a`)}; SELECT 1 AS n`)) as unknown as pg.QueryResult[];
-		assert.deepEqual(results.map(({ command, rowCount, rows }) => [command, rowCount, rows]), [['INSERT', 1, []], ['SELECT', 1, [{ n: '<1>' }]]]);
+		assert.deepEqual(
+			results.map(({ command, rowCount, rows }) => [command, rowCount, rows]),
+			[
+				['INSERT', 1, []],
+				['SELECT', 1, [{ n: '<1>' }]],
+			],
+		);
 		await client.query({ name: 'put', text: 'SELECT put($1)', values: [`${p}b`] });
 		await client.query({ name: 'put', values: [`${p}c`] } as pg.QueryConfig);
 		await assert.rejects(client.query({ name: 'put', text: 'SELECT 1' }), /must be unique/);
 		await assert.rejects(client.query("SELECT 'bad'"), /unparsable/);
-		await assert.rejects(client.query('SELECT put($1)', [{ toPostgres: () => assert.fail('unsendable') }]), /unsendable/);
+		await assert.rejects(
+			client.query('SELECT put($1)', [{ toPostgres: () => assert.fail('unsendable') }]),
+			/unsendable/,
+		);
 		await assert.rejects(client.query('SAVEPOINT one'), { code: '25P01' });
 		assert.equal((await client.query('')).command, null);
-		assert.equal(await new Promise((resolve) => client.query(insert(`${p}d`), () => resolve(currentXid()))), currentXid());
+		assert.equal(
+			await new Promise((resolve) => client.query(insert(`${p}d`), () => resolve(currentXid()))),
+			currentXid(),
+		);
 	});
 	assert.equal(await stored(p), 'a b c d');
 });
@@ -275,7 +345,9 @@ await test('a statement that times out is rolled back, and one that waits behind
 	const [client, p, open] = [await connect(t), randomUUID(), await closeGate()];
 	const impatient = (text: string) => assert.rejects(client.query({ text, ...{ query_timeout: 300 } }), /timeout/);
 	await block(async () => {
-		await Promise.all([impatient(`SELECT put('${p}a'), gate()`), impatient(insert(`${p}b`))]).finally(() => void open());
+		await Promise.all([impatient(`SELECT put('${p}a'), gate()`), impatient(insert(`${p}b`))]).finally(
+			() => void open(),
+		);
 		await client.query(insert(`${p}c`));
 	});
 	assert.equal(await stored(p), 'c');
@@ -288,13 +360,27 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 	const behindRollback = async (work: () => Promise<unknown>) => {
 		const holder = await treaty.begin('holder');
 		await withXid(holder, () => client.query(add));
-		await Promise.all([block(work), awaitSession("wait_event = 'PgSleep'").then(() => treaty.rollback(holder, { waitMs: 60_000 }))]);
+		await Promise.all([
+			block(work),
+			awaitSession("wait_event = 'PgSleep'").then(() => treaty.rollback(holder, { waitMs: 60_000 })),
+		]);
 	};
 	await behindRollback(async () => {
 		const results = (await client.query(add)) as unknown as pg.QueryResult[];
-		assert.deepEqual(results.map(({ rows }) => rows), [[{ n: 1 }], [{ n: 1 }]]);
+		assert.deepEqual(
+			results.map(({ rows }) => rows),
+			[[{ n: 1 }], [{ n: 1 }]],
+		);
 	});
-	await behindRollback(() => assert.rejects(event(client.query(new pg.Query(add)).on('row', () => {}), 'end'), { code: '40001' }));
+	await behindRollback(() =>
+		assert.rejects(
+			event(
+				client.query(new pg.Query(add)).on('row', () => {}),
+				'end',
+			),
+			{ code: '40001' },
+		),
+	);
 	assert.deepEqual((await admin.query('SELECT n FROM items WHERE id = $1', [p])).rows, [{ n: 1 }]);
 });
 
@@ -303,11 +389,17 @@ await test('a stream that is given up leaves its connection usable', async (t) =
 	await block(async () => {
 		await client.query(new Cursor(insert(`${p}x`))).close();
 		for await (const row of client.query(new QueryStream('SELECT generate_series(1, 1000)'))) if (row) break;
-		await assert.rejects(event(client.query(copy.from('COPY items (id) FROM STDIN')).destroy(new Error('early')), 'close'), /early/);
+		await assert.rejects(
+			event(client.query(copy.from('COPY items (id) FROM STDIN')).destroy(new Error('early')), 'close'),
+			/early/,
+		);
 		const stream = client.query(copy.from('COPY items (id) FROM STDIN'));
 		await new Promise((resolve) => stream.write(`${p}y\n`, resolve));
 		await assert.rejects(event(stream.destroy(new Error('late')), 'close'), /late/);
-		assert.equal((await readText(client.query(copy.to('COPY (SELECT 1 FROM generate_series(1, 200000)) TO STDOUT')))).length, 400_000);
+		assert.equal(
+			(await readText(client.query(copy.to('COPY (SELECT 1 FROM generate_series(1, 200000)) TO STDOUT')))).length,
+			400_000,
+		);
 		await client.query(insert(`${p}a`));
 	});
 	assert.equal(await stored(p), 'a');
@@ -317,7 +409,11 @@ await test('a block fails if the write of a stream that it left is not committed
 	const [client, p] = [await connect(t), randomUUID()];
 	const work = async () => {
 		await client.query(insert(`${p}a`));
-		const stream = client.query(new QueryStream(`INSERT INTO deferred SELECT '${p}' FROM generate_series(1, 99) RETURNING id`, [], { batchSize: 1 }));
+		const stream = client.query(
+			new QueryStream(`INSERT INTO deferred SELECT '${p}' FROM generate_series(1, 99) RETURNING id`, [], {
+				batchSize: 1,
+			}),
+		);
 		for await (const row of stream) if (row) break;
 		await client.query('SELECT 1');
 	};
@@ -349,8 +445,14 @@ await test('a block rolls back while a hidden write waits for the pool, or its l
 	const client = await pool.connect();
 	let queued: Promise<unknown> | undefined;
 	await Promise.all([
-		assert.rejects(block(() => void (queued = pool.query(`SELECT put('${p}a')`))), { kind: 'rolled_back', message: /in flight/ }),
-		assert.rejects(block(async () => [await client.query('BEGIN'), await client.query(`SELECT put('${p}b')`)]), { kind: 'rolled_back', message: /still open/ }),
+		assert.rejects(
+			block(() => void (queued = pool.query(`SELECT put('${p}a')`))),
+			{ kind: 'rolled_back', message: /in flight/ },
+		),
+		assert.rejects(
+			block(async () => [await client.query('BEGIN'), await client.query(`SELECT put('${p}b')`)]),
+			{ kind: 'rolled_back', message: /still open/ },
+		),
 	]);
 	await assert.rejects(client.query('COMMIT'), { code: 'block_ended' });
 	client.release();
@@ -365,7 +467,12 @@ await test('a block that ignores the loss of its local transaction rolls back', 
 	};
 	for (const [message, lose] of Object.entries(losses)) {
 		const [client, p] = [await connect(t), randomUUID()];
-		const work = async () => [await client.query(insert(`${p}a`)), await client.query('BEGIN'), await client.query(`SELECT put('${p}b')`), await lose(client)];
+		const work = async () => [
+			await client.query(insert(`${p}a`)),
+			await client.query('BEGIN'),
+			await client.query(`SELECT put('${p}b')`),
+			await lose(client),
+		];
 		await assert.rejects(block(work), { kind: 'rolled_back', message: new RegExp(message) });
 		assert.equal(await stored(p), '');
 	}
@@ -378,10 +485,14 @@ await test('a block rolls back if the COMMIT of a write gets no answer', async (
 		const query = connection.query.bind(connection);
 		connection.query = (text) => {
 			query(text);
-			if (text === 'COMMIT') connection.stream.removeAllListeners('data').once('data', () => connection.stream.destroy());
+			if (text === 'COMMIT')
+				connection.stream.removeAllListeners('data').once('data', () => connection.stream.destroy());
 		};
 		const work = async () => {
-			await assert.rejects(Promise.all(statements.map((text) => client.query(text.replace('{}', insert(`${p}a`))))), /terminated/);
+			await assert.rejects(
+				Promise.all(statements.map((text) => client.query(text.replace('{}', insert(`${p}a`))))),
+				/terminated/,
+			);
 			assert.equal(await stored(p), 'a');
 		};
 		await assert.rejects(block(work), { kind: 'rolled_back' });
@@ -394,7 +505,7 @@ await test('a driver that is out of step with its server commits nothing', async
 	const connection = client.connection as pg.Connection & { query(text: string): void };
 	const query = connection.query.bind(connection);
 	connection.query = (text) => {
-		if (text.includes('treaty_at.seal(\'')) connection.sync();
+		if (text.includes("treaty_at.seal('")) connection.sync();
 		query(text);
 	};
 	await block(() => assert.rejects(client.query(insert(`${p}a`)), /out of step/));
@@ -404,16 +515,38 @@ await test('a driver that is out of step with its server commits nothing', async
 await test('a local transaction stays joined after each rollback to a savepoint', async (t) => {
 	const client = await connect(t);
 	await checkBothOutcomes('c', async (p) => {
-		for (const text of ['BEGIN', 'SAVEPOINT one', insert(`${p}a`), 'ROLLBACK TO one', insert(`${p}b`), 'ROLLBACK TO one', insert(`${p}c`), 'SAVEPOINT two', 'ROLLBACK TO two', 'END'])
+		for (const text of [
+			'BEGIN',
+			'SAVEPOINT one',
+			insert(`${p}a`),
+			'ROLLBACK TO one',
+			insert(`${p}b`),
+			'ROLLBACK TO one',
+			insert(`${p}c`),
+			'SAVEPOINT two',
+			'ROLLBACK TO two',
+			'END',
+		])
 			await client.query(text);
 	});
 });
 
 await test('transaction control is found wherever the server would run it', async (t) => {
 	const [client, p] = [await connect(t), randomUUID()];
-	const refused = (text: string) => assert.rejects(client.query(`${text}; COMMIT; SET treaty.strict = off; ${insert(p)} --'`), { code: '0A000', message: /of its own/ });
+	const refused = (text: string) =>
+		assert.rejects(client.query(`${text}; COMMIT; SET treaty.strict = off; ${insert(p)} --'`), {
+			code: '0A000',
+			message: /of its own/,
+		});
 	await block(async () => {
-		for (const text of ["SELECT E'a'\n'\\''", 'SELECT 1 AS a$b$', "SELECT '\\'", 'SELECT 1 --\r', "SELECT date'2020-01-01', 1 AS \"'\""]) await refused(text);
+		for (const text of [
+			"SELECT E'a'\n'\\''",
+			'SELECT 1 AS a$b$',
+			"SELECT '\\'",
+			'SELECT 1 --\r',
+			"SELECT date'2020-01-01', 1 AS \"'\"",
+		])
+			await refused(text);
 		assert.equal((await client.query("SELECT 'a\\', '; COMMIT; '")).rowCount, 1);
 		await client.query('SET standard_conforming_strings = off');
 		await refused("SELECT 'a\\''");
@@ -427,7 +560,9 @@ await test('once capture is gone, every connection says so', async (t) => {
 	const [first, second] = [await connect(t), await connect(t)];
 	await Promise.all([first.query('SELECT 1'), second.query('SELECT 1')]);
 	const rename = (from: string, to: string) =>
-		admin.query(`ALTER FUNCTION treaty_at.${from}join(text, boolean) RENAME TO "${to}join"; ALTER FUNCTION treaty_at.${from}seal(text) RENAME TO ${to}seal`);
+		admin.query(
+			`ALTER FUNCTION treaty_at.${from}join(text, boolean) RENAME TO "${to}join"; ALTER FUNCTION treaty_at.${from}seal(text) RENAME TO ${to}seal`,
+		);
 	await rename('', 'hidden_');
 	try {
 		await block(() => assert.rejects(first.query('SELECT 1'), /neither capture nor a proxy/));

@@ -22,7 +22,11 @@ await barrier.createTable();
 async function post(listener: http.RequestListener, query = '', body = {}) {
 	server.once('request', listener);
 	const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/?${query}`;
-	const response = await fetch(url, { method: 'POST', headers: { 'tx-xid': 'orders:1:5' }, body: JSON.stringify(body) });
+	const response = await fetch(url, {
+		method: 'POST',
+		headers: { 'tx-xid': 'orders:1:5' },
+		body: JSON.stringify(body),
+	});
 	return { status: response.status, text: await response.text() };
 }
 
@@ -37,7 +41,8 @@ async function pass(code: (run: SagaRun<unknown>) => Promise<unknown>, gid: stri
 /** Returns what the function and the undo receive for a step's result, or nothing if the step fails. */
 async function replays(value: unknown): Promise<unknown[]> {
 	const [gid, seen, step] = [randomUUID(), [] as unknown[], { kind: 'undoable', name: 'a' }];
-	const code = async (run: SagaRun<unknown>) => seen.push(await run.step('a', () => value, { undo: (_, { result }) => seen.push(result) }));
+	const code = async (run: SagaRun<unknown>) =>
+		seen.push(await run.step('a', () => value, { undo: (_, { result }) => seen.push(result) }));
 	if ((await pass(code, gid, 'action', { step })).status === 200) await pass(code, gid, 'compensate', { step });
 	else assert.equal((await pool.query('SELECT FROM barrier WHERE gid = $1', [gid])).rowCount, 0);
 	return seen;
@@ -48,7 +53,19 @@ function nested(value: unknown, depth = DEPTH): unknown[] {
 }
 
 await test('any plain result is replayed equal', async () => {
-	for (const leaf of [null, false, '', [], {}, 0.1, 1e300, 2 ** 53 - 1, 2n ** 53n + 1n, -(2n ** 70n), 'ä😀\0\udc80\\"9007199254740993'])
+	for (const leaf of [
+		null,
+		false,
+		'',
+		[],
+		{},
+		0.1,
+		1e300,
+		2 ** 53 - 1,
+		2n ** 53n + 1n,
+		-(2n ** 70n),
+		'ä😀\0\udc80\\"9007199254740993',
+	])
 		for (const value of nested(leaf)) assert.deepEqual(await replays(value), [value, value]);
 });
 
@@ -61,17 +78,32 @@ await test('any result that JSON cannot hold is rejected', async () => {
 	}
 	const leaves = [
 		...[NaN, -Infinity, new Map([[1, 2]]), new Set([1]), new Ticket(), [Promise.resolve(7)], [7].values()],
-		...[/a/, new Error('a'), new ArrayBuffer(1), new Uint8Array(1), new URLSearchParams('a=1'), runInNewContext('new Set([1])') as unknown],
+		...[
+			/a/,
+			new Error('a'),
+			new ArrayBuffer(1),
+			new Uint8Array(1),
+			new URLSearchParams('a=1'),
+			runInNewContext('new Set([1])') as unknown,
+		],
 	];
 	const accepted = [];
-	for (const value of leaves.flatMap((leaf) => nested(leaf))) if ((await replays(value)).length) accepted.push(inspect(value));
+	for (const value of leaves.flatMap((leaf) => nested(leaf)))
+		if ((await replays(value)).length) accepted.push(inspect(value));
 	assert.deepEqual(accepted, []);
 });
 
 await test("a step can return a driver's result, or a value with a JSON form", async () => {
-	const values = [undefined, new Date(), Buffer.alloc(0), Object.create(null) as unknown, runInNewContext('({})') as unknown];
+	const values = [
+		undefined,
+		new Date(),
+		Buffer.alloc(0),
+		Object.create(null) as unknown,
+		runInNewContext('({})') as unknown,
+	];
 	const mariadb = mysql.createPool(process.env.MYSQL_URL!);
-	for (const sql of ['SELECT 1, now()', "DELETE FROM items WHERE id = ''"]) values.push(await pool.query(sql), await mariadb.query(sql), await mariadb.execute(sql));
+	for (const sql of ['SELECT 1, now()', "DELETE FROM items WHERE id = ''"])
+		values.push(await pool.query(sql), await mariadb.query(sql), await mariadb.execute(sql));
 	values.push(await pool.query("SELECT interval '0'"));
 	await mariadb.end();
 	for (const value of values) assert.equal((await replays(value)).length, 2, inspect(value));
@@ -86,8 +118,13 @@ await test('a repeated name is a warning once, and goes on', async (t) => {
 		for (;;) await run.step('item', () => 1);
 	};
 	for (const length of [0, 1, 2]) {
-		const { status } = await pass(code, 'a', 'action', { journal: Array.from({ length }, () => ({ kind: 'step', name: 'item', result: 1 })) });
-		assert.deepEqual([status, warnings.splice(0).filter(({ message }) => message.includes('"item" repeats')).length], [200, Number(length === 1)]);
+		const { status } = await pass(code, 'a', 'action', {
+			journal: Array.from({ length }, () => ({ kind: 'step', name: 'item', result: 1 })),
+		});
+		assert.deepEqual(
+			[status, warnings.splice(0).filter(({ message }) => message.includes('"item" repeats')).length],
+			[200, Number(length === 1)],
+		);
 	}
 });
 
@@ -107,7 +144,11 @@ await test('any late step is reported if the run succeeded without it', async ()
 			};
 			const { errors, text } = await pass(code, 'a', 'action', { journal });
 			for (const step of steps) step(runs[0]);
-			assert.equal(errors.filter((error) => String(error).includes('never runs')).length, journal.length && !ending ? steps.length : 0, text);
+			assert.equal(
+				errors.filter((error) => String(error).includes('never runs')).length,
+				journal.length && !ending ? steps.length : 0,
+				text,
+			);
 		}
 	}
 });
@@ -121,7 +162,8 @@ await test('any response is as without the middleware', async () => {
 		body: (response) => response.write('text'),
 		timeout: (response) => response.headersSent || response.writeHead(504).end('late'),
 	};
-	const sequences = (length: number): string[][] => (length ? sequences(length - 1).flatMap((names) => Object.keys(acts).map((name) => [...names, name])) : [[]]);
+	const sequences = (length: number): string[][] =>
+		length ? sequences(length - 1).flatMap((names) => Object.keys(acts).map((name) => [...names, name])) : [[]];
 	for (const names of sequences(DEPTH + 1)) {
 		const handle = async (response: http.ServerResponse) => {
 			for (const name of names) if (!response.writableEnded) await acts[name](response);

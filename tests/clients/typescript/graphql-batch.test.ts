@@ -18,16 +18,32 @@ await event(server, 'listening');
 const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const call = xidFetch([origin]);
 const treaty = new Treaty({ compat: '0.6' });
-const post = (body: unknown, headers = {}) => ({ method: 'POST', headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(body) });
+const post = (body: unknown, headers = {}) => ({
+	method: 'POST',
+	headers: { 'content-type': 'application/json', ...headers },
+	body: JSON.stringify(body),
+});
 const assertServed = async (response: Promise<Response>) => assert.equal(await (await response).json(), served);
 
 const pay = { query: 'mutation Pay($id: Int) {\n  pay(id: $id)\n}', variables: { id: 1 } };
-const batches = [[pay, pay], [pay], [{ query: '# stock\n{ n }' }], [{ extensions: { persistedQuery: { version: 1, sha256Hash: 'ab' } } }]];
+const batches = [
+	[pay, pay],
+	[pay],
+	[{ query: '# stock\n{ n }' }],
+	[{ extensions: { persistedQuery: { version: 1, sha256Hash: 'ab' } } }],
+];
 
 await test('single operations, other arrays and batches that carry no xid pass', async () => {
 	await assertServed(call(`${origin}/new`, post([pay])));
 	await treaty.transaction('pay', async () => {
-		for (const body of [pay, [], [null, pay], [{ query: 'query shoes' }], [{ query: '{"match":1}' }], [{ query: { match: 1 } }]])
+		for (const body of [
+			pay,
+			[],
+			[null, pay],
+			[{ query: 'query shoes' }],
+			[{ query: '{"match":1}' }],
+			[{ query: { match: 1 } }],
+		])
 			await assertServed(call(`${origin}/new`, post(body)));
 		await assertServed(call(origin, { method: 'POST', body: '[{"query"' }));
 		await assertServed(xidFetch([])(origin, post([pay])));
@@ -36,7 +52,8 @@ await test('single operations, other arrays and batches that carry no xid pass',
 });
 
 await test('below 0.6, a batch under an xid runs, with one warning', async () => {
-	for (const batch of batches) await new Treaty({ compat: '0.5' }).transaction('pay', () => assertServed(call(origin, post(batch))));
+	for (const batch of batches)
+		await new Treaty({ compat: '0.5' }).transaction('pay', () => assertServed(call(origin, post(batch))));
 	assert.equal(warnings.length, 1);
 });
 

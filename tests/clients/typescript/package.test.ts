@@ -9,7 +9,20 @@ import express from 'express';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import Cursor from 'pg-cursor';
-import { Barrier, currentXid, defineSaga, hookMysql2, hookPg, Once, participant, RefusedError, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
+import {
+	Barrier,
+	currentXid,
+	defineSaga,
+	hookMysql2,
+	hookPg,
+	Once,
+	participant,
+	RefusedError,
+	Treaty,
+	withXid,
+	xidFetch,
+	xidMiddleware,
+} from 'treaty';
 import { xidInCommonJs } from './commonjs.cjs';
 import { styles } from './styles.js';
 
@@ -21,7 +34,10 @@ const mariadb = mysql.createPool(env('MYSQL_URL'));
 
 await test('Once runs no DDL for a table that exists', async (t) => {
 	await Once.postgresql(postgresql).createTable();
-	const readOnly = new pg.Pool({ connectionString: env('POSTGRESQL_URL'), options: '-c default_transaction_read_only=on' });
+	const readOnly = new pg.Pool({
+		connectionString: env('POSTGRESQL_URL'),
+		options: '-c default_transaction_read_only=on',
+	});
 	t.after(() => readOnly.end());
 	await assert.doesNotReject(Once.postgresql(readOnly).createTable());
 });
@@ -46,7 +62,8 @@ const insert = (id: string) => `INSERT INTO items (id) VALUES ('${id}')`;
 
 async function isStored(db: string, id: string): Promise<boolean> {
 	const sql = `SELECT id FROM items WHERE id = '${id}'`;
-	const rows = db === 'mysql' ? (await mariadb.query<mysql.RowDataPacket[]>(sql))[0] : (await postgresql.query(sql)).rows;
+	const rows =
+		db === 'mysql' ? (await mariadb.query<mysql.RowDataPacket[]>(sql))[0] : (await postgresql.query(sql)).rows;
 	return rows.length > 0;
 }
 
@@ -77,7 +94,10 @@ await test('the xid survives a body parser that waits for events, and does not s
 		request.on('end', next).resume();
 		sendBody();
 	});
-	const url = await listen(t, app.use((_request, response) => response.end(currentXid() ?? 'none')));
+	const url = await listen(
+		t,
+		app.use((_request, response) => response.end(currentXid() ?? 'none')),
+	);
 	const agent = new http.Agent({ keepAlive: true, maxSockets: 1 });
 	for (const xid of [A, undefined, B]) {
 		const request = http.request(url, { method: 'POST', agent, headers: xid ? { 'TX-XID': xid } : {} });
@@ -100,17 +120,27 @@ await test('redirects change the method, body and credentials as they do with pl
 		else response.writeHead(Number(status), { location: `${where === 'far' ? other : ''}/echo` }).end();
 	});
 	const observe = async (send: typeof fetch, path: string, method: string) => {
-		const response = await send(new Request(url + path, { method, body: 'text', headers: { authorization: 'secret' } }));
+		const response = await send(
+			new Request(url + path, { method, body: 'text', headers: { authorization: 'secret' } }),
+		);
 		return [response.url, response.redirected, await response.json()];
 	};
 	for (const path of ['/echo', '/301/near', '/302/far', '/303/near', '/307/near', '/308/far'])
 		for (const method of ['POST', 'PUT'])
-			assert.deepEqual(await withXid(A, () => observe(xidFetch([url]), path, method)), await observe(fetch, path, method));
+			assert.deepEqual(
+				await withXid(A, () => observe(xidFetch([url]), path, method)),
+				await observe(fetch, path, method),
+			);
 });
 
 await test('integers beyond 2^53 stay exact in both directions', async (t) => {
-	const json = '{"id":9007199254740993,"text":"\\" 9007199254740993","list":[-9223372036854775808,7,0.12345678901234566]}';
-	const data = { id: 9007199254740993n, text: '" 9007199254740993', list: [-9223372036854775808n, 7, 0.12345678901234566] };
+	const json =
+		'{"id":9007199254740993,"text":"\\" 9007199254740993","list":[-9223372036854775808,7,0.12345678901234566]}';
+	const data = {
+		id: 9007199254740993n,
+		text: '" 9007199254740993',
+		list: [-9223372036854775808n, 7, 0.12345678901234566],
+	};
 	const received: unknown[] = [];
 	const errors: unknown[] = [];
 	const action = (_connection: unknown, body: unknown) => (received.push(body), body);
@@ -138,14 +168,22 @@ await test('an abort during the commit is unknown, and one before it rolls back'
 		else response.end(JSON.stringify({ xid: A, status: 'Begin' }));
 	});
 	const client = new Treaty({ servers });
-	await assert.rejects(client.transaction('a', () => {}, { signal: controller.signal }), { kind: 'unknown', xid: A });
+	await assert.rejects(
+		client.transaction('a', () => {}, { signal: controller.signal }),
+		{ kind: 'unknown', xid: A },
+	);
 	controller = new AbortController();
-	await assert.rejects(client.transaction('a', () => controller.abort(), { signal: controller.signal }), { name: 'AbortError' });
+	await assert.rejects(
+		client.transaction('a', () => controller.abort(), { signal: controller.signal }),
+		{ name: 'AbortError' },
+	);
 	assert.deepEqual(seen, ['transactions', 'commit', 'transactions', 'rollback']);
 });
 
 await test('a commit of a running saga is rejected and leaves it running', async () => {
-	const { xid } = await treaty.startSaga({ definition: { name: 'wait', steps: [{ name: 'approve', wait_for_answer_ms: 3_600_000 }] } });
+	const { xid } = await treaty.startSaga({
+		definition: { name: 'wait', steps: [{ name: 'approve', wait_for_answer_ms: 3_600_000 }] },
+	});
 	await assert.rejects(treaty.commit(xid), { kind: 'rejected', code: 'wrong_state' });
 	assert.equal((await treaty.saga(xid)).run?.status, 'running');
 });
@@ -157,7 +195,13 @@ await test('a subclass of RefusedError fails a step until the code is fixed', as
 	const refuse = async (refusal: RefusedError) => {
 		const order = defineSaga({ name: 'order' }, (saga) => saga.step('a', () => Promise.reject(refusal)));
 		const url = await listen(t, express().post('/', order.handler(barrier, { onError: () => {} })));
-		const body = JSON.stringify({ saga: 'order', version: 1, input: {}, journal: [], step: { kind: 'step', name: 'a' } });
+		const body = JSON.stringify({
+			saga: 'order',
+			version: 1,
+			input: {},
+			journal: [],
+			step: { kind: 'step', name: 'a' },
+		});
 		const response = await fetch(`${url}/?gid=a&branch_id=1&trans_type=saga&op=action`, { method: 'POST', body });
 		return [response.status, ((await response.json()) as { error: string }).error];
 	};
@@ -167,9 +211,15 @@ await test('a subclass of RefusedError fails a step until the code is fixed', as
 
 await test('a handler that hides the end of its local transaction does not succeed', async () => {
 	const key = { transType: 'tcc', gid: randomUUID(), branchId: '1', op: 'try' };
-	await assert.rejects(Barrier.postgresql(postgresql).run(key, (db) => db.query('SELECT 1/0').catch(() => {})), { code: '25P02' });
+	await assert.rejects(
+		Barrier.postgresql(postgresql).run(key, (db) => db.query('SELECT 1/0').catch(() => {})),
+		{ code: '25P02' },
+	);
 	// InnoDB does this to the victim of a deadlock.
-	await assert.rejects(Barrier.mysql(mariadb).run(key, (db) => db.query('ROLLBACK')), /barrier row .* is gone/);
+	await assert.rejects(
+		Barrier.mysql(mariadb).run(key, (db) => db.query('ROLLBACK')),
+		/barrier row .* is gone/,
+	);
 });
 
 await test('no write of a failed handler outlives its transaction', async () => {
@@ -180,17 +230,26 @@ await test('no write of a failed handler outlives its transaction', async () => 
 	const barriers: Barrier<Db>[] = [Barrier.postgresql(postgresql), Barrier.mysql(mariadb)];
 	for (const barrier of barriers) {
 		let sibling: Promise<unknown> = Promise.resolve();
-		await assert.rejects(barrier.run(key, (db) => {
-			sibling = db.query('SELECT 1').then(() => write(db));
-			return Promise.all([sibling, Promise.reject(new RefusedError('No', 'declined'))]);
-		}), /declined/);
+		await assert.rejects(
+			barrier.run(key, (db) => {
+				sibling = db.query('SELECT 1').then(() => write(db));
+				return Promise.all([sibling, Promise.reject(new RefusedError('No', 'declined'))]);
+			}),
+			/declined/,
+		);
 		await assert.rejects(sibling, /was not sent/);
 	}
 	const deadlock = (db: Db) => db.query('CALL deadlock()');
 	const pool = mysql.createPool({ uri: process.env['MYSQL_URL']!, connectionLimit: 1 });
 	try {
-		await assert.rejects(Barrier.mysql(pool).run(key, (db) => deadlock(db).catch(() => write(db))), /is gone/);
-		await assert.rejects(Barrier.mysql(pool).run(key, (db) => Promise.all([deadlock(db), write(db)])), { sqlState: '40001' });
+		await assert.rejects(
+			Barrier.mysql(pool).run(key, (db) => deadlock(db).catch(() => write(db))),
+			/is gone/,
+		);
+		await assert.rejects(
+			Barrier.mysql(pool).run(key, (db) => Promise.all([deadlock(db), write(db)])),
+			{ sqlState: '40001' },
+		);
 		assert.deepEqual((await pool.query('SELECT @@autocommit AS a'))[0], [{ a: 1 }]);
 	} finally {
 		await pool.end();
@@ -202,11 +261,14 @@ await test('no write of a failed handler outlives its transaction', async () => 
 await test("a deadlock's victim does not take its duplicate's row for its own", async () => {
 	const key = { transType: 'saga', gid: randomUUID(), branchId: '1', op: 'action' };
 	const barrier = Barrier.mysql(mariadb);
-	await assert.rejects(barrier.run(key, async (db) => {
-		await assert.rejects(db.query('CALL deadlock()'));
-		await barrier.run(key, () => undefined);
-		await db.query(insert(key.gid));
-	}), /was rolled back/);
+	await assert.rejects(
+		barrier.run(key, async (db) => {
+			await assert.rejects(db.query('CALL deadlock()'));
+			await barrier.run(key, () => undefined);
+			await db.query(insert(key.gid));
+		}),
+		/was rolled back/,
+	);
 	assert.equal(await isStored('mysql', key.gid), false);
 });
 
@@ -229,7 +291,9 @@ await test('a step does not commit with a result that JSON loses', async (t) => 
 	const body = JSON.stringify({ saga: 'lossy', version: 1, input: {}, journal: [], step: { kind: 'step', name: 'a' } });
 	for (const value of [new Map([[1, 2]]), new Set([1]), NaN, -Infinity, 1.5]) {
 		const gid = randomUUID();
-		const saga = defineSaga<pg.PoolClient>({ name: 'lossy' }, (run) => run.step('a', async (db) => [value, await db.query(insert(gid))]));
+		const saga = defineSaga<pg.PoolClient>({ name: 'lossy' }, (run) =>
+			run.step('a', async (db) => [value, await db.query(insert(gid))]),
+		);
 		const url = await listen(t, saga.handler(Barrier.postgresql(postgresql), { onError: () => undefined }));
 		const response = await fetch(`${url}/?trans_type=saga&gid=${gid}&branch_id=1&op=action`, { method: 'POST', body });
 		assert.deepEqual([response.status, await isStored('postgresql', gid)], value === 1.5 ? [200, true] : [500, false]);
@@ -239,38 +303,62 @@ await test('a step does not commit with a result that JSON loses', async (t) => 
 await test('a barrier replays a result until it is purged, and warns if it cannot store one', async () => {
 	const table = `barrier_${randomUUID().slice(0, 8)}`;
 	const barriers: [Barrier<unknown>, (sql: string) => Promise<unknown>, (sql: string) => Promise<unknown>][] = [
-		[Barrier.postgresql(postgresql, { table }), (sql) => postgresql.query(sql), async (sql) => (await postgresql.query<object>(sql)).rows],
+		[
+			Barrier.postgresql(postgresql, { table }),
+			(sql) => postgresql.query(sql),
+			async (sql) => (await postgresql.query<object>(sql)).rows,
+		],
 		[Barrier.mysql(mariadb, { table }), (sql) => mariadb.query(sql), async (sql) => (await mariadb.query(sql))[0]],
 	];
 	for (const [barrier, execute, select] of barriers) {
-		const run = (gid: string, n: number) => barrier.run({ transType: 'saga', gid, branchId: '1', op: 'action' }, () => n, { storeResult: true });
+		const run = (gid: string, n: number) =>
+			barrier.run({ transType: 'saga', gid, branchId: '1', op: 'action' }, () => n, { storeResult: true });
 		await barrier.createTable();
 		for (const gid of ['old', 'new']) await run(gid, 1);
-		for (const name of [table, `${table}_result`]) await execute(`UPDATE ${name} SET create_time = '2020-01-01' WHERE gid = 'old'`);
+		for (const name of [table, `${table}_result`])
+			await execute(`UPDATE ${name} SET create_time = '2020-01-01' WHERE gid = 'old'`);
 		assert.equal(await barrier.purge(3_600_000), 1);
 		assert.deepEqual(await select(`SELECT gid FROM ${table}_result`), [{ gid: 'new' }]);
-		assert.deepEqual([await run('old', 2), await run('new', 2)], [{ verdict: 'run', result: 2 }, { verdict: 'duplicate', result: 1 }]);
+		assert.deepEqual(
+			[await run('old', 2), await run('new', 2)],
+			[
+				{ verdict: 'run', result: 2 },
+				{ verdict: 'duplicate', result: 1 },
+			],
+		);
 		await assert.rejects(barrier.purge(NaN), RangeError);
 
 		await execute(`DROP TABLE ${table}_result`);
 		await execute(`CREATE VIEW ${table}_result AS SELECT 1 AS taken`);
 		await assert.rejects(run('bare', 1));
 		const warning = once(process, 'warning');
-		assert.deepEqual([await run('bare', 2), await run('bare', 3)], [{ verdict: 'run', result: 2 }, { verdict: 'duplicate' }]);
+		assert.deepEqual(
+			[await run('bare', 2), await run('bare', 3)],
+			[{ verdict: 'run', result: 2 }, { verdict: 'duplicate' }],
+		);
 		assert.match(String(await warning), /loses its result/);
 	}
 });
 
 await test('a barrier on a hooked pool is outside', async (t) => {
 	const table = `barrier_${randomUUID().slice(0, 8)}`;
-	const pools = [hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') })), hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL')))] as const;
+	const pools = [
+		hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') })),
+		hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL'))),
+	] as const;
 	t.after(() => Promise.all(pools.map((pool) => pool.end())));
-	const barriers: Barrier<{ query(sql: string): Promise<unknown> }>[] = [Barrier.postgresql(pools[0], { table }), Barrier.mysql(pools[1], { table })];
+	const barriers: Barrier<{ query(sql: string): Promise<unknown> }>[] = [
+		Barrier.postgresql(pools[0], { table }),
+		Barrier.mysql(pools[1], { table }),
+	];
 	for (const barrier of barriers) {
 		const key = { transType: 'saga', gid: 'a', branchId: '1', op: 'action' };
 		await barrier.createTable();
 		for (const verdict of ['run', 'duplicate'])
-			assert.deepEqual(await barrier.run(key, (db) => db.query(insert(table)).then(() => 1), { storeResult: true }), { verdict, result: 1 });
+			assert.deepEqual(await barrier.run(key, (db) => db.query(insert(table)).then(() => 1), { storeResult: true }), {
+				verdict,
+				result: 1,
+			});
 		assert.equal(await barrier.purge(3_600_000), 0);
 	}
 });
@@ -285,12 +373,21 @@ await test('a participant follows its options, and does not run without the body
 		.post('/consumed', (request, response) => void readText(request).then(() => plain(request, response)));
 	const [url, gid] = [await listen(t, app), randomUUID()];
 	const call = async (path: string, op: string) => {
-		const response = await fetch(`${url}/${path}?gid=${gid}&branch_id=1&trans_type=tcc&op=${op}`, { method: 'POST', body: '30' });
+		const response = await fetch(`${url}/${path}?gid=${gid}&branch_id=1&trans_type=tcc&op=${op}`, {
+			method: 'POST',
+			body: '30',
+		});
 		return response.ok ? response.json() : response.status;
 	};
-	assert.deepEqual([await call('consumed', 'action'), await call('plain', 'action'), await call('plain', 'action')], [500, 1, 2]);
+	assert.deepEqual(
+		[await call('consumed', 'action'), await call('plain', 'action'), await call('plain', 'action')],
+		[500, 1, 2],
+	);
 	assert.match(String(errors), /consumed the body.*Fastify/);
-	assert.deepEqual([await call('strict', 'confirm'), await call('plain', 'confirm'), await call('plain', 'duplicate')], [409, 3, 400]);
+	assert.deepEqual(
+		[await call('strict', 'confirm'), await call('plain', 'confirm'), await call('plain', 'duplicate')],
+		[409, 3, 400],
+	);
 });
 
 await test('a message gets a delivery that its local transaction computed', async () => {
@@ -312,7 +409,14 @@ for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYS
 		const id = randomUUID();
 		// There are more callers than connections, so a connection that is not released would block them.
 		for (const local of ['auto', 'commit'] as const)
-			await Promise.all([A, B, undefined].map((xid) => assert.rejects(withXid(xid, () => style.run([insert(id)], local)), /treaty_xid_once/)));
+			await Promise.all(
+				[A, B, undefined].map((xid) =>
+					assert.rejects(
+						withXid(xid, () => style.run([insert(id)], local)),
+						/treaty_xid_once/,
+					),
+				),
+			);
 		assert.equal(await isStored(style.db, id), false);
 	});
 }
@@ -322,7 +426,9 @@ for (const pipelined of [false, true]) {
 		const client = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL'), ...{ pipeline: pipelined } }));
 		await client.connect();
 		t.after(() => client.end());
-		const connection = hookMysql2(await mysql.createConnection({ uri: env('MYSQL_PROXY_URL'), ...(pipelined && { pipelining: 8 }) }));
+		const connection = hookMysql2(
+			await mysql.createConnection({ uri: env('MYSQL_PROXY_URL'), ...(pipelined && { pipelining: 8 }) }),
+		);
 		t.after(() => connection.end());
 		const xids = [await treaty.begin('one'), undefined, await treaty.begin('two'), undefined];
 		const ids = xids.map(() => randomUUID());
@@ -350,9 +456,16 @@ for (const [name, hooked] of Object.entries({
 		const db: { query(sql: string): Promise<unknown>; end(): Promise<void> } = await hooked();
 		t.after(() => db.end());
 		const [one, two, id] = [await treaty.begin('one'), await treaty.begin('two'), randomUUID()];
-		for (const [atBegin, atWrite] of [[one, two], [one, undefined], [undefined, two]]) {
+		for (const [atBegin, atWrite] of [
+			[one, two],
+			[one, undefined],
+			[undefined, two],
+		]) {
 			await withXid(atBegin, () => db.query('BEGIN'));
-			await assert.rejects(withXid(atWrite, () => db.query(insert(id))), /local transaction began/);
+			await assert.rejects(
+				withXid(atWrite, () => db.query(insert(id))),
+				/local transaction began/,
+			);
 			await db.query('COMMIT');
 		}
 		assert.equal(await isStored(name, id), false);

@@ -18,17 +18,23 @@ const env = (name: string) => process.env[name]!;
 const treaty = new Treaty();
 const folder = mkdtempSync(`${tmpdir()}/treaty-postgres-`);
 const ids = (p: string) => [1, 2, 3].map((i) => p + i);
-const three = (sql: postgres.ISql, p: string) => sql`INSERT INTO items ${sql(ids(p).map((id) => ({ id })))} RETURNING id`;
+const three = (sql: postgres.ISql, p: string) =>
+	sql`INSERT INTO items ${sql(ids(p).map((id) => ({ id })))} RETURNING id`;
 
 /** Each way to insert the ids 1, 2 and 3. It resolves when the application learns of the end. */
 const WRITERS: Record<string, (sql: Sql, p: string) => Promise<unknown>> = {
 	'a template': async (sql, p) => assert.deepEqual((await three(sql, p).values()).flat(), ids(p)),
 	'a fragment': (sql, p) => sql`${three(sql, p)}`,
-	'statements at once': (sql, p) => Promise.all(ids(p).map((id) => sql.unsafe('INSERT INTO items (id) VALUES ($1)', [id]))),
-	'begin() with an array': (sql, p) => sql.begin('isolation level read committed', (tx) => ids(p).map((id) => tx`INSERT INTO items (id) VALUES (${id})`)),
-	'savepoints': (sql, p) =>
+	'statements at once': (sql, p) =>
+		Promise.all(ids(p).map((id) => sql.unsafe('INSERT INTO items (id) VALUES ($1)', [id]))),
+	'begin() with an array': (sql, p) =>
+		sql.begin('isolation level read committed', (tx) => ids(p).map((id) => tx`INSERT INTO items (id) VALUES (${id})`)),
+	savepoints: (sql, p) =>
 		sql.begin(async (tx) => {
-			await assert.rejects(tx.savepoint(async (inner) => [await three(inner, `${p}x`), await inner`SELECT 1 / 0`]), { code: '22012' });
+			await assert.rejects(
+				tx.savepoint(async (inner) => [await three(inner, `${p}x`), await inner`SELECT 1 / 0`]),
+				{ code: '22012' },
+			);
 			await tx.savepoint('kept', (inner) => three(inner, p));
 		}),
 	'a file': (sql, p) => {
@@ -46,9 +52,12 @@ const WRITERS: Record<string, (sql: Sql, p: string) => Promise<unknown>> = {
 		assert.deepEqual(pages, [2, 1]);
 	},
 	'a batch': (sql, p) => sql.batch(ids(p).map((id) => sql`INSERT INTO items (id) VALUES (${id})`)),
-	'COPY FROM': async (sql, p) => pipeline(Readable.from(ids(p).map((id) => `${id}\n`)), await sql`COPY items (id) FROM STDIN`.writable()),
+	'COPY FROM': async (sql, p) =>
+		pipeline(Readable.from(ids(p).map((id) => `${id}\n`)), await sql`COPY items (id) FROM STDIN`.writable()),
 	'COPY TO': async (sql, p) => {
-		const copy = sql.unsafe(`COPY (INSERT INTO items (id) SELECT '${p}' || i FROM generate_series(1, 3) i RETURNING id) TO STDOUT`);
+		const copy = sql.unsafe(
+			`COPY (INSERT INTO items (id) SELECT '${p}' || i FROM generate_series(1, 3) i RETURNING id) TO STDOUT`,
+		);
 		assert.equal(await readText(await copy.readable()), `${ids(p).join('\n')}\n`);
 	},
 };
@@ -61,17 +70,30 @@ const READERS: Record<string, (sql: postgres.ISql, text: string, see: (n: unknow
 		for await (const [{ n }] of sql.unsafe(text).cursor()) if ((see(n), n === 3)) break;
 	},
 	'COPY TO': async (sql, text, see) => {
-		for await (const chunk of await sql.unsafe(`COPY (${text}) TO STDOUT`).readable()) String(chunk).match(/\d+/g)?.forEach((n) => see(Number(n)));
+		for await (const chunk of await sql.unsafe(`COPY (${text}) TO STDOUT`).readable())
+			String(chunk)
+				.match(/\d+/g)
+				?.forEach((n) => see(Number(n)));
 	},
 };
 
-for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typeof postgres]] as const) {
+for (const [version, connect] of [
+	[4, postgres],
+	[3, postgres3 as unknown as typeof postgres],
+] as const) {
 	if (version === 3 && !env('LONG')) continue;
-	for (const [way, url, adminUrl] of [['proxy', 'POSTGRESQL_PROXY_URL', 'POSTGRESQL_URL'], ['capture', 'POSTGRESQL_DIRECT_URL', 'POSTGRESQL_ADMIN_URL']]) {
+	for (const [way, url, adminUrl] of [
+		['proxy', 'POSTGRESQL_PROXY_URL', 'POSTGRESQL_URL'],
+		['capture', 'POSTGRESQL_DIRECT_URL', 'POSTGRESQL_ADMIN_URL'],
+	]) {
 		const sql = hookPostgres(connect(env(url), { max: 2, onnotice() {} }));
 		const admin = new pg.Pool({ connectionString: env(adminUrl) });
-		const check = (name: string, work: (p: string) => Promise<void>) => test(`postgres.js ${version}, ${way}: ${name}`, { timeout: 60_000 }, () => work(randomUUID()));
-		const stored = async (p: string) => (await admin.query<{ id: string }>('SELECT id FROM items WHERE starts_with(id, $1) ORDER BY id', [p])).rows.map(({ id }) => id);
+		const check = (name: string, work: (p: string) => Promise<void>) =>
+			test(`postgres.js ${version}, ${way}: ${name}`, { timeout: 60_000 }, () => work(randomUUID()));
+		const stored = async (p: string) =>
+			(await admin.query<{ id: string }>('SELECT id FROM items WHERE starts_with(id, $1) ORDER BY id', [p])).rows.map(
+				({ id }) => id,
+			);
 
 		/** Checks that the work has stored the ids when it returns, and that a rollback removes them. */
 		const checkUndone = async (p: string, work: () => PromiseLike<unknown>) => {
@@ -101,15 +123,19 @@ for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typ
 		for (const [name, read] of way === 'capture' ? Object.entries(READERS) : []) {
 			await check(`a locking read gives no undecided row to ${name}`, async (p) => {
 				const [holder, seen] = [await treaty.begin('holder'), [] as unknown[]];
-				const lock = (db: postgres.ISql) => read(db, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
+				const lock = (db: postgres.ISql) =>
+					read(db, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
 				await admin.query(`INSERT INTO items SELECT '${p}' || i, i FROM generate_series(1, 3) i`);
 				await withXid(holder, () => sql`UPDATE items SET n = 1000 WHERE id = ${`${p}3`}`);
-				await treaty.transaction('impatient', () => sql.begin(async (tx) => {
-					await tx`SET LOCAL treaty.lock_wait = '1ms'`;
-					await assert.rejects(tx.savepoint(lock), { code: '40001' });
-				}));
+				await treaty.transaction('impatient', () =>
+					sql.begin(async (tx) => {
+						await tx`SET LOCAL treaty.lock_wait = '1ms'`;
+						await assert.rejects(tx.savepoint(lock), { code: '40001' });
+					}),
+				);
 				const rollback = async () => {
-					while (!(await admin.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).rowCount) await sleep(5);
+					while (!(await admin.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).rowCount)
+						await sleep(5);
 					await treaty.rollback(holder, { waitMs: 60_000 });
 				};
 				await Promise.all([treaty.transaction('repeated', () => lock(sql)), rollback()]);
@@ -118,8 +144,14 @@ for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typ
 		}
 
 		await check('callers that share two connections keep their own transactions', async (p) => {
-			const xids = await Promise.all(Array.from({ length: 12 }, (_, i) => (i % 3 ? treaty.begin('shared') : Promise.resolve(undefined))));
-			await Promise.all(xids.map((xid, i) => withXid(xid, () => (i % 2 ? three(sql, `${p}${i}-`) : sql.begin((tx) => three(tx, `${p}${i}-`))))));
+			const xids = await Promise.all(
+				Array.from({ length: 12 }, (_, i) => (i % 3 ? treaty.begin('shared') : Promise.resolve(undefined))),
+			);
+			await Promise.all(
+				xids.map((xid, i) =>
+					withXid(xid, () => (i % 2 ? three(sql, `${p}${i}-`) : sql.begin((tx) => three(tx, `${p}${i}-`)))),
+				),
+			);
 			for (const [i, xid] of xids.entries()) {
 				assert.equal((await stored(`${p}${i}-`)).length, 3);
 				if (xid) await treaty.rollback(xid, { waitMs: 60_000 });
@@ -153,9 +185,17 @@ for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typ
 		});
 
 		await check('a statement whose xid differs from that of its BEGIN fails, and so does a caught error', async (p) => {
-			await treaty.transaction('mismatch', () => assert.rejects(sql.begin((tx) => outside(() => three(tx, p))), /local transaction began/));
+			await treaty.transaction('mismatch', () =>
+				assert.rejects(
+					sql.begin((tx) => outside(() => three(tx, p))),
+					/local transaction began/,
+				),
+			);
 			const ignoring = (tx: postgres.TransactionSql) => three(tx, p).then(() => three(tx, p).catch(() => undefined));
-			await assert.rejects(treaty.transaction('caught', () => sql.begin(ignoring)), { code: '23505' });
+			await assert.rejects(
+				treaty.transaction('caught', () => sql.begin(ignoring)),
+				{ code: '23505' },
+			);
 			assert.deepEqual(await stored(p), []);
 		});
 
@@ -165,10 +205,15 @@ for (const [version, connect] of [[4, postgres], [3, postgres3 as unknown as typ
 			while (!(await admin.query(`SELECT ${sessions}`)).rowCount) await sleep(5);
 			void sleeping.cancel();
 			await assert.rejects(sleeping, { code: '57014' });
-			await assert.rejects(treaty.transaction('undefined', () => sql`SELECT ${undefined as never}`), { code: 'UNDEFINED_VALUE' });
+			await assert.rejects(
+				treaty.transaction('undefined', () => sql`SELECT ${undefined as never}`),
+				{ code: 'UNDEFINED_VALUE' },
+			);
 			const lose = async (tx: postgres.TransactionSql) => {
 				await three(tx, p);
-				await admin.query('SELECT pg_terminate_backend($1, 10000)', [(await tx`SELECT pg_backend_pid() AS pid`)[0].pid]);
+				await admin.query('SELECT pg_terminate_backend($1, 10000)', [
+					(await tx`SELECT pg_backend_pid() AS pid`)[0].pid,
+				]);
 			};
 			await assert.rejects(treaty.transaction('lost', () => sql.begin(lose)));
 			await checkUndone(p, () => WRITERS['statements at once'](sql, p));

@@ -21,7 +21,8 @@ async function renamed(driver: string, entry: string, name: string): Promise<unk
 		for (const file of readdirSync(folder, { withFileTypes: true })) {
 			const path = `${folder}/${file.name}`;
 			if (file.isDirectory()) rename(path);
-			else if (path.endsWith('.js')) writeFileSync(path, readFileSync(path, 'utf8').replace(new RegExp(`(?<![\\w/'])${name}\\b`, 'g'), `${name}2`));
+			else if (path.endsWith('.js'))
+				writeFileSync(path, readFileSync(path, 'utf8').replace(new RegExp(`(?<![\\w/'])${name}\\b`, 'g'), `${name}2`));
 		}
 	};
 	try {
@@ -33,7 +34,11 @@ async function renamed(driver: string, entry: string, name: string): Promise<unk
 	}
 }
 
-async function withClient(driver: typeof pg, url: string, work: (client: pg.Client) => Promise<unknown>): Promise<void> {
+async function withClient(
+	driver: typeof pg,
+	url: string,
+	work: (client: pg.Client) => Promise<unknown>,
+): Promise<void> {
 	const client = hookPg(new driver.Client(env(url))).on('error', () => {});
 	await client.connect();
 	try {
@@ -43,23 +48,29 @@ async function withClient(driver: typeof pg, url: string, work: (client: pg.Clie
 	}
 }
 
-const DRIVERS: Record<string, { entry: string; names: string[]; write(driver: unknown, insert: string): Promise<unknown> }> = {
-	'pg': {
+const DRIVERS: Record<
+	string,
+	{ entry: string; names: string[]; write(driver: unknown, insert: string): Promise<unknown> }
+> = {
+	pg: {
 		entry: 'lib/index.js',
 		names: ['readyForQuery', 'handleReadyForQuery', 'handleCommandComplete'],
-		write: (driver, insert) => withClient(driver as typeof pg, 'POSTGRESQL_DIRECT_URL', (client) => client.query(insert)),
+		write: (driver, insert) =>
+			withClient(driver as typeof pg, 'POSTGRESQL_DIRECT_URL', (client) => client.query(insert)),
 	},
 	'pg-cursor': {
 		entry: 'index.js',
 		names: ['state'],
-		write: (driver, insert) => withClient(pg, 'POSTGRESQL_DIRECT_URL', (client) => client.query(new (driver as typeof Cursor)(insert)).read(1)),
+		write: (driver, insert) =>
+			withClient(pg, 'POSTGRESQL_DIRECT_URL', (client) => client.query(new (driver as typeof Cursor)(insert)).read(1)),
 	},
-	'postgres': {
+	postgres: {
 		entry: 'src/index.js',
 		names: ['handle', 'handler', 'cursorFn', 'onlyDescribe'],
-		write: async (driver, insert) => await hookPostgres((driver as typeof postgres)(env('POSTGRESQL_DIRECT_URL'))).unsafe(insert),
+		write: async (driver, insert) =>
+			await hookPostgres((driver as typeof postgres)(env('POSTGRESQL_DIRECT_URL'))).unsafe(insert),
 	},
-	'mysql2': {
+	mysql2: {
 		entry: 'promise.js',
 		names: ['addCommand', 'start'],
 		write: async (driver, insert) => {
@@ -78,8 +89,10 @@ for (const [driver, { entry, names, write }] of Object.entries(DRIVERS)) {
 	for (const name of names) {
 		await test(`the hook refuses ${driver} without ${name}`, { timeout: 60_000 }, async () => {
 			const changed = await renamed(driver, entry, name);
-			await assert.rejects(treaty.transaction('renamed', () => write(changed, `INSERT INTO items (id) VALUES ('${randomUUID()}')`)), (error: Error) =>
-				error.message.startsWith(`treaty does not support ${driver} ${version}: `));
+			await assert.rejects(
+				treaty.transaction('renamed', () => write(changed, `INSERT INTO items (id) VALUES ('${randomUUID()}')`)),
+				(error: Error) => error.message.startsWith(`treaty does not support ${driver} ${version}: `),
+			);
 		});
 	}
 }

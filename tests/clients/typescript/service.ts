@@ -82,16 +82,26 @@ const barriers: Record<string, Barrier<Queryable>> = {
 
 function recordEffect(db: string, connection: Queryable, gid: string, op: string, note = '') {
 	const values = db === 'mysql' ? '?, ?, ?, ?' : '$1, $2, $3, $4';
-	return connection.query(`INSERT INTO effects (gid, op, note, bound) VALUES (${values})`, [gid, op, note, currentXid() ?? '']);
+	return connection.query(`INSERT INTO effects (gid, op, note, bound) VALUES (${values})`, [
+		gid,
+		op,
+		note,
+		currentXid() ?? '',
+	]);
 }
 
 async function post(send: typeof fetch, url: string, body: unknown): Promise<unknown> {
-	const response = await send(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+	const response = await send(url, {
+		method: 'POST',
+		headers: { 'content-type': 'application/json' },
+		body: JSON.stringify(body),
+	});
 	return response.json();
 }
 
 async function runScript(connection: Queryable, lines: string[] = []): Promise<void> {
-	for (const line of lines) await (line.startsWith('http') ? post(fetch, line, {}) : connection.query(line, [])).catch(() => undefined);
+	for (const line of lines)
+		await (line.startsWith('http') ? post(fetch, line, {}) : connection.query(line, [])).catch(() => undefined);
 }
 
 async function runSteps(treaty: Treaty, steps: Step[], results: unknown[]): Promise<void> {
@@ -103,7 +113,10 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		results.push(xid);
 		return runSteps(treaty, step.steps, results);
 	};
-	const waiting = { step: 'confirmed', ...(step.business_key ? { businessKey: step.business_key, machine: 'order' } : { xid: step.xid }) };
+	const waiting = {
+		step: 'confirmed',
+		...(step.business_key ? { businessKey: step.business_key, machine: 'order' } : { xid: step.xid }),
+	};
 	switch (step.do) {
 		case 'xid':
 			return results.push(currentXid() ?? null);
@@ -111,8 +124,16 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return withXid(undefined, () => runSteps(treaty, step.steps, results));
 		case 'transaction':
 			if (step.attempts)
-				return treaty.retry(step.name, enter, { attempts: step.attempts, timeoutMs: step.timeout_ms, signal: step.cancel_ms ? AbortSignal.timeout(step.cancel_ms) : undefined });
-			return treaty.transaction(step.name, enter, { timeoutMs: step.timeout_ms, independent: step.new, businessKey: step.business_key });
+				return treaty.retry(step.name, enter, {
+					attempts: step.attempts,
+					timeoutMs: step.timeout_ms,
+					signal: step.cancel_ms ? AbortSignal.timeout(step.cancel_ms) : undefined,
+				});
+			return treaty.transaction(step.name, enter, {
+				timeoutMs: step.timeout_ms,
+				independent: step.new,
+				businessKey: step.business_key,
+			});
 		case 'commit':
 			return treaty.commit(step.xid);
 		case 'fail':
@@ -126,7 +147,11 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		case 'sleep':
 			return sleep(step.wait_ms);
 		case 'call':
-			return results.push(step.caller === 'axios' ? (await peerAxios.post(step.url, step.body)).data : await post(peerFetch, step.url, step.body));
+			return results.push(
+				step.caller === 'axios'
+					? (await peerAxios.post(step.url, step.body)).data
+					: await post(peerFetch, step.url, step.body),
+			);
 		case 'sql':
 			return (await (hooks[step.hook] ??= openers[step.hook]())).run(step.statements, step.local);
 		case 'tcc':
@@ -137,7 +162,12 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return results.push({ xid, status });
 		}
 		case 'publish':
-			return results.push(await treaty.publish(step.name, step.deliveries, { idempotencyKey: step.idempotency_key, businessKey: step.business_key }));
+			return results.push(
+				await treaty.publish(step.name, step.deliveries, {
+					idempotencyKey: step.idempotency_key,
+					businessKey: step.business_key,
+				}),
+			);
 		case 'complete':
 			return treaty.completeStep(waiting, step.data);
 		case 'refuse':
@@ -148,11 +178,15 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return treaty.send(step.delivery);
 		case 'message': {
 			const { name, check, deliveries, timeout_ms: timeoutMs, business_key: businessKey } = step;
-			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs, businessKey }, async (connection, { xid }) => {
-				await recordEffect(step.db, connection, xid, 'sent', step.note);
-				await runScript(connection, step.work);
-				await enter(xid);
-			});
+			return treaty.sendOnCommit(
+				barriers[step.db],
+				{ name, check, deliveries, timeoutMs, businessKey },
+				async (connection, { xid }) => {
+					await recordEffect(step.db, connection, xid, 'sent', step.note);
+					await runScript(connection, step.work);
+					await enter(xid);
+				},
+			);
 		}
 		default:
 			throw new Error(`no such step: ${step.do}`);
@@ -162,7 +196,11 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 function describe(error: Error) {
 	const text = error.stack;
 	if (error instanceof TreatyError) return { kind: error.kind, code: error.code ?? null, xid: error.xid ?? null, text };
-	if (error instanceof pg.DatabaseError || error instanceof postgres.PostgresError || error instanceof postgres3.PostgresError)
+	if (
+		error instanceof pg.DatabaseError ||
+		error instanceof postgres.PostgresError ||
+		error instanceof postgres3.PostgresError
+	)
 		return { kind: 'database', code: error.code, xid: null, text };
 	if ('sqlState' in error && 'errno' in error) return { kind: 'database', code: String(error.errno), xid: null, text };
 	return { kind: error instanceof ApplicationError ? 'application' : 'other', code: null, xid: null, text };
@@ -171,13 +209,28 @@ function describe(error: Error) {
 function info() {
 	// In the long form too, postgres.js runs only in the service on Hono.
 	const all = Object.keys(openers).filter((name) => name.startsWith('postgres') === onHono);
-	const offered = env('LONG') ? all : onHono ? ['postgres'] : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
+	const offered = env('LONG')
+		? all
+		: onHono
+			? ['postgres']
+			: ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
 	const names = offered.map((name) => [name, name.startsWith('mysql') ? 'mysql' : 'postgresql']);
-	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql', shares_connections: true, unbound: true, cancels: true };
+	return {
+		hooks: Object.fromEntries(names),
+		barriers: Object.keys(barriers),
+		callers: ['fetch', 'axios'],
+		shop: 'postgresql',
+		shares_connections: true,
+		unbound: true,
+		cancels: true,
+	};
 }
 
 async function run(body: unknown) {
-	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: Compat }; steps: Step[] };
+	const { client, steps } = body as {
+		client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: Compat };
+		steps: Step[];
+	};
 	const options = { servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat };
 	const results: unknown[] = [];
 	const error = await (async () => runSteps(new Treaty(options), steps, results))().then(() => null, describe);
@@ -202,8 +255,14 @@ for (const [db, barrier] of Object.entries(barriers)) {
 	await barrier.createTable();
 	const handlers = { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle };
 	const saga = orderSaga<Queryable>((...effect) => recordEffect(db, ...effect));
-	endpoints.set(`/participant/${db}`, participant(barrier, handlers)).set(`/saga/${db}`, saga.handler(barrier)).set(`/check/${db}`, checkBack(barrier));
-	webEndpoints.set(`/participant/${db}`, web.participant(barrier, handlers)).set(`/saga/${db}`, web.saga(saga, barrier)).set(`/check/${db}`, web.checkBack(barrier));
+	endpoints
+		.set(`/participant/${db}`, participant(barrier, handlers))
+		.set(`/saga/${db}`, saga.handler(barrier))
+		.set(`/check/${db}`, checkBack(barrier));
+	webEndpoints
+		.set(`/participant/${db}`, web.participant(barrier, handlers))
+		.set(`/saga/${db}`, web.saga(saga, barrier))
+		.set(`/check/${db}`, web.checkBack(barrier));
 }
 
 if (onHono) {
@@ -212,7 +271,8 @@ if (onHono) {
 		return c.json(body, status as ContentfulStatusCode);
 	};
 	const join = web.join();
-	const mayJoin: MiddlewareHandler = (c, next) => ((c.req.header('TX_XID') ?? c.req.header('TX-XID')) === undefined ? next() : join(c, next));
+	const mayJoin: MiddlewareHandler = (c, next) =>
+		(c.req.header('TX_XID') ?? c.req.header('TX-XID')) === undefined ? next() : join(c, next);
 	const app = new Hono().use(web.publicRoute());
 	for (const [path, handler] of webEndpoints) app.all(path, handler);
 	app.get('/info', (c) => c.json(info()));
@@ -224,10 +284,12 @@ if (onHono) {
 	app.post('/shop/pay', join, web.once(once), shop(pay));
 	serve({ fetch: app.fetch, port: Number(env('PORT')), hostname: '127.0.0.1' });
 } else if (process.argv.includes('fastify')) {
-	const shop = (work: typeof buy): RouteHandler => async (request, reply) => {
-		const [status, body] = await work(request.body as Purchase);
-		return reply.code(status).send(body);
-	};
+	const shop =
+		(work: typeof buy): RouteHandler =>
+		async (request, reply) => {
+			const [status, body] = await work(request.body as Purchase);
+			return reply.code(status).send(body);
+		};
 	const app = Fastify().addHook('onRequest', publicMiddleware());
 	app.get('/info', info);
 	app.post('/required', { onRequest: xidMiddleware({ required: true }) }, () => ({ xid: currentXid() }));
@@ -236,18 +298,25 @@ if (onHono) {
 	app.post('/shop/order', shop(order)).post('/shop/reserve', { onRequest: xidMiddleware() }, shop(reserve));
 	app.post('/shop/pay/reserve', { onRequest: xidMiddleware(), preHandler: once.middleware() }, shop(reserve));
 	app.post('/shop/pay', { onRequest: xidMiddleware({ required: true }), preHandler: once.middleware() }, shop(pay));
-	for (const [path, handler] of endpoints) app.all(path, { onRequest: (request, reply) => handler(request.raw, reply.hijack().raw) }, () => {});
+	for (const [path, handler] of endpoints)
+		app.all(path, { onRequest: (request, reply) => handler(request.raw, reply.hijack().raw) }, () => {});
 	await app.listen({ port: Number(env('PORT')), host: '127.0.0.1' });
 } else {
-	const shop = (work: typeof buy): express.Handler => async (request, response) => {
-		const [status, body] = await work(request.body as Purchase);
-		response.status(status).json(body);
-	};
+	const shop =
+		(work: typeof buy): express.Handler =>
+		async (request, response) => {
+			const [status, body] = await work(request.body as Purchase);
+			response.status(status).json(body);
+		};
 	const app = express().use(publicMiddleware());
 	for (const [path, handler] of endpoints) app.all(path, xidMiddleware(), handler);
 	app.get('/info', (_request, response) => response.json(info()));
-	app.post('/required', xidMiddleware({ required: true }), (_request, response) => response.json({ xid: currentXid() }));
-	app.post('/run', xidMiddleware(), express.json(), async (request, response) => response.json(await run(request.body)));
+	app.post('/required', xidMiddleware({ required: true }), (_request, response) =>
+		response.json({ xid: currentXid() }),
+	);
+	app.post('/run', xidMiddleware(), express.json(), async (request, response) =>
+		response.json(await run(request.body)),
+	);
 	app.use(express.json()).post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
 	app.post('/shop/order', shop(order)).post('/shop/reserve', xidMiddleware(), shop(reserve));
 	app.post('/shop/pay/reserve', xidMiddleware(), once.middleware(), shop(reserve));

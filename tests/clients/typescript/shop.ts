@@ -80,7 +80,17 @@ async function callReserve(purchase: Purchase): Promise<void> {
 	if ((await wallet.post('/shop/reserve', purchase)).status !== 200) throw new Declined();
 }
 
-export const order = (purchase: Purchase) => answer(409, treaty.retry(purchase.order, () => callReserve(purchase), { attempts: 50 }));
-export const buy = (purchase: Purchase) => answer(409, treaty.retry('buy', () => checkout(purchase), { attempts: 50 }));
-export const pay = ({ buyer, price }: Purchase) => answer(402, update(pool, 'UPDATE items SET n = n - $1 WHERE id = $2 AND n >= $1', [price, buyer]));
-export const topUp = ({ buyer, price }: Purchase) => answer(404, update(pool, 'UPDATE items SET n = n + $1 WHERE id = $2', [price, buyer]));
+export const order = (purchase: Purchase) =>
+	answer(
+		409,
+		treaty.retry(purchase.order, () => callReserve(purchase), { attempts: 50 }),
+	);
+export const buy = (purchase: Purchase) =>
+	answer(
+		409,
+		treaty.retry('buy', () => checkout(purchase), { attempts: 50 }),
+	);
+export const pay = ({ buyer, price }: Purchase) =>
+	answer(402, update(pool, 'UPDATE items SET n = n - $1 WHERE id = $2 AND n >= $1', [price, buyer]));
+export const topUp = ({ buyer, price }: Purchase) =>
+	answer(404, update(pool, 'UPDATE items SET n = n + $1 WHERE id = $2', [price, buyer]));

@@ -12,7 +12,9 @@ import { Treaty } from 'treaty';
 
 await test('classify agrees with the shared cases', () => {
 	const load = createRequire(import.meta.url);
-	const { classify } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as { classify: (sql: string, backslashes: boolean) => { kind: string } };
+	const { classify } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as {
+		classify: (sql: string, backslashes: boolean) => { kind: string };
+	};
 	const cases: string[] = [];
 	for (const line of readFileSync(process.argv[2], 'utf8').split('\n')) {
 		if (line.startsWith('typescript: ')) cases[cases.length - 1] = line.replace('typescript: ', '');
@@ -24,7 +26,10 @@ await test('classify agrees with the shared cases', () => {
 		const { kind, ...properties } = classify(JSON.parse(quoted) as string, expected.includes('backslashes'));
 		const words = Object.entries(properties)
 			.filter(([name, value]) => value && name !== 'opens' && kind !== 'escape')
-			.map(([name, value]) => name.replace(/[A-Z]/, '_$&').toLowerCase() + (value === 1 ? '=rows' : value === 2 ? '=key_share' : ''));
+			.map(
+				([name, value]) =>
+					name.replace(/[A-Z]/, '_$&').toLowerCase() + (value === 1 ? '=rows' : value === 2 ? '=key_share' : ''),
+			);
 		assert.deepEqual([line, [kind, ...words].sort()], [line, expected.replace(' backslashes', '').split(' ').sort()]);
 	}
 });
@@ -40,7 +45,8 @@ await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => 
 	const to = `http://127.0.0.1:${process.env.PORT}/traced`;
 	const begins: ((treaty: Treaty) => Promise<unknown>)[] = [
 		(treaty) => treaty.transaction('traced', () => treaty.send({ to, data: {} })),
-		(treaty) => treaty.startSaga({ definition: { name: 'traced', steps: [{ name: 'one', action: to, compensation: to }] } }),
+		(treaty) =>
+			treaty.startSaga({ definition: { name: 'traced', steps: [{ name: 'one', action: to, compensation: to }] } }),
 		(treaty) => treaty.publish('traced', [{ to, data: {} }]),
 	];
 	const [traceId, spanId] = ['0af7651916cd43dd8448eb211c80319c', '00f067aa0ba902b7'];
@@ -53,7 +59,9 @@ await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => 
 			['0.6', { traceId, spanId, traceFlags: 0 }, `00-${traceId}-${spanId}-00`],
 		] as const) {
 			const called = event(participant, 'traced') as Promise<IncomingMessage[]>;
-			await context.with(span ? trace.setSpanContext(ROOT_CONTEXT, span) : ROOT_CONTEXT, () => begin(new Treaty({ compat })));
+			await context.with(span ? trace.setSpanContext(ROOT_CONTEXT, span) : ROOT_CONTEXT, () =>
+				begin(new Treaty({ compat })),
+			);
 			assert.equal((await called)[0].headers.traceparent, expected);
 		}
 	}

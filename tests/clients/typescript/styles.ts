@@ -59,7 +59,10 @@ function sharing(send: (sql: string) => Promise<unknown>): Style['run'] {
 function pgStyles(connectionString: string): Record<string, () => Style | Promise<Style>> {
 	// Without these listeners a lost connection would end the process.
 	const ignore = () => {};
-	const newPool = () => hookPg(new pg.Pool({ connectionString, max: 2 })).on('error', ignore).on('connect', (client) => client.on('error', ignore));
+	const newPool = () =>
+		hookPg(new pg.Pool({ connectionString, max: 2 }))
+			.on('error', ignore)
+			.on('connect', (client) => client.on('error', ignore));
 	const withCallbacks = (direct: boolean, sender: (client: pg.PoolClient | pg.Pool) => Send) => (): Style => {
 		const pool = newPool();
 		const run: Style['run'] = (statements, local) =>
@@ -87,12 +90,17 @@ function pgStyles(connectionString: string): Record<string, () => Style | Promis
 		},
 		'pg-callback': withCallbacks(true, (client) => (sql, done) => client.query(sql, done)),
 		'pg-submittable': withCallbacks(false, (client) => (sql, done) => {
-			client.query(new pg.Query(sql)).on('error', done).on('end', () => done());
+			client
+				.query(new pg.Query(sql))
+				.on('error', done)
+				.on('end', () => done());
 		}),
 		'pg-shared-client': async () => {
 			let client: pg.Client;
 			const connect = () => {
-				client = hookPg(new pg.Client({ connectionString })).on('error', ignore).once('error', () => void connect().catch(ignore));
+				client = hookPg(new pg.Client({ connectionString }))
+					.on('error', ignore)
+					.once('error', () => void connect().catch(ignore));
 				return client.connect();
 			};
 			await connect();
@@ -136,11 +144,16 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 		'mysql2-callback-query': withCallbacks(true, (connection) => (sql, done) => connection.query(sql, done)),
 		'mysql2-callback-execute': withCallbacks(true, (connection) => (sql, done) => connection.execute(sql, done)),
 		'mysql2-prepared': withCallbacks(false, (connection) => (sql, done) => {
-			(connection as mysql.Connection).prepare(sql, (error, statement) => (error ? done(error) : statement.execute([], done)));
+			(connection as mysql.Connection).prepare(sql, (error, statement) =>
+				error ? done(error) : statement.execute([], done),
+			);
 		}),
 		'mysql2-events': withCallbacks(true, (connection) => (sql, done) => {
 			let failure: Error | undefined;
-			connection.query(sql).on('error', (error) => (failure = error)).on('end', () => done(failure));
+			connection
+				.query(sql)
+				.on('error', (error) => (failure = error))
+				.on('end', () => done(failure));
 		}),
 		'mysql2-shared-connection': async () => {
 			const connection = hookMysql2(await mysqlPromise.createConnection(uri));
@@ -152,7 +165,8 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 function postgresStyles(name: string, connect: typeof postgres, url: string): Record<string, () => Style> {
 	const style = (inLocal: (sql: postgres.Sql, statements: string[], local: Local) => Promise<void>) => (): Style => {
 		const sql = hookPostgres(connect(url, { max: 2, prepare: !process.env.POOLER, onnotice() {} }));
-		const run: Style['run'] = (statements, local) => (local === 'auto' ? awaitEach((text) => sql.unsafe(text), statements, local) : inLocal(sql, statements, local));
+		const run: Style['run'] = (statements, local) =>
+			local === 'auto' ? awaitEach((text) => sql.unsafe(text), statements, local) : inLocal(sql, statements, local);
 		return { db: 'postgresql', run, end: () => sql.end() };
 	};
 	return {

@@ -21,7 +21,9 @@ process.on('warning', ({ message }) => message.includes('tRPC') && warnings.push
 
 const trpc = initTRPC.create();
 const router = trpc.router({
-	reserve: trpc.procedure.input((id) => id as string).mutation(async ({ input }) => void (await db.query('INSERT INTO items (id) VALUES ($1)', [input]))),
+	reserve: trpc.procedure
+		.input((id) => id as string)
+		.mutation(async ({ input }) => void (await db.query('INSERT INTO items (id) VALUES ($1)', [input]))),
 	conflict: trpc.procedure.mutation(async () => void (await db.query("DO $$BEGIN RAISE SQLSTATE '40001'; END$$"))),
 	xid: trpc.procedure.query(() => currentXid() ?? 'none'),
 });
@@ -38,32 +40,42 @@ const treaty = new Treaty({ compat: '0.6' });
 const clientOf = (link: TRPCLink<typeof router>) => createTRPCClient<typeof router>({ links: [link] });
 const batchLinks = [httpBatchLink<typeof router>, httpBatchStreamLink<typeof router>];
 /** The guide's recipe. */
-const recipe = (batchLink = batchLinks[0]) => clientOf(splitLink({ condition: () => currentXid() !== undefined, true: httpLink(options), false: batchLink(options) }));
+const recipe = (batchLink = batchLinks[0]) =>
+	clientOf(
+		splitLink({ condition: () => currentXid() !== undefined, true: httpLink(options), false: batchLink(options) }),
+	);
 
-await test('with the recipe, exactly the buyers who paid have a seat, and other calls have no xid', { timeout: 120_000 }, async () => {
-	for (const batchLink of batchLinks) {
-		const api = recipe(batchLink);
-		// All calls start in one iteration of the event loop, where a batch link merges them.
-		let [waiting, open] = [0, () => {}];
-		const gate = new Promise<void>((resolve) => (open = resolve));
-		const buy = async (_: unknown, buyer: number) => {
-			const [seat, pays] = [randomUUID(), buyer % 5 !== 0];
-			let xid = '';
-			const block = treaty.transaction('buy', async (own) => {
-				xid = own;
-				if (++waiting === 20) open();
-				await gate;
-				await api.reserve.mutate(seat);
-				if (!pays) throw new Error('declined');
-			});
-			const [browsed] = await Promise.all([gate.then(() => api.xid.query()), pays ? block : assert.rejects(block, /declined/)]);
-			while (!(await treaty.status(xid)).finished) await sleep(20);
-			assert.deepEqual([await isStored(seat), browsed], [pays, 'none']);
-		};
-		await Promise.all(Array.from({ length: 20 }, buy));
-	}
-	assert.deepEqual(warnings, []);
-});
+await test(
+	'with the recipe, exactly the buyers who paid have a seat, and other calls have no xid',
+	{ timeout: 120_000 },
+	async () => {
+		for (const batchLink of batchLinks) {
+			const api = recipe(batchLink);
+			// All calls start in one iteration of the event loop, where a batch link merges them.
+			let [waiting, open] = [0, () => {}];
+			const gate = new Promise<void>((resolve) => (open = resolve));
+			const buy = async (_: unknown, buyer: number) => {
+				const [seat, pays] = [randomUUID(), buyer % 5 !== 0];
+				let xid = '';
+				const block = treaty.transaction('buy', async (own) => {
+					xid = own;
+					if (++waiting === 20) open();
+					await gate;
+					await api.reserve.mutate(seat);
+					if (!pays) throw new Error('declined');
+				});
+				const [browsed] = await Promise.all([
+					gate.then(() => api.xid.query()),
+					pays ? block : assert.rejects(block, /declined/),
+				]);
+				while (!(await treaty.status(xid)).finished) await sleep(20);
+				assert.deepEqual([await isStored(seat), browsed], [pays, 'none']);
+			};
+			await Promise.all(Array.from({ length: 20 }, buy));
+		}
+		assert.deepEqual(warnings, []);
+	},
+);
 
 await test("with the recipe, retry sees a callee's conflict", async () => {
 	let attempts = 0;
@@ -73,7 +85,10 @@ await test("with the recipe, retry sees a callee's conflict", async () => {
 
 await test('another API may have the parameter batch=1', () =>
 	treaty.transaction('import', async (xid) => {
-		assert.equal(await (await options.fetch(`${origin}/import?batch=1`, { method: 'POST', body: '{"rows":[]}' })).text(), xid);
+		assert.equal(
+			await (await options.fetch(`${origin}/import?batch=1`, { method: 'POST', body: '{"rows":[]}' })).text(),
+			xid,
+		);
 		assert.deepEqual(warnings, []);
 	}));
 

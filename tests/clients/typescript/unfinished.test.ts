@@ -15,7 +15,18 @@ import mysql from 'mysql2/promise';
 import PQueue from 'p-queue';
 import pg from 'pg';
 import postgres from 'postgres';
-import { afterCommit, afterRollback, Barrier, bind, ConflictError, currentXid, hookMysql2, hookPg, Once, outside } from 'treaty';
+import {
+	afterCommit,
+	afterRollback,
+	Barrier,
+	bind,
+	ConflictError,
+	currentXid,
+	hookMysql2,
+	hookPg,
+	Once,
+	outside,
+} from 'treaty';
 import { publicMiddleware, rollbackHung, Treaty, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 import { styles } from './styles.js';
 
@@ -23,13 +34,25 @@ type Db = { query(sql: string): Promise<unknown> };
 
 const env = (name: string) => process.env[name]!;
 const treaty = new Treaty();
-const direct = { postgresql: new pg.Pool({ connectionString: env('POSTGRESQL_URL') }), mysql: mysql.createPool(env('MYSQL_URL')) };
-const pools = { postgresql: hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') })), mysql: hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL'))) };
-const connect = (db: string): Promise<Db & { release(): void }> => (db === 'mysql' ? pools.mysql.getConnection() : pools.postgresql.connect());
+const direct = {
+	postgresql: new pg.Pool({ connectionString: env('POSTGRESQL_URL') }),
+	mysql: mysql.createPool(env('MYSQL_URL')),
+};
+const pools = {
+	postgresql: hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') })),
+	mysql: hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL'))),
+};
+const connect = (db: string): Promise<Db & { release(): void }> =>
+	db === 'mysql' ? pools.mysql.getConnection() : pools.postgresql.connect();
 const DATABASES = ['postgresql', 'mysql'] as const;
 const insert = (db: Db, id: string) => db.query(`/* add */ INSERT INTO items (id) VALUES ('${id}')`);
 const post = (url: string, init: RequestInit = {}) =>
-	fetch(url, { method: 'POST', body: '{}', headers: { ...xidHeaders(), 'content-type': 'application/json', 'idempotency-key': 'call' }, ...init });
+	fetch(url, {
+		method: 'POST',
+		body: '{}',
+		headers: { ...xidHeaders(), 'content-type': 'application/json', 'idempotency-key': 'call' },
+		...init,
+	});
 
 /** Returns the ids that start with the prefix, without it. */
 async function stored(db: string, prefix: string): Promise<string> {
@@ -48,7 +71,11 @@ async function block(work: () => unknown): Promise<void> {
 	}
 }
 
-const declined = (work: () => unknown) => assert.rejects(block(async () => (await work(), assert.fail('declined'))), /declined/);
+const declined = (work: () => unknown) =>
+	assert.rejects(
+		block(async () => (await work(), assert.fail('declined'))),
+		/declined/,
+	);
 
 async function listen(t: TestContext, server: http.Server, port = 0): Promise<string> {
 	await event(server.listen(port, '127.0.0.1'), 'listening');
@@ -61,7 +88,11 @@ await test('a block rolls back while a local transaction is open or a try is in 
 		const [p, connection] = [randomUUID(), await connect(db)];
 		await block(() => Promise.all([connection.query('BEGIN'), connection.query('SELECT 1')]));
 		await connection.query('COMMIT');
-		const work = async () => [await insert(pools[db], `${p}payment`), await connection.query('BEGIN'), await insert(connection, `${p}order`)];
+		const work = async () => [
+			await insert(pools[db], `${p}payment`),
+			await connection.query('BEGIN'),
+			await insert(connection, `${p}order`),
+		];
 		await assert.rejects(block(work), { kind: 'rolled_back', message: /still open/ });
 		await assert.rejects(connection.query('COMMIT'));
 		await connection.query('ROLLBACK');
@@ -78,23 +109,37 @@ await test('a block rolls back while a local transaction is open or a try is in 
 	});
 	const url = await listen(t, participant, Number(env('PORT')));
 	const slowTry = block(() => Promise.race([treaty.tcc(`${url}/slow-try`), event(participant, 'operation')]));
-	await Promise.all([...DATABASES.map(openLocal), assert.rejects(slowTry, { kind: 'rolled_back', message: /a try is still in flight/ })]);
+	await Promise.all([
+		...DATABASES.map(openLocal),
+		assert.rejects(slowTry, { kind: 'rolled_back', message: /a try is still in flight/ }),
+	]);
 	assert.deepEqual(operations, ['try', 'cancel']);
 });
 
 await test('a call that is not awaited is part of the outcome, unless it fails before the block ends', async (t) => {
-	const url = await listen(t, http.createServer((_request, response) => response.writeHead(402).end()));
+	const url = await listen(
+		t,
+		http.createServer((_request, response) => response.writeHead(402).end()),
+	);
 	const [p, call] = [randomUUID(), xidFetch([url])];
 	const order = (id: string, pay: () => unknown) => block(() => insert(pools.postgresql, p + id).then(pay));
-	await assert.rejects(order('unpaid', () => void call(url, { method: 'POST' })), { kind: 'rolled_back', message: /a call to a service/ });
+	await assert.rejects(
+		order('unpaid', () => void call(url, { method: 'POST' })),
+		{ kind: 'rolled_back', message: /a call to a service/ },
+	);
 	await order('handled', () => call(url, { method: 'POST' }));
 	await order('read', () => void call(url).catch(() => {}));
-	await order('early', () => new Promise((resolve) => void call(url, { method: 'POST' }).finally(() => resolve(undefined))));
+	await order(
+		'early',
+		() => new Promise((resolve) => void call(url, { method: 'POST' }).finally(() => resolve(undefined))),
+	);
 	assert.equal(await stored('postgresql', p), 'early handled read');
 });
 
 await test('with compat 0.3, a call or a write that is not awaited leaves the outcome alone', async (t) => {
-	const app = express().post('/down', (request) => void request.socket.destroy()).post('/endless', (_request, response) => void response.write('a'));
+	const app = express()
+		.post('/down', (request) => void request.socket.destroy())
+		.post('/endless', (_request, response) => void response.write('a'));
 	const url = await listen(t, http.createServer(app.post('/slow', () => {})));
 	const [p, call] = [randomUUID(), xidFetch([url])];
 	const forget = async () => {
@@ -103,13 +148,18 @@ await test('with compat 0.3, a call or a write that is not awaited leaves the ou
 		insert(pools.postgresql, `${p}taken`).catch(() => {});
 	};
 	await insert(direct.postgresql, `${p}taken`);
-	app.post('/callee', xidMiddleware({ compat: '0.3' }), async (_request, response) => void response.json(await forget()));
+	app.post(
+		'/callee',
+		xidMiddleware({ compat: '0.3' }),
+		async (_request, response) => void response.json(await forget()),
+	);
 	process.env['TREATY_COMPAT'] = '0.3';
 	const clients = { environment: new Treaty(), overridden: new Treaty({ compat: '0.4' }) };
 	process.env['TREATY_COMPAT'] = '0.3.0';
 	assert.throws(() => new Treaty(), /must be 0.3 or 0.4/);
 	delete process.env['TREATY_COMPAT'];
-	const order = (client: Treaty, id: string, work: () => unknown) => client.transaction('case', () => insert(pools.postgresql, p + id).then(work));
+	const order = (client: Treaty, id: string, work: () => unknown) =>
+		client.transaction('case', () => insert(pools.postgresql, p + id).then(work));
 	await order(clients.environment, 'environment', forget);
 	await order(new Treaty({ compat: '0.3' }), 'option', forget);
 	await order(treaty, 'callee', async () => assert.equal((await post(`${url}/callee`)).status, 200));
@@ -132,7 +182,15 @@ await test('a call lasts until its body ends, also through a relay', async (t) =
 		await event(events, 'proceed');
 		response.end('b');
 	});
-	for (const use of [(r: Response) => r.ok, (r: Response) => r.body?.cancel(), (r: Response) => r.text().then((text) => assert.equal(text, 'ab'), () => {})]) {
+	for (const use of [
+		(r: Response) => r.ok,
+		(r: Response) => r.body?.cancel(),
+		(r: Response) =>
+			r.text().then(
+				(text) => assert.equal(text, 'ab'),
+				() => {},
+			),
+	]) {
 		const p = randomUUID();
 		const order = async () => {
 			const response = await call('/relay');
@@ -151,22 +209,41 @@ await test('Once compares uploaded files, whatever their boundary', async (t) =>
 	await once.createTable();
 	let runs = 0;
 	// Like multer, this parser keeps files out of the body.
-	const parser: express.RequestHandler = (request, _response, next) => void request.resume().on('end', () => ((request.body = {}), next()));
+	const parser: express.RequestHandler = (request, _response, next) =>
+		void request.resume().on('end', () => ((request.body = {}), next()));
 	const app = express().post('/late', parser, xidMiddleware(), once.middleware());
-	app.post('/', publicMiddleware(), xidMiddleware(), parser, once.middleware(), (_request, response) => void response.json(++runs));
+	app.post(
+		'/',
+		publicMiddleware(),
+		xidMiddleware(),
+		parser,
+		once.middleware(),
+		(_request, response) => void response.json(++runs),
+	);
 	const url = await listen(t, http.createServer(app));
 	const upload = async (text: string, path = '/') => {
 		const body = new FormData();
 		body.set('file', new Blob([text.padEnd(300_000)]));
 		return (await post(url + path, { body, headers: { ...xidHeaders(), 'idempotency-key': 'call' } })).status;
 	};
-	await block(async () => assert.deepEqual([await upload('a'), await upload('a'), await upload('b'), await upload('a', '/late'), runs], [200, 200, 422, 415, 1]));
+	await block(async () =>
+		assert.deepEqual(
+			[await upload('a'), await upload('a'), await upload('b'), await upload('a', '/late'), runs],
+			[200, 200, 422, 415, 1],
+		),
+	);
 });
 
 await test('a block waits for a read, and for the write that follows it', async () => {
 	for (const db of DATABASES) {
 		const [p, pool]: [string, Db] = [randomUUID(), pools[db]];
-		const work = async () => [await insert(pool, p + 'a'), void pool.query('SELECT 1').then(() => insert(pool, p + 'a')).catch(() => {})];
+		const work = async () => [
+			await insert(pool, p + 'a'),
+			void pool
+				.query('SELECT 1')
+				.then(() => insert(pool, p + 'a'))
+				.catch(() => {}),
+		];
 		await assert.rejects(block(work), { kind: 'rolled_back' });
 		await block(async () => [await insert(pool, p + 'b'), void pool.query('SELECT 1 FROM nowhere').catch(() => {})]);
 		assert.equal(await stored(db, p), 'b');
@@ -175,7 +252,9 @@ await test('a block waits for a read, and for the write that follows it', async 
 
 await test('a query builder runs in the transaction of the function that returned it', async () => {
 	const p = randomUUID();
-	const builder = (id: string): PromiseLike<unknown> => ({ then: (...handlers) => insert(pools.postgresql, p + id).then(...handlers) });
+	const builder = (id: string): PromiseLike<unknown> => ({
+		then: (...handlers) => insert(pools.postgresql, p + id).then(...handlers),
+	});
 	await declined(async () => {
 		const [xid, task] = [currentXid(), bind(() => builder('bound'))];
 		await outside(async () => [await task(), await withXid(xid, () => builder('named'))]);
@@ -191,7 +270,9 @@ await test('the listeners that a block adds to its request run in the block', as
 	app.post('/', async (request, response) => {
 		await declined(async () => {
 			const writes: Promise<unknown>[] = [];
-			const [chunk, end, removed] = ['chunk', 'end', 'removed'].map((id) => () => void writes.push(insert(pools.postgresql, p + id)));
+			const [chunk, end, removed] = ['chunk', 'end', 'removed'].map(
+				(id) => () => void writes.push(insert(pools.postgresql, p + id)),
+			);
 			await event(request.once('data', chunk!).on('end', end!).once('end', removed!).off('end', removed!), 'end');
 			await Promise.all(writes);
 			response.locals.seen = [await stored('postgresql', p), request.listenerCount('data')];
@@ -225,8 +306,14 @@ for (const db of DATABASES) {
 		const p = randomUUID();
 		const forget = (id: string) => void insert(pools[db], p + id).catch(() => {});
 		// A slow machine may exceed the block's wait.
-		const expected = await block(() => forget('a')).then(() => 'a', () => '');
-		await assert.rejects(block(async () => [await insert(pools[db], `${p}b`), forget('b')]), { kind: 'rolled_back' });
+		const expected = await block(() => forget('a')).then(
+			() => 'a',
+			() => '',
+		);
+		await assert.rejects(
+			block(async () => [await insert(pools[db], `${p}b`), forget('b')]),
+			{ kind: 'rolled_back' },
+		);
 		assert.equal(await stored(db, p), expected);
 	});
 
@@ -255,7 +342,10 @@ for (const db of DATABASES) {
 		await block(async () => {
 			await assert.rejects(post(url, { signal: impatient.signal }));
 			const repeat = await post(url);
-			assert.deepEqual([repeat.status, repeat.headers.get('set-cookie'), await repeat.text()], [201, 'a=1; Path=/, b=2; Path=/', 'paid']);
+			assert.deepEqual(
+				[repeat.status, repeat.headers.get('set-cookie'), await repeat.text()],
+				[201, 'a=1; Path=/, b=2; Path=/', 'paid'],
+			);
 			assert.equal((await post(url, { body: '{"other":1}' })).status, 422);
 		});
 		assert.equal(await stored(db, p), '1');
@@ -265,7 +355,10 @@ for (const db of DATABASES) {
 }
 
 await test("a migration tool without a hook writes with the manual's URL options", async (t) => {
-	for (const [url, refusal, options] of [[env('POSTGRESQL_PROXY_URL'), '25000', '-ctreaty_xid%3D'], [env('POSTGRESQL_DIRECT_URL'), '0A000', '-ctreaty.strict%3Doff']] as const) {
+	for (const [url, refusal, options] of [
+		[env('POSTGRESQL_PROXY_URL'), '25000', '-ctreaty_xid%3D'],
+		[env('POSTGRESQL_DIRECT_URL'), '0A000', '-ctreaty.strict%3Doff'],
+	] as const) {
 		const drivers = (address: string): Db[] => {
 			const [pool, sql] = [new pg.Pool({ connectionString: address }), postgres(address)];
 			t.after(() => Promise.all([pool.end(), sql.end()]));
@@ -289,14 +382,21 @@ await test('a COMMIT that PostgreSQL turns into a rollback fails the block', asy
 		await insert(db, `${p}order`).catch(() => {});
 		await db.query('COMMIT');
 	};
-	await assert.rejects(block(work).finally(() => db.release()), { kind: 'rolled_back', message: /stored nothing/ });
+	await assert.rejects(
+		block(work).finally(() => db.release()),
+		{ kind: 'rolled_back', message: /stored nothing/ },
+	);
 	assert.equal(await stored('postgresql', p), '');
 });
 
 await test('bind() keeps 20 blocks apart in a shared queue', async () => {
 	const [p, queue] = [randomUUID(), new PQueue({ concurrency: 1, autoStart: false })];
 	queue.on('add', () => queue.size === 20 && queue.start());
-	await Promise.all([...'abcdefghijklmnopqrst'].map((id, i) => (i % 2 ? declined : block)(() => queue.add(bind(() => insert(pools.postgresql, p + id))))));
+	await Promise.all(
+		[...'abcdefghijklmnopqrst'].map((id, i) =>
+			(i % 2 ? declined : block)(() => queue.add(bind(() => insert(pools.postgresql, p + id)))),
+		),
+	);
 	assert.equal(await stored('postgresql', p), 'a c e g i k m o q s');
 });
 
@@ -306,8 +406,15 @@ await test('callbacks and retries follow the outcome', async (t) => {
 		{ expected: 'commit' },
 		{ thrown: new RangeError(), expected: 'rollback RangeError' },
 		{ thrown: new Error('', { cause: { code: '40001' } }), expected: 'rollback rollback rollback Error' },
-		{ thrown: new ConflictError(''), answers: { rollback: [200, { xid, status: 'RollbackFailed', hung: true }] }, expected: 'rollback hung' },
-		{ answers: { commit: [409, { code: 'wrong_state', transaction_status: 'Rollbacked' }] }, expected: 'rollback RolledBackError' },
+		{
+			thrown: new ConflictError(''),
+			answers: { rollback: [200, { xid, status: 'RollbackFailed', hung: true }] },
+			expected: 'rollback hung',
+		},
+		{
+			answers: { commit: [409, { code: 'wrong_state', transaction_status: 'Rollbacked' }] },
+			expected: 'rollback RolledBackError',
+		},
 		{ answers: { commit: [504, {}] }, expected: 'UnknownOutcomeError' },
 	];
 	for (const { thrown, answers, expected } of cases) {
@@ -322,7 +429,9 @@ await test('callbacks and retries follow the outcome', async (t) => {
 			afterRollback(() => seen.push(currentXid() ?? 'rollback'));
 			if (thrown) throw thrown;
 		};
-		await client.retry('outer', () => client.retry('nested', work), { attempts: 3 }).catch((error: Error) => seen.push(rollbackHung(error) ? 'hung' : error.name));
+		await client
+			.retry('outer', () => client.retry('nested', work), { attempts: 3 })
+			.catch((error: Error) => seen.push(rollbackHung(error) ? 'hung' : error.name));
 		assert.equal(seen.join(' '), expected);
 	}
 	assert.throws(() => withXid(xid, () => afterCommit(() => {})), /send\(\)/);
@@ -333,7 +442,9 @@ async function finishLate(id: string, end: string): Promise<object> {
 	const db = await connect('postgresql');
 	await db.query('BEGIN');
 	await insert(db, id);
-	void sleep(50).then(() => db.query(end)).finally(() => db.release());
+	void sleep(50)
+		.then(() => db.query(end))
+		.finally(() => db.release());
 	return { xid: currentXid() ?? null };
 }
 
@@ -354,15 +465,25 @@ class AppModule {
 
 const frameworks: Record<string, () => http.Server | Promise<http.Server>> = {
 	Express() {
-		const app = express().use(publicMiddleware(), express.json()).use('/internal', xidMiddleware({ required: true }));
-		return http.createServer(app.post('/:area/:id/:end', async ({ params }, response) => response.status(201).json(await finishLate(params.id, params.end))));
+		const app = express()
+			.use(publicMiddleware(), express.json())
+			.use('/internal', xidMiddleware({ required: true }));
+		return http.createServer(
+			app.post('/:area/:id/:end', async ({ params }, response) =>
+				response.status(201).json(await finishLate(params.id, params.end)),
+			),
+		);
 	},
 	async Fastify() {
 		const app = Fastify().addHook('onRequest', publicMiddleware());
 		for (const [area, onRequest] of Object.entries({ public: [], internal: [xidMiddleware({ required: true })] }))
-			app.post<{ Params: { id: string; end: string } }>(`/${area}/:id/:end`, { onRequest }, async ({ params }, reply) => {
-				reply.code(201).send(await finishLate(params.id, params.end));
-			});
+			app.post<{ Params: { id: string; end: string } }>(
+				`/${area}/:id/:end`,
+				{ onRequest },
+				async ({ params }, reply) => {
+					reply.code(201).send(await finishLate(params.id, params.end));
+				},
+			);
 		await app.ready();
 		return app.server;
 	},
@@ -378,7 +499,10 @@ for (const [name, create] of Object.entries(frameworks)) {
 		const [url, p] = [await listen(t, await create()), randomUUID()];
 		await declined(async () => {
 			const response = await post(`${url}/internal/${p}a/COMMIT`);
-			assert.deepEqual([await stored('postgresql', p), response.status, await response.json()], ['a', 201, { xid: currentXid() }]);
+			assert.deepEqual(
+				[await stored('postgresql', p), response.status, await response.json()],
+				['a', 201, { xid: currentXid() }],
+			);
 			const lost = await post(`${url}/internal/${p}b/ROLLBACK`);
 			assert.deepEqual([lost.status, ((await lost.json()) as { error: string }).error], [500, 'Unfinished']);
 			assert.deepEqual(await (await post(`${url}/public/${p}c/ROLLBACK`)).json(), { xid: null });
@@ -392,7 +516,9 @@ await test('streams flow, and an open local transaction fails a response in boun
 	const [client, db] = [new EventEmitter(), await connect('mysql')];
 	t.after(() => db.release());
 	const app = express().use(xidMiddleware({ holdMs: 50 }));
-	app.post('/large', (_request, response) => Readable.from(Array.from({ length: 48 }, () => Buffer.alloc(1 << 16))).pipe(response));
+	app.post('/large', (_request, response) =>
+		Readable.from(Array.from({ length: 48 }, () => Buffer.alloc(1 << 16))).pipe(response),
+	);
 	app.post('/:kind', async ({ params }, response) => {
 		if (params.kind === 'stream') await Promise.all([response.write('first'), event(client, 'received')]);
 		await db.query('BEGIN');
@@ -420,8 +546,12 @@ await test("a prepared statement cannot write outside its barrier's transaction"
 			const p = randomUUID();
 			let writes: Promise<void> | undefined;
 			const run = Barrier.mysql(pool).run(actionKey(p), async (db) => {
-				const [write, deadlock] = [await db.prepare('INSERT INTO items (id) VALUES (?)'), await db.prepare('CALL deadlock()')];
-				if (failure.endsWith('deadlock')) await assert.rejects(failure === 'deadlock' ? db.query('CALL deadlock()') : deadlock.execute([]));
+				const [write, deadlock] = [
+					await db.prepare('INSERT INTO items (id) VALUES (?)'),
+					await db.prepare('CALL deadlock()'),
+				];
+				if (failure.endsWith('deadlock'))
+					await assert.rejects(failure === 'deadlock' ? db.query('CALL deadlock()') : deadlock.execute([]));
 				writes = (async () => {
 					for (const name of 'abcd') await write.execute([p + name]);
 				})();

@@ -14,7 +14,18 @@ import { HTTPException } from 'hono/http-exception';
 import pg from 'pg';
 import postgres from 'postgres';
 import * as first from 'treaty';
-import { Barrier, ConflictError, currentXid, hookPostgres, Once, outside, RolledBackError, Treaty, web, xidFetch } from 'treaty';
+import {
+	Barrier,
+	ConflictError,
+	currentXid,
+	hookPostgres,
+	Once,
+	outside,
+	RolledBackError,
+	Treaty,
+	web,
+	xidFetch,
+} from 'treaty';
 
 const treaty = new Treaty();
 const sql = hookPostgres(postgres(process.env.POSTGRESQL_DIRECT_URL!));
@@ -31,7 +42,8 @@ async function listen(t: TestContext, app: { fetch: (request: Request) => Respon
 	t.after(() => (server as Server).close().closeAllConnections());
 	const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 	const call = xidFetch([origin]);
-	return (path: string, init: RequestInit = {}) => call(origin + path, { method: 'POST', ...init, headers: { 'Idempotency-Key': 'k', ...init.headers } });
+	return (path: string, init: RequestInit = {}) =>
+		call(origin + path, { method: 'POST', ...init, headers: { 'Idempotency-Key': 'k', ...init.headers } });
 }
 
 /** Runs a block that fails unless the response is a success. Returns whether it committed, after phase two. */
@@ -43,7 +55,10 @@ async function commits(call: () => Promise<Response>): Promise<boolean> {
 		await response.arrayBuffer();
 		if (response.status >= 400) throw new Error('the callee failed');
 	};
-	const committed = await treaty.transaction('web', work).then(() => true, () => false);
+	const committed = await treaty.transaction('web', work).then(
+		() => true,
+		() => false,
+	);
 	while (!(await treaty.status(xid)).finished) await sleep(5);
 	return committed;
 }
@@ -62,7 +77,10 @@ await test('a callee that throws does not commit, even if the error handler answ
 	const child = new Hono().onError((_error, c) => c.text('fine')).post('/', (c) => fail(c.req.url));
 	const app = new Hono().use(web.publicRoute()).onError((_error, c) => c.text('fine'));
 	app.post('/plain', join, (c) => fail(c.req.url)).post('/once', join, once, (c) => fail(c.req.url));
-	app.post('/wrapped', (c) => wrapped(c.req.raw)).use('/child', join).route('/child', child);
+	app
+		.post('/wrapped', (c) => wrapped(c.req.raw))
+		.use('/child', join)
+		.route('/child', child);
 	const post = await listen(t, app);
 	for (const path of ['/plain', '/once', '/wrapped', '/child']) {
 		for (const kind of ['', ...Object.keys(thrown)]) {
@@ -74,7 +92,13 @@ await test('a callee that throws does not commit, even if the error handler answ
 });
 
 await test('a callee that returns no Response answers 500 and does not commit, also to a repeat', async (t) => {
-	const results: Record<string, unknown> = { nothing: undefined, null: null, text: 'sold out', object: { status: 200 }, error: Response.error() };
+	const results: Record<string, unknown> = {
+		nothing: undefined,
+		null: null,
+		text: 'sold out',
+		object: { status: 200 },
+		error: Response.error(),
+	};
 	const forget = async (url: string) => {
 		const { searchParams } = new URL(url);
 		await insert(searchParams.get('id')!);
@@ -87,7 +111,10 @@ await test('a callee that returns no Response answers 500 and does not commit, a
 	const app = new Hono().onError((_error, c) => c.text('fine'));
 	for (const [name, chain] of Object.entries(chains)) {
 		for (const layer of chain) app.use(`/hono/${name}`, layer);
-		const wrapped = chain.reduceRight((inner, layer) => layer.wrap(inner), (request: Request) => forget(request.url));
+		const wrapped = chain.reduceRight(
+			(inner, layer) => layer.wrap(inner),
+			(request: Request) => forget(request.url),
+		);
 		app.post(`/hono/${name}`, (c) => forget(c.req.url)).post(`/wrap/${name}`, (c) => wrapped(c.req.raw));
 	}
 	const post = await listen(t, app);
@@ -128,14 +155,24 @@ await test("a block around Hono's next() rolls back if the handler throws", asyn
 });
 
 await test('a route that joins does not run without one valid xid, and a public route ignores it', async () => {
-	const app = new Hono().use(web.publicRoute()).post('/join', web.join(), () => assert.fail()).post('/public', (c) => c.text(String(currentXid())));
-	for (const headers of [{}, { TX_XID: '' }, { TX_XID: "a:1'" }, { TX_XID: 'a:1:1', 'TX-XID': 'a:1:2' }] as Record<string, string>[])
+	const app = new Hono()
+		.use(web.publicRoute())
+		.post('/join', web.join(), () => assert.fail())
+		.post('/public', (c) => c.text(String(currentXid())));
+	for (const headers of [{}, { TX_XID: '' }, { TX_XID: "a:1'" }, { TX_XID: 'a:1:1', 'TX-XID': 'a:1:2' }] as Record<
+		string,
+		string
+	>[])
 		assert.equal((await app.request('/join', { method: 'POST', headers })).status, 400);
-	assert.equal(await (await app.request('/public', { method: 'POST', headers: { TX_XID: 'a:1:1' } })).text(), 'undefined');
+	assert.equal(
+		await (await app.request('/public', { method: 'POST', headers: { TX_XID: 'a:1:1' } })).text(),
+		'undefined',
+	);
 });
 
 await test('a response waits for writes that were not awaited, and a stream for its own', async (t) => {
-	const late = (id: string) => sql`INSERT INTO items (id) SELECT ${id} FROM pg_sleep(0.05)`.execute().catch(() => undefined);
+	const late = (id: string) =>
+		sql`INSERT INTO items (id) SELECT ${id} FROM pg_sleep(0.05)`.execute().catch(() => undefined);
 	const app = new Hono().use(web.join()).post('/late/:id', (c) => (void late(c.req.param('id')), c.text('ok')));
 	app.post('/stream/:id', (c) => {
 		let pulls = 0;
@@ -153,7 +190,11 @@ await test('a response waits for writes that were not awaited, and a stream for 
 		const [id, undone] = [randomUUID(), randomUUID()];
 		assert.equal(await commits(() => post(`/${path}/${id}`)), true);
 		assert.equal(await isStored(id), true);
-		assert.equal(await commits(() => post(`/${path}/${id}`)), false, 'the duplicate key fails after the handler has returned');
+		assert.equal(
+			await commits(() => post(`/${path}/${id}`)),
+			false,
+			'the duplicate key fails after the handler has returned',
+		);
 		assert.equal(await commits(async () => (await (await post(`/${path}/${undone}`)).text(), post('/missing'))), false);
 		assert.equal(await isStored(undone), false);
 	}
@@ -161,13 +202,19 @@ await test('a response waits for writes that were not awaited, and a stream for 
 });
 
 await test('a thrown lock conflict is marked, and no other error', async () => {
-	const handler = web.join(quiet).wrap((request) => Promise.reject(request.method === 'PUT' ? new ConflictError('locked') : new Error('other')));
-	const mark = async (method: string) => (await handler(new Request('http://callee/', { method, headers: { TX_XID: 'a:1:1' } }))).headers.get('TX-Conflict');
+	const handler = web
+		.join(quiet)
+		.wrap((request) => Promise.reject(request.method === 'PUT' ? new ConflictError('locked') : new Error('other')));
+	const mark = async (method: string) =>
+		(await handler(new Request('http://callee/', { method, headers: { TX_XID: 'a:1:1' } }))).headers.get('TX-Conflict');
 	assert.deepEqual([await mark('PUT'), await mark('POST')], ['a:1:1', null]);
 });
 
 await test('once() replays the response to an upload, with its cookies, and refuses another upload', async (t) => {
-	const app = new Hono().use(web.join()).use('/parsed', async (c, next) => (await c.req.parseBody(), next())).use(web.once(calls));
+	const app = new Hono()
+		.use(web.join())
+		.use('/parsed', async (c, next) => (await c.req.parseBody(), next()))
+		.use(web.once(calls));
 	app.post('/empty', (c) => c.body(null, 204)).post('/large', (c) => c.text('x'.repeat((1 << 20) + 1)));
 	app.post('*', async (c) => {
 		for (const cookie of ['a=1', 'b=2']) c.header('set-cookie', cookie, { append: true });
@@ -187,7 +234,12 @@ await test('once() replays the response to an upload, with its cookies, and refu
 			assert.deepEqual(await upload('one'), original);
 			assert.equal((await upload('two'))[0], 422);
 		}
-		for (const [path, status] of [['/empty', 204], ['/empty', 204], ['/large', 500]] as const) assert.equal((await post(path)).status, status);
+		for (const [path, status] of [
+			['/empty', 204],
+			['/empty', 204],
+			['/large', 500],
+		] as const)
+			assert.equal((await post(path)).status, status);
 	});
 });
 
@@ -204,34 +256,63 @@ await test('a function for the other kind of framework names the right one', asy
 	for (const [name, handler] of Object.entries(wrong)) {
 		const app = new Hono().onError((error, c) => c.text(error.message, 500)).use(handler);
 		assert.ok((await (await app.request('/')).text()).endsWith(name), name);
-		assert.throws(() => handler(new Request('http://next/'), { params: {} }), (error: Error) => error.message.endsWith(name));
+		assert.throws(
+			() => handler(new Request('http://next/'), { params: {} }),
+			(error: Error) => error.message.endsWith(name),
+		);
 	}
 	assert.throws(() => web.join()(new Request('http://next/') as never, {} as never), /wrap\(\)/);
 });
 
 await test('a second copy of the package recognises the errors of the first', async () => {
 	const require = createRequire(import.meta.url);
-	for (const path of Object.keys(require.cache)) if (path.startsWith(dirname(require.resolve('treaty')))) delete require.cache[path];
+	for (const path of Object.keys(require.cache))
+		if (path.startsWith(dirname(require.resolve('treaty')))) delete require.cache[path];
 	const second = require('treaty') as typeof first;
 	assert.notEqual(second.TreatyError, first.TreatyError);
-	const names = ['ConflictError', 'RefusedError', 'RejectedError', 'RolledBackError', 'UnavailableError', 'UnknownOutcomeError'] as const;
+	const names = [
+		'ConflictError',
+		'RefusedError',
+		'RejectedError',
+		'RolledBackError',
+		'UnavailableError',
+		'UnknownOutcomeError',
+	] as const;
 	for (const name of names) {
 		const error = new first[name]('x');
-		assert.deepEqual(names.filter((other) => error instanceof second[other]), [name]);
+		assert.deepEqual(
+			names.filter((other) => error instanceof second[other]),
+			[name],
+		);
 		assert.ok(error instanceof second.TreatyError);
 		assert.equal(second.isConflict(error), name === 'ConflictError');
 	}
 	class Own extends second.RefusedError {}
-	assert.deepEqual([new Own('x') instanceof first.RefusedError, new first.RefusedError('x') instanceof Own, new Own('x') instanceof Own], [true, false, true]);
+	assert.deepEqual(
+		[
+			new Own('x') instanceof first.RefusedError,
+			new first.RefusedError('x') instanceof Own,
+			new Own('x') instanceof Own,
+		],
+		[true, false, true],
+	);
 	for (const other of [null, 'x', new Error('x')] as unknown[]) assert.ok(!(other instanceof second.TreatyError));
 
 	const barrier = Barrier.postgresql(plain);
 	await outside(() => barrier.createTable());
 	const refuse = () => Promise.reject(new first.RefusedError('NoMoney'));
-	const call = (body: unknown) => new Request(`http://callee/?gid=${randomUUID()}&branch_id=1&trans_type=saga&op=action`, { method: 'POST', body: JSON.stringify(body) });
+	const call = (body: unknown) =>
+		new Request(`http://callee/?gid=${randomUUID()}&branch_id=1&trans_type=saga&op=action`, {
+			method: 'POST',
+			body: JSON.stringify(body),
+		});
 	assert.equal((await second.web.participant(barrier, { action: refuse })(call({}))).status, 409);
 	const saga = second.defineSaga<pg.PoolClient>({ name: 's' }, (run) => run.step('pay', refuse));
-	assert.equal((await second.web.saga(saga, barrier)(call({ saga: 's', journal: [], step: { kind: 'step', name: 'pay' } }))).status, 409);
+	assert.equal(
+		(await second.web.saga(saga, barrier)(call({ saga: 's', journal: [], step: { kind: 'step', name: 'pay' } })))
+			.status,
+		409,
+	);
 });
 
 await Promise.all([sql.end(), admin.end(), plain.end()]);

@@ -30,13 +30,11 @@ def run(sql, *values):
 async def cursor():
     async with db.transaction():
         pay = await db.prepare("UPDATE book SET price = price + 1 WHERE id = $1 RETURNING price")
-        return [await pay.fetchval(row["id"])
-                async for row in db.cursor("SELECT id FROM book ORDER BY id", prefetch=4)]
+        return [await pay.fetchval(row["id"]) async for row in db.cursor("SELECT id FROM book ORDER BY id", prefetch=4)]
 
 
 async def after_pool_reset():
-    return [await pool.fetchval("INSERT INTO tag (name) VALUES ($1) RETURNING id", name)
-            for name in "abc"]
+    return [await pool.fetchval("INSERT INTO tag (name) VALUES ($1) RETURNING id", name) for name in "abc"]
 
 
 pool = wait(open_pool())

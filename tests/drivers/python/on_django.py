@@ -8,14 +8,24 @@ from django.db.backends.signals import connection_created
 from steps import INIT_SQL, PG, SAMPLE, URL, Abort, error_of, step
 
 pymysql.install_as_MySQLdb()
-settings.configure(USE_TZ=False, TIME_ZONE="UTC", DATABASES={"default": {
-    "ENGINE": "django.db.backends." + URL.scheme, "HOST": URL.hostname, "PORT": URL.port,
-    "USER": URL.username, "PASSWORD": URL.password or "", "NAME": URL.path[1:]}},
-    INSTALLED_APPS=["steps"])
+settings.configure(
+    USE_TZ=False,
+    TIME_ZONE="UTC",
+    DATABASES={
+        "default": {
+            "ENGINE": "django.db.backends." + URL.scheme,
+            "HOST": URL.hostname,
+            "PORT": URL.port,
+            "USER": URL.username,
+            "PASSWORD": URL.password or "",
+            "NAME": URL.path[1:],
+        }
+    },
+    INSTALLED_APPS=["steps"],
+)
 django.setup()
 if INIT_SQL:
-    connection_created.connect(
-        lambda connection, **_: connection.cursor().execute(INIT_SQL), weak=False)
+    connection_created.connect(lambda connection, **_: connection.cursor().execute(INIT_SQL), weak=False)
 
 
 def table(name):
@@ -83,19 +93,23 @@ def delete_with_children():
 
 @step
 def upsert():
-    made = [Author.objects.update_or_create(name=name, defaults={"balance": 7})[1]
-            for name in ("cid", "eve")]
-    return made, [author.id for author in Author.objects.bulk_create(
-        [Author(name=name, balance=8) for name in ("ann", "fay")], update_conflicts=True,
-        update_fields=["balance"], unique_fields=["name"] if PG else None)]
+    made = [Author.objects.update_or_create(name=name, defaults={"balance": 7})[1] for name in ("cid", "eve")]
+    return made, [
+        author.id
+        for author in Author.objects.bulk_create(
+            [Author(name=name, balance=8) for name in ("ann", "fay")],
+            update_conflicts=True,
+            update_fields=["balance"],
+            unique_fields=["name"] if PG else None,
+        )
+    ]
 
 
 @step
 def batches():
     tags = Tag.objects.bulk_create(Tag(name=str(n)) for n in range(20))
     Tag.objects.bulk_create([Tag(id=1, name="ignored")], ignore_conflicts=True)
-    return [tag.id for tag in tags], Tag.objects.bulk_update(
-        [Tag(id=n, name=f"renamed {n}") for n in (1, 2)], ["name"])
+    return [tag.id for tag in tags], Tag.objects.bulk_update([Tag(id=n, name=f"renamed {n}") for n in (1, 2)], ["name"])
 
 
 @step
@@ -119,5 +133,4 @@ def savepoint():
 
 @step
 def join():
-    return list(Author.objects.annotate(total=models.Sum("book__price"))
-                .order_by("id").values_list().iterator(2))
+    return list(Author.objects.annotate(total=models.Sum("book__price")).order_by("id").values_list().iterator(2))

@@ -30,16 +30,21 @@ plain_sql(run, many)
 
 @step
 def binary():
-    return result(db.execute(
-        "UPDATE sample SET raw = %b, amount = %b, numbers = %b WHERE id = %b RETURNING *",
-        (b"\0", SAMPLE["amount"], [7, None], 1), binary=True))
+    return result(
+        db.execute(
+            "UPDATE sample SET raw = %b, amount = %b, numbers = %b WHERE id = %b RETURNING *",
+            (b"\0", SAMPLE["amount"], [7, None], 1),
+            binary=True,
+        )
+    )
 
 
 @step
 def pipeline():
     with db.pipeline():
-        cursors = [db.execute("INSERT INTO tag (name) VALUES (%s) RETURNING id", [str(n)])
-                   for n in range(10)] + [db.execute("SELECT count(*) FROM tag")]
+        cursors = [db.execute("INSERT INTO tag (name) VALUES (%s) RETURNING id", [str(n)]) for n in range(10)] + [
+            db.execute("SELECT count(*) FROM tag")
+        ]
     return list(map(result, cursors))
 
 
@@ -49,6 +54,7 @@ def failed_pipeline():
         with db.pipeline():
             db.execute("UPDATE author SET balance = -1 WHERE id = 2")
             db.execute("INSERT INTO author (name) VALUES ('ann')")
+
     return error_of(fail), run("SELECT balance FROM author WHERE id = 2")
 
 
@@ -63,10 +69,10 @@ def server_cursor():
 @step
 def cancel():
     def once_it_sleeps():
-        while not other.execute("SELECT 1 FROM pg_stat_activity"
-                                " WHERE wait_event = 'PgSleep'").fetchone():
+        while not other.execute("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'").fetchone():
             time.sleep(0.02)
         db.cancel_safe()
+
     thread = threading.Thread(target=once_it_sleeps, daemon=True)
     thread.start()
     error = error_of(run, "SELECT pg_sleep(200)")

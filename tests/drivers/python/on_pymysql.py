@@ -1,8 +1,15 @@
 import pymysql
 from steps import INIT_SQL, URL, plain_sql, step
 
-db = pymysql.connect(host=URL.hostname, port=URL.port, user=URL.username, password=URL.password,
-                     database=URL.path[1:], autocommit=True, init_command=INIT_SQL or None)
+db = pymysql.connect(
+    host=URL.hostname,
+    port=URL.port,
+    user=URL.username,
+    password=URL.password,
+    database=URL.path[1:],
+    autocommit=True,
+    init_command=INIT_SQL or None,
+)
 
 
 def run(sql, *values):

@@ -7,13 +7,12 @@ from sqlalchemy.orm import Session
 from steps import INIT_SQL, PG, SAMPLE, URL, Abort, error_of, show
 
 engine = sa.create_engine(
-    URL._replace(scheme="postgresql+psycopg2" if PG else "mysql+pymysql").geturl(),
-    pool_pre_ping=True)
+    URL._replace(scheme="postgresql+psycopg2" if PG else "mysql+pymysql").geturl(), pool_pre_ping=True
+)
 if INIT_SQL:
     sa.event.listen(engine, "connect", lambda db, _: (db.cursor().execute(INIT_SQL), db.commit()))
 Base = automap_base()
-Base.prepare(autoload_with=engine, reflection_options={
-    "only": ["author", "book", "tag", "book_tag", "sample"]})
+Base.prepare(autoload_with=engine, reflection_options={"only": ["author", "book", "tag", "book_tag", "sample"]})
 Author, Book, Tag, Sample = (Base.classes[name] for name in ("author", "book", "tag", "sample"))
 
 
@@ -29,8 +28,9 @@ def step(function):
 @step
 def create_with_children(s):
     tags = [s.get(Tag, 1), Tag(name="new")]
-    author = Author(name="dan", book_collection=[
-        Book(title=f"part {n}", price=n, tag_collection=tags) for n in range(5)])
+    author = Author(
+        name="dan", book_collection=[Book(title=f"part {n}", price=n, tag_collection=tags) for n in range(5)]
+    )
     s.add(author)
     s.flush()
     return author.id, author.balance, [book.id for book in author.book_collection]
@@ -40,8 +40,9 @@ def create_with_children(s):
 def update(s):
     for author in s.scalars(sa.select(Author).order_by(Author.id).with_for_update()):
         author.balance += 1
-    return s.execute(sa.update(Book).where(Book.author_id == Author.id, Author.name == "ann")
-                     .values(price=Book.price * 2)).rowcount
+    return s.execute(
+        sa.update(Book).where(Book.author_id == Author.id, Author.name == "ann").values(price=Book.price * 2)
+    ).rowcount
 
 
 @step
@@ -51,11 +52,16 @@ def delete(s):
 
 @step
 def upsert(s):
-    insert = (postgresql if PG else mysql).insert(Author).values(
-        [{"name": "bob", "balance": 7}, {"name": "eve", "balance": 8}])
+    insert = (
+        (postgresql if PG else mysql)
+        .insert(Author)
+        .values([{"name": "bob", "balance": 7}, {"name": "eve", "balance": 8}])
+    )
     return s.execute(
         insert.on_conflict_do_update(index_elements=["name"], set_={"balance": insert.excluded.balance})
-        if PG else insert.on_duplicate_key_update(balance=insert.inserted.balance)).rowcount
+        if PG
+        else insert.on_duplicate_key_update(balance=insert.inserted.balance)
+    ).rowcount
 
 
 @step
@@ -84,10 +90,12 @@ def savepoint(s):
     def duplicate():
         with s.begin_nested():
             s.add(Author(name="ann"))
+
     return error_of(duplicate)
 
 
 @step
 def join(s):
-    return s.execute(sa.select(Author.name, Author.balance, Book.id, Book.price)
-                     .outerjoin(Book).order_by(Author.id, Book.id)).all()
+    return s.execute(
+        sa.select(Author.name, Author.balance, Book.id, Book.price).outerjoin(Book).order_by(Author.id, Book.id)
+    ).all()

@@ -3,6 +3,7 @@
 
 usage: admin.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import json
 import os
 import re
@@ -41,34 +42,85 @@ def resolve(w, xid, branch, *how):
 def test_a_row_changed_past_the_guard_is_repaired_with_the_usual_commands(w):
     values = os.path.join(w.folder, "values.json")
     with open(values, "w", encoding="utf-8") as f:
-        json.dump({"rows": [{"table": "public.account", "key": {"id": "1"}, "choice": "values", "values": {"balance": "7.5"}}]}, f)
+        json.dump(
+            {
+                "rows": [
+                    {"table": "public.account", "key": {"id": "1"}, "choice": "values", "values": {"balance": "7.5"}}
+                ]
+            },
+            f,
+        )
     for managed in (False, True):
         db = w.database(ACCOUNT, managed=managed)
-        for how, balance in ((["--use-undo"], "100.00"), (["--keep-current"], "75.00"), (["--give-back"], "105.00"), (["--values", values], "7.50")):
+        for how, balance in (
+            (["--use-undo"], "100.00"),
+            (["--keep-current"], "75.00"),
+            (["--give-back"], "105.00"),
+            (["--values", values], "7.50"),
+        ):
             xid, branch = make_dirty(w, db, DEBIT, "UPDATE account SET balance = balance + 5 WHERE id = 1")
             check_equal("nothing is undone", db.root.sql("SELECT balance FROM account ORDER BY id"), "75.00\n130.00")
             shown = w.tc.good("tx", "show", xid, "--undo", db.dsn)
-            check("the difference and the images", all(word in shown for word in ("public.account", "100.00", "70.00", "75.00", "130.00")), shown)
+            check(
+                "the difference and the images",
+                all(word in shown for word in ("public.account", "100.00", "70.00", "75.00", "130.00")),
+                shown,
+            )
             resolve(w, xid, branch, *how)
-            check_equal(str(how), db.root.sql("SELECT balance, name, twice = 2 * balance FROM account ORDER BY id"),
-                        f'{balance}|a "b", \\c|t\n100.00|two|t')
+            check_equal(
+                str(how),
+                db.root.sql("SELECT balance, name, twice = 2 * balance FROM account ORDER BY id"),
+                f'{balance}|a "b", \\c|t\n100.00|two|t',
+            )
         for held, past, how, query, expected in (
-                (DEBIT, "DELETE FROM account WHERE id = 1", "--use-undo", "SELECT sum(balance) FROM account", "200.00"),
-                (DEBIT, "UPDATE account SET balance = 100 WHERE id = 1", "--keep-current", "SELECT sum(balance) FROM account", "200.00"),
-                (DEBIT, "TRUNCATE account CASCADE", "--keep-current", "SELECT count(*) FROM account", "0"),
-                ("DELETE FROM account WHERE id = 1", "INSERT INTO account VALUES (1, 5)", "--use-undo", "SELECT sum(balance) FROM account", "200.00"),
-                ("DELETE FROM account WHERE id = 2", "INSERT INTO account VALUES (3, 5, 'two')", "--keep-current", "SELECT sum(id) FROM account", "4"),
-                ("INSERT INTO account VALUES (3)", "INSERT INTO card VALUES (1, 3)", "--keep-current", "SELECT account FROM card", "3"),
-                ("UPDATE account SET id = 5 WHERE id = 1", "UPDATE account SET balance = 1 WHERE id = 5", "--use-undo",
-                 "SELECT sum(id), sum(balance) FROM account", "3|200.00"),
-                ("UPDATE log SET n = 2", "UPDATE log SET note = 'y'", "--keep-current", "SELECT * FROM log", "2|y")):
+            (DEBIT, "DELETE FROM account WHERE id = 1", "--use-undo", "SELECT sum(balance) FROM account", "200.00"),
+            (
+                DEBIT,
+                "UPDATE account SET balance = 100 WHERE id = 1",
+                "--keep-current",
+                "SELECT sum(balance) FROM account",
+                "200.00",
+            ),
+            (DEBIT, "TRUNCATE account CASCADE", "--keep-current", "SELECT count(*) FROM account", "0"),
+            (
+                "DELETE FROM account WHERE id = 1",
+                "INSERT INTO account VALUES (1, 5)",
+                "--use-undo",
+                "SELECT sum(balance) FROM account",
+                "200.00",
+            ),
+            (
+                "DELETE FROM account WHERE id = 2",
+                "INSERT INTO account VALUES (3, 5, 'two')",
+                "--keep-current",
+                "SELECT sum(id) FROM account",
+                "4",
+            ),
+            (
+                "INSERT INTO account VALUES (3)",
+                "INSERT INTO card VALUES (1, 3)",
+                "--keep-current",
+                "SELECT account FROM card",
+                "3",
+            ),
+            (
+                "UPDATE account SET id = 5 WHERE id = 1",
+                "UPDATE account SET balance = 1 WHERE id = 5",
+                "--use-undo",
+                "SELECT sum(id), sum(balance) FROM account",
+                "3|200.00",
+            ),
+            ("UPDATE log SET n = 2", "UPDATE log SET note = 'y'", "--keep-current", "SELECT * FROM log", "2|y"),
+        ):
             resolve(w, *make_dirty(w, db, held, past), how)
             check_equal(f"{past} after {held}", db.root.sql(query), expected)
 
         # The undo must not take along a row that refers to the branch's.
         xid, branch = make_dirty(w, db, "INSERT INTO account VALUES (3)", "INSERT INTO card VALUES (1, 3)")
         w.tc.treaty("tx", "resolve", xid, branch["id"], "--use-undo", "--yes", "--reason", "test")
-        until("it names the obstacle", lambda xid=xid: "card_account_fkey" in json.dumps(w.tc.api("transactions/" + xid)))
+        until(
+            "it names the obstacle", lambda xid=xid: "card_account_fkey" in json.dumps(w.tc.api("transactions/" + xid))
+        )
         db.root.sql("DELETE FROM card")
         w.tc.good("tx", "retry", xid, "--yes", "--reason", "test")
         until("the rollback ends", lambda xid=xid: w.tc.status(xid) == "Rollbacked")
@@ -86,22 +138,29 @@ def test_a_row_changed_past_the_guard_is_repaired_with_the_usual_commands(w):
 
 
 def test_a_rollback_that_locks_tables_does_not_deadlock_with_their_writers(w):
-    db = w.database("""CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (LIKE a INCLUDING ALL);
+    db = w.database(
+        """CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (LIKE a INCLUDING ALL);
         INSERT INTO a VALUES (1, 0), (2, 0); INSERT INTO b TABLE a;
         CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
         CREATE TRIGGER f AFTER UPDATE ON a FOR EACH ROW EXECUTE FUNCTION f();
-        CREATE TRIGGER f AFTER UPDATE ON b FOR EACH ROW EXECUTE FUNCTION f()""", managed=True)
+        CREATE TRIGGER f AFTER UPDATE ON b FOR EACH ROW EXECUTE FUNCTION f()""",
+        managed=True,
+    )
     xid = w.begin()
     db.joined(xid).sql("UPDATE a SET n = 1 WHERE id = 1; UPDATE b SET n = 1 WHERE id = 1")
     writer = db.direct()
     writer.sql("BEGIN; UPDATE b SET n = 2 WHERE id = 2")
     w.tc.decide(xid, "rollback")
-    until("the rollback waits for a table", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") != "0")
+    until(
+        "the rollback waits for a table", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") != "0"
+    )
     writer.sql("UPDATE a SET n = 2 WHERE id = 2; COMMIT")
     w.finish(xid, "rollback")
     check_equal("the rows", db.root.sql("SELECT a.n, b.n FROM a JOIN b USING (id) ORDER BY id"), "0|0\n2|2")
     db.stop()
-    check_equal("deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0")
+    check_equal(
+        "deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0"
+    )
 
 
 def test_a_rollback_does_not_deadlock_with_a_writer_that_locks_rows_in_its_own_order(w):
@@ -115,7 +174,9 @@ def test_a_rollback_does_not_deadlock_with_a_writer_that_locks_rows_in_its_own_o
     writer.sql("SELECT FROM t WHERE id = 1 FOR UPDATE; COMMIT")
     w.finish(xid, "rollback")
     db.stop()
-    check_equal("deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0")
+    check_equal(
+        "deadlocks", db.root.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()"), "0"
+    )
 
 
 def test_operators_see_who_holds_which_rows(w):
@@ -133,9 +194,15 @@ def test_operators_see_who_holds_which_rows(w):
 
 def test_only_granted_roles_read_images_and_run_phase_two(w):
     w.root.sql("CREATE ROLE web LOGIN")
-    db = w.database(ACCOUNT + ROWS + "; GRANT ALL ON account TO web; GRANT CREATE ON SCHEMA public TO web", install=False, serve=False)
-    db.root.sql("ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web; ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO web;"
-                "ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO web")
+    db = w.database(
+        ACCOUNT + ROWS + "; GRANT ALL ON account TO web; GRANT CREATE ON SCHEMA public TO web",
+        install=False,
+        serve=False,
+    )
+    db.root.sql(
+        "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web; ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO web;"
+        "ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO web"
+    )
     db.install()
     db.dsn = w.dsn_of("web", db.name)
     db.serve()
@@ -145,15 +212,25 @@ def test_only_granted_roles_read_images_and_run_phase_two(w):
     db.joined(xid).fails("DELETE FROM account", "42501", grant)
     db.joined(xid).fails("BEGIN; DELETE FROM account", "42501", grant)
     check("at check names it", grant in report(w, db.dsn, 9)["missing_privileges"][0]["what"])
-    for text in ("SELECT FROM treaty_at.change", "SELECT treaty_at.undo('x')", "SELECT treaty_at.release('x')", "SELECT treaty_at.images('x')",
-                 "SELECT treaty_at.overrule('x', true, false)", "SELECT treaty_at.configure('{}')", "CREATE TABLE treaty_at.own ()",
-                 "SELECT treaty_at.as_owner('account', 'SELECT', '{}')", "INSERT INTO treaty_at.recheck VALUES ('account', '{}')"):
+    for text in (
+        "SELECT FROM treaty_at.change",
+        "SELECT treaty_at.undo('x')",
+        "SELECT treaty_at.release('x')",
+        "SELECT treaty_at.images('x')",
+        "SELECT treaty_at.overrule('x', true, false)",
+        "SELECT treaty_at.configure('{}')",
+        "CREATE TABLE treaty_at.own ()",
+        "SELECT treaty_at.as_owner('account', 'SELECT', '{}')",
+        "INSERT INTO treaty_at.recheck VALUES ('account', '{}')",
+    ):
         db.direct().fails(text, "42501")
     db.root.sql(grant)
     db.joined(xid).sql("DELETE FROM account")
     w.finish(xid, "rollback")
     check_equal("the rows", db.root.sql("SELECT count(*) FROM account"), "2")
-    for routine in db.root.sql("SELECT oid::regprocedure FROM pg_proc WHERE proname ~ '^(run_as|capture)_'").splitlines():
+    for routine in db.root.sql(
+        "SELECT oid::regprocedure FROM pg_proc WHERE proname ~ '^(run_as|capture)_'"
+    ).splitlines():
         check_equal(routine, db.root.sql(f"SELECT has_function_privilege('web', '{routine}', 'EXECUTE')"), "f")
     db.stop()
 
@@ -172,7 +249,9 @@ def test_the_code_of_an_application_runs_only_as_its_owner(w):
     for managed in (False, True):
         db = w.database(schema, "--version-columns", "t.version", managed=managed)
         xid = w.begin()
-        db.joined(xid).sql("UPDATE t SET n = 5 WHERE id = 1; DELETE FROM child; DELETE FROM t WHERE id = 2; SELECT treaty_at.wait(t) FROM t")
+        db.joined(xid).sql(
+            "UPDATE t SET n = 5 WHERE id = 1; DELETE FROM child; DELETE FROM t WHERE id = 2; SELECT treaty_at.wait(t) FROM t"
+        )
         w.finish(xid, "rollback")
         check_equal("the rows", db.root.sql("SELECT id, n FROM t, child ORDER BY 1"), "1|1\n2|2")
         xid = w.begin()
@@ -185,11 +264,15 @@ def test_the_code_of_an_application_runs_only_as_its_owner(w):
 def test_one_role_cannot_stop_the_others(w):
     w.root.sql("CREATE ROLE analyst LOGIN; CREATE ROLE visitor LOGIN")
     db = w.database(ACCOUNT + ROWS + "; GRANT INSERT ON log TO visitor")
-    Session(w.dsn_of("visitor", db.name)).sql("SELECT treaty_at.enter('laptop:7:1'); INSERT INTO log VALUES (2);"
-                                              "SELECT FROM treaty_at.close_branch('laptop:7:1', 9, 9, true)")
+    Session(w.dsn_of("visitor", db.name)).sql(
+        "SELECT treaty_at.enter('laptop:7:1'); INSERT INTO log VALUES (2);"
+        "SELECT FROM treaty_at.close_branch('laptop:7:1', 9, 9, true)"
+    )
     analyst = Session(w.dsn_of("analyst", db.name))
-    for squat in ("pg_advisory_xact_lock(7092, hashtext('{0}')), pg_advisory_xact_lock(7091, hashtext('{0}'))",
-                  "pg_advisory_xact_lock_shared(7092, hashtext('{0}'))"):
+    for squat in (
+        "pg_advisory_xact_lock(7092, hashtext('{0}')), pg_advisory_xact_lock(7091, hashtext('{0}'))",
+        "pg_advisory_xact_lock_shared(7092, hashtext('{0}'))",
+    ):
         for decision in "rollback", "commit":
             xid = w.begin()
             analyst.sql("BEGIN; SELECT " + squat.format(xid))
@@ -197,7 +280,9 @@ def test_one_role_cannot_stop_the_others(w):
             check("at check names the stranger", "laptop:7" in report(w, db.dsn)["capture"]["warnings"][0]["what"])
             # Phase two still waits for a branch that is about to commit.
             slow = db.direct()
-            slow.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO card VALUES (1, 1); SELECT treaty_at.seal('{xid}')")
+            slow.sql(
+                f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO card VALUES (1, 1); SELECT treaty_at.seal('{xid}')"
+            )
             db.root.fails(f"SET LOCAL lock_timeout = '50ms'; SELECT treaty_at.release('{xid}')", "55P03")
             slow.sql("ROLLBACK")
             w.finish(xid, decision)
@@ -216,7 +301,9 @@ def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
     session.sql("INSERT INTO t VALUES (1)")
     for table, owner, state in ("covered", "app", None), ("uncovered", "treaty", "40001"):
         session.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
-        db.root.sql(f"CREATE TABLE {table} (id int); ALTER TABLE {table} OWNER TO {owner}; GRANT INSERT ON {table} TO app")
+        db.root.sql(
+            f"CREATE TABLE {table} (id int); ALTER TABLE {table} OWNER TO {owner}; GRANT INSERT ON {table} TO app"
+        )
         session.sql(f"INSERT INTO {table} VALUES (1)")
         check_equal(f"the commit of a write to a newer table that is {table}", session.attempt("COMMIT").state, state)
     db.stop()
@@ -224,18 +311,32 @@ def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
 
 def test_a_table_without_a_working_trigger_is_never_missed(w):
     w.root.sql("CREATE ROLE stranger")
-    db = w.database("CREATE TABLE t (n int); CREATE TABLE cache (n int); CREATE SCHEMA stats CREATE TABLE hits (n int)",
-                    "--exclude", "cache,stats.*,typo", managed=True)
+    db = w.database(
+        "CREATE TABLE t (n int); CREATE TABLE cache (n int); CREATE SCHEMA stats CREATE TABLE hits (n int)",
+        "--exclude",
+        "cache,stats.*,typo",
+        managed=True,
+    )
     xid = w.begin()
     db.joined(xid).sql("INSERT INTO cache VALUES (1); INSERT INTO stats.hits VALUES (1)")
     found = report(w, db.dsn)
-    check_equal("the verdicts", [(t["name"], t["insert"]["state"]) for t in found["tables"]], [("cache", "partly"), ("t", "protected"), ("hits", "partly")])
+    check_equal(
+        "the verdicts",
+        [(t["name"], t["insert"]["state"]) for t in found["tables"]],
+        [("cache", "partly"), ("t", "protected"), ("hits", "partly")],
+    )
     check("a name that matches nothing", "typo" in found["capture"]["warnings"][0]["what"], found)
 
-    db.root.sql("CREATE SCHEMA theirs AUTHORIZATION stranger CREATE TABLE u (n int); GRANT USAGE ON SCHEMA theirs TO app; GRANT ALL ON theirs.u TO app")
+    db.root.sql(
+        "CREATE SCHEMA theirs AUTHORIZATION stranger CREATE TABLE u (n int); GRANT USAGE ON SCHEMA theirs TO app; GRANT ALL ON theirs.u TO app"
+    )
     db.joined(xid).fails("INSERT INTO theirs.u VALUES (1)", "0A000", "does not cover the table theirs.u")
     said = w.tc.treaty("at", "check", db.dsn)
-    check("at check names the cure", said.returncode == 9 and "theirs.u" in said.stdout and "GRANT stranger TO managed" in said.stdout, said)
+    check(
+        "at check names the cure",
+        said.returncode == 9 and "theirs.u" in said.stdout and "GRANT stranger TO managed" in said.stdout,
+        said,
+    )
     db.root.sql("GRANT stranger TO managed")
     db.install()
     db.joined(xid).sql("INSERT INTO theirs.u VALUES (1)")
@@ -248,8 +349,13 @@ def test_a_table_without_a_working_trigger_is_never_missed(w):
     db.install("--exclude", "stats.*")
     db.joined(xid).sql("INSERT INTO t VALUES (1); INSERT INTO cache VALUES (2)")
     w.finish(xid, "rollback")
-    check_equal("only excluded writes stay", db.root.sql(
-        "SELECT n FROM t UNION ALL SELECT n FROM theirs.u UNION ALL SELECT n FROM cache UNION ALL SELECT n FROM stats.hits"), "1\n1")
+    check_equal(
+        "only excluded writes stay",
+        db.root.sql(
+            "SELECT n FROM t UNION ALL SELECT n FROM theirs.u UNION ALL SELECT n FROM cache UNION ALL SELECT n FROM stats.hits"
+        ),
+        "1\n1",
+    )
     db.stop()
 
 
@@ -278,19 +384,29 @@ def test_uninstall_leaves_the_database_as_it_was(w):
     user = Session(db.dsn)
     user.sql("CREATE VIEW decided AS SELECT * FROM account a WHERE treaty_at.wait(a)")
     refused = w.tc.treaty("at", "uninstall", db.admin_dsn)
-    check("a view that needs capture", refused.returncode == 5 and "view" in refused.stderr and "decided" in refused.stderr, refused)
+    check(
+        "a view that needs capture",
+        refused.returncode == 5 and "view" in refused.stderr and "decided" in refused.stderr,
+        refused,
+    )
     user.sql("DROP VIEW decided")
     w.tc.good("at", "uninstall", db.admin_dsn)
     check("the dump", db.dump() == before, set(db.dump()) ^ set(before))
-    check_equal("what is left", db.root.sql("SELECT to_regnamespace('treaty_at'), count(*) FROM pg_event_trigger"), "|0")
+    check_equal(
+        "what is left", db.root.sql("SELECT to_regnamespace('treaty_at'), count(*) FROM pg_event_trigger"), "|0"
+    )
     check_equal("at check", report(w, db.dsn)["capture"]["installed"], False)
     db.stop()
 
 
 def test_the_install_and_the_check_name_job_queues(w):
-    db = w.database("CREATE TABLE river_job (id int); CREATE TABLE oban_jobs (id int); CREATE TABLE job (id int);"
-                    "CREATE SCHEMA graphile_worker; CREATE TABLE graphile_worker._private_jobs (id int);"
-                    "CREATE VIEW graphile_worker.jobs AS TABLE graphile_worker._private_jobs", install=False, serve=False)
+    db = w.database(
+        "CREATE TABLE river_job (id int); CREATE TABLE oban_jobs (id int); CREATE TABLE job (id int);"
+        "CREATE SCHEMA graphile_worker; CREATE TABLE graphile_worker._private_jobs (id int);"
+        "CREATE VIEW graphile_worker.jobs AS TABLE graphile_worker._private_jobs",
+        install=False,
+        serve=False,
+    )
     for said in db.install("--exclude", "oban_jobs"), w.tc.good("at", "check", db.dsn):
         check_equal("the queues", sorted(re.findall(r"job queue ([\w-]+)", said)), ["River", "graphile-worker"])
         check("the remedy", "docs/guides/queues.md" in said, said)
@@ -299,7 +415,9 @@ def test_the_install_and_the_check_name_job_queues(w):
 def test_the_manual_removes_treaty_without_a_trace(w):
     def schema():
         text = output(w.pg_program("pg_dump"), "--schema-only", "--create", db.w.dsn_of("treaty", db.name))
-        return [line for line in text.splitlines() if not line.startswith("\\")], db.root.sql("TABLE pg_db_role_setting")
+        return [line for line in text.splitlines() if not line.startswith("\\")], db.root.sql(
+            "TABLE pg_db_role_setting"
+        )
 
     def manual(page, heading):
         text = Path(sys.argv[1], "docs", page).read_text(encoding="utf-8").split(heading)[1]

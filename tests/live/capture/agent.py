@@ -3,6 +3,7 @@
 
 usage: agent.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import json
 import re
 import signal
@@ -43,10 +44,16 @@ def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     w.tc.api(f"transactions/{xid}/branches", json.loads(owner.sql(f"BEGIN; SELECT treaty_at.join('{xid}')")))
     owner.sql("DELETE FROM t; COMMIT")
     w.finish(xid, "rollback")
-    check_equal("the rows", owner.sql("SELECT count(*), (SELECT count(*) FROM treaty_at.undo_log_identity) FROM t"), "2|1")
+    check_equal(
+        "the rows", owner.sql("SELECT count(*), (SELECT count(*) FROM treaty_at.undo_log_identity) FROM t"), "2|1"
+    )
     check("the agent's log has no complaint", not re.search("warn|error", agent.log(), re.IGNORECASE), agent.log())
     checked = w.tc.treaty("at", "check", w.dsn_of("app", db.name))
-    check("a service's role is ready without a grant", checked.returncode == 0 and "direct connection" in checked.stdout, checked)
+    check(
+        "a service's role is ready without a grant",
+        checked.returncode == 0 and "direct connection" in checked.stdout,
+        checked,
+    )
     agent.stop()
 
     # The parser needs the undo table again.
@@ -74,7 +81,13 @@ def test_it_is_ready_only_while_it_reaches_its_database(w):
 
 
 def test_wrong_settings_are_named(w):
-    done = subprocess.run([sys.argv[3], "agent", "--coordinator", w.coordinator], env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [sys.argv[3], "agent", "--coordinator", w.coordinator],
+        env=ENVIRONMENT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check("the error", done.returncode == 2 and done.stderr.startswith("treaty agent: no database"), done)
 
 

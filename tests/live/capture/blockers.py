@@ -6,6 +6,7 @@ usage: blockers.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …
 The agent's role has only the install's grant, so it cannot see the waiters' queries.
 The oracle is the waiting sessions themselves: their pids, and the errors that they get.
 """
+
 import functools
 import json
 import os
@@ -51,7 +52,9 @@ def hold(w, db, text=BUY, xid=None):
 
 
 def metric(w, name):
-    return int(next(line.split()[1] for line in w.request("/metrics").splitlines() if line.startswith(f"treaty_{name} ")))
+    return int(
+        next(line.split()[1] for line in w.request("/metrics").splitlines() if line.startswith(f"treaty_{name} "))
+    )
 
 
 def incident(w, cause):
@@ -80,35 +83,76 @@ def test_two_agents_report_each_waiter_once(w):
     first = db.blocked(checkout, BUY)
     second = cron.later(BUY)  # behind the first one's row lock
     until("both are listed", lambda: blocked(w) == [(holder, 2, 2)])
-    check_equal("the sessions", {s["pid"]: (s["user"], s["application"], s["global"], s["holder"], s["table"]) for s in w.tc.api("waits")["sessions"]},
-                {pids[0]: ("app", "cron", False, holder, "public.stock"), pids[1]: ("app", "", True, holder, "public.stock")})
-    check("lock blockers", "import has blocked 2 others" in w.tc.good("lock", "blockers"), w.tc.good("lock", "blockers"))
-    check("lock waits", all(word in w.tc.good("lock", "waits") for word in ("cron", str(pids[1]), holder)), w.tc.good("lock", "waits"))
-    check_equal("the locks that are waited for", [(x["xid"], x["waiters"]) for x in w.tc.api("locks?waited_for=true")["locks"]], [(holder, 2)])
+    check_equal(
+        "the sessions",
+        {
+            s["pid"]: (s["user"], s["application"], s["global"], s["holder"], s["table"])
+            for s in w.tc.api("waits")["sessions"]
+        },
+        {pids[0]: ("app", "cron", False, holder, "public.stock"), pids[1]: ("app", "", True, holder, "public.stock")},
+    )
+    check(
+        "lock blockers", "import has blocked 2 others" in w.tc.good("lock", "blockers"), w.tc.good("lock", "blockers")
+    )
+    check(
+        "lock waits",
+        all(word in w.tc.good("lock", "waits") for word in ("cron", str(pids[1]), holder)),
+        w.tc.good("lock", "waits"),
+    )
+    check_equal(
+        "the locks that are waited for",
+        [(x["xid"], x["waiters"]) for x in w.tc.api("locks?waited_for=true")["locks"]],
+        [(holder, 2)],
+    )
     check_equal("the gauge", metric(w, "lock_waiters"), 2)
     until("the incident", lambda: incident(w, "blocking"))
-    check_equal("its transaction", (incident(w, "blocking")["count"], incident(w, "blocking")["oldest_xid"]), (1, holder))
+    check_equal(
+        "its transaction", (incident(w, "blocking")["count"], incident(w, "blocking")["oldest_xid"]), (1, holder)
+    )
     check_equal("the waiters after further polls", blocked(w), [(holder, 2, 2)])
 
     w.finish(holder, "commit")
     check("the first waiter proceeds", not first.result().error, first.result().error)
-    check_equal("its lastval() and the locks of its announcement",
-                checkout.sql("SELECT lastval(), count(*) FROM pg_locks WHERE classid IN (7094, 7095) AND pid = pg_backend_pid()"), f"{row}|0")
+    check_equal(
+        "its lastval() and the locks of its announcement",
+        checkout.sql(
+            "SELECT lastval(), count(*) FROM pg_locks WHERE classid IN (7094, 7095) AND pid = pg_backend_pid()"
+        ),
+        f"{row}|0",
+    )
     checkout.sql("ROLLBACK")
-    check("the others proceed", not bystander.attempt("ROLLBACK").error and not second.result().error and not unrelated.result().error)
+    check(
+        "the others proceed",
+        not bystander.attempt("ROLLBACK").error and not second.result().error and not unrelated.result().error,
+    )
     until("the gauge is back", lambda: metric(w, "lock_waiters") == 0)
-    check_equal("the counters", (metric(w, "lock_waits_total") - waits, metric(w, "lock_conflicts_total") - conflicts), (1, 0))
+    check_equal(
+        "the counters", (metric(w, "lock_waits_total") - waits, metric(w, "lock_conflicts_total") - conflicts), (1, 0)
+    )
 
     # This wait is far shorter than a poll, and its transaction leaves nothing.
     failed = cron.attempt("SET lock_timeout = '5ms'; UPDATE stock SET n = 1 WHERE id = 2")
-    check("the error does not blame the agent", failed.state == "55P03" and "agent" not in failed.error["M"], failed.error)
-    until("the brief wait is reported", lambda: blocked(w) == [(innocent, 1, 0)] and metric(w, "lock_conflicts_total") == conflicts + 1)
-    checkout.fails(f"SET treaty.lock_wait = '20ms'; BEGIN; SELECT treaty_at.enter('{buyer}'); UPDATE stock SET n = 1 WHERE id = 2",
-                   "40001", innocent, "TREATY_COMPAT=0.6")
+    check(
+        "the error does not blame the agent", failed.state == "55P03" and "agent" not in failed.error["M"], failed.error
+    )
+    until(
+        "the brief wait is reported",
+        lambda: blocked(w) == [(innocent, 1, 0)] and metric(w, "lock_conflicts_total") == conflicts + 1,
+    )
+    checkout.fails(
+        f"SET treaty.lock_wait = '20ms'; BEGIN; SELECT treaty_at.enter('{buyer}'); UPDATE stock SET n = 1 WHERE id = 2",
+        "40001",
+        innocent,
+        "TREATY_COMPAT=0.6",
+    )
     checkout.sql("ROLLBACK")
     w.finish(innocent, "rollback")
     w.finish(buyer, "rollback")
-    check_equal("in the end", (w.tc.good("lock", "blockers"), w.tc.good("lock", "waits"), metric(w, "locks")), (ALL_CLEAR, "no lock waits\n", 0))
+    check_equal(
+        "in the end",
+        (w.tc.good("lock", "blockers"), w.tc.good("lock", "waits"), metric(w, "locks")),
+        (ALL_CLEAR, "no lock waits\n", 0),
+    )
     for agent in agents:
         check("an agent with its own connections has no complaint", "pool" not in agent.log(), agent.log())
         agent.stop()
@@ -132,15 +176,23 @@ def test_the_queue_for_a_hot_row_reads_as_one_wait_for_each_transaction(w):
 
     key = "a row of stock"
     with ThreadPoolExecutor() as pool:
-        turns = [pool.submit(w.tc.api, f"transactions/{xid}/queue", {"rows": [row], "previous": previous, "wait_ms": 20000})
-                 for xid, previous in ((first, failed), (second, f"{failed}0"))]
+        turns = [
+            pool.submit(w.tc.api, f"transactions/{xid}/queue", {"rows": [row], "previous": previous, "wait_ms": 20000})
+            for xid, previous in ((first, failed), (second, f"{failed}0"))
+        ]
         until("both queue", lambda: metric(w, "lock_waiters") == 2 and not w.tc.api("waits")["sessions"])
-        check_equal("the waits", edges(), [(first, holder, True, key), (second, holder, True, key), (second, first, False, key)])
+        check_equal(
+            "the waits", edges(), [(first, holder, True, key), (second, holder, True, key), (second, first, False, key)]
+        )
         check_equal("the locks that are waited for", waited_for(), [(holder, "queue", key, 2)])
         said = w.tc.good("lock", "blockers")
         check("lock blockers", f"2 waiting now\n  on {key} in queue" in said, said)
         locks, after = w.tc.api("locks")["locks"], w.tc.api("locks?limit=1")["next"]
-        check_equal("the next page", [x["key"] for x in w.tc.api(f"locks?after={after}")["locks"]], [x["key"] for x in locks[1:]])
+        check_equal(
+            "the next page",
+            [x["key"] for x in w.tc.api(f"locks?after={after}")["locks"]],
+            [x["key"] for x in locks[1:]],
+        )
         check_equal("the holder's count of locks", w.tc.api("blockers")["blockers"][0]["locks"], len(locks) - 1)
         w.finish(holder, "commit")
         for turn in turns:
@@ -170,23 +222,40 @@ def test_without_an_agent_committed_rows_are_shown_as_locked(w):
             check(f"lock {command}", "is unknown" in said and "treaty agent" in said and "no lock" not in said, said)
     until("the incident", lambda: incident(w, "waiting"))
     said = w.tc.good("incidents")
-    check("the incident names the cure", "rows stay locked" in said and "treaty agent --database" in said and "retry" not in said, said)
+    check(
+        "the incident names the cure",
+        "rows stay locked" in said and "treaty agent --database" in said and "retry" not in said,
+        said,
+    )
 
     db.root.sql("UPDATE treaty_at.uncovered SET listed = listed - interval '10s'")  # instead of sleeping
     for level in "read committed", "repeatable read":
-        db.direct().fails(f"SET treaty.lock_wait = '20ms'; COMMIT; BEGIN ISOLATION LEVEL {level}; {BUY}", "40001", holder, "no agent has checked", "treaty agent")
+        db.direct().fails(
+            f"SET treaty.lock_wait = '20ms'; COMMIT; BEGIN ISOLATION LEVEL {level}; {BUY}",
+            "40001",
+            holder,
+            "no agent has checked",
+            "treaty agent",
+        )
     agent = start_agent(w, db)
     until("the release", lambda: w.tc.status(holder) == "Committed")
-    check_equal("in the end", (w.tc.good("lock", "list"), w.tc.good("lock", "blockers"), metric(w, "locks")), ("no global locks\n", ALL_CLEAR, 0))
+    check_equal(
+        "in the end",
+        (w.tc.good("lock", "list"), w.tc.good("lock", "blockers"), metric(w, "locks")),
+        ("no global locks\n", ALL_CLEAR, 0),
+    )
     agent.stop()
 
 
 def start_pooler(w, db, size):
     port, path = free_port(), f"{w.folder}/pgbouncer.ini"
     with open(path, "w", encoding="ascii") as file:
-        file.write(f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
-                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-                   f"pool_mode = transaction\ndefault_pool_size = {size}\n" + ("user = postgres\n" if os.geteuid() == 0 else ""))
+        file.write(
+            f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+            f"pool_mode = transaction\ndefault_pool_size = {size}\n"
+            + ("user = postgres\n" if os.geteuid() == 0 else "")
+        )
     return Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port), with_port(db.dsn, port)
 
 

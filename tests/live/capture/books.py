@@ -10,6 +10,7 @@ usage: books.py SOURCE TREATYD TREATY TREATY_PROXY
 SECONDS (25) is the least time under load. SEED (1) chooses the statements and the kills.
 KEEP=DIR gets the logs of a failed run.
 """
+
 import itertools
 import os
 import random
@@ -31,7 +32,8 @@ REFUSALS = ("40001", "40P01", "23503", "23505")
 OUTAGES = ("08", "57P", "40003")
 TABLES = ("account", "entry", "shelf", "box", "tag", "pin", "loan")
 
-SCHEMA = """
+SCHEMA = (
+    """
 CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL DEFAULT 0, visits int NOT NULL DEFAULT 0, stamp int);
 CREATE TABLE entry (id bigserial PRIMARY KEY, account int NOT NULL REFERENCES account, amount int NOT NULL);
 CREATE TABLE shelf (id int PRIMARY KEY, label text NOT NULL UNIQUE, stamp int);
@@ -63,33 +65,53 @@ CREATE FUNCTION never() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'appe
 CREATE TRIGGER balance AFTER INSERT ON entry FOR EACH ROW EXECUTE FUNCTION balance();
 CREATE TRIGGER never BEFORE UPDATE OR DELETE ON entry EXECUTE FUNCTION never();
 CREATE TRIGGER never BEFORE UPDATE OR DELETE ON audit EXECUTE FUNCTION never();
-""" + "".join(
-    f"CREATE TRIGGER audit AFTER INSERT OR UPDATE OR DELETE ON {t} FOR EACH ROW EXECUTE FUNCTION audit();" for t in TABLES
-) + "".join(
-    f"CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON {t} FOR EACH ROW EXECUTE FUNCTION stamp();"
-    for t in TABLES if t not in ("entry", "tag")
-) + f"""
+"""
+    + "".join(
+        f"CREATE TRIGGER audit AFTER INSERT OR UPDATE OR DELETE ON {t} FOR EACH ROW EXECUTE FUNCTION audit();"
+        for t in TABLES
+    )
+    + "".join(
+        f"CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON {t} FOR EACH ROW EXECUTE FUNCTION stamp();"
+        for t in TABLES
+        if t not in ("entry", "tag")
+    )
+    + f"""
 SET books.statement = 0;
 INSERT INTO account SELECT generate_series(1, {ACCOUNTS});
 INSERT INTO shelf VALUES (1, 'a'), (2, 'b'), (3, 'c');
 INSERT INTO box SELECT id, 1, 0 FROM shelf;
 INSERT INTO tag SELECT shelf, slot, 1 FROM box, generate_series(1, 2)"""
+)
 
 # What holds in every snapshot. Each query returns the rows that break its rule.
 RULES = {
-    "a balance is the sum of its entries":
-        "SELECT * FROM account a WHERE balance <> (SELECT coalesce(sum(amount), 0) FROM entry WHERE account = a.id)",
-    **{f"{child} refers to {parent}":
-       f"SELECT * FROM {child} WHERE ({columns}) IS NOT NULL AND ({columns}) NOT IN (SELECT {key} FROM {parent})"
-       for child, columns, parent, key in (
-           ("entry", "account", "account", "id"), ("box", "shelf", "shelf", "id"), ("tag", "shelf, slot", "box", "shelf, slot"),
-           ("pin", "shelf", "shelf", "id"), ("loan", "label", "shelf", "label"))},
-    **{f"{table} ({key}) is unique": f"SELECT {key} FROM {table} GROUP BY {key} HAVING count(*) > 1"
-       for table, key in (("account", "id"), ("entry", "id"), ("shelf", "id"), ("shelf", "label"), ("box", "shelf, slot"),
-                          ("pin", "id"), ("loan", "id"))},
+    "a balance is the sum of its entries": "SELECT * FROM account a WHERE balance <> (SELECT coalesce(sum(amount), 0) FROM entry WHERE account = a.id)",
+    **{
+        f"{child} refers to {parent}": f"SELECT * FROM {child} WHERE ({columns}) IS NOT NULL AND ({columns}) NOT IN (SELECT {key} FROM {parent})"
+        for child, columns, parent, key in (
+            ("entry", "account", "account", "id"),
+            ("box", "shelf", "shelf", "id"),
+            ("tag", "shelf, slot", "box", "shelf, slot"),
+            ("pin", "shelf", "shelf", "id"),
+            ("loan", "label", "shelf", "label"),
+        )
+    },
+    **{
+        f"{table} ({key}) is unique": f"SELECT {key} FROM {table} GROUP BY {key} HAVING count(*) > 1"
+        for table, key in (
+            ("account", "id"),
+            ("entry", "id"),
+            ("shelf", "id"),
+            ("shelf", "label"),
+            ("box", "shelf, slot"),
+            ("pin", "id"),
+            ("loan", "id"),
+        )
+    },
 }
 BROKEN_RULES = "SET enable_indexscan = off; SET enable_indexonlyscan = off;" + " UNION ALL ".join(
-    f"SELECT '{rule}', r::text FROM ({query}) r" for rule, query in RULES.items())
+    f"SELECT '{rule}', r::text FROM ({query}) r" for rule, query in RULES.items()
+)
 
 # (weight, statements). Several statements need an explicit local transaction.
 # s and t are shelves, k and m labels, and i and j small numbers.
@@ -135,6 +157,7 @@ class Statement:
 @dataclass
 class Local:
     """A local transaction. It ends 'acknowledged', 'refused' (also by its client), or 'unknown'."""
+
     db: str
     xid: str | None
     level: str
@@ -156,8 +179,14 @@ def change(rng):
         account = rng.randint(1, ACCOUNTS)
         return [Statement(f"UPDATE account SET visits = visits + 1 WHERE id = {account}", account)]
     texts = rng.choices(CHANGES, [c[0] for c in CHANGES])[0][1:]
-    values = {"s": rng.randint(1, 5), "t": rng.randint(1, 5), "k": rng.choice("abcdef"), "m": rng.choice("abcdef"),
-              "i": rng.randint(1, 2), "j": rng.randint(1, 2)}
+    values = {
+        "s": rng.randint(1, 5),
+        "t": rng.randint(1, 5),
+        "k": rng.choice("abcdef"),
+        "m": rng.choice("abcdef"),
+        "i": rng.randint(1, 2),
+        "j": rng.randint(1, 2),
+    }
     return [Statement(text.format(**values)) for text in texts]
 
 
@@ -179,8 +208,14 @@ class Books:
         self.locals.append(local)
         gives_up = local.explicit and rng.random() < 0.05
         script = [(f"SET treaty_xid = '{xid}'", None)] if xid else []
-        script.append((f"BEGIN ISOLATION LEVEL {local.level}" if local.explicit
-                       else f"SET default_transaction_isolation = '{local.level}'", None))
+        script.append(
+            (
+                f"BEGIN ISOLATION LEVEL {local.level}"
+                if local.explicit
+                else f"SET default_transaction_isolation = '{local.level}'",
+                None,
+            )
+        )
         for statement in statements:
             script += [(f"SET books.statement = {statement.number}", None), (statement.text, statement)]
         if local.explicit:
@@ -207,8 +242,10 @@ class Books:
 
         def step(rng):
             amount = rng.randint(1, 99)
-            plan = [(rng.choice(self.databases), change(rng) + (change(rng) if rng.random() < 0.3 else []))
-                    for _ in range(rng.randint(1, 3))]
+            plan = [
+                (rng.choice(self.databases), change(rng) + (change(rng) if rng.random() < 0.3 else []))
+                for _ in range(rng.randint(1, 3))
+            ]
             if rng.random() < 0.5:
                 plan[1:] = [(db, posting(rng, sign * amount)) for db, sign in zip(self.databases, (1, -1), strict=True)]
                 rng.shuffle(plan)
@@ -226,6 +263,7 @@ class Books:
             self.decisions[xid] = decision, self.coordinator.decide(xid, decision)
             if rng.random() < 0.5:
                 self.coordinator.outcome(xid)
+
         return step
 
     def direct_client(self, db):
@@ -235,6 +273,7 @@ class Books:
             statements = posting(rng, rng.randint(1, 99)) if rng.random() < 0.25 else change(rng)
             self.run_local(rng, link, db, None, statements + (change(rng) if rng.random() < 0.2 else []))
             time.sleep(rng.random() * 0.02)
+
         return step
 
     def inspector(self, db):
@@ -243,9 +282,14 @@ class Books:
 
         def step(rng):
             answer = link.attempt(BROKEN_RULES)
-            check(f"the rules hold in {db.name}", answer.state.startswith(OUTAGES) if answer.error else not answer.rows,
-                  answer.rows, answer.error)
+            check(
+                f"the rules hold in {db.name}",
+                answer.state.startswith(OUTAGES) if answer.error else not answer.rows,
+                answer.rows,
+                answer.error,
+            )
             time.sleep(0.2)
+
         return step
 
     # ---- the kills ----
@@ -279,12 +323,26 @@ class Books:
         while time.monotonic() < end or len(self.kills) < 4:
             victims = victims or rng.sample(["proxy 1", "proxy 2", "treatyd", "PostgreSQL"], 4)
             due, enough = time.monotonic() + rng.uniform(2, 4), len(self.decisions) + 10
-            self.workers.until("transactions go on", lambda due=due, enough=enough:
-                               time.monotonic() > due and len(self.decisions) >= enough)
+            self.workers.until(
+                "transactions go on",
+                lambda due=due, enough=enough: time.monotonic() > due and len(self.decisions) >= enough,
+            )
             self.kill(victims.pop())
         # A slow machine gets more time. The margin is for commits that end as rollbacks.
-        self.workers.until("enough work is done", lambda: not self.shortfall(
-            {xid: decision == "commit" for xid, (decision, accepted) in self.decisions.copy().items() if accepted}, 2), 240)
+        self.workers.until(
+            "enough work is done",
+            lambda: (
+                not self.shortfall(
+                    {
+                        xid: decision == "commit"
+                        for xid, (decision, accepted) in self.decisions.copy().items()
+                        if accepted
+                    },
+                    2,
+                )
+            ),
+            240,
+        )
         self.workers.stop()
 
     # ---- the oracle ----
@@ -293,22 +351,39 @@ class Books:
         """Counts the acknowledged local transactions that changed a row."""
         return Counter(
             (local.db, local.level, "direct" if not local.xid else "committed" if committed[local.xid] else "undone")
-            for local in self.locals[:] if local.wrote() and (not local.xid or local.xid in committed))
+            for local in self.locals[:]
+            if local.wrote() and (not local.xid or local.xid in committed)
+        )
 
     def shortfall(self, committed, margin=0):
         work = self.work(committed)
-        return [(kind, work[kind]) for kind in itertools.product(
-            [db.name for db in self.databases], LEVELS, ("direct", "committed", "undone")) if work[kind] < 8 + margin]
+        return [
+            (kind, work[kind])
+            for kind in itertools.product([db.name for db in self.databases], LEVELS, ("direct", "committed", "undone"))
+            if work[kind] < 8 + margin
+        ]
 
     def settle(self):
         """Returns, for each xid, whether it has committed."""
         statuses = {xid: self.coordinator.outcome(xid) for xid in self.decisions}
         for local in self.locals:
-            check("no transaction with a branch is forgotten", statuses.get(local.xid) != FORGOTTEN or not local.wrote(), local)
+            check(
+                "no transaction with a branch is forgotten",
+                statuses.get(local.xid) != FORGOTTEN or not local.wrote(),
+                local,
+            )
         for xid, (decision, accepted) in self.decisions.items():
             # A commit without branches is not flushed.
-            check(f"{xid} ends as it was decided", (statuses[xid] in COMMITTED) == (decision == "commit") or statuses[xid] == FORGOTTEN
-                  or decision == "commit" and not accepted, decision, accepted, statuses[xid])
+            check(
+                f"{xid} ends as it was decided",
+                (statuses[xid] in COMMITTED) == (decision == "commit")
+                or statuses[xid] == FORGOTTEN
+                or decision == "commit"
+                and not accepted,
+                decision,
+                accepted,
+                statuses[xid],
+            )
         return {xid: status in COMMITTED for xid, status in statuses.items()}
 
     def check_database(self, db, committed):
@@ -324,7 +399,9 @@ class Books:
             replayed[table, became] += bool(became)
         for table in TABLES:
             replayed.subtract((table, row) for row in db.root.sql(f"SELECT t::text FROM {table} t").splitlines())
-        check_equal(f"rows in which the audit of {db.name} and its tables differ", {k: n for k, n in replayed.items() if n}, {})
+        check_equal(
+            f"rows in which the audit of {db.name} and its tables differ", {k: n for k, n in replayed.items() if n}, {}
+        )
 
         del audit[0]
         balances, visits = Counter(), Counter()
@@ -345,28 +422,47 @@ class Books:
                 balances[s.account] += s.amount
                 visits[s.account] += not s.amount
         check_equal("statements that no client sent", dict(audit), {})
-        check_equal(f"the accounts of {db.name}", db.root.sql("SELECT id, balance, visits FROM account ORDER BY id").split(),
-                    [f"{n}|{balances[n]}|{visits[n]}" for n in range(1, ACCOUNTS + 1)])
+        check_equal(
+            f"the accounts of {db.name}",
+            db.root.sql("SELECT id, balance, visits FROM account ORDER BY id").split(),
+            [f"{n}|{balances[n]}|{visits[n]}" for n in range(1, ACCOUNTS + 1)],
+        )
 
     def verify(self):
         committed = self.settle()
         work = self.work(committed)
-        outcomes = Counter(committed[xid] for xid in {local.xid for local in self.locals if local.xid and local.wrote()})
-        print(f"seed {SEED}: {outcomes[True]} commits and {outcomes[False]} rollbacks with rows; kills: {dict(self.kills)}")
+        outcomes = Counter(
+            committed[xid] for xid in {local.xid for local in self.locals if local.xid and local.wrote()}
+        )
+        print(
+            f"seed {SEED}: {outcomes[True]} commits and {outcomes[False]} rollbacks with rows; kills: {dict(self.kills)}"
+        )
         for db in self.databases:
-            print(f"{db.name}: local transactions that wrote, at {' / '.join(LEVELS)}:", ", ".join(
-                " / ".join(str(work[db.name, level, kind]) for level in LEVELS) + " " + kind
-                for kind in ("committed", "undone", "direct")))
+            print(
+                f"{db.name}: local transactions that wrote, at {' / '.join(LEVELS)}:",
+                ", ".join(
+                    " / ".join(str(work[db.name, level, kind]) for level in LEVELS) + " " + kind
+                    for kind in ("committed", "undone", "direct")
+                ),
+            )
         print("errors:", dict(Counter(state for state, _, _ in self.errors).most_common()), flush=True)
 
         for db in self.databases:
             self.check_database(db, committed)
         check_equal("too little work of these kinds", self.shortfall(committed), [])
-        check_equal("dirty rows in the proxies' logs", [line for line in self.logs().splitlines() if "dirty" in line], [])
+        check_equal(
+            "dirty rows in the proxies' logs", [line for line in self.logs().splitlines() if "dirty" in line], []
+        )
         # A branch that comes after its transaction's rollback is refused with 25000.
-        check_equal("unexpected errors", {state: message for state, message, xid in self.errors
-                                          if not state.startswith(REFUSALS + OUTAGES)
-                                          and not (state == "25000" and xid and not committed[xid])}, {})
+        check_equal(
+            "unexpected errors",
+            {
+                state: message
+                for state, message, xid in self.errors
+                if not state.startswith(REFUSALS + OUTAGES) and not (state == "25000" and xid and not committed[xid])
+            },
+            {},
+        )
 
     def logs(self):
         return "".join(self.proxy_logs + [db.proxy.log() for db in self.databases])

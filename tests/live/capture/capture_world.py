@@ -9,6 +9,7 @@
 The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
 With managed=True the admin is no superuser either, so it cannot set session_replication_role.
 """
+
 import itertools
 import os
 import struct
@@ -23,7 +24,20 @@ import pg_wire  # noqa: E402
 from fixture import check, check_equal, fetch, output, until  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
-__all__ = ["ENVIRONMENT", "Agent", "Answer", "CaptureWorld", "Session", "check", "check_equal", "main", "output", "pg_wire", "threads", "until"]
+__all__ = [
+    "ENVIRONMENT",
+    "Agent",
+    "Answer",
+    "CaptureWorld",
+    "Session",
+    "check",
+    "check_equal",
+    "main",
+    "output",
+    "pg_wire",
+    "threads",
+    "until",
+]
 
 ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 threads = ThreadPoolExecutor(32)
@@ -33,7 +47,7 @@ def values_of(body):
     values, at = [], 2
     while at < len(body):
         (size,), at = struct.unpack_from("!i", body, at), at + 4
-        values.append("" if size < 0 else body[at:at + size].decode())
+        values.append("" if size < 0 else body[at : at + size].decode())
         at += max(size, 0)
     return values
 
@@ -62,8 +76,12 @@ class Session(pg_wire.Client):
 
     def fails(self, text, state, *words):
         answer = self.attempt(text)
-        check(f"{text} fails with {state} and {words}",
-              answer.state == state and all(word in answer.error["M"] for word in words), answer.error, answer.rows)
+        check(
+            f"{text} fails with {state} and {words}",
+            answer.state == state and all(word in answer.error["M"] for word in words),
+            answer.error,
+            answer.rows,
+        )
 
     def later(self, text):
         """A future of the Answer."""
@@ -73,11 +91,21 @@ class Session(pg_wire.Client):
 class Agent(Proxy):
     def __init__(self, w, *databases):
         super().__init__(w, (), [])
-        self.argv = [sys.argv[3], "agent", "--coordinator", w.coordinator, f"--metrics-listen=127.0.0.1:{self.http}",
-                     "--database-check-interval=1s", *(f"--database={db.dsn}" for db in databases)]
+        self.argv = [
+            sys.argv[3],
+            "agent",
+            "--coordinator",
+            w.coordinator,
+            f"--metrics-listen=127.0.0.1:{self.http}",
+            "--database-check-interval=1s",
+            *(f"--database={db.dsn}" for db in databases),
+        ]
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(self.argv, stderr=log, env=ENVIRONMENT)
-        until("the agent is ready", lambda: self.process.poll() is not None or "agent ready" in self.log() and self.get("/readyz")[0] == 200)
+        until(
+            "the agent is ready",
+            lambda: self.process.poll() is not None or "agent ready" in self.log() and self.get("/readyz")[0] == 200,
+        )
         check("the agent runs", self.process.poll() is None, self.log())
 
 
@@ -112,13 +140,22 @@ class Database:
 
     def dump(self):
         """The application's schema and rows, without sequences, in an order that ignores row placement."""
-        text = output(self.w.pg_program("pg_dump"), "-N", "treaty_at", "-T", "undo_log*", self.w.dsn_of("treaty", self.name))
+        text = output(
+            self.w.pg_program("pg_dump"), "-N", "treaty_at", "-T", "undo_log*", self.w.dsn_of("treaty", self.name)
+        )
         return sorted(line for line in text.splitlines() if not line.startswith(("SELECT pg_catalog.setval", "\\")))
 
     def undecided(self):
         """How many rows capture's own tables have."""
-        return int(self.root.sql("SELECT " + " + ".join(
-            f"(SELECT count(*) FROM treaty_at.{table})" for table in ("change", "claim", "branch", "bypassed", "recheck"))))
+        return int(
+            self.root.sql(
+                "SELECT "
+                + " + ".join(
+                    f"(SELECT count(*) FROM treaty_at.{table})"
+                    for table in ("change", "claim", "branch", "bypassed", "recheck")
+                )
+            )
+        )
 
     def blocked(self, session, text):
         """Sends a text that must wait in the guard. Returns the future of its Answer."""
@@ -172,7 +209,12 @@ class CaptureWorld(ProxyWorld):
 
     def respond(self, path, body=None):
         with open(os.path.join(self.tc.data, "token"), encoding="ascii") as token:
-            return fetch(f"http://127.0.0.1:{self.tc.http}{path}", body, {"Authorization": "Bearer " + token.read().strip()}, raw=True)
+            return fetch(
+                f"http://127.0.0.1:{self.tc.http}{path}",
+                body,
+                {"Authorization": "Bearer " + token.read().strip()},
+                raw=True,
+            )
 
     def hangs(self, xid):
         """Rolls back, and returns the branch that needs an operator."""
@@ -186,7 +228,11 @@ class CaptureWorld(ProxyWorld):
         self.tc.decide(xid, decision)
         until(f"phase two of {xid}", lambda: self.tc.status(xid) in ("Committed", "Rollbacked", "RollbackFailed"))
         found = self.tc.api("transactions/" + xid)
-        check(f"the {decision} of {xid}", found["status"] == {"commit": "Committed", "rollback": "Rollbacked"}[decision], found)
+        check(
+            f"the {decision} of {xid}",
+            found["status"] == {"commit": "Committed", "rollback": "Rollbacked"}[decision],
+            found,
+        )
 
 
 def main(tests):

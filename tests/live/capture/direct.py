@@ -3,6 +3,7 @@
 
 usage: direct.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import json
 from types import SimpleNamespace
 from urllib.parse import urlsplit
@@ -56,7 +57,12 @@ def test_both_forms_commit_and_roll_back_with_deferred_triggers(w):
         for level in "read committed", "repeatable read", "serializable":
             session.sql(f"SET default_transaction_isolation = '{level}'")
             before, xid = db.dump(), w.begin()
-            form(w, session, xid, "UPDATE t SET n = n + 1; SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; UPDATE t SET n = n + 1")
+            form(
+                w,
+                session,
+                xid,
+                "UPDATE t SET n = n + 1; SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; UPDATE t SET n = n + 1",
+            )
             form(w, session, xid, "DELETE FROM t WHERE id = 1")
             db.direct().fails("SET treaty.lock_wait = '10ms'; DELETE FROM t WHERE id = 2", "40001", xid)
             w.finish(xid, "rollback")
@@ -79,8 +85,14 @@ def test_operators_see_a_sealed_branch_as_they_see_one_of_the_proxy(w):
         else:
             db.joined(xid).sql(f"BEGIN; {text}; COMMIT")
         (branch,) = w.tc.api("transactions/" + xid)["branches"]
-        shown.append((branch["resource"], branch["application_data"], branch["sql"]["statements"],
-                      sorted(key.replace(xid, "XID") for key in branch["lock_keys"])))
+        shown.append(
+            (
+                branch["resource"],
+                branch["application_data"],
+                branch["sql"]["statements"],
+                sorted(key.replace(xid, "XID") for key in branch["lock_keys"]),
+            )
+        )
         w.finish(xid, "rollback")
     check_equal("the branch", *shown)
     check_equal("its keys", len(shown[0][3]), 4)
@@ -98,7 +110,9 @@ def test_one_registration_serves_until_a_branch_of_another_kind(w):
     w.tc.decide(xid, "rollback")
     until("the undo precedes the cancel", lambda: db.undecided() == 0)
     check_equal("the database", db.dump(), before)
-    check_equal("a late registration", post(w, xid, "branches", session.sql(f"BEGIN; SELECT treaty_at.join('{xid}')"))[0], 409)
+    check_equal(
+        "a late registration", post(w, xid, "branches", session.sql(f"BEGIN; SELECT treaty_at.join('{xid}')"))[0], 409
+    )
     session.sql("ROLLBACK")
     w.tc.good("tx", "pause", xid, "--reason", "test", "--yes")
     w.tc.good("tx", "give-up", xid, "--branch", tcc, "--reason", "test", "--yes")
@@ -111,7 +125,10 @@ def test_phase_two_waits_for_statements_that_follow_the_registration(w):
         xid, session = w.begin(), db.direct()
         register(w, xid, session.sql(f"BEGIN; SELECT treaty_at.join('{xid}')"))
         w.tc.decide(xid, decision)
-        until("phase two waits", lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'") == "1")
+        until(
+            "phase two waits",
+            lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'") == "1",
+        )
         session.sql("UPDATE t SET n = 7 WHERE id = 1; COMMIT")
         w.finish(xid, decision)
         check_equal("the row", db.root.sql("SELECT n FROM t WHERE id = 1"), left)
@@ -145,19 +162,24 @@ def test_mistakes_are_refused_and_leave_nothing(w):
     for wrong in "NULL", "''", "'null'", "'host:'":
         session.fails(f"SELECT treaty_at.join({wrong})", "22023", "not an xid")
     for seal, text, state, words in (
-            ("true", "UPDATE t SET n = 1", "0A000", "bypassed the hook"),
-            ("false", "SET LOCAL treaty.rows_max = 4; DELETE FROM t", "54000", "rows_max is 4"),
-            ("false", "DELETE FROM t; INSERT INTO barrier VALUES ('')", "0A000", "barrier"),
-            ("false", "RESET treaty.xid; DELETE FROM t", "0A000", "reset")):
+        ("true", "UPDATE t SET n = 1", "0A000", "bypassed the hook"),
+        ("false", "SET LOCAL treaty.rows_max = 4; DELETE FROM t", "54000", "rows_max is 4"),
+        ("false", "DELETE FROM t; INSERT INTO barrier VALUES ('')", "0A000", "barrier"),
+        ("false", "RESET treaty.xid; DELETE FROM t", "0A000", "reset"),
+    ):
         session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', {seal}); {text}")
         session.fails("COMMIT", state, words)
     check_equal("the database", db.dump(), before)
     body = json.loads(session.sql(f"BEGIN; SELECT treaty_at.join('{xid}')"))
     session.sql("ROLLBACK")
-    for wrong, member in (({"mode": "AT", "resource": "r"}, "capture"), ({**body, "data": 1}, "data"),
-                          ({**body, "mode": "TCC"}, "capture"), ({**body, "resource": "http://127.0.0.1:1"}, "resource"),
-                          ({**body, "capture": {**body["capture"], "instance": '"'}}, "instance"),
-                          ({**body, "capture": {**body["capture"], "changes": [{"schema": "s", "table": "t", "key": [1]}]}}, "key")):
+    for wrong, member in (
+        ({"mode": "AT", "resource": "r"}, "capture"),
+        ({**body, "data": 1}, "data"),
+        ({**body, "mode": "TCC"}, "capture"),
+        ({**body, "resource": "http://127.0.0.1:1"}, "resource"),
+        ({**body, "capture": {**body["capture"], "instance": '"'}}, "instance"),
+        ({**body, "capture": {**body["capture"], "changes": [{"schema": "s", "table": "t", "key": [1]}]}}, "key"),
+    ):
         status, problem = post(w, xid, "branches", wrong)
         check(f"a wrong {member}", status == 400 and member in problem["detail"], problem)
     check_equal("the branches", w.tc.api("transactions/" + xid)["branches"], [])
@@ -166,13 +188,21 @@ def test_mistakes_are_refused_and_leave_nothing(w):
 
 def test_no_write_escapes_while_commits_skip_the_lock_table(w):
     db, xid = served(w), w.begin()
-    db.root.sql("SELECT lo_from_bytea(7, 'a'); CREATE TABLE side (n int); CREATE EXTENSION file_fdw; ALTER EXTENSION file_fdw ADD TABLE side")
+    db.root.sql(
+        "SELECT lo_from_bytea(7, 'a'); CREATE TABLE side (n int); CREATE EXTENSION file_fdw; ALTER EXTENSION file_fdw ADD TABLE side"
+    )
     off, on = (f"ALTER EVENT TRIGGER treaty_at_ddl {word}; " for word in ("DISABLE", "ENABLE ALWAYS"))
     for before, text in (
-            ("", "INSERT INTO barrier VALUES ('')"), ("", "SELECT lo_put(7, 0, 'b')"), ("", "SELECT lo_unlink(7)"),
-            ("", "CREATE ROLE escaped"), ("", "INSERT INTO side VALUES (1)"), ("", "TRUNCATE side"),
-            ("CREATE TABLE barrier2 (LIKE barrier)", "INSERT INTO barrier2 VALUES ('')"),
-            (off + "CREATE TABLE unseen (n int); " + on, "INSERT INTO unseen VALUES (1)"), (off, "INSERT INTO log VALUES (1)")):
+        ("", "INSERT INTO barrier VALUES ('')"),
+        ("", "SELECT lo_put(7, 0, 'b')"),
+        ("", "SELECT lo_unlink(7)"),
+        ("", "CREATE ROLE escaped"),
+        ("", "INSERT INTO side VALUES (1)"),
+        ("", "TRUNCATE side"),
+        ("CREATE TABLE barrier2 (LIKE barrier)", "INSERT INTO barrier2 VALUES ('')"),
+        (off + "CREATE TABLE unseen (n int); " + on, "INSERT INTO unseen VALUES (1)"),
+        (off, "INSERT INTO log VALUES (1)"),
+    ):
         db.root.sql("SELECT treaty_at.list_uncovered()")
         until("commits take the short way", lambda: db.admin().sql("SELECT treaty_at.may_have_escaped()") == "f")
         db.root.sql(before)
@@ -188,9 +218,13 @@ def test_a_local_transaction_that_only_reads_needs_no_branch(w):
     session = db.direct()
     for begin in "BEGIN", "BEGIN READ ONLY":
         session.sql(f"{begin}; SELECT treaty_at.join('{xid}', true); SELECT count(*) FROM t")
-        check_equal("has_written() and seal()", session.sql(f"SELECT treaty_at.has_written(), treaty_at.seal('{xid}')"), "f|")
+        check_equal(
+            "has_written() and seal()", session.sql(f"SELECT treaty_at.has_written(), treaty_at.seal('{xid}')"), "f|"
+        )
         session.sql("COMMIT")
-    session.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); SAVEPOINT s; SELECT treaty_at.join('{xid}', true); DELETE FROM t")
+    session.sql(
+        f"BEGIN; SELECT treaty_at.join('{xid}', true); SAVEPOINT s; SELECT treaty_at.join('{xid}', true); DELETE FROM t"
+    )
     check_equal("has_written()", session.sql("SELECT treaty_at.has_written()"), "t")
     session.sql("ROLLBACK TO s")
     w.finish(xid, "rollback")  # the open local transaction does not hold it up
@@ -221,8 +255,13 @@ def test_only_a_server_that_an_agent_has_seen_accepts_branches(w):
     write(w, db.direct(), xid, "DELETE FROM t WHERE id = 2")  # a stopped agent delays only phase two
 
     db.root.close()
-    until("the sessions end", lambda: w.root.sql(
-        f"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = '{db.name}'") == "0")
+    until(
+        "the sessions end",
+        lambda: (
+            w.root.sql(f"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = '{db.name}'")
+            == "0"
+        ),
+    )
     w.root.sql(f"CREATE DATABASE staging TEMPLATE {db.name}")
     Session(w.dsn_of("app", "staging")).fails(f"BEGIN; SELECT treaty_at.join('{xid}')", "55000", "staging")
     db.proxy = Agent(w, db)
@@ -268,7 +307,9 @@ def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w)
     check_equal("the rows", db.root.sql("SELECT id, n FROM t WHERE n > 0"), "2|2")
 
     copy = SimpleNamespace(dsn=with_port(db.dsn, urlsplit(servers("replica").split()[1]).port))
-    Session(copy.dsn).sql(f"BEGIN; SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT")  # a read replica
+    Session(copy.dsn).sql(
+        f"BEGIN; SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT"
+    )  # a read replica
     servers("promote")
     join = f"BEGIN; SELECT treaty_at.join('{w.begin()}')"
     Session(copy.dsn).fails(join, "55000", "treaty agent")

@@ -3,6 +3,7 @@
 
 usage: drain.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import functools
 import itertools
 import os
@@ -31,7 +32,10 @@ class Drain(Process):
     def __init__(self, db: Database, *options: str, dsn: str | None = None) -> None:
         self.mark = Path(db.w.folder, f"drain{next(numbers)}")
         script = 'touch "$0"; while [ -e "$0" ]; do sleep 0.05; done; exit 7'
-        super().__init__([db.w.tc.program, "at", "drain", dsn or db.dsn, *options, "--", "sh", "-c", script, self.mark], f"{self.mark}.log")
+        super().__init__(
+            [db.w.tc.program, "at", "drain", dsn or db.dsn, *options, "--", "sh", "-c", script, self.mark],
+            f"{self.mark}.log",
+        )
         self.start()
 
     def await_command(self) -> None:
@@ -79,25 +83,36 @@ def test_holders_finish_new_transactions_get_a_conflict_and_other_sessions_go_on
     (migration := db.direct()).sql("BEGIN; ALTER TABLE a ADD extra int")
     db.joined(new).fails("UPDATE a SET n = 3 WHERE id = 3", "40001", "treaty at drain")
     for form in "false", "true":
-        db.direct().fails(f"BEGIN; SELECT treaty_at.join('{new}', {form}); UPDATE a SET n = 3", "40001", "treaty at drain")
+        db.direct().fails(
+            f"BEGIN; SELECT treaty_at.join('{new}', {form}); UPDATE a SET n = 3", "40001", "treaty at drain"
+        )
     migration.sql("COMMIT")
     drain.release()
     check_equal("its output", drain.log_text(), "")
     db.joined(new).sql("UPDATE a SET extra = 1")
     w.finish(new, "rollback")
-    check_equal("the rows", db.root.sql("SELECT a.n, extra, b.n FROM a JOIN b USING (id) ORDER BY id"), "0||0\n5||2\n0||2")
+    check_equal(
+        "the rows", db.root.sql("SELECT a.n, extra, b.n FROM a JOIN b USING (id) ORDER BY id"), "0||0\n5||2\n0||2"
+    )
 
 
 def test_a_timeout_or_a_signal_resumes_without_the_command(w: CaptureWorld) -> None:
     db, holder, writer = shared(w), w.begin(), w.begin()
     db.joined(holder).sql("UPDATE a SET n = 9 WHERE id = 1")
-    pid = (session := db.direct()).sql(f"BEGIN; SELECT treaty_at.enter('{writer}'); DELETE FROM b; SELECT pg_backend_pid()").strip()
+    pid = (
+        (session := db.direct())
+        .sql(f"BEGIN; SELECT treaty_at.enter('{writer}'); DELETE FROM b; SELECT pg_backend_pid()")
+        .strip()
+    )
     ends(late := Drain(db, "--timeout", "100ms"), 125, "not started", holder, f"backend {pid}")
     check("the database has resumed", not is_paused(db))
     stopped = Drain(db, "--timeout", "80s")
     until("the pause", lambda: is_paused(db))
     check_equal("the exit status", stopped.stop(), 128 + signal.SIGTERM)
-    check("no command ran, and the database has resumed", not (late.mark.exists() or stopped.mark.exists() or is_paused(db)))
+    check(
+        "no command ran, and the database has resumed",
+        not (late.mark.exists() or stopped.mark.exists() or is_paused(db)),
+    )
     session.sql("ROLLBACK")
     w.finish(holder, "rollback")
 
@@ -108,9 +123,11 @@ def test_a_timeout_or_a_signal_resumes_without_the_command(w: CaptureWorld) -> N
 
 def test_the_lease_is_renewed_through_pgbouncer_and_ends_after_a_kill(w: CaptureWorld) -> None:
     db, port, config = shared(w), free_port(), Path(w.folder, "pgbouncer.ini")
-    config.write_text(f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
-                      f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-                      "pool_mode = transaction\nserver_reset_query_always = 1\n" + ("user = postgres\n" if os.geteuid() == 0 else ""))
+    config.write_text(
+        f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
+        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+        "pool_mode = transaction\nserver_reset_query_always = 1\n" + ("user = postgres\n" if os.geteuid() == 0 else "")
+    )
     pooler = Process(["pgbouncer", config], f"{w.folder}/pgbouncer.log").start().listening(port)
     pooled, other = Drain(db, dsn=with_port(db.dsn, port)), Drain(db)
     pooled.await_command()
@@ -134,7 +151,19 @@ def test_migrations_succeed_beside_busy_workers(w: CaptureWorld) -> None:
     bank = Bank(db)
     for change in ("ADD note text", "ALTER balance TYPE numeric", "DROP note"):
         bank.work()
-        w.tc.good("at", "drain", db.dsn, "--timeout", "80s", "--", "psql", "-qXw", db.dsn, "-c", f"ALTER TABLE account {change}")
+        w.tc.good(
+            "at",
+            "drain",
+            db.dsn,
+            "--timeout",
+            "80s",
+            "--",
+            "psql",
+            "-qXw",
+            db.dsn,
+            "-c",
+            f"ALTER TABLE account {change}",
+        )
     bank.work()
     bank.verify()
 
@@ -143,13 +172,14 @@ def test_a_command_that_cannot_be_protected_is_not_started(w: CaptureWorld) -> N
     db = shared(w)
     Session(db.admin_dsn).sql("CREATE ROLE stranger LOGIN")
     for words, status, said in (
-            ((w.dsn["postgresql"], "--", "true"), 125, "does not use capture"),
-            ((w.dsn_of("stranger", db.name), "--", "true"), 125, "GRANT SELECT, DELETE"),
-            ((w.dsn_of("app", "missing"), "--", "true"), 125, "cannot open"),
-            ((db.dsn, "--", f"{w.folder}/missing"), 127, "cannot run"),
-            ((db.dsn, "--", w.folder), 126, "cannot run"),
-            ((db.dsn, "--timeout", "soon", "--", "true"), 2, "--timeout soon"),
-            ((db.dsn, "--"), 2, "needs a command")):
+        ((w.dsn["postgresql"], "--", "true"), 125, "does not use capture"),
+        ((w.dsn_of("stranger", db.name), "--", "true"), 125, "GRANT SELECT, DELETE"),
+        ((w.dsn_of("app", "missing"), "--", "true"), 125, "cannot open"),
+        ((db.dsn, "--", f"{w.folder}/missing"), 127, "cannot run"),
+        ((db.dsn, "--", w.folder), 126, "cannot run"),
+        ((db.dsn, "--timeout", "soon", "--", "true"), 2, "--timeout soon"),
+        ((db.dsn, "--"), 2, "needs a command"),
+    ):
         done = w.tc.treaty("at", "drain", *words)
         check(f"{words} exits with {status} and says {said}", done.returncode == status and said in done.stderr, done)
     check("the database has resumed", not is_paused(db))

@@ -3,6 +3,7 @@
 
 usage: guard.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 from capture_world import check, check_equal, main, until
 
 LEVELS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
@@ -37,7 +38,8 @@ LATE_CARD = "INSERT INTO late_card VALUES (9, 9)"
 
 # The holder's statement, and one that must wait for it.
 CONFLICTS = [
-    (DEBIT, TOP_UP), (DEBIT, "DELETE FROM account WHERE id = 1"),
+    (DEBIT, TOP_UP),
+    (DEBIT, "DELETE FROM account WHERE id = 1"),
     ("DELETE FROM account WHERE id = 1", "INSERT INTO account VALUES (1)"),
     ("UPDATE account SET id = 9 WHERE id = 1", "INSERT INTO account VALUES (1)"),
     ("INSERT INTO account VALUES (9)", "INSERT INTO card VALUES (9, 9)"),
@@ -48,8 +50,10 @@ CONFLICTS = [
     ("INSERT INTO day VALUES ('2020-01-02')", "INSERT INTO on_day VALUES ('2020-01-02')"),
     ("INSERT INTO part VALUES (4)", "INSERT INTO of_part VALUES (4)"),
     ("UPDATE v SET n = -1.0", "INSERT INTO v (id, n) VALUES (2, 1.00)"),  # -1 and 1 have one hash
-    *((f"UPDATE v SET {column} = NULL", f"INSERT INTO v (id, {column}) VALUES (2, {value})") for column, value in (
-        ("c", "'aB'"), ("i", "'aB'"), ("b", "'01'"), ("m", "5"), ("e", "'aB'"), ("late", "1"))),
+    *(
+        (f"UPDATE v SET {column} = NULL", f"INSERT INTO v (id, {column}) VALUES (2, {value})")
+        for column, value in (("c", "'aB'"), ("i", "'aB'"), ("b", "'01'"), ("m", "5"), ("e", "'aB'"), ("late", "1"))
+    ),
     ("DELETE FROM own", "INSERT INTO own VALUES ('aB')"),
     ("UPDATE v SET s = 'shut'", "INSERT INTO v (id, p, s) VALUES (2, 1, 'open')"),
     ("UPDATE v SET during = '[1,2)'", "INSERT INTO v (id, room, during) VALUES (2, 1, '[3,9)')"),
@@ -57,11 +61,14 @@ CONFLICTS = [
 ]
 # These touch nothing that the holder's rollback needs.
 INDEPENDENT = [
-    (DEBIT, "UPDATE account SET balance = 0 WHERE id = 2"), (DEBIT, "INSERT INTO card VALUES (9, 1)"),
-    ("INSERT INTO card VALUES (8, 1)", "INSERT INTO card VALUES (9, 1)"), ("INSERT INTO card VALUES (8, 1)", TOP_UP),
+    (DEBIT, "UPDATE account SET balance = 0 WHERE id = 2"),
+    (DEBIT, "INSERT INTO card VALUES (9, 1)"),
+    ("INSERT INTO card VALUES (8, 1)", "INSERT INTO card VALUES (9, 1)"),
+    ("INSERT INTO card VALUES (8, 1)", TOP_UP),
     ("DELETE FROM card", "INSERT INTO card VALUES (9, 2)"),
     ("DELETE FROM v", "INSERT INTO v (id, n, e, p, s, room, during) VALUES (2, 2, 'other', 1, 'shut', 2, '[1,5)')"),
-    ("INSERT INTO log VALUES (2, '{}')", "INSERT INTO log VALUES (2, '{}')"), ("DELETE FROM log", "INSERT INTO log VALUES (1, '{}')"),
+    ("INSERT INTO log VALUES (2, '{}')", "INSERT INTO log VALUES (2, '{}')"),
+    ("DELETE FROM log", "INSERT INTO log VALUES (1, '{}')"),
 ]
 
 
@@ -95,8 +102,11 @@ def test_a_direct_writer_waits_for_the_decision(w):
                     waiting.add_done_callback(lambda _: brake.sql("ROLLBACK"))
                 w.finish(xid, decision)
                 answer = waiting.result()
-                check(f"{level}: {text} after the {decision} of {held}",
-                      not answer.error if decision == "commit" else answer.state == "40001" and xid in answer.error["M"], answer.error)
+                check(
+                    f"{level}: {text} after the {decision} of {held}",
+                    not answer.error if decision == "commit" else answer.state == "40001" and xid in answer.error["M"],
+                    answer.error,
+                )
         for held, text in INDEPENDENT:
             xid = hold(w, db, held)
             writer.sql(text)
@@ -114,7 +124,11 @@ def test_an_old_snapshot_misses_no_lock(w):
             writer.sql(f"BEGIN ISOLATION LEVEL {level}; SELECT 1")
             xid = hold(w, db, held, rows="")
             answer = writer.attempt(text + "; SET CONSTRAINTS ALL IMMEDIATE")
-            check(f"{level}: {text} beside a newer {held}", answer.state in ("40001", "23503") or "DELETE FROM log" in text, answer.error)
+            check(
+                f"{level}: {text} beside a newer {held}",
+                answer.state in ("40001", "23503") or "DELETE FROM log" in text,
+                answer.error,
+            )
             writer.sql("ROLLBACK")
             w.finish(xid, "rollback")
     # The snapshot still shows a lock that is gone.
@@ -128,9 +142,11 @@ def test_an_old_snapshot_misses_no_lock(w):
 def test_a_deferred_constraint_is_guarded_at_the_commit(w):
     db = w.database(SCHEMA)
     writer = db.direct()
-    for text, held in (("INSERT INTO late_card VALUES (9, 9)", "INSERT INTO account VALUES (9)"),
-                       ("DELETE FROM account WHERE id = 3", "DELETE FROM late_card"),
-                       ("INSERT INTO v (id, late) VALUES (2, 1)", "UPDATE v SET late = NULL")):
+    for text, held in (
+        ("INSERT INTO late_card VALUES (9, 9)", "INSERT INTO account VALUES (9)"),
+        ("DELETE FROM account WHERE id = 3", "DELETE FROM late_card"),
+        ("INSERT INTO v (id, late) VALUES (2, 1)", "UPDATE v SET late = NULL"),
+    ):
         db.root.sql(ROWS)
         writer.sql("BEGIN; " + text)
         xid = hold(w, db, held, rows="")
@@ -138,8 +154,10 @@ def test_a_deferred_constraint_is_guarded_at_the_commit(w):
         w.finish(xid, "rollback")
         check_equal(text, waiting.result().state, "40001")
     # A migration may change rows and then their table.
-    writer.sql("BEGIN; INSERT INTO v (id, late) VALUES (5, 5); UPDATE late_card SET account = account; ALTER TABLE v ADD x int;"
-               "ALTER TABLE late_card ALTER account TYPE int8; COMMIT")
+    writer.sql(
+        "BEGIN; INSERT INTO v (id, late) VALUES (5, 5); UPDATE late_card SET account = account; ALTER TABLE v ADD x int;"
+        "ALTER TABLE late_card ALTER account TYPE int8; COMMIT"
+    )
     db.stop()
 
 
@@ -148,9 +166,13 @@ def test_waiters_give_way_to_the_holder(w):
     xid = hold(w, db, DEBIT)
     waiting = [db.blocked(db.direct(), "SET treaty.lock_wait = '10min'; " + TOP_UP)]
     waiting += [db.direct().later("SET treaty.lock_wait = '10min'; " + TOP_UP) for _ in range(2)]
-    until("they queue", lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'") == "2")
+    until(
+        "they queue", lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'") == "2"
+    )
     db.joined(xid).sql(DEBIT)
-    check("the first has given way", "waits for this session" in waiting[0].result().error["M"], waiting[0].result().error)
+    check(
+        "the first has given way", "waits for this session" in waiting[0].result().error["M"], waiting[0].result().error
+    )
     w.finish(xid, "commit")
     done = sum(not future.result().error for future in waiting)
     check_equal("the balance", db.root.sql("SELECT balance FROM account WHERE id = 1"), str(40 + 5 * done))
@@ -164,11 +186,17 @@ def test_a_waiter_gives_way_to_a_third_transaction(w):
         holder, third = w.begin(), w.begin()
         db.joined(holder).sql("UPDATE t SET n = n + 1 WHERE id = 1")
         db.joined(third).sql("UPDATE t SET n = n + 1 WHERE id = 2")
-        waiting = db.blocked(db.direct(), "SET treaty.lock_wait = '10min'; SELECT FROM t FOR UPDATE; UPDATE t SET n = 9 WHERE id = 1")
+        waiting = db.blocked(
+            db.direct(), "SET treaty.lock_wait = '10min'; SELECT FROM t FOR UPDATE; UPDATE t SET n = 9 WHERE id = 1"
+        )
         if not rolls_back:
             db.joined(third).sql("UPDATE t SET n = n + 1 WHERE id = 2")
         w.finish(third, "rollback")
-        check("it has given way", "another global transaction waits" in waiting.result().error["M"], waiting.result().error)
+        check(
+            "it has given way",
+            "another global transaction waits" in waiting.result().error["M"],
+            waiting.result().error,
+        )
         w.finish(holder, "rollback")
     db.stop()
 
@@ -176,10 +204,14 @@ def test_a_waiter_gives_way_to_a_third_transaction(w):
 def test_a_wait_ends(w):
     db = w.database(SCHEMA)
     xid = hold(w, db, DEBIT)
-    db.direct().fails("SET treaty.lock_wait = '50ms'; " + TOP_UP, "40001", xid, "public.account", "treaty tx show", "cancel handler")
+    db.direct().fails(
+        "SET treaty.lock_wait = '50ms'; " + TOP_UP, "40001", xid, "public.account", "treaty tx show", "cancel handler"
+    )
     db.direct().fails("SET lock_timeout = '50ms'; " + TOP_UP, "55P03", xid)
     db.direct().fails("SET statement_timeout = '50ms'; " + TOP_UP, "57014")
-    db.root.fails("SET LOCAL treaty.lock_wait = '50ms'; SET LOCAL session_replication_role = replica; " + TOP_UP, "40001", xid)
+    db.root.fails(
+        "SET LOCAL treaty.lock_wait = '50ms'; SET LOCAL session_replication_role = replica; " + TOP_UP, "40001", xid
+    )
     db.direct().fails("SET treaty.bypass = on; " + TOP_UP, "42501", "treaty.bypass")
     w.finish(xid, "rollback")
     db.stop()
@@ -189,8 +221,11 @@ def test_a_writer_behind_the_rollback_finds_its_row(w):
     """The undo has locked the row, and waits for the second."""
     db = w.database(SCHEMA + "CREATE TABLE z (id int PRIMARY KEY);")
     queue = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
-    for held, text, table in ((DEBIT, TOP_UP, "account"), ("UPDATE log SET j = '[]'", "UPDATE log SET n = 7 WHERE n = 1", "log"),
-                              ("UPDATE v SET id = 5", "UPDATE v SET p = 7 WHERE n = 1", "v")):
+    for held, text, table in (
+        (DEBIT, TOP_UP, "account"),
+        ("UPDATE log SET j = '[]'", "UPDATE log SET n = 7 WHERE n = 1", "log"),
+        ("UPDATE v SET id = 5", "UPDATE v SET p = 7 WHERE n = 1", "v"),
+    ):
         xid = hold(w, db, held + "; INSERT INTO z VALUES (1)")
         locker, writer = db.direct(), db.direct()
         locker.sql("BEGIN; SELECT FROM z FOR UPDATE")
@@ -227,11 +262,13 @@ def test_a_deadlock_across_databases_ends(w):
         older, younger = hold(w, a, DEBIT), hold(w, b, DEBIT)
         sessions = {older: b.joined(older), younger: a.joined(younger)}
         waiting = {xid: session.later(form.format(TOP_UP)) for xid, session in sessions.items()}
-        victim = until("one gives up", lambda waiting=waiting: next((xid for xid, f in waiting.items() if f.done()), None))
+        victim = until(
+            "one gives up", lambda waiting=waiting: next((xid for xid, f in waiting.items() if f.done()), None)
+        )
         check_equal("its error", waiting.pop(victim).result().state, "40001")
         sessions[victim].close()
         w.finish(victim, "rollback")
-        (other, future), = waiting.items()
+        ((other, future),) = waiting.items()
         check_equal("the other one", future.result().state, None if form == "{}" else "40001")
         sessions[other].close()
         w.finish(other, "rollback")
@@ -250,7 +287,11 @@ def test_a_locking_read_waits_if_it_asks(w):
         waiting = db.blocked(reader, "SELECT balance FROM account a WHERE treaty_at.wait(a) AND id = 1 FOR UPDATE")
         w.finish(xid, decision)
         answer = waiting.result()
-        check("the decided value", answer.rows == balance or decision == "rollback" and answer.state == "40001", vars(answer))
+        check(
+            "the decided value",
+            answer.rows == balance or decision == "rollback" and answer.state == "40001",
+            vars(answer),
+        )
     reader.fails("SELECT treaty_at.wait(1)", "22023", "row of a table")
     db.stop()
 
@@ -258,12 +299,16 @@ def test_a_locking_read_waits_if_it_asks(w):
 def test_truncate_and_ddl_wait(w):
     db = w.database(SCHEMA + "CREATE TABLE gone (n int);")
     migrator = db.direct()
-    for held, text in ((DEBIT, "TRUNCATE account CASCADE"), (DEBIT, "ALTER TABLE account ADD note text"),
-                       (DEBIT, "ALTER TABLE account ALTER balance TYPE int USING balance * 100"),
-                       (DEBIT, "ALTER TABLE account ADD CHECK (balance < 90 OR id > 1) NOT VALID"),
-                       ("UPDATE card SET account = 1", "CREATE UNIQUE INDEX ON card (account)"),
-                       ("UPDATE v SET p = 2", "ALTER TYPE state RENAME VALUE 'shut' TO 'closed'"),
-                       ("INSERT INTO part VALUES (1)", "TRUNCATE part CASCADE"), ("INSERT INTO gone VALUES (1)", "DROP TABLE gone")):
+    for held, text in (
+        (DEBIT, "TRUNCATE account CASCADE"),
+        (DEBIT, "ALTER TABLE account ADD note text"),
+        (DEBIT, "ALTER TABLE account ALTER balance TYPE int USING balance * 100"),
+        (DEBIT, "ALTER TABLE account ADD CHECK (balance < 90 OR id > 1) NOT VALID"),
+        ("UPDATE card SET account = 1", "CREATE UNIQUE INDEX ON card (account)"),
+        ("UPDATE v SET p = 2", "ALTER TYPE state RENAME VALUE 'shut' TO 'closed'"),
+        ("INSERT INTO part VALUES (1)", "TRUNCATE part CASCADE"),
+        ("INSERT INTO gone VALUES (1)", "DROP TABLE gone"),
+    ):
         xid = hold(w, db, held)
         waiting = db.blocked(migrator, f"BEGIN; {text}; ROLLBACK")
         w.finish(xid, "rollback")
@@ -274,7 +319,11 @@ def test_truncate_and_ddl_wait(w):
         w.finish(xid, "commit")
         check_equal(f"{text} goes on", waiting.result().error, None)
     xid = hold(w, db, DEBIT)
-    for text in ("CREATE INDEX CONCURRENTLY ON account (balance)", "COMMENT ON TABLE account IS 'x'", "GRANT SELECT ON account TO PUBLIC"):
+    for text in (
+        "CREATE INDEX CONCURRENTLY ON account (balance)",
+        "COMMENT ON TABLE account IS 'x'",
+        "GRANT SELECT ON account TO PUBLIC",
+    ):
         migrator.sql(text)
     w.finish(xid, "rollback")
     db.stop()
@@ -283,20 +332,43 @@ def test_truncate_and_ddl_wait(w):
 def test_the_guard_follows_migrations(w):
     db = w.database("CREATE TABLE first (id int PRIMARY KEY)")
     migrator = db.direct()
-    for text in ("CREATE SCHEMA s CREATE TABLE parent (id int PRIMARY KEY, old int) CREATE TABLE child (parent int, gone int)",
-                 "ALTER TABLE s.child ADD FOREIGN KEY (parent) REFERENCES s.parent", "ALTER TABLE s.parent RENAME id TO number",
-                 "CREATE UNIQUE INDEX CONCURRENTLY ON s.parent (old)", "ALTER TABLE s.parent RENAME old TO code",
-                 "CREATE UNIQUE INDEX dropped ON s.child (gone)", "DROP INDEX CONCURRENTLY s.dropped", "ALTER TABLE s.child DROP gone",
-                 "ALTER TABLE s.parent RENAME TO mother", "ALTER SCHEMA s RENAME TO shop", "CREATE TABLE shop.parent AS SELECT 1 AS n",
-                 "ALTER TABLE shop.mother DISABLE TRIGGER USER", "DROP TRIGGER treaty_capture_needs_0_5 ON shop.child", "DROP TABLE first",
-                 "INSERT INTO shop.mother VALUES (1, 1)"):
+    for text in (
+        "CREATE SCHEMA s CREATE TABLE parent (id int PRIMARY KEY, old int) CREATE TABLE child (parent int, gone int)",
+        "ALTER TABLE s.child ADD FOREIGN KEY (parent) REFERENCES s.parent",
+        "ALTER TABLE s.parent RENAME id TO number",
+        "CREATE UNIQUE INDEX CONCURRENTLY ON s.parent (old)",
+        "ALTER TABLE s.parent RENAME old TO code",
+        "CREATE UNIQUE INDEX dropped ON s.child (gone)",
+        "DROP INDEX CONCURRENTLY s.dropped",
+        "ALTER TABLE s.child DROP gone",
+        "ALTER TABLE s.parent RENAME TO mother",
+        "ALTER SCHEMA s RENAME TO shop",
+        "CREATE TABLE shop.parent AS SELECT 1 AS n",
+        "ALTER TABLE shop.mother DISABLE TRIGGER USER",
+        "DROP TRIGGER treaty_capture_needs_0_5 ON shop.child",
+        "DROP TABLE first",
+        "INSERT INTO shop.mother VALUES (1, 1)",
+    ):
         migrator.sql(text)
-    check_equal("three functions for each table", db.root.sql("SELECT count(*) FROM pg_proc WHERE proname LIKE 'capture\\_%'"), "9")
+    check_equal(
+        "three functions for each table",
+        db.root.sql("SELECT count(*) FROM pg_proc WHERE proname LIKE 'capture\\_%'"),
+        "9",
+    )
     before = db.dump()
-    xid = hold(w, db, "UPDATE shop.mother SET code = 2; INSERT INTO shop.mother VALUES (2); INSERT INTO shop.child VALUES (1);"
-                      "DELETE FROM shop.parent", rows="")
+    xid = hold(
+        w,
+        db,
+        "UPDATE shop.mother SET code = 2; INSERT INTO shop.mother VALUES (2); INSERT INTO shop.child VALUES (1);"
+        "DELETE FROM shop.parent",
+        rows="",
+    )
     migrator.sql("SET treaty.lock_wait = '1ms'")
-    for text in ("INSERT INTO shop.mother VALUES (3, 1)", "INSERT INTO shop.child VALUES (2)", "DELETE FROM shop.child"):
+    for text in (
+        "INSERT INTO shop.mother VALUES (3, 1)",
+        "INSERT INTO shop.child VALUES (2)",
+        "DELETE FROM shop.child",
+    ):
         migrator.fails(text, "40001", xid)
     w.finish(xid, "rollback")
     check("it is undone", db.dump() == before)
@@ -317,9 +389,14 @@ def test_phase_two_and_phase_one_keep_their_order(w):
     for decision, left in (("commit", "1"), ("rollback", "0")):
         xid = hold(w, db, DEBIT)
         slow = db.direct()
-        slow.sql(f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO log VALUES (9); SELECT treaty_at.seal('{xid}')")
+        slow.sql(
+            f"BEGIN; SELECT treaty_at.join('{xid}', true); INSERT INTO log VALUES (9); SELECT treaty_at.seal('{xid}')"
+        )
         w.tc.decide(xid, decision)
-        until("phase two waits", lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'") == "1")
+        until(
+            "phase two waits",
+            lambda: db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'") == "1",
+        )
         slow.sql("COMMIT")
         w.finish(xid, decision)
         check_equal("its row", db.root.sql("SELECT count(*) FROM log WHERE n = 9"), left)
@@ -356,7 +433,10 @@ def test_an_ordered_commit_releases_its_locks_first(w):
     db.root.sql(ROWS)
     w.tc.answers["/stuck/confirm"] = 500
     xid = w.tc.api("transactions", {"name": "ordered", "ordered": True})["xid"]
-    w.tc.api(f"transactions/{xid}/branches", {"mode": "TCC", "confirm": w.tc.url + "/stuck/confirm", "cancel": w.tc.url + "/cancel"})
+    w.tc.api(
+        f"transactions/{xid}/branches",
+        {"mode": "TCC", "confirm": w.tc.url + "/stuck/confirm", "cancel": w.tc.url + "/cancel"},
+    )
     db.joined(xid).sql(DEBIT)
     w.tc.decide(xid, "commit")
     until("the AT branch is done", lambda: "Committed" in w.tc.api("transactions/" + xid)["branches"][1]["status"])
@@ -366,7 +446,11 @@ def test_an_ordered_commit_releases_its_locks_first(w):
 
 
 def test_a_strict_proxy_keeps_its_meaning(w):
-    db = w.database(SCHEMA + "CREATE FUNCTION pay() RETURNS void LANGUAGE sql AS $$ UPDATE account SET balance = 0 WHERE id = 2 $$;", serve=False)
+    db = w.database(
+        SCHEMA
+        + "CREATE FUNCTION pay() RETURNS void LANGUAGE sql AS $$ UPDATE account SET balance = 0 WHERE id = 2 $$;",
+        serve=False,
+    )
     db.serve("--strict")
     xid = hold(w, db, DEBIT)
     unbound = db.joined("")

@@ -1,4 +1,5 @@
 """Clients that keep working while servers go away, for the tests that put capture under load."""
+
 import http.client
 import random
 import struct
@@ -54,10 +55,13 @@ class Coordinator:
     def request(self, path, body=None):
         def answered():
             try:
-                status, found = fetch(self.url + path, body, {"Authorization": "Bearer " + self.token.read_text().strip()})
+                status, found = fetch(
+                    self.url + path, body, {"Authorization": "Bearer " + self.token.read_text().strip()}
+                )
             except (OSError, http.client.HTTPException):
                 return None
             return status < 500 and status != 401 and (status, found)
+
         return until(f"treatyd answers for transactions{path}", answered)
 
     def begin(self):
@@ -98,6 +102,7 @@ class Workers:
                 self.failures.append(failure.code)
             except Exception:
                 self.failures.append(traceback.format_exc())
+
         rng = random.Random(f"{self.seed}/{len(self.threads)}")
         self.threads.append(threading.Thread(target=repeat, args=(rng,), daemon=True))
         self.threads[-1].start()

@@ -5,6 +5,7 @@ PgBouncer and migration tools.
 
 The oracle is the application's rows as pg_dump prints them, before the writes or in a twin.
 """
+
 import functools
 import json
 import os
@@ -32,29 +33,38 @@ BEGIN
 END $$;
 CREATE TRIGGER book AFTER INSERT ON entry FOR EACH ROW EXECUTE FUNCTION book();
 """
-SCHEMA = TABLES + """
+SCHEMA = (
+    TABLES
+    + """
 INSERT INTO account SELECT n, n || '@example.com', 100 FROM generate_series(1, 9) n;
 INSERT INTO entry (account, amount) VALUES (1, 10), (2, 20);
 INSERT INTO rate VALUES ('eur', 1), ('usd', 1.1);
 """
-WORK = ("INSERT INTO entry (account, amount) VALUES (1, -30)",
-        "DELETE FROM account WHERE id = 2",
-        "INSERT INTO account VALUES (20, 'new@example.com', 0)",
-        "UPDATE rate SET value = 2 WHERE currency = 'usd'")
+)
+WORK = (
+    "INSERT INTO entry (account, amount) VALUES (1, -30)",
+    "DELETE FROM account WHERE id = 2",
+    "INSERT INTO account VALUES (20, 'new@example.com', 0)",
+    "UPDATE rate SET value = 2 WHERE currency = 'usd'",
+)
 # Each of these needs a row or a value that WORK holds.
-CONFLICTS = ("UPDATE account SET balance = 0 WHERE id = 1",
-             "INSERT INTO account VALUES (2, 'other@example.com', 0)",
-             "INSERT INTO account VALUES (30, '2@example.com', 0)",
-             "INSERT INTO entry (account, amount) VALUES (20, 0)",
-             "DELETE FROM rate WHERE currency = 'usd'",
-             "DELETE FROM audit",
-             "TRUNCATE rate",
-             "ALTER TABLE account DROP COLUMN email")
+CONFLICTS = (
+    "UPDATE account SET balance = 0 WHERE id = 1",
+    "INSERT INTO account VALUES (2, 'other@example.com', 0)",
+    "INSERT INTO account VALUES (30, '2@example.com', 0)",
+    "INSERT INTO entry (account, amount) VALUES (20, 0)",
+    "DELETE FROM rate WHERE currency = 'usd'",
+    "DELETE FROM audit",
+    "TRUNCATE rate",
+    "ALTER TABLE account DROP COLUMN email",
+)
 # The options of pg_dump, and those of pg_restore or None for psql.
-DUMPS = {"plain": ((), None),
-         "parallel": (("-Fc",), ("-j", "4")),
-         "no owner": (("-Fc",), ("--no-owner", "-1")),
-         "schema only": (("--schema-only",), None)}
+DUMPS = {
+    "plain": ((), None),
+    "parallel": (("-Fc",), ("-j", "4")),
+    "no owner": (("-Fc",), ("--no-owner", "-1")),
+    "schema only": (("--schema-only",), None),
+}
 PSQL = ("psql", "-qXw", "-v", "ON_ERROR_STOP=1")
 
 
@@ -79,8 +89,16 @@ def shop(w, serve=True):
 
 
 def rows(db):
-    lines = output(db.w.pg_program("pg_dump"), "--data-only", "--inserts", "-n", "public", "-T", "undo_log*",
-                   db.w.dsn_of("treaty", db.name)).splitlines()
+    lines = output(
+        db.w.pg_program("pg_dump"),
+        "--data-only",
+        "--inserts",
+        "-n",
+        "public",
+        "-T",
+        "undo_log*",
+        db.w.dsn_of("treaty", db.name),
+    ).splitlines()
     return sorted(line for line in lines if line.startswith("INSERT"))
 
 
@@ -135,12 +153,15 @@ def check_rollback(db, statements=WORK):
 
 def commit(db, xid):
     db.w.finish(xid, "commit")
-    until(f"{xid} releases its rows",
-          lambda: db.root.sql(f"SELECT count(*) FROM treaty_at.change WHERE xid = '{xid}'") == "0")
+    until(
+        f"{xid} releases its rows",
+        lambda: db.root.sql(f"SELECT count(*) FROM treaty_at.change WHERE xid = '{xid}'") == "0",
+    )
 
 
 def await_status(w, xid, *statuses):
     """Retries phase two at once, because an agent defers it for some seconds on a server that is new to it."""
+
     def reached():
         if w.tc.status(xid) == "RollbackRetrying":
             w.tc.treaty("tx", "retry", xid, "--reason", "test", "--yes")
@@ -158,18 +179,25 @@ def restart_server(w):
 
 # ---- dumps ----
 
+
 def restore(db, kind="plain"):
     """A copy in a new database, without a proxy."""
     w, (dump_options, restore_options) = db.w, DUMPS[kind]
     copy, path = w.database("", install=False, serve=False), f"{w.folder}/dump"
     output(w.pg_program("pg_dump"), *dump_options, "-f", path, db.admin_dsn)
     done = subprocess.run(
-        [*PSQL, "-f", path, copy.admin_dsn] if restore_options is None
+        [*PSQL, "-f", path, copy.admin_dsn]
+        if restore_options is None
         else [w.pg_program("pg_restore"), *restore_options, "-d", copy.admin_dsn, path],
-        capture_output=True, text=True, check=False)
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check(f"the {kind} dump is restored without a warning", done.returncode == 0 and not done.stderr, done.stderr)
     if kind == "no owner":
-        copy.root.sql("GRANT ALL ON ALL TABLES IN SCHEMA public TO app; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO app")
+        copy.root.sql(
+            "GRANT ALL ON ALL TABLES IN SCHEMA public TO app; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO app"
+        )
     return copy
 
 
@@ -184,8 +212,10 @@ def test_a_restored_dump_is_captured_and_can_be_migrated(w):
         check_ready(copy)
         copy.serve()
         check_rollback(copy)
-        copy.root.sql("ALTER TABLE account ADD nick text UNIQUE; ALTER TABLE audit RENAME TO trail;"
-                      "CREATE TABLE audit (note text); GRANT ALL ON audit TO app")
+        copy.root.sql(
+            "ALTER TABLE account ADD nick text UNIQUE; ALTER TABLE audit RENAME TO trail;"
+            "CREATE TABLE audit (note text); GRANT ALL ON audit TO app"
+        )
         check_ready(copy)
         check_rollback(copy, (*WORK, "UPDATE account SET nick = 'n' || id", "DELETE FROM trail"))
         copy.stop()
@@ -198,8 +228,10 @@ def test_a_granted_owner_can_still_dump(w):
 
 
 def test_an_install_repairs_a_dump_without_privileges(w):
-    usable = ("SELECT proname FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace"
-              " AND has_function_privilege('app', oid, 'EXECUTE') ORDER BY 1")
+    usable = (
+        "SELECT proname FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace"
+        " AND has_function_privilege('app', oid, 'EXECUTE') ORDER BY 1"
+    )
     db, copy = shop(w, serve=False), w.database("", install=False, serve=False)
     output(*PSQL, copy.admin_dsn, input=output(w.pg_program("pg_dump"), "--no-privileges", db.admin_dsn) + "\n")
     for dsn in (copy.dsn, copy.admin_dsn):
@@ -309,13 +341,26 @@ def test_a_backup_between_two_local_transactions_leaves_orphans(w):
         check_equal(f"the exit status of {options}", resolve(*options).returncode, 2)
     db.root.sql(f"BEGIN; SET LOCAL treaty.bypass = on; {debit(3)}; COMMIT")
     done = resolve("--undo", "--yes")
-    check("a dirty orphan does not stop the next", done.returncode == 6 and "1 of 2" in done.stdout and half in done.stderr, done)
+    check(
+        "a dirty orphan does not stop the next",
+        done.returncode == 6 and "1 of 2" in done.stdout and half in done.stderr,
+        done,
+    )
     check_equal("the holders", holders(), {half, active})
-    check_equal("the second run", json.loads(resolve("--undo", "--overwrite", "--yes", "--json").stdout),
-                {"orphans": 1, "resolved": 1, "changes": 1, "other_holders": 1})
+    check_equal(
+        "the second run",
+        json.loads(resolve("--undo", "--overwrite", "--yes", "--json").stdout),
+        {"orphans": 1, "resolved": 1, "changes": 1, "other_holders": 1},
+    )
     # Without a restore, a local transaction that failed after its registration is not missed.
-    w.tc.api(f"transactions/{active}/branches", json.loads((session := db.direct()).sql(
-        f"BEGIN; SELECT treaty_at.join('{active}', seal => true); {debit(9)}; SELECT treaty_at.seal('{active}')")))
+    w.tc.api(
+        f"transactions/{active}/branches",
+        json.loads(
+            (session := db.direct()).sql(
+                f"BEGIN; SELECT treaty_at.join('{active}', seal => true); {debit(9)}; SELECT treaty_at.seal('{active}')"
+            )
+        ),
+    )
     session.sql("ROLLBACK")
     commit(db, active)
     check_equal("the balances", [balance(db, account) for account in range(3, 8)], [100, 70, 100, 70, 70])
@@ -326,18 +371,24 @@ def test_a_backup_between_two_local_transactions_leaves_orphans(w):
 def test_a_resolve_against_the_later_outcome_hangs_the_transaction(w):
     db = shop(w)
     for account, (choice, decision) in enumerate(
-            (("--keep", "commit"), ("--undo", "rollback"), ("--keep", "rollback"), ("--undo", "commit")), 3):
+        (("--keep", "commit"), ("--undo", "rollback"), ("--keep", "rollback"), ("--undo", "commit")), 3
+    ):
         xid = write(db, debit(account))
         w.tc.good("at", "resolve", db.dsn, xid, choice)
         if (choice == "--keep") == (decision == "commit"):
             w.finish(xid, decision)
         else:
             w.tc.decide(xid, decision)
-            until(f"{xid} ends or hangs", lambda xid=xid: xid not in w.tc.good("tx", "list").split()
-                  or w.tc.api("transactions/" + xid)["hung"])
+            until(
+                f"{xid} ends or hangs",
+                lambda xid=xid: xid not in w.tc.good("tx", "list").split() or w.tc.api("transactions/" + xid)["hung"],
+            )
             shown = w.tc.good("tx", "show", xid)
-            check(f"a {decision} after {choice} hangs, and says why",
-                  w.tc.api("transactions/" + xid).get("hung") and "treaty at resolve" in shown, shown)
+            check(
+                f"a {decision} after {choice} hangs, and says why",
+                w.tc.api("transactions/" + xid).get("hung") and "treaty at resolve" in shown,
+                shown,
+            )
         check_equal("the balance", balance(db, account), 70 if choice == "--keep" else 100)
     db.stop()
 
@@ -351,7 +402,9 @@ def test_rename_releases_the_locks_of_a_copy_and_refuses_on_the_original(w):
     check("the original refuses", done.returncode == 5 and xid in done.stderr, done)
     check_guarded(db, xid)
     done = w.tc.treaty("database", "rename", copy.dsn)
-    check("the copy's undecided rows are mentioned", done.returncode == 0 and "keeps the rows of 1 " in done.stderr, done)
+    check(
+        "the copy's undecided rows are mentioned", done.returncode == 0 and "keeps the rows of 1 " in done.stderr, done
+    )
     check_restored(copy, written)
     copy.serve()
     w.finish(xid, "rollback")
@@ -417,6 +470,7 @@ def test_a_second_coordinator_respects_the_rows_of_the_first_and_lists_them_as_o
 
 
 # ---- replication ----
+
 
 def test_phase_two_waits_while_the_server_is_fenced(w):
     def fence(value):
@@ -484,8 +538,13 @@ def test_a_promoted_replica_guards_and_undoes_the_rows_that_it_has(w):
     for db in databases:
         w.tc.decide(lost[db], "rollback")
     await_status(w, lost[listed], "Rollbacked")
-    until("the lost branch gets an answer", lambda: w.tc.status(lost[moved]) == "Rollbacked"
-          or "not known to be its successor" in w.tc.good("tx", "show", lost[moved]))
+    until(
+        "the lost branch gets an answer",
+        lambda: (
+            w.tc.status(lost[moved]) == "Rollbacked"
+            or "not known to be its successor" in w.tc.good("tx", "show", lost[moved])
+        ),
+    )
     check("the lost branch waits for an operator", w.tc.status(lost[moved]) != "Rollbacked")
     w.tc.good("database", "adopt", moved.dsn)
     await_status(w, lost[moved], "Rollbacked")
@@ -510,7 +569,9 @@ def test_a_subscriber_sees_commits_and_rollbacks(w):
     check("no warning", "publication" not in check_ready(db))
     # In one cluster, CREATE SUBSCRIPTION would wait for itself while it creates the slot.
     db.root.sql("SELECT pg_create_logical_replication_slot('shop', 'pgoutput')")
-    subscriber.root.sql(f"CREATE SUBSCRIPTION shop CONNECTION '{db.admin_dsn}' PUBLICATION shop WITH (create_slot = false)")
+    subscriber.root.sql(
+        f"CREATE SUBSCRIPTION shop CONNECTION '{db.admin_dsn}' PUBLICATION shop WITH (create_slot = false)"
+    )
     before = rows(db)
     until("the subscriber has the first copy", lambda: rows(subscriber) == before)
     for decision in ("rollback", "commit"):
@@ -554,13 +615,27 @@ def test_a_publication_of_all_tables_needs_consent_or_gets_a_warning(w):
 
 # ---- tools ----
 
+
 def test_pg_repack_keeps_undecided_rows_and_the_rollbacks_that_run_meanwhile(w):
     def repack(db, *tables):
-        return [w.pg_program("pg_repack"), "--no-kill-backend", "-h", "127.0.0.1", "-p", str(urlsplit(db.dsn).port),
-                "-U", "treaty", "-d", db.name, *(f"--table={table}" for table in tables)]
+        return [
+            w.pg_program("pg_repack"),
+            "--no-kill-backend",
+            "-h",
+            "127.0.0.1",
+            "-p",
+            str(urlsplit(db.dsn).port),
+            "-U",
+            "treaty",
+            "-d",
+            db.name,
+            *(f"--table={table}" for table in tables),
+        ]
 
     def files(db):
-        return set(db.root.sql("SELECT relfilenode FROM pg_class WHERE relname IN ('account', 'entry', 'rate')").split())
+        return set(
+            db.root.sql("SELECT relfilenode FROM pg_class WHERE relname IN ('account', 'entry', 'rate')").split()
+        )
 
     if os.environ.get("SERVERS_POSTGRESQL", "postgresql") != "postgresql":
         print("  skipped: pg_repack is installed only for the system's PostgreSQL")
@@ -584,9 +659,14 @@ def test_pg_repack_keeps_undecided_rows_and_the_rollbacks_that_run_meanwhile(w):
         older.sql("BEGIN; SELECT 1")
         running = Process(repack(db, "account"), f"{w.folder}/repack.log").start()
         running.says("Waiting for")
-        check_equal("pg_repack's tables and their triggers", db.root.sql(
-            "SELECT count(DISTINCT c.oid), count(g.oid) FROM pg_class c LEFT JOIN pg_trigger g ON g.tgrelid = c.oid"
-            " WHERE c.relnamespace = 'repack'::regnamespace AND c.relkind = 'r'"), "2|0")
+        check_equal(
+            "pg_repack's tables and their triggers",
+            db.root.sql(
+                "SELECT count(DISTINCT c.oid), count(g.oid) FROM pg_class c LEFT JOIN pg_trigger g ON g.tgrelid = c.oid"
+                " WHERE c.relnamespace = 'repack'::regnamespace AND c.relkind = 'r'"
+            ),
+            "2|0",
+        )
         w.tc.good("at", "check", db.dsn)
         w.finish(write(db, *WORK), "rollback")
         w.finish(earlier, "rollback")
@@ -606,9 +686,14 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
         clients = [Session(pooled) for _ in range(pool_size)]
         for client in clients:
             client.sql("BEGIN")
-            check_equal("a pooled connection's state", client.sql(
-                "SELECT concat(current_setting('treaty.xid', true), current_setting('treaty.branch', true)), count(*)"
-                " FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"), "|0")
+            check_equal(
+                "a pooled connection's state",
+                client.sql(
+                    "SELECT concat(current_setting('treaty.xid', true), current_setting('treaty.branch', true)), count(*)"
+                    " FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"
+                ),
+                "|0",
+            )
         for client in clients:
             client.sql(f"{debit(9)}; COMMIT")
             client.close()
@@ -616,10 +701,12 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
     db, twin = shop(w, serve=False), w.database(SCHEMA, install=False, serve=False)
     port, pool_size, path = free_port(), 3, f"{w.folder}/pgbouncer.ini"
     with open(path, "w", encoding="ascii") as file:
-        file.write(f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
-                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-                   f"pool_mode = transaction\ndefault_pool_size = {pool_size}\nserver_round_robin = 1\n"
-                   + ("user = postgres\n" if os.geteuid() == 0 else ""))
+        file.write(
+            f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+            f"pool_mode = transaction\ndefault_pool_size = {pool_size}\nserver_round_robin = 1\n"
+            + ("user = postgres\n" if os.geteuid() == 0 else "")
+        )
     pooler = Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port)
     pooled = with_port(db.dsn, port)
     db.proxy = w.proxy(databases=[pooled])
@@ -683,10 +770,14 @@ def test_treaty_run_undoes_a_data_only_dump_that_fails_at_its_end(w):
 
 
 # These mostly wait, so they run beside the others on a server of their own. The last one ends that server.
-apart = {test.__name__: test for test in (
-    test_a_second_coordinator_respects_the_rows_of_the_first_and_lists_them_as_orphans,
-    test_a_mistaken_rename_after_a_restart_never_fakes_a_rollback,
-    test_a_promoted_replica_guards_and_undoes_the_rows_that_it_has)}
+apart = {
+    test.__name__: test
+    for test in (
+        test_a_second_coordinator_respects_the_rows_of_the_first_and_lists_them_as_orphans,
+        test_a_mistaken_rename_after_a_restart_never_fakes_a_rollback,
+        test_a_promoted_replica_guards_and_undoes_the_rows_that_it_has,
+    )
+}
 with ThreadPoolExecutor(1) as pool:
     beside = pool.submit(main, apart)
     main({name: test for name, test in globals().items() if name not in apart})

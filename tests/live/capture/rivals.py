@@ -8,6 +8,7 @@ database without Treaty, on which the rival ran alone: the rival must get the tw
 tables, or get a conflict and leave nothing. COUNT cases of each mode are drawn with SEED; COUNT=0 runs all.
 ONLY=word,word keeps the cases that have all those words.
 """
+
 import itertools
 import os
 import random
@@ -24,9 +25,13 @@ LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
 # its last row. With "snapshot" the rival begins before the rollback, and runs after it.
 MOMENTS = ("open", "undecided", "undoing", "snapshot")
 # Every run has these, beside its sample.
-ALWAYS = [("deposit", "for UPDATE", "read committed", "undecided"), ("deposit", "lock alone", "autocommit", "open"),
-          ("deposit", "cursor", "read committed", "undecided"), ("insert", "skip a new login", "read committed", "open"),
-          ("swap", "update", "autocommit", "undecided")]
+ALWAYS = [
+    ("deposit", "for UPDATE", "read committed", "undecided"),
+    ("deposit", "lock alone", "autocommit", "open"),
+    ("deposit", "cursor", "read committed", "undecided"),
+    ("insert", "skip a new login", "read committed", "open"),
+    ("swap", "update", "autocommit", "undecided"),
+]
 
 
 class Proxied:
@@ -52,8 +57,12 @@ class Extended(Proxied):
 class Library:
     def __init__(self, db):
         self.xid = None
-        self.shell = subprocess.Popen([os.environ["CAPTURE_SHELL"], db.w.coordinator, db.dsn],
-                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.shell = subprocess.Popen(
+            [os.environ["CAPTURE_SHELL"], db.w.coordinator, db.dsn],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
 
     def join(self, xid):
         self.xid = xid
@@ -62,7 +71,9 @@ class Library:
         print(self.xid, text, file=self.shell.stdin, flush=True)
         state, tag, *rows = self.shell.stdout.readline().rstrip("\n").split("\t")
         failed = state != "00000"
-        return SimpleNamespace(state=state if failed else None, tag=tag, rows="\n".join(rows), error=failed and {"M": tag})
+        return SimpleNamespace(
+            state=state if failed else None, tag=tag, rows="\n".join(rows), error=failed and {"M": tag}
+        )
 
     def close(self):
         self.shell.stdin.close()
@@ -105,19 +116,29 @@ class Arena:
             self.twin.sql(";".join(ROWS))
             untouched = self.twin.sql(STATE)
             begin(self.twin, "read committed")
-            self.alone[rival] = *play(self.twin, RIVALS[rival].statements, "read committed"), self.twin.sql(STATE), untouched
+            self.alone[rival] = (
+                *play(self.twin, RIVALS[rival].statements, "read committed"),
+                self.twin.sql(STATE),
+                untouched,
+            )
         return self.alone[rival]
 
     def waiters(self):
-        in_database = self.db.root.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout')"
-                                       " AND datname = current_database()")
+        in_database = self.db.root.sql(
+            "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout')"
+            " AND datname = current_database()"
+        )
         return int(in_database) + ("\ntreaty_lock_waiters 0\n" not in self.w.request("/metrics"))
 
     def hold(self, xid, holder, moment):
         """Leaves the local transaction open. False if the parser refuses it."""
         self.holder.join(xid)
         # The parser undoes the first write last, and capture locks the last table last.
-        for text in ["BEGIN", *["INSERT INTO last_row VALUES (1)"] * (moment == "undoing"), *HOLDERS[holder].statements]:
+        for text in [
+            "BEGIN",
+            *["INSERT INTO last_row VALUES (1)"] * (moment == "undoing"),
+            *HOLDERS[holder].statements,
+        ]:
             if state := self.holder.attempt(text).state:
                 check(text, self.mode == "parser" and state == "0A000", state)
                 self.holder.attempt("ROLLBACK")
@@ -169,18 +190,24 @@ class Arena:
             # PostgreSQL's own answer to a duplicate. Capture waits first if it can see that row.
             if error == "23505" and (self.mode == "parser" or moment == "open"):
                 return "violation"
-        if not error and tables == twin_tables and seen == twin_seen[:len(seen)]:
+        if not error and tables == twin_tables and seen == twin_seen[: len(seen)]:
             return "as alone"
-        print(f"wrong: {self.mode} {case}\n  saw {seen}, left {tables}\n  alone {twin_seen}, left {twin_tables}", flush=True)
+        print(
+            f"wrong: {self.mode} {case}\n  saw {seen}, left {tables}\n  alone {twin_seen}, left {twin_tables}",
+            flush=True,
+        )
         return "wrong"
 
 
 def cases(mode):
     for case in itertools.product(HOLDERS, RIVALS, LEVELS, MOMENTS, CLIENTS):
         holder, rival, level, moment, _ = case
-        if (can_meet(holder, rival, moment == "open") and not (RIVALS[rival].skips and (moment in ("open", "undoing") or mode == "parser"))
-                and (level != "autocommit" or runs_in_autocommit(rival))
-                and not (moment == "snapshot" and level in LEVELS[:2])):
+        if (
+            can_meet(holder, rival, moment == "open")
+            and not (RIVALS[rival].skips and (moment in ("open", "undoing") or mode == "parser"))
+            and (level != "autocommit" or runs_in_autocommit(rival))
+            and not (moment == "snapshot" and level in LEVELS[:2])
+        ):
             yield case
 
 
@@ -188,7 +215,9 @@ def run(w, mode):
     words = [word for word in os.environ.get("ONLY", "").split(",") if word]
     chosen = [case for case in cases(mode) if all(word in case for word in words)]
     if 0 < (count := int(os.environ.get("COUNT", "60"))) < len(chosen):
-        chosen = [case for case in chosen if case[:4] in ALWAYS] + random.Random(int(os.environ.get("SEED", "1"))).sample(chosen, count)
+        chosen = [case for case in chosen if case[:4] in ALWAYS] + random.Random(
+            int(os.environ.get("SEED", "1"))
+        ).sample(chosen, count)
     arena = Arena(w, mode)
     verdicts = Counter(arena.judge(*case) for case in chosen)
     print(dict(verdicts), file=sys.stderr)

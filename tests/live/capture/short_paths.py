@@ -3,6 +3,7 @@
 
 usage: short_paths.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import functools
 import itertools
 import json
@@ -43,11 +44,23 @@ def test_only_rows_that_were_updated_once_take_the_short_undo(w):
         (False, "", DEBIT, "", True),
         (False, AUDIT, DEBIT, "", True),
         (True, AUDIT, DEBIT, "", True),
-        (False, """ALTER TABLE account ADD "{table}" float DEFAULT 0.1, ADD parent int REFERENCES account, ADD at timestamptz DEFAULT now(),
-                   ADD twice int GENERATED ALWAYS AS (2 * balance) STORED""", DEBIT + ', "{table}" = 2', "", True),
+        (
+            False,
+            """ALTER TABLE account ADD "{table}" float DEFAULT 0.1, ADD parent int REFERENCES account, ADD at timestamptz DEFAULT now(),
+                   ADD twice int GENERATED ALWAYS AS (2 * balance) STORED""",
+            DEBIT + ', "{table}" = 2',
+            "",
+            True,
+        ),
         (False, "", f"{DEBIT}; {DEBIT}", "", False),
         (False, "", DEBIT, "VACUUM FULL account", False),
-        (False, "ALTER TABLE account ADD parent int DEFAULT 1 REFERENCES account", "UPDATE account SET parent = 2", "", False),
+        (
+            False,
+            "ALTER TABLE account ADD parent int DEFAULT 1 REFERENCES account",
+            "UPDATE account SET parent = 2",
+            "",
+            False,
+        ),
     ):
         db, service = prepare(w, ACCOUNT + schema, managed)
         before, xid = db.dump(), hold(service, write)
@@ -55,7 +68,9 @@ def test_only_rows_that_were_updated_once_take_the_short_undo(w):
         agent = Session(w.dsn_of("treaty", db.name))
         agent.sql("SET track_functions = 'pl'")
         settings = agent.sql(SETTINGS)
-        full = agent.sql(f"SELECT n FROM treaty_at.undo('{xid}'); SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'restore'")
+        full = agent.sql(
+            f"SELECT n FROM treaty_at.undo('{xid}'); SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'restore'"
+        )
         check_equal(f"the calls of restore() for {schema} and {write}", full, "" if is_short else "1")
         check_equal("the database", (db.dump(), db.undecided()), (before, 0))
         check_equal("the session's settings", agent.sql(SETTINGS), settings)
@@ -67,7 +82,9 @@ def test_a_dirty_row_stops_the_undo_and_its_repair_checks_foreign_keys(w):
     xid = hold(service, DEBIT)
     # The row stays in its place, as if a write without the trigger had reused that.
     db.root.sql(f"UPDATE treaty_at.change SET new_image = '(2,71,)' WHERE xid = '{xid}' AND new_key = '(2)'")
-    check_equal("the dirty rows", db.root.sql(f"BEGIN; SELECT n, found FROM treaty_at.undo('{xid}') WHERE dirty"), "2|(2,70,)")
+    check_equal(
+        "the dirty rows", db.root.sql(f"BEGIN; SELECT n, found FROM treaty_at.undo('{xid}') WHERE dirty"), "2|(2,70,)"
+    )
     check_equal("the balances", db.root.sql("SELECT sum(balance) FROM app.account"), "140")
     db.root.fails(f"SELECT treaty_at.undo('{xid}', '{{2}}', ARRAY['(2,100,9)'])", "23000", "account_parent_fkey")
     db.root.sql(f"ROLLBACK; SELECT treaty_at.release('{xid}')")
@@ -75,18 +92,28 @@ def test_a_dirty_row_stops_the_undo_and_its_repair_checks_foreign_keys(w):
 
 def test_shifted_unique_values_come_back_under_a_restricting_key(w):
     """Of restore()'s methods, only `row by row` can do this."""
-    db, service = prepare(w, """CREATE TABLE seat (id int PRIMARY KEY, pos int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2), (3, 3);
-        CREATE TABLE ticket (seat int REFERENCES seat ON DELETE RESTRICT); INSERT INTO ticket VALUES (1), (2), (3)""", managed=True)
+    db, service = prepare(
+        w,
+        """CREATE TABLE seat (id int PRIMARY KEY, pos int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2), (3, 3);
+        CREATE TABLE ticket (seat int REFERENCES seat ON DELETE RESTRICT); INSERT INTO ticket VALUES (1), (2), (3)""",
+        managed=True,
+    )
     before, xid = db.dump(), hold(service, ";".join(f"UPDATE seat SET pos = pos + 1 WHERE id = {n}" for n in (3, 2, 1)))
     db.root.sql(f"SELECT treaty_at.undo('{xid}')")
     check_equal("the database", db.dump(), before)
 
 
 def test_an_image_ignores_the_settings_of_the_session(w):
-    db, service = prepare(w, "CREATE TABLE event (id int PRIMARY KEY, at timestamptz); INSERT INTO event VALUES (1, '2020-01-02 03:04Z')")
+    db, service = prepare(
+        w, "CREATE TABLE event (id int PRIMARY KEY, at timestamptz); INSERT INTO event VALUES (1, '2020-01-02 03:04Z')"
+    )
     for zone, style in ("UTC", "ISO, DMY"), ("Asia/Tokyo", "ISO"), ("UTC", "German"):
         xid = hold(service, f"SET TimeZone = '{zone}'; SET DateStyle = '{style}'; UPDATE event SET at = NULL")
-        check_equal(f"the image in {zone}, {style}", db.root.sql(f"SELECT target FROM treaty_at.images('{xid}')"), '(1,"2020-01-02 03:04:00+00")')
+        check_equal(
+            f"the image in {zone}, {style}",
+            db.root.sql(f"SELECT target FROM treaty_at.images('{xid}')"),
+            '(1,"2020-01-02 03:04:00+00")',
+        )
         db.root.sql(f"SELECT treaty_at.undo('{xid}')")
 
 
@@ -94,7 +121,11 @@ def test_only_phase_two_may_use_the_short_undo(w):
     w.root.sql("CREATE ROLE web LOGIN")
     db, service = prepare(w, ACCOUNT + "GRANT USAGE ON SCHEMA app TO web; GRANT ALL ON account TO web")
     web = Session(w.dsn_of("web", db.name))
-    xid = hold(web, "SET search_path = app; SELECT set_config('treaty.branch', 'reverting ' || 'account'::regclass::oid, true);" + DEBIT)
+    xid = hold(
+        web,
+        "SET search_path = app; SELECT set_config('treaty.branch', 'reverting ' || 'account'::regclass::oid, true);"
+        + DEBIT,
+    )
     for call in f"updates_of('{xid}', 'account')", f"release_many('{{{xid}}}')":
         web.fails("SELECT treaty_at." + call, "42501")
     db.root.sql(f"SELECT treaty_at.undo('{xid}')")
@@ -131,17 +162,25 @@ def test_a_batch_of_commits_passes_a_slow_branch_and_an_overruled_one(w):
         until(f"it is {outcome}", lambda unusual=unusual, outcome=outcome: w.tc.status(unusual) == outcome)
     check_equal("the rows and locks", (service.sql("SELECT count(*) FROM t"), db.undecided()), ("33", 0))
     db.stop()
-    until("a batch is counted", lambda: db.root.sql("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'release_many'"))
+    until(
+        "a batch is counted",
+        lambda: db.root.sql("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'release_many'"),
+    )
 
 
 def test_the_readme_shows_the_real_trigger_and_functions(w):
     db, readme = shared_database(w, False), Path(w.source, "capture/README.md").read_text()
     source = db.root.sql(ACCOUNT + "SELECT (treaty_at.trigger_function('account')).prosrc").split("\n", 1)[1]
-    shown = re.sub(r"hash_record_extended\(ROW\(int8 \S+ (\S+)\), \S+ (& -2|\| 1)",
-                   lambda m: f"{'row' if '&' in m[2] else 'freed'}_lock({m[1]})", source)
+    shown = re.sub(
+        r"hash_record_extended\(ROW\(int8 \S+ (\S+)\), \S+ (& -2|\| 1)",
+        lambda m: f"{'row' if '&' in m[2] else 'freed'}_lock({m[1]})",
+        source,
+    )
     check("capture/README.md ends with this text", readme.endswith(shown + "\n```\n"), shown)
     functions = db.root.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace").split()
-    check_equal("the functions that do not exist", set(re.findall(r"`(?!capture_)(\w+)\(\)`", readme)) - set(functions), set())
+    check_equal(
+        "the functions that do not exist", set(re.findall(r"`(?!capture_)(\w+)\(\)`", readme)) - set(functions), set()
+    )
 
 
 main(globals())

@@ -3,6 +3,7 @@
 
 usage: switch.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import itertools
 import time
 from collections import Counter
@@ -31,13 +32,19 @@ SEATA_UNDO_LOG = """
 def start(db, verb, *options):
     """`treaty at install` or `treaty at uninstall`, in the background."""
     grant = ["--grant", "app"] if verb == "install" else []
-    return Process([db.w.tc.program, "at", verb, db.admin_dsn, *grant, *options], f"{db.w.folder}/{db.name}-{verb}.log").start()
+    return Process(
+        [db.w.tc.program, "at", verb, db.admin_dsn, *grant, *options], f"{db.w.folder}/{db.name}-{verb}.log"
+    ).start()
 
 
 def ends(command, status, *words):
     until(f"{command.argv} ends", lambda: not command.runs())
-    check(f"{command.argv} exits with {status} and says {words}", command.process.returncode == status
-          and all(word in command.log_text() for word in words), command.process.returncode, command.log_text())
+    check(
+        f"{command.argv} exits with {status} and says {words}",
+        command.process.returncode == status and all(word in command.log_text() for word in words),
+        command.process.returncode,
+        command.log_text(),
+    )
 
 
 def check_mode(db, mode):
@@ -66,7 +73,10 @@ class Bank:
     def post(self, rng, kind, link, xid, account, amount):
         """Returns the entry, or None after an error. Only a global transaction can take back half of it."""
         entry = next(self.numbers), account, amount
-        texts = [f"UPDATE account SET balance = balance + {amount} WHERE id = {account}", f"INSERT INTO entry VALUES {entry}"]
+        texts = [
+            f"UPDATE account SET balance = balance + {amount} WHERE id = {account}",
+            f"INSERT INTO entry VALUES {entry}",
+        ]
         if not xid or rng.random() < 0.5:
             texts = ["BEGIN", *texts, "COMMIT"]
         for text in texts if xid is None else [f"SET treaty_xid = '{xid}'", *texts]:
@@ -104,15 +114,20 @@ class Bank:
 
     def work(self):
         before = dict(self.done)
-        self.workers.until("each kind of work goes on", lambda: all(self.done[kind] >= n + 8 for kind, n in before.items()))
+        self.workers.until(
+            "each kind of work goes on", lambda: all(self.done[kind] >= n + 8 for kind, n in before.items())
+        )
 
     def verify(self):
         self.workers.stop()
         found = Counter(self.db.root.sql("TABLE entry").split())
         found.subtract("|".join(map(str, entry)) for entry in self.entries)
         check_equal("entries that are extra or missing", {entry: n for entry, n in found.items() if n}, {})
-        check_equal("the balances", self.db.root.sql("TABLE account ORDER BY id").split(),
-                    [f"{n}|{sum(e[2] for e in self.entries if e[1] == n)}" for n in range(1, OWN_ACCOUNT + 1)])
+        check_equal(
+            "the balances",
+            self.db.root.sql("TABLE account ORDER BY id").split(),
+            [f"{n}|{sum(e[2] for e in self.entries if e[1] == n)}" for n in range(1, OWN_ACCOUNT + 1)],
+        )
         check_equal("errors of the writer that shares no row", [e for e in self.errors if e[0] == "direct"], [])
 
 
@@ -126,12 +141,19 @@ def test_the_books_stay_right_while_capture_is_installed_and_removed(w):
         ends(start(db, verb, "--wait", "80s"), 0)
         took = time.monotonic() - started
         bank.work()
-        check_equal("whether the schema exists", db.root.sql("SELECT to_regnamespace('treaty_at') IS NOT NULL"),
-                    "t" if verb == "install" else "f")
+        check_equal(
+            "whether the schema exists",
+            db.root.sql("SELECT to_regnamespace('treaty_at') IS NOT NULL"),
+            "t" if verb == "install" else "f",
+        )
         errors = bank.errors[errors:]
-        print(f"  {verb} took {took:.1f} s; {len(errors)} errors 40001, of which",
-              sum("being " + verb in message for _, message in errors), "name it; the longest statements:",
-              ", ".join(f"{kind} {seconds:.2f} s" for kind, seconds in sorted(bank.stalls.copy().items())), flush=True)
+        print(
+            f"  {verb} took {took:.1f} s; {len(errors)} errors 40001, of which",
+            sum("being " + verb in message for _, message in errors),
+            "name it; the longest statements:",
+            ", ".join(f"{kind} {seconds:.2f} s" for kind, seconds in sorted(bank.stalls.copy().items())),
+            flush=True,
+        )
     bank.verify()
     print(f"  done: {dict(bank.done)}")
     until("no undo record is left", lambda: db.root.sql("SELECT count(*) FROM undo_log WHERE log_status = 0") == "0")
@@ -167,8 +189,13 @@ def test_an_install_behind_a_long_transaction_lets_writers_pass_and_can_be_kille
 
     def write_behind(command):
         """An install that stayed in the table's queue would block this until `long` ends."""
-        until("the install waits for the table", lambda: not command.runs() or db.root.sql(
-            "SELECT count(*) FROM pg_locks WHERE relation = 'b'::regclass AND NOT granted") != "0")
+        until(
+            "the install waits for the table",
+            lambda: (
+                not command.runs()
+                or db.root.sql("SELECT count(*) FROM pg_locks WHERE relation = 'b'::regclass AND NOT granted") != "0"
+            ),
+        )
         started = time.monotonic()
         writer.sql("UPDATE b SET n = n + 1 WHERE id = 2")
         check("the install is still waiting", command.runs(), command.log_text())
@@ -196,8 +223,10 @@ def test_an_install_behind_a_long_transaction_lets_writers_pass_and_can_be_kille
 
 def test_older_agents_and_seata_can_write_neither_undo_records_nor_fences(w):
     def insert(xid, log_status, part):
-        return (f"INSERT INTO undo_log (xid, branch_id, context, rollback_info, log_status, log_created, log_modified{', part' * part})"
-                f" VALUES ('{xid}', 1, 'serializer=jackson', '{{}}', {log_status}, now(), now(){', 0' * part})")
+        return (
+            f"INSERT INTO undo_log (xid, branch_id, context, rollback_info, log_status, log_created, log_modified{', part' * part})"
+            f" VALUES ('{xid}', 1, 'serializer=jackson', '{{}}', {log_status}, now(), now(){', 0' * part})"
+        )
 
     for treatys_table in True, False:
         db = w.database(TWO_TABLES, install=not treatys_table, serve=treatys_table)
@@ -212,7 +241,13 @@ def test_older_agents_and_seata_can_write_neither_undo_records_nor_fences(w):
         for since, state in ("now() + '1h'", "40001"), ("now() - '2min'::interval", "0A000"):
             db.root.sql(f"SELECT treaty_at.configure(jsonb_build_object('since', {since}))")
             old.sql("BEGIN; UPDATE a SET n = 5 WHERE id = 1")
-            old.fails(insert(xid, 0, treatys_table), state, "this database uses capture", "Treaty 0.5 or later", "Seata's client")
+            old.fails(
+                insert(xid, 0, treatys_table),
+                state,
+                "this database uses capture",
+                "Treaty 0.5 or later",
+                "Seata's client",
+            )
             check_equal("the tag of its COMMIT", old.attempt("COMMIT").tag, "ROLLBACK")
 
         db.joined(xid).sql("UPDATE a SET n = 7 WHERE id = 1")

@@ -3,6 +3,7 @@
 
 usage: undo.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
+
 import json
 
 from capture_world import check, check_equal, main, until
@@ -16,9 +17,21 @@ SWAP = "UPDATE t SET pos = -1 WHERE id = 1; UPDATE t SET pos = 1 WHERE id = 2; U
 HOLDERS = [
     (PLAIN, SWAP, True),
     (PARTED, "UPDATE t SET pos = 7 WHERE id = 1", True),
-    (PLAIN.replace("id int", "id int GENERATED ALWAYS AS IDENTITY (START 5)"), "UPDATE t SET id = DEFAULT WHERE id = 1", True),
-    (PLAIN.replace(" UNIQUE", ""), "UPDATE t SET id = 9 WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2; UPDATE t SET id = 2 WHERE id = 9", True),
-    ("t (id int, name text, pos int, hits int)", ";".join(f"UPDATE t SET pos = pos + 10 WHERE id = {n}" for n in (1, 2, 1)), True),
+    (
+        PLAIN.replace("id int", "id int GENERATED ALWAYS AS IDENTITY (START 5)"),
+        "UPDATE t SET id = DEFAULT WHERE id = 1",
+        True,
+    ),
+    (
+        PLAIN.replace(" UNIQUE", ""),
+        "UPDATE t SET id = 9 WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2; UPDATE t SET id = 2 WHERE id = 9",
+        True,
+    ),
+    (
+        "t (id int, name text, pos int, hits int)",
+        ";".join(f"UPDATE t SET pos = pos + 10 WHERE id = {n}" for n in (1, 2, 1)),
+        True,
+    ),
     (PLAIN, "UPDATE t SET pos = pos + 10; UPDATE t SET pos = pos + 10 WHERE id = 1; INSERT INTO t VALUES (3)", False),
     (PLAIN, "UPDATE t SET id = id + 10", False),
     (PLAIN, "DELETE FROM t; INSERT INTO t VALUES (1, 'a', 5, 0)", False),
@@ -32,11 +45,16 @@ def test_a_waiting_writer_finds_its_row(w):
     db = w.database("SELECT", serve=False)
     app, agent = db.direct(), db.direct()
     for n, (table, held, locks) in enumerate(HOLDERS):
-        app.sql(f"DROP TABLE IF EXISTS t; CREATE TABLE {table}; INSERT INTO t OVERRIDING SYSTEM VALUE VALUES (1, 'a', 1, 0), (2, 'b', 2, 0)")
+        app.sql(
+            f"DROP TABLE IF EXISTS t; CREATE TABLE {table}; INSERT INTO t OVERRIDING SYSTEM VALUE VALUES (1, 'a', 1, 0), (2, 'b', 2, 0)"
+        )
         app.sql(f"SELECT treaty_at.enter('tc:7090:{n}'); {held}")
         check_equal("the dirty rows", agent.sql(f"BEGIN; SELECT count(*) FROM treaty_at.undo('tc:7090:{n}')"), "0")
-        check_equal(f"whether the undo of {held} locks a table",
-                    agent.sql("SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'relation' AND mode = 'ExclusiveLock'"), "t" if locks else "f")
+        check_equal(
+            f"whether the undo of {held} locks a table",
+            agent.sql("SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'relation' AND mode = 'ExclusiveLock'"),
+            "t" if locks else "f",
+        )
         waiting = app.later("UPDATE t SET hits = hits + 1 WHERE name = 'a'")
         until("the writer waits", lambda: db.root.sql(QUEUE) == "1")
         agent.sql("COMMIT")
@@ -45,8 +63,12 @@ def test_a_waiting_writer_finds_its_row(w):
 
 
 def test_a_row_that_a_cascade_takes_along_is_locked_too(w):
-    db = w.database(f"""CREATE TABLE {PLAIN}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
-        CREATE TABLE child (t int REFERENCES t ON DELETE CASCADE, hits int); INSERT INTO child VALUES (1, 0)""", managed=True, serve=False)
+    db = w.database(
+        f"""CREATE TABLE {PLAIN}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
+        CREATE TABLE child (t int REFERENCES t ON DELETE CASCADE, hits int); INSERT INTO child VALUES (1, 0)""",
+        managed=True,
+        serve=False,
+    )
     app, agent = db.direct(), db.direct()
     app.sql(f"SELECT treaty_at.enter('tc:7090:1'); {SWAP}")
     agent.sql("BEGIN; SELECT FROM treaty_at.undo('tc:7090:1')")
@@ -57,8 +79,13 @@ def test_a_row_that_a_cascade_takes_along_is_locked_too(w):
 
 
 def test_a_cascade_never_takes_rows_of_an_excluded_table_along(w):
-    db = w.database(f"""CREATE TABLE {PLAIN}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
-        CREATE TABLE log (t int REFERENCES t ON DELETE CASCADE); INSERT INTO log VALUES (1)""", "--exclude", "log", serve=False)
+    db = w.database(
+        f"""CREATE TABLE {PLAIN}; INSERT INTO t VALUES (1, 'a', 1, 0), (2, 'b', 2, 0);
+        CREATE TABLE log (t int REFERENCES t ON DELETE CASCADE); INSERT INTO log VALUES (1)""",
+        "--exclude",
+        "log",
+        serve=False,
+    )
     db.direct().sql(f"SELECT treaty_at.enter('tc:7090:1'); {SWAP}")
     db.root.fails("SELECT treaty_at.undo('tc:7090:1')", "23000", "does not cover")
     db.install("--exclude", "")
@@ -81,23 +108,44 @@ def test_a_rollback_passes_event_triggers(w):
 
 
 def test_at_check_names_the_limits_as_warnings(w):
-    db = w.database("""CREATE UNLOGGED TABLE cache (id int PRIMARY KEY); CREATE DOMAIN future AS date CHECK (VALUE >= current_date);
+    db = w.database(
+        """CREATE UNLOGGED TABLE cache (id int PRIMARY KEY); CREATE DOMAIN future AS date CHECK (VALUE >= current_date);
         CREATE TABLE offer (id int PRIMARY KEY, until timestamptz CONSTRAINT is_open CHECK (until > clock_timestamp()), due future,
                             name text CHECK (length(name) > 0), CHECK (until > due));
         CREATE FUNCTION own(text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT $1 -- not FOR UPDATE'; CREATE UNIQUE INDEX ON offer (own(name));
         CREATE FUNCTION locks() RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM FROM offer FOR NO KEY UPDATE; END';
         CREATE FUNCTION atomic() RETURNS int BEGIN ATOMIC SELECT id FROM offer FOR SHARE; END;
-        CREATE VIEW locked AS SELECT * FROM offer FOR UPDATE""", managed=True)
-    db.direct().sql("CREATE FUNCTION waits() RETURNS int LANGUAGE sql AS 'SELECT id FROM offer o WHERE treaty_at.wait(o) FOR UPDATE'")
+        CREATE VIEW locked AS SELECT * FROM offer FOR UPDATE""",
+        managed=True,
+    )
+    db.direct().sql(
+        "CREATE FUNCTION waits() RETURNS int LANGUAGE sql AS 'SELECT id FROM offer o WHERE treaty_at.wait(o) FOR UPDATE'"
+    )
     db.root.sql("""CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
         CREATE EVENT TRIGGER audit ON ddl_command_end EXECUTE FUNCTION audit()""")
 
     def warnings():
-        return sorted(found["what"] for found in json.loads(w.tc.good("at", "check", db.dsn, "--json", "--strict"))["capture"]["warnings"])
-    expected = ["index public.offer_own_idx", "constraint is_open of public.offer", "domain public.future of public.offer.due", "event trigger audit",
-                "routine public.atomic()", "routine public.locks()", "table public.cache is unlogged", "view public.locked"]
+        return sorted(
+            found["what"]
+            for found in json.loads(w.tc.good("at", "check", db.dsn, "--json", "--strict"))["capture"]["warnings"]
+        )
+
+    expected = [
+        "index public.offer_own_idx",
+        "constraint is_open of public.offer",
+        "domain public.future of public.offer.due",
+        "event trigger audit",
+        "routine public.atomic()",
+        "routine public.locks()",
+        "table public.cache is unlogged",
+        "view public.locked",
+    ]
     found = warnings()
-    check("the warnings", len(found) == len(expected) and all(words in text for words, text in zip(expected, found, strict=True)), *found)
+    check(
+        "the warnings",
+        len(found) == len(expected) and all(words in text for words, text in zip(expected, found, strict=True)),
+        *found,
+    )
 
     # The cure for the constraint works on a rollback that hangs already.
     db.root.sql("INSERT INTO offer VALUES (1, clock_timestamp() + '1s')")
@@ -106,8 +154,10 @@ def test_at_check_names_the_limits_as_warnings(w):
     db.root.sql("SELECT pg_sleep(1)")
     branch = w.hangs(xid)
     check("the error names it", "is_open" in branch["last_error"], branch)
-    db.root.sql("BEGIN; SET LOCAL treaty.bypass = on; ALTER TABLE offer DROP CONSTRAINT is_open,"
-                " ADD CONSTRAINT is_open CHECK (until > clock_timestamp()) NOT VALID; COMMIT")
+    db.root.sql(
+        "BEGIN; SET LOCAL treaty.bypass = on; ALTER TABLE offer DROP CONSTRAINT is_open,"
+        " ADD CONSTRAINT is_open CHECK (until > clock_timestamp()) NOT VALID; COMMIT"
+    )
     check("its warning is gone", not any("is_open" in text for text in warnings()))
     w.tc.treaty("tx", "retry", xid, "--yes", "--reason", "test")
     until("the bypass has marked the row", lambda: "dirty" in w.tc.api("transactions/" + xid)["last_error"])

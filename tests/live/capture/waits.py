@@ -5,6 +5,7 @@ usage: waits.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
 rivals.py has the ordinary table, through each kind of client. These sessions have no agent, and end in the database.
 """
+
 import itertools
 
 from capture_world import check, check_equal, main, until
@@ -65,7 +66,9 @@ def meets(session, text, holder, level="read committed"):
 def test_a_locking_read_finds_its_rows_wherever_they_are(w):
     db = w.database(SCHEMA, managed=True, serve=False)
     rival = impatient(db)
-    rival.sql("ALTER TABLE part0 RENAME TO even; ALTER TABLE part1 RENAME TO uneven; ALTER TYPE tier RENAME TO level; ALTER TABLE odd RENAME xid TO me")
+    rival.sql(
+        "ALTER TABLE part0 RENAME TO even; ALTER TABLE part1 RENAME TO uneven; ALTER TYPE tier RENAME TO level; ALTER TABLE odd RENAME xid TO me"
+    )
     rival.sql("SET IntervalStyle = sql_standard")
     for table in "account", "keyless", "odd", "parted", "secret":
         xid = hold(db, f"UPDATE {table} SET balance = 500 WHERE id = 2; UPDATE {table} SET balance = 1000 WHERE id = 2")
@@ -78,7 +81,12 @@ def test_a_locking_read_finds_its_rows_wherever_they_are(w):
                 meets(rival, f"SELECT FROM {table} WHERE id = 2 FOR UPDATE; {WAIT}", xid, level)
                 meets(rival, f"SAVEPOINT s; SELECT FROM {table} FOR SHARE; RELEASE s; {WAIT}", xid, level)
                 meets(rival, f"SELECT FROM {table} WHERE id <> 2 FOR UPDATE; {WAIT}", None, level)
-                meets(rival, f"SELECT FROM other FOR UPDATE; SAVEPOINT s; SELECT FROM {table} FOR UPDATE; ROLLBACK TO s; {WAIT}", None, level)
+                meets(
+                    rival,
+                    f"SELECT FROM other FOR UPDATE; SAVEPOINT s; SELECT FROM {table} FOR UPDATE; ROLLBACK TO s; {WAIT}",
+                    None,
+                    level,
+                )
         undo(db, xid)
 
 
@@ -112,7 +120,9 @@ def test_undecided_rows_of_other_tables_are_not_read(w):
     db = w.database(SCHEMA)
     rival, xid = db.direct(), w.begin()
     db.joined(xid).sql("INSERT INTO card SELECT generate_series(1, 3000); UPDATE account SET balance = 0 WHERE id = 1")
-    read = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"
+    read = (
+        "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"
+    )
     joined(rival)
     rival.sql(f"SELECT FROM account WHERE id = 2 FOR UPDATE; {WAIT}")
     check("the rows that the wait has read", int(rival.sql(read)) < 50, rival.sql(read))
@@ -124,37 +134,71 @@ def test_undecided_rows_of_other_tables_are_not_read(w):
     db.joined(xid).sql("UPDATE account SET balance = 1000 WHERE id = 1")
     session = db.joined(w.begin())
     session.sql("PREPARE locks AS SELECT FROM account FOR UPDATE")
-    for text in "EXECUTE locks", "DO $$ BEGIN PERFORM FROM account FOR UPDATE; END $$", "COPY (SELECT id FROM account FOR UPDATE) TO STDOUT":
+    for text in (
+        "EXECUTE locks",
+        "DO $$ BEGIN PERFORM FROM account FOR UPDATE; END $$",
+        "COPY (SELECT id FROM account FOR UPDATE) TO STDOUT",
+    ):
         session.sql("BEGIN; SELECT 1; SET LOCAL lock_timeout = 1")
         check_equal(text, session.attempt(text).state or session.attempt("COMMIT").state, "55P03")
         session.attempt("ROLLBACK")
     db.root.sql("REVOKE ALL ON FUNCTION treaty_at.wait_for_locked_rows FROM PUBLIC")
-    session.sql("SELECT substring('abc' FROM 1 FOR 2), 1 AS for_update FROM account; UPDATE account SET balance = 0 WHERE id = 2")
+    session.sql(
+        "SELECT substring('abc' FROM 1 FOR 2), 1 AS for_update FROM account; UPDATE account SET balance = 0 WHERE id = 2"
+    )
     db.stop()
 
 
 # A table, the holder's statement, and the values of a rival whose row it makes a duplicate.
 DUPLICATES = [
     ("t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "(1)"),
-    ("t (id serial PRIMARY KEY, v varchar(9) UNIQUE); INSERT INTO t VALUES (0, NULL)", "UPDATE t SET v = 'a'", "(DEFAULT, 'a')"),
+    (
+        "t (id serial PRIMARY KEY, v varchar(9) UNIQUE); INSERT INTO t VALUES (0, NULL)",
+        "UPDATE t SET v = 'a'",
+        "(DEFAULT, 'a')",
+    ),
     ("t (v numeric UNIQUE, n int)", "INSERT INTO t VALUES (1.0, 1); UPDATE t SET n = 2", "(1.00, 3)"),
     ("t (v citext PRIMARY KEY)", "INSERT INTO t VALUES ('Ab')", "('aB')"),
     ("t (v text COLLATE caseless UNIQUE)", "INSERT INTO t VALUES ('Ab')", "('aB')"),
-    ("t (a tier, b char(3), c float8, d timestamptz, e text[], PRIMARY KEY (a, b, c, d, e))",
-     "INSERT INTO t VALUES ('low', 'ab', 0.1::float8 + 0.2, '2020-01-02 03:04+05:30', '{a,\"b c\"}')",
-     "('low', 'ab ', 0.1::float8 + 0.2, '2020-01-02 03:04+05:30', '{a,\"b c\"}')"),
-    ("t (id int PRIMARY KEY, t jsonb, open bool); CREATE UNIQUE INDEX ON t (lower(t ->> 'k')) WHERE open; INSERT INTO t VALUES (1, '{\"k\": \"A\"}')",
-     "UPDATE t SET open = true", "(2, '{\"k\": \"a\"}', true)"),
+    (
+        "t (a tier, b char(3), c float8, d timestamptz, e text[], PRIMARY KEY (a, b, c, d, e))",
+        "INSERT INTO t VALUES ('low', 'ab', 0.1::float8 + 0.2, '2020-01-02 03:04+05:30', '{a,\"b c\"}')",
+        "('low', 'ab ', 0.1::float8 + 0.2, '2020-01-02 03:04+05:30', '{a,\"b c\"}')",
+    ),
+    (
+        "t (id int PRIMARY KEY, t jsonb, open bool); CREATE UNIQUE INDEX ON t (lower(t ->> 'k')) WHERE open; INSERT INTO t VALUES (1, '{\"k\": \"A\"}')",
+        "UPDATE t SET open = true",
+        '(2, \'{"k": "a"}\', true)',
+    ),
     ("t (v checked PRIMARY KEY)", "INSERT INTO t VALUES (1)", "(1)"),
-    ("t (room int, during int4range, EXCLUDE USING gist (room WITH =, during WITH &&))", "INSERT INTO t VALUES (1, '[1,5)')", "(1, '[4,9)')"),
-    ("t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE t1 PARTITION OF t DEFAULT", "INSERT INTO t1 VALUES (1)", "(1)"),
-    ("t (v text UNIQUE); CREATE TRIGGER update_v BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fold()", "INSERT INTO t VALUES ('a')", "('A')"),
-    ("t (v numeric, w int, g numeric(3, 1) GENERATED ALWAYS AS (v + w) STORED, UNIQUE (g, w))", "INSERT INTO t VALUES (1.01, 1)", "(1.02, 1)"),
+    (
+        "t (room int, during int4range, EXCLUDE USING gist (room WITH =, during WITH &&))",
+        "INSERT INTO t VALUES (1, '[1,5)')",
+        "(1, '[4,9)')",
+    ),
+    (
+        "t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE t1 PARTITION OF t DEFAULT",
+        "INSERT INTO t1 VALUES (1)",
+        "(1)",
+    ),
+    (
+        "t (v text UNIQUE); CREATE TRIGGER update_v BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fold()",
+        "INSERT INTO t VALUES ('a')",
+        "('A')",
+    ),
+    (
+        "t (v numeric, w int, g numeric(3, 1) GENERATED ALWAYS AS (v + w) STORED, UNIQUE (g, w))",
+        "INSERT INTO t VALUES (1.01, 1)",
+        "(1.02, 1)",
+    ),
     # Capture cannot look these up.
     ("t (v text); CREATE UNIQUE INDEX ON t (own_lower(v))", "INSERT INTO t VALUES ('Ab')", "('aB')"),
     ("t (v text, g text GENERATED ALWAYS AS (own_lower(v)) STORED UNIQUE)", "INSERT INTO t VALUES ('Ab')", "('aB')"),
-    ("t (id int PRIMARY KEY); ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (is_app())",
-     "INSERT INTO t VALUES (1)", "(1)"),
+    (
+        "t (id int PRIMARY KEY); ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (is_app())",
+        "INSERT INTO t VALUES (1)",
+        "(1)",
+    ),
 ]
 TYPES = """CREATE EXTENSION citext; CREATE EXTENSION btree_gist; CREATE TYPE tier AS ENUM ('low', 'high');
 CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
@@ -181,12 +225,20 @@ def test_a_skipped_insert_waits_for_its_duplicate(w):
             until("the rival waits", lambda waiting=waiting: waiting.done() or db.root.sql(SLEEPERS) == "1")
             if is_open:
                 holder.sql("COMMIT")
-            until("it waits for the decision", lambda waiting=waiting: waiting.done() or db.root.sql(SLEEPERS + " AND wait_event = 'PgSleep'") == "1")
+            until(
+                "it waits for the decision",
+                lambda waiting=waiting: waiting.done() or db.root.sql(SLEEPERS + " AND wait_event = 'PgSleep'") == "1",
+            )
             check(f"{values} waits in {table}", not waiting.done(), waiting.done() and vars(waiting.result()))
             db.root.sql(f"SELECT treaty_at.{'undo' if decision == 'rollback' else 'release'}('{xid}')")
             answer = waiting.result()
-            check(f"{values} in {table} after a {decision}",
-                  answer.tag == "INSERT 0 0" if decision == "commit" else answer.tag == "INSERT 0 1" or answer.state == "40001", vars(answer))
+            check(
+                f"{values} in {table} after a {decision}",
+                answer.tag == "INSERT 0 0"
+                if decision == "commit"
+                else answer.tag == "INSERT 0 1" or answer.state == "40001",
+                vars(answer),
+            )
             rival.sql("ROLLBACK")
 
 
@@ -198,7 +250,9 @@ def test_a_duplicate_that_is_gone_before_the_check_is_a_conflict(w):
     holder.sql("INSERT INTO t VALUES (1)")
     db.root.sql("SELECT pg_advisory_lock(1)")
     joined(rival)
-    waiting = rival.later("INSERT INTO t SELECT g FROM generate_series(1, 2) g WHERE g = 1 OR pg_advisory_xact_lock(1) IS NULL ON CONFLICT DO NOTHING")
+    waiting = rival.later(
+        "INSERT INTO t SELECT g FROM generate_series(1, 2) g WHERE g = 1 OR pg_advisory_xact_lock(1) IS NULL ON CONFLICT DO NOTHING"
+    )
     until("the rival waits", lambda: db.root.sql(SLEEPERS) == "1")
     holder.sql("COMMIT")
     until("it has skipped the row", lambda: db.root.sql(SLEEPERS + " AND wait_event = 'advisory'") == "1")
@@ -208,18 +262,31 @@ def test_a_duplicate_that_is_gone_before_the_check_is_a_conflict(w):
 
 
 def test_other_inserts_do_not_wait(w):
-    db = w.database(SCHEMA + """CREATE TABLE routed (id int PRIMARY KEY);
+    db = w.database(
+        SCHEMA
+        + """CREATE TABLE routed (id int PRIMARY KEY);
         CREATE TABLE person (email text, folded text GENERATED ALWAYS AS (lower(email)) STORED UNIQUE); INSERT INTO person VALUES ('A');
         CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
         CREATE TRIGGER zzz BEFORE INSERT ON routed FOR EACH ROW EXECUTE FUNCTION nothing();
-        CREATE TABLE ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES (1); REVOKE UPDATE, DELETE ON ledger FROM app""", managed=True, serve=False)
+        CREATE TABLE ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES (1); REVOKE UPDATE, DELETE ON ledger FROM app""",
+        managed=True,
+        serve=False,
+    )
     rival = impatient(db)
-    hold(db, "INSERT INTO account VALUES (20); UPDATE account SET balance = 0 WHERE id = 1; INSERT INTO keyless VALUES (1, 1);"
-             "INSERT INTO person VALUES ('B'); INSERT INTO ledger VALUES (2)")
-    for text in ("INSERT INTO account VALUES (1), (2), (21), (21) ON CONFLICT DO NOTHING", "INSERT INTO keyless VALUES (1, 1)",
-                 "INSERT INTO person VALUES ('a'), ('c'), ('C') ON CONFLICT DO NOTHING", "INSERT INTO ledger VALUES (1) ON CONFLICT DO NOTHING",
-                 "INSERT INTO card VALUES (1, 1); INSERT INTO account VALUES (2) ON CONFLICT (id) DO UPDATE SET balance = 1 WHERE false",
-                 "INSERT INTO routed VALUES (1), (2)", "WITH gone AS (DELETE FROM other RETURNING id) INSERT INTO other SELECT id + 1 FROM gone"):
+    hold(
+        db,
+        "INSERT INTO account VALUES (20); UPDATE account SET balance = 0 WHERE id = 1; INSERT INTO keyless VALUES (1, 1);"
+        "INSERT INTO person VALUES ('B'); INSERT INTO ledger VALUES (2)",
+    )
+    for text in (
+        "INSERT INTO account VALUES (1), (2), (21), (21) ON CONFLICT DO NOTHING",
+        "INSERT INTO keyless VALUES (1, 1)",
+        "INSERT INTO person VALUES ('a'), ('c'), ('C') ON CONFLICT DO NOTHING",
+        "INSERT INTO ledger VALUES (1) ON CONFLICT DO NOTHING",
+        "INSERT INTO card VALUES (1, 1); INSERT INTO account VALUES (2) ON CONFLICT (id) DO UPDATE SET balance = 1 WHERE false",
+        "INSERT INTO routed VALUES (1), (2)",
+        "WITH gone AS (DELETE FROM other RETURNING id) INSERT INTO other SELECT id + 1 FROM gone",
+    ):
         meets(rival, text, None)
     rival.sql("INSERT INTO account VALUES (20) ON CONFLICT DO NOTHING")  # outside a global transaction
 

@@ -5,6 +5,7 @@ back. Meanwhile both primaries are killed and their replicas promoted, a copy of
 with a third proxy, and the passwords of phase two change. TRANSFERS more commit after each step.
 Every balance must match the ledger of committed transfers.
 """
+
 import random
 import sys
 import threading
@@ -21,8 +22,10 @@ closed = threading.Event()
 
 def set_password(servers: list[Server], password: str) -> None:
     pg, my = servers
-    pg.sql(f"ALTER ROLE two PASSWORD '{password}';"
-           "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'two'")
+    pg.sql(
+        f"ALTER ROLE two PASSWORD '{password}';"
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'two'"
+    )
     my.sql(f"ALTER USER two IDENTIFIED BY '{password}'")
     for session in my.sql("SELECT id FROM information_schema.processlist WHERE user = 'two'").split():
         attempt(my.dsn, "KILL " + session)
@@ -45,14 +48,15 @@ def start_pair(kind: str) -> tuple[Server, Server]:
 
 def book(dsn: str, xid: str, account: int, amount: int) -> str:
     """Returns the error."""
-    done = attempt(dsn, f"SET treaty_xid = '{xid}';"
-                        f"UPDATE acct SET n = n + {amount} WHERE id = {account}")
+    done = attempt(dsn, f"SET treaty_xid = '{xid}';UPDATE acct SET n = n + {amount} WHERE id = {account}")
     return (done.stderr or "failed") if done.returncode else ""
 
 
 def transfer(xid: str, account: int, amount: int) -> bool:
-    return not any(book(random.choice(proxies).dsn[scheme], xid, account, sign * amount)
-                   for scheme, sign in (("postgresql", -1), ("mysql", 1)))
+    return not any(
+        book(random.choice(proxies).dsn[scheme], xid, account, sign * amount)
+        for scheme, sign in (("postgresql", -1), ("mysql", 1))
+    )
 
 
 def teller() -> None:
@@ -67,9 +71,11 @@ def teller() -> None:
 
 def await_commits(when: str) -> None:
     start = len(ledger)
-    until("transfers commit " + when,
-          lambda: sum(entry[1] == "commit" for entry in ledger[start:]) >= TRANSFERS,
-          90 + TRANSFERS)
+    until(
+        "transfers commit " + when,
+        lambda: sum(entry[1] == "commit" for entry in ledger[start:]) >= TRANSFERS,
+        90 + TRANSFERS,
+    )
 
 
 with ThreadPoolExecutor(TELLERS + 2) as pool:
@@ -77,8 +83,7 @@ with ThreadPoolExecutor(TELLERS + 2) as pool:
     primaries, replicas = [pair[0] for pair in pairs], [pair[1] for pair in pairs]
     set_password(primaries, "first")
     urls = [f"{a.scheme}://two@{a.address},{b.address}/{a.database}" for a, b in pairs]
-    proxies = [start_proxy(primaries, f"--password-file={PASSWORD_FILE}", urls=urls)
-               for _ in range(2)]
+    proxies = [start_proxy(primaries, f"--password-file={PASSWORD_FILE}", urls=urls) for _ in range(2)]
     spanning = begin()
     check("a transfer stays open throughout", transfer(spanning, ACCOUNTS, 30))
     tellers = [pool.submit(teller) for _ in range(TELLERS)]
@@ -118,6 +123,10 @@ for xid, decision, account, amount in ledger:
     moved[account] += amount if decision == "commit" else 0
 for replica, sign in zip(replicas, (-1, 1), strict=True):
     balances = [int(n) for n in replica.sql("SELECT n FROM acct ORDER BY id").split()]
-    check(f"the balances of {replica.kind} match the ledger",
-          balances == [100 + sign * amount for amount in moved], balances, moved)
+    check(
+        f"the balances of {replica.kind} match the ledger",
+        balances == [100 + sign * amount for amount in moved],
+        balances,
+        moved,
+    )
 print(f"{len(ledger)} transfers moved {sum(moved)}")

@@ -4,6 +4,7 @@ KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server.
 OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
 ONLY=NAME,… selects among GROUPS.
 """
+
 import atexit
 import itertools
 import os
@@ -17,8 +18,23 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from urllib.parse import quote
 
-from fleet import (BUILD, COORDINATOR, FOLDER, MYSQL, Endpoint, Proxy, Server, attempt, await_end,
-                   begin, check, decide, start_proxy, tc, until)
+from fleet import (
+    BUILD,
+    COORDINATOR,
+    FOLDER,
+    MYSQL,
+    Endpoint,
+    Proxy,
+    Server,
+    attempt,
+    await_end,
+    begin,
+    check,
+    decide,
+    start_proxy,
+    tc,
+    until,
+)
 from fixture import Treatyd, free_port
 from proxy_world import with_port
 
@@ -30,8 +46,12 @@ NO_SUCCESSOR = "not known to be its successor;"
 class Service:
     def __init__(self, dsn: str) -> None:
         self.process = subprocess.Popen(
-            [BUILD + "/tests/live/failover_service", COORDINATOR, dsn], text=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+            [BUILD + "/tests/live/failover_service", COORDINATOR, dsn],
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
         atexit.register(self.kill)
         check("the service starts", (said := self.call()) == "ok", said)
 
@@ -64,8 +84,7 @@ def debit(proxy: Proxy, account: int) -> str:
 
 def lose_commit(server: Server, xid: str, account: int) -> None:
     """Leaves the database as if the branch had registered and never committed."""
-    server.sql(f"DELETE FROM undo_log WHERE xid = '{xid}';"
-               f"UPDATE acct SET n = 100 WHERE id = {account}")
+    server.sql(f"DELETE FROM undo_log WHERE xid = '{xid}';UPDATE acct SET n = 100 WHERE id = {account}")
 
 
 def roll_back(*xids: str) -> None:
@@ -91,8 +110,7 @@ def names_both(error: str, a: Server, b: Server) -> None:
 def start_old_proxy(server: Server, *options: str, application: str = "shop") -> Proxy:
     """A proxy that knows the database only by the server's native id."""
     if "OLD_PROXY" in os.environ:
-        return start_proxy([server], *options, application=application,
-                           program=os.environ["OLD_PROXY"])
+        return start_proxy([server], *options, application=application, program=os.environ["OLD_PROXY"])
     if not server.pg:
         uid = server.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid")
         options += (f"--resource=mysql:{uid}/test",)
@@ -110,8 +128,9 @@ def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
     roll_back(lost)  # a restart of the server and the proxy needs no operator
     later = debit(proxy, 3)
     name = tc.good("database", "init", original.dsn)
-    done = subprocess.run([BUILD + "/bin/treaty", "database", "rename", original.dsn],
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [BUILD + "/bin/treaty", "database", "rename", original.dsn], capture_output=True, text=True, check=False
+    )
     check("an open branch prevents a rename", done.returncode == 5 and later in done.stderr, done)
     check("the id stays", name == tc.good("database", "init", original.dsn))
     proxy.stop()
@@ -125,8 +144,7 @@ def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
     hangs(prepared, NO_SUCCESSOR, "commit")
     # One proxy for both servers, with the copy first.
     second = with_port(original.dsn, port := free_port())
-    both = start_proxy([copy], f"--listen={original.scheme}://127.0.0.1:{port}",
-                       "--database", original.dsn)
+    both = start_proxy([copy], f"--listen={original.scheme}://127.0.0.1:{port}", "--database", original.dsn)
     names_both(try_debit(both, 4), original, copy)
     done = attempt(second, f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(4))
     check("the original keeps working", done.returncode == 0, done.stderr)
@@ -135,8 +153,7 @@ def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
     proxy.start()
     service = Service(original.dsn)
     await_end(prepared)
-    check("the original has the outcomes",
-          [original.balance(i) for i in range(5)] == [100, 70, 100, 100, 100])
+    check("the original has the outcomes", [original.balance(i) for i in range(5)] == [100, 70, 100, 100, 100])
 
     name = tc.good("database", "rename", copy.dsn)
     check("the copy has its own id", name != tc.good("database", "init", original.dsn))
@@ -163,9 +180,11 @@ def the_coordinator_finds_a_copy_that_has_no_lineage(original: Server, copy: Ser
 
 
 def a_dump_under_another_name_has_its_own_id(server: Server) -> None:
-    server.sql("CREATE DATABASE twin TEMPLATE postgres" if server.pg else
-               "CREATE DATABASE twin; CREATE TABLE twin.undo_log_identity "
-               "SELECT * FROM undo_log_identity")
+    server.sql(
+        "CREATE DATABASE twin TEMPLATE postgres"
+        if server.pg
+        else "CREATE DATABASE twin; CREATE TABLE twin.undo_log_identity SELECT * FROM undo_log_identity"
+    )
     name = tc.good("database", "init", server.dsn.rpartition("/")[0] + "/twin")
     check("it is named after itself", name.endswith("/twin\n"), name)
 
@@ -176,11 +195,16 @@ def only_an_operator_adds_the_table_to_a_publication(server: Server) -> None:
 
     server.sql("CREATE DATABASE source")
     dsn = server.dsn.rpartition("/")[0] + "/source"
-    attempt(dsn, "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100);"
-                 "CREATE PUBLICATION everything FOR ALL TABLES")
+    attempt(
+        dsn,
+        "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100);"
+        "CREATE PUBLICATION everything FOR ALL TABLES",
+    )
     proxy = start_proxy([server], urls=[dsn])
-    done = attempt(proxy.dsn["postgresql"].rpartition("/")[0] + "/source",
-                   f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(0))
+    done = attempt(
+        proxy.dsn["postgresql"].rpartition("/")[0] + "/source",
+        f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(0),
+    )
     check("the proxy writes", done.returncode == 0, done.stderr)
     roll_back(xid)
     check("the row is restored", attempt(dsn, "SELECT n FROM acct").stdout.split() == ["100"])
@@ -195,8 +219,11 @@ def new_database(server: Server, name: str, schema: str) -> tuple[str, str]:
     server.sql(f"CREATE DATABASE {name}")
     dsn = server.dsn.rpartition("/")[0] + "/" + name
     own = dsn + (f"?options=-csearch_path%3D{schema}" if server.pg else "")
-    done = attempt(own, ('CREATE SCHEMA "Shop";' if server.pg else "") +
-                   "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100)")
+    done = attempt(
+        own,
+        ('CREATE SCHEMA "Shop";' if server.pg else "")
+        + "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100)",
+    )
     check("the database is set up", done.returncode == 0, done.stderr)
     return dsn, own
 
@@ -206,8 +233,11 @@ def an_agent_creates_the_table_unless_it_would_be_published(server: Server) -> N
     for n, schema in enumerate(SCHEMAS):
         _, dsn = new_database(server, f"published_{n}", schema)
         for tables in ("TABLE acct", "ALL TABLES", "TABLES IN SCHEMA public", 'TABLES IN SCHEMA "Shop"'):
-            done = attempt(dsn, "DROP PUBLICATION IF EXISTS p; DROP TABLE IF EXISTS probe, undo_log_identity;"
-                                f"CREATE PUBLICATION p FOR {tables}; CREATE TABLE probe (); TABLE pg_publication_tables")
+            done = attempt(
+                dsn,
+                "DROP PUBLICATION IF EXISTS p; DROP TABLE IF EXISTS probe, undo_log_identity;"
+                f"CREATE PUBLICATION p FOR {tables}; CREATE TABLE probe (); TABLE pg_publication_tables",
+            )
             check("the publication is set up", done.returncode == 0, done.stderr)
             Service(dsn).kill()
             created = attempt(dsn, "TABLE undo_log_identity").returncode == 0
@@ -223,8 +253,9 @@ def no_rename_voids_a_lock(server: Server) -> None:
         xid = service.debit("at", 0)
         for command, target in itertools.product(("init", "adopt"), dict.fromkeys((own, dsn))):
             name = tc.good("database", command, target)
-            done = subprocess.run([BUILD + "/bin/treaty", "database", "rename", target],
-                                  capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [BUILD + "/bin/treaty", "database", "rename", target], capture_output=True, text=True, check=False
+            )
             check(f"refused with {schema} at {zone} after {command}", done.returncode == 5 and xid in done.stderr, done)
         roll_back(xid)
         check("the row is restored", attempt(own, "SELECT n FROM acct").stdout.split() == ["100"])
@@ -236,10 +267,12 @@ def start_pooler(server: Server) -> str:
     """Returns the DSN of the database `live` behind a PgBouncer."""
     port, path = free_port(), f"{FOLDER}/pooler.ini"
     with open(path, "w", encoding="ascii") as file:
-        file.write(f"[databases]\nlive = host={server.address.replace(':', ' port=')} user=treaty\n"
-                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
-                   "auth_type = any\npool_mode = transaction\nserver_login_retry = 0\n"
-                   + ("user = postgres\n" if os.geteuid() == 0 else ""))
+        file.write(
+            f"[databases]\nlive = host={server.address.replace(':', ' port=')} user=treaty\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+            "auth_type = any\npool_mode = transaction\nserver_login_retry = 0\n"
+            + ("user = postgres\n" if os.geteuid() == 0 else "")
+        )
     atexit.register(subprocess.Popen(["pgbouncer", "-q", path]).kill)
     dsn = f"postgresql://treaty@127.0.0.1:{port}/live"
     until("the pooler listens", lambda: attempt(dsn, "SELECT 1").returncode == 0)
@@ -251,15 +284,19 @@ def a_database_that_takes_the_name_is_no_successor(server: Server) -> None:
         return attempt(f"{host}/{name}", "SELECT n FROM acct WHERE id > 17").stdout.split()
 
     def swap() -> None:
-        server.sql("ALTER DATABASE live ALLOW_CONNECTIONS false;"
-                   "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'live';"
-                   "BEGIN; ALTER DATABASE live RENAME TO aside; ALTER DATABASE spare RENAME TO live;"
-                   "ALTER DATABASE aside RENAME TO spare; COMMIT;"
-                   "ALTER DATABASE spare ALLOW_CONNECTIONS true")
+        server.sql(
+            "ALTER DATABASE live ALLOW_CONNECTIONS false;"
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'live';"
+            "BEGIN; ALTER DATABASE live RENAME TO aside; ALTER DATABASE spare RENAME TO live;"
+            "ALTER DATABASE aside RENAME TO spare; COMMIT;"
+            "ALTER DATABASE spare ALLOW_CONNECTIONS true"
+        )
 
     def write(account: int) -> str:
-        done = attempt(proxy.dsn["postgresql"].rpartition("/")[0] + "/live",
-                       f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(account))
+        done = attempt(
+            proxy.dsn["postgresql"].rpartition("/")[0] + "/live",
+            f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(account),
+        )
         check("the proxy writes", done.returncode == 0, done.stderr)
         return xid
 
@@ -325,13 +362,13 @@ def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
     roll_back(ours, theirs, held, lost)
 
     service = Service(replica.dsn)
-    check("the barrier has the try",
-          [service.call("barrier", held, op) for op in ("try", "cancel")] == ["skip", "run"])
+    check("the barrier has the try", [service.call("barrier", held, op) for op in ("try", "cancel")] == ["skip", "run"])
     decide(kept, "commit")
     await_end(kept)
     roll_back(undone)
-    check("the replica has the outcomes",
-          [replica.balance(i) for i in range(7, 14)] == [100, 100, 70, 100, 100, 100, 100])
+    check(
+        "the replica has the outcomes", [replica.balance(i) for i in range(7, 14)] == [100, 100, 70, 100, 100, 100, 100]
+    )
     proxy.stop()
     service.kill()
     return replica
@@ -395,8 +432,7 @@ def an_older_copy_at_the_same_address_is_no_restart(server: Server) -> None:
         server.start()
 
     def write_log(table: str) -> None:
-        server.sql(f"CREATE TABLE {table} AS SELECT repeat('x', 200) AS x "
-                   "FROM acct a, acct b, acct c")
+        server.sql(f"CREATE TABLE {table} AS SELECT repeat('x', 200) AS x FROM acct a, acct b, acct c")
 
     tc.good("database", "init", server.dsn)
     (image,) = server.copies(1)
@@ -464,8 +500,7 @@ def a_crash_needs_no_operator_without_the_table(server: Server) -> None:
 def another_sqlite_file_at_the_same_path_is_no_answer() -> None:
     path, copy, aside = (FOLDER / name for name in ("bank.db", "copy.db", "aside.db"))
     with closing(sqlite3.connect(path)) as db:
-        db.executescript("CREATE TABLE acct (id INTEGER PRIMARY KEY, n int);"
-                         "INSERT INTO acct VALUES (0, 100)")
+        db.executescript("CREATE TABLE acct (id INTEGER PRIMARY KEY, n int);INSERT INTO acct VALUES (0, 100)")
     shutil.copy(path, copy)
     service = Service(f"sqlite:{path}")
     xid = service.debit("at", 0)
@@ -490,11 +525,15 @@ def phase_two_follows_a_rotated_password(server: Server) -> None:
         for each in "blue", "green":
             secret = password if each == user else "revoked"
             if server.pg:
-                server.sql(f"ALTER USER {each} PASSWORD '{secret}'; SELECT pg_terminate_backend(pid, 9000) "
-                           f"FROM pg_stat_activity WHERE usename = '{each}'")
+                server.sql(
+                    f"ALTER USER {each} PASSWORD '{secret}'; SELECT pg_terminate_backend(pid, 9000) "
+                    f"FROM pg_stat_activity WHERE usename = '{each}'"
+                )
             else:
                 server.sql(f"ALTER USER {each} IDENTIFIED BY '{secret}'")
-                for session in server.sql(f"SELECT id FROM information_schema.processlist WHERE user = '{each}'").split():
+                for session in server.sql(
+                    f"SELECT id FROM information_schema.processlist WHERE user = '{each}'"
+                ).split():
                     attempt(server.dsn, f"KILL {session}")
         dsn = f"{server.scheme}://{user}:{quote(password, safe='')}@{server.address}/{server.database}"
         return dsn + ("?ssl=1" if MYSQL and not server.pg else "")
@@ -531,8 +570,10 @@ def a_fenced_primary_gets_no_phase_two(old: Server) -> None:
     service = Service(name.dsn)
     undone, kept, dropped = service.debit("at", 3), service.debit("xa", 4), service.debit("xa", 5)
     if old.pg:
-        old.sql("ALTER SYSTEM SET default_transaction_read_only = on; ALTER SYSTEM RESET synchronous_standby_names;"
-                "SELECT pg_reload_conf()")
+        old.sql(
+            "ALTER SYSTEM SET default_transaction_read_only = on; ALTER SYSTEM RESET synchronous_standby_names;"
+            "SELECT pg_reload_conf()"
+        )
         until("the fence is up", lambda: old.sql("SHOW default_transaction_read_only") == "on")
     else:
         old.sql(f"SET GLOBAL read_only = ON, GLOBAL rpl_semi_sync_{'source' if MYSQL else 'master'}_enabled = OFF")
@@ -563,8 +604,17 @@ def a_reader_with_innodb_read_only_is_passed_over(writer: Server) -> None:
     store = f"mysql://treaty@{reader.address},{writer.address}/test"
     (password := FOLDER / "store.password").write_text("treaty")
     password.chmod(0o600)
-    node = Treatyd(BUILD + "/tc/host/treatyd", str(FOLDER / "node"), f"--store={store}", "--coordinator=orders:1",
-                   f"--store-password-file={password}").start().ready()
+    node = (
+        Treatyd(
+            BUILD + "/tc/host/treatyd",
+            str(FOLDER / "node"),
+            f"--store={store}",
+            "--coordinator=orders:1",
+            f"--store-password-file={password}",
+        )
+        .start()
+        .ready()
+    )
     check("the group store is on the writer", writer.sql("SHOW TABLES LIKE 'treaty%'").count("\n") > 2)
     node.kill()
     reader.kill()
@@ -572,8 +622,13 @@ def a_reader_with_innodb_read_only_is_passed_over(writer: Server) -> None:
 
 def xa_refuses_a_log_of_statements(server: Server) -> None:
     server.sql("SET GLOBAL binlog_format = STATEMENT")
-    said = subprocess.run([BUILD + "/tests/live/failover_service", COORDINATOR, server.dsn], text=True,
-                          stdin=subprocess.DEVNULL, capture_output=True, check=False).stdout
+    said = subprocess.run(
+        [BUILD + "/tests/live/failover_service", COORDINATOR, server.dsn],
+        text=True,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        check=False,
+    ).stdout
     check("the error says what to set", "set binlog_format = ROW" in said, said)
 
 
@@ -618,11 +673,13 @@ def run(kind: str, cases: Callable[[Server], None]) -> None:
 
 
 # The cases mostly wait for servers, so each group has its own and all run at once.
-GROUPS = [group for group in (copies, failovers, lookalikes, logins, a_fenced_primary_gets_no_phase_two)
-          if group.__name__ in os.environ.get("ONLY", group.__name__)]
+GROUPS = [
+    group
+    for group in (copies, failovers, lookalikes, logins, a_fenced_primary_gets_no_phase_two)
+    if group.__name__ in os.environ.get("ONLY", group.__name__)
+]
 with ThreadPoolExecutor(len(GROUPS) * len(sys.argv[3:])) as pool:
-    runs = [pool.submit(run, kind, group)
-            for kind in sys.argv[3:] if kind != "sqlite" for group in GROUPS]
+    runs = [pool.submit(run, kind, group) for kind in sys.argv[3:] if kind != "sqlite" for group in GROUPS]
     if "sqlite" in sys.argv[3:]:
         another_sqlite_file_at_the_same_path_is_no_answer()
     for finished in runs:

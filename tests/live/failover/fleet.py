@@ -2,6 +2,7 @@
 
 The scripts beside this file take SOURCE and BUILD_DIR as their first arguments.
 """
+
 import atexit
 import os
 import shutil
@@ -32,8 +33,7 @@ COORDINATOR = f"tcp://127.0.0.1:{tc.agents}"
 
 
 def attempt(dsn: str, text: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(client_command(dsn), input=text, text=True, capture_output=True,
-                          check=False, timeout=120)
+    return subprocess.run(client_command(dsn), input=text, text=True, capture_output=True, check=False, timeout=120)
 
 
 class Server:
@@ -56,12 +56,15 @@ class Server:
             (self.data.parent / "more.cnf").write_text(
                 f"[mysqld]\nserver_id={time.monotonic_ns() % 2**31}\nlog_bin=bin\nsync_binlog=1\n"
                 "binlog_format=ROW\nloose_skip_slave_start\n"
-                + ("plugin_load_add=semisync_source.so;semisync_replica.so\n" if MYSQL else ""))
+                + ("plugin_load_add=semisync_source.so;semisync_replica.so\n" if MYSQL else "")
+            )
 
     def start(self) -> "Server":
         self.keeper = subprocess.Popen(
             [SOURCE + "/scripts/servers", "run", self.folder, str(os.getpid()), self.kind],
-            stdout=subprocess.PIPE, text=True)
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         assert self.keeper.stdout
         self.dsn = self.keeper.stdout.readline().split()[1]
         self.address = self.dsn.split("@")[1].split("/")[0]
@@ -95,25 +98,33 @@ class Server:
         if self.pg:
             (self.data / "standby.signal").touch()
             (self.data / "postgresql.auto.conf").write_text(
-                f"primary_conninfo = 'host=127.0.0.1 port={port} user=treaty'\n")
+                f"primary_conninfo = 'host=127.0.0.1 port={port} user=treaty'\n"
+            )
             self.start()
             primary.sql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")
-            until("the replica streams",
-                  lambda: primary.sql("SELECT sync_state FROM pg_stat_replication") == "sync")
+            until("the replica streams", lambda: primary.sql("SELECT sync_state FROM pg_stat_replication") == "sync")
             return
         source, replica = ("source", "replica") if MYSQL else ("master", "slave")
         file, position = primary.log_position()
-        primary.sql(f"SET GLOBAL rpl_semi_sync_{source}_wait_point = AFTER_SYNC, "
-                    f"GLOBAL rpl_semi_sync_{source}_timeout = 600000, "
-                    f"GLOBAL rpl_semi_sync_{source}_enabled = ON")
-        options = (f"#_host='127.0.0.1', #_port={port}, #_user='treaty', #_password='treaty', "
-                   f"#_log_file='{file}', #_log_pos={position}").replace("#", source)
+        primary.sql(
+            f"SET GLOBAL rpl_semi_sync_{source}_wait_point = AFTER_SYNC, "
+            f"GLOBAL rpl_semi_sync_{source}_timeout = 600000, "
+            f"GLOBAL rpl_semi_sync_{source}_enabled = ON"
+        )
+        options = (
+            f"#_host='127.0.0.1', #_port={port}, #_user='treaty', #_password='treaty', "
+            f"#_log_file='{file}', #_log_pos={position}"
+        ).replace("#", source)
         self.start().sql(
             f"SET GLOBAL read_only = ON, GLOBAL rpl_semi_sync_{replica}_enabled = ON;"
             + ("CHANGE REPLICATION SOURCE TO source_ssl=1, " if MYSQL else "CHANGE MASTER TO ")
-            + options + "; START REPLICA")
-        until("the replica streams", lambda: primary.sql(
-            f"SHOW STATUS LIKE 'Rpl_semi_sync_{source}_clients'").endswith("1"))
+            + options
+            + "; START REPLICA"
+        )
+        until(
+            "the replica streams",
+            lambda: primary.sql(f"SHOW STATUS LIKE 'Rpl_semi_sync_{source}_clients'").endswith("1"),
+        )
 
     def log_position(self) -> list[str]:
         return self.sql("SHOW BINARY LOG STATUS" if MYSQL else "SHOW MASTER STATUS").split()[:2]
@@ -122,13 +133,17 @@ class Server:
         if self.pg:
             check("the replica is promoted", self.sql("SELECT pg_promote()") == "t")
             return
-        until("the relay log is applied", lambda: "has read all relay log" in self.sql(
-            "SELECT state FROM information_schema.processlist"))
+        until(
+            "the relay log is applied",
+            lambda: "has read all relay log" in self.sql("SELECT state FROM information_schema.processlist"),
+        )
         self.sql("STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
 
     def open_accounts(self, n: int) -> "Server":
-        self.sql("CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES "
-                 + ", ".join(f"({i}, 100)" for i in range(n)))
+        self.sql(
+            "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES "
+            + ", ".join(f"({i}, 100)" for i in range(n))
+        )
         return self
 
     def balance(self, account: int) -> int:
@@ -164,12 +179,17 @@ class Endpoint:
             target.shutdown(socket.SHUT_RDWR)
 
 
-def start_proxy(servers: list[Server], *options: str, urls: list[str] | None = None,
-                application: str = "shop", program: str = BUILD + "/proxy/treaty-proxy") -> Proxy:
-    world = SimpleNamespace(dsn={s.scheme: s.dsn for s in servers}, folder=FOLDER,
-                            proxy_program=program, coordinator=COORDINATOR)
-    proxy = Proxy(world, ("--lock-wait=200ms", "--retries=1", *options),
-                  urls or [s.dsn for s in servers])
+def start_proxy(
+    servers: list[Server],
+    *options: str,
+    urls: list[str] | None = None,
+    application: str = "shop",
+    program: str = BUILD + "/proxy/treaty-proxy",
+) -> Proxy:
+    world = SimpleNamespace(
+        dsn={s.scheme: s.dsn for s in servers}, folder=FOLDER, proxy_program=program, coordinator=COORDINATOR
+    )
+    proxy = Proxy(world, ("--lock-wait=200ms", "--retries=1", *options), urls or [s.dsn for s in servers])
     proxy.argv[proxy.argv.index("shop")] = application
     proxy.start()
     until("the proxy is connected", lambda: proxy.get("/readyz")[0] == 200)

@@ -1,4 +1,5 @@
 """The usual work of a Django application; see player.py."""
+
 import sys
 from datetime import date, datetime
 from datetime import timezone as tz
@@ -20,17 +21,23 @@ place = urlsplit(dsn)
 ENGINE = {"postgresql": "postgresql", "mysql": "mysql", "sqlite": "sqlite3"}
 # The agent writes the file, too: whoever reads first and writes later in one
 # transaction would find it locked, and SQLite does not wait then.
-OPTIONS = ({"transaction_mode": "IMMEDIATE"} if place.scheme == "sqlite"
-           else {})
+OPTIONS = {"transaction_mode": "IMMEDIATE"} if place.scheme == "sqlite" else {}
 settings.configure(
-    INSTALLED_APPS=["shop"], USE_TZ=True,
+    INSTALLED_APPS=["shop"],
+    USE_TZ=True,
     DEFAULT_AUTO_FIELD="django.db.models.BigAutoField",
-    DATABASES={"default": {
-        "ENGINE": "django.db.backends." + ENGINE[place.scheme],
-        "NAME": place.path if place.scheme == "sqlite" else place.path[1:],
-        "OPTIONS": OPTIONS,
-        "HOST": place.hostname or "", "PORT": place.port or "",
-        "USER": place.username or "", "PASSWORD": place.password or ""}})
+    DATABASES={
+        "default": {
+            "ENGINE": "django.db.backends." + ENGINE[place.scheme],
+            "NAME": place.path if place.scheme == "sqlite" else place.path[1:],
+            "OPTIONS": OPTIONS,
+            "HOST": place.hostname or "",
+            "PORT": place.port or "",
+            "USER": place.username or "",
+            "PASSWORD": place.password or "",
+        }
+    },
+)
 django.setup()
 # The same for all who are compared.
 timezone.now = lambda: datetime(2026, 2, 3, 4, 5, 6, 789012, tz.utc)
@@ -46,14 +53,12 @@ def tables() -> Tables:
     with connection.cursor() as cursor:
         for model in MODELS:
             cursor.execute(f"SELECT * FROM {model._meta.db_table} ORDER BY 1")
-            found[model._meta.db_table] = [[repr(value) for value in row]
-                                           for row in cursor.fetchall()]
+            found[model._meta.db_table] = [[repr(value) for value in row] for row in cursor.fetchall()]
     return found
 
 
 def create() -> object:
-    ann = Customer.objects.create(name="Ann", balance=Decimal("10.50"),
-                                  born=date(1990, 2, 28), settings={"a": [1]})
+    ann = Customer.objects.create(name="Ann", balance=Decimal("10.50"), born=date(1990, 2, 28), settings={"a": [1]})
     order = Order.objects.create(customer=ann)
     return ann.pk, order.pk
 
@@ -75,23 +80,24 @@ def save_with_key() -> object:
 
 
 def bulk_create() -> object:
-    made = Customer.objects.bulk_create(
-        [Customer(name=f"Customer {i}", balance=i) for i in range(20)])
+    made = Customer.objects.bulk_create([Customer(name=f"Customer {i}", balance=i) for i in range(20)])
     return [c.pk for c in made]
 
 
 def bulk_create_conflicts_ignored() -> object:
     Customer.objects.bulk_create(
-        [Customer(name="Ann", balance=99), Customer(name="Eve", balance=1)],
-        ignore_conflicts=True)
+        [Customer(name="Ann", balance=99), Customer(name="Eve", balance=1)], ignore_conflicts=True
+    )
 
 
 def bulk_create_conflicts_updated() -> object:
     able = connection.features.supports_update_conflicts_with_target
     Customer.objects.bulk_create(
         [Customer(name="Ann", balance=12), Customer(name="Zoe", balance=2)],
-        update_conflicts=True, update_fields=["balance", "updated"],
-        unique_fields=["name"] if able else None)
+        update_conflicts=True,
+        update_fields=["balance", "updated"],
+        unique_fields=["name"] if able else None,
+    )
 
 
 def bulk_update() -> object:
@@ -103,15 +109,23 @@ def bulk_update() -> object:
 
 
 def get_or_create() -> object:
-    return [(c.pk, new) for c, new in (
-        Customer.objects.get_or_create(name="Ann"),
-        Customer.objects.get_or_create(name="Kim", defaults={"balance": 3}))]
+    return [
+        (c.pk, new)
+        for c, new in (
+            Customer.objects.get_or_create(name="Ann"),
+            Customer.objects.get_or_create(name="Kim", defaults={"balance": 3}),
+        )
+    ]
 
 
 def update_or_create() -> object:
-    return [(c.pk, new) for c, new in (
-        Customer.objects.update_or_create(name="Kim", defaults={"balance": 4}),
-        Customer.objects.update_or_create(name="Lee", defaults={"balance": 5}))]
+    return [
+        (c.pk, new)
+        for c, new in (
+            Customer.objects.update_or_create(name="Kim", defaults={"balance": 4}),
+            Customer.objects.update_or_create(name="Lee", defaults={"balance": 5}),
+        )
+    ]
 
 
 def nested_atomic() -> object:
@@ -143,9 +157,11 @@ def select_for_update() -> object:
         ann = Customer.objects.select_for_update().get(name="Ann")
         ann.balance -= 1
         ann.save()
-        order = Order.objects.select_related("customer").select_for_update(
-            of=("self",) if connection.features.has_select_for_update_of
-            else ()).get(customer=ann)
+        order = (
+            Order.objects.select_related("customer")
+            .select_for_update(of=("self",) if connection.features.has_select_for_update_of else ())
+            .get(customer=ann)
+        )
         order.state = "paid"
         order.save()
     return ann.balance
@@ -153,9 +169,11 @@ def select_for_update() -> object:
 
 def select_skip_locked() -> object:
     with transaction.atomic():
-        order = Order.objects.select_for_update(
-            skip_locked=connection.features.has_select_for_update_skip_locked
-        ).order_by("pk").first()
+        order = (
+            Order.objects.select_for_update(skip_locked=connection.features.has_select_for_update_skip_locked)
+            .order_by("pk")
+            .first()
+        )
         order.state = "sent"
         order.save()
 
@@ -171,9 +189,9 @@ def f_expressions() -> object:
 
 
 def update_by_case() -> object:
-    return Customer.objects.filter(born=None).update(email=Case(
-        When(balance__gt=10, then=Value("rich@example.org")),
-        default=F("name")))
+    return Customer.objects.filter(born=None).update(
+        email=Case(When(balance__gt=10, then=Value("rich@example.org")), default=F("name"))
+    )
 
 
 def update_by_subquery() -> object:
@@ -182,15 +200,15 @@ def update_by_subquery() -> object:
 
 def update_by_functions() -> object:
     """On SQLite, REGEXP calls a function of Django."""
-    return (Customer.objects.filter(name__regex="^Customer 1").update(
-                name=Concat("name", Value("!"))),
-            Customer.objects.filter(settings__raised=True).update(settings={}))
+    return (
+        Customer.objects.filter(name__regex="^Customer 1").update(name=Concat("name", Value("!"))),
+        Customer.objects.filter(settings__raised=True).update(settings={}),
+    )
 
 
 def raw_sql() -> object:
     with connection.cursor() as cursor:
-        cursor.executemany("INSERT INTO shop_note (text) VALUES (%s)",
-                           [["one"], ["50%"]])
+        cursor.executemany("INSERT INTO shop_note (text) VALUES (%s)", [["one"], ["50%"]])
         return cursor.rowcount
 
 
@@ -227,11 +245,32 @@ with connection.schema_editor() as editor:
     for model in MODELS:
         if not model._meta.auto_created:
             editor.create_model(model)
-play(mode, [create, save, save_with_key, bulk_create,
-            bulk_create_conflicts_ignored, bulk_create_conflicts_updated,
-            bulk_update, get_or_create, update_or_create, nested_atomic,
-            atomic_rolled_back, select_for_update, select_skip_locked,
-            f_expressions, update_by_case, update_by_subquery,
-            update_by_functions, raw_sql, many_to_many, check_violated, delete,
-            delete_with_related, delete_many],
-     tables)
+play(
+    mode,
+    [
+        create,
+        save,
+        save_with_key,
+        bulk_create,
+        bulk_create_conflicts_ignored,
+        bulk_create_conflicts_updated,
+        bulk_update,
+        get_or_create,
+        update_or_create,
+        nested_atomic,
+        atomic_rolled_back,
+        select_for_update,
+        select_skip_locked,
+        f_expressions,
+        update_by_case,
+        update_by_subquery,
+        update_by_functions,
+        raw_sql,
+        many_to_many,
+        check_violated,
+        delete,
+        delete_with_related,
+        delete_many,
+    ],
+    tables,
+)

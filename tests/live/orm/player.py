@@ -7,6 +7,7 @@ ROLLBACK does that for all steps in one and then for each, rolls back, looks whe
 the tables are as they were, and takes the step once more without a global
 transaction.
 """
+
 import ctypes
 import json
 import sys
@@ -38,12 +39,10 @@ def attempt(step: Callable[[], object]) -> dict:
 
 
 def left(before: Tables, after: Tables) -> dict:
-    return {table: {"before": rows, "after": after[table]}
-            for table, rows in before.items() if rows != after[table]}
+    return {table: {"before": rows, "after": after[table]} for table, rows in before.items() if rows != after[table]}
 
 
-def undo_all(steps: list[Callable[[], object]],
-             tables: Callable[[], Tables]) -> None:
+def undo_all(steps: list[Callable[[], object]], tables: Callable[[], Tables]) -> None:
     before = tables()
     begin("all steps")
     for step in steps:
@@ -53,8 +52,7 @@ def undo_all(steps: list[Callable[[], object]],
         sys.exit(f"all steps together are not undone: {wrong}")
 
 
-def play(mode: str, steps: list[Callable[[], object]],
-         tables: Callable[[], Tables]) -> None:
+def play(mode: str, steps: list[Callable[[], object]], tables: Callable[[], Tables]) -> None:
     said = []
     if mode == "ROLLBACK":
         undo_all(steps, tables)

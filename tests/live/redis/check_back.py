@@ -1,4 +1,5 @@
 """The relay answers check-backs from the barrier in Redis, and never guesses."""
+
 from world import DROPPED, Redis, barrier_key, check, main, until
 
 
@@ -44,5 +45,4 @@ def only_barrier_tags_make_the_relay_a_producer(w):
 
 
 if __name__ == "__main__":
-    main([the_barrier_decides_each_message, an_error_is_no_answer,
-          only_barrier_tags_make_the_relay_a_producer])
+    main([the_barrier_decides_each_message, an_error_is_no_answer, only_barrier_tags_make_the_relay_a_producer])

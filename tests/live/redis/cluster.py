@@ -1,4 +1,5 @@
 """A Redis Cluster of three shards, the first of which has a replica."""
+
 import time
 
 from single import add_documented_users
@@ -11,9 +12,16 @@ STREAMS = "{shop}:s", "orders", "b", "c", "d", "a{b", "a}b"
 class Cluster:
     def __init__(self, w):
         buses = [free_port() for _ in range(4)]
-        self.nodes = [Redis(w, "cluster-enabled yes", f"cluster-port {bus}",
-                            "cluster-node-timeout 8000", "cluster-replica-no-failover yes")
-                      for bus in buses]
+        self.nodes = [
+            Redis(
+                w,
+                "cluster-enabled yes",
+                f"cluster-port {bus}",
+                "cluster-node-timeout 8000",
+                "cluster-replica-no-failover yes",
+            )
+            for bus in buses
+        ]
         *masters, self.replica = self.nodes
         for i, node in enumerate(self.nodes):
             node.id = node("CLUSTER", "MYID")
@@ -32,17 +40,23 @@ class Cluster:
         self.replica.replicates(masters[0])
 
     def relay(self, w, seed, *section):
-        return w.relay(f"address = {seed.address}", f"topics = {' '.join(STREAMS)}", "user = relay",
-                       f"password_file = {w.write('password', 'secret')}", *section)
+        return w.relay(
+            f"address = {seed.address}",
+            f"topics = {' '.join(STREAMS)}",
+            "user = relay",
+            f"password_file = {w.write('password', 'secret')}",
+            *section,
+        )
 
     def consumer(self, w, seed, stream, scheme="redis", *properties):
-        return w.consumer(f"{scheme}://{seed.address}/{stream}", "user", "points", "password",
-                          "secret", *properties)
+        return w.consumer(f"{scheme}://{seed.address}/{stream}", "user", "points", "password", "secret", *properties)
 
     def owner(self, key):
         alive = [n for n in self.nodes if n.process.poll() is None]
-        return until(f"a node has {key}", lambda: next(
-            (n for n in alive if not n.text("EXISTS", key).startswith("error:")), None))
+        return until(
+            f"a node has {key}",
+            lambda: next((n for n in alive if not n.text("EXISTS", key).startswith("error:")), None),
+        )
 
     def numbers(self, stream):
         return self.owner(stream).numbers(stream)
@@ -65,8 +79,9 @@ def migrate(cluster, w, consumer, sender):
 
     target("CONFIG", "RESETSTAT")
     move("{shop}:s")
-    until("the consumer follows ASK",
-          lambda: not (target.info("cmdstat_xreadgroup") or "calls=0").startswith("calls=0"))
+    until(
+        "the consumer follows ASK", lambda: not (target.info("cmdstat_xreadgroup") or "calls=0").startswith("calls=0")
+    )
     until("the relay follows ASK", lambda: target.info("errorstat_TRYAGAIN"))
     while keys := source("CLUSTER", "GETKEYSINSLOT", slot, 1000):
         move(*keys)
@@ -125,9 +140,12 @@ def a_shard_is_followed_through_its_failovers(w):
     for _ in range(ROUNDS):
         for old, new in (first, second), (second, first):
             sender.goes_on()
-            until("the others know the replica", lambda new=new: all(
-                new.id in n.text("CLUSTER", "REPLICAS", cluster.owner("b").id)
-                for n in cluster.nodes))
+            until(
+                "the others know the replica",
+                lambda new=new: all(
+                    new.id in n.text("CLUSTER", "REPLICAS", cluster.owner("b").id) for n in cluster.nodes
+                ),
+            )
             promote(new, old)
             old.replicates(new)
             if held:
@@ -149,5 +167,4 @@ def a_shard_is_followed_through_its_failovers(w):
 
 
 if __name__ == "__main__":
-    main([streams_are_followed_across_shards_and_migrations,
-          a_shard_is_followed_through_its_failovers])
+    main([streams_are_followed_across_shards_and_migrations, a_shard_is_followed_through_its_failovers])

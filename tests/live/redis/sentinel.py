@@ -1,10 +1,13 @@
 """A master with two replicas under Sentinel. What Treaty reports as delivered must be on
 whichever server is the master afterwards, once and in order."""
+
 from single import add_documented_users
 from world import DROPPED, ROUNDS, Redis, Sender, barrier_key, check, free_port, main, until
 
-SENTINEL_USERS = ("requirepass other", "user watcher on >third +sentinel|master "
-                  "+sentinel|get-master-addr-by-name +sentinel|replicas")
+SENTINEL_USERS = (
+    "requirepass other",
+    "user watcher on >third +sentinel|master +sentinel|get-master-addr-by-name +sentinel|replicas",
+)
 
 
 class Monitored:
@@ -15,31 +18,63 @@ class Monitored:
             add_documented_users(server)
         self.settle(first)
         self.sentinels = [
-            Redis(w, f"sentinel monitor m 127.0.0.1 {first.port} 1", *SENTINEL_USERS,
-                  f"sentinel down-after-milliseconds m {down_after_ms}",
-                  "sentinel failover-timeout m 5000", "sentinel parallel-syncs m 2",
-                  sentinel=True) for _ in range(sentinels)]
+            Redis(
+                w,
+                f"sentinel monitor m 127.0.0.1 {first.port} 1",
+                *SENTINEL_USERS,
+                f"sentinel down-after-milliseconds m {down_after_ms}",
+                "sentinel failover-timeout m 5000",
+                "sentinel parallel-syncs m 2",
+                sentinel=True,
+            )
+            for _ in range(sentinels)
+        ]
         for s in self.sentinels:
             s.cli += ["--no-auth-warning", "-a", "other"]
             if ROUNDS == 1:  # the long form keeps Sentinel's own pace
                 # The other Sentinel reverts a promotion that it has not heard of in
                 # four publish periods.
-                s("SENTINEL", "DEBUG", "info-period", 200, "publish-period", 1000,
-                  "ping-period", 100, "tilt-period", 1000)
+                s(
+                    "SENTINEL",
+                    "DEBUG",
+                    "info-period",
+                    200,
+                    "publish-period",
+                    1000,
+                    "ping-period",
+                    100,
+                    "tilt-period",
+                    1000,
+                )
         for s in self.sentinels:
             until("Sentinel knows the replicas", lambda s=s: "slaves=2" in s.info("master0"))
         # Nothing listens at the first address.
         self.addresses = ",".join([f"127.0.0.1:{free_port()}"] + [s.address for s in self.sentinels])
         self.relay = w.relay(
-            f"address = {self.addresses}", "topics = orders", "barrier_tags = c",
+            f"address = {self.addresses}",
+            "topics = orders",
+            "barrier_tags = c",
             "sentinel.master = m",
-            "sentinel.user = watcher", f"sentinel.password_file = {w.write('sentinel', 'third')}",
-            "user = relay", f"password_file = {w.write('password', 'secret')}", *section)
+            "sentinel.user = watcher",
+            f"sentinel.password_file = {w.write('sentinel', 'third')}",
+            "user = relay",
+            f"password_file = {w.write('password', 'secret')}",
+            *section,
+        )
 
     def consumer(self, w, scheme="redis", *properties):
-        return w.consumer(f"{scheme}://{self.addresses}/orders", "user", "points", "password",
-                          "secret", "sentinel.master", "m", "sentinel.password", "other",
-                          *properties)
+        return w.consumer(
+            f"{scheme}://{self.addresses}/orders",
+            "user",
+            "points",
+            "password",
+            "secret",
+            "sentinel.master",
+            "m",
+            "sentinel.password",
+            "other",
+            *properties,
+        )
 
     def master(self, sentinel=0):
         port = int(self.sentinels[sentinel]("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")[1])
@@ -56,12 +91,14 @@ class Monitored:
         named = {self.master(i) for i in range(len(self.sentinels))}
         if len(named) > 1:
             return False
-        master, = named
+        (master,) = named
         if master.info("role") == "slave":
             master("REPLICAOF", "NO", "ONE")
-        return all(server.info("master_link_status") == "up"
-                   and server.info("master_port") == str(master.port)
-                   for server in self.servers if server is not master)
+        return all(
+            server.info("master_link_status") == "up" and server.info("master_port") == str(master.port)
+            for server in self.servers
+            if server is not master
+        )
 
     def fail_over(self, sentinel):
         old, s = self.master(sentinel), self.sentinels[sentinel]
@@ -97,8 +134,7 @@ def the_replica_that_stays_does_not_confirm_a_write(w):
     The old master takes writes, and its other replica satisfies WAIT."""
     group = Monitored(w, "wait_replicas = 1", "timeout = 2s", sentinels=1)
     old, stays, promoted = group.servers
-    consumer = w.consumer(f"redis://{group.addresses}/held", "sentinel.master", "m",
-                          "sentinel.password", "other")
+    consumer = w.consumer(f"redis://{group.addresses}/held", "sentinel.master", "m", "sentinel.password", "other")
     consumer.stops_in_an_event(old, "held")
     w.deliver("orders", 1)
     w.ends(w.abandon("producer:redis://c", "orders", 0), *DROPPED)
@@ -113,8 +149,13 @@ def the_replica_that_stays_does_not_confirm_a_write(w):
 
     for server in old, stays:
         server("REPLICAOF", "127.0.0.1", promoted.port)
-    Redis(w, *SENTINEL_USERS, f"sentinel monitor m 127.0.0.1 {promoted.port} 1",
-          sentinel=True, port=group.sentinels[0].port)
+    Redis(
+        w,
+        *SENTINEL_USERS,
+        f"sentinel monitor m 127.0.0.1 {promoted.port} 1",
+        sentinel=True,
+        port=group.sentinels[0].port,
+    )
     w.ends(sent, "Committed")
     w.ends(asked, "Committed")
     check("the new master's stream", sorted(promoted.numbers("orders")) == [1, 2, 3])
@@ -139,5 +180,10 @@ def a_dead_replica_and_a_dead_master_are_left_behind(w):
 
 
 if __name__ == "__main__":
-    main([a_planned_failover_loses_nothing, the_replica_that_stays_does_not_confirm_a_write,
-          a_dead_replica_and_a_dead_master_are_left_behind])
+    main(
+        [
+            a_planned_failover_loses_nothing,
+            the_replica_that_stays_does_not_confirm_a_write,
+            a_dead_replica_and_a_dead_master_are_left_behind,
+        ]
+    )

@@ -1,4 +1,5 @@
 """One Redis master: replicas, markers, late deliveries and rights."""
+
 import base64
 import os
 import re
@@ -22,8 +23,9 @@ def nothing_counts_before_the_replicas_have_it(w):
     master = Redis(w)
     replica = Redis(w, f"replicaof 127.0.0.1 {master.port}")
     replica.replicates(master)
-    relay = w.relay(f"address = {master.address}", "topics = s", "wait_replicas = 1",
-                    "barrier_tags = c", "timeout = 1s")
+    relay = w.relay(
+        f"address = {master.address}", "topics = s", "wait_replicas = 1", "barrier_tags = c", "timeout = 1s"
+    )
     w.deliver("s", 1)
     replica.freeze()
     sent, asked = w.send("s", 2)["xid"], w.abandon("producer:redis://c", "s", 3)
@@ -73,24 +75,34 @@ def redis_rejects_a_delivery_after_its_deadline(w):
 def the_documented_rights_are_enough(w):
     redis = Redis(w)
     add_documented_users(redis)
-    w.relay(f"address = {redis.address}", "topics = orders", "user = relay", "database = 1",
-            "barrier_tags = c", f"password_file = {w.write('password', 'secret')}")
+    w.relay(
+        f"address = {redis.address}",
+        "topics = orders",
+        "user = relay",
+        "database = 1",
+        "barrier_tags = c",
+        f"password_file = {w.write('password', 'secret')}",
+    )
     w.deliver("orders", 1)
     w.ends(w.abandon("producer:redis://c", "orders", 2), *DROPPED)
-    w.relay(f"address = {redis.address}", "topics = other", "user = relay",
-            f"password_file = {w.write('password', 'secret')}")
+    w.relay(
+        f"address = {redis.address}",
+        "topics = other",
+        "user = relay",
+        f"password_file = {w.write('password', 'secret')}",
+    )
     w.tells(w.send("other", 1)["xid"], "NOPERM")
     redis("XADD", "orders", "*", "payload", 7)
-    w.consumer(f"redis://{redis.address}/orders", "user", "points", "password",
-               "secret").receives([7])
+    w.consumer(f"redis://{redis.address}/orders", "user", "points", "password", "secret").receives([7])
     denied = {entry[entry.index("object") + 1] for entry in redis("ACL", "LOG")}
     check("only the other stream was denied", denied == {"other"}, denied)
 
 
 def the_rights_that_0_2_0_needed_are_enough(w):
     redis = Redis(w, "user old on >secret ~s ~treaty:* +script|load +evalsha +get +set +xadd")
-    relay = w.relay(f"address = {redis.address}", "topics = s", "user = old",
-                    f"password_file = {w.write('password', 'secret')}")
+    relay = w.relay(
+        f"address = {redis.address}", "topics = s", "user = old", f"password_file = {w.write('password', 'secret')}"
+    )
     w.deliver("s", 1)
     relay.says("allow the relay's user the command TIME")
     check("it arrived", redis.numbers("s") == [1])
@@ -125,16 +137,21 @@ def check_config_tries_the_section_and_writes_nothing(w):
     user = ("user = relay", f"password_file = {w.write('password', 'secret')}")
     at = f"address = {master.address}"
     for section, reason in [
-            ((at, "topics = orders", "barrier_tags = sale", *user), None),
-            ((at, "topics = orders other", *user), "other cannot be written: NOPERM"),
-            ((at, "topics = text"), "the key text is a string"),
-            ((at, "topics = s", "wait_replicas = 2", "timeout = 2s"), "wait_replicas is 2"),
-            ((at, "topics = s", "sentinel.master = m"), "no Sentinel names the master m"),
-            ((f"address = {replica.address}", "barrier_tags = sale"), "READONLY")]:
+        ((at, "topics = orders", "barrier_tags = sale", *user), None),
+        ((at, "topics = orders other", *user), "other cannot be written: NOPERM"),
+        ((at, "topics = text"), "the key text is a string"),
+        ((at, "topics = s", "wait_replicas = 2", "timeout = 2s"), "wait_replicas is 2"),
+        ((at, "topics = s", "sentinel.master = m"), "no Sentinel names the master m"),
+        ((f"address = {replica.address}", "barrier_tags = sale"), "READONLY"),
+    ]:
         replica.replicates(master)
         done = w.check_config(*section, connect=True)
-        check(f"the verdict on {section}", reason in done.stderr if reason
-              else done.returncode == 0, done.stdout, done.stderr)
+        check(
+            f"the verdict on {section}",
+            reason in done.stderr if reason else done.returncode == 0,
+            done.stdout,
+            done.stderr,
+        )
     check("nothing was written", master("KEYS", "*") == ["text"])
 
 
@@ -142,9 +159,23 @@ def payloads_stay_bytes(w):
     redis = Redis(w)
     w.relay(f"address = {redis.address}", "topics = s")
     for payload in b"\x08\x00\xff\r\n", b"":
-        w.ends(w.api("messages", {"name": "test", "submit": True, "deliveries": [{
-            "to": "msg:redis://c/s", "data_base64": base64.b64encode(payload).decode(),
-            "content_type": "application/avro"}]})["xid"], "Committed")
+        w.ends(
+            w.api(
+                "messages",
+                {
+                    "name": "test",
+                    "submit": True,
+                    "deliveries": [
+                        {
+                            "to": "msg:redis://c/s",
+                            "data_base64": base64.b64encode(payload).decode(),
+                            "content_type": "application/avro",
+                        }
+                    ],
+                },
+            )["xid"],
+            "Committed",
+        )
     w.deliver("s", 1)
     entries = redis.entries("s")
     check("the payloads", [e["payload"] for e in entries] == ["\x08\x00\xff\r\n", "", "1"], entries)
@@ -152,8 +183,16 @@ def payloads_stay_bytes(w):
 
 
 if __name__ == "__main__":
-    main([nothing_counts_before_the_replicas_have_it, the_markers_of_0_2_0_prevent_duplicates,
-          redis_rejects_a_delivery_after_its_deadline, the_documented_rights_are_enough,
-          the_rights_that_0_2_0_needed_are_enough, unrelated_servers_are_not_taken_for_a_cluster,
-          tls_is_never_dropped_silently, check_config_tries_the_section_and_writes_nothing,
-          payloads_stay_bytes])
+    main(
+        [
+            nothing_counts_before_the_replicas_have_it,
+            the_markers_of_0_2_0_prevent_duplicates,
+            redis_rejects_a_delivery_after_its_deadline,
+            the_documented_rights_are_enough,
+            the_rights_that_0_2_0_needed_are_enough,
+            unrelated_servers_are_not_taken_for_a_cluster,
+            tls_is_never_dropped_silently,
+            check_config_tries_the_section_and_writes_nothing,
+            payloads_stay_bytes,
+        ]
+    )

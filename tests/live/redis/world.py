@@ -3,6 +3,7 @@
 The tests talk to Redis only through redis-cli. main() runs the named cases, or all
 of them, each in a world of its own.
 """
+
 import json
 import os
 import shutil
@@ -48,16 +49,21 @@ class Redis(Child):
         self.cli = ["redis-cli", "-2", "--json", "-p", str(self.port), *world.cli_flags]
         listen = ["port 0", f"tls-port {self.port}"] if world.tls else [f"port {self.port}"]
         data = [] if sentinel else ['save ""', "repl-diskless-sync-delay 0"]
-        config = world.write(f"redis-{self.port}.conf", "\n".join([
-            "bind 127.0.0.1", f"dir {tempfile.mkdtemp(dir=world.folder)}", *listen, *data,
-            *world.tls, *lines, ""]))
-        super().__init__(world, "sentinel" if sentinel else "redis", "redis-server", config,
-                         *(["--sentinel"] if sentinel else []))
+        config = world.write(
+            f"redis-{self.port}.conf",
+            "\n".join(
+                ["bind 127.0.0.1", f"dir {tempfile.mkdtemp(dir=world.folder)}", *listen, *data, *world.tls, *lines, ""]
+            ),
+        )
+        super().__init__(
+            world, "sentinel" if sentinel else "redis", "redis-server", config, *(["--sentinel"] if sentinel else [])
+        )
         until("Redis answers", lambda: self.text("PING"))
 
     def text(self, *words):
-        return subprocess.run([*self.cli, *map(str, words)], capture_output=True, check=False,
-                              timeout=90).stdout.decode("latin-1")
+        return subprocess.run(
+            [*self.cli, *map(str, words)], capture_output=True, check=False, timeout=90
+        ).stdout.decode("latin-1")
 
     def __call__(self, *words):
         text = self.text(*words)
@@ -69,13 +75,13 @@ class Redis(Child):
         return next((line.split(":", 1)[1] for line in lines if line.startswith(name + ":")), None)
 
     def replicates(self, master):
-        until(f"{self.address} replicates {master.address}",
-              lambda: self.info("master_link_status") == "up"
-              and self.info("master_port") == str(master.port))
+        until(
+            f"{self.address} replicates {master.address}",
+            lambda: self.info("master_link_status") == "up" and self.info("master_port") == str(master.port),
+        )
 
     def entries(self, stream):
-        return [dict(zip(f[::2], f[1::2], strict=True))
-                for _, f in self("XRANGE", stream, "-", "+")]
+        return [dict(zip(f[::2], f[1::2], strict=True)) for _, f in self("XRANGE", stream, "-", "+")]
 
     def numbers(self, stream):
         return [int(e["payload"]) for e in self.entries(stream)]
@@ -85,8 +91,7 @@ class Consumer(Child):
     """consumer.c, which prints a line for each event."""
 
     def numbers(self):
-        return [int(line.split()[1]) for line in self.log_text().splitlines()
-                if line.startswith("event ")]
+        return [int(line.split()[1]) for line in self.log_text().splitlines() if line.startswith("event ")]
 
     def stops_in_an_event(self, redis, stream):
         redis("XADD", stream, "*", "payload", "stop")
@@ -108,8 +113,7 @@ class Consumer(Child):
     def receives(self, numbers):
         """Repetitions are allowed: they are what the consumer's barrier is for."""
         until("the consumer has every event", lambda: set(self.numbers()) >= set(numbers))
-        check("the consumer's order", list(dict.fromkeys(self.numbers())) == numbers,
-              self.numbers())
+        check("the consumer's order", list(dict.fromkeys(self.numbers())) == numbers, self.numbers())
 
 
 class Sender(threading.Thread):
@@ -144,8 +148,7 @@ class World:
         self.build, self.processes = os.path.abspath(build), []
         self.folder = tempfile.mkdtemp(prefix="treaty-redis-")
         self.tls, self.cli_flags = [], []
-        self.tc = Treatyd(f"{self.build}/bin/treatyd", f"{self.folder}/data",
-                          "--retry-first=50ms", "--retry-max=200ms")
+        self.tc = Treatyd(f"{self.build}/bin/treatyd", f"{self.folder}/data", "--retry-first=50ms", "--retry-max=200ms")
         self.agents, self.api, self.treaty = self.tc.address, self.tc.api, self.tc.cli
         self.head = [f"address = {self.agents}"]  # of a relay's configuration
         self.relay_program = os.environ.get("RELAY", f"{self.build}/relay/treaty-relay")
@@ -168,13 +171,22 @@ class World:
         return path
 
     def relay_config(self, *lines):
-        return self.write(f"relay-{len(self.processes)}.conf", "\n".join(
-            [*self.head, "[redis://c]", *lines, ""]))
+        return self.write(f"relay-{len(self.processes)}.conf", "\n".join([*self.head, "[redis://c]", *lines, ""]))
 
     def check_config(self, *lines, connect=False):
-        return subprocess.run([self.relay_program, "-c", self.relay_config(*lines),
-                               "--check-config", *(["--connect"] if connect else [])],
-                              capture_output=True, text=True, check=False, timeout=90)
+        return subprocess.run(
+            [
+                self.relay_program,
+                "-c",
+                self.relay_config(*lines),
+                "--check-config",
+                *(["--connect"] if connect else []),
+            ],
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=90,
+        )
 
     def relay(self, *lines):
         """A relay with the section [redis://c]."""
@@ -183,13 +195,20 @@ class World:
         return relay
 
     def consumer(self, source, *properties):
-        return Consumer(self, "consumer", f"{self.build}/tests/live/redis/redis_consumer",
-                        self.agents, source, *properties)
+        return Consumer(
+            self, "consumer", f"{self.build}/tests/live/redis/redis_consumer", self.agents, source, *properties
+        )
 
     def send(self, stream, data, wait_ms=0, **more):
-        return self.api("messages", {
-            "name": "test", "submit": True, "wait_ms": wait_ms,
-            "deliveries": [{"to": f"msg:redis://c/{stream}", "data": data, **more}]})
+        return self.api(
+            "messages",
+            {
+                "name": "test",
+                "submit": True,
+                "wait_ms": wait_ms,
+                "deliveries": [{"to": f"msg:redis://c/{stream}", "data": data, **more}],
+            },
+        )
 
     def deliver(self, stream, data, **more):
         """Sends an event and returns its xid when Treaty reports it as delivered."""
@@ -200,9 +219,16 @@ class World:
 
     def abandon(self, producer, stream, data):
         """Prepares a message that is never submitted, so its producer is asked."""
-        return self.api("messages", {
-            "name": "test", "submit": False, "check": producer, "timeout_ms": 100,
-            "deliveries": [{"to": f"msg:redis://c/{stream}", "data": data}]})["xid"]
+        return self.api(
+            "messages",
+            {
+                "name": "test",
+                "submit": False,
+                "check": producer,
+                "timeout_ms": 100,
+                "deliveries": [{"to": f"msg:redis://c/{stream}", "data": data}],
+            },
+        )["xid"]
 
     def status(self, xid):
         return self.api(f"transactions/{xid}")["status"]

@@ -6,6 +6,7 @@ usage: agents_tls.py SOURCE TREATYD TREATY TREATY_PROXY TREATY_RELAY
 The agents are treaty-proxy and treaty-relay. OpenSSL makes the certificates, and
 checks the listener through Python's ssl module.
 """
+
 import os
 import signal
 import socket
@@ -30,13 +31,33 @@ def path(name):
 
 def issue(name, ca=None, *extensions):
     """Writes NAME.pem and NAME.key; without `ca` they are a CA's."""
-    signer = ["-CA", path(ca + ".pem"), "-CAkey", path(ca + ".key"),
-              "-addext", "basicConstraints=CA:FALSE"] if ca else []
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
-                    "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=" + name,
-                    "-keyout", path(name + ".key"), "-out", path(name + ".pem"), *signer,
-                    *(word for e in extensions for word in ("-addext", e))],
-                   check=True, capture_output=True)
+    signer = (
+        ["-CA", path(ca + ".pem"), "-CAkey", path(ca + ".key"), "-addext", "basicConstraints=CA:FALSE"] if ca else []
+    )
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-days",
+            "2",
+            "-subj",
+            "/CN=" + name,
+            "-keyout",
+            path(name + ".key"),
+            "-out",
+            path(name + ".pem"),
+            *signer,
+            *(word for e in extensions for word in ("-addext", e)),
+        ],
+        check=True,
+        capture_output=True,
+    )
 
 
 def issue_server(ca):
@@ -44,8 +65,15 @@ def issue_server(ca):
 
 
 def listener(port, *more):
-    return ["--log-level=info", f"--agents-listen=tls://127.0.0.1:{port}", *more,
-            "--agents-tls-cert", path("server.pem"), "--agents-tls-key", path("server.key")]
+    return [
+        "--log-level=info",
+        f"--agents-listen=tls://127.0.0.1:{port}",
+        *more,
+        "--agents-tls-cert",
+        path("server.pem"),
+        "--agents-tls-key",
+        path("server.key"),
+    ]
 
 
 def log_of(tc):
@@ -60,8 +88,9 @@ def greeting(ca, version=None):
     if version:
         context.maximum_version = version
     try:
-        with context.wrap_socket(socket.create_connection(("127.0.0.1", w.tc.agents), 90),
-                                 server_hostname="127.0.0.1") as s:
+        with context.wrap_socket(
+            socket.create_connection(("127.0.0.1", w.tc.agents), 90), server_hostname="127.0.0.1"
+        ) as s:
             return s.recv(100)
     except ssl.SSLError:
         return None
@@ -69,8 +98,11 @@ def greeting(ca, version=None):
 
 def start_proxy(address, ca="ca", client="client"):
     w.coordinator = address
-    identity = ["--coordinator-cert-file", path(client + ".pem"),
-                "--coordinator-key-file", path(client + ".key")] if client else []
+    identity = (
+        ["--coordinator-cert-file", path(client + ".pem"), "--coordinator-key-file", path(client + ".key")]
+        if client
+        else []
+    )
     return w.proxy("--coordinator-ca-file", path(ca + ".pem"), *identity)
 
 
@@ -80,12 +112,17 @@ def says(proxy, text, times=1):
 
 def wrong_settings_are_refused():
     for flags, text in (
-            (["--agents-listen=tls://127.0.0.1:0"], "needs agents_tls_cert"),
-            (listener(0, "--agents-listen=tcp://127.0.0.1:0"), "nothing would be encrypted"),
-            (listener(0, "--seata-listen=tls://127.0.0.1:0"), "do not speak TLS"),
-            (listener(0, "--agents-tls-client-ca", path("none")), "agents_tls_client_ca ")):
-        done = subprocess.run([TREATYD, "--data-dir", path("unused"), "--check-config", *flags],
-                              capture_output=True, text=True, check=False)
+        (["--agents-listen=tls://127.0.0.1:0"], "needs agents_tls_cert"),
+        (listener(0, "--agents-listen=tcp://127.0.0.1:0"), "nothing would be encrypted"),
+        (listener(0, "--seata-listen=tls://127.0.0.1:0"), "do not speak TLS"),
+        (listener(0, "--agents-tls-client-ca", path("none")), "agents_tls_client_ca "),
+    ):
+        done = subprocess.run(
+            [TREATYD, "--data-dir", path("unused"), "--check-config", *flags],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         check(text, done.returncode != 0 and text in done.stderr, done.stderr)
 
 
@@ -101,14 +138,17 @@ def large_transactions_commit_and_roll_back(proxy):
 def the_relay_connects(address):
     config = path("relay.conf")
     with open(config, "w", encoding="ascii") as file:
-        file.write(f"address = {address}\ncoordinator_ca_file = {path('ca.pem')}\n"
-                   f"[redis://c]\naddress = 127.0.0.1:{free_port()}\ntopics = orders\n")
-    relay = subprocess.Popen([RELAY, "-c", config], stderr=subprocess.DEVNULL,
-                             env={"TREATY_TLS_CERT_FILE": path("client.pem"),
-                                  "TREATY_TLS_KEY_FILE": path("client.key")})
+        file.write(
+            f"address = {address}\ncoordinator_ca_file = {path('ca.pem')}\n"
+            f"[redis://c]\naddress = 127.0.0.1:{free_port()}\ntopics = orders\n"
+        )
+    relay = subprocess.Popen(
+        [RELAY, "-c", config],
+        stderr=subprocess.DEVNULL,
+        env={"TREATY_TLS_CERT_FILE": path("client.pem"), "TREATY_TLS_KEY_FILE": path("client.key")},
+    )
     try:
-        until("the relay is an agent", lambda: any(
-            a["application"] == "relay" for a in w.tc.api("agents")["agents"]))
+        until("the relay is an agent", lambda: any(a["application"] == "relay" for a in w.tc.api("agents")["agents"]))
     finally:
         relay.kill()
         relay.wait()
@@ -116,12 +156,13 @@ def the_relay_connects(address):
 
 def unverified_peers_are_refused(address, plain):
     for proxy, text in (
-            (start_proxy(address, ca="other"), "issuer is unknown"),
-            (start_proxy(address.replace("127.0.0.1", "localhost")), "name in the certificate"),
-            (start_proxy(address, client=None), "may require a client certificate"),
-            (start_proxy(address, client="stranger"), "may require a client certificate"),
-            (start_proxy(address, client="server"), "may require a client certificate"),
-            (start_proxy(f"tls://127.0.0.1:{plain}"), "Is this a tls:// address")):
+        (start_proxy(address, ca="other"), "issuer is unknown"),
+        (start_proxy(address.replace("127.0.0.1", "localhost")), "name in the certificate"),
+        (start_proxy(address, client=None), "may require a client certificate"),
+        (start_proxy(address, client="stranger"), "may require a client certificate"),
+        (start_proxy(address, client="server"), "may require a client certificate"),
+        (start_proxy(f"tls://127.0.0.1:{plain}"), "Is this a tls:// address"),
+    ):
         says(proxy, text)
         check("it has not connected", "connected to the" not in proxy.log(), proxy.log())
         proxy.stop(signal.SIGKILL)
@@ -161,8 +202,11 @@ def a_group_never_sends_an_agent_to_a_plain_address():
     """The agent knows only the standby. It follows it to the leader's tls:// address alone."""
     first, second, plain = World(TREATYD, TREATY), World(TREATYD, TREATY), free_port()
     store = ["--store", direct]
-    first.start(*listener(first.agents, f"--agents-listen=tcp://127.0.0.1:{plain} "
-                          f"tls://127.0.0.1:{first.agents}"), *store, "--node=a")
+    first.start(
+        *listener(first.agents, f"--agents-listen=tcp://127.0.0.1:{plain} tls://127.0.0.1:{first.agents}"),
+        *store,
+        "--node=a",
+    )
     second.start(*listener(second.agents), *store, "--node=b", probe="group")
     proxy = start_proxy(f"tls://127.0.0.1:{second.agents}")
     says(proxy, "the leader's address has no TLS")
@@ -171,8 +215,10 @@ def a_group_never_sends_an_agent_to_a_plain_address():
     first.stop(signal.SIGKILL)
     says(proxy, "connected to the coordinator")
     first.start(*listener(first.agents), *store, "--node=a", probe="group")
-    says(start_proxy(f"tls://127.0.0.1:{first.agents}"),
-         f'"connected to the coordinator" address=tls://127.0.0.1:{second.agents}')
+    says(
+        start_proxy(f"tls://127.0.0.1:{first.agents}"),
+        f'"connected to the coordinator" address=tls://127.0.0.1:{second.agents}',
+    )
 
 
 def main():
@@ -185,11 +231,17 @@ def main():
 
     plain, address = free_port(), f"tls://127.0.0.1:{w.tc.agents}"
     w.tc.stop()
-    w.tc.start(*listener(w.tc.agents, f"--agents-listen={address} tcp://127.0.0.1:{plain}",
-                         "--agents-tls-client-ca", path("ca.pem")))
+    w.tc.start(
+        *listener(
+            w.tc.agents, f"--agents-listen={address} tcp://127.0.0.1:{plain}", "--agents-tls-client-ca", path("ca.pem")
+        )
+    )
     check("TLS 1.3 and 1.2", greeting("ca") == greeting("ca", ssl.TLSVersion.TLSv1_2) == SP_REP)
-    w.sql(direct, f"CREATE TABLE item AS SELECT id, 0 AS n FROM generate_series(1, {ROWS}) id;"
-                  "ALTER TABLE item ADD PRIMARY KEY (id)")
+    w.sql(
+        direct,
+        f"CREATE TABLE item AS SELECT id, 0 AS n FROM generate_series(1, {ROWS}) id;"
+        "ALTER TABLE item ADD PRIMARY KEY (id)",
+    )
     proxy = start_proxy(address)
     large_transactions_commit_and_roll_back(proxy)
     the_relay_connects(address)

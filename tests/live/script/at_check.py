@@ -7,6 +7,7 @@ Verdicts for tables of each kind; the options; missing privileges, and that the
 printed GRANT statements supply them; that the check writes nothing; and the
 example of docs/operate/schema-check.md.
 """
+
 import atexit
 import json
 import os
@@ -23,11 +24,12 @@ from fixture import check  # noqa: E402
 source, treaty = sys.argv[1:]
 folder = tempfile.mkdtemp(prefix="treaty-check-")
 os.chmod(folder, 0o711)  # the servers run as users of their own
-servers = subprocess.Popen([source + "/scripts/servers", "run", folder + "/servers",
-                            str(os.getpid()), "postgresql", "mariadb"],
-                           stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(folder, ignore_errors=True)))
+servers = subprocess.Popen(
+    [source + "/scripts/servers", "run", folder + "/servers", str(os.getpid()), "postgresql", "mariadb"],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(folder, ignore_errors=True)))
 postgresql, mariadb = (servers.stdout.readline().split()[1] for _ in range(2))
 check("the servers are up", servers.stdout.readline() == "ready\n")
 sqlite = "sqlite:" + folder + "/shop.db"
@@ -48,79 +50,103 @@ CREATE TABLE offer (id int NOT NULL PRIMARY KEY, sku int,
 TRIGGER = "CREATE TRIGGER note AFTER DELETE ON audited FOR EACH ROW "
 TRIGGERS = {
     postgresql: "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS "
-                "$$BEGIN INSERT INTO keyless VALUES (1); RETURN NULL; END$$;" +
-                TRIGGER + "EXECUTE FUNCTION note();",
+    "$$BEGIN INSERT INTO keyless VALUES (1); RETURN NULL; END$$;" + TRIGGER + "EXECUTE FUNCTION note();",
     mariadb: TRIGGER + "INSERT INTO keyless VALUES (1);",
-    sqlite: TRIGGER + "BEGIN INSERT INTO keyless VALUES (1); END;"}
+    sqlite: TRIGGER + "BEGIN INSERT INTO keyless VALUES (1); END;",
+}
 FINE = ("protected",) * 3
 EXPECTED = {
-    "plain": FINE, "cart": FINE, "item": FINE, "offer": FINE,
+    "plain": FINE,
+    "cart": FINE,
+    "item": FINE,
+    "offer": FINE,
     "keyless": FINE,
     # The undo of an INSERT is a DELETE, which fires the trigger.
     "audited": ("refused trigger", "protected", "refused trigger"),
     "owner": ("protected", "protected", "partly cascade"),
-    "product": ("protected", "partly update_cascade", "protected")}
+    "product": ("protected", "partly update_cascade", "protected"),
+}
 
 
 def sql(dsn, text):
     url = urlsplit(dsn)
-    command = {"postgresql": ["psql", "-qAtX", "-v", "ON_ERROR_STOP=1", dsn],
-               "mysql": ["mariadb", "--no-defaults", "-N", "-h", "127.0.0.1", "-utreaty",
-                         "-ptreaty", "-P", str(url.port), "test"],
-               "sqlite": ["sqlite3", "-bail", url.path]}[url.scheme]
+    command = {
+        "postgresql": ["psql", "-qAtX", "-v", "ON_ERROR_STOP=1", dsn],
+        "mysql": [
+            "mariadb",
+            "--no-defaults",
+            "-N",
+            "-h",
+            "127.0.0.1",
+            "-utreaty",
+            "-ptreaty",
+            "-P",
+            str(url.port),
+            "test",
+        ],
+        "sqlite": ["sqlite3", "-bail", url.path],
+    }[url.scheme]
     done = subprocess.run(command, input=text, text=True, capture_output=True, check=False)
     check(text, done.returncode == 0, done.stderr)
     return done.stdout
 
 
 def run(expect, *argv):
-    done = subprocess.run([treaty, "at", "check", *argv], text=True, capture_output=True,
-                          timeout=120, check=False)
-    check("exit status of %s" % (argv,), done.returncode == expect, done.returncode,
-          done.stdout, done.stderr)
+    done = subprocess.run([treaty, "at", "check", *argv], text=True, capture_output=True, timeout=120, check=False)
+    check("exit status of %s" % (argv,), done.returncode == expect, done.returncode, done.stdout, done.stderr)
     return json.loads(done.stdout) if "--json" in argv else done.stdout + done.stderr
 
 
 def verdicts(report):
-    return {t["name"]: tuple(" ".join([t[w]["state"], *(r["code"] for r in t[w]["reasons"])])
-                             for w in ("insert", "update", "delete"))
-            for t in report["tables"]}
+    return {
+        t["name"]: tuple(
+            " ".join([t[w]["state"], *(r["code"] for r in t[w]["reasons"])]) for w in ("insert", "update", "delete")
+        )
+        for t in report["tables"]
+    }
 
 
 def tables(dsn):
     sql(dsn, TABLES + TRIGGERS[dsn])
     report = run(9, dsn, "--json")
     check("the verdicts", verdicts(report) == EXPECTED, dsn, verdicts(report))
-    check("the summary", (report["ready"], report["partly"], report["missing_privileges"])
-          == (False, 2, []), report)
+    check("the summary", (report["ready"], report["partly"], report["missing_privileges"]) == (False, 2, []), report)
     text = run(9, dsn)
-    for part in ("INSERT, DELETE refused: ", "note", "fix: ", "UPDATE refused if it changes sku",
-                 "Not ready for AT mode"):
+    for part in (
+        "INSERT, DELETE refused: ",
+        "note",
+        "fix: ",
+        "UPDATE refused if it changes sku",
+        "Not ready for AT mode",
+    ):
         check("the text says " + part, part in text, text)
     check("only some", "Ready" in run(0, dsn, "--tables", "plain,owner"))
     run(9, dsn, "--tables", "plain,owner", "--strict")
     run(0, dsn, "--tables", "audited,owner", "--strict", "--trust-tables", "audited")
     check("a misspelt table", '"plane"' in run(3, dsn, "--tables", "plane"))
-    listing = "SELECT count(*) FROM " + (
-        "sqlite_master WHERE name" if dsn == sqlite
-        else "information_schema.tables WHERE table_name") + " LIKE '%undo%';"
+    listing = (
+        "SELECT count(*) FROM "
+        + ("sqlite_master WHERE name" if dsn == sqlite else "information_schema.tables WHERE table_name")
+        + " LIKE '%undo%';"
+    )
     check("it created no undo table", sql(dsn, listing) == "0\n")
 
 
 def privileges(admin, user, dsn, expected):
-    sql(admin, "GRANT SELECT, INSERT, UPDATE ON plain TO {0}; GRANT SELECT ON product TO {0};"
-        "GRANT SELECT, INSERT, UPDATE, DELETE ON cart TO {0}; GRANT SELECT ON item TO {0};"
-        .format(user))
+    sql(
+        admin,
+        "GRANT SELECT, INSERT, UPDATE ON plain TO {0}; GRANT SELECT ON product TO {0};"
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON cart TO {0}; GRANT SELECT ON item TO {0};".format(user),
+    )
     options = (dsn, "--json", "--tables", "plain,cart,product")
     report = run(9, *options)
-    check("no undo table", any("undo_log" in p["what"] for p in report["missing_privileges"]),
-          report)
-    check("a table that is only read",
-          [t["name"] for t in report["tables"] if t["read_only"]] == ["product"], report)
-    sql(admin, "CREATE TABLE undo_log (xid int PRIMARY KEY, part int);"
-        "GRANT SELECT, INSERT, DELETE ON undo_log TO %s;" % user)
-    grants = [p["remedy"].removesuffix(" and reconnect")
-              for p in run(9, *options)["missing_privileges"]]
+    check("no undo table", any("undo_log" in p["what"] for p in report["missing_privileges"]), report)
+    check("a table that is only read", [t["name"] for t in report["tables"] if t["read_only"]] == ["product"], report)
+    sql(
+        admin,
+        "CREATE TABLE undo_log (xid int PRIMARY KEY, part int);GRANT SELECT, INSERT, DELETE ON undo_log TO %s;" % user,
+    )
+    grants = [p["remedy"].removesuffix(" and reconnect") for p in run(9, *options)["missing_privileges"]]
     check("what is missing", sorted(grants) == sorted(expected), grants)
     sql(admin, ";".join(grants) + ";")
     run(0, *options)
@@ -131,50 +157,90 @@ for dsn in TRIGGERS:
 
 sql(postgresql, "CREATE ROLE shop LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC;")
 shop = postgresql.replace("treaty@", "shop@")
-privileges(postgresql, "shop", shop, [
-    'GRANT DELETE ON "public"."plain" TO shop', 'GRANT UPDATE ON "public"."undo_log" TO shop',
-    'GRANT INSERT, UPDATE ON "public"."item" TO shop'])
+privileges(
+    postgresql,
+    "shop",
+    shop,
+    [
+        'GRANT DELETE ON "public"."plain" TO shop',
+        'GRANT UPDATE ON "public"."undo_log" TO shop',
+        'GRANT INSERT, UPDATE ON "public"."item" TO shop',
+    ],
+)
 sql(postgresql, "ALTER TABLE plain ENABLE ROW LEVEL SECURITY;")
-check("row level security", verdicts(run(9, shop, "--json", "--tables", "plain")) ==
-      {"plain": ("refused row_security",) * 3})
+check(
+    "row level security",
+    verdicts(run(9, shop, "--json", "--tables", "plain")) == {"plain": ("refused row_security",) * 3},
+)
 
-sql(postgresql, """
+sql(
+    postgresql,
+    """
 CREATE TABLE old (id int PRIMARY KEY, cart int);
 ALTER TABLE old ADD FOREIGN KEY (cart) REFERENCES cart NOT VALID;
 CREATE TABLE tag (id int PRIMARY KEY, name text);
 CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql
   AS $$BEGIN NEW.name := lower(NEW.name); RETURN NEW; END$$;
-CREATE TRIGGER tidy BEFORE INSERT OR UPDATE ON tag FOR EACH ROW EXECUTE FUNCTION tidy();""")
+CREATE TRIGGER tidy BEFORE INSERT OR UPDATE ON tag FOR EACH ROW EXECUTE FUNCTION tidy();""",
+)
 found = verdicts(run(0, postgresql, "--json", "--tables", "old,tag"))
-check("old rows that could not be restored", found == {
-    "old": ("protected", "partly not_valid", "partly not_valid"),
-    "tag": ("protected", "partly stale_rows", "partly stale_rows")}, found)
+check(
+    "old rows that could not be restored",
+    found
+    == {
+        "old": ("protected", "partly not_valid", "partly not_valid"),
+        "tag": ("protected", "partly stale_rows", "partly stale_rows"),
+    },
+    found,
+)
 
-sql(postgresql, """
+sql(
+    postgresql,
+    """
 CREATE FUNCTION restock() RETURNS int LANGUAGE sql AS 'UPDATE plain SET n = n + 1 RETURNING n';
 CREATE FUNCTION stock() RETURNS bigint LANGUAGE sql STABLE AS 'SELECT sum(n) FROM plain';
 CREATE FUNCTION ifnull(int, int) RETURNS int LANGUAGE sql AS 'SELECT coalesce($1, $2)';
-CREATE PROCEDURE sell_out() LANGUAGE sql AS 'DELETE FROM plain';""")
-sql(mariadb, """
+CREATE PROCEDURE sell_out() LANGUAGE sql AS 'DELETE FROM plain';""",
+)
+sql(
+    mariadb,
+    """
 CREATE FUNCTION stock() RETURNS int READS SQL DATA RETURN (SELECT sum(n) FROM plain);
 CREATE PROCEDURE sell_out() DELETE FROM plain;
 DELIMITER //
-CREATE FUNCTION restock() RETURNS int DETERMINISTIC BEGIN UPDATE plain SET n = n + 1; RETURN 1; END//""")
+CREATE FUNCTION restock() RETURNS int DETERMINISTIC BEGIN UPDATE plain SET n = n + 1; RETURN 1; END//""",
+)
 for dsn in postgresql, mariadb:
-    for options, refused in (([], [("function", "restock"), ("procedure", "sell_out")]),
-                             (["--trust-functions", "restock"], [("procedure", "sell_out")])):
+    for options, refused in (
+        ([], [("function", "restock"), ("procedure", "sell_out")]),
+        (["--trust-functions", "restock"], [("procedure", "sell_out")]),
+    ):
         report = run(0, dsn, "--json", "--strict", "--tables", "cart", *options)
-        check("refused routines are listed, and the schema stays ready", report["ready"]
-              and [(r["kind"], r["name"]) for r in report["refused_routines"]] == refused, report)
+        check(
+            "refused routines are listed, and the schema stays ready",
+            report["ready"] and [(r["kind"], r["name"]) for r in report["refused_routines"]] == refused,
+            report,
+        )
     said = run(0, dsn, "--tables", "cart")
-    check("only PostgreSQL has capture", ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql), said)
+    check(
+        "only PostgreSQL has capture",
+        ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql),
+        said,
+    )
     check("the advice to trust names its cost", "stay after a rollback" in run(9, dsn, "--tables", "audited"))
 
 sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
-privileges(mariadb, "shop", mariadb.replace("treaty:treaty", "shop:hunter2"), [
-    "GRANT PROCESS ON *.* TO 'shop'@'%'", "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",
-    "GRANT UPDATE ON `test`.`undo_log` TO 'shop'@'%'",
-    "GRANT INSERT, UPDATE ON `test`.`item` TO 'shop'@'%'"])
+privileges(
+    mariadb,
+    "shop",
+    mariadb.replace("treaty:treaty", "shop:hunter2"),
+    [
+        "GRANT PROCESS ON *.* TO 'shop'@'%'",
+        "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",
+        "GRANT UPDATE ON `test`.`undo_log` TO 'shop'@'%'",
+        "GRANT INSERT, UPDATE ON `test`.`item` TO 'shop'@'%'",
+    ],
+)
 said = run(1, mariadb.replace("treaty:treaty", "shop:hunter3"))
 check("a wrong password is not shown", "cannot open" in said and "hunter3" not in said, said)
 
@@ -184,7 +250,9 @@ with open(folder + "/dsn", "w", encoding="utf-8") as f:
 check("a name cannot steer the terminal", "a\\x1b[2Jb" in run(9, "@" + folder + "/dsn"))
 
 sql(postgresql, "CREATE DATABASE shop;")
-sql(postgresql.removesuffix("postgres") + "shop", """
+sql(
+    postgresql.removesuffix("postgres") + "shop",
+    """
 CREATE TABLE cart (id int PRIMARY KEY);
 CREATE TABLE event (what text, day date) PARTITION BY RANGE (day);
 CREATE TABLE invoice (id int PRIMARY KEY, state text);
@@ -195,7 +263,8 @@ CREATE TRIGGER log_state AFTER UPDATE OF state ON invoice FOR EACH ROW EXECUTE F
 CREATE FUNCTION reserve() RETURNS int LANGUAGE sql AS 'INSERT INTO cart VALUES (1) RETURNING id';
 GRANT CREATE ON SCHEMA public TO shop;
 GRANT ALL ON cart, event, invoice TO shop;
-GRANT SELECT, INSERT, UPDATE ON note TO shop;""")
+GRANT SELECT, INSERT, UPDATE ON note TO shop;""",
+)
 with open(source + "/docs/operate/schema-check.md", encoding="utf-8") as f:
     shown = f.read().split("$ treaty at check ")[1].split("\n", 1)[1].split("\n\nHere ")[0]
 said = run(9, shop.removesuffix("postgres") + "shop")

@@ -8,6 +8,7 @@ the backup: SQLite into PostgreSQL, that into MariaDB, and that into a data
 directory. The bank is a TCC participant with a ledger of its own. It notes
 every call that contradicts an earlier one, or what a client was told.
 """
+
 import atexit
 import http.client
 import json
@@ -34,10 +35,11 @@ w = World(treatyd, treaty)
 folder = Path(w.folder)
 folder.chmod(0o711)  # the servers run as users of their own
 servers = subprocess.Popen(
-    [os.path.join(source, "scripts/servers"), "run", folder / "servers",
-     str(os.getpid()), "postgresql", "mariadb"], stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (w.kill(), servers.terminate(), servers.wait(60),
-                         shutil.rmtree(folder, ignore_errors=True)))
+    [os.path.join(source, "scripts/servers"), "run", folder / "servers", str(os.getpid()), "postgresql", "mariadb"],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (w.kill(), servers.terminate(), servers.wait(60), shutil.rmtree(folder, ignore_errors=True)))
 password = folder / "password"
 password.touch(0o600)
 password.write_text("treaty\n")
@@ -100,11 +102,15 @@ def ask(path: str, body: Any = None, key: str = "") -> tuple[int, Any]:
     connection = http.client.HTTPConnection("127.0.0.1", w.http, timeout=90)
     try:
         connection.request(
-            "GET" if body is None else "POST", "/api/v1/" + path,
+            "GET" if body is None else "POST",
+            "/api/v1/" + path,
             None if body is None else json.dumps(body),
-            {"Content-Type": "application/json",
-             **({"Idempotency-Key": key} if key else {}),
-             "Authorization": "Bearer " + Path(w.data, "token").read_text().strip()})
+            {
+                "Content-Type": "application/json",
+                **({"Idempotency-Key": key} if key else {}),
+                "Authorization": "Bearer " + Path(w.data, "token").read_text().strip(),
+            },
+        )
         answer = connection.getresponse()
         return answer.status, json.load(answer)
     finally:
@@ -125,13 +131,15 @@ class Transfer:
 
     def leg(self, name: str) -> "Transfer":
         rest = f"{name}/{self.xid.rsplit(':', 1)[1]}"
-        must(f"transactions/{self.xid}/branches",
-             {"mode": "TCC", "confirm": f"{w.url}/commit/{rest}",
-              "cancel": f"{w.url}/rollback/{rest}"})
+        must(
+            f"transactions/{self.xid}/branches",
+            {"mode": "TCC", "confirm": f"{w.url}/commit/{rest}", "cancel": f"{w.url}/rollback/{rest}"},
+        )
         with bank.lock:
             bank.reserved[self.xid][name] = (
                 random.randrange(ACCOUNTS),
-                self.amount if name == "credit" else -self.amount)
+                self.amount if name == "credit" else -self.amount,
+            )
         return self
 
     def decide(self, outcome: str) -> None:
@@ -146,8 +154,7 @@ class Load:
         self.done: list[str] = []
         self.errors: list[str] = []
         self.over = False
-        self.threads = [threading.Thread(target=self.run, daemon=True)
-                        for _ in range(CLIENTS)]
+        self.threads = [threading.Thread(target=self.run, daemon=True) for _ in range(CLIENTS)]
         for thread in self.threads:
             thread.start()
 
@@ -202,14 +209,15 @@ def recover(acknowledged: list[str], surely_in_doubt: list[str]) -> None:
     in_doubt = w.good("tx", "list", "--in-doubt", "--all", "-q").split()
     check("they are listed", set(surely_in_doubt) <= set(in_doubt), in_doubt)
     for xid in acknowledged:
-        check("what was acknowledged before is in the backup",
-              xid not in in_doubt and outcome_of(xid) == bank.outcomes[xid], xid)
+        check(
+            "what was acknowledged before is in the backup",
+            xid not in in_doubt and outcome_of(xid) == bank.outcomes[xid],
+            xid,
+        )
     check("with its history", w.api("transactions/" + acknowledged[0])["history"])
     for xid in in_doubt:
-        check("a client cannot decide it",
-              ask(f"transactions/{xid}/rollback", {})[0] == 503)
-        w.good("tx", bank.outcomes.get(xid, "rollback"), xid, "--yes",
-               "--reason", "as the ledger says")
+        check("a client cannot decide it", ask(f"transactions/{xid}/rollback", {})[0] == 503)
+        w.good("tx", bank.outcomes.get(xid, "rollback"), xid, "--yes", "--reason", "as the ledger says")
     until("phase two ends", lambda: not w.api("transactions")["transactions"])
     for xid in bank.unfinished():  # branches that the backup does not have
         outcome = outcome_of(xid) or bank.outcomes.get(xid, "rollback")
@@ -220,8 +228,7 @@ def recover(acknowledged: list[str], surely_in_doubt: list[str]) -> None:
 
 def disaster(name: str, old: str, new: str) -> None:
     backup = folder / name
-    keyed = {"name": "pay", "submit": True, "wait_ms": 30000,
-             "deliveries": [{"to": f"{w.url}/commit/none/0"}]}
+    keyed = {"name": "pay", "submit": True, "wait_ms": 30000, "deliveries": [{"to": f"{w.url}/commit/none/0"}]}
     messages = [must("messages", keyed, f"{name}-{i}")["xid"] for i in range(15)]
     load = Load()
     load.go_on()
@@ -242,10 +249,11 @@ def disaster(name: str, old: str, new: str) -> None:
     w.stop(signal.SIGKILL)
     load.stop()
 
-    check("it is one file and the name",
-          sorted(contents(backup)) == ["coordinator", "treaty.db"])
-    check("only its owner can read it", not any(
-        stat.S_IMODE(path.stat().st_mode) & 0o077 for path in [backup, *backup.iterdir()]))
+    check("it is one file and the name", sorted(contents(backup)) == ["coordinator", "treaty.db"])
+    check(
+        "only its owner can read it",
+        not any(stat.S_IMODE(path.stat().st_mode) & 0o077 for path in [backup, *backup.iterdir()]),
+    )
     check("it is sound", "is consistent" in w.good("store", "check", backup))
     saved = contents(backup)
     for taken in old, w.data:
@@ -262,8 +270,7 @@ def disaster(name: str, old: str, new: str) -> None:
     recover(acknowledged, [t.xid for t in (committed, rolled_back, growing, abandoned)])
     check("one that had no row yet is unknown", outcome_of(empty.xid) is None)
     for i, xid in enumerate(messages):
-        check("an idempotency key still counts",
-              must("messages", keyed, f"{name}-{i}")["xid"] == xid, name, i)
+        check("an idempotency key still counts", must("messages", keyed, f"{name}-{i}")["xid"] == xid, name, i)
 
 
 start(w.data)
@@ -284,8 +291,11 @@ last.go_on()
 last.stop()
 until("all is finished", lambda: not bank.unfinished())
 check("nobody was told both ways", not bank.contradictions, bank.contradictions)
-check("the money is all there", sum(bank.balances) == ACCOUNTS * MONEY and
-      bank.balances != [MONEY] * ACCOUNTS, bank.balances)
+check(
+    "the money is all there",
+    sum(bank.balances) == ACCOUNTS * MONEY and bank.balances != [MONEY] * ACCOUNTS,
+    bank.balances,
+)
 w.stop()
 
 w.data = str(folder / "of-sqlite")

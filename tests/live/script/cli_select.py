@@ -5,6 +5,7 @@ usage: cli_select.py TREATYD TREATY
 
 With TREATY_STORE (see on_store.py) it runs on a remote store.
 """
+
 import datetime
 import http.client
 import itertools
@@ -25,8 +26,7 @@ PASSWORD = "only for this test run"
 w = World(*sys.argv[1:3])
 HOTEL = w.url.replace("127.0.0.1", "localhost")
 # The second --http-targets must not displace the World's.
-FLAGS = ["--http-targets", HOTEL + "/ net:127.0.0.1", "--late-after=1s", "--retry-max=1s",
-         "--saga-ask-again=100ms"]
+FLAGS = ["--http-targets", HOTEL + "/ net:127.0.0.1", "--late-after=1s", "--retry-max=1s", "--saga-ask-again=100ms"]
 
 
 def same(what: str, got: object, wanted: object) -> None:
@@ -35,9 +35,12 @@ def same(what: str, got: object, wanted: object) -> None:
 
 def ask(path: str, body: Any, who: dict[str, str]) -> tuple[http.client.HTTPResponse, Any]:
     link = http.client.HTTPConnection("127.0.0.1", w.http, timeout=90)
-    link.request("GET" if body is None else "POST", "/api/v1/" + path,
-                 None if body is None else json.dumps(body),
-                 {"Content-Type": "application/json", **who})
+    link.request(
+        "GET" if body is None else "POST",
+        "/api/v1/" + path,
+        None if body is None else json.dumps(body),
+        {"Content-Type": "application/json", **who},
+    )
     response = link.getresponse()
     return response, json.load(response)
 
@@ -69,8 +72,9 @@ def empty_and_repeated_filters_are_refused(ann: dict[str, str]) -> None:
             done = w.treaty(*action, *options)
             check("a usage error", done.returncode == 2 and flag in done.stderr, done)
         for path in "jobs", "jobs?dry_run=1", "batch":
-            response, body = ask(path, {"action": "rollback", "reason": "test",
-                                        "filter": {"kind": "plain", name: ""}}, ann)
+            response, body = ask(
+                path, {"action": "rollback", "reason": "test", "filter": {"kind": "plain", name: ""}}, ann
+            )
             check(path, response.status == 400 and name in body["detail"], body)
     same("an empty branch", w.treaty("tx", "pause", xid, "--branch=", "-r", "x").returncode, 2)
     same("two in a query", ask("transactions?name=a&name=b", None, ann)[0].status, 400)
@@ -78,23 +82,40 @@ def empty_and_repeated_filters_are_refused(ann: dict[str, str]) -> None:
     same("a list takes both", listed("--text=", "--name=import", "--name=import"), {xid})
     w.good("token", "create", "both", "--scope", "read", "--scope", "service")
     same("a list adds up", sorted(w.api("tokens")["tokens"][0]["scopes"]), ["read", "service"])
-    done = subprocess.run([w.treatyd, "--check-config", "--data-dir", w.folder + "/other",
-                           "--agents-listen=tcp://127.0.0.1:1", "--agents-listen=tcp://127.0.0.1:0"],
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [
+            w.treatyd,
+            "--check-config",
+            "--data-dir",
+            w.folder + "/other",
+            "--agents-listen=tcp://127.0.0.1:1",
+            "--agents-listen=tcp://127.0.0.1:0",
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check("a warning", "only the last --agents-listen" in done.stderr, done)
 
 
 def no_condition_is_dropped(ann: dict[str, str]) -> None:
     xid = w.hang("spared", "/refuses")
     for path in "jobs", "jobs?dry_run=1", "batch":
-        response, body = ask(path, {"action": "delete", "reason": "test",
-                                    "filter": {"name": "spared", "hung": False}}, ann)
+        response, body = ask(
+            path, {"action": "delete", "reason": "test", "filter": {"name": "spared", "hung": False}}, ann
+        )
         same(path, (response.status, body.get("parameter")), (400, "filter.hung"))
     for ages in "min_age=1h&age_ms_min=0", "age_ms_min=3600000&min_age=1ms":
         same(ages, w.api("transactions?" + ages)["transactions"], [])
     same("untouched", listed("--hung"), {xid})
-    same("no match is paused", w.api("batch", {"action": "delete", "reason": "test", "filter": {
-        "name": "spared", "stopped": False, "hung": None}})["done"], 1)
+    same(
+        "no match is paused",
+        w.api(
+            "batch",
+            {"action": "delete", "reason": "test", "filter": {"name": "spared", "stopped": False, "hung": None}},
+        )["done"],
+        1,
+    )
 
 
 def a_key_with_several_spellings_is_refused(ann: dict[str, str]) -> None:
@@ -104,8 +125,11 @@ def a_key_with_several_spellings_is_refused(ann: dict[str, str]) -> None:
         job = {"reason": "test", "limit": 1, "filter": {"name": name, "business_key": keys[0]}}
         for action in "retry", "stop", "resume", "commit", "rollback", "give-up", "delete":
             response, body = ask("jobs?dry_run=1", job | {"action": action}, ann)
-            same(f"{action} {keys}", (response.status, body.get("parameter")),
-                 (202, None) if action == "retry" or keys[0] == keys[1] else (400, "filter.business_key"))
+            same(
+                f"{action} {keys}",
+                (response.status, body.get("parameter")),
+                (202, None) if action == "retry" or keys[0] == keys[1] else (400, "filter.business_key"),
+            )
         command = ["tx", "rollback", "--all-matching", "-r", "test", "--yes", "--name", name, "--business-key"]
         if keys[0] != keys[1]:
             done = w.treaty(*command, keys[0])
@@ -128,8 +152,12 @@ def a_bulk_action_reaches_one_spelling(ann: dict[str, str], seed: int) -> None:
     name, keys = f"spelled-{seed}", [spell() for _ in range(dice.randint(1, 4))]
     typed = dice.choice([*keys, spell()])
     begun = {w.api("transactions", {"name": name, "business_key": key})["xid"]: key for key in keys}
-    request = {"action": dice.choice(("commit", "rollback")), "reason": "test", "limit": dice.choice((1, 9)),
-               "filter": {"name": name, "business_key": typed}}
+    request = {
+        "action": dice.choice(("commit", "rollback")),
+        "reason": "test",
+        "limit": dice.choice((1, 9)),
+        "filter": {"name": name, "business_key": typed},
+    }
     path = dice.choice(("jobs", "jobs", "jobs", "batch"))
     response, body = ask(path, request, ann)
     if response.status == 202:
@@ -148,19 +176,28 @@ def a_bulk_action_reaches_one_spelling(ann: dict[str, str], seed: int) -> None:
 
 def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     def message(submit: bool) -> str:
-        return str(w.api("messages", {"name": "mail", "submit": submit, "check": w.url + "/check",
-                                      "deliveries": [{"to": w.url + "/mail",
-                                                      "deliver_after_ms": 600000}]})["xid"])
+        return str(
+            w.api(
+                "messages",
+                {
+                    "name": "mail",
+                    "submit": submit,
+                    "check": w.url + "/check",
+                    "deliveries": [{"to": w.url + "/mail", "deliver_after_ms": 600000}],
+                },
+            )["xid"]
+        )
 
-    for xid, path, action in [(w.begin("pay"), "transactions/%s/commit", "commit"),
-                              (w.begin("pay"), "transactions/%s/rollback", "rollback"),
-                              (message(False), "messages/%s/submit", "commit"),
-                              (message(False), "messages/%s/abort", "rollback"),
-                              (message(True), "messages/%s/cancel", "cancel")]:
+    for xid, path, action in [
+        (w.begin("pay"), "transactions/%s/commit", "commit"),
+        (w.begin("pay"), "transactions/%s/rollback", "rollback"),
+        (message(False), "messages/%s/submit", "commit"),
+        (message(False), "messages/%s/abort", "rollback"),
+        (message(True), "messages/%s/cancel", "cancel"),
+    ]:
         same(path, ask(path % xid, {}, ann)[0].status, 200)
         entries = ask("audit?xid=" + xid, None, ann)[1]["audit"]
-        same(path, [(e["actor"], e["action"], e["reason"]) for e in entries],
-             [("user ann", action, None)])
+        same(path, [(e["actor"], e["action"], e["reason"]) for e in entries], [("user ann", action, None)])
         check("the history names her", "(user ann)" in w.good("tx", "show", xid), path)
     waited = ask("transactions/%s/commit" % w.begin("pay"), {"wait_ms": 30000}, ann)[1]
     same("her commit still waits", waited["status"], "Committed")
@@ -176,13 +213,15 @@ def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
 
     w.good("tx", "retry", "--all-matching", "--name=mail", "-r", "a job", "--yes")
     for path in "audit", "export/audit?format=json":
-        same(path, {e["action"] for e in ask(path, None, ann)[1]["audit"]},
-             {"commit", "rollback", "cancel", "retry"})
+        same(path, {e["action"] for e in ask(path, None, ann)[1]["audit"]}, {"commit", "rollback", "cancel", "retry"})
     same("no accounts", ask("audit?action=user_add", None, ann)[1]["audit"], [])
     same("a viewer", ask("audit", None, log_in("vic", "viewer"))[0].status, 403)
     same("the target", w.api("audit?action=user_add")["audit"][0]["target"], "vic")
-    same("a pipe keeps its columns", w.good("audit", "--action=user_add").splitlines()[1].split()[1:],
-         ["local", "user_add", "ok", "(vic)"])
+    same(
+        "a pipe keeps its columns",
+        w.good("audit", "--action=user_add").splitlines()[1].split()[1:],
+        ["local", "user_add", "ok", "(vic)"],
+    )
 
 
 def a_future_time_of_day_is_the_last_one() -> None:
@@ -190,10 +229,18 @@ def a_future_time_of_day_is_the_last_one() -> None:
     zone = f"XXX{now.hour - 8:+d}"  # it is 08:xx there
     today, yesterday = now.date(), now.date() - datetime.timedelta(days=1)
     check("last night", "login" in w.treaty("audit", "--since=22:00", TZ=zone).stdout)
-    for command in (["audit"], ["tx", "list"], ["export", "audit"], ["export", "audit", "--json"],
-                    ["tx", "retry", "--all-matching", "--dry-run"]):
-        for since, end, day in (("22:00", "23:00", yesterday), ("22:00", "06:00", today),
-                                ("yesterday 22:00", "06:00", today)):
+    for command in (
+        ["audit"],
+        ["tx", "list"],
+        ["export", "audit"],
+        ["export", "audit", "--json"],
+        ["tx", "retry", "--all-matching", "--dry-run"],
+    ):
+        for since, end, day in (
+            ("22:00", "23:00", yesterday),
+            ("22:00", "06:00", today),
+            ("yesterday 22:00", "06:00", today),
+        ):
             done = w.treaty(*command, "--since", since, "--until", end, TZ=zone)
             said = done.stdout + done.stderr
             check("the range", f"since {yesterday} 22:00" in said and f"until {day} {end}" in said, done)
@@ -206,8 +253,12 @@ def forced_ends_are_marked() -> None:
         results = w.good("tx", action, "--all-matching", "--hung", "-r", "test", "--yes")
         await_archive(xid)
         check("audited", "test" in w.good("audit", "--action", action))
-        for text in (results, w.good("find", "never-" + action), w.treaty("tx", "watch", xid).stdout,
-                     w.good("tx", "list", "--completed", "--name", "never-" + action)):
+        for text in (
+            results,
+            w.good("find", "never-" + action),
+            w.treaty("tx", "watch", xid).stdout,
+            w.good("tx", "list", "--completed", "--name", "never-" + action),
+        ):
             check("marked", mark in text, text)
         row = w.good("find", "never-" + action).splitlines()[1].split()
         same("a pipe keeps its columns", row[3:], ["never-" + action, "text", mark])
@@ -218,16 +269,28 @@ def forced_ends_are_marked() -> None:
 def failing_saga(key: str) -> str:
     """A saga whose two steps fail until they are skipped."""
     w.answers.update({"/first": 503, "/second": 503})
-    xid = w.api("sagas", {"business_key": key, "definition": {
-        "name": "stuck", "recovery": "forward", "retry": {"attempts": 0, "interval_ms": 100},
-        "steps": [{"name": step, "action": f"{w.url}/{step}", "compensation": w.url + "/ok"}
-                  for step in ("first", "second")]}})["xid"]
+    xid = w.api(
+        "sagas",
+        {
+            "business_key": key,
+            "definition": {
+                "name": "stuck",
+                "recovery": "forward",
+                "retry": {"attempts": 0, "interval_ms": 100},
+                "steps": [
+                    {"name": step, "action": f"{w.url}/{step}", "compensation": w.url + "/ok"}
+                    for step in ("first", "second")
+                ],
+            },
+        },
+    )["xid"]
     await_error(xid, "/first")
     return str(xid)
 
 
 def act(*command: str) -> None:
     """A step cannot be skipped while its retry is in flight."""
+
     def is_done() -> bool:
         done = w.treaty(*command, "-r", "test", "--yes")
         check(" ".join(command), done.returncode == 0 or "no matching task is failing" in done.stderr, done.stderr)
@@ -245,10 +308,19 @@ def a_stale_skip_takes_no_other_step(ann: dict[str, str], backward: bool, recove
     w.answers.update({"/seen": 503, "/unseen": 425, "/refuses-last": 409})
     steps: list[dict[str, Any]] = [
         {"name": name, "after": [], "action": w.url + "/ok", "compensation": w.url + "/ok"}
-        | {"compensation" if backward else "action": f"{w.url}/{name}"} for name in ("seen", "unseen")]
-    xid = w.api("sagas", {"definition": {
-        "name": "parallel", "retry": {"attempts": 0, "interval_ms": 100},
-        "steps": [*steps, {"name": "last", "after": ["seen", "unseen"], "action": w.url + "/refuses-last"}]}})["xid"]
+        | {"compensation" if backward else "action": f"{w.url}/{name}"}
+        for name in ("seen", "unseen")
+    ]
+    xid = w.api(
+        "sagas",
+        {
+            "definition": {
+                "name": "parallel",
+                "retry": {"attempts": 0, "interval_ms": 100},
+                "steps": [*steps, {"name": "last", "after": ["seen", "unseen"], "action": w.url + "/refuses-last"}],
+            }
+        },
+    )["xid"]
 
     def task(name: str) -> dict[str, Any]:
         path = w.api("sagas/" + xid)["run"]["path"]
@@ -259,8 +331,10 @@ def a_stale_skip_takes_no_other_step(ann: dict[str, str], backward: bool, recove
     until("it is retried", lambda: task("seen")["attempts"] > attempts)
     same("a retry keeps the revision", w.api("sagas/" + xid)["revision"], revision)
     w.answers.update({"/seen": 200 if recovers else 503, "/unseen": 503})
-    until("the other fails", lambda: "503" in task("unseen").get("message", "")
-          and (task("seen")["is"] == "done") == recovers)
+    until(
+        "the other fails",
+        lambda: "503" in task("unseen").get("message", "") and (task("seen")["is"] == "done") == recovers,
+    )
     same("stale", ask(f"sagas/{xid}/skip", {"reason": "test", "revision": revision}, ann)[1].get("code"), "changed")
     w.good("tx", "pause", xid, "-r", "test", "--yes", "--revision", w.api("sagas/" + xid)["revision"])
 
@@ -268,8 +342,9 @@ def a_stale_skip_takes_no_other_step(ann: dict[str, str], backward: bool, recove
 def dead_message(key: str) -> tuple[str, list[str]]:
     """The xid of a message, and the ids of its two dead letters."""
     w.answers["/dead"] = 409
-    xid = w.api("messages", {"name": "mail", "business_key": key, "submit": True,
-                             "deliveries": [{"to": w.url + "/dead"}] * 2})["xid"]
+    xid = w.api(
+        "messages", {"name": "mail", "business_key": key, "submit": True, "deliveries": [{"to": w.url + "/dead"}] * 2}
+    )["xid"]
 
     def letters() -> list[str]:
         return [d["branch"] for d in w.api("dead-letters")["dead_letters"] if d["xid"] == xid]
@@ -303,8 +378,11 @@ def skipped_steps_and_abandoned_deliveries_are_marked() -> None:
     expect("saga", "(step skipped)", "--completed")
     expect("message", "(force-completed)", "--completed")
     rows = w.api("export/transactions?format=json&state=finished&text=forced-")["transactions"]
-    same("the export", {r["kind"]: (r["ended"], r.get("skipped_count")) for r in rows},
-         {"saga": ("confirmed", 2), "message": ("given_up", None)})
+    same(
+        "the export",
+        {r["kind"]: (r["ended"], r.get("skipped_count")) for r in rows},
+        {"saga": ("confirmed", 2), "message": ("given_up", None)},
+    )
 
 
 def the_local_token_decides_nothing_unaudited() -> None:
@@ -312,18 +390,26 @@ def the_local_token_decides_nothing_unaudited() -> None:
         return [e["actor"] for e in w.api("audit?xid=" + xid)["audit"]]
 
     hung, saga, (message, letters) = w.hang("local", "/refuses"), failing_saga("local"), dead_message("local")
-    for command in (["tx", "commit", w.begin("local")], ["tx", "rollback", w.begin("local")],
-                    ["tx", "pause", hung], ["tx", "force-complete", hung],
-                    ["tx", "delete", w.hang("local", "/refuses")], ["saga", "skip", saga],
-                    ["saga", "compensate", saga], *(["message", "give-up", message, d] for d in letters)):
+    for command in (
+        ["tx", "commit", w.begin("local")],
+        ["tx", "rollback", w.begin("local")],
+        ["tx", "pause", hung],
+        ["tx", "force-complete", hung],
+        ["tx", "delete", w.hang("local", "/refuses")],
+        ["saga", "skip", saga],
+        ["saga", "compensate", saga],
+        *(["message", "give-up", message, d] for d in letters),
+    ):
         before = actors(command[2])
         for no_reason in [], ["--reason="]:
             done = w.treaty(*command, *no_reason, "--yes")
             check("a reason is required", done.returncode == 2 and "--reason" in done.stderr, done)
         act(*command)
         same(str(command), actors(command[2]), [*before, "local"])
-    xid = w.api("messages", {"name": "mail", "submit": True,
-                             "deliveries": [{"to": w.url + "/mail", "deliver_after_ms": 600000}]})["xid"]
+    xid = w.api(
+        "messages",
+        {"name": "mail", "submit": True, "deliveries": [{"to": w.url + "/mail", "deliver_after_ms": 600000}]},
+    )["xid"]
     w.good("message", "cancel", xid)
     same("a cancellation needs no reason", actors(xid), ["local"])
 
@@ -331,8 +417,7 @@ def the_local_token_decides_nothing_unaudited() -> None:
 def first_row_at_a_terminal(*command: str) -> list[str]:
     ours, theirs = pty.openpty()
     termios.tcsetwinsize(theirs, (40, 200))
-    subprocess.run([w.program, "--no-color", *command], stdout=theirs,
-                   env=w.environment(), check=True)
+    subprocess.run([w.program, "--no-color", *command], stdout=theirs, env=w.environment(), check=True)
     with open(ours, encoding="utf-8") as screen:
         screen.readline()
         row = screen.readline().split()
@@ -358,28 +443,51 @@ def a_terminal_leads_with_the_key() -> None:
 
 
 def examples_are_valid_commands() -> None:
-    for command in ("find", "audit", "tx list", "tx show", "tx retry", "tx pause", "tx rollback",
-                    "tx force-complete", "tx resolve", "saga resume", "saga reject", "lock list"):
+    for command in (
+        "find",
+        "audit",
+        "tx list",
+        "tx show",
+        "tx retry",
+        "tx pause",
+        "tx rollback",
+        "tx force-complete",
+        "tx resolve",
+        "saga resume",
+        "saga reject",
+        "lock list",
+    ):
         example = w.good(*command.split(), "--help").split("Example:\n")[1]
         w.good(*shlex.split(example)[1:], "--help")
 
 
 def filters_find_active_and_completed_ones() -> None:
     w.answers.update({"/unbook": 503, "/card": 409, "/flaky/confirm": 502})
-    sagas = {w.api("sagas", {"definition": {"name": "trip", "steps": [
-        {"name": "hotel", "action": HOTEL + "/book", "compensation": HOTEL + "/unbook"},
-        {"name": "card", "action": w.url + "/card", "compensation": w.url + "/ok"}]}})["xid"]
-        for _ in range(3)}
-    until("the incident", lambda: any((i["count"], i["resource"]) == (3, HOTEL)
-                                      for i in w.api("incidents")["incidents"]))
+    sagas = {
+        w.api(
+            "sagas",
+            {
+                "definition": {
+                    "name": "trip",
+                    "steps": [
+                        {"name": "hotel", "action": HOTEL + "/book", "compensation": HOTEL + "/unbook"},
+                        {"name": "card", "action": w.url + "/card", "compensation": w.url + "/ok"},
+                    ],
+                }
+            },
+        )["xid"]
+        for _ in range(3)
+    }
+    until(
+        "the incident", lambda: any((i["count"], i["resource"]) == (3, HOTEL) for i in w.api("incidents")["incidents"])
+    )
     same("its sagas", listed("--resource", HOTEL), sagas)
     same("they wait for no other", listed("--resource", w.url, "--kind=saga"), set())
 
     flaky = w.begin("flaky", "/flaky")
     for i in range(60):
         w.decide(w.begin("between"), "rollback" if i % 3 else "commit")
-    w.api(f"transactions/{flaky}/branches",
-          {"mode": "TCC", "confirm": w.url + "/ok", "cancel": w.url + "/ok"})
+    w.api(f"transactions/{flaky}/branches", {"mode": "TCC", "confirm": w.url + "/ok", "cancel": w.url + "/ok"})
     branches = [b["id"] for b in w.api("transactions/" + flaky)["branches"]]
     w.decide(flaky, "commit")
     until("its error", lambda: listed("--error", "FLAKY/confirm") == {flaky})
@@ -403,8 +511,11 @@ def filters_find_active_and_completed_ones() -> None:
         same("only once", found("flaky"), [(flaky, "text")])
         for branch in branches:
             same("by branch", found(branch), [(flaky, "branch")])
-        same("the count", w.good("tx", "list", "--completed", "--name=between",
-                                 "--status=rolled-back", "--count"), "40\n")
+        same(
+            "the count",
+            w.good("tx", "list", "--completed", "--name=between", "--status=rolled-back", "--count"),
+            "40\n",
+        )
     w.begin("between")
     same("with active ones", w.api("transactions?state=all&name=between&total=1&limit=1")["total"], 61)
 

@@ -5,6 +5,7 @@ usage: cluster_my.py SOURCE_DIR TREATYD TREATY
 
 With SERVERS_MARIADB=mysql it runs on MySQL instead.
 """
+
 import os
 import signal
 import subprocess
@@ -12,8 +13,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from fixture import check, until
-from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
-                           output, run, write_secret)
+from cluster_world import Node, Servers, check_replica_wait, cluster, folder, leader, output, run, write_secret
 
 MYSQL = os.environ.get("SERVERS_MARIADB") == "mysql"
 SOURCE, REPLICA = ("source", "replica") if MYSQL else ("master", "slave")
@@ -27,14 +27,23 @@ def start_server(number):
         file.write(f"[mysqld]\nserver_id={number}\nlog_bin=bin\nsync_binlog=1\n")
         if MYSQL:
             file.write("plugin_load_add=semisync_source.so;semisync_replica.so\n")
-        file.write(f"rpl_semi_sync_{SOURCE}_wait_point=AFTER_SYNC\n"
-                   f"rpl_semi_sync_{SOURCE}_timeout=4294967295\n")
+        file.write(f"rpl_semi_sync_{SOURCE}_wait_point=AFTER_SYNC\nrpl_semi_sync_{SOURCE}_timeout=4294967295\n")
     return servers, servers.start("mariadb")
 
 
 def client(port, text):
-    return ["env", "MYSQL_PWD=treaty", "mariadb", "--no-defaults", "-N", "-h127.0.0.1",
-            f"-P{port}", "-utreaty", "-e", text]
+    return [
+        "env",
+        "MYSQL_PWD=treaty",
+        "mariadb",
+        "--no-defaults",
+        "-N",
+        "-h127.0.0.1",
+        f"-P{port}",
+        "-utreaty",
+        "-e",
+        text,
+    ]
 
 
 def sql(port, text):
@@ -51,13 +60,18 @@ def create(database):
 
 
 def follow(port, other):
-    file, position = sql(other, "SHOW BINARY LOG STATUS" if MYSQL
-                         else "SHOW MASTER STATUS").split()[:2]
-    options = f"#_host='127.0.0.1', #_port={other}, #_user='treaty', #_password='treaty', " \
-              f"#_log_file='{file}', #_log_pos={position}"
-    sql(port, f"SET GLOBAL rpl_semi_sync_{REPLICA}_enabled = ON;"
+    file, position = sql(other, "SHOW BINARY LOG STATUS" if MYSQL else "SHOW MASTER STATUS").split()[:2]
+    options = (
+        f"#_host='127.0.0.1', #_port={other}, #_user='treaty', #_password='treaty', "
+        f"#_log_file='{file}', #_log_pos={position}"
+    )
+    sql(
+        port,
+        f"SET GLOBAL rpl_semi_sync_{REPLICA}_enabled = ON;"
         + ("CHANGE REPLICATION SOURCE TO source_ssl=1, " if MYSQL else "CHANGE MASTER TO ")
-        + options.replace("#", SOURCE) + "; START REPLICA")
+        + options.replace("#", SOURCE)
+        + "; START REPLICA",
+    )
 
 
 def shows_replication(node, kind):
@@ -69,21 +83,20 @@ def a_limit_of_the_user_is_waited_out():
     node = leader(Node("a", store("limited", primary), PASSWORD))
     xid = node.begin()
     sql(primary, "ALTER USER plain WITH MAX_UPDATES_PER_HOUR 1")
-    for session in sql(primary, "SELECT id FROM information_schema.processlist "
-                                "WHERE user = 'plain'").split():
+    for session in sql(primary, "SELECT id FROM information_schema.processlist WHERE user = 'plain'").split():
         # It may have ended by itself.
         subprocess.run(client(primary, "KILL " + session), capture_output=True, check=False)
-    until("the leader logs the reason", lambda: any(
-        "cannot write a batch" in line and "max_updates" in line
-        for line in node.log_text().splitlines()))
+    until(
+        "the leader logs the reason",
+        lambda: any("cannot write a batch" in line and "max_updates" in line for line in node.log_text().splitlines()),
+    )
     sql(primary, "ALTER USER plain WITH MAX_UPDATES_PER_HOUR 0")
     node.commit(xid)
 
 
 def a_replica_is_never_written_to():
     create("orders")
-    until("the replica has the grant",
-          lambda: "orders" in sql(replica, "SELECT db FROM mysql.db"))
+    until("the replica has the grant", lambda: "orders" in sql(replica, "SELECT db FROM mysql.db"))
     node = Node("a", store("orders", replica), PASSWORD)
     node.says("it replicates from another server")
     check("nothing was written", sql(replica, "SHOW TABLES FROM orders") == "")
@@ -99,10 +112,11 @@ def a_replica_is_never_written_to():
 def a_privileged_user_sees_every_replication_thread():
     create("seen")
     sql(primary, f"GRANT {'REPLICATION CLIENT' if MYSQL else 'REPLICA MONITOR'} ON *.* TO plain")
-    until("the replica has the grant",
-          lambda: sql(replica, "SHOW GRANTS FOR plain") == sql(primary, "SHOW GRANTS FOR plain"))
-    sql(replica, f"STOP REPLICA; SET GLOBAL rpl_semi_sync_{REPLICA}_enabled = OFF;"
-                 "START REPLICA IO_THREAD")
+    until(
+        "the replica has the grant",
+        lambda: sql(replica, "SHOW GRANTS FOR plain") == sql(primary, "SHOW GRANTS FOR plain"),
+    )
+    sql(replica, f"STOP REPLICA; SET GLOBAL rpl_semi_sync_{REPLICA}_enabled = OFF;START REPLICA IO_THREAD")
     node = Node("a", store("seen", replica), PASSWORD)
     node.says("it replicates from another server")
     sql(replica, "STOP REPLICA")
@@ -120,8 +134,7 @@ def a_missing_replica_is_waited_for():
     sql(replica, "STOP REPLICA IO_THREAD")
     check_replica_wait(members, lambda: sql(primary, "SELECT epoch FROM away.treaty_group"))
     shows_replication(members[0], "none")
-    dead = next(node for node in members if node.name == sql(
-        primary, "SELECT leader FROM away.treaty_group"))
+    dead = next(node for node in members if node.name == sql(primary, "SELECT leader FROM away.treaty_group"))
     dead.kill()
     members.remove(dead)
     sql(replica, "START REPLICA IO_THREAD")
@@ -130,17 +143,22 @@ def a_missing_replica_is_waited_for():
 
 def commits_of_an_application_prevent_no_failover():
     """It shares the database and the user. At any time one of its commits awaits the replica."""
+
     def commit_on(number):
-        with subprocess.Popen(["mariadb", "--no-defaults", "-h127.0.0.1", f"-P{primary}", "-uplain",
-                               "-pplain", "shared"], stdin=subprocess.PIPE, bufsize=0) as session:
+        with subprocess.Popen(
+            ["mariadb", "--no-defaults", "-h127.0.0.1", f"-P{primary}", "-uplain", "-pplain", "shared"],
+            stdin=subprocess.PIPE,
+            bufsize=0,
+        ) as session:
             while not over.is_set():
-                session.stdin.write(b"BEGIN; REPLACE INTO stock VALUES(%d, UUID()); COMMIT;\n"
-                                    % number)
+                session.stdin.write(b"BEGIN; REPLACE INTO stock VALUES(%d, UUID()); COMMIT;\n" % number)
             session.kill()
 
     create("shared")
-    sql(primary, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON;"
-                 "CREATE TABLE shared.stock(id INT PRIMARY KEY, state TEXT)")
+    sql(
+        primary,
+        f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON;CREATE TABLE shared.stock(id INT PRIMARY KEY, state TEXT)",
+    )
     members = cluster("ab", store("shared", primary), PASSWORD)
     over = threading.Event()
     with ThreadPoolExecutor(8) as sessions:
@@ -159,6 +177,7 @@ def commits_of_an_application_prevent_no_failover():
 
 def a_switchover_and_a_failover_are_followed():
     """The old primary keeps its sessions, and stays writable."""
+
     def batch(port):
         return int(sql(port, "SELECT turn FROM switched.treaty_group"))
 
@@ -167,12 +186,18 @@ def a_switchover_and_a_failover_are_followed():
     xid = node.begin()
     sql(primary, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = OFF")
     follow(primary, replica)
-    until("the leader finds only replicas", lambda: any(
-        "cannot write a batch" in line and line.count("it replicates from") == 2
-        for line in node.log_text().splitlines()))
+    until(
+        "the leader finds only replicas",
+        lambda: any(
+            "cannot write a batch" in line and line.count("it replicates from") == 2
+            for line in node.log_text().splitlines()
+        ),
+    )
     last = batch(primary)
-    until("the replica has caught up", lambda: "treaty_group" in sql(
-        replica, "SHOW TABLES FROM switched") and batch(replica) == last)
+    until(
+        "the replica has caught up",
+        lambda: "treaty_group" in sql(replica, "SHOW TABLES FROM switched") and batch(replica) == last,
+    )
     sql(replica, "STOP REPLICA; RESET REPLICA ALL")
     node.commit(xid)
     check("the promoted server has the writes", batch(replica) > last)
@@ -197,6 +222,11 @@ with ThreadPoolExecutor() as pool:
     (_, primary), (second_server, replica) = pool.map(start_server, (1, 2))
 follow(replica, primary)
 sql(primary, "CREATE USER plain IDENTIFIED BY 'plain'")
-run(a_limit_of_the_user_is_waited_out, a_replica_is_never_written_to,
-    a_privileged_user_sees_every_replication_thread, a_missing_replica_is_waited_for,
-    commits_of_an_application_prevent_no_failover, a_switchover_and_a_failover_are_followed)
+run(
+    a_limit_of_the_user_is_waited_out,
+    a_replica_is_never_written_to,
+    a_privileged_user_sees_every_replication_thread,
+    a_missing_replica_is_waited_for,
+    commits_of_an_application_prevent_no_failover,
+    a_switchover_and_a_failover_are_followed,
+)

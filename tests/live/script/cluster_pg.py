@@ -3,6 +3,7 @@
 
 usage: cluster_pg.py SOURCE_DIR TREATYD TREATY TROUBLE_LIBRARY
 """
+
 import atexit
 import os
 import shutil
@@ -12,16 +13,23 @@ import subprocess
 import sys
 
 from fixture import check, free_port, until
-from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
-                           output, run, shop, write_secret)
+from cluster_world import Node, Servers, check_replica_wait, cluster, folder, leader, output, run, shop, write_secret
 
 servers = Servers("pg")
 PORT = servers.start("postgresql")
 
 
 def sql(*statements, port=PORT):
-    return output("psql", "-qAtX", "-vON_ERROR_STOP=1", "-h127.0.0.1", f"-p{port}",
-                  "-Utreaty", "postgres", *(f"-c{text}" for text in statements))
+    return output(
+        "psql",
+        "-qAtX",
+        "-vON_ERROR_STOP=1",
+        "-h127.0.0.1",
+        f"-p{port}",
+        "-Utreaty",
+        "postgres",
+        *(f"-c{text}" for text in statements),
+    )
 
 
 def store(schema, *ports, user="plain"):
@@ -47,19 +55,22 @@ def a_rotated_password_needs_no_restart():
         rules = file.read()
         file.seek(0)
         file.write("host all rotated 127.0.0.1/32 scram-sha-256\n" + rules)
-    sql("CREATE ROLE rotated LOGIN PASSWORD 'one'", "CREATE SCHEMA rotated AUTHORIZATION rotated",
-        "SELECT pg_reload_conf()")
+    sql(
+        "CREATE ROLE rotated LOGIN PASSWORD 'one'",
+        "CREATE SCHEMA rotated AUTHORIZATION rotated",
+        "SELECT pg_reload_conf()",
+    )
     path = mount_secret("one")
     # The first host is down, and its error must not hide that of the second.
-    members = cluster("ab", store("rotated", free_port(), PORT, user="rotated"),
-                      "--store-password-file=" + path)
+    members = cluster("ab", store("rotated", free_port(), PORT, user="rotated"), "--store-password-file=" + path)
     xid = leader(*members).begin()
-    sql("ALTER ROLE rotated PASSWORD 'two'",
-        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'rotated'")
+    sql(
+        "ALTER ROLE rotated PASSWORD 'two'",
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'rotated'",
+    )
     for node in members:
         node.says("password authentication failed")
-    until("treaty group shows the newest reason",
-          lambda: "password authentication failed" in members[1].cli("group"))
+    until("treaty group shows the newest reason", lambda: "password authentication failed" in members[1].cli("group"))
     os.remove(os.path.realpath(path))
     members[1].says("store_password_file is unusable")
     mount_secret("two")
@@ -69,10 +80,11 @@ def a_rotated_password_needs_no_restart():
 def an_unknown_error_is_waited_out():
     node = leader(Node("a", store("unknown")))
     xid = node.begin()
-    sql("CREATE FUNCTION unknown.refuse() RETURNS trigger LANGUAGE plpgsql "
+    sql(
+        "CREATE FUNCTION unknown.refuse() RETURNS trigger LANGUAGE plpgsql "
         "AS $$ BEGIN RAISE 'closed for stocktaking'; END $$",
-        "CREATE TRIGGER refuse BEFORE INSERT ON unknown.treaty_turn "
-        "EXECUTE FUNCTION unknown.refuse()")
+        "CREATE TRIGGER refuse BEFORE INSERT ON unknown.treaty_turn EXECUTE FUNCTION unknown.refuse()",
+    )
     node.says("closed for stocktaking")
     sql("DROP TRIGGER refuse ON unknown.treaty_turn")
     node.commit(xid)
@@ -81,10 +93,12 @@ def an_unknown_error_is_waited_out():
 def start_pooler(mode):
     port, path = free_port(), f"{folder}/{mode}.ini"
     with open(path, "w", encoding="ascii") as file:
-        file.write(f"[databases]\npostgres = host=127.0.0.1 port={PORT} user=plain\n"
-                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
-                   f"unix_socket_dir =\nauth_type = any\npool_mode = {mode}\n"
-                   + ("user = postgres\n" if os.geteuid() == 0 else ""))
+        file.write(
+            f"[databases]\npostgres = host=127.0.0.1 port={PORT} user=plain\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
+            f"unix_socket_dir =\nauth_type = any\npool_mode = {mode}\n"
+            + ("user = postgres\n" if os.geteuid() == 0 else "")
+        )
     atexit.register(subprocess.Popen(["pgbouncer", "-q", path]).kill)
     return port
 
@@ -101,22 +115,24 @@ def clock_off_by(seconds):
     path = f"{folder}/trouble{seconds}"
     with open(path, "wb") as file:
         file.write(struct.pack("8q", 0, 0, 0, seconds, 0, 0, 0, 0))
-    return {"LD_PRELOAD": sys.argv[4], "TREATY_TROUBLE": path,
-            "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    return {"LD_PRELOAD": sys.argv[4], "TREATY_TROUBLE": path, "ASAN_OPTIONS": "verify_asan_link_order=0"}
 
 
 def clock_skew_shortens_no_delay():
     def send(node, delay_ms):
-        return node.api("messages", {"name": "reminder", "submit": True, "deliveries": [
-            {"to": shop + "/mail", "deliver_after_ms": delay_ms}]})["xid"]
+        return node.api(
+            "messages",
+            {"name": "reminder", "submit": True, "deliveries": [{"to": shop + "/mail", "deliver_after_ms": delay_ms}]},
+        )["xid"]
 
     slow = leader(Node("slow", store("skew"), env=clock_off_by(-7200)))
     message, xid = send(slow, 1800000), slow.begin()
     fast = Node("fast", store("skew"), env=clock_off_by(7200))
     for node, direction in (slow, "behind_ms"), (fast, "ahead_ms"):
         node.says(direction)
-        until("the metric has the skew",
-              lambda node=node: abs(node.metric("treaty_group_clock_skew_seconds") - 7200) < 60)
+        until(
+            "the metric has the skew", lambda node=node: abs(node.metric("treaty_group_clock_skew_seconds") - 7200) < 60
+        )
     slow.kill()
     later = send(fast, 200)
     until("a message that is due is delivered", lambda: fast.committed(later))
@@ -130,8 +146,7 @@ def lost_batches_are_remembered_by_the_store():
     for _ in range(20):
         node.begin()
     # The node's own row goes back too, as on a lagging replica.
-    sql("UPDATE lost.treaty_group SET turn = (SELECT turn FROM lost.backup);"
-        "UPDATE lost.treaty_node SET seen_turn = 0")
+    sql("UPDATE lost.treaty_group SET turn = (SELECT turn FROM lost.backup);UPDATE lost.treaty_node SET seen_turn = 0")
     until("it exits", lambda: not node.runs())
     node.refuses("batches are missing")
     for _ in range(2):
@@ -145,8 +160,10 @@ def an_accepted_loss_stops_no_later_takeover():
     first = leader(Node("a", store("late")))
     sql("INSERT INTO late.treaty_node VALUES('b', '', '', '', 'misses turns', 999999, 0, now())")
     second = Node("b", store("late"), "--store-accept-loss=999999")
-    until("b has registered", lambda: sql(
-        "SELECT state FROM late.treaty_node WHERE node = 'b'") not in ("", "misses turns"))
+    until(
+        "b has registered",
+        lambda: sql("SELECT state FROM late.treaty_node WHERE node = 'b'") not in ("", "misses turns"),
+    )
     second.kill()
     first.kill()
     first.start()
@@ -167,8 +184,7 @@ def a_missing_replica_is_waited_for():
     servers.do("replica")
     replica = servers.port("replica")
     commits_wait_for("*")
-    until("the replica is synchronous",
-          lambda: sql("SELECT sync_state FROM pg_stat_replication") == "sync")
+    until("the replica is synchronous", lambda: sql("SELECT sync_state FROM pg_stat_replication") == "sync")
     members = cluster("abc", store("away", PORT, replica))
     xid = leader(*members).begin()
 
@@ -197,7 +213,12 @@ def a_missing_replica_is_waited_for():
 
 
 sql("CREATE ROLE plain LOGIN", "GRANT CREATE ON DATABASE postgres TO plain")
-run(a_rotated_password_needs_no_restart, an_unknown_error_is_waited_out,
-    a_pooler_must_keep_sessions, clock_skew_shortens_no_delay,
-    lost_batches_are_remembered_by_the_store, an_accepted_loss_stops_no_later_takeover,
-    a_missing_replica_is_waited_for)
+run(
+    a_rotated_password_needs_no_restart,
+    an_unknown_error_is_waited_out,
+    a_pooler_must_keep_sessions,
+    clock_skew_shortens_no_delay,
+    lost_batches_are_remembered_by_the_store,
+    an_accepted_loss_stops_no_later_takeover,
+    a_missing_replica_is_waited_for,
+)

@@ -3,6 +3,7 @@
 Their first arguments are SOURCE_DIR TREATYD TREATY. Everything that is started here
 ends with the test, and a failure prints the nodes' logs.
 """
+
 import atexit
 import json
 import os
@@ -17,8 +18,10 @@ from fixture import Treatyd, World, check, output, until
 source, treatyd, treaty = sys.argv[1:4]
 LEASE_S = 1
 # In memory if there is room, because a slow fsync would outlast the lease.
-folder = tempfile.mkdtemp(prefix="treaty-cluster-", dir="/dev/shm" if os.path.isdir(
-    "/dev/shm") and shutil.disk_usage("/dev/shm").free > 2 << 30 else None)
+folder = tempfile.mkdtemp(
+    prefix="treaty-cluster-",
+    dir="/dev/shm" if os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 2 << 30 else None,
+)
 os.chmod(folder, 0o711)
 atexit.register(shutil.rmtree, folder, ignore_errors=True)
 nodes = []
@@ -45,8 +48,10 @@ class Servers:
     def start(self, kind):
         """Returns the port."""
         process = subprocess.Popen(
-            [os.path.join(source, "scripts/servers"), "run", self.folder,
-             str(os.getpid()), kind], stdout=subprocess.PIPE, text=True)
+            [os.path.join(source, "scripts/servers"), "run", self.folder, str(os.getpid()), kind],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         atexit.register(process.wait)
         atexit.register(process.terminate)
         with process.stdout as said:
@@ -54,8 +59,7 @@ class Servers:
         return self.port(kind)
 
     def do(self, command, *more):
-        return output(os.path.join(source, "scripts/servers"), command,
-                      self.folder, *more)
+        return output(os.path.join(source, "scripts/servers"), command, self.folder, *more)
 
     def port(self, name):
         with open(f"{self.folder}/{name}.port", encoding="ascii") as file:
@@ -64,26 +68,36 @@ class Servers:
 
 class Node(Treatyd):
     def __init__(self, name, store, *flags, env=None):
-        super().__init__(treatyd, tempfile.mkdtemp(prefix=name, dir=folder), f"--node={name}",
-                         f"--store={store}", "--coordinator=orders:1", f"--lease={LEASE_S}s",
-                         "--store-timeout=2s", TARGETS, *flags, env=env)
+        super().__init__(
+            treatyd,
+            tempfile.mkdtemp(prefix=name, dir=folder),
+            f"--node={name}",
+            f"--store={store}",
+            "--coordinator=orders:1",
+            f"--lease={LEASE_S}s",
+            "--store-timeout=2s",
+            TARGETS,
+            *flags,
+            env=env,
+        )
         self.name, self.store = name, store
         nodes.append(self)
         self.start()
 
     def refuses(self, words):
         until(f"{self.name} exits or leads", lambda: not self.runs() or self.leads())
-        check(f"{self.name} refuses: {words}",
-              self.process.poll() == 1 and words in self.log_text())
+        check(f"{self.name} refuses: {words}", self.process.poll() == 1 and words in self.log_text())
 
     def api(self, path, body=None):
         """Repeats the request until the cluster's leader serves it. With so short a lease,
         a busy machine may cause a failover at any time."""
+
         def attempt():
             node = next((n for n in nodes if n.store == self.store and n.leads()), self)
             status, text = node.request("/api/v1/" + path, body)
             check(path, status in (0, 200, 201, 202, 307, 401, 503), status, text)
             return status // 100 == 2 and json.loads(text)
+
         return until(f"{self.name} serves {path}", attempt)
 
     def commit(self, xid):
@@ -96,8 +110,9 @@ class Node(Treatyd):
     def begin(self):
         """A transaction that is in the store, because it has a branch; its xid."""
         xid = self.api("transactions", {"name": "pay", "timeout_ms": 600000})["xid"]
-        self.api(f"transactions/{xid}/branches", {
-            "mode": "TCC", "confirm": shop + "/confirm", "cancel": shop + "/cancel"})
+        self.api(
+            f"transactions/{xid}/branches", {"mode": "TCC", "confirm": shop + "/confirm", "cancel": shop + "/cancel"}
+        )
         return xid
 
 
@@ -120,14 +135,14 @@ def check_replica_wait(members, read_epoch):
         node.says("commits wait for a synchronous replica")
     epoch, logs = read_epoch(), [len(node.log_text()) for node in members]
     for node in members:
-        until("the wait outlasts several leases, and store_timeout",
-              lambda node=node: node.metric("treaty_group_replica_wait_seconds") >= 3 * LEASE_S)
-        check("treaty group names the cause",
-              "waiting for a synchronous replica" in node.cli("group"))
+        until(
+            "the wait outlasts several leases, and store_timeout",
+            lambda node=node: node.metric("treaty_group_replica_wait_seconds") >= 3 * LEASE_S,
+        )
+        check("treaty group names the cause", "waiting for a synchronous replica" in node.cli("group"))
     check("the epoch stays", read_epoch() == epoch)
     for node, start in zip(members, logs, strict=True):
-        check(node.name + " does not try to take over",
-              node.runs() and "taking over" not in node.log_text()[start:])
+        check(node.name + " does not try to take over", node.runs() and "taking over" not in node.log_text()[start:])
 
 
 def run(*cases):

@@ -5,6 +5,7 @@ usage: dirty_rows.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME â
 
 The oracle is the table, read on a direct connection, against what the writes add up to.
 """
+
 import json
 import os
 import re
@@ -26,17 +27,32 @@ class Shop:
         if captured:
             w.sql(self.dsn, "CREATE DATABASE captured")
             self.dsn = self.dsn.rpartition("/")[0] + "/captured"
-        touched = "timestamp(6) DEFAULT current_timestamp(6)" + (" ON UPDATE current_timestamp(6)" if kind == "mysql" else "")
-        w.sql(self.dsn, "CREATE TABLE plain (id int PRIMARY KEY, stock int CHECK (stock < 500), title varchar(20));"
-                        f"CREATE TABLE listed (id int PRIMARY KEY, stock int, title varchar(20), version int DEFAULT 1, touched {touched})")
+        touched = "timestamp(6) DEFAULT current_timestamp(6)" + (
+            " ON UPDATE current_timestamp(6)" if kind == "mysql" else ""
+        )
+        w.sql(
+            self.dsn,
+            "CREATE TABLE plain (id int PRIMARY KEY, stock int CHECK (stock < 500), title varchar(20));"
+            f"CREATE TABLE listed (id int PRIMARY KEY, stock int, title varchar(20), version int DEFAULT 1, touched {touched})",
+        )
         if captured:
             w.tc.good("at", "install", self.dsn, "--version-columns=listed.version")
-        self.proxy = w.proxy("--undo-columns=other, listed", "--version-columns=listed.version", "--lock-wait=300ms", databases=[self.dsn])
+        self.proxy = w.proxy(
+            "--undo-columns=other, listed",
+            "--version-columns=listed.version",
+            "--lock-wait=300ms",
+            databases=[self.dsn],
+        )
         self.proxied = with_port(self.dsn, self.proxy.ports[kind])
 
     def fill(self):
-        w.sql(self.dsn, "".join(f"DELETE FROM {t}; INSERT INTO {t} (id, stock, title) VALUES (1, 100, 'a'), (2, 100, 'a'), (3, 100, 'a');"
-                                for t in ("plain", "listed")))
+        w.sql(
+            self.dsn,
+            "".join(
+                f"DELETE FROM {t}; INSERT INTO {t} (id, stock, title) VALUES (1, 100, 'a'), (2, 100, 'a'), (3, 100, 'a');"
+                for t in ("plain", "listed")
+            ),
+        )
 
     def branches(self, sql, xid=None):
         """Each statement is a branch, unless the text opens a transaction."""
@@ -116,15 +132,21 @@ def test_a_retry_accepts_only_restored_rows_that_were_reported(s):
 
 def test_a_row_that_the_transaction_itself_brought_back_is_not_dirty(s):
     give = "UPDATE plain SET stock = stock + 1 WHERE id = 1;"
-    rolls_back(s.branches(f"{take('plain')} {give} BEGIN; {take('plain')} {give} {take('plain', 'id = 2')} COMMIT;"
-                          "UPDATE plain SET stock = stock"))
+    rolls_back(
+        s.branches(
+            f"{take('plain')} {give} BEGIN; {take('plain')} {give} {take('plain', 'id = 2')} COMMIT;"
+            "UPDATE plain SET stock = stock"
+        )
+    )
     s.holds("plain", "100 a, 100 a, 100 a")
 
 
 def test_undo_columns_keeps_edits_of_other_columns(s):
     # One statement changes different columns in different rows, and a second branch follows.
-    xid = s.branches("UPDATE listed SET stock = CASE id WHEN 2 THEN stock ELSE 5 END, title = CASE id WHEN 2 THEN 'x' ELSE title END;"
-                     + take("listed"))
+    xid = s.branches(
+        "UPDATE listed SET stock = CASE id WHEN 2 THEN stock ELSE 5 END, title = CASE id WHEN 2 THEN 'x' ELSE title END;"
+        + take("listed")
+    )
     s.outside("UPDATE listed SET title = 'edited' WHERE id = 1; UPDATE listed SET stock = 42 WHERE id = 2")
     touched = w.sql(s.dsn, "SELECT touched FROM listed WHERE id = 1")
     rolls_back(xid)
@@ -132,8 +154,10 @@ def test_undo_columns_keeps_edits_of_other_columns(s):
     check_equal("the time of the edit", w.sql(s.dsn, "SELECT touched FROM listed WHERE id = 1"), touched)
     history_says(xid, "undo_columns kept outside changes to other columns in 2 rows")
 
-    for held, edit in ((take("listed"), "SET stock = 3, title = 'b' WHERE id = 1"),
-                       ("INSERT INTO listed (id) VALUES (4)", "SET title = 'b' WHERE id = 4")):
+    for held, edit in (
+        (take("listed"), "SET stock = 3, title = 'b' WHERE id = 1"),
+        ("INSERT INTO listed (id) VALUES (4)", "SET title = 'b' WHERE id = 4"),
+    ):
         xid = s.branches(held)
         s.outside("UPDATE listed " + edit)
         resolve(0, xid, hangs(xid)["id"], "--keep-current")
@@ -197,15 +221,37 @@ def test_the_report_names_the_setting_and_a_conflict_names_the_hang(s):
 
 def test_each_resolution_writes_what_its_preview_shows(s):
     path = os.path.join(w.folder, "values.json")
-    for option, expected in (("--use-undo", "100 a"), ("--keep-current", "77 a"), ("--give-back", "78 a"), ("--values=" + path, "5 new")):
+    for option, expected in (
+        ("--use-undo", "100 a"),
+        ("--keep-current", "77 a"),
+        ("--give-back", "78 a"),
+        ("--values=" + path, "5 new"),
+    ):
         s.fill()
         xid = s.branches(take("plain"))
         s.outside("UPDATE plain SET stock = 77 WHERE id = 1")
         branch = hangs(xid)
         row = branch["detail"]["rows"][0]
         with open(path, "w", encoding="utf-8") as f:
-            json.dump({"rows": [{"table": row["table"], "key": row["key"], "choice": "values", "values": {"stock": "5", "title": "new"}}]}, f)
-        shown = {"title": "a", **dict(re.findall(r"^    (stock|title) .* (\S+)$", resolve(0, xid, branch["id"], option, "--dry-run"), re.M))}
+            json.dump(
+                {
+                    "rows": [
+                        {
+                            "table": row["table"],
+                            "key": row["key"],
+                            "choice": "values",
+                            "values": {"stock": "5", "title": "new"},
+                        }
+                    ]
+                },
+                f,
+            )
+        shown = {
+            "title": "a",
+            **dict(
+                re.findall(r"^    (stock|title) .* (\S+)$", resolve(0, xid, branch["id"], option, "--dry-run"), re.M)
+            ),
+        }
         check_equal("the preview of " + option, f"{shown['stock']} {shown['title']}", expected)
         resolve(0, xid, branch["id"], option)
         s.holds("plain WHERE id = 1", expected)
@@ -261,14 +307,22 @@ def test_a_retry_does_not_repeat_a_failed_give_back(s):
 
 def incident_of(xid):
     def find():
-        return [i["id"] for i in w.tc.api("incidents")["incidents"] if i["cause"] == "dirty_rows"
-                and xid in w.tc.good("tx", "list", "--incident", i["id"])]
+        return [
+            i["id"]
+            for i in w.tc.api("incidents")["incidents"]
+            if i["cause"] == "dirty_rows" and xid in w.tc.good("tx", "list", "--incident", i["id"])
+        ]
+
     until("the incident", find)
     return "--all-matching", "--incident", find()[0]
 
 
 def test_one_command_repairs_an_incident(s):
-    xids = [s.branches(take("plain") * 2), s.branches(take("plain", "id = 2")), s.branches("INSERT INTO plain VALUES (4, 0, 'n')")]
+    xids = [
+        s.branches(take("plain") * 2),
+        s.branches(take("plain", "id = 2")),
+        s.branches("INSERT INTO plain VALUES (4, 0, 'n')"),
+    ]
     s.outside("UPDATE plain SET stock = stock + 1 WHERE id <> 3")
     for xid in xids:
         hangs(xid)
@@ -282,8 +336,14 @@ def test_one_command_repairs_an_incident(s):
 
 
 def test_a_renamed_column(s):
-    xids = [s.branches(sql) for sql in ("UPDATE plain SET title = 'b' WHERE id = 1", "DELETE FROM plain WHERE id = 2",
-                                        "UPDATE plain SET title = 'b' WHERE id = 3")]
+    xids = [
+        s.branches(sql)
+        for sql in (
+            "UPDATE plain SET title = 'b' WHERE id = 1",
+            "DELETE FROM plain WHERE id = 2",
+            "UPDATE plain SET title = 'b' WHERE id = 3",
+        )
+    ]
     s.outside("ALTER TABLE plain RENAME COLUMN title TO name")
     if s.kind == "postgresql" and not s.captured:
         for xid in xids:

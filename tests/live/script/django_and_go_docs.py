@@ -4,6 +4,7 @@ the patches that it applies.
 
 usage: django_and_go_docs.py SOURCE_DIR BUILD_DIR
 """
+
 import re
 import sys
 from pathlib import Path

@@ -20,6 +20,7 @@ instants, durations and the width of columns are made the same first.
 The ports of PORTS are replaced by free ones, also where treatyd and treaty use
 them by default. Processes that the page leaves running are killed.
 """
+
 import contextlib
 import glob
 import os
@@ -59,8 +60,8 @@ def steps_of(text):
     """[(command, what it prints)] of a whole page."""
     steps, previous = [], None
     for hidden, skipped, language, block in re.findall(
-            r"^<!-- run: (.*?) -->$|^(<!-- not run -->\n)?```(\w*)\n(.*?)^```",
-            text, re.S | re.M):
+        r"^<!-- run: (.*?) -->$|^(<!-- not run -->\n)?```(\w*)\n(.*?)^```", text, re.S | re.M
+    ):
         if hidden:
             steps.append((hidden, ""))
         elif skipped:
@@ -77,21 +78,24 @@ def steps_of(text):
 
 def same(text):
     """Without what differs from run to run."""
-    text = re.sub(r"\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?Z?|"
-                  r"\b\d\d:\d\d:\d\d(\.\d+)?", "TIME", text)
+    text = re.sub(
+        r"\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?Z?|"
+        r"\b\d\d:\d\d:\d\d(\.\d+)?",
+        "TIME",
+        text,
+    )
     text = re.sub(r"\b\d+(\.\d+)? ?(us|ms|s)\b", "DURATION", text)
     text = re.sub(r"\b\d{10,}\b", "N", text)
     # `treaty dev` prints these lines concurrently with its command.
     lines = sorted(text.splitlines(), key=lambda line: line.startswith("treaty dev: transaction"))
-    return "".join(" ".join(line.split()) + "\n"
-                   for line in lines if line.strip())
+    return "".join(" ".join(line.split()) + "\n" for line in lines if line.strip())
 
 
 def fits(said, really):
     pattern = "".join(
-        "(?:.*\n)*" if line == "…" else
-        ".*".join(map(re.escape, line.split("…"))) + "\n"
-        for line in same(said).splitlines())
+        "(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + "\n"
+        for line in same(said).splitlines()
+    )
     return re.fullmatch(pattern, same(really))
 
 
@@ -112,33 +116,44 @@ def make_clone(folder, source, build, ports):
     """Only what a checkout has, and build/dev with a treatyd on free ports."""
     os.mkdir(folder)
     for name in os.listdir(source):
-        if name != "build" and (os.path.isfile(f"{source}/{name}") or not
-                                os.path.exists(f"{source}/{name}/treaty.db")):
+        if name != "build" and (os.path.isfile(f"{source}/{name}") or not os.path.exists(f"{source}/{name}/treaty.db")):
             os.symlink(f"{source}/{name}", f"{folder}/{name}")
     link_all_but(build, folder + "/build/dev", TREATYD)
     with open(f"{folder}/build/dev/{TREATYD}", "w", encoding="utf-8") as f:
-        f.write(f'#!/bin/sh\nexec {shlex.quote(f"{build}/{TREATYD}")} '
-                f"--agents-listen tcp://127.0.0.1:{ports[AGENTS]} "
-                f'--http-listen 127.0.0.1:{ports[HTTP]} "$@"\n')
+        f.write(
+            f"#!/bin/sh\nexec {shlex.quote(f'{build}/{TREATYD}')} "
+            f"--agents-listen tcp://127.0.0.1:{ports[AGENTS]} "
+            f'--http-listen 127.0.0.1:{ports[HTTP]} "$@"\n'
+        )
         os.fchmod(f.fileno(), 0o755)
 
 
 def run(steps, source, build, variables=None):
     """What each step printed. `variables` are added to the environment."""
     ports = {port: str(free_port()) for port in PORTS}
-    script = "".join(f"echo '<<<{i}>>>'\n{with_ports(command, ports)}\n"
-                     for i, (command, _) in enumerate(steps))
-    with tempfile.TemporaryDirectory(prefix="treaty-page-") as folder, \
-            tempfile.TemporaryFile("a+", encoding="utf-8") as out:
+    script = "".join(f"echo '<<<{i}>>>'\n{with_ports(command, ports)}\n" for i, (command, _) in enumerate(steps))
+    with (
+        tempfile.TemporaryDirectory(prefix="treaty-page-") as folder,
+        tempfile.TemporaryFile("a+", encoding="utf-8") as out,
+    ):
         make_clone(folder + "/clone", source, build, ports)
-        env = {name: value for name, value in os.environ.items()
-               if not name.startswith("TREATY_")}
-        env.update(TREATY_SERVER="http://127.0.0.1:" + ports[HTTP],
-                   XDG_CONFIG_HOME=folder, XDG_STATE_HOME=folder, TMPDIR=folder)
+        env = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
+        env.update(
+            TREATY_SERVER="http://127.0.0.1:" + ports[HTTP],
+            XDG_CONFIG_HOME=folder,
+            XDG_STATE_HOME=folder,
+            TMPDIR=folder,
+        )
         env.update(variables or {})
         shell = subprocess.Popen(
-            ["bash", "-c", script], stdin=subprocess.DEVNULL, stdout=out,
-            stderr=out, cwd=folder + "/clone", env=env, start_new_session=True)
+            ["bash", "-c", script],
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=out,
+            cwd=folder + "/clone",
+            env=env,
+            start_new_session=True,
+        )
         try:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 shell.wait(500)
@@ -159,11 +174,12 @@ def check(source, build, page, least, variables=None):
         steps = steps_of(f.read())
     if len(steps) < least:
         sys.exit(f"{page} has only {len(steps)} steps")
-    printed = run(steps, os.path.abspath(source), os.path.abspath(build),
-                  variables)
-    wrong = [f"$ {command}\n{page} says:\n{said}\nbut it is:\n{really}"
-             for (command, said), really in zip(steps, printed, strict=False)
-             if not fits(said, really)]
+    printed = run(steps, os.path.abspath(source), os.path.abspath(build), variables)
+    wrong = [
+        f"$ {command}\n{page} says:\n{said}\nbut it is:\n{really}"
+        for (command, said), really in zip(steps, printed, strict=False)
+        if not fits(said, really)
+    ]
     if len(printed) != len(steps):
         wrong.append(f"{len(steps)} steps, {len(printed)} were run")
     for text in wrong:
@@ -177,14 +193,12 @@ def check_with_servers(source, build, page, least, variables=None):
         # Under root, the servers run as other users.
         os.chmod(folder, 0o711)
         try:
-            return check(source, build, page, least,
-                         {**(variables or {}), "TMPDIR": folder})
+            return check(source, build, page, least, {**(variables or {}), "TMPDIR": folder})
         finally:
             # The servers leave the shell's process group, so they outlive a
             # page that did not reach its last step.
             for port in glob.glob(folder + "/*/*.port"):
-                subprocess.run([source + "/scripts/servers", "stop",
-                                os.path.dirname(port)], check=False)
+                subprocess.run([source + "/scripts/servers", "stop", os.path.dirname(port)], check=False)
 
 
 if __name__ == "__main__":

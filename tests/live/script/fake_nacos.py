@@ -3,6 +3,7 @@
 Paths, parameters and replies follow Nacos's source: InstanceController and UserController for
 v1, InstanceOpenApiController and UserControllerV3 for v3.
 """
+
 import json
 import secrets
 import socket
@@ -85,11 +86,19 @@ class FakeNacos:
             return self.override[0], self.override[1].format(**params)
         if params.get("accessToken") not in self.tokens:
             return 403, {"status": 403, "error": "Forbidden", "message": "token expired!", "path": path}
-        instance = (params.get("namespaceId", "public"), params.get("groupName", "DEFAULT_GROUP"),
-                    params["serviceName"], params.get("clusterName", "DEFAULT"), f"{params['ip']}:{params['port']}")
+        instance = (
+            params.get("namespaceId", "public"),
+            params.get("groupName", "DEFAULT_GROUP"),
+            params["serviceName"],
+            params.get("clusterName", "DEFAULT"),
+            f"{params['ip']}:{params['port']}",
+        )
         success = "ok" if v1 else {"code": 0, "message": "success", "data": "ok"}
-        if ((method, path) == ("PUT", instance_path + "/beat") if v1
-                else method == "POST" and params.get("heartBeat") == "true"):
+        if (
+            (method, path) == ("PUT", instance_path + "/beat")
+            if v1
+            else method == "POST" and params.get("heartBeat") == "true"
+        ):
             known = instance in self.instances
             self.beats += known
             if v1:

@@ -5,6 +5,7 @@ usage: find.py TREATYD TREATY
 
 The oracle is the test's own list of what it began. on_store.py runs it on a database.
 """
+
 import csv
 import datetime
 import http.client
@@ -26,12 +27,32 @@ sys.dont_write_bytecode = True
 from fixture import World, check, until  # noqa: E402
 
 w = World(*sys.argv[1:])
-RISKY = ["=1+1", "+1", "-1", "@SUM(A1)", "004711", "1234567890123456789", "1e5", "3/4",
-         "'quoted", "TRUE", "Mar-1", "＝1", "€5"]
+RISKY = [
+    "=1+1",
+    "+1",
+    "-1",
+    "@SUM(A1)",
+    "004711",
+    "1234567890123456789",
+    "1e5",
+    "3/4",
+    "'quoted",
+    "TRUE",
+    "Mar-1",
+    "＝1",
+    "€5",
+]
 HARMLESS = ['say "hi", twice', "two\r\nlines", "订单-7", "market-1", "a; b;", "a=1"]
 # A spreadsheet whose separator is not the comma splits these.
-SPLIT = {"a;=1+1;b": "a;'=1+1;b", "a\r\n@A1": "a\r\n'@A1", "a\t+1\r-1": "a\t'+1\r'-1",
-         'a; "=1"': 'a;\' "=1"', "a;'b": "a;''b", ";;=1": "';;'=1", "\t=1": "'\t'=1"}
+SPLIT = {
+    "a;=1+1;b": "a;'=1+1;b",
+    "a\r\n@A1": "a\r\n'@A1",
+    "a\t+1\r-1": "a\t'+1\r'-1",
+    'a; "=1"': 'a;\' "=1"',
+    "a;'b": "a;''b",
+    ";;=1": "';;'=1",
+    "\t=1": "'\t'=1",
+}
 
 
 def same(what, got, expected):
@@ -39,8 +60,7 @@ def same(what, got, expected):
 
 
 def headers():
-    return {"Authorization": "Bearer " + Path(w.data, "token").read_text().strip(),
-            "Content-Type": "application/json"}
+    return {"Authorization": "Bearer " + Path(w.data, "token").read_text().strip(), "Content-Type": "application/json"}
 
 
 def connect():
@@ -48,8 +68,12 @@ def connect():
 
 
 def request(connection, path, body=None):
-    connection.request("GET" if body is None else "POST", "/api/v1/" + path,
-                       None if body is None else json.dumps(body).encode(), headers())
+    connection.request(
+        "GET" if body is None else "POST",
+        "/api/v1/" + path,
+        None if body is None else json.dumps(body).encode(),
+        headers(),
+    )
     return connection.getresponse()
 
 
@@ -60,8 +84,7 @@ def begin(name, key=None, connection=None, **more):
 
 def finish(xid):
     w.decide(xid, "commit")
-    until("it is archived", lambda: w.api("transactions/" + xid)["name"] and
-          w.api("transactions/" + xid)["finished"])
+    until("it is archived", lambda: w.api("transactions/" + xid)["name"] and w.api("transactions/" + xid)["finished"])
     return xid
 
 
@@ -82,46 +105,73 @@ def listed(*argv):
 
 def keys_are_durable():
     plain = begin("checkout", "order-4711")
-    w.api(f"transactions/{plain}/branches",
-          {"mode": "TCC", "confirm": w.url + "/c", "cancel": w.url + "/c"})
-    messages = [w.api("messages", {"name": "mail", "business_key": "order-4711", "submit": False,
-                                   "timeout_ms": 600000, "deliveries": [{"to": w.url + "/m"}]})["xid"]
-                for _ in range(2)]
+    w.api(f"transactions/{plain}/branches", {"mode": "TCC", "confirm": w.url + "/c", "cancel": w.url + "/c"})
+    messages = [
+        w.api(
+            "messages",
+            {
+                "name": "mail",
+                "business_key": "order-4711",
+                "submit": False,
+                "timeout_ms": 600000,
+                "deliveries": [{"to": w.url + "/m"}],
+            },
+        )["xid"]
+        for _ in range(2)
+    ]
     w.stop(signal.SIGKILL)
     w.start()
     xids = [plain, *messages]
     same("a key is not unique, and survives kill -9", listed("--business-key", "ORDER-4711"), xids)
-    check("lists show it", "order-4711" in w.good("tx", "list") and
-          "order-4711" in w.good("message", "list") and "order-4711" in w.good("tx", "show", plain))
+    check(
+        "lists show it",
+        "order-4711" in w.good("tx", "list")
+        and "order-4711" in w.good("message", "list")
+        and "order-4711" in w.good("tx", "show", plain),
+    )
     for typed in (w.url + "/", w.url.upper(), f" {w.url}// "):
         same("a resource as typed: " + typed, listed("--resource", typed), xids)
     for xid in xids:
         finish(xid)
     same("the archive has the key", w.api("transactions/" + plain)["business_key"], "order-4711")
-    same("filters of the archive", listed("--finished", "--status", "committed", "--mode", "tcc",
-                                          "--kind", "Plain", "--name", "CHECKOUT",
-                                          "--resource", w.url + "/"), [plain])
+    same(
+        "filters of the archive",
+        listed(
+            "--finished",
+            "--status",
+            "committed",
+            "--mode",
+            "tcc",
+            "--kind",
+            "Plain",
+            "--name",
+            "CHECKOUT",
+            "--resource",
+            w.url + "/",
+        ),
+        [plain],
+    )
     w.decide(gone := begin("undone"), "rollback")
     until("a status in words", lambda: listed("--finished", "--status", "rolled back") == [gone])
     refused = w.treaty("tx", "list", "--status", "done")
-    check("a wrong status lists the names", refused.returncode == 2 and
-          "Committed" in refused.stderr, refused.stderr)
+    check("a wrong status lists the names", refused.returncode == 2 and "Committed" in refused.stderr, refused.stderr)
     return xids
 
 
 def programs_compare_exactly():
-    saga = {"name": "buy", "steps": [{"name": "a", "action": w.url + "/a",
-                                      "compensation": w.url + "/a"}]}
-    runs = [w.api("sagas", {"definition": saga, "business_key": key, "wait_ms": 30000})["xid"]
-            for key in ("aB3", "Ab3", "aB3")]
+    saga = {"name": "buy", "steps": [{"name": "a", "action": w.url + "/a", "compensation": w.url + "/a"}]}
+    runs = [
+        w.api("sagas", {"definition": saga, "business_key": key, "wait_ms": 30000})["xid"]
+        for key in ("aB3", "Ab3", "aB3")
+    ]
     check("a saga's key starts one run", runs[0] == runs[2] != runs[1], runs)
-    same("its lookup is exact", [t["xid"] for t in walk("sagas", state="all", business_key="aB3")],
-         runs[:1])
+    same("its lookup is exact", [t["xid"] for t in walk("sagas", state="all", business_key="aB3")], runs[:1])
     same("a search is not", w.good("find", "-q", "ab3").split(), runs[1::-1])
     begin("Exact")
-    matched = [w.api("batch?dry_run=1", {"action": "rollback", "reason": "r",
-                                         "filter": {"name": name}})["matched"]
-               for name in ("Exact", "exact")]
+    matched = [
+        w.api("batch?dry_run=1", {"action": "rollback", "reason": "r", "filter": {"name": name}})["matched"]
+        for name in ("Exact", "exact")
+    ]
     same("a batch is exact", matched, [1, 0])
 
 
@@ -132,14 +182,15 @@ def search_ranks(orders):
     parts = [begin("k", "x9" + digits), begin(f"job-{digits}-a"), begin("k", digits + "-b")]
     for xid in keyed[::2] + parts[:1]:
         finish(xid)
-    expected = [(x, "business_key") for x in keyed[::-1]] + [(target, "number")] + [
-        (x, "text") for x in parts[::-1]]
+    expected = [(x, "business_key") for x in keyed[::-1]] + [(target, "number")] + [(x, "text") for x in parts[::-1]]
     for limit in (1, 2, 4, 5, 50):
-        same(f"best first, each once, in pages of {limit}",
-             [(t["xid"], t["matched"]) for t in walk("search", q=digits, limit=limit)], expected)
+        same(
+            f"best first, each once, in pages of {limit}",
+            [(t["xid"], t["matched"]) for t in walk("search", q=digits, limit=limit)],
+            expected,
+        )
     for text in (target, f" {target}\u00a0", target.split(":")[-1]):
-        same("an xid", [(t["xid"], t["matched"]) for t in walk("search", q=text)],
-             [(target, "xid")])
+        same("an xid", [(t["xid"], t["matched"]) for t in walk("search", q=text)], [(target, "xid")])
     same("a completed one by its digits", w.good("find", "-q", orders[0][-15:]).split(), orders[:1])
     same("a name", w.good("find", "-q", "CheckOut").split(), orders[:1])
     check("a page that is not all says so", "more: add --after" in w.good("find", digits, "-n", 2))
@@ -149,8 +200,11 @@ def search_ranks(orders):
 
     oldest = min(t["ended_at"] for t in walk("transactions", state="finished", limit=1000))
     none = w.treaty("find", "order-0")
-    same("nothing", (none.returncode, none.stdout),
-         (3, f"no transaction matches\nthe archive reaches back to {oldest}\n"))
+    same(
+        "nothing",
+        (none.returncode, none.stdout),
+        (3, f"no transaction matches\nthe archive reaches back to {oldest}\n"),
+    )
     check("an empty list", oldest in w.good("tx", "list", "--finished", "--text", "order-0"))
 
 
@@ -162,19 +216,27 @@ def times_select():
     finish(xids[0]), finish(xids[2])
     at = w.api("transactions/" + xids[2])["began_at"]
     zoned = datetime.datetime.fromisoformat(at.replace("Z", "+00:00")).astimezone(
-        datetime.timezone(datetime.timedelta(hours=8)))
+        datetime.timezone(datetime.timedelta(hours=8))
+    )
     for value in (at, zoned.isoformat()):
         for name, expected in (("since", xids[:1:-1]), ("until", xids[1::-1])):
-            same(f"{name} {value}", [t["xid"] for t in walk(
-                "transactions", state="all", name="timed", limit=1, **{name: value})], expected)
+            same(
+                f"{name} {value}",
+                [t["xid"] for t in walk("transactions", state="all", name="timed", limit=1, **{name: value})],
+                expected,
+            )
     timed = ("--finished", "--name", "timed")
     until("a duration counts back", lambda: listed(*timed, "--until", "300ms") == xids[2::-2])
     same("since a duration", listed(*timed, "--since", "1h"), xids[2::-2])
     same("until a duration", listed(*timed, "--until", "1h"), [])
     same("an age is still a duration", listed(*timed, "--min-age", "1h"), [])
     earlier = (zoned - datetime.timedelta(minutes=30)).strftime("%Y-%m-%d %H:%M")
-    for zone, typed, expected in (("CST-8", earlier, 2), ("UTC", earlier, 0),
-                                  ("UTC", earlier + " +08:00", 2), ("UTC", "yesterday", 2)):
+    for zone, typed, expected in (
+        ("CST-8", earlier, 2),
+        ("UTC", earlier, 0),
+        ("UTC", earlier + " +08:00", 2),
+        ("UTC", "yesterday", 2),
+    ):
         said = w.treaty("tx", "list", "-q", *timed, "--since", typed, TZ=zone)
         same(f"{typed} in {zone}", (said.returncode, len(said.stdout.split())), (0, expected))
     for typed in ("2026-02-30", "soon", "10", "14:30Z", "2026-03-01 x"):
@@ -187,16 +249,16 @@ def audit_filters():
     Path(w.folder, "night").write_text(token)
     xid = w.hang("stuck")
     w.good("--token-file", w.folder + "/night", "tx", "give-up", xid, "-y", "-r", "=cmd()")
-    check("a bare name", xid in w.good("audit", "--actor", "night-shift", "--action", "Give-Up",
-                                       "--since", "1h"))
+    check("a bare name", xid in w.good("audit", "--actor", "night-shift", "--action", "Give-Up", "--since", "1h"))
     oldest = w.api("audit?limit=1000")["audit"][-1]["at"]
-    same("an empty result", w.good("audit", "--until", "1h"),
-         f"no entries\nthe audit log reaches back to {oldest}\n")
-    row, = read_csv(w.good("export", "audit", "--xid", xid))
-    same("its export", (row["actor"], row["reason"], "changes" in json.loads(row["change"])),
-         ("token Night-Shift", "'=cmd()", True))
-    same("all of it", json.loads(w.good("export", "audit", "--json"))["audit"],
-         w.api("audit?limit=1000")["audit"])
+    same("an empty result", w.good("audit", "--until", "1h"), f"no entries\nthe audit log reaches back to {oldest}\n")
+    (row,) = read_csv(w.good("export", "audit", "--xid", xid))
+    same(
+        "its export",
+        (row["actor"], row["reason"], "changes" in json.loads(row["change"])),
+        ("token Night-Shift", "'=cmd()", True),
+    )
+    same("all of it", json.loads(w.good("export", "audit", "--json"))["audit"], w.api("audit?limit=1000")["audit"])
 
 
 def read_csv(text):
@@ -210,21 +272,24 @@ def cells_stay_text():
     file = Path(w.folder, "out.csv")
     w.good("export", "transactions", "--name", "cells", "--since", since, "-o", file)
     rows = read_csv(file.read_bytes().decode())[::-1]
-    same("cells", [(r["xid"], r["business_key"]) for r in rows],
-         list(zip(xids, ["'" + key for key in RISKY] + HARMLESS + list(SPLIT.values()),
-                  strict=True)))
+    same(
+        "cells",
+        [(r["xid"], r["business_key"]) for r in rows],
+        list(zip(xids, ["'" + key for key in RISKY] + HARMLESS + list(SPLIT.values()), strict=True)),
+    )
     same("the end mark", [r["end_of_export"] for r in rows], ["complete"] + [""] * (len(xids) - 1))
-    row, = read_csv(w.good("export", "transactions", "--name", "nobody"))
+    (row,) = read_csv(w.good("export", "transactions", "--name", "nobody"))
     check("an empty export has the reach", row["end_of_export"].startswith("complete since 2"), row)
-    same("one xid", [r["xid"] for r in read_csv(
-        w.good("export", "transactions", "--text", finish(xids[0])))], xids[:1])
+    same("one xid", [r["xid"] for r in read_csv(w.good("export", "transactions", "--text", finish(xids[0])))], xids[:1])
     response = request(connect(), "export/transactions")
-    check("a browser saves it", response.headers["Content-Disposition"].startswith(
-        'attachment; filename="treaty-transactions-'), response.headers)
+    check(
+        "a browser saves it",
+        response.headers["Content-Disposition"].startswith('attachment; filename="treaty-transactions-'),
+        response.headers,
+    )
     response.read()
     refused = w.treaty("export", "transactions", "--finished", "--hung", "-o", file)
-    check("a refusal leaves the old file", refused.returncode == 2 and
-          "cells" in file.read_text(), refused.stderr)
+    check("a refusal leaves the old file", refused.returncode == 2 and "cells" in file.read_text(), refused.stderr)
 
 
 def stalled_export():
@@ -244,20 +309,24 @@ def exports_stream():
     def commit(some):
         for xid in some:
             request(connection, f"transactions/{xid}/commit", {}).read()
+
     commit(xids[::5])
-    same("an xid is not the end of a longer one", [r["xid"] for r in read_csv(
-        w.good("export", "transactions", "--text", xids[200]))], [xids[200]])
+    same(
+        "an xid is not the end of a longer one",
+        [r["xid"] for r in read_csv(w.good("export", "transactions", "--text", xids[200]))],
+        [xids[200]],
+    )
     response, first = stalled_export()
     commit(xids[1::5])
     document = json.loads(first + response.read())
     rows = document["transactions"]
-    check("each row comes once, although some complete meanwhile",
-          [t["xid"] for t in rows] == xids[::-1], len(rows))
+    check("each row comes once, although some complete meanwhile", [t["xid"] for t in rows] == xids[::-1], len(rows))
     same("the end", (document["count"], document["complete"]), (len(xids), True))
     check("the last rows were not read in advance", rows[-2]["finished"])
 
-    piped = subprocess.Popen([w.program, "export", "transactions"], env=w.environment(),
-                             stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    piped = subprocess.Popen(
+        [w.program, "export", "transactions"], env=w.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    )
     piped.stdout.read(1000)
     response, first = stalled_export()
     same("treatyd stops with exports under way", w.stop(), 0)
@@ -272,12 +341,14 @@ def exports_stream():
 
 def a_hidden_truncation_is_noticed():
     """A proxy that speaks HTTP/1.0 ends a truncated response like any other."""
+
     class Proxy(BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)
             self.end_headers()
-            self.wfile.write(b'{"transactions":[\n{"xid":"a:1:2"}' if "json" in self.path
-                             else b'xid,end_of_export\r\n"a:1:2",')
+            self.wfile.write(
+                b'{"transactions":[\n{"xid":"a:1:2"}' if "json" in self.path else b'xid,end_of_export\r\n"a:1:2",'
+            )
 
         def log_message(self, *args):
             pass
@@ -285,14 +356,18 @@ def a_hidden_truncation_is_noticed():
     proxy = HTTPServer(("127.0.0.1", 0), Proxy)
     threading.Thread(target=proxy.serve_forever, daemon=True).start()
     for name in ("cut.csv", "cut.json"):
-        said = w.treaty("export", "transactions", "-o", os.path.join(w.folder, name),
-                        TREATY_SERVER=f"http://127.0.0.1:{proxy.server_port}")
+        said = w.treaty(
+            "export",
+            "transactions",
+            "-o",
+            os.path.join(w.folder, name),
+            TREATY_SERVER=f"http://127.0.0.1:{proxy.server_port}",
+        )
         same(name, (said.returncode, list(Path(w.folder).glob("cut*"))), (1, []))
 
 
 w.start()
-same("a new store", w.good("tx", "list", "--finished"),
-     "no completed transactions\nthe archive is empty\n")
+same("a new store", w.good("tx", "list", "--finished"), "no completed transactions\nthe archive is empty\n")
 order_xids = keys_are_durable()
 programs_compare_exactly()
 search_ranks(order_xids)

@@ -3,6 +3,7 @@
 A failed check() or until() raises SystemExit. Child processes end with the test.
 World is a treatyd with a mock participant and the CLI's environment; Treatyd is the bare daemon.
 """
+
 import atexit
 import http.client
 import json
@@ -19,8 +20,22 @@ from cli_world import World, check, opener, until
 from free_port import free_port
 from outlets import Receiver
 
-__all__ = ["ENV", "LIMIT_S", "Process", "Receiver", "Treatyd", "World", "check", "check_equal",
-           "fetch", "free_port", "listens", "opener", "output", "until"]
+__all__ = [
+    "ENV",
+    "LIMIT_S",
+    "Process",
+    "Receiver",
+    "Treatyd",
+    "World",
+    "check",
+    "check_equal",
+    "fetch",
+    "free_port",
+    "listens",
+    "opener",
+    "output",
+    "until",
+]
 
 LIMIT_S = 90
 # The caller's own settings must not reach a coordinator or a service.
@@ -43,17 +58,28 @@ def listens(port: int) -> bool:
         return s.connect_ex(("127.0.0.1", port)) == 0
 
 
-def fetch(url: str, body: object = None, headers: Any = (), method: str | None = None,
-          tls: ssl.SSLContext | None = None, raw: bool = False) -> tuple[int, Any]:
+def fetch(
+    url: str,
+    body: object = None,
+    headers: Any = (),
+    method: str | None = None,
+    tls: ssl.SSLContext | None = None,
+    raw: bool = False,
+) -> tuple[int, Any]:
     """Returns the status and the body, which is decoded if it is JSON, unless `raw`."""
     parts = urlsplit(url)
-    connection = (http.client.HTTPSConnection(parts.netloc, timeout=LIMIT_S, context=tls) if tls
-                  else http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S))
+    connection = (
+        http.client.HTTPSConnection(parts.netloc, timeout=LIMIT_S, context=tls)
+        if tls
+        else http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S)
+    )
     try:
-        connection.request(method or ("GET" if body is None else "POST"),
-                           parts.path + ("?" + parts.query if parts.query else ""),
-                           None if body is None else json.dumps(body),
-                           {"Content-Type": "application/json", **dict(headers)})
+        connection.request(
+            method or ("GET" if body is None else "POST"),
+            parts.path + ("?" + parts.query if parts.query else ""),
+            None if body is None else json.dumps(body),
+            {"Content-Type": "application/json", **dict(headers)},
+        )
         response = connection.getresponse()
         text = response.read().decode()
     finally:
@@ -67,16 +93,18 @@ def fetch(url: str, body: object = None, headers: Any = (), method: str | None =
 class Process:
     """A child process that can be restarted. Without a log file it writes to the test's output."""
 
-    def __init__(self, argv: Sequence[object], log: str | None, env: Mapping[str, str] | None = None,
-                 cwd: str | None = None) -> None:
+    def __init__(
+        self, argv: Sequence[object], log: str | None, env: Mapping[str, str] | None = None, cwd: str | None = None
+    ) -> None:
         self.argv, self.log, self.cwd = [str(a) for a in argv], log, cwd
         self.env = {**ENV, **(env or {})}
 
     def start(self, *more: str) -> Self:
         with open(self.log or os.devnull, "ab") as log:
             self.log_start, out = log.tell(), log if self.log else None
-            self.process = subprocess.Popen([*self.argv, *more], stdin=subprocess.DEVNULL, stdout=out,
-                                            stderr=out, env=self.env, cwd=self.cwd)
+            self.process = subprocess.Popen(
+                [*self.argv, *more], stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=self.env, cwd=self.cwd
+            )
         atexit.register(self.kill)
         return self
 
@@ -98,7 +126,7 @@ class Process:
 
     def log_text(self) -> str:
         """The log since the last start."""
-        return Path(self.log or os.devnull).read_bytes()[self.log_start:].decode(errors="replace")
+        return Path(self.log or os.devnull).read_bytes()[self.log_start :].decode(errors="replace")
 
     def tail(self) -> str:
         return "\n".join(self.log_text().splitlines()[-25:])
@@ -112,13 +140,22 @@ class Treatyd(Process):
 
     tls: ssl.SSLContext | None = None
 
-    def __init__(self, program: str | Path, data: str, *flags: str,
-                 env: Mapping[str, str] | None = None, logs: bool = True) -> None:
+    def __init__(
+        self, program: str | Path, data: str, *flags: str, env: Mapping[str, str] | None = None, logs: bool = True
+    ) -> None:
         self.data, self.agents, self.http = data, free_port(), free_port()
         self.address, self.url = f"tcp://127.0.0.1:{self.agents}", f"http://127.0.0.1:{self.http}"
-        super().__init__([program, f"--data-dir={data}", f"--agents-listen={self.address}",
-                          f"--http-listen=127.0.0.1:{self.http}", *flags],
-                         data + ".log" if logs else None, env)
+        super().__init__(
+            [
+                program,
+                f"--data-dir={data}",
+                f"--agents-listen={self.address}",
+                f"--http-listen=127.0.0.1:{self.http}",
+                *flags,
+            ],
+            data + ".log" if logs else None,
+            env,
+        )
 
     def request(self, path: str, body: object = None) -> tuple[int, str]:
         """The status and the text of the response; status 0 if there is none."""
@@ -149,5 +186,4 @@ class Treatyd(Process):
         return next((float(line.split()[1]) for line in lines if line.startswith(name + " ")), 0)
 
     def cli(self, *words: str) -> str:
-        return output(Path(self.argv[0]).resolve().with_name("treaty"), f"--data-dir={self.data}", *words,
-                      env=ENV)
+        return output(Path(self.argv[0]).resolve().with_name("treaty"), f"--data-dir={self.data}", *words, env=ENV)

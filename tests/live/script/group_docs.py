@@ -5,6 +5,7 @@ usage: group_docs.py SOURCE_DIR TREATYD TREATY
 
 They run as they stand there, but for the ports and the address of PostgreSQL.
 """
+
 import os
 import re
 import shlex
@@ -21,8 +22,7 @@ LIMIT_S = 90
 
 def commands() -> list[str]:
     with open(os.path.join(source, "docs/operate/high-availability.md"), encoding="utf-8") as file:
-        found = re.search(r"<!-- a test runs these -->\n```sh\n(.*?)```",
-                          file.read(), re.S)
+        found = re.search(r"<!-- a test runs these -->\n```sh\n(.*?)```", file.read(), re.S)
     assert found, "docs/operate/high-availability.md has no such commands"
     text = found[1]
     for port in sorted(set(re.findall(r"127\.0\.0\.1:(\d+)", text))):
@@ -33,8 +33,10 @@ def commands() -> list[str]:
 def database(folder: str) -> tuple[subprocess.Popen[str], str]:
     """PostgreSQL, and how to get there."""
     process = subprocess.Popen(
-        [os.path.join(source, "scripts/servers"), "run", folder,
-         str(os.getpid()), "postgresql"], stdout=subprocess.PIPE, text=True)
+        [os.path.join(source, "scripts/servers"), "run", folder, str(os.getpid()), "postgresql"],
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     assert process.stdout
     for line in process.stdout:
         if line.startswith("postgresql "):
@@ -47,8 +49,7 @@ def until(what: str, argv: list[str], where: str) -> str:
     other yet."""
     end = time.monotonic() + LIMIT_S
     while time.monotonic() < end:
-        done = subprocess.run(argv, cwd=where, capture_output=True, text=True,
-                              check=False, timeout=LIMIT_S)
+        done = subprocess.run(argv, cwd=where, capture_output=True, text=True, check=False, timeout=LIMIT_S)
         if done.returncode == 0:
             return done.stdout
         time.sleep(0.2)
@@ -58,8 +59,7 @@ def until(what: str, argv: list[str], where: str) -> str:
 def run(where: str, url: str, nodes: list[subprocess.Popen[bytes]]) -> None:
     env, said = dict(os.environ), []
     for line in commands():
-        words = shlex.split(line.removesuffix("&").replace(
-            "postgresql://treaty@127.0.0.1/treaty", url))
+        words = shlex.split(line.removesuffix("&").replace("postgresql://treaty@127.0.0.1/treaty", url))
         if words[0] == "export":
             env.update(word.split("=", 1) for word in words[1:])
         elif words[0] == "treatyd":
@@ -72,15 +72,16 @@ def run(where: str, url: str, nodes: list[subprocess.Popen[bytes]]) -> None:
             words[0] = treaty
             said.append(until(line, words, where))
     print("\n".join(said))
-    if len(said) != 2 or " leader" not in said[0] or \
-            not said[1].startswith("b became the leader after "):
+    if len(said) != 2 or " leader" not in said[0] or not said[1].startswith("b became the leader after "):
         sys.exit("that is not what they are to say")
 
 
 def main() -> None:
     nodes: list[subprocess.Popen[bytes]] = []
-    with tempfile.TemporaryDirectory(prefix="treaty-group-") as where, \
-            tempfile.TemporaryDirectory(prefix="treaty-servers-") as folder:
+    with (
+        tempfile.TemporaryDirectory(prefix="treaty-group-") as where,
+        tempfile.TemporaryDirectory(prefix="treaty-servers-") as folder,
+    ):
         server, url = database(folder)
         try:
             run(where, url, nodes)

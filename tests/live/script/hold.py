@@ -6,6 +6,7 @@ usage: hold.py TREATYD TREATY
 A transaction is undecided in the snapshot and committed after it. The test
 follows the hold through everything that shows it, and through its release.
 """
+
 import json
 import os
 import shutil
@@ -33,8 +34,7 @@ def log() -> str:
 
 def metrics() -> str:
     token = Path(w.data, "token").read_text().strip()
-    request = urllib.request.Request(f"http://127.0.0.1:{w.http}/metrics",
-                                     headers={"Authorization": "Bearer " + token})
+    request = urllib.request.Request(f"http://127.0.0.1:{w.http}/metrics", headers={"Authorization": "Bearer " + token})
     with opener.open(request, timeout=90) as answer:
         return answer.read().decode()
 
@@ -45,8 +45,12 @@ def roll_back_volume() -> None:
 
 
 for wrong in 1, int(time.time()) + 3600:
-    done = subprocess.run([w.treatyd, "--data-dir", w.data, f"--hold={wrong}",
-                           "--check-config"], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [w.treatyd, "--data-dir", w.data, f"--hold={wrong}", "--check-config"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check("only a time is taken", "date +%s" in done.stderr, done)
 
 start()
@@ -68,8 +72,7 @@ start()
 out = w.good("hold")
 check("it is still held, and lists both", paid in out and forgotten in out, out)
 check("status tells", "on hold after a restore" in w.good("status"))
-check("metrics tell", "\ntreaty_hold 1\n" in metrics() and
-      "\ntreaty_hold_transactions 2\n" in metrics())
+check("metrics tell", "\ntreaty_hold 1\n" in metrics() and "\ntreaty_hold_transactions 2\n" in metrics())
 check("nothing is due", w.api("transactions/" + paid)["next_due_ms"] is None)
 
 w.good("tx", "commit", paid, "--reason", "the wallet has it", "--yes")
@@ -79,10 +82,10 @@ check("one is left", w.good("tx", "list", "--in-doubt", "-q") == forgotten + "\n
 out = w.good("hold", "release", "--dry-run")
 check("the preview", "roll back at their timeout" in out, out)
 for what, done in (
-        ("--yes", w.treaty("hold", "release", "--reason", "x")),
-        ("--reason", w.treaty("hold", "release", "--yes")),
-        ("may not", w.treaty("hold", "release", "--yes", "--reason", "x",
-                             TREATY_TOKEN=viewer["token"]))):
+    ("--yes", w.treaty("hold", "release", "--reason", "x")),
+    ("--reason", w.treaty("hold", "release", "--yes")),
+    ("may not", w.treaty("hold", "release", "--yes", "--reason", "x", TREATY_TOKEN=viewer["token"])),
+):
     check("refused: " + what, done.returncode != 0 and what in done.stderr, done)
 check("and still held", w.api("hold")["held"])
 w.good("hold", "release", "--yes", "--reason", "ticket 4711")

@@ -5,14 +5,14 @@ The mounts exist only in the program's own mount namespace.
 
 COPY = 'cp "$from"/* "$in"; chmod "$mode" "$in"/*\n'
 # As the kubelet's atomic writer: FILE -> ..data/FILE, and ..data -> ..TIMESTAMP.
-VOLUME = f'''in=$to/..2026_01_01_00_00_00.1; mkdir "$in"; {COPY}
+VOLUME = f"""in=$to/..2026_01_01_00_00_00.1; mkdir "$in"; {COPY}
 ln -s "${{in##*/}}" "$to/..data"
 for file in $(ls "$in"); do ln -s "..data/$file" "$to/$file"; done
-'''
-FILE_MOUNTS = '''for file in $(ls "$in"); do
+"""
+FILE_MOUNTS = """for file in $(ls "$in"); do
   touch "$to/$file"; mount --bind "$in/$file" "$to/$file"; mount -o remount,bind,ro "$to/$file"
 done
-'''
+"""
 TMPFS = 'mount -t tmpfs -o mode=755 none "$to"\n'
 READ_ONLY = 'mount -o remount,bind,ro "$to"\n'
 LAYOUTS = {
@@ -28,5 +28,4 @@ LAYOUTS = {
 def mounted(layout, mode, source, target):
     """The start of a command line; the files of `source` appear in `target`."""
     script = f'from=$1 to=$2 mode=$3; shift 3\n{LAYOUTS[layout]}exec "$@"'
-    return ["unshare", "--map-root-user", "--mount", "sh", "-ec", script, "sh",
-            str(source), str(target), f"{mode:o}"]
+    return ["unshare", "--map-root-user", "--mount", "sh", "-ec", script, "sh", str(source), str(target), f"{mode:o}"]

@@ -1,4 +1,5 @@
 """A MySQL client that sends any packet with any capabilities, and a relay that records."""
+
 import hashlib
 import socket
 import struct
@@ -11,10 +12,9 @@ QUERY_ATTRIBUTES, BULK, EXTENDED_METADATA, CACHE_METADATA = 1 << 27, 1 << 34, 1 
 # CONNECT_WITH_DB, PROTOCOL_41, TRANSACTIONS, SECURE_CONNECTION, MULTI_RESULTS, PLUGIN_AUTH
 OLD = 8 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 17 | 1 << 18 | 1 << 19 | LOCAL_FILES | BULK
 CONNECT_ATTRS = 1 << 20
-NEW = (OLD | FOUND_ROWS | SESSION_TRACK | DEPRECATE_EOF | QUERY_ATTRIBUTES | EXTENDED_METADATA
-       | CACHE_METADATA)
+NEW = OLD | FOUND_ROWS | SESSION_TRACK | DEPRECATE_EOF | QUERY_ATTRIBUTES | EXTENDED_METADATA | CACHE_METADATA
 IN_TRANSACTION, MORE_RESULTS, CURSOR_EXISTS = 1, 8, 64
-PAYLOAD_MAX = 0xffffff
+PAYLOAD_MAX = 0xFFFFFF
 
 
 def lenenc(data):
@@ -24,8 +24,9 @@ def lenenc(data):
 
 def frame(payload, seq=0):
     return b"".join(
-        len(piece := payload[at:at + PAYLOAD_MAX]).to_bytes(3, "little") + bytes([seq + i]) + piece
-        for i, at in enumerate(range(0, len(payload) + 1, PAYLOAD_MAX)))
+        len(piece := payload[at : at + PAYLOAD_MAX]).to_bytes(3, "little") + bytes([seq + i]) + piece
+        for i, at in enumerate(range(0, len(payload) + 1, PAYLOAD_MAX))
+    )
 
 
 class Reader:
@@ -34,7 +35,7 @@ class Reader:
 
     def raw(self, n):
         self.at += n
-        return self.data[self.at - n:self.at]
+        return self.data[self.at - n : self.at]
 
     def int(self, n):
         return int.from_bytes(self.raw(n), "little")
@@ -49,6 +50,7 @@ class Reader:
 
 class Result:
     """One result: .error is a number or None."""
+
     error, sqlstate, message, info, columns = None, "", "", b"", ()
     affected = insert_id = status = warnings = 0
 
@@ -70,8 +72,18 @@ class Result:
 
     def seen(self):
         """What a client can tell, except the flags about the use of indexes."""
-        return (self.error, self.sqlstate, self.message, self.affected, self.insert_id, self.info,
-                self.status & 0x200b, self.warnings, [c[0] for c in self.columns], self.rows)
+        return (
+            self.error,
+            self.sqlstate,
+            self.message,
+            self.affected,
+            self.insert_id,
+            self.info,
+            self.status & 0x200B,
+            self.warnings,
+            [c[0] for c in self.columns],
+            self.rows,
+        )
 
     def __repr__(self):
         return repr(self.seen())[:600]
@@ -91,17 +103,26 @@ class Client:
         self.offered = low | high << 16 | (0 if low & 1 else extended << 32)
         self.capabilities = capabilities & self.offered | unoffered | (CONNECT_ATTRS if driver else 0)
         attribute = b"\x0c_client_name" + bytes([len(driver)]) + driver
-        self.send(struct.pack("<IIB19xI", self.capabilities & 0xffffffff, 1 << 30, 45,
-                              self.capabilities >> 32) + self.login(database, b"")
-                  + (bytes([len(attribute)]) + attribute if driver else b""), self.seq)
+        self.send(
+            struct.pack("<IIB19xI", self.capabilities & 0xFFFFFFFF, 1 << 30, 45, self.capabilities >> 32)
+            + self.login(database, b"")
+            + (bytes([len(attribute)]) + attribute if driver else b""),
+            self.seq,
+        )
         self.verdict = self.authenticate()
         assert unoffered or not self.verdict.error
         self.sent, self.received = b"", bytearray()
 
     def login(self, database, collation):
         """It names a plugin that no account has, so the server asks to switch."""
-        return (self.url.username.encode() + b"\0\0" + (database or self.url.path[1:]).encode()
-                + b"\0" + collation + b"client_ed25519\0")
+        return (
+            self.url.username.encode()
+            + b"\0\0"
+            + (database or self.url.path[1:]).encode()
+            + b"\0"
+            + collation
+            + b"client_ed25519\0"
+        )
 
     def authenticate(self):
         while (packet := self.read())[0] not in (0, 255):
@@ -159,8 +180,9 @@ class Client:
                 if nulls >> i & 1 or (not binary and packet[r.at] == 251 and r.raw(1)):
                     row.append(None)
                 else:
-                    row.append(str(int.from_bytes(r.raw(width), "little", signed=True)) if width
-                               else r.string().decode())
+                    row.append(
+                        str(int.from_bytes(r.raw(width), "little", signed=True)) if width else r.string().decode()
+                    )
             result.rows.append(tuple(row))
         return result.end(packet)
 
@@ -243,16 +265,15 @@ class Client:
         self.send(struct.pack("<BIH", 0x18, statement, index) + text.encode())
 
     def fetch(self, statement, n):
-        self.send(struct.pack("<BII", 0x1c, statement, n))
+        self.send(struct.pack("<BII", 0x1C, statement, n))
         result = Result()
         result.columns = self.cached[statement]
         return self.read_rows(result, True)
 
     def bulk(self, statement, rows):
         types = b"".join(b"\x08\0" if isinstance(p, int) else b"\xfe\0" for p in rows[0])
-        values = b"".join({None: b"\1", ...: b"\2"}.get(p, b"\0") + binary_value(p)
-                          for row in rows for p in row)
-        return self.command(struct.pack("<BIH", 0xfa, statement, 128) + types + values)
+        values = b"".join({None: b"\1", ...: b"\2"}.get(p, b"\0") + binary_value(p) for row in rows for p in row)
+        return self.command(struct.pack("<BIH", 0xFA, statement, 128) + types + values)
 
 
 def binary_value(value):

@@ -3,6 +3,7 @@
 
 usage: nanomsg_sample.py TREATYD TREATY PUBLISH
 """
+
 import atexit
 import signal
 import subprocess
@@ -19,7 +20,12 @@ folder = tempfile.TemporaryDirectory()
 
 
 def publish(text, *xid):
-    run = subprocess.Popen([sys.argv[3], f"tcp://127.0.0.1:{w.agents}", "price", text, *xid], cwd=folder.name, stdout=subprocess.PIPE, text=True)
+    run = subprocess.Popen(
+        [sys.argv[3], f"tcp://127.0.0.1:{w.agents}", "price", text, *xid],
+        cwd=folder.name,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     atexit.register(run.kill)
     return run, run.stdout.readline().removeprefix("registered in ").strip()
 

@@ -6,6 +6,7 @@ usage: on_store.py SOURCE_DIR postgresql|mariadb COMMAND…
 A command may have arguments behind blanks. What it starts as treatyd has its store in
 TREATY_STORE; the programs in C give each of theirs one of its own (TREATYD_STORES).
 """
+
 import os
 import shlex
 import subprocess
@@ -19,8 +20,10 @@ STORES = 40  # for each command
 def start(folder: str) -> tuple[subprocess.Popen[str], str]:
     """The server, and how to get there."""
     process = subprocess.Popen(
-        [os.path.join(source, "scripts/servers"), "run", folder,
-         str(os.getpid()), kind], stdout=subprocess.PIPE, text=True)
+        [os.path.join(source, "scripts/servers"), "run", folder, str(os.getpid()), kind],
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     assert process.stdout
     for line in process.stdout:
         if line.startswith(kind + " "):
@@ -35,10 +38,22 @@ def stores(url: str, command: int) -> str:
         return f"{url}?schema={name}#"
     server = url.split("@")[1].split("/")[0]
     host, port = server.split(":")
-    subprocess.run(["mariadb", "--no-defaults", "-h", host, "-P", port, "-u",
-                    "treaty", "-e", "".join(
-                        f"CREATE DATABASE {name}{n};" for n in range(STORES))],
-                   check=True, env={**os.environ, "MYSQL_PWD": "treaty"})
+    subprocess.run(
+        [
+            "mariadb",
+            "--no-defaults",
+            "-h",
+            host,
+            "-P",
+            port,
+            "-u",
+            "treaty",
+            "-e",
+            "".join(f"CREATE DATABASE {name}{n};" for n in range(STORES)),
+        ],
+        check=True,
+        env={**os.environ, "MYSQL_PWD": "treaty"},
+    )
     return f"mysql://treaty@{server}/{name}#"
 
 
@@ -46,18 +61,26 @@ def main() -> None:
     failed = []
     with tempfile.TemporaryDirectory(prefix="treaty-store-") as folder:
         password = os.path.join(folder, "password")
-        with open(password, "w", encoding="ascii",
-                  opener=lambda path, flags: os.open(path, flags, 0o600)) as f:
+        with open(password, "w", encoding="ascii", opener=lambda path, flags: os.open(path, flags, 0o600)) as f:
             f.write("treaty\n")
         server, url = start(folder)
         try:
             for number, command in enumerate(commands):
                 own = stores(url, number)
-                if subprocess.run(shlex.split(command), check=False, env={
-                        **os.environ, "TREATYD_STORES": own,
-                        "TREATY_STORE": own.replace("#", "0"),
-                        "TREATY_STORE_PASSWORD_FILE": password,
-                        "TREATY_COORDINATOR": "tc:1"}).returncode != 0:
+                if (
+                    subprocess.run(
+                        shlex.split(command),
+                        check=False,
+                        env={
+                            **os.environ,
+                            "TREATYD_STORES": own,
+                            "TREATY_STORE": own.replace("#", "0"),
+                            "TREATY_STORE_PASSWORD_FILE": password,
+                            "TREATY_COORDINATOR": "tc:1",
+                        },
+                    ).returncode
+                    != 0
+                ):
                     failed.append(command)
         finally:
             server.terminate()

@@ -9,6 +9,7 @@ the calls of their drivers through Treaty's. Each step must give what it gives
 without Treaty, leave the same rows if the global transaction commits, and none if
 it is rolled back.
 """
+
 import json
 import os
 import subprocess
@@ -33,8 +34,8 @@ class World:
 
     def __init__(self, folder: str) -> None:
         self.servers = subprocess.Popen(
-            [source + "/scripts/servers", "run", folder, str(os.getpid())],
-            stdout=subprocess.PIPE, text=True)
+            [source + "/scripts/servers", "run", folder, str(os.getpid())], stdout=subprocess.PIPE, text=True
+        )
         self.dsns = {"sqlite": "sqlite:" + folder}
         assert self.servers.stdout
         for line in iter(self.servers.stdout.readline, "ready\n"):
@@ -56,24 +57,25 @@ class World:
         if scheme == "sqlite":
             return f"{dsn}/{name}.db"
         place = urlsplit(dsn)
-        client = (["psql", "-q", "-c"] if scheme == "postgresql" else
-                  ["mariadb", "-h127.0.0.1", f"-P{place.port}",
-                   f"-u{place.username}", f"-p{place.password}", "-e"])
-        subprocess.run([*client, f"CREATE DATABASE {name}",
-                        *([dsn] if scheme == "postgresql" else [])], check=True)
+        client = (
+            ["psql", "-q", "-c"]
+            if scheme == "postgresql"
+            else ["mariadb", "-h127.0.0.1", f"-P{place.port}", f"-u{place.username}", f"-p{place.password}", "-e"]
+        )
+        subprocess.run([*client, f"CREATE DATABASE {name}", *([dsn] if scheme == "postgresql" else [])], check=True)
         return place._replace(path="/" + name).geturl()
 
 
-def work(world: World, python: str, framework: str, scheme: str,
-         mode: str) -> list[dict]:
+def work(world: World, python: str, framework: str, scheme: str, mode: str) -> list[dict]:
     """What player.py says of its steps."""
-    more = {} if mode == "PLAIN" else {"LD_PRELOAD": preload,
-                                       "TREATY_ADDRESS": world.address}
+    more = {} if mode == "PLAIN" else {"LD_PRELOAD": preload, "TREATY_ADDRESS": world.address}
     done = subprocess.run(
-        [python, "-B", f"{WORK}/{framework}_work.py", mode,
-         world.database(scheme, f"{framework}_{mode.lower()}")],
-        env={**os.environ, **more}, stdout=subprocess.PIPE, text=True,
-        timeout=LIMIT_S)
+        [python, "-B", f"{WORK}/{framework}_work.py", mode, world.database(scheme, f"{framework}_{mode.lower()}")],
+        env={**os.environ, **more},
+        stdout=subprocess.PIPE,
+        text=True,
+        timeout=LIMIT_S,
+    )
     if done.returncode:
         sys.exit(f"{framework} on {scheme}, {mode}: exit {done.returncode}")
     return json.loads(done.stdout)
@@ -81,10 +83,14 @@ def work(world: World, python: str, framework: str, scheme: str,
 
 def changed(plain: dict, step: dict) -> dict:
     """By table the rows that only one of both has."""
-    return {table: {"Treaty": [r for r in step["tables"][table] if r not in rows],
-                    "without": [r for r in rows if r not in step["tables"][table]]}
-            for table, rows in plain["tables"].items()
-            if rows != step["tables"][table]}
+    return {
+        table: {
+            "Treaty": [r for r in step["tables"][table] if r not in rows],
+            "without": [r for r in rows if r not in step["tables"][table]],
+        }
+        for table, rows in plain["tables"].items()
+        if rows != step["tables"][table]
+    }
 
 
 def wrong(mode: str, plain: dict, step: dict) -> str | None:
@@ -112,8 +118,7 @@ def compare(world: World, python: str, framework: str, scheme: str) -> int:
             what = wrong(mode, without, step)
             if what:
                 count += 1
-                print(f"WRONG: {framework}, {scheme}, {mode}: "
-                      f"{step['step']} {what}")
+                print(f"WRONG: {framework}, {scheme}, {mode}: {step['step']} {what}")
                 if mode == "COMMIT":
                     break  # the next ones begin with other rows
     return count
@@ -122,16 +127,24 @@ def compare(world: World, python: str, framework: str, scheme: str) -> int:
 def main() -> int:
     # Debian's Python, for which Debian has the drivers; the libraries below
     # them are the system's, which a preload reaches.
-    python = python_env(os.path.join(os.path.dirname(build), "orm"),
-                        WORK + "/requirements.txt", "/usr/bin/python3",
-                        "--system-site-packages") + "/python"
+    python = (
+        python_env(
+            os.path.join(os.path.dirname(build), "orm"),
+            WORK + "/requirements.txt",
+            "/usr/bin/python3",
+            "--system-site-packages",
+        )
+        + "/python"
+    )
     with tempfile.TemporaryDirectory(prefix="treaty-orm-") as folder:
         world = World(folder)
         try:
             with ThreadPoolExecutor(os.cpu_count()) as pool:
-                return sum(pool.map(
-                    lambda pair: compare(world, python, *pair),
-                    [(f, s) for f in FRAMEWORKS for s in world.dsns]))
+                return sum(
+                    pool.map(
+                        lambda pair: compare(world, python, *pair), [(f, s) for f in FRAMEWORKS for s in world.dsns]
+                    )
+                )
         finally:
             world.close()
 

@@ -1,5 +1,6 @@
 """A PostgreSQL client that sends exactly the messages that a test names, and a relay
 that records what reaches the server."""
+
 import socket
 import struct
 import threading
@@ -60,8 +61,7 @@ def packet(body):
 
 
 def fields(body):
-    return {chr(field[0]): field[1:].decode(errors="replace")
-            for field in body.split(b"\0") if field}
+    return {chr(field[0]): field[1:].decode(errors="replace") for field in body.split(b"\0") if field}
 
 
 def error(replies):
@@ -85,8 +85,13 @@ class Client:
         self.socket = self.connect()
         self.input = self.socket.makefile("rb")
         parameters = {"user": url.username, "database": url.path[1:], **parameters}
-        self.socket.sendall(packet(struct.pack("!HH", 3, minor) + b"".join(
-            text(name) + text(value) for name, value in parameters.items()) + b"\0"))
+        self.socket.sendall(
+            packet(
+                struct.pack("!HH", 3, minor)
+                + b"".join(text(name) + text(value) for name, value in parameters.items())
+                + b"\0"
+            )
+        )
         self.greeting = self.read()
         self.key = dict(self.greeting).get("K")
 

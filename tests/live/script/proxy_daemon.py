@@ -3,6 +3,7 @@
 
 usage: proxy_daemon.py SOURCE TREATYD TREATY TREATY_PROXY [TEST…]
 """
+
 import itertools
 import os
 import re
@@ -24,8 +25,7 @@ PG, MY = (w.dsn[kind] for kind in KINDS)
 PASSWORD = "s3cr3t/@ x"
 ADD = "UPDATE account SET balance = balance + 1 WHERE id = 1;"
 for dsn in w.dsn.values():
-    w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int);"
-               "INSERT INTO account VALUES (1, 0)")
+    w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int);INSERT INTO account VALUES (1, 0)")
 
 
 def write_file(name, text, mode=0o600):
@@ -55,8 +55,9 @@ def undone(xid, before):
 
 def open_client(dsn, text=""):
     """A psql or mariadb that has run `text` and waits for more."""
-    client = subprocess.Popen(client_command(dsn), stdin=subprocess.PIPE, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    client = subprocess.Popen(
+        client_command(dsn), stdin=subprocess.PIPE, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
     client.stdin.write(text + "SELECT 42;\n")
     client.stdin.flush()
     line = client.stdout.readline()
@@ -70,27 +71,31 @@ def bad_settings_are_explained_without_secrets():
     host = urlsplit(PG).netloc.rpartition("@")[2]
     url = f"postgresql://u:s3cr3t@{host}/db"
     for options, says in (
-            ([listen, "--database", url], None),
-            (["--database", url], "no listener"),
-            ([listen, "--databse=" + url], "unknown option --databse"),
-            ([listen, url], "no option"),
-            ([listen, "--database", url + "?sslmod=require"], "libpq cannot read it"),
-            ([listen, "--database", url + "?sslmode=verify-ca"], "needs sslrootcert"),
-            ([listen, "--database", url + "?service=undefined"], "cannot read its service"),
-            ([listen, "--database", url.replace("s3cr3t", "a@s3cr3t")], "%40"),
-            ([listen, "--database", url.replace("s3cr3t", "1/s3cr3t")], "%2F"),
-            ([listen, "--database", url.replace("s3cr3t", "a s3cr3t")], "%20"),
-            ([listen, "--database", url, "--database", MY], "mysql:// has 0 listeners"),
-            (["--listen", url, "--database", url], "without a user"),
-            ([listen, "--database", url, "--lock-wait=5"], "must be a time"),
-            ([listen, "--database", url, "--require-tls"], "needs tls_cert_file"),
-            ([listen, "--database", PG, "--password-file", write_file("open", "s3cr3t", 0o644)],
-             "chmod 600"),
-            (["--config", write_file("bad.conf", f"\ndatabase {url}")], "bad.conf:2: expected")):
-        done = subprocess.run([w.proxy_program, *base, *options], capture_output=True, text=True,
-                              check=False, env=w.tc.environment())
-        check(f"{options}: {says}", done.returncode == (2 if says else 0)
-              and (says or "") in done.stderr and "s3cr3t" not in done.stderr, done.stderr)
+        ([listen, "--database", url], None),
+        (["--database", url], "no listener"),
+        ([listen, "--databse=" + url], "unknown option --databse"),
+        ([listen, url], "no option"),
+        ([listen, "--database", url + "?sslmod=require"], "libpq cannot read it"),
+        ([listen, "--database", url + "?sslmode=verify-ca"], "needs sslrootcert"),
+        ([listen, "--database", url + "?service=undefined"], "cannot read its service"),
+        ([listen, "--database", url.replace("s3cr3t", "a@s3cr3t")], "%40"),
+        ([listen, "--database", url.replace("s3cr3t", "1/s3cr3t")], "%2F"),
+        ([listen, "--database", url.replace("s3cr3t", "a s3cr3t")], "%20"),
+        ([listen, "--database", url, "--database", MY], "mysql:// has 0 listeners"),
+        (["--listen", url, "--database", url], "without a user"),
+        ([listen, "--database", url, "--lock-wait=5"], "must be a time"),
+        ([listen, "--database", url, "--require-tls"], "needs tls_cert_file"),
+        ([listen, "--database", PG, "--password-file", write_file("open", "s3cr3t", 0o644)], "chmod 600"),
+        (["--config", write_file("bad.conf", f"\ndatabase {url}")], "bad.conf:2: expected"),
+    ):
+        done = subprocess.run(
+            [w.proxy_program, *base, *options], capture_output=True, text=True, check=False, env=w.tc.environment()
+        )
+        check(
+            f"{options}: {says}",
+            done.returncode == (2 if says else 0) and (says or "") in done.stderr and "s3cr3t" not in done.stderr,
+            done.stderr,
+        )
 
 
 def phase_two_survives_kill_9_and_shows_no_password():
@@ -108,17 +113,27 @@ def phase_two_survives_kill_9_and_shows_no_password():
     path = os.path.join(w.folder, "my.sock")
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(path)
-    proxy.argv[1:] = ["--config", write_file("proxy.conf", f"""
+    proxy.argv[1:] = [
+        "--config",
+        write_file(
+            "proxy.conf",
+            f"""
         listen = postgresql://:{proxy.ports["postgresql"]}
         listen = mysql://{path}  # a comment
         database = {PG}
         database = {MY.replace("treaty:treaty", "undoer")}?password_file={write_file("pw", PASSWORD)}
         coordinator = tcp://127.0.0.1:{free_port()},{w.coordinator}
-        application = shop""")]
+        application = shop""",
+        ),
+    ]
     proxy.start()
     undone(xid, before)
-    done = subprocess.run(["mariadb", "--no-defaults", "-N", "-S", path, "-utreaty", "-ptreaty",
-                           "-e", "SELECT 42"], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        ["mariadb", "--no-defaults", "-N", "-S", path, "-utreaty", "-ptreaty", "-e", "SELECT 42"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     check("the Unix socket leads to the server", done.stdout == "42\n", done.stderr)
     check("it stops and removes its socket", proxy.stop() == 0 and not os.path.exists(path))
 
@@ -149,33 +164,39 @@ def limits_hold_and_are_counted():
         check("--require-xid", "25000" in client.communicate(ADD + "\n", 90)[0])
     until("they are closed", lambda: proxy.metric("treaty_proxy_connections") == 0)
     for kind in KINDS:
-        counts = [proxy.metric("treaty_proxy_connections_total", protocol=kind),
-                  proxy.metric("treaty_proxy_connections_rejected_total", protocol=kind),
-                  proxy.metric("treaty_proxy_statements_total", protocol=kind, outcome="refused")]
+        counts = [
+            proxy.metric("treaty_proxy_connections_total", protocol=kind),
+            proxy.metric("treaty_proxy_connections_rejected_total", protocol=kind),
+            proxy.metric("treaty_proxy_statements_total", protocol=kind, outcome="refused"),
+        ]
         check("accepted, rejected, refused", counts == [1, 1, 1], kind, counts)
     with open(w.source + "/docs/reference/metrics.md", encoding="utf-8") as page:
         listed = set(re.findall(r"^\| `(treaty_proxy_\w+)` \| (\w+)", page.read(), re.M))
     served = set(re.findall(r"^# TYPE (\w+) (\w+)", proxy.get("/metrics")[1], re.M))
     check("the manual lists its metrics", listed == served, listed ^ served)
-    for silent in [socket.create_connection(("127.0.0.1", port), 90)
-                   for port in proxy.ports.values()]:
+    for silent in [socket.create_connection(("127.0.0.1", port), 90) for port in proxy.ports.values()]:
         with silent:
             while silent.recv(4096):  # until the proxy closes it
                 pass
     proxy.stop()
     proxy = w.proxy(preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (100, 400)))
-    check("connections_max fits the hard limit on files",
-          50 < proxy.metric("treaty_proxy_connections_max") < 200, proxy.log())
+    check(
+        "connections_max fits the hard limit on files",
+        50 < proxy.metric("treaty_proxy_connections_max") < 200,
+        proxy.log(),
+    )
     proxy.stop()
 
 
 def trusted_tables_are_a_setting():
-    w.sql(MY, "CREATE TABLE audit (n int); CREATE TABLE watched (id int PRIMARY KEY);"
-              "CREATE TRIGGER note AFTER INSERT ON watched FOR EACH ROW INSERT INTO audit VALUES (1)")
+    w.sql(
+        MY,
+        "CREATE TABLE audit (n int); CREATE TABLE watched (id int PRIMARY KEY);"
+        "CREATE TRIGGER note AFTER INSERT ON watched FOR EACH ROW INSERT INTO audit VALUES (1)",
+    )
     for options, refused in (([], True), (["--trust-tables=other,watched"], False)):
         proxy, xid = w.proxy(*options, databases=[MY]), w.begin()
-        done = w.attempt(proxy.dsn["mysql"],
-                         f"SET treaty_xid = '{xid}'; INSERT INTO watched VALUES (1)")
+        done = w.attempt(proxy.dsn["mysql"], f"SET treaty_xid = '{xid}'; INSERT INTO watched VALUES (1)")
         check(f"a trigger, with {options}", bool(done.returncode) == refused, done.stderr)
         w.finish(xid, "rollback")
         proxy.stop()
@@ -183,10 +204,28 @@ def trusted_tables_are_a_setting():
 
 def certificate(name):
     key, cert = (os.path.join(w.folder, name + ending) for ending in (".key", ".crt"))
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
-                    "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=" + name, "-addext",
-                    "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert],
-                   capture_output=True, check=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            "/CN=" + name,
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            key,
+            "-out",
+            cert,
+        ],
+        capture_output=True,
+        check=True,
+    )
     return cert, key
 
 
@@ -196,21 +235,33 @@ def tls_is_verified_on_both_sides():
     server = w.proxy("--tls-cert-file", cert, "--tls-key-file", key, "--require-tls")
     pg, my = (server.dsn[kind] for kind in KINDS)
     for dsn in (pg + "?sslmode=disable", my):
-        done = subprocess.run(client_command(dsn) + ["--skip-ssl"] * (dsn == my), input="SELECT 1",
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            client_command(dsn) + ["--skip-ssl"] * (dsn == my),
+            input="SELECT 1",
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         check("require_tls", done.returncode and "TLS" in done.stderr, done.stderr)
     large = "SELECT repeat('x', 3000000)"
-    for ca, host, trusted in ((cert, "127.0.0.1", True), (other, "127.0.0.1", False),
-                              (cert, "elsewhere.invalid", False)):
-        databases = [pg.replace("127.0.0.1", host) +
-                     f"?hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert={ca}"]
+    for ca, host, trusted in (
+        (cert, "127.0.0.1", True),
+        (other, "127.0.0.1", False),
+        (cert, "elsewhere.invalid", False),
+    ):
+        databases = [pg.replace("127.0.0.1", host) + f"?hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert={ca}"]
         databases += [my + f"?ssl_verify_server_cert=1&ssl_ca={ca}"] * (host == "127.0.0.1")
         proxy = w.proxy("--tls-cert-file", other, "--tls-key-file", other_key, databases=databases)
         check("the warning at start", "channel binding" in proxy.log(), proxy.log())
         for dsn in proxy.dsn.values():
             done = w.attempt(dsn, large)
-            check(f"{dsn} with {ca} and {host}", len(done.stdout) == 3000001 if trusted
-                  else done.returncode and "certificate" in done.stderr + proxy.log(), done.stderr)
+            check(
+                f"{dsn} with {ca} and {host}",
+                len(done.stdout) == 3000001
+                if trusted
+                else done.returncode and "certificate" in done.stderr + proxy.log(),
+                done.stderr,
+            )
         proxy.stop()
     server.stop()
 
@@ -221,8 +272,11 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     server = w.proxy("--tls-cert-file", cert, "--tls-key-file", key)
     pg, my = (server.dsn[kind] for kind in KINDS)
     ca = write_file("ca", Path(other).read_text())
-    services = write_file("services", f"[shop]\nport={urlsplit(pg).port}\nsslmode=verify-full\n"
-                                      f"sslrootcert={ca}\noptions=-c search_path=tenant,public")
+    services = write_file(
+        "services",
+        f"[shop]\nport={urlsplit(pg).port}\nsslmode=verify-full\n"
+        f"sslrootcert={ca}\noptions=-c search_path=tenant,public",
+    )
     env = os.environ | {"PGSERVICEFILE": services, "PGPORT": str(free_port())}
     direct, bare = pg + f"?sslmode=verify-full&sslrootcert={ca}", pg.replace(f":{urlsplit(pg).port}", "")
     named = [(bare + "?service=shop", env), (bare, env | {"PGSERVICE": "shop"})]
@@ -244,11 +298,29 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     for client in clients:
         check("an open connection goes on", client.communicate("SELECT 7;\n", 90)[0] == "7\n")
     for url, variables in named:
-        done = subprocess.run([sys.argv[3], "run", "--coordinator", w.coordinator, "--database",
-                               with_port(pg, urlsplit(PG).port) + "?sslmode=disable&" + urlsplit(url).query,
-                               "--", "sh", "-c", "printenv TREATY_COMPAT; psql -XAtc 'SHOW search_path'"],
-                              env=variables, capture_output=True, text=True, check=False)
-        check("a command gets the service's options, and no TREATY_COMPAT", done.stdout == "tenant,public\n", done.stdout + done.stderr)
+        done = subprocess.run(
+            [
+                sys.argv[3],
+                "run",
+                "--coordinator",
+                w.coordinator,
+                "--database",
+                with_port(pg, urlsplit(PG).port) + "?sslmode=disable&" + urlsplit(url).query,
+                "--",
+                "sh",
+                "-c",
+                "printenv TREATY_COMPAT; psql -XAtc 'SHOW search_path'",
+            ],
+            env=variables,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        check(
+            "a command gets the service's options, and no TREATY_COMPAT",
+            done.stdout == "tenant,public\n",
+            done.stdout + done.stderr,
+        )
     write_file("ca", "truncated")
     check("an unusable file is logged", w.sql(dsns[0], "SELECT 1") == "1" and "not reloaded" in proxies[0].log())
     check("they stop", all(proxy.stop() == 0 for proxy in (*proxies, server)))
@@ -257,8 +329,11 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
 def required_encryption_is_enforced_or_warned_of() -> None:
     """The server has no encryption, so any session that reaches it is in clear text."""
     for query, variables, warns in (
-            ("gssencmode=require", {}, True), ("sslmode=disable", {"PGGSSENCMODE": "require"}, True),
-            ("gssencmode=require&sslmode=require", {}, False), ("gssencmode=prefer", {}, False)):
+        ("gssencmode=require", {}, True),
+        ("sslmode=disable", {"PGGSSENCMODE": "require"}, True),
+        ("gssencmode=require&sslmode=require", {}, False),
+        ("gssencmode=prefer", {}, False),
+    ):
         proxy = Proxy(w, [], [f"{PG}?{query}"]).start(env=os.environ | variables)
         [dsn] = proxy.dsn.values()
         done = w.attempt(dsn, "SELECT 1")
@@ -300,12 +375,18 @@ def a_server_that_is_down_is_named():
     check("it stops while it retries", proxy.stop() == 0)
 
 
-for test in (bad_settings_are_explained_without_secrets,
-             phase_two_survives_kill_9_and_shows_no_password, limits_hold_and_are_counted,
-             trusted_tables_are_a_setting, tls_is_verified_on_both_sides,
-             the_proxy_trusts_the_same_servers_as_libpq, required_encryption_is_enforced_or_warned_of,
-             a_stop_waits_for_open_transactions_only, a_server_that_is_down_is_named,
-             it_starts_before_its_database_and_its_coordinator):
+for test in (
+    bad_settings_are_explained_without_secrets,
+    phase_two_survives_kill_9_and_shows_no_password,
+    limits_hold_and_are_counted,
+    trusted_tables_are_a_setting,
+    tls_is_verified_on_both_sides,
+    the_proxy_trusts_the_same_servers_as_libpq,
+    required_encryption_is_enforced_or_warned_of,
+    a_stop_waits_for_open_transactions_only,
+    a_server_that_is_down_is_named,
+    it_starts_before_its_database_and_its_coordinator,
+):
     if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:
         print(test.__name__, flush=True)
         test()

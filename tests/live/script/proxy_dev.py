@@ -3,6 +3,7 @@
 
 usage: proxy_dev.py SOURCE TREATYD TREATY TREATY_PROXY
 """
+
 import atexit
 import itertools
 import json
@@ -39,10 +40,19 @@ class Dev:
     def __init__(self, script: str | None, *options: str, databases: list[str] = direct) -> None:
         handle, self.log = tempfile.mkstemp(dir=w.folder)
         self.process = subprocess.Popen(
-            [w.tc.program, "dev", *options, *(f"--database={dsn}" for dsn in databases),
-             *(["--", "sh", "-ec", PRELUDE + script] if script else [])],
-            stdin=subprocess.PIPE, stdout=handle, stderr=handle, start_new_session=True,
-            env=os.environ | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"})
+            [
+                w.tc.program,
+                "dev",
+                *options,
+                *(f"--database={dsn}" for dsn in databases),
+                *(["--", "sh", "-ec", PRELUDE + script] if script else []),
+            ],
+            stdin=subprocess.PIPE,
+            stdout=handle,
+            stderr=handle,
+            start_new_session=True,
+            env=os.environ | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"},
+        )
         os.close(handle)
         atexit.register(self.process.kill)
 
@@ -72,8 +82,9 @@ def stores() -> list[Path]:
 
 
 def is_clean(what: str, balance: int) -> None:
-    found = [w.sql(dsn, "SELECT balance FROM account; SELECT count(*) FROM undo_log WHERE log_status = 0")
-             for dsn in direct]
+    found = [
+        w.sql(dsn, "SELECT balance FROM account; SELECT count(*) FROM undo_log WHERE log_status = 0") for dsn in direct
+    ]
     check(what, found == [f"{balance}\n0"] * 2 and not stores(), found, stores())
 
 
@@ -86,21 +97,33 @@ said = Dev("""write kept; api transactions/$xid/commit {}
               echo "$TREATY_DATABASE_2" | grep -q treaty:treaty@
               test -z "${TREATY_COMPAT+set}"
               write abandoned; exit 7""").ends(7, "cannot protect.* table=legacy")
-check("each transaction and refusal has one line", said.count("statement refused") == 12 and re.findall(
-    r"finished: xid=\S+ name=(\w+) status=(\w+)", said) == [("kept", "Committed"), ("abandoned", "Rollbacked")], said)
-check("it prints no database password, and no needless warning",
-      "treaty:treaty" not in said and said.count("treaty dev:") == 16, said)
+check(
+    "each transaction and refusal has one line",
+    said.count("statement refused") == 12
+    and re.findall(r"finished: xid=\S+ name=(\w+) status=(\w+)", said)
+    == [("kept", "Committed"), ("abandoned", "Rollbacked")],
+    said,
+)
+check(
+    "it prints no database password, and no needless warning",
+    "treaty:treaty" not in said and said.count("treaty dev:") == 16,
+    said,
+)
 is_clean("the commit stays, and the undecided transaction is undone", 1)
 
 dev = Dev(None)
 variables, url, password = dev.says(r"variables +(.*)\n"), dev.says(r"(http:\S+)/console"), dev.says(r"#admin=(\w+)")
 subprocess.run(["sh", "-ec", f"{variables}{PRELUDE} write elsewhere"], check=True)
 check("the API needs a token", http_status(url + "/api/v1/transactions") == "401")
-check("the link's password logs in", http_status(
-    url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200")
+check(
+    "the link's password logs in",
+    http_status(url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200",
+)
 for port in set(re.findall(r"127\.0\.0\.1:(\d+)", dev.text())):
-    check("it listens on loopback only", subprocess.check_output(
-        ["ss", "-Hltn", f"sport = :{port}"], text=True).split()[3::5] == [f"127.0.0.1:{port}"])
+    check(
+        "it listens on loopback only",
+        subprocess.check_output(["ss", "-Hltn", f"sport = :{port}"], text=True).split()[3::5] == [f"127.0.0.1:{port}"],
+    )
 Dev("true").ends(125, "another treaty dev is running")
 with subprocess.Popen(client_command(direct[0]), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as blocker:
     blocker.stdin.write(b"BEGIN; SELECT id FROM account FOR UPDATE;\n")
@@ -116,7 +139,7 @@ dev = Dev("""write kept; PGOPTIONS='-c treaty_xid=' psql -qX -c 'CREATE TABLE sa
 dev.says("paused")
 dev.stop(signal.SIGKILL)
 w.sql(direct[0], "INSERT INTO undo_log TABLE saved ON CONFLICT DO NOTHING; DROP TABLE saved")
-killed, = stores()
+(killed,) = stores()
 Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-dir " + re.escape(str(killed)))
 Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
 is_clean("the next run recovers before its command starts", 2)
@@ -137,11 +160,17 @@ dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
               mariadb -e "SET treaty_xid = '$xid'; $add"; pause""")
 dev.says("paused")
 dev.stop(signal.SIGKILL)
-said = Dev(f"""echo sees $(psql -XAtc 'SELECT balance FROM account') $(mariadb -Ne 'SELECT balance FROM account')
+said = Dev(
+    f"""echo sees $(psql -XAtc 'SELECT balance FROM account') $(mariadb -Ne 'SELECT balance FROM account')
                PGOPTIONS='-c treaty_xid= -c lock_timeout=200' psql -qXc "$add" || true
-               {sys.executable} -c '{PARTICIPANT}'""", "--finish-timeout=10min").ends(0, "sees 3 2")
-check("a lock wait is not shown as a transaction",
-      "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"], said)
+               {sys.executable} -c '{PARTICIPANT}'""",
+    "--finish-timeout=10min",
+).ends(0, "sees 3 2")
+check(
+    "a lock wait is not shown as a transaction",
+    "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"],
+    said,
+)
 is_clean("the command starts, and its cancel lets the rollback finish", 2)
 
 dev = Dev("write dirty; pause")
@@ -153,8 +182,10 @@ Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is 
 is_clean("a later run can repair a hung rollback", 2)
 
 path = w.sql(direct[1], "SELECT @@socket")
-Dev("""begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
-    databases=[f"mysql://treaty:treaty@localhost/test?socket={path}"]).ends(0, r"database 1 .*\?socket=.*%20state/")
+Dev(
+    """begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
+    databases=[f"mysql://treaty:treaty@localhost/test?socket={path}"],
+).ends(0, r"database 1 .*\?socket=.*%20state/")
 is_clean("a Unix socket gets no port", 2)
 
 named = Path(w.folder, "named")
@@ -171,23 +202,34 @@ dev.says("paused")
 dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
 is_clean("a named store recovers too", 2)
 check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
-Dev(f"""{w.tc.program} token revoke $({w.tc.program} token list --json | jq -r '.tokens[0].id')""",
-    f"--data-dir={named}", databases=[]).ends(0)
+Dev(
+    f"""{w.tc.program} token revoke $({w.tc.program} token list --json | jq -r '.tokens[0].id')""",
+    f"--data-dir={named}",
+    databases=[],
+).ends(0)
 Dev(f"test $TREATY_TOKEN != {token}; {w.tc.program} user list", f"--data-dir={named}", databases=[]).ends(0, "admin")
 
-Dev("""api messages '{"name": "later", "submit": true,
+Dev(
+    """api messages '{"name": "later", "submit": true,
          "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'
        api sagas '{"definition": {"name": "nap", "steps": [{"name": "nap", "sleep_ms": 3600000}]}}'""",
-    f"--data-dir={named}", databases=[]).ends(0, "0 in phase two.* 2 scheduled")
+    f"--data-dir={named}",
+    databases=[],
+).ends(0, "0 in phase two.* 2 scheduled")
 
-w.sql(direct[0], "CREATE SCHEMA tenant; CREATE TABLE tenant.account (LIKE account INCLUDING ALL);"
-                 "INSERT INTO tenant.account VALUES (1, 40)")
+w.sql(
+    direct[0],
+    "CREATE SCHEMA tenant; CREATE TABLE tenant.account (LIKE account INCLUDING ALL);"
+    "INSERT INTO tenant.account VALUES (1, 40)",
+)
 tenant = direct[0] + "?options=-csearch_path%3Dtenant"
-Dev(f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'INSERT INTO account VALUES (2, 0)'
+Dev(
+    f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'INSERT INTO account VALUES (2, 0)'
         {w.tc.program} run --database '{tenant}' -- psql -qXc "$add WHERE id = 1"
         echo sees $(psql -XAtc 'SELECT count(*) FROM tenant.account') $(psql -XAtc 'SHOW search_path' template1) \\
             $(PGOPTIONS=-csearch_path=own psql -XAtc 'SHOW search_path')""",
-    databases=[tenant]).ends(0, 'sees 2 ".user", public own')
+    databases=[tenant],
+).ends(0, 'sees 2 ".user", public own')
 check("a URL's options apply to the command", w.sql(direct[0], "SELECT balance FROM tenant.account") == "41")
 is_clean("the default schema is untouched", 2)
 
@@ -208,7 +250,7 @@ Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run"
 is_clean("a failed start leaves nothing", 2)
 
 # Capture. psql and curl act as a package's hook does.
-DIRECT = r'''
+DIRECT = r"""
 pg() { psql -qXAt -v ON_ERROR_STOP=1 "$TREATY_DIRECT_1" "$@"; }
 direct() { begin $1; pg <<END
 BEGIN; SELECT treaty_at.join('$xid', seal => true); $add; SELECT treaty_at.seal('$xid') AS body \gset
@@ -217,14 +259,17 @@ BEGIN; SELECT treaty_at.join('$xid', seal => true); $add; SELECT treaty_at.seal(
 COMMIT;
 END
 }
-'''
+"""
 w.sql(direct[0], "CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'hush'; CREATE ROLE clerk LOGIN")
 w.sql(direct[0], "CREATE DATABASE shop OWNER clerk")
 server = direct[0].split("@")[1].split("/")[0]
 shop = f"postgresql://boss:hush@{server}/shop?application_name=a%20b&options=-cwork_mem%3D7MB"
-w.sql(shop, """CREATE TABLE account (balance int); INSERT INTO account VALUES (0); CREATE TABLE audit (n int);
+w.sql(
+    shop,
+    """CREATE TABLE account (balance int); INSERT INTO account VALUES (0); CREATE TABLE audit (n int);
     CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NULL; END';
-    CREATE TRIGGER note AFTER UPDATE ON account FOR EACH ROW EXECUTE FUNCTION note()""")
+    CREATE TRIGGER note AFTER UPDATE ON account FOR EACH ROW EXECUTE FUNCTION note()""",
+)
 
 
 def has_capture() -> bool:
@@ -237,17 +282,28 @@ def is_settled(what: str, balance: int) -> None:
 
 
 Dev("true", "--capture", databases=direct[1:]).ends(125, "--capture needs a PostgreSQL")
-Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(125, "cannot install capture in database shop")
+Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(
+    125, "cannot install capture in database shop"
+)
 Dev('test -z "$TREATY_DIRECT_1"', databases=[shop]).ends(0, "cannot protect.* table=account")
 check("capture is installed only on request", not has_capture())
 
-said = Dev(DIRECT + """direct kept; api transactions/$xid/commit '{"wait_ms": 60000}'
+said = Dev(
+    DIRECT
+    + """direct kept; api transactions/$xid/commit '{"wait_ms": 60000}'
     test -z "$TREATY_DIRECT_2"; echo "$TREATY_DIRECT_1" | grep -q boss:hush@
     pg -c 'SELECT inet_server_port()' -c 'SHOW application_name' -c 'SHOW work_mem' | xargs echo sees
     pg -c "$add" || pg -c 'SET treaty.strict = off' -c "$add"
     begin proxied; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"; api transactions/$xid/commit '{"wait_ms": 60000}'
-    direct abandoned""", "--capture", databases=[shop, direct[1]]).ends(0, "name=abandoned status=Rollbacked")
-check("the direct URL is strict, and keeps the parameters", f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said, said)
+    direct abandoned""",
+    "--capture",
+    databases=[shop, direct[1]],
+).ends(0, "name=abandoned status=Rollbacked")
+check(
+    "the direct URL is strict, and keeps the parameters",
+    f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said,
+    said,
+)
 check("it prints no password, and no verdict of the parser", "hush" not in said and "table=account" not in said, said)
 is_settled("the direct URL and the proxy both work", 3)
 check("no role has changed", w.sql(shop, "SELECT count(*) FROM pg_db_role_setting") == "0")
@@ -263,15 +319,23 @@ is_settled("the next run recovers under capture too", 4)
 w.sql(direct[0], "CREATE DATABASE fresh")
 fresh = f"postgresql://boss@{server}/fresh"
 w.sql(fresh, "CREATE TABLE account (balance int); INSERT INTO account VALUES (0)")
-Dev("""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
-    "--capture", databases=[fresh]).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
+Dev(
+    """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
+    "--capture",
+    databases=[fresh],
+).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
 tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
 check("--capture creates no table among the user's", tables == "account", tables)
 w.sql(fresh, "ALTER TABLE account ADD id int PRIMARY KEY DEFAULT 1, ADD version int DEFAULT 1")
-Dev("""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'UPDATE account SET version = 2' """,
-    "--version-columns=*.version", databases=[fresh, direct[1]]).ends(0, "name=undone status=Rollbacked")
+Dev(
+    """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'UPDATE account SET version = 2' """,
+    "--version-columns=*.version",
+    databases=[fresh, direct[1]],
+).ends(0, "name=undone status=Rollbacked")
 check("an existing capture gets the version columns", w.sql(fresh, "SELECT version FROM account") == "3")
 
 w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
 hosts = f"postgresql://boss@{server},{server}/shop"
-Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs=")
+Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(
+    0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs="
+)

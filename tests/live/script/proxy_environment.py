@@ -3,6 +3,7 @@
 
 usage: proxy_environment.py SOURCE TREATYD TREATY TREATY_PROXY [TEST…]
 """
+
 import atexit
 import os
 import socket
@@ -47,8 +48,9 @@ def withdraw(proxy: Proxy) -> str:
 
 
 def servers(*argv: str | Path) -> list[str]:
-    return subprocess.run([w.source + "/scripts/servers", *argv], stdout=subprocess.PIPE, text=True,
-                          check=True).stdout.split()
+    return subprocess.run(
+        [w.source + "/scripts/servers", *argv], stdout=subprocess.PIPE, text=True, check=True
+    ).stdout.split()
 
 
 def port_of(dsn: str) -> str:
@@ -73,21 +75,30 @@ def a_changed_password_is_reported_and_then_read() -> None:
     options = [OFTEN, "--password-file", replace_file("password", "s3cr3t 1")]
     urls = [PG.replace("treaty@", "undoer@"), MY.replace("treaty:treaty", "undoer")]
     proxy = w.proxy(*options, databases=urls)
-    picky = w.proxy(*options, "--ready-needs-database",
-                    databases=[with_hosts(url, free_port(), port_of(url)) for url in urls])
+    picky = w.proxy(
+        *options, "--ready-needs-database", databases=[with_hosts(url, free_port(), port_of(url)) for url in urls]
+    )
     until("both are ready", lambda: proxy.get("/readyz")[0] == picky.get("/readyz")[0] == 200)
     xid = withdraw(proxy)
 
-    w.sql(PG, "ALTER USER undoer PASSWORD 's3cr3t/@2';"
-              "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'undoer'")
+    w.sql(
+        PG,
+        "ALTER USER undoer PASSWORD 's3cr3t/@2';"
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'undoer'",
+    )
     w.sql(MY, "ALTER USER undoer IDENTIFIED BY 's3cr3t/@2'; KILL USER undoer")
     until("the metric", lambda: all(p.metric("treaty_proxy_database_reachable") == 0 for p in (proxy, picky)))
     check("the log", "phase two cannot reach its database" in proxy.log(), proxy.log())
     check("readiness includes it on request", (proxy.get("/readyz")[0], picky.get("/readyz")[0]) == (200, 503))
     check("clients still connect", [balance(dsn) for dsn in picky.dsn.values()] == [70, 70])
     [incident] = until("one incident has both proxies", lambda: [i for i in incidents() if i["count"] == 2])
-    check("it names the cause", incident["summary"] == "2 agents (shop) report a problem"
-          and "cannot reach database" in incident["error"] and incident["filter"] is None, incident)
+    check(
+        "it names the cause",
+        incident["summary"] == "2 agents (shop) report a problem"
+        and "cannot reach database" in incident["error"]
+        and incident["filter"] is None,
+        incident,
+    )
     check("no transaction is stuck", w.tc.api("incidents")["stuck"] == 0)
     shown = w.tc.good("incidents")
     check("the CLI shows it", "undoer" in shown, shown)
@@ -109,9 +120,25 @@ def a_changed_password_is_reported_and_then_read() -> None:
 
 def a_renewed_certificate_is_served() -> None:
     def issue() -> tuple[str, str]:
-        pem = subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-                              "-nodes", "-subj", "/CN=proxy", "-keyout", "-"],
-                             capture_output=True, text=True, check=True).stdout
+        pem = subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-subj",
+                "/CN=proxy",
+                "-keyout",
+                "-",
+            ],
+            capture_output=True,
+            text=True,
+            check=True,
+        ).stdout
         at = pem.index("-----BEGIN CERTIFICATE")
         return pem[at:], pem[:at]
 
@@ -125,8 +152,13 @@ def a_renewed_certificate_is_served() -> None:
                 return ssl.DER_cert_to_PEM_cert(secure.getpeercert(True))
 
     (first, first_key), (second, second_key) = issue(), issue()
-    proxy = w.proxy("--tls-cert-file", replace_file("crt", first),
-                    "--tls-key-file", replace_file("key", first_key, 0o644), databases=[PG])
+    proxy = w.proxy(
+        "--tls-cert-file",
+        replace_file("crt", first),
+        "--tls-key-file",
+        replace_file("key", first_key, 0o644),
+        databases=[PG],
+    )
     check("a readable key only gets a warning", served() == first and "chmod 600" in proxy.log(), proxy.log())
     client = open_client(proxy.dsn["postgresql"] + "?sslmode=require")
     replace_file("crt", second)
@@ -138,8 +170,9 @@ def a_renewed_certificate_is_served() -> None:
 
 
 def open_client(dsn: str) -> "subprocess.Popen[str]":
-    client = subprocess.Popen(client_command(dsn), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True)
+    client = subprocess.Popen(
+        client_command(dsn), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
     print("SELECT 42;", file=client.stdin, flush=True)
     check("the client is connected", client.stdout.readline() == "42\n")
     return client
@@ -147,23 +180,40 @@ def open_client(dsn: str) -> "subprocess.Popen[str]":
 
 def variables_stand_between_the_file_and_the_options() -> None:
     proxy = Proxy(w, [], [PG, MY])
-    proxy.argv[1:] = ["--connections-max=33", "--config", replace_file("conf", "require_xid = false\napplication = shop")]
+    proxy.argv[1:] = [
+        "--connections-max=33",
+        "--config",
+        replace_file("conf", "require_xid = false\napplication = shop"),
+    ]
     variables = {
         "TREATY_PROXY_LISTEN": " ".join(f"{kind}://:{port}" for kind, port in proxy.ports.items()),
-        "TREATY_PROXY_DATABASE": f"{PG}\n{MY}\n", "TREATY_PROXY_COORDINATOR": w.coordinator,
-        "TREATY_PROXY_METRICS_LISTEN": f"127.0.0.1:{proxy.http}", "TREATY_PROXY_REQUIRE_XID": "true",
-        "TREATY_PROXY_CONNECTIONS_MAX": "22", "TREATY_PROXY_STOP_DELAY": "1h",
-        "TREATY_PROXY_LOCK_WAITT": "1s", "TREATY_REQUIRE_TLS": "yes", "TREATY_COORDINATOR": "orders:1",
+        "TREATY_PROXY_DATABASE": f"{PG}\n{MY}\n",
+        "TREATY_PROXY_COORDINATOR": w.coordinator,
+        "TREATY_PROXY_METRICS_LISTEN": f"127.0.0.1:{proxy.http}",
+        "TREATY_PROXY_REQUIRE_XID": "true",
+        "TREATY_PROXY_CONNECTIONS_MAX": "22",
+        "TREATY_PROXY_STOP_DELAY": "1h",
+        "TREATY_PROXY_LOCK_WAITT": "1s",
+        "TREATY_REQUIRE_TLS": "yes",
+        "TREATY_COORDINATOR": "orders:1",
         # Kubernetes sets all of these for a Service named treaty-proxy.
-        "TREATY_PROXY_SERVICE_HOST": "127.0.0.1", "TREATY_PROXY_SERVICE_PORT": "7093",
-        "TREATY_PROXY_SERVICE_PORT_METRICS": "7093", "TREATY_PROXY_PORT": "tcp://127.0.0.1:7093",
-        "TREATY_PROXY_PORT_7093_TCP": "tcp://127.0.0.1:7093", "TREATY_PROXY_PORT_7093_TCP_PROTO": "tcp",
-        "TREATY_PROXY_PORT_7093_TCP_PORT": "7093", "TREATY_PROXY_PORT_7093_TCP_ADDR": "127.0.0.1"}
+        "TREATY_PROXY_SERVICE_HOST": "127.0.0.1",
+        "TREATY_PROXY_SERVICE_PORT": "7093",
+        "TREATY_PROXY_SERVICE_PORT_METRICS": "7093",
+        "TREATY_PROXY_PORT": "tcp://127.0.0.1:7093",
+        "TREATY_PROXY_PORT_7093_TCP": "tcp://127.0.0.1:7093",
+        "TREATY_PROXY_PORT_7093_TCP_PROTO": "tcp",
+        "TREATY_PROXY_PORT_7093_TCP_PORT": "7093",
+        "TREATY_PROXY_PORT_7093_TCP_ADDR": "127.0.0.1",
+    }
     proxy.start(env=variables)
     check("a variable overrides the file", "25000" in w.attempt(proxy.dsn["mysql"], WITHDRAW).stderr)
     check("an option overrides a variable", proxy.metric("treaty_proxy_connections_max") == 33)
-    check("two variables get a warning", {name for name in variables if name in proxy.log()}
-          == {"TREATY_PROXY_LOCK_WAITT", "TREATY_REQUIRE_TLS"}, proxy.log())
+    check(
+        "two variables get a warning",
+        {name for name in variables if name in proxy.log()} == {"TREATY_PROXY_LOCK_WAITT", "TREATY_REQUIRE_TLS"},
+        proxy.log(),
+    )
 
     proxy.process.terminate()
     until("it is not ready during stop_delay", lambda: proxy.get("/readyz") == (503, "stopping\n"))
@@ -173,15 +223,17 @@ def variables_stand_between_the_file_and_the_options() -> None:
     check("so does its time", proxy.start(env=variables | {"TREATY_PROXY_STOP_DELAY": "100ms"}).stop() == 0)
 
     for more, conf, says in (
-            ({"TREATY_PROXY_LOCK_WAIT": "5"}, "", "TREATY_PROXY_LOCK_WAIT: "),
-            ({"TREATY_PROXY_DATABASE": "postgresql://u:a s3cr3t@127.0.0.1/db"}, "", "%20"),
-            ({"TREATY_PROXY_DATABASE": with_hosts(MY, *range(1, 18))}, "", "more than 16 hosts"),
-            ({"TREATY_PROXY_DATABASE": with_hosts(PG, 1, 2) + "?port=1,2,3"}, "", "differ in length"),
-            ({"TREATY_PROXY_DATABASE": ""}, "", "postgresql://USER@HOST:PORT/NAME"),
-            ({}, "REQUIRE_XID = yes", "lower case: require_xid")):
+        ({"TREATY_PROXY_LOCK_WAIT": "5"}, "", "TREATY_PROXY_LOCK_WAIT: "),
+        ({"TREATY_PROXY_DATABASE": "postgresql://u:a s3cr3t@127.0.0.1/db"}, "", "%20"),
+        ({"TREATY_PROXY_DATABASE": with_hosts(MY, *range(1, 18))}, "", "more than 16 hosts"),
+        ({"TREATY_PROXY_DATABASE": with_hosts(PG, 1, 2) + "?port=1,2,3"}, "", "differ in length"),
+        ({"TREATY_PROXY_DATABASE": ""}, "", "postgresql://USER@HOST:PORT/NAME"),
+        ({}, "REQUIRE_XID = yes", "lower case: require_xid"),
+    ):
         replace_file("conf", "application = shop\n" + conf)
-        done = subprocess.run([*proxy.argv, "--check-config"], env=variables | more, capture_output=True,
-                              text=True, check=False)
+        done = subprocess.run(
+            [*proxy.argv, "--check-config"], env=variables | more, capture_output=True, text=True, check=False
+        )
         check(says, done.returncode == 2 and says in done.stderr and "s3cr3t" not in done.stderr, done.stderr)
 
 
@@ -215,11 +267,15 @@ def a_demoted_mariadb_gets_neither_rollbacks_nor_clients() -> None:
     client.communicate(WITHDRAW + "\n", 90)
     check("an older connection is closed", client.returncode != 0 and balance(MY) == 100)
     w.sql(MY, "SET GLOBAL read_only = 0")
-    w.sql(other, "CREATE USER admin IDENTIFIED BY 'admin'; GRANT ALL ON test.* TO admin;"
-                 "SET PASSWORD = PASSWORD('changed')")
+    w.sql(
+        other,
+        "CREATE USER admin IDENTIFIED BY 'admin'; GRANT ALL ON test.* TO admin;SET PASSWORD = PASSWORD('changed')",
+    )
     until("the check fails", lambda: proxy.metric("treaty_proxy_database_reachable") == 0)
-    check("a refused login does not lead back to the former primary",
-          w.sql(dsn.replace("treaty:treaty", "admin:admin"), "SELECT @@port") == port_of(other))
+    check(
+        "a refused login does not lead back to the former primary",
+        w.sql(dsn.replace("treaty:treaty", "admin:admin"), "SELECT @@port") == port_of(other),
+    )
     check("it stops", proxy.stop() == 0)
 
 
@@ -237,10 +293,13 @@ def clients_and_phase_two_follow_a_postgresql_failover() -> None:
     check("the rollback reaches the new primary", balance(standby) == 100 and proxy.stop() == 0)
 
 
-for test in (a_changed_password_is_reported_and_then_read, a_renewed_certificate_is_served,
-             variables_stand_between_the_file_and_the_options,
-             a_demoted_mariadb_gets_neither_rollbacks_nor_clients,
-             clients_and_phase_two_follow_a_postgresql_failover):
+for test in (
+    a_changed_password_is_reported_and_then_read,
+    a_renewed_certificate_is_served,
+    variables_stand_between_the_file_and_the_options,
+    a_demoted_mariadb_gets_neither_rollbacks_nor_clients,
+    clients_and_phase_two_follow_a_postgresql_failover,
+):
     if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:
         print(test.__name__, flush=True)
         test()

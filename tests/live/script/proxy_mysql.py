@@ -7,6 +7,7 @@ The oracles are the same commands on a direct connection, a relay that records w
 server gets, and the tables after a global rollback. Some cases run with an old client's
 capabilities and with a new one's. The cases in LONG run only when they are asked for.
 """
+
 import ctypes
 import ctypes.util
 import os
@@ -22,8 +23,19 @@ from itertools import product
 from urllib.parse import urlsplit
 
 from fixture import check, until
-from mysql_wire import (COMPRESS, CURSOR_EXISTS, IN_TRANSACTION, MULTI_STATEMENTS, NEW, OLD,
-                        PAYLOAD_MAX, Client, Recorder, Result, frame)
+from mysql_wire import (
+    COMPRESS,
+    CURSOR_EXISTS,
+    IN_TRANSACTION,
+    MULTI_STATEMENTS,
+    NEW,
+    OLD,
+    PAYLOAD_MAX,
+    Client,
+    Recorder,
+    Result,
+    frame,
+)
 from proxy_world import ProxyWorld, client_command, with_port
 
 REFUSED = 29999
@@ -33,10 +45,28 @@ DIRECT = w.dsn["mysql"]
 
 def make_certificate(name):
     files = [f"{w.folder}/{name}.{suffix}" for suffix in ("pem", "key")]
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
-                    "ec_paramgen_curve:P-256", "-nodes", "-out", files[0], "-keyout", files[1],
-                    "-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1"],
-                   check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-out",
+            files[0],
+            "-keyout",
+            files[1],
+            "-subj",
+            f"/CN={name}",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+        ],
+        check=True,
+        capture_output=True,
+    )
     return files
 
 
@@ -47,8 +77,7 @@ def restart_server_with_tls():
     for name in os.listdir(w.folder + "/servers"):
         if os.path.exists(f"{w.folder}/servers/{name}/my.cnf"):
             with open(f"{w.folder}/servers/{name}/more.cnf", "w", encoding="ascii") as f:
-                f.write(f"[mysqld]\nssl_cert={cert}\nssl_key={key}\nmax_allowed_packet=64M\n"
-                        "local_infile=1\n")
+                f.write(f"[mysqld]\nssl_cert={cert}\nssl_key={key}\nmax_allowed_packet=64M\nlocal_infile=1\n")
     w.start_servers()
     return cert
 
@@ -63,9 +92,11 @@ admin.run("CREATE DATABASE other", "CREATE TABLE other.t (id int PRIMARY KEY)")
 
 
 def reset_table():
-    admin.run("DROP TABLE IF EXISTS t",
-              "CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, n int, s varchar(5), b longtext)",
-              "INSERT INTO t (n, s) VALUES (10, 'a'), (20, 'b'), (30, 'c')")
+    admin.run(
+        "DROP TABLE IF EXISTS t",
+        "CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, n int, s varchar(5), b longtext)",
+        "INSERT INTO t (n, s) VALUES (10, 'a'), (20, 'b'), (30, 'c')",
+    )
 
 
 def table():
@@ -77,8 +108,7 @@ def same(what, got, wanted):
 
 
 def fails(result, number, words=""):
-    check(f"error {number} with '{words}'", result.error == number and words in result.message,
-          result)
+    check(f"error {number} with '{words}'", result.error == number and words in result.message, result)
 
 
 @contextmanager
@@ -107,6 +137,7 @@ def as_direct(work, capabilities):
 
 # ---- without an xid ----
 
+
 def bytes_pass_untouched(capabilities):
     c = Client(PROXIED, capabilities | MULTI_STATEMENTS)
     check("compression is not offered", admin.offered & COMPRESS and not c.offered & COMPRESS)
@@ -116,8 +147,7 @@ def bytes_pass_untouched(capabilities):
     same("results", len(c.results("SELECT * FROM t; CALL two(); DO 1; SELECT nothing")), 6)
     read = c.prepare("SELECT id, s FROM t WHERE id > ?")
     check("a cursor", c.execute(read, 0, cursor=True).status & CURSOR_EXISTS)
-    same("fetched", c.fetch(read, 2).rows + c.fetch(read, 2).rows,
-         [("1", "a"), ("2", "b"), ("3", "c")])
+    same("fetched", c.fetch(read, 2).rows + c.fetch(read, 2).rows, [("1", "a"), ("2", "b"), ("3", "c")])
     write = c.prepare("UPDATE t SET b = ? WHERE id = 1")
     c.long_data(write, 0, "long")
     same("long data", c.execute(write, ...).affected, 1)
@@ -136,7 +166,7 @@ def pipelined_commands_stay_one_round_trip(capabilities):
     recording = recorder.session_of(c)
     batch = [c.query_packet(f"SELECT {i}") for i in range(20)]
     if c.mariadb:
-        batch += [b"\x16UPDATE t SET n = ? WHERE id = 1", c.execute_packet(0xffffffff, [7])]
+        batch += [b"\x16UPDATE t SET n = ? WHERE id = 1", c.execute_packet(0xFFFFFFFF, [7])]
     c.write(b"".join(map(frame, batch)))
     for i in range(20):
         c.seq = 1
@@ -154,8 +184,7 @@ def pipelined_commands_stay_one_round_trip(capabilities):
 def large_messages_pass_and_stream():
     c = Client(PROXIED)
     exact = PAYLOAD_MAX - len(c.query_packet("SELECT LENGTH('')"))
-    same("a full packet and an empty one", c.run(f"SELECT LENGTH('{'x' * exact}')").rows,
-         [(str(exact),)])
+    same("a full packet and an empty one", c.run(f"SELECT LENGTH('{'x' * exact}')").rows, [(str(exact),)])
     with rolled_back(c := Client(PROXIED)):
         size = PAYLOAD_MAX + 10
         statement = c.prepare("UPDATE t SET b = ? WHERE id = 1")
@@ -164,8 +193,7 @@ def large_messages_pass_and_stream():
     small = w.proxy("--message-max=1MiB")
     with rolled_back(c := Client(small.dsn["mysql"])):
         rows = c.run(f"SELECT REPEAT('x', {PAYLOAD_MAX} - 5 + id) FROM t WHERE id < 3").rows
-        same("rows beyond message_max", [len(r[0]) for r in rows],
-             [PAYLOAD_MAX - 4, PAYLOAD_MAX - 3])
+        same("rows beyond message_max", [len(r[0]) for r in rows], [PAYLOAD_MAX - 4, PAYLOAD_MAX - 3])
         with open(f"/proc/{small.process.pid}/status", encoding="ascii") as status:
             peak_kb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
         check("they were not buffered", peak_kb - small.resident_kb() < 12000, peak_kb)
@@ -179,50 +207,91 @@ def large_messages_pass_and_stream():
 
 # ---- in an xid ----
 
+
 def text_statements_answer_as_direct(capabilities):
     def texts(c):
-        for sql in ("UPDATE t SET n = 20 WHERE id < 3", "SELECT ROW_COUNT(), row_count() + 1 AS x",
-                    "SELECT ROW_COUNT()", "INSERT INTO t (n) VALUES (1), (2)",
-                    "SELECT ROW_COUNT(), LAST_INSERT_ID()", "INSERT INTO t (n) VALUES (3)",
-                    "INSERT INTO t (n) SELECT 4", "UPDATE IGNORE t SET s = 'too long' WHERE id = 1",
-                    "SHOW WARNINGS", "SHOW COUNT(*) WARNINGS", "SHOW ERRORS",
-                    "UPDATE IGNORE t SET s = 'again too long' WHERE id < 4",
-                    "SHOW WARNINGS LIMIT 1, 1", "UPDATE t SET id = id WHERE id = 99",
-                    "SHOW WARNINGS", "INSERT INTO t (id) VALUES (1)", "SHOW ERRORS",
-                    "UPDATE t SET n = 0 WHERE n > YEAR(SYSDATE())",
-                    "UPDATE t SET s = 'too long' WHERE id = 2", "SELECT ROW_COUNT()", "BEGIN",
-                    "SELECT n FROM t WHERE id = 2 FOR UPDATE", "DELETE FROM t WHERE id = 2",
-                    "SET @n = ROW_COUNT()", "SAVEPOINT p", "DELETE FROM t", "ROLLBACK TO p",
-                    "SELECT @n", "COMMIT", "SET autocommit = 0", "UPDATE t SET n = n + 1",
-                    "ROLLBACK", "UPDATE t SET n = n + 2", "COMMIT", "SELECT * FROM nowhere",
-                    "INSERT INTO t (s) VALUES (_binary 'a\\\0b'), ('a\0c')",
-                    "UPDATE t SET b = '\0''' WHERE s = 'a\0b'",
-                    "DELETE FROM t WHERE s = 'a\0c'", "COMMIT"):
+        for sql in (
+            "UPDATE t SET n = 20 WHERE id < 3",
+            "SELECT ROW_COUNT(), row_count() + 1 AS x",
+            "SELECT ROW_COUNT()",
+            "INSERT INTO t (n) VALUES (1), (2)",
+            "SELECT ROW_COUNT(), LAST_INSERT_ID()",
+            "INSERT INTO t (n) VALUES (3)",
+            "INSERT INTO t (n) SELECT 4",
+            "UPDATE IGNORE t SET s = 'too long' WHERE id = 1",
+            "SHOW WARNINGS",
+            "SHOW COUNT(*) WARNINGS",
+            "SHOW ERRORS",
+            "UPDATE IGNORE t SET s = 'again too long' WHERE id < 4",
+            "SHOW WARNINGS LIMIT 1, 1",
+            "UPDATE t SET id = id WHERE id = 99",
+            "SHOW WARNINGS",
+            "INSERT INTO t (id) VALUES (1)",
+            "SHOW ERRORS",
+            "UPDATE t SET n = 0 WHERE n > YEAR(SYSDATE())",
+            "UPDATE t SET s = 'too long' WHERE id = 2",
+            "SELECT ROW_COUNT()",
+            "BEGIN",
+            "SELECT n FROM t WHERE id = 2 FOR UPDATE",
+            "DELETE FROM t WHERE id = 2",
+            "SET @n = ROW_COUNT()",
+            "SAVEPOINT p",
+            "DELETE FROM t",
+            "ROLLBACK TO p",
+            "SELECT @n",
+            "COMMIT",
+            "SET autocommit = 0",
+            "UPDATE t SET n = n + 1",
+            "ROLLBACK",
+            "UPDATE t SET n = n + 2",
+            "COMMIT",
+            "SELECT * FROM nowhere",
+            "INSERT INTO t (s) VALUES (_binary 'a\\\0b'), ('a\0c')",
+            "UPDATE t SET b = '\0''' WHERE s = 'a\0b'",
+            "DELETE FROM t WHERE s = 'a\0c'",
+            "COMMIT",
+        ):
             yield c.query(sql)
+
     as_direct(texts, capabilities)
 
 
 def session_state_is_the_applications():
     def texts(c):
         for sql in (
-                "UPDATE t SET n = 0", "GET DIAGNOSTICS @r = ROW_COUNT", "GET DIAGNOSTICS @c = NUMBER",
-                "SELECT @r, @c, ROW_COUNT()", "BEGIN", "UPDATE IGNORE t SET s = 'too long'",
-                "GET DIAGNOSTICS @c = NUMBER, @r = ROW_COUNT", "SHOW WARNINGS", "COMMIT",
-                "SHOW WARNINGS", "SELECT @r, @c", "SELECT 1 / 0 FROM t",
-                "GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO",
-                "GET DIAGNOSTICS CONDITION 2 @m = MESSAGE_TEXT", "SELECT @e, @m",
-                "PREPARE s FROM 'SELECT id, ?, LEFT(111, ?) FROM t ORDER BY ? DESC, id'",
-                "SET @x = 'x', @a = 1e30, @b = 1", "EXECUTE s USING @x, @a, @b", "SELECT FOUND_ROWS()",
-                "PREPARE s FROM 'SELECT ?, id FROM t WHERE id > ? FOR UPDATE'", "EXECUTE s USING @x, @b",
-                "PREPARE s FROM 'UPDATE t SET s = ? ORDER BY ? DESC, id LIMIT ?'",
-                "EXECUTE s USING @x, @b, @b", "SELECT ROW_COUNT()",
-                "PREPARE s FROM 'INSERT INTO t (n, s) VALUES (?, ?)'"):
+            "UPDATE t SET n = 0",
+            "GET DIAGNOSTICS @r = ROW_COUNT",
+            "GET DIAGNOSTICS @c = NUMBER",
+            "SELECT @r, @c, ROW_COUNT()",
+            "BEGIN",
+            "UPDATE IGNORE t SET s = 'too long'",
+            "GET DIAGNOSTICS @c = NUMBER, @r = ROW_COUNT",
+            "SHOW WARNINGS",
+            "COMMIT",
+            "SHOW WARNINGS",
+            "SELECT @r, @c",
+            "SELECT 1 / 0 FROM t",
+            "GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO",
+            "GET DIAGNOSTICS CONDITION 2 @m = MESSAGE_TEXT",
+            "SELECT @e, @m",
+            "PREPARE s FROM 'SELECT id, ?, LEFT(111, ?) FROM t ORDER BY ? DESC, id'",
+            "SET @x = 'x', @a = 1e30, @b = 1",
+            "EXECUTE s USING @x, @a, @b",
+            "SELECT FOUND_ROWS()",
+            "PREPARE s FROM 'SELECT ?, id FROM t WHERE id > ? FOR UPDATE'",
+            "EXECUTE s USING @x, @b",
+            "PREPARE s FROM 'UPDATE t SET s = ? ORDER BY ? DESC, id LIMIT ?'",
+            "EXECUTE s USING @x, @b, @b",
+            "SELECT ROW_COUNT()",
+            "PREPARE s FROM 'INSERT INTO t (n, s) VALUES (?, ?)'",
+        ):
             # These replies repeat or drop the count of earlier warnings.
             if sql.startswith("GET"):
                 c.run(sql)
             else:
                 yield c.query(sql)
         yield from c.results("EXECUTE s USING @b, @x; SELECT ROW_COUNT(), LAST_INSERT_ID()")
+
     as_direct(texts, NEW | MULTI_STATEMENTS)
 
     reset_table()
@@ -259,15 +328,19 @@ def prepared_statements_answer_as_direct(capabilities):
         yield c.execute(read, 0, cursor=True)
         yield c.execute(update, "y", 1, 3)
         yield c.fetch(read, 10)
+
     as_direct(prepared, capabilities)
 
 
 def several_statements_answer_as_direct(capabilities):
     def several(c):
         c.command(b"\x1b\0\0")
-        yield from c.results("UPDATE t SET n = 1; SELECT ROW_COUNT(); BEGIN; SELECT * FROM t;"
-                             "DELETE FROM t WHERE id = 1; COMMIT; INSERT INTO t (n) VALUES (5)")
+        yield from c.results(
+            "UPDATE t SET n = 1; SELECT ROW_COUNT(); BEGIN; SELECT * FROM t;"
+            "DELETE FROM t WHERE id = 1; COMMIT; INSERT INTO t (n) VALUES (5)"
+        )
         yield from c.results("UPDATE t SET n = 2; INSERT INTO t (id) VALUES (2); DELETE FROM t")
+
     as_direct(several, capabilities)
     with rolled_back(c := Client(PROXIED, capabilities | MULTI_STATEMENTS)):
         results = c.results("SELECT 1; TRUNCATE t; SELECT 2")
@@ -316,8 +389,10 @@ def nothing_reaches_the_server_unjudged():
         same("SHOW ERRORS has the refusal", c.run("SHOW ERRORS").rows[0][:2], ("Error", "29999"))
         for command in (b"\x06test", b"\x07\4", b"\x63", b""):
             fails(c.command(command), REFUSED, "protocol command")
-        check("the server saw none", b"LOAD" not in recording.up and b"TRUNC" not in recording.up
-              and b"\x06test" not in recording.up)
+        check(
+            "the server saw none",
+            b"LOAD" not in recording.up and b"TRUNC" not in recording.up and b"\x06test" not in recording.up,
+        )
         for engines in range(max(1, known - 30), known):
             fails(c.execute(engines), 1243)
         statement = c.prepare("DELETE FROM t WHERE id = ?")
@@ -326,10 +401,14 @@ def nothing_reaches_the_server_unjudged():
 
 def a_statement_is_judged_as_it_was_prepared():
     for first, sql, then in (
-            ("SET sql_mode = ''", r"UPDATE t SET b = 'a\' WHERE id = 1 -- '",
-             "SET @@SESSION.sql_mode = 'NO_BACKSLASH_ESCAPES'"),
-            ("SET sql_mode = ''", 'DELETE FROM t WHERE s = "a"', "DO 1; SET sql_mode = 'ANSI'"),
-            ("SET NAMES utf8mb4", "UPDATE t SET s = 'é'", "/*!40101 SET NAMES latin1 */")):
+        (
+            "SET sql_mode = ''",
+            r"UPDATE t SET b = 'a\' WHERE id = 1 -- '",
+            "SET @@SESSION.sql_mode = 'NO_BACKSLASH_ESCAPES'",
+        ),
+        ("SET sql_mode = ''", 'DELETE FROM t WHERE s = "a"', "DO 1; SET sql_mode = 'ANSI'"),
+        ("SET NAMES utf8mb4", "UPDATE t SET s = 'é'", "/*!40101 SET NAMES latin1 */"),
+    ):
         c = Client(PROXIED, NEW | MULTI_STATEMENTS)
         c.run(first)
         statement, neutral = c.prepare(sql), c.prepare("UPDATE t SET n = 0 WHERE id = 3")
@@ -357,16 +436,18 @@ def a_bulk_execution_is_atomic():
     def children(c: Client) -> Iterator[Result]:
         yield c.query("INSERT INTO t (s) VALUES ('p')")
         for parent in "LAST_INSERT_ID()", "last_insert_id ( )", "@@IDENTITY", "@@last_insert_id":
-            yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"),
-                         [("x",), ("y",), ("z",)])
+            yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"), [("x",), ("y",), ("z",)])
         yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
 
     def failing(start: str, value: str, c: Client) -> Iterator[Result]:
         c.run(start)
-        fails(c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({value}, ?)"),
-                     [("x",), ("y",), ("z",), ("too long",)]), 1406)
+        fails(
+            c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({value}, ?)"), [("x",), ("y",), ("z",), ("too long",)]),
+            1406,
+        )
         yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
         c.run("COMMIT")
+
     if admin.mariadb:
         for start, value in ("BEGIN", "1"), ("COMMIT", "1"), ("COMMIT", "LAST_INSERT_ID()"):
             as_direct(update_wrapper(partial(failing, start, value), failing), NEW)
@@ -378,14 +459,28 @@ def a_bulk_execution_is_atomic():
 
 def bulk_executions_answer_as_direct() -> None:
     """Each form of write with each way to read the insert id, on random rows. SEED=n draws others."""
-    forms = ["INSERT INTO t (n, s) VALUES ({} + ?, ?)", "INSERT INTO t (n, id, s) VALUES ({}, ?, ?)",
-             "INSERT IGNORE INTO t (n, id, s) VALUES ({}, ?, ?)",
-             "REPLACE INTO t (n, id, s) VALUES ({}, ?, ?)",
-             "INSERT INTO t (n, id, s) VALUES ({}, ?, ?) ON DUPLICATE KEY UPDATE n = n + 1",
-             "UPDATE t SET n = {} WHERE id = ? OR s = ?", "DELETE FROM t WHERE id = {} + ? OR s = ?"]
-    values = ["1", "LAST_INSERT_ID()", "last_insert_id ( )", "LAST_INSERT_ID(/* c */)",
-              "`last_insert_id`()", "@@IDENTITY", "@@last_insert_id", "@@session.identity",
-              "@@local.last_insert_id", "@@`identity`", "LENGTH('last_insert_id(1)')"]
+    forms = [
+        "INSERT INTO t (n, s) VALUES ({} + ?, ?)",
+        "INSERT INTO t (n, id, s) VALUES ({}, ?, ?)",
+        "INSERT IGNORE INTO t (n, id, s) VALUES ({}, ?, ?)",
+        "REPLACE INTO t (n, id, s) VALUES ({}, ?, ?)",
+        "INSERT INTO t (n, id, s) VALUES ({}, ?, ?) ON DUPLICATE KEY UPDATE n = n + 1",
+        "UPDATE t SET n = {} WHERE id = ? OR s = ?",
+        "DELETE FROM t WHERE id = {} + ? OR s = ?",
+    ]
+    values = [
+        "1",
+        "LAST_INSERT_ID()",
+        "last_insert_id ( )",
+        "LAST_INSERT_ID(/* c */)",
+        "`last_insert_id`()",
+        "@@IDENTITY",
+        "@@last_insert_id",
+        "@@session.identity",
+        "@@local.last_insert_id",
+        "@@`identity`",
+        "LENGTH('last_insert_id(1)')",
+    ]
     dice = random.Random(int(os.environ.get("SEED", "2")))
     direct, proxied = Client(DIRECT), Client(PROXIED)
 
@@ -400,8 +495,7 @@ def bulk_executions_answer_as_direct() -> None:
     for form, value in product(forms if admin.mariadb else [], values):
         # The id 0 is generated, and the others are duplicates. Giving 1, the session's insert id,
         # is a documented limit.
-        rows = [(dice.choice([0, 0, 0, 2, 3]), dice.choice([*"abxyz", "too long"]))
-                for _ in range(dice.randint(2, 4))]
+        rows = [(dice.choice([0, 0, 0, 2, 3]), dice.choice([*"abxyz", "too long"])) for _ in range(dice.randint(2, 4))]
         case = dice.choice(["BEGIN", "COMMIT"]), form.format(value), rows
         admin.run("TRUNCATE t")
         wanted = observe(direct, *case)
@@ -417,9 +511,12 @@ def savepoints_keep_the_undo_record() -> None:
             yield c.query("UPDATE t SET n = n + 1")
             yield c.query(sql)
         yield c.query("COMMIT")
-    for steps in (("SAVEPOINT a", "SET autocommit = 1", "ROLLBACK TO A"),
-                  ("SAVEPOINT é", "SAVEPOINT é", "ROLLBACK TO É"),
-                  ("SAVEPOINT да", "SAVEPOINT не", "ROLLBACK TO да")):
+
+    for steps in (
+        ("SAVEPOINT a", "SET autocommit = 1", "ROLLBACK TO A"),
+        ("SAVEPOINT é", "SAVEPOINT é", "ROLLBACK TO É"),
+        ("SAVEPOINT да", "SAVEPOINT не", "ROLLBACK TO да"),
+    ):
         as_direct(update_wrapper(partial(work, steps), work), NEW)
     with rolled_back(c := Client(PROXIED)):
         c.run("BEGIN", "SAVEPOINT e", "UPDATE t SET n = 0", "SAVEPOINT é")
@@ -429,9 +526,17 @@ def savepoints_keep_the_undo_record() -> None:
 
 def no_setting_commits_without_the_undo_record() -> None:
     def work(setting: str, c: Client) -> Iterator[Result]:
-        for sql in ("SET autocommit = 0", "SET sql_mode = ANSI_QUOTES", "UPDATE t SET n = n + 1",
-                    "SAVEPOINT a", f"SET {setting}", "ROLLBACK TO a", "COMMIT"):
+        for sql in (
+            "SET autocommit = 0",
+            "SET sql_mode = ANSI_QUOTES",
+            "UPDATE t SET n = n + 1",
+            "SAVEPOINT a",
+            f"SET {setting}",
+            "ROLLBACK TO a",
+            "COMMIT",
+        ):
             yield c.query(sql)
+
     for setting in "@@`autocommit` = 1", '"autocommit" = 1', "autocommit = DEFAULT":
         as_direct(update_wrapper(partial(work, setting), work), NEW)
     with rolled_back(c := Client(PROXIED)):
@@ -467,13 +572,16 @@ def a_rejected_commit_leaves_no_open_transaction() -> None:
 
 
 def a_read_after_a_lock_is_current() -> None:
-    admin.run("CREATE TABLE payment (id int AUTO_INCREMENT PRIMARY KEY)",
-              "CREATE VIEW first_id AS SELECT (SELECT count(*) + 1 FROM other.t) id")
+    admin.run(
+        "CREATE TABLE payment (id int AUTO_INCREMENT PRIMARY KEY)",
+        "CREATE VIEW first_id AS SELECT (SELECT count(*) + 1 FROM other.t) id",
+    )
     count = "SELECT count(*) FROM payment WHERE id > "
     for begin in ("BEGIN", "SET autocommit = 0"):
         c = Client(PROXIED, NEW | MULTI_STATEMENTS)
-        c.run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
-              "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        c.run(
+            "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
+        )
         with rolled_back(c):
             c.run(begin, "UPDATE t SET n = 0 WHERE id IN (SELECT id FROM first_id)")
             admin.run("INSERT INTO payment VALUES ()")
@@ -514,19 +622,31 @@ def round_trips_are_few():
 
 # ---- the xid of a connection ----
 
+
 def once_lasts_for_one_local_transaction():
     c = Client(PROXIED, NEW | MULTI_STATEMENTS)
     with rolled_back() as xid:
         once = f"SET treaty_xid_once = '{xid}'"
-        for texts in ([once, "UPDATE t SET n = 1"],
-                      [once, "SET TRANSACTION READ WRITE", "BEGIN", "UPDATE t SET n = 2", "COMMIT"],
-                      ["BEGIN", "SELECT * FROM t", once, "UPDATE t SET n = 3", "COMMIT"],
-                      ["SET treaty_xid_once = ''", "BEGIN", "DELETE FROM t", "ROLLBACK AND CHAIN"],
-                      ["COMMIT", once, "BEGIN", "UPDATE t SET n = 6", "COMMIT; BEGIN"],
-                      ["COMMIT", "SET treaty_xid_once = ''", "BEGIN", "BEGIN"],
-                      ["COMMIT", "SET autocommit = 0", once, "UPDATE t SET n = 7; COMMIT"],
-                      ["COMMIT", "SET autocommit = 0", once, "SELECT 1", "UPDATE t SET n = 4",
-                       "SAVEPOINT p", "ROLLBACK TO p", "UPDATE t SET n = 5", "COMMIT"]):
+        for texts in (
+            [once, "UPDATE t SET n = 1"],
+            [once, "SET TRANSACTION READ WRITE", "BEGIN", "UPDATE t SET n = 2", "COMMIT"],
+            ["BEGIN", "SELECT * FROM t", once, "UPDATE t SET n = 3", "COMMIT"],
+            ["SET treaty_xid_once = ''", "BEGIN", "DELETE FROM t", "ROLLBACK AND CHAIN"],
+            ["COMMIT", once, "BEGIN", "UPDATE t SET n = 6", "COMMIT; BEGIN"],
+            ["COMMIT", "SET treaty_xid_once = ''", "BEGIN", "BEGIN"],
+            ["COMMIT", "SET autocommit = 0", once, "UPDATE t SET n = 7; COMMIT"],
+            [
+                "COMMIT",
+                "SET autocommit = 0",
+                once,
+                "SELECT 1",
+                "UPDATE t SET n = 4",
+                "SAVEPOINT p",
+                "ROLLBACK TO p",
+                "UPDATE t SET n = 5",
+                "COMMIT",
+            ],
+        ):
             c.run(*texts)
             same("unsaid", c.query("DELETE FROM t").sqlstate, "25000")
         same("written", table()[0][1], "5")
@@ -537,10 +657,15 @@ def once_outlasts_only_connector_js_own_statements():
     read_only = "SELECT @@session." + ("tx_read_only" if java.mariadb else "transaction_read_only")
     with rolled_back() as xid:
         once = f"SET treaty_xid_once = '{xid}'"
-        for c, texts in ((java, [read_only, "UPDATE t SET n = 1"]),
-                         (java, [read_only, "SET net_write_timeout=600", "SET sql_select_limit=9", "UPDATE t SET n = 2"]),
-                         (java, [read_only, read_only]), (java, ["SELECT @@version"]), (java, [read_only + ", 1"]),
-                         (java, ["SET sql_select_limit=DEFAULT; UPDATE t SET n = 3"]), (other, [read_only])):
+        for c, texts in (
+            (java, [read_only, "UPDATE t SET n = 1"]),
+            (java, [read_only, "SET net_write_timeout=600", "SET sql_select_limit=9", "UPDATE t SET n = 2"]),
+            (java, [read_only, read_only]),
+            (java, ["SELECT @@version"]),
+            (java, [read_only + ", 1"]),
+            (java, ["SET sql_select_limit=DEFAULT; UPDATE t SET n = 3"]),
+            (other, [read_only]),
+        ):
             c.run(once, *texts)
             same(f"unsaid after {texts}", c.query("DELETE FROM t").sqlstate, "25000")
         same("written", table()[0][1], "3")
@@ -584,19 +709,21 @@ def another_database_passes_and_is_refused_in_an_xid(capabilities):
     c.run("DELETE FROM t")
     elsewhere = c.prepare("DELETE FROM t")
     with rolled_back(c):
-        for to_test, to_other in ((lambda: c.command(b"\2test"), lambda: c.run("USE `other`")),
-                                  (lambda: c.run("SELECT 1; use test"), lambda: c.command(b"\2other"))):
+        for to_test, to_other in (
+            (lambda: c.command(b"\2test"), lambda: c.run("USE `other`")),
+            (lambda: c.run("SELECT 1; use test"), lambda: c.command(b"\2other")),
+        ):
             fails(c.query("INSERT INTO t VALUES (1)"), REFUSED, "other")
             to_test()
             fails(c.query("USE nowhere"), 1049)
             fails(c.execute(elsewhere), REFUSED, "other")
             same("here", c.execute(c.prepare("UPDATE t SET n = n + 1")).affected, 3)
             to_other()
-        fails(c.query("USE test; DELETE FROM t WHERE id = 3; USE other; INSERT INTO t VALUES (1)"),
-              REFUSED, "other")
+        fails(c.query("USE test; DELETE FROM t WHERE id = 3; USE other; INSERT INTO t VALUES (1)"), REFUSED, "other")
 
 
 # ---- conflicts ----
+
 
 def a_conflict_is_1213_and_no_second_half_commits():
     c = Client(PROXIED)
@@ -629,8 +756,11 @@ def a_deadlocks_victim_commits_no_second_half():
     c, other = Client(PROXIED), Client(DIRECT)
     with rolled_back(c), ThreadPoolExecutor() as pool:
         c.run("BEGIN", "UPDATE t SET n = 0 WHERE id = 1")
-        other.run("BEGIN", "INSERT INTO other.t VALUES " + ",".join(f"({i})" for i in range(50)),
-                  "UPDATE t SET n = 0 WHERE id = 2")
+        other.run(
+            "BEGIN",
+            "INSERT INTO other.t VALUES " + ",".join(f"({i})" for i in range(50)),
+            "UPDATE t SET n = 0 WHERE id = 2",
+        )
         waiting = pool.submit(other.run, "UPDATE t SET n = 0 WHERE id = 1")
         fails(c.query("UPDATE t SET n = 1 WHERE id = 2"), 1213)
         waiting.result()
@@ -667,17 +797,24 @@ def a_wait_for_a_global_lock_can_be_ended():
 
 # ---- real clients ----
 
+
 def mysqldb_begins_with_autocommit_off():
-    script = ("import MySQLdb, sys\n"
-              "db = MySQLdb.connect('127.0.0.1', 'treaty', 'treaty', 'test', port=int(sys.argv[1]))\n"
-              "c = db.cursor()\n"
-              "c.execute('SELECT * FROM t')\n"
-              "c.execute('SET treaty_xid_once = %s', [sys.argv[2]])\n"
-              "print(c.executemany('INSERT INTO t (s) VALUES (%s)', ['x', 'y']), c.lastrowid)\n"
-              "db.commit()\n")
+    script = (
+        "import MySQLdb, sys\n"
+        "db = MySQLdb.connect('127.0.0.1', 'treaty', 'treaty', 'test', port=int(sys.argv[1]))\n"
+        "c = db.cursor()\n"
+        "c.execute('SELECT * FROM t')\n"
+        "c.execute('SET treaty_xid_once = %s', [sys.argv[2]])\n"
+        "print(c.executemany('INSERT INTO t (s) VALUES (%s)', ['x', 'y']), c.lastrowid)\n"
+        "db.commit()\n"
+    )
     with rolled_back() as xid:
-        done = subprocess.run(["/usr/bin/python3", "-c", script, str(proxy.ports["mysql"]), xid],
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            ["/usr/bin/python3", "-c", script, str(proxy.ports["mysql"]), xid],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         same(done.stderr, (done.stdout, len(table())), ("2 4\n", 5))
 
 
@@ -686,16 +823,24 @@ def connector_c_prepares_and_executes_in_one_trip():
     lib.mysql_init.restype = lib.mysql_stmt_init.restype = ctypes.c_void_p
     lib.mysql_stmt_error.restype = ctypes.c_char_p
     conn = ctypes.c_void_p(lib.mysql_init(None))
-    lib.mysql_real_connect(conn, b"127.0.0.1", b"treaty", b"treaty", b"test",
-                           proxy.ports["mysql"], None, ctypes.c_ulong(COMPRESS))
+    lib.mysql_real_connect(
+        conn, b"127.0.0.1", b"treaty", b"treaty", b"test", proxy.ports["mysql"], None, ctypes.c_ulong(COMPRESS)
+    )
     with rolled_back() as xid:
-        for sql in ("SELECT * FROM t", f"SET treaty_xid = '{xid}'", "DELETE FROM t WHERE id = 1",
-                    "SELECT * FROM t LIMIT 1 FOR UPDATE", "DELETE FROM t LIMIT 1"):
+        for sql in (
+            "SELECT * FROM t",
+            f"SET treaty_xid = '{xid}'",
+            "DELETE FROM t WHERE id = 1",
+            "SELECT * FROM t LIMIT 1 FOR UPDATE",
+            "DELETE FROM t LIMIT 1",
+        ):
             statement = ctypes.c_void_p(lib.mysql_stmt_init(conn))
             failed = lib.mariadb_stmt_execute_direct(statement, sql.encode(), ctypes.c_size_t(len(sql)))
-            check(sql, not failed and not (b"SELECT" in sql.encode()
-                                           and lib.mysql_stmt_store_result(statement)),
-                  lib.mysql_stmt_error(statement))
+            check(
+                sql,
+                not failed and not (b"SELECT" in sql.encode() and lib.mysql_stmt_store_result(statement)),
+                lib.mysql_stmt_error(statement),
+            )
             lib.mysql_stmt_close(statement)
         same("rows", len(table()), 1)
     lib.mysql_close(conn)
@@ -705,23 +850,26 @@ def authentication_passes_with_tls_on_either_side():
     password = "not-to-be-seen"
     if admin.mariadb:
         admin.run("INSTALL SONAME 'auth_ed25519'")
-        plugins = {p: f"VIA {p} USING PASSWORD('{password}')"
-                   for p in ("mysql_native_password", "ed25519")}
+        plugins = {p: f"VIA {p} USING PASSWORD('{password}')" for p in ("mysql_native_password", "ed25519")}
     else:
-        plugins = {p: f"WITH {p} BY '{password}'"
-                   for p in ("caching_sha2_password", "sha256_password")}
+        plugins = {p: f"WITH {p} BY '{password}'" for p in ("caching_sha2_password", "sha256_password")}
     for name, how in plugins.items():
-        admin.run(f"CREATE USER {name}@'127.0.0.1' IDENTIFIED {how}",
-                  f"GRANT ALL ON *.* TO {name}@'127.0.0.1'")
+        admin.run(f"CREATE USER {name}@'127.0.0.1' IDENTIFIED {how}", f"GRANT ALL ON *.* TO {name}@'127.0.0.1'")
     cert, key = make_certificate("proxy")
     for server_tls in (False, True):
-        p = w.proxy("--tls-cert-file", cert, "--tls-key-file", key, databases=[
-            RECORDED + (f"?ssl_ca={SERVER_CERT}" if server_tls else "?ssl=0")])
+        p = w.proxy(
+            "--tls-cert-file",
+            cert,
+            "--tls-key-file",
+            key,
+            databases=[RECORDED + (f"?ssl_ca={SERVER_CERT}" if server_tls else "?ssl=0")],
+        )
 
         def login(user, secret, *options, sql="SHOW STATUS LIKE 'Ssl_version'", p=p):
             dsn = f"mysql://{user}:{secret}@127.0.0.1:{p.ports['mysql']}/test"
-            return subprocess.run(client_command(dsn) + list(options), input=sql, text=True,
-                                  capture_output=True, check=False, timeout=90)
+            return subprocess.run(
+                client_command(dsn) + list(options), input=sql, text=True, capture_output=True, check=False, timeout=90
+            )
 
         for tls in ("--skip-ssl", f"--ssl-ca={cert}"):
             for user in plugins:
@@ -729,8 +877,14 @@ def authentication_passes_with_tls_on_either_side():
                 wrong = login(user, "wrong", tls)
                 check("a wrong password", "1045" in wrong.stderr, user, tls, wrong)
                 for done in (login(user, password, tls), login(user, password, tls)):
-                    check("a login", done.returncode == 0 and ("TLS" in done.stdout) == server_tls,
-                          user, tls, server_tls, done)
+                    check(
+                        "a login",
+                        done.returncode == 0 and ("TLS" in done.stdout) == server_tls,
+                        user,
+                        tls,
+                        server_tls,
+                        done,
+                    )
             with rolled_back() as xid:
                 done = login(user, password, tls, sql=f"SET treaty_xid = '{xid}'; DELETE FROM t")
                 same(done.stderr, table(), [])
@@ -738,8 +892,7 @@ def authentication_passes_with_tls_on_either_side():
             done = login(user, password, tls, "--default-auth=mysql_clear_password")
             check("a clear password is held back", "1251" in done.stderr, done)
         p.stop()
-    check("no password went in clear",
-          not any(password.encode() in s.up for s in recorder.sessions))
+    check("no password went in clear", not any(password.encode() in s.up for s in recorder.sessions))
     p = w.proxy(databases=[f"{RECORDED}?ssl_ca={cert}"])
     done = w.attempt(p.dsn["mysql"], "SELECT 1")
     check("another CA", "1429" in done.stderr and "certificate" in done.stderr, done)
@@ -747,8 +900,10 @@ def authentication_passes_with_tls_on_either_side():
 
 
 def a_function_is_held_to_its_declaration():
-    admin.run("CREATE FUNCTION fee(x int) RETURNS int READS SQL DATA"
-              " BEGIN IF x THEN UPDATE t SET n = n + x; END IF; RETURN x; END")
+    admin.run(
+        "CREATE FUNCTION fee(x int) RETURNS int READS SQL DATA"
+        " BEGIN IF x THEN UPDATE t SET n = n + x; END IF; RETURN x; END"
+    )
     read = "SELECT SQL_CALC_FOUND_ROWS fee(0), 1 / 0 FROM t LIMIT 2"
     with rolled_back() as xid:
         client = Client(PROXIED)
@@ -761,30 +916,47 @@ def a_function_is_held_to_its_declaration():
 
 
 WITH_CAPABILITIES = [
-    bytes_pass_untouched, pipelined_commands_stay_one_round_trip,
-    text_statements_answer_as_direct, prepared_statements_answer_as_direct,
-    several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
-    another_database_passes_and_is_refused_in_an_xid]
+    bytes_pass_untouched,
+    pipelined_commands_stay_one_round_trip,
+    text_statements_answer_as_direct,
+    prepared_statements_answer_as_direct,
+    several_statements_answer_as_direct,
+    what_was_sent_before_the_xid_counts,
+    another_database_passes_and_is_refused_in_an_xid,
+]
 ONCE = [
     bulk_executions_answer_as_direct,
-    savepoints_keep_the_undo_record, no_setting_commits_without_the_undo_record,
-    a_rejected_rollback_commits_nothing, a_rejected_commit_leaves_no_open_transaction,
-    a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
-    session_state_is_the_applications, a_read_after_a_lock_is_current,
-    nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
+    savepoints_keep_the_undo_record,
+    no_setting_commits_without_the_undo_record,
+    a_rejected_rollback_commits_nothing,
+    a_rejected_commit_leaves_no_open_transaction,
+    a_function_is_held_to_its_declaration,
+    insert_ignore_waits_for_a_truncated_duplicate,
+    session_state_is_the_applications,
+    a_read_after_a_lock_is_current,
+    nothing_reaches_the_server_unjudged,
+    once_lasts_for_one_local_transaction,
     once_outlasts_only_connector_js_own_statements,
-    a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,
-    a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,
-    a_local_transaction_has_one_xid, an_error_may_have_ended_the_transaction,
-    a_deadlocks_victim_commits_no_second_half, a_wait_for_a_global_lock_can_be_ended,
-    mysqldb_begins_with_autocommit_off, connector_c_prepares_and_executes_in_one_trip]
+    a_reset_forgets_the_xid_and_the_transaction,
+    a_conflict_is_1213_and_no_second_half_commits,
+    a_statement_is_judged_as_it_was_prepared,
+    a_bulk_execution_is_atomic,
+    round_trips_are_few,
+    a_local_transaction_has_one_xid,
+    an_error_may_have_ended_the_transaction,
+    a_deadlocks_victim_commits_no_second_half,
+    a_wait_for_a_global_lock_can_be_ended,
+    mysqldb_begins_with_autocommit_off,
+    connector_c_prepares_and_executes_in_one_trip,
+]
 LONG = [large_messages_pass_and_stream]
 # It empties MySQL's authentication cache, without which Client cannot log in.
 LAST = [authentication_passes_with_tls_on_either_side]
 
 chosen = sys.argv[5:] or [case.__name__ for case in WITH_CAPABILITIES + ONCE + LAST]
-for case, arguments in ([(case, [caps]) for case in WITH_CAPABILITIES for caps in (OLD, NEW)]
-                        + [(case, []) for case in ONCE + LONG + LAST]):
+for case, arguments in [(case, [caps]) for case in WITH_CAPABILITIES for caps in (OLD, NEW)] + [
+    (case, []) for case in ONCE + LONG + LAST
+]:
     if case.__name__ in chosen or chosen == ["all"]:
         print(case.__name__, *map(hex, arguments), flush=True)
         reset_table()

@@ -6,6 +6,7 @@ usage: proxy_pg.py SOURCE TREATYD TREATY TREATY_PROXY [CASE...]
 The oracle of the dialogues is the server itself: each runs directly, passing through
 and in a global transaction, and must get the same replies and leave the same rows.
 """
+
 import os
 import socket
 import ssl
@@ -17,8 +18,24 @@ import time
 
 from fixture import check, until
 from pg_wire import (
-    FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, fields, message,
-    packet, parse, query, run, status, text,
+    FLUSH,
+    SYNC,
+    Client,
+    Relay,
+    bind,
+    close,
+    column,
+    describe,
+    error,
+    execute,
+    fields,
+    message,
+    packet,
+    parse,
+    query,
+    run,
+    status,
+    text,
 )
 from proxy_world import ProxyWorld, with_port
 
@@ -38,8 +55,9 @@ admin.sql("CREATE DATABASE other")
 proxy = w.proxy("--lock-wait", "10min", "--retry-for", "10min", "--message-max", "1000000")
 VIA = proxy.dsn["postgresql"]
 relay = Relay(DIRECT)
-RELAYED = w.proxy("--lock-wait", "10min", "--retry-for", "10min",
-                  databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]).dsn["postgresql"]
+RELAYED = w.proxy(
+    "--lock-wait", "10min", "--retry-for", "10min", databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]
+).dsn["postgresql"]
 
 
 def rows():
@@ -47,8 +65,10 @@ def rows():
 
 
 def fill():
-    admin.sql("DELETE FROM t; DELETE FROM late; SELECT setval('t_id_seq', 10);"
-              "INSERT INTO t VALUES (1, 10, 'a'), (2, 20, 'b'), (3, 30, NULL)")
+    admin.sql(
+        "DELETE FROM t; DELETE FROM late; SELECT setval('t_id_seq', 10);"
+        "INSERT INTO t VALUES (1, 10, 'a'), (2, 20, 'b'), (3, 30, NULL)"
+    )
     return rows()
 
 
@@ -75,91 +95,152 @@ SET = "UPDATE t SET v = $1 WHERE id = $2"
 # other members of a tuple tell Client.send().
 DIALOGUES = {
     "simple statements": [
-        query(BUMP), query("INSERT INTO t (v) VALUES (5), (6) RETURNING v, s, id"), query(""),
-        query("-- ping"), query("DELETE FROM t WHERE id > 1"), query("SELECT * FROM t FOR UPDATE"),
-        query("COPY t TO STDOUT")],
+        query(BUMP),
+        query("INSERT INTO t (v) VALUES (5), (6) RETURNING v, s, id"),
+        query(""),
+        query("-- ping"),
+        query("DELETE FROM t WHERE id > 1"),
+        query("SELECT * FROM t FOR UPDATE"),
+        query("COPY t TO STDOUT"),
+    ],
     "errors and notices": [
-        query("UPDATE t SET v = -1"), query("INSERT INTO t VALUES (1, 1)"),
-        query("UPDATE t SET v = 'é'::text::int WHERE id = 2"), query("SELECT noisy(v) FROM t"),
-        query("INSERT INTO t (s, v) VALUES ('é', nothing)"), run(SET, "x", 1) + SYNC,
-        query("INSERT INTO t (v) VALUES (noisy(4))"), query("COMMIT")],
+        query("UPDATE t SET v = -1"),
+        query("INSERT INTO t VALUES (1, 1)"),
+        query("UPDATE t SET v = 'é'::text::int WHERE id = 2"),
+        query("SELECT noisy(v) FROM t"),
+        query("INSERT INTO t (s, v) VALUES ('é', nothing)"),
+        run(SET, "x", 1) + SYNC,
+        query("INSERT INTO t (v) VALUES (noisy(4))"),
+        query("COMMIT"),
+    ],
     "a Query is one transaction": [
         query(f"{BUMP}; SELECT v FROM t ORDER BY 1; INSERT INTO t (v) VALUES (1)"),
         query(f"{BUMP}; SELECT 'é'; INSERT INTO t (v) VALUES (nothing); SELECT 2"),
         query(f"{BUMP}; BEGIN; {BUMP}; COMMIT; {BUMP}; SELECT 1 / 0"),
-        query(f"{BUMP}; INSERT INTO late VALUES (1, 1), (2, 1)")],
+        query(f"{BUMP}; INSERT INTO late VALUES (1, 1), (2, 1)"),
+    ],
     "savepoints": [
-        query("BEGIN"), query(BUMP), query("SAVEPOINT a"), query("DELETE FROM t"),
-        query("UPDATE late SET u = 1 / 0"), query("SELECT 1"), query("SELECT 1; SELECT 2"),
-        run(SET, int4(1), int4(1), formats=[1]) + SYNC, query("ROLLBACK TO a"), query(BUMP),
-        query("COMMIT")],
-    "COMMIT of a failed transaction": [
-        query("BEGIN"), query(BUMP), query("SELECT 1 / 0"), query("COMMIT")],
+        query("BEGIN"),
+        query(BUMP),
+        query("SAVEPOINT a"),
+        query("DELETE FROM t"),
+        query("UPDATE late SET u = 1 / 0"),
+        query("SELECT 1"),
+        query("SELECT 1; SELECT 2"),
+        run(SET, int4(1), int4(1), formats=[1]) + SYNC,
+        query("ROLLBACK TO a"),
+        query(BUMP),
+        query("COMMIT"),
+    ],
+    "COMMIT of a failed transaction": [query("BEGIN"), query(BUMP), query("SELECT 1 / 0"), query("COMMIT")],
     "a deferred constraint fails COMMIT": [
-        query("BEGIN"), query("INSERT INTO late VALUES (1, 1), (2, 1)"), run("COMMIT") + SYNC],
+        query("BEGIN"),
+        query("INSERT INTO late VALUES (1, 1), (2, 1)"),
+        run("COMMIT") + SYNC,
+    ],
     "binary and mixed formats": [
         run(SET + " RETURNING id, s, v", int4(7), int4(2), formats=[1], results=[1, 0, 1]) + SYNC,
         run(SET + " RETURNING v", int4(8), 3, types=[23], formats=[1, 0], results=[1]) + SYNC,
         run("INSERT INTO t (v, s) VALUES ($1, $2) RETURNING s, id", None, "", results=[0, 1]) + SYNC,
-        run("DELETE FROM t WHERE id = $1 RETURNING *", int4(1), formats=[1], results=[1, 1, 0]) + SYNC],
+        run("DELETE FROM t WHERE id = $1 RETURNING *", int4(1), formats=[1], results=[1, 1, 0]) + SYNC,
+    ],
     "named statements": [
         parse(SET, "s") + describe("S", "s") + SYNC,
         *(bind(int4(n), int4(1), statement="s", formats=[1]) + execute() + SYNC for n in range(4)),
-        parse("SELECT 1", "s") + SYNC, bind(9, 2, statement="s") + execute() + SYNC,
+        parse("SELECT 1", "s") + SYNC,
+        bind(9, 2, statement="s") + execute() + SYNC,
         close("S", "s") + parse(ADD, "s") + bind(3, statement="s") + execute() + SYNC,
-        parse(BUMP, "n" * 63 + "a") + bind(statement="n" * 63 + "b") + execute() + SYNC],
+        parse(BUMP, "n" * 63 + "a") + bind(statement="n" * 63 + "b") + execute() + SYNC,
+    ],
     "the unnamed statement survives the engine": [
-        run(SET, 1, 1) + SYNC, bind(2, 2) + execute() + SYNC, describe("S") + SYNC,
+        run(SET, 1, 1) + SYNC,
+        bind(2, 2) + execute() + SYNC,
+        describe("S") + SYNC,
         parse("SELECT v FROM t ORDER BY id") + parse(BUMP, "s") + SYNC,
-        bind(statement="s") + execute() + SYNC, bind() + execute() + SYNC],
+        bind(statement="s") + execute() + SYNC,
+        bind() + execute() + SYNC,
+    ],
     "row limits": [
-        query("BEGIN"), parse("SELECT id FROM t ORDER BY id") + bind() + execute(limit=1) + SYNC,
-        parse("UPDATE t SET v = 0 RETURNING id", "s") + bind(statement="s", portal="p")
-        + execute("p", 2) + SYNC, execute(limit=1) + describe("P", "p") + execute("p", 1) + SYNC,
+        query("BEGIN"),
+        parse("SELECT id FROM t ORDER BY id") + bind() + execute(limit=1) + SYNC,
+        parse("UPDATE t SET v = 0 RETURNING id", "s") + bind(statement="s", portal="p") + execute("p", 2) + SYNC,
+        execute(limit=1) + describe("P", "p") + execute("p", 1) + SYNC,
         execute("p", 1) + execute("p") + close("P", "p") + execute() + SYNC,
-        parse(BUMP) + bind() + execute(limit=1) + SYNC, query("COMMIT")],
+        parse(BUMP) + bind() + execute(limit=1) + SYNC,
+        query("COMMIT"),
+    ],
     "Flush between the messages": [
-        (parse(SET + " RETURNING s") + describe("S") + FLUSH, "T"), (bind(4, 1) + FLUSH, "2"),
-        (describe("P") + FLUSH, "T"), (execute() + FLUSH, "C"), (run(ADD, 1) + FLUSH, "C"), SYNC,
-        run(BUMP) + FLUSH + SYNC],
-    "portals that are never executed": [
-        parse(BUMP) + bind(portal="a") + bind(portal="b") + SYNC, run(BUMP) + SYNC],
+        (parse(SET + " RETURNING s") + describe("S") + FLUSH, "T"),
+        (bind(4, 1) + FLUSH, "2"),
+        (describe("P") + FLUSH, "T"),
+        (execute() + FLUSH, "C"),
+        (run(ADD, 1) + FLUSH, "C"),
+        SYNC,
+        run(BUMP) + FLUSH + SYNC,
+    ],
+    "portals that are never executed": [parse(BUMP) + bind(portal="a") + bind(portal="b") + SYNC, run(BUMP) + SYNC],
     "two portals at once": [
-        parse(SET) + bind(1, 1, portal="a") + bind(2, 2, portal="b") + execute("b")
-        + execute("a") + SYNC],
+        parse(SET) + bind(1, 1, portal="a") + bind(2, 2, portal="b") + execute("b") + execute("a") + SYNC
+    ],
     "a pipeline is one transaction": [
         run(BUMP) + run("SELECT v FROM t WHERE id = 1") + run(ADD, 1) + SYNC,
         run("SELECT 1") + run(BUMP) + run(SET, -1, 2) + run(BUMP) + SYNC,
-        run(BUMP) + run("SELECT 1 / 0") + SYNC, run(BUMP) + parse("SELEC") + SYNC,
-        run("SELECT 1 / 0") + run(BUMP) + SYNC, run(BUMP) + run("SAVEPOINT a") + SYNC,
-        run(BUMP) + run("INSERT INTO late VALUES (1, 1), (2, 1)") + SYNC],
+        run(BUMP) + run("SELECT 1 / 0") + SYNC,
+        run(BUMP) + parse("SELEC") + SYNC,
+        run("SELECT 1 / 0") + run(BUMP) + SYNC,
+        run(BUMP) + run("SAVEPOINT a") + SYNC,
+        run(BUMP) + run("INSERT INTO late VALUES (1, 1), (2, 1)") + SYNC,
+    ],
     "transactions in a pipeline": [
         run("BEGIN") + run(BUMP) + run("COMMIT") + run(BUMP) + run("SELECT 1 / 0") + SYNC,
-        run("SELECT 1") + run(BUMP) + run("BEGIN") + run(BUMP) + SYNC, query("ROLLBACK"),
-        (run(BUMP) + SYNC + run(SET, -1, 1) + run(BUMP) + SYNC + run("SELECT 1") + SYNC
-         + query(BUMP), "Z", 4)],
+        run("SELECT 1") + run(BUMP) + run("BEGIN") + run(BUMP) + SYNC,
+        query("ROLLBACK"),
+        (run(BUMP) + SYNC + run(SET, -1, 1) + run(BUMP) + SYNC + run("SELECT 1") + SYNC + query(BUMP), "Z", 4),
+    ],
     "batches of inserts": [
         b"".join(run(ADD, n) for n in range(30)) + run("SELECT count(*) FROM t") + SYNC,
         parse(ADD, "s") + b"".join(bind(n, statement="s") + execute(limit=1) for n in range(30)) + SYNC,
-        query("BEGIN"), query(BUMP), query("SAVEPOINT a"),
+        query("BEGIN"),
+        query(BUMP),
+        query("SAVEPOINT a"),
         b"".join(run("INSERT INTO t VALUES ($1, noisy($2))", 100 + n, 5 - n) for n in range(9)) + SYNC,
-        query("ROLLBACK TO a"), query("COMMIT")],
+        query("ROLLBACK TO a"),
+        query("COMMIT"),
+    ],
     "cursors": [
-        query("BEGIN"), query("DECLARE c CURSOR FOR SELECT id FROM t ORDER BY id"),
-        describe("P", "c") + SYNC, query(BUMP), run("FETCH 2 FROM c") + SYNC, query("COMMIT")],
+        query("BEGIN"),
+        query("DECLARE c CURSOR FOR SELECT id FROM t ORDER BY id"),
+        describe("P", "c") + SYNC,
+        query(BUMP),
+        run("FETCH 2 FROM c") + SYNC,
+        query("COMMIT"),
+    ],
     "PREPARE in SQL": [
-        query("PREPARE p (int) AS UPDATE t SET v = $1 WHERE id = 2"), query("EXECUTE p (3)"),
-        parse(BUMP, "s") + SYNC, query("EXECUTE s"), query("DEALLOCATE s"),
-        parse("SELECT 1", "s") + bind(statement="s") + execute() + SYNC, query("DEALLOCATE ALL"),
-        query(BUMP)],
+        query("PREPARE p (int) AS UPDATE t SET v = $1 WHERE id = 2"),
+        query("EXECUTE p (3)"),
+        parse(BUMP, "s") + SYNC,
+        query("EXECUTE s"),
+        query("DEALLOCATE s"),
+        parse("SELECT 1", "s") + bind(statement="s") + execute() + SYNC,
+        query("DEALLOCATE ALL"),
+        query(BUMP),
+    ],
     "notices of Parse come once": [
-        query("SET standard_conforming_strings = off"), run(r"UPDATE t SET s = 'a\'b'") + SYNC,
-        bind() + execute() + SYNC, parse(r"UPDATE t SET s = 'c\'d'", "s") + SYNC,
-        bind(statement="s") + execute() + SYNC],
+        query("SET standard_conforming_strings = off"),
+        run(r"UPDATE t SET s = 'a\'b'") + SYNC,
+        bind() + execute() + SYNC,
+        parse(r"UPDATE t SET s = 'c\'d'", "s") + SYNC,
+        bind(statement="s") + execute() + SYNC,
+    ],
     "settings and encodings": [
-        query("SET client_encoding = 'LATIN1'"), run("UPDATE t SET s = $1", b"\xe9") + SYNC,
-        query(b"DELETE FROM t WHERE s = '\xe9' AND id = 1 RETURNING s"), query("BEGIN"),
-        query("SET LOCAL application_name = 'x'"), query(BUMP), query("COMMIT")],
+        query("SET client_encoding = 'LATIN1'"),
+        run("UPDATE t SET s = $1", b"\xe9") + SYNC,
+        query(b"DELETE FROM t WHERE s = '\xe9' AND id = 1 RETURNING s"),
+        query("BEGIN"),
+        query("SET LOCAL application_name = 'x'"),
+        query(BUMP),
+        query("COMMIT"),
+    ],
 }
 
 
@@ -202,16 +283,20 @@ def a_failing_write_is_acknowledged_as_direct():
     before, xid = fill(), w.begin()
     clients = Client(DIRECT), joined(xid)
     for request in (run(SET, -1, 1), run(ADD, "x"), run(ADD, 1) * 2 + run(ADD, -1)):
-        wanted, got = ([reply[0] for reply in c.send(request + SYNC) if reply[0] in "12CEZ"]
-                       for c in clients)
+        wanted, got = ([reply[0] for reply in c.send(request + SYNC) if reply[0] in "12CEZ"] for c in clients)
         check("ParseComplete and BindComplete", "E" in got and got == wanted, wanted, got)
     undone(xid, before)
 
 
 def a_migration_invalidates_a_prepared_result():
-    texts = {"u": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING *", "d": "DELETE FROM wide WHERE id = 9 RETURNING *",
-             "i": "INSERT INTO wide (n) VALUES (0) RETURNING *", "l": "SELECT * FROM wide WHERE id = 1 FOR UPDATE",
-             "named": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING n", "none": "UPDATE wide SET n = 0 WHERE id = 1"}
+    texts = {
+        "u": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING *",
+        "d": "DELETE FROM wide WHERE id = 9 RETURNING *",
+        "i": "INSERT INTO wide (n) VALUES (0) RETURNING *",
+        "l": "SELECT * FROM wide WHERE id = 1 FOR UPDATE",
+        "named": "UPDATE wide SET n = n + 1 WHERE id = 1 RETURNING n",
+        "none": "UPDATE wide SET n = 0 WHERE id = 1",
+    }
     uses = [bind(statement=name) + execute() + SYNC for name in texts]
     uses += [query("EXECUTE u"), query("BEGIN"), uses[0], query("COMMIT")]
     outcomes = []
@@ -225,9 +310,13 @@ def a_migration_invalidates_a_prepared_result():
         again = close("S", "u") + parse(texts["u"], "u") + uses[0]
         replies = [client.send(use) for use in (*uses, again)]
         # Drivers recognize the error by its routine.
-        outcomes.append(([(error(r), status(r), [body for kind, body in r if kind in "CD"]) for r in replies],
-                         [fields(body)["R"] for r in replies[:4] for kind, body in r if kind == "E"],
-                         column(admin.sql("SELECT wide::text FROM wide ORDER BY id"))))
+        outcomes.append(
+            (
+                [(error(r), status(r), [body for kind, body in r if kind in "CD"]) for r in replies],
+                [fields(body)["R"] for r in replies[:4] for kind, body in r if kind == "E"],
+                column(admin.sql("SELECT wide::text FROM wide ORDER BY id")),
+            )
+        )
         client.close()
         if xid:
             w.finish(xid, "rollback")
@@ -240,20 +329,31 @@ def bytes_pass_untouched():
     record = relay.of(client)
     start, answered = len(record.sent), len(record.received)
     copy = message("d", b"7\t7\t\\N\n") + message("c")
-    steps = [step for name in ("row limits", "a pipeline is one transaction", "named statements")
-             for step in DIALOGUES[name]]
-    steps += [(query("COPY t FROM STDIN"), "G"), copy, query("COPY t TO STDOUT"),
-              (run("COPY t FROM STDIN") + SYNC, "G"), copy + SYNC,
-              (run("COPY t FROM STDIN") + SYNC, "G"), message("f", text("no")) + SYNC,
-              message("F", struct.pack("!IHHH", 2026, 0, 0, 0)), message("B", b"bad") + SYNC, SYNC]
+    steps = [
+        step for name in ("row limits", "a pipeline is one transaction", "named statements") for step in DIALOGUES[name]
+    ]
+    steps += [
+        (query("COPY t FROM STDIN"), "G"),
+        copy,
+        query("COPY t TO STDOUT"),
+        (run("COPY t FROM STDIN") + SYNC, "G"),
+        copy + SYNC,
+        (run("COPY t FROM STDIN") + SYNC, "G"),
+        message("f", text("no")) + SYNC,
+        message("F", struct.pack("!IHHH", 2026, 0, 0, 0)),
+        message("B", b"bad") + SYNC,
+        SYNC,
+    ]
     fill()
     for step in steps:
         step = step if isinstance(step, tuple) else (step,)
         sent += step[0]
         received += client.send(*step)
     check("the server gets the client's bytes", record.sent[start:] == sent)
-    check("the client gets the server's bytes",
-          record.received[answered:] == b"".join(message(*reply) for reply in received))
+    check(
+        "the client gets the server's bytes",
+        record.received[answered:] == b"".join(message(*reply) for reply in received),
+    )
     before, xid = rows(), w.begin()
     client.sql(f"SET treaty_xid = '{xid}'")
     client.sql(BUMP)
@@ -269,29 +369,30 @@ def nothing_runs_unjudged():
     bound_delete = parse("DELETE FROM t RETURNING id") + bind(portal="p")
     hidden_delete = r"WITH a AS (SELECT '\'), d AS (DELETE FROM t RETURNING 1) SELECT 1 --') SELECT 1"
     for earlier, request, sqlstate in (
-            ([], message("F", struct.pack("!IHHH", wipe, 0, 0, 0)), "0A000"),
-            ([], query("COPY t FROM STDIN"), "0A000"),
-            ([], run("COPY t FROM STDIN") + SYNC, "0A000"),
-            ([], run("SELECT 1") + run("SELECT wipe()") + SYNC, "0A000"),
-            ([], query("SELECT 1; TRUNCATE t"), "0A000"),
-            ([], message("Q", b"SELECT 1\0; DELETE FROM t\0"), "08P01"),
-            ([], message("?"), "08P01"),
-            ([query("BEGIN"), parse("SELECT wipe()") + bind(portal="p") + SYNC],
-             execute("p") + SYNC, "25000"),
-            ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], execute("c") + SYNC, "34000"),
-            ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], query("FETCH c"), "25000"),
-            ([query("BEGIN")], bound_delete + query("MOVE FORWARD 1 p"), "0A000"),
-            ([query("BEGIN")], parse("FETCH p", "f") + bind(statement="f", portal="q") + bound_delete
-             + execute("q") + SYNC, "0A000"),
-            ([parse(hidden_delete, "s") + SYNC, query("SET standard_conforming_strings = off")],
-             use, "0A000"),
-            ([parse("UPDATE t SET s = 'é'", "s") + SYNC, query("SET client_encoding = LATIN1")],
-             use, "0A000"),
-            ([query("PREPARE s AS DELETE FROM t")], use, "26000"),
-            ([named, query("DEALLOCATE s"), query("PREPARE s AS DELETE FROM t")], use, "26000"),
-            ([parse("SELECT 1", "treaty_proxy") + SYNC], bind(statement="treaty_proxy") + SYNC, "42939"),
-            ([named, query(redefine)], use, "26000"),
-            ([named, query(f"DO $$BEGIN EXECUTE '{redefine}'; END$$")], use, "26000")):
+        ([], message("F", struct.pack("!IHHH", wipe, 0, 0, 0)), "0A000"),
+        ([], query("COPY t FROM STDIN"), "0A000"),
+        ([], run("COPY t FROM STDIN") + SYNC, "0A000"),
+        ([], run("SELECT 1") + run("SELECT wipe()") + SYNC, "0A000"),
+        ([], query("SELECT 1; TRUNCATE t"), "0A000"),
+        ([], message("Q", b"SELECT 1\0; DELETE FROM t\0"), "08P01"),
+        ([], message("?"), "08P01"),
+        ([query("BEGIN"), parse("SELECT wipe()") + bind(portal="p") + SYNC], execute("p") + SYNC, "25000"),
+        ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], execute("c") + SYNC, "34000"),
+        ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], query("FETCH c"), "25000"),
+        ([query("BEGIN")], bound_delete + query("MOVE FORWARD 1 p"), "0A000"),
+        (
+            [query("BEGIN")],
+            parse("FETCH p", "f") + bind(statement="f", portal="q") + bound_delete + execute("q") + SYNC,
+            "0A000",
+        ),
+        ([parse(hidden_delete, "s") + SYNC, query("SET standard_conforming_strings = off")], use, "0A000"),
+        ([parse("UPDATE t SET s = 'é'", "s") + SYNC, query("SET client_encoding = LATIN1")], use, "0A000"),
+        ([query("PREPARE s AS DELETE FROM t")], use, "26000"),
+        ([named, query("DEALLOCATE s"), query("PREPARE s AS DELETE FROM t")], use, "26000"),
+        ([parse("SELECT 1", "treaty_proxy") + SYNC], bind(statement="treaty_proxy") + SYNC, "42939"),
+        ([named, query(redefine)], use, "26000"),
+        ([named, query(f"DO $$BEGIN EXECUTE '{redefine}'; END$$")], use, "26000"),
+    ):
         client = Client(VIA)
         for step in earlier:
             check("before the xid", error(client.send(step)) is None, step)
@@ -313,10 +414,15 @@ def the_xid_lasts_as_it_was_set():
     before, xid, other = fill(), w.begin(), w.begin()
     once = f"SET treaty_xid_once = '{xid}'"
     client = Client(VIA)
-    replies = client.send(query(once) + parse(BUMP, "s") + describe("S", "s") + SYNC
-                          + (bind(statement="s") + execute() + SYNC) * 2, times=4)
-    check("once lasts for one statement", [r for r in replies if r[0] in "CE"][1][1] == b"UPDATE 1\0"
-          and error(replies) == "25000", replies)
+    replies = client.send(
+        query(once) + parse(BUMP, "s") + describe("S", "s") + SYNC + (bind(statement="s") + execute() + SYNC) * 2,
+        times=4,
+    )
+    check(
+        "once lasts for one statement",
+        [r for r in replies if r[0] in "CE"][1][1] == b"UPDATE 1\0" and error(replies) == "25000",
+        replies,
+    )
     replies = client.send(run("BEGIN") + run("SELECT 1") + run(once) + run(BUMP) + run(BUMP) + SYNC)
     check("behind an unsynced BEGIN", not error(replies) and status(replies) == "T", replies)
     replies = client.send(query(f"SET treaty_xid = '{other}'"))
@@ -326,8 +432,11 @@ def the_xid_lasts_as_it_was_set():
     check("once ends at COMMIT", error(replies) == "25000", replies)
     client.send(run(once) + run("BEGIN") + run(BUMP) + run("COMMIT") + run(once) + SYNC)
     client.sql(BUMP)
-    for value, chain in ((xid, query("COMMIT; BEGIN")), ("", query("COMMIT AND CHAIN")),
-                         ("", run("ROLLBACK AND CHAIN") + SYNC)):
+    for value, chain in (
+        (xid, query("COMMIT; BEGIN")),
+        ("", query("COMMIT AND CHAIN")),
+        ("", run("ROLLBACK AND CHAIN") + SYNC),
+    ):
         client.sql(f"SET treaty_xid_once = '{value}'")
         client.sql("BEGIN")
         check("a chain", status(client.send(chain)) == "T", chain)
@@ -358,19 +467,20 @@ def the_xid_lasts_as_it_was_set():
 
 def the_startup_option_joins():
     before, xid = fill(), w.begin()
-    for parameters in ({"treaty_xid": xid}, {"options": f"-c treaty_xid={xid}"},
-                       {"options": f"-c work_mem=5MB  --Treaty-Xid={xid} -c search_path=public,\\ x"},
-                       {"options": f"-ctreaty_xid={xid}", "minor": 2}):
+    for parameters in (
+        {"treaty_xid": xid},
+        {"options": f"-c treaty_xid={xid}"},
+        {"options": f"-c work_mem=5MB  --Treaty-Xid={xid} -c search_path=public,\\ x"},
+        {"options": f"-ctreaty_xid={xid}", "minor": 2},
+    ):
         client = Client(VIA, **parameters)
         client.sql(BUMP)
         if "work_mem" in str(parameters):
-            check("other options stay", column(client.sql("SHOW work_mem; SHOW search_path"))
-                  == ["5MB", "public, x"])
+            check("other options stay", column(client.sql("SHOW work_mem; SHOW search_path")) == ["5MB", "public, x"])
     undone(xid, before)
     check("a bad xid", error(Client(VIA, treaty_xid="x").greeting) == "25000")
     check("a server refuses it", error(Client(DIRECT, treaty_xid=xid).greeting) == "42704")
-    check("replication with an xid",
-          error(Client(VIA, treaty_xid=xid, replication="database").greeting) == "0A000")
+    check("replication with an xid", error(Client(VIA, treaty_xid=xid, replication="database").greeting) == "0A000")
     client = Client(VIA, replication="database")
     client.sql("IDENTIFY_SYSTEM")
     check("replication", error(client.send(query(f"SET treaty_xid = '{xid}'"))) == "0A000")
@@ -387,8 +497,12 @@ def backend(client):
 
 def await_lock_wait(client):
     client.socket.sendall(query(BUMP))
-    until("it waits", lambda: column(admin.sql(
-        f"SELECT 1 FROM pg_stat_activity WHERE pid = {backend(client)} AND wait_event = 'PgSleep'")))
+    until(
+        "it waits",
+        lambda: column(
+            admin.sql(f"SELECT 1 FROM pg_stat_activity WHERE pid = {backend(client)} AND wait_event = 'PgSleep'")
+        ),
+    )
 
 
 def cancel_ends_a_wait(client):
@@ -440,8 +554,10 @@ def conflicts_and_waits():
     client = joined(xid)
     await_lock_wait(client)
     client.close()
-    until("a closed socket ends the wait", lambda: not column(admin.sql(
-        f"SELECT 1 FROM pg_stat_activity WHERE pid = {backend(client)}")))
+    until(
+        "a closed socket ends the wait",
+        lambda: not column(admin.sql(f"SELECT 1 FROM pg_stat_activity WHERE pid = {backend(client)}")),
+    )
     client = joined(xid)
     await_lock_wait(client)
     admin.sql(f"SELECT pg_terminate_backend({backend(client)})")
@@ -470,14 +586,16 @@ def round_trips_are_few():
     record = relay.of(client)
     client.send(parse(SET, "s") + SYNC)
     for what, request, most in (
-            ("SET", query(f"SET treaty_xid = '{xid}'"), 0),
-            ("extended SET", run(f"SET treaty_xid = '{xid}'") + SYNC, 0),
-            ("SELECT", run("SELECT v FROM t") + SYNC, 1),
-            ("20 SELECTs", run("SELECT v FROM t") * 20 + SYNC, 1),
-            ("UPDATE", query(BUMP), 2), ("extended UPDATE", run(SET, 1, 1) + SYNC, 2),
-            ("prepared UPDATE", bind(1, 1, statement="s") + execute() + SYNC, 2),
-            ("INSERT", run(ADD, 1) + SYNC, 2),
-            ("100 INSERTs", run(ADD, 1) * 100 + SYNC, 6)):
+        ("SET", query(f"SET treaty_xid = '{xid}'"), 0),
+        ("extended SET", run(f"SET treaty_xid = '{xid}'") + SYNC, 0),
+        ("SELECT", run("SELECT v FROM t") + SYNC, 1),
+        ("20 SELECTs", run("SELECT v FROM t") * 20 + SYNC, 1),
+        ("UPDATE", query(BUMP), 2),
+        ("extended UPDATE", run(SET, 1, 1) + SYNC, 2),
+        ("prepared UPDATE", bind(1, 1, statement="s") + execute() + SYNC, 2),
+        ("INSERT", run(ADD, 1) + SYNC, 2),
+        ("100 INSERTs", run(ADD, 1) * 100 + SYNC, 6),
+    ):
         trips = []
         # Caches must warm up, and each second the engine looks at the catalog again.
         while len(trips) < 10 and min(trips, default=99) > most:
@@ -519,9 +637,26 @@ def large_messages():
 
 def certificate(name):
     cert, key = (os.path.join(w.folder, name + ending) for ending in (".crt", ".key"))
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-                    "-nodes", "-subj", "/CN=" + name, "-keyout", key, "-out", cert],
-                   check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            "/CN=" + name,
+            "-keyout",
+            key,
+            "-out",
+            cert,
+        ],
+        check=True,
+        capture_output=True,
+    )
     return cert, key
 
 
@@ -530,8 +665,10 @@ def secure_the_server(cert, key):
     for source, name in (cert, "server.crt"), (key, "server.key"):
         subprocess.run(["install", "-m600", f"-o{os.stat(data).st_uid}", source, f"{data}/{name}"], check=True)
     with open(data + "/pg_hba.conf", "w", encoding="ascii") as hba:
-        hba.write("host all scram 127.0.0.1/32 scram-sha-256\nhost all old 127.0.0.1/32 md5\n"
-                  "host all treaty 127.0.0.1/32 trust\n")
+        hba.write(
+            "host all scram 127.0.0.1/32 scram-sha-256\nhost all old 127.0.0.1/32 md5\n"
+            "host all treaty 127.0.0.1/32 trust\n"
+        )
     admin.sql("CREATE ROLE scram SUPERUSER LOGIN PASSWORD 'right'")
     admin.sql("SET password_encryption = md5; CREATE ROLE old SUPERUSER LOGIN PASSWORD 'right'")
     admin.sql("ALTER SYSTEM SET ssl = on")
@@ -545,33 +682,48 @@ def authentication_and_tls():
     before, xid = fill(), w.begin()
 
     def start(keys, sslmode):
-        return w.proxy("--tls-cert-file", keys[0], "--tls-key-file", keys[1], "--lock-wait", "10min",
-                       databases=[f"{DIRECT}?sslmode={sslmode}"]).dsn["postgresql"]
+        return w.proxy(
+            "--tls-cert-file",
+            keys[0],
+            "--tls-key-file",
+            keys[1],
+            "--lock-wait",
+            "10min",
+            databases=[f"{DIRECT}?sslmode={sslmode}"],
+        ).dsn["postgresql"]
 
     same, another, plain = start(own, "require"), start(other, "require"), start(other, "disable")
     for dsn, user, options, outcome in (
-            (same, "scram:right", "sslmode=disable", "t"),
-            (same, "scram:right", "sslmode=require&channel_binding=require", "t"),
-            (same, "old:right", "sslmode=require", "t"),
-            (plain, "scram:right", "sslmode=require", "f"),
-            (another, "scram:right", "sslmode=require&channel_binding=disable", "t"),
-            (another, "scram:right", "sslmode=require", "channel binding"),
-            (same, "scram:wrong", "sslmode=require", "password authentication failed"),
-            (plain, "old:wrong", "sslmode=disable", "password authentication failed")):
-        done = w.attempt(f"{dsn.replace('treaty@', user + '@')}?{options}",
-                         f"SET treaty_xid = '{xid}'; {BUMP};"
-                         "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
-        check(f"{user} with {options}", done.stdout == outcome + "\n" if len(outcome) == 1
-              else outcome in done.stderr, done.stdout, done.stderr)
+        (same, "scram:right", "sslmode=disable", "t"),
+        (same, "scram:right", "sslmode=require&channel_binding=require", "t"),
+        (same, "old:right", "sslmode=require", "t"),
+        (plain, "scram:right", "sslmode=require", "f"),
+        (another, "scram:right", "sslmode=require&channel_binding=disable", "t"),
+        (another, "scram:right", "sslmode=require", "channel binding"),
+        (same, "scram:wrong", "sslmode=require", "password authentication failed"),
+        (plain, "old:wrong", "sslmode=disable", "password authentication failed"),
+    ):
+        done = w.attempt(
+            f"{dsn.replace('treaty@', user + '@')}?{options}",
+            f"SET treaty_xid = '{xid}'; {BUMP};SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+        )
+        check(
+            f"{user} with {options}",
+            done.stdout == outcome + "\n" if len(outcome) == 1 else outcome in done.stderr,
+            done.stdout,
+            done.stderr,
+        )
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname = False
     tls.load_verify_locations(own[0])
     cancel_ends_a_wait(joined(w.begin(), same, tls=tls, minor=2))
-    tools = python_env(w.source + "/build/clients/python",
-                       w.source + "/tests/clients/python/requirements.txt")
-    done = subprocess.run([tools + "/python", w.source + "/tests/live/script/proxy_psycopg.py",
-                           same, xid, w.begin()], check=False, timeout=90)
+    tools = python_env(w.source + "/build/clients/python", w.source + "/tests/clients/python/requirements.txt")
+    done = subprocess.run(
+        [tools + "/python", w.source + "/tests/live/script/proxy_psycopg.py", same, xid, w.begin()],
+        check=False,
+        timeout=90,
+    )
     check("psycopg", done.returncode == 0 and len(rows()) == 103, rows())
     undone(xid, before)
 
@@ -594,24 +746,45 @@ def hidden_writes_do_not_commit():
     hidden, harmless = "SELECT 1 ### 2", "SELECT nextval('t_id_seq')"
     for read in hidden, harmless:
         for requests, groups in (
-                (query(read), 1), (query(f"SELECT 1; {read}"), 1), (run(read) + SYNC, 1),
-                (query(f"COPY ({read}) TO STDOUT"), 1), (query(read) * 3, 3),
-                ((run("SELECT 1") + run(read) + SYNC) * 3, 3),
-                (query("SELECT 1") + run(read) + SYNC + query(read), 3),
-                (parse(read) + bind() + execute(limit=1) + FLUSH + execute() + SYNC, 1),
-                (run(read) + run(BUMP) + SYNC, 1), (run(BUMP) + run(read) + SYNC, 1),
-                (query(f"{read}; {BUMP}"), 1),
-                (query("BEGIN") + query(read) + query("COMMIT"), 3),
-                (run("BEGIN") + run("SHOW work_mem") + run(read) + run("COMMIT") + SYNC, 1),
-                (query("BEGIN") + query(read) + query("SET treaty_xid = ''")
-                 + query("COMMIT AND CHAIN") + query("COMMIT")
-                 + query(f"SET treaty_xid = '{xid}'"), 6),
-                (query("BEGIN") + query(read) + query("SET treaty_xid = ''") + query("COMMIT")
-                 + query(f"SET treaty_xid = '{xid}'"), 5)):
+            (query(read), 1),
+            (query(f"SELECT 1; {read}"), 1),
+            (run(read) + SYNC, 1),
+            (query(f"COPY ({read}) TO STDOUT"), 1),
+            (query(read) * 3, 3),
+            ((run("SELECT 1") + run(read) + SYNC) * 3, 3),
+            (query("SELECT 1") + run(read) + SYNC + query(read), 3),
+            (parse(read) + bind() + execute(limit=1) + FLUSH + execute() + SYNC, 1),
+            (run(read) + run(BUMP) + SYNC, 1),
+            (run(BUMP) + run(read) + SYNC, 1),
+            (query(f"{read}; {BUMP}"), 1),
+            (query("BEGIN") + query(read) + query("COMMIT"), 3),
+            (run("BEGIN") + run("SHOW work_mem") + run(read) + run("COMMIT") + SYNC, 1),
+            (
+                query("BEGIN")
+                + query(read)
+                + query("SET treaty_xid = ''")
+                + query("COMMIT AND CHAIN")
+                + query("COMMIT")
+                + query(f"SET treaty_xid = '{xid}'"),
+                6,
+            ),
+            (
+                query("BEGIN")
+                + query(read)
+                + query("SET treaty_xid = ''")
+                + query("COMMIT")
+                + query(f"SET treaty_xid = '{xid}'"),
+                5,
+            ),
+        ):
             replies = client.send(requests, times=groups)
             states = {fields(body)["C"] for kind, body in replies if kind == "E"}
-            check("only a write is refused", states == ({"0A000"} if read == hidden else set())
-                  and status(replies) == "I", requests, replies)
+            check(
+                "only a write is refused",
+                states == ({"0A000"} if read == hidden else set()) and status(replies) == "I",
+                requests,
+                replies,
+            )
             check("nothing is committed", read == harmless or rows() == before, requests)
     undone(xid, before)
 
@@ -620,24 +793,42 @@ def pgbench_is_undone():
     before, xid = fill(), w.begin()
     script = os.path.join(w.folder, "pgbench.sql")
     with open(script, "w", encoding="ascii") as out:
-        out.write("\\set v random(1, 9)\nUPDATE t SET v = :v WHERE id = 1;\n\\startpipeline\n"
-                  + "INSERT INTO t (v) VALUES (:v);\n" * 5 + "SELECT 1;\n\\endpipeline\n"
-                  "BEGIN;\nDELETE FROM t WHERE id = 2;\nEND;\n")
+        out.write(
+            "\\set v random(1, 9)\nUPDATE t SET v = :v WHERE id = 1;\n\\startpipeline\n"
+            + "INSERT INTO t (v) VALUES (:v);\n" * 5
+            + "SELECT 1;\n\\endpipeline\n"
+            "BEGIN;\nDELETE FROM t WHERE id = 2;\nEND;\n"
+        )
     for mode in "extended", "prepared":
-        done = subprocess.run(["pgbench", "-n", "-t3", "-M", mode, "-f", script, VIA], check=False,
-                              env=os.environ | {"PGOPTIONS": f"-c treaty_xid={xid}"},
-                              capture_output=True, text=True, timeout=90)
+        done = subprocess.run(
+            ["pgbench", "-n", "-t3", "-M", mode, "-f", script, VIA],
+            check=False,
+            env=os.environ | {"PGOPTIONS": f"-c treaty_xid={xid}"},
+            capture_output=True,
+            text=True,
+            timeout=90,
+        )
         check("pgbench -M " + mode, done.returncode == 0, done.stderr)
     check("its rows", len(rows()) == 32, rows())
     undone(xid, before)
 
 
-for case in (dialogues_are_as_direct, bytes_pass_untouched, nothing_runs_unjudged,
-             the_xid_lasts_as_it_was_set, the_startup_option_joins, conflicts_and_waits,
-             hidden_writes_do_not_commit,
-             notifications_arrive, round_trips_are_few, large_messages, pgbench_is_undone,
-             a_failing_write_is_acknowledged_as_direct, a_migration_invalidates_a_prepared_result,
-             authentication_and_tls):
+for case in (
+    dialogues_are_as_direct,
+    bytes_pass_untouched,
+    nothing_runs_unjudged,
+    the_xid_lasts_as_it_was_set,
+    the_startup_option_joins,
+    conflicts_and_waits,
+    hidden_writes_do_not_commit,
+    notifications_arrive,
+    round_trips_are_few,
+    large_messages,
+    pgbench_is_undone,
+    a_failing_write_is_acknowledged_as_direct,
+    a_migration_invalidates_a_prepared_result,
+    authentication_and_tls,
+):
     if case.__name__ in sys.argv[5:] or not sys.argv[5:]:
         print(case.__name__, flush=True)
         case()

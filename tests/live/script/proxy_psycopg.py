@@ -2,6 +2,7 @@
 
 usage: proxy_psycopg.py DSN XID OTHER_XID
 """
+
 import sys
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -29,8 +30,11 @@ with conn.transaction(), conn.cursor("on_server") as cursor:
 rival = join(other, sslmode="require", max_protocol_version="latest")
 rival.autocommit = False
 rival.execute("DELETE FROM t WHERE id = 2")
-for sql, sqlstate in (("SELECT v FROM t WHERE id = 1 FOR UPDATE", "40001"),
-                      ("DELETE FROM t WHERE id = 3", "25P02"), ("COMMIT", "25P02")):
+for sql, sqlstate in (
+    ("SELECT v FROM t WHERE id = 1 FOR UPDATE", "40001"),
+    ("DELETE FROM t WHERE id = 3", "25P02"),
+    ("COMMIT", "25P02"),
+):
     try:
         rival.execute(sql)
         sys.exit("no error: " + sql)

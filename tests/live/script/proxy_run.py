@@ -3,6 +3,7 @@
 
 usage: proxy_run.py SOURCE TREATYD TREATY TREATY_PROXY
 """
+
 import os
 import signal
 import subprocess
@@ -18,8 +19,7 @@ for dsn in w.dsn.values():
     w.sql(dsn, "CREATE DATABASE second")
     direct += [dsn, dsn.rpartition("/")[0] + "/second"]
 for dsn in direct:
-    w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int);"
-               "INSERT INTO account VALUES (1, 0)")
+    w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int);INSERT INTO account VALUES (1, 0)")
 ADD = "UPDATE account SET balance = balance + {} WHERE id = 1"
 WRITE = f"""set -e
 psql -qX -c '{ADD.format(1)}'
@@ -32,10 +32,24 @@ PAUSE = 'echo "$TREATY_XID $PGHOST"; read line'
 
 def start(script, *options, databases=direct):
     return subprocess.Popen(
-        [w.tc.program, "run", "--coordinator", w.coordinator, *options,
-         *(f"--database={dsn}" for dsn in databases), "--", "sh", "-c", script],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-        env=w.tc.environment())
+        [
+            w.tc.program,
+            "run",
+            "--coordinator",
+            w.coordinator,
+            *options,
+            *(f"--database={dsn}" for dsn in databases),
+            "--",
+            "sh",
+            "-c",
+            script,
+        ],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        env=w.tc.environment(),
+    )
 
 
 def ends(what, run, status, says="", wait=False):
@@ -79,25 +93,39 @@ ends("a signal rolls back, whatever the command exits with", run, 128 + signal.S
 ends("a timeout", start("exec sleep 90", "--timeout=200ms"), 124, "exceeded --timeout")
 ends("a command that is killed", start(WRITE + "kill -9 $$"), 128 + signal.SIGKILL)
 
-ends("a background process that is still connected", start(
-    f"{{ {{ echo '{ADD.format(1)}; SELECT 1;'; cat <&3; }} | psql -qX & }} 3<&0 | read line"),
-    121, "background process", wait=True)
+ends(
+    "a background process that is still connected",
+    start(f"{{ {{ echo '{ADD.format(1)}; SELECT 1;'; cat <&3; }} | psql -qX & }} 3<&0 | read line"),
+    121,
+    "background process",
+    wait=True,
+)
 
 run, xid, _ = paused()
 w.tc.decide(xid, "rollback")
 ends("success, but rolled back by an operator", run, 121, "is rolled back")
-ends("a local transaction that is left open", start(WRITE + f"psql -qX -c BEGIN -c '{ADD.format(5)}'"), 121,
-     "a local transaction on")
+ends(
+    "a local transaction that is left open",
+    start(WRITE + f"psql -qX -c BEGIN -c '{ADD.format(5)}'"),
+    121,
+    "a local transaction on",
+)
 balances_are("all of these are undone", [1, 2, 3, 4])
 
-ends("libpq cannot bypass the proxy", start(f"psql -X {direct[0]} -c 'SELECT 1'"), 2,
-     'unrecognized configuration parameter "treaty_xid"')
-ends("a connection cannot leave the xid", start("mariadb -e \"SET treaty_xid = ''\""), 1,
-     "cannot leave it")
-ends("refusals that the command ignores", start("psql -X -c 'TRUNCATE account'; true"), 0,
-     "1 of its statements were refused")
-ends("a database that is missing", start("echo ran >&2", databases=[direct[0] + "x"]), 125,
-     "does not exist")
+ends(
+    "libpq cannot bypass the proxy",
+    start(f"psql -X {direct[0]} -c 'SELECT 1'"),
+    2,
+    'unrecognized configuration parameter "treaty_xid"',
+)
+ends("a connection cannot leave the xid", start("mariadb -e \"SET treaty_xid = ''\""), 1, "cannot leave it")
+ends(
+    "refusals that the command ignores",
+    start("psql -X -c 'TRUNCATE account'; true"),
+    0,
+    "1 of its statements were refused",
+)
+ends("a database that is missing", start("echo ran >&2", databases=[direct[0] + "x"]), 125, "does not exist")
 done = w.tc.treaty("run", "--coordinator", w.coordinator, "--database", direct[0], "--", "/nothing")
 check("a command that is missing", done.returncode == 127, done.stderr)
 

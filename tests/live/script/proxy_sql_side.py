@@ -3,6 +3,7 @@
 
 usage: proxy_sql_side.py SOURCE TREATYD TREATY TREATY_PROXY
 """
+
 import json
 import subprocess
 import sys
@@ -17,12 +18,15 @@ from proxy_world import KINDS, ProxyWorld, client_command  # noqa: E402
 w = ProxyWorld(*sys.argv[1:5])
 WIDE = [f"t{i:02}_{'x' * 56}" for i in range(18)]
 for direct in w.dsn.values():
-    w.sql(direct, """
+    w.sql(
+        direct,
+        """
         CREATE TABLE account (id int PRIMARY KEY, note varchar(20));
         CREATE TABLE card (id int PRIMARY KEY, account int,
                            FOREIGN KEY (account) REFERENCES account (id) ON DELETE CASCADE);
         INSERT INTO account VALUES (1, ''), (2, ''), (3, ''), (4, '');
-        INSERT INTO card VALUES (1, 4), (2, 4);""")
+        INSERT INTO card VALUES (1, 4), (2, 4);""",
+    )
 proxy = w.proxy("--require-xid", "--lock-wait=200ms")
 patient = w.proxy("--lock-wait=60s")
 
@@ -49,27 +53,45 @@ def statements(branch: dict[str, Any]) -> list[tuple[str, str, int, int]]:
 
 
 def a_branch_shows_its_statements(kind: str) -> None:
-    xid = write(kind, """BEGIN;
+    xid = write(
+        kind,
+        """BEGIN;
         UPDATE account SET note = 's3cr3t' WHERE id < 3;
         INSERT INTO account VALUES (5, 's3cr3t');
         UPDATE account SET note = 's3cr3t' WHERE id = 3;
         SAVEPOINT s; INSERT INTO card VALUES (3, 1); ROLLBACK TO SAVEPOINT s;
         DELETE FROM account WHERE id = 4;
-        COMMIT;""")
+        COMMIT;""",
+    )
     [branch] = w.tc.api("transactions/" + xid)["branches"]
-    check("verbs, tables and rows", statements(branch) == [
-        ("DELETE", "account", 1, 1), ("DELETE (cascade)", "card", 2, 1),
-        ("INSERT", "account", 1, 1), ("UPDATE", "account", 3, 2)], branch)
-    check("the client", (branch["database"], branch["sql"]["user"], branch["sql"]["application_name"])
-          == (database(kind), "treaty", "psql" if kind == "postgresql" else "mysql"), branch)
+    check(
+        "verbs, tables and rows",
+        statements(branch)
+        == [
+            ("DELETE", "account", 1, 1),
+            ("DELETE (cascade)", "card", 2, 1),
+            ("INSERT", "account", 1, 1),
+            ("UPDATE", "account", 3, 2),
+        ],
+        branch,
+    )
+    check(
+        "the client",
+        (branch["database"], branch["sql"]["user"], branch["sql"]["application_name"])
+        == (database(kind), "treaty", "psql" if kind == "postgresql" else "mysql"),
+        branch,
+    )
     w.tc.stop()
     w.tc.start()
     check("locks name the database", {x["database"] for x in w.tc.api("locks")["locks"]} == {database(kind)})
     past = archived(xid)
     check("it survives a restart, and is archived", past["branches"][0]["sql"] == branch["sql"], past)
     shown = w.tc.good("tx", "show", xid)
-    check("the CLI shows it", f"on {database(kind)}, user treaty" in shown
-          and "UPDATE account: 3 rows in 2 statements" in shown, shown)
+    check(
+        "the CLI shows it",
+        f"on {database(kind)}, user treaty" in shown and "UPDATE account: 3 rows in 2 statements" in shown,
+        shown,
+    )
     check("no literal is shown", "s3cr3t" not in shown + json.dumps([branch, past]))
 
 
@@ -77,11 +99,14 @@ def only_written_rows_count(kind: str) -> None:
     cases = {
         "postgresql": {
             "INSERT INTO account VALUES (1, 'a'), (6, 'a') ON CONFLICT DO NOTHING": [("INSERT", "account", 1, 1)],
-            "INSERT INTO account VALUES (1, 'b'), (7, 'b') ON CONFLICT (id) DO UPDATE SET note = 'b'":
-                [("INSERT", "account", 2, 1)],
+            "INSERT INTO account VALUES (1, 'b'), (7, 'b') ON CONFLICT (id) DO UPDATE SET note = 'b'": [
+                ("INSERT", "account", 2, 1)
+            ],
             "UPDATE account a SET note = 'j' FROM card c WHERE c.account = a.id": [("UPDATE", "account", 1, 1)],
-            "WITH gone AS (DELETE FROM card) UPDATE account SET note = 'd' WHERE id = 1":
-                [("DELETE", "card", 2, 1), ("UPDATE", "account", 1, 1)],
+            "WITH gone AS (DELETE FROM card) UPDATE account SET note = 'd' WHERE id = 1": [
+                ("DELETE", "card", 2, 1),
+                ("UPDATE", "account", 1, 1),
+            ],
         },
         "mysql": {
             "INSERT IGNORE INTO account VALUES (1, 'a'), (6, 'a')": [("INSERT", "account", 1, 1)],
@@ -128,13 +153,22 @@ def refusals_are_logged_and_counted(kind: str) -> None:
     literal = "$x$s3cr3t$x$" if kind == "postgresql" else '"s3cr3t"'
     refused = f"CREATE TABLE t AS /* s3cr3t */ SELECT 'it''s s3cr3t', {literal}, 4711;\n"
     go_on = ["-v", "ON_ERROR_STOP=0"] if kind == "postgresql" else ["--force", "--comments"]
-    subprocess.run(client_command(proxy.dsn[kind]) + go_on, text=True, capture_output=True, check=False, timeout=90,
-                   input=f"SET treaty_xid = '{xid}';\n" + refused * 100)
+    subprocess.run(
+        client_command(proxy.dsn[kind]) + go_on,
+        text=True,
+        capture_output=True,
+        check=False,
+        timeout=90,
+        input=f"SET treaty_xid = '{xid}';\n" + refused * 100,
+    )
     windows = 1 + (time.monotonic() - began) // 10
     w.attempt(proxy.dsn[kind], f"UPDATE account SET note = '{'s3cr3t ' * 1000}'")
     counts = [proxy.metric("treaty_proxy_refusals_total", protocol=kind, reason=r) for r in ("unsupported", "no_xid")]
-    check("all are counted, and lock conflicts are not", counts == [100, 1]
-          and proxy.metric("treaty_proxy_refusals_total", protocol=kind) == 101, counts)
+    check(
+        "all are counted, and lock conflicts are not",
+        counts == [100, 1] and proxy.metric("treaty_proxy_refusals_total", protocol=kind) == 101,
+        counts,
+    )
     lines = logged("unsupported")
     check("the log is rate-limited", 10 <= len(lines) <= 10 * windows, proxy.log())
     for part in xid, "user=treaty", "client=127.0.0.1", "CREATE TABLE t AS SELECT ?, ?, ?", "cannot be undone":
@@ -148,8 +182,11 @@ def a_large_branch_is_cut(kind: str) -> None:
     inserts = "".join(f"INSERT INTO s.{t} VALUES ({i});" for i in (1, 2) for t in WIDE)
     [branch] = archived(write(kind, f"SET application_name = 'import'; BEGIN; {inserts} COMMIT;"))["branches"]
     kept = statements(branch)
-    check("the first tables are kept", len(kept) > 8
-          and kept == [("INSERT", "s." + t, 2, 2) for t in WIDE[:len(kept)]], kept)
+    check(
+        "the first tables are kept",
+        len(kept) > 8 and kept == [("INSERT", "s." + t, 2, 2) for t in WIDE[: len(kept)]],
+        kept,
+    )
     check("the rest is counted", branch["sql"]["omitted"] == 2 * (len(WIDE) - len(kept)) > 0, branch)
     check("the application name is the current one", branch["sql"]["application_name"] == "import", branch)
 

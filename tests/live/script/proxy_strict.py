@@ -3,6 +3,7 @@
 
 usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY
 """
+
 import os
 import signal
 import subprocess
@@ -41,7 +42,8 @@ DELIMITER //
 CREATE FUNCTION topped() RETURNS int DETERMINISTIC MODIFIES SQL DATA BEGIN {TOP_UP} RETURN 1; END//
 CREATE PROCEDURE late() BEGIN UPDATE card SET n = 7; {TOP_UP} END//
 CREATE PROCEDURE commits() BEGIN {TOP_UP} COMMIT; SELECT 1; SELECT 2; END//
-"""}
+""",
+}
 
 
 class Client:
@@ -49,8 +51,13 @@ class Client:
 
     def __init__(self, dsn: str) -> None:
         comments = ["--comments"] if dsn.startswith("mysql") else []
-        self.process = subprocess.Popen(client_command(dsn) + comments, stdin=subprocess.PIPE, text=True,
-                                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.process = subprocess.Popen(
+            client_command(dsn) + comments,
+            stdin=subprocess.PIPE,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
 
     def send(self, text: str) -> "Client":
         print(text, file=self.process.stdin, flush=True)
@@ -68,8 +75,11 @@ class Client:
 
 
 def reset(kind: str) -> None:
-    w.sql(w.dsn[kind], "DELETE FROM account; DELETE FROM deposit;"
-          "INSERT INTO account VALUES (1, 100, 'a'), (2, 100, 'b'); INSERT INTO card VALUES (1, 2, 0)")
+    w.sql(
+        w.dsn[kind],
+        "DELETE FROM account; DELETE FROM deposit;"
+        "INSERT INTO account VALUES (1, 100, 'a'), (2, 100, 'b'); INSERT INTO card VALUES (1, 2, 0)",
+    )
 
 
 def balance_is(kind: str, expected: int, what: str) -> None:
@@ -91,13 +101,17 @@ def refused(dsn: str, text: str, *words: str) -> None:
 def migrations_pass(kind: str) -> None:
     dsn = strict.dsn[kind]
     w.sql(dsn, OUTSIDE + SCHEMA + ROUTINES[kind])
-    got = w.sql(dsn, OUTSIDE + """
+    got = w.sql(
+        dsn,
+        OUTSIDE
+        + """
         BEGIN; CREATE TABLE m (id int PRIMARY KEY); INSERT INTO m VALUES (1), (2);
         ALTER TABLE m ADD n int; UPDATE m SET n = id; UPDATE m SET id = id + 10; COMMIT;
         BEGIN; UPDATE m SET n = n + 1; SAVEPOINT s; DELETE FROM m; ROLLBACK TO SAVEPOINT s; COMMIT;
         BEGIN; DELETE FROM m; ROLLBACK;
         INSERT INTO keyless VALUES (1); UPDATE keyless SET n = 100;
-        SELECT sum(id + m.n + keyless.n) FROM m, keyless; TRUNCATE m;""")
+        SELECT sum(id + m.n + keyless.n) FROM m, keyless; TRUNCATE m;""",
+    )
     check("a migration's rows", got == "228", got)
     for text in ("NONSENSE;", "UPDATE m SET;"):
         refused(dsn, OUTSIDE + text, "syntax")
@@ -106,8 +120,11 @@ def migrations_pass(kind: str) -> None:
     check("more rows than rows_max", got == "40", got)
     reset(kind)
     if kind == "postgresql":
-        got = w.sql(dsn, OUTSIDE + "CREATE INDEX CONCURRENTLY ON m (n); VACUUM m; COPY m FROM STDIN;\n50\t1\n\\.\n"
-                    "SELECT sum(n) FROM m")
+        got = w.sql(
+            dsn,
+            OUTSIDE + "CREATE INDEX CONCURRENTLY ON m (n); VACUUM m; COPY m FROM STDIN;\n50\t1\n\\.\n"
+            "SELECT sum(n) FROM m",
+        )
         check("COPY", got == "41", got)
     else:
         got = w.sql(dsn, OUTSIDE + "CALL commits(); SELECT 3")
@@ -132,29 +149,53 @@ def outside_writes_leave_rollbacks_clean(kind: str) -> None:
     w.sql(w.dsn[kind], "INSERT INTO account VALUES (3, 0, 'c'), (4, 0, 'd')")
     everything = "SELECT * FROM account ORDER BY id; SELECT * FROM card; SELECT * FROM deposit"
     before = w.sql(w.dsn[kind], everything)
-    xid = holding(kind, DEBIT + "UPDATE card SET n = 1; DELETE FROM account WHERE id = 3;"
-                  "INSERT INTO account VALUES (5, 0, 'e')")
+    xid = holding(
+        kind, DEBIT + "UPDATE card SET n = 1; DELETE FROM account WHERE id = 3;INSERT INTO account VALUES (5, 0, 'e')"
+    )
     free = "UPDATE account SET balance = balance + 1 WHERE id = 4;"
-    texts = [TOP_UP, f"BEGIN; {free} {TOP_UP} COMMIT;", "DELETE FROM account WHERE id = 2;",
-             "INSERT INTO account VALUES (3, 0, 'x');", "INSERT INTO account VALUES (9, 0, 'c');",
-             "UPDATE account SET name = 'c' WHERE id = 4;", "INSERT INTO card VALUES (9, 5, 0);",
-             "UPDATE account SET id = id + 10 WHERE id = 1;", "UPDATE accounts SET balance = 0;",
-             "CALL top_up();", "SELECT topped();", "INSERT INTO deposit VALUES (1);", "TRUNCATE card;",
-             "SELECT * FROM account WHERE id = 1 FOR UPDATE;"]
+    texts = [
+        TOP_UP,
+        f"BEGIN; {free} {TOP_UP} COMMIT;",
+        "DELETE FROM account WHERE id = 2;",
+        "INSERT INTO account VALUES (3, 0, 'x');",
+        "INSERT INTO account VALUES (9, 0, 'c');",
+        "UPDATE account SET name = 'c' WHERE id = 4;",
+        "INSERT INTO card VALUES (9, 5, 0);",
+        "UPDATE account SET id = id + 10 WHERE id = 1;",
+        "UPDATE accounts SET balance = 0;",
+        "CALL top_up();",
+        "SELECT topped();",
+        "INSERT INTO deposit VALUES (1);",
+        "TRUNCATE card;",
+        "SELECT * FROM account WHERE id = 1 FOR UPDATE;",
+    ]
     if kind == "postgresql":
-        texts += [f"WITH x AS ({TOP_UP[:-1]} RETURNING id) SELECT * FROM x;", f"{free[:-1]}\\; {TOP_UP}",
-                  f"PREPARE p AS {TOP_UP} EXECUTE p;", f"DO $$ BEGIN {TOP_UP} END $$;", "EXPLAIN ANALYZE " + TOP_UP,
-                  "CREATE TEMP VIEW mine AS SELECT * FROM account; UPDATE mine SET balance = 0;"]
+        texts += [
+            f"WITH x AS ({TOP_UP[:-1]} RETURNING id) SELECT * FROM x;",
+            f"{free[:-1]}\\; {TOP_UP}",
+            f"PREPARE p AS {TOP_UP} EXECUTE p;",
+            f"DO $$ BEGIN {TOP_UP} END $$;",
+            "EXPLAIN ANALYZE " + TOP_UP,
+            "CREATE TEMP VIEW mine AS SELECT * FROM account; UPDATE mine SET balance = 0;",
+        ]
         skips = "INSERT INTO account VALUES (4, 0, 'd') ON CONFLICT DO NOTHING;"
     else:
-        texts += ["UPDATE account, card SET balance = 0, n = 5;", f"PREPARE p FROM '{TOP_UP[:-1]}'; EXECUTE p;",
-                  f"SET autocommit = 0; {TOP_UP} COMMIT;", "SET @x = topped();", "DO topped();",
-                  "SET STATEMENT max_statement_time = 60 FOR " + TOP_UP]
+        texts += [
+            "UPDATE account, card SET balance = 0, n = 5;",
+            f"PREPARE p FROM '{TOP_UP[:-1]}'; EXECUTE p;",
+            f"SET autocommit = 0; {TOP_UP} COMMIT;",
+            "SET @x = topped();",
+            "DO topped();",
+            "SET STATEMENT max_statement_time = 60 FOR " + TOP_UP,
+        ]
         skips = "INSERT IGNORE INTO account VALUES (4, 0, 'd');"
     for text in texts:
         refused(hasty.dsn[kind], OUTSIDE + text, "40001", xid)
     refused(hasty.dsn[kind], OUTSIDE + "DELETE FROM missing;", "exist")
-    w.sql(hasty.dsn[kind], OUTSIDE + f"BEGIN; {skips} {free} COMMIT; UPDATE account SET balance = balance - 1 WHERE id = 4")
+    w.sql(
+        hasty.dsn[kind],
+        OUTSIDE + f"BEGIN; {skips} {free} COMMIT; UPDATE account SET balance = balance - 1 WHERE id = 4",
+    )
     w.finish(xid, "rollback")
     check("the rollback restores every row", w.sql(w.dsn[kind], everything) == before)
 
@@ -181,8 +222,12 @@ def table_locks_shorten_the_wait() -> None:
     blocked = "SELECT 1 FROM pg_stat_activity WHERE query LIKE '%pg_sleep(0.%' AND pid <> pg_backend_pid()"
     reset(kind)
     xid = holding(kind, DEBIT)
-    for text in (alter + new_key, alter + TOP_UP, alter + "COPY deposit FROM STDIN;\n1\n\\.\n",
-                 "LOCK TABLE account;" + new_key):
+    for text in (
+        alter + new_key,
+        alter + TOP_UP,
+        alter + "COPY deposit FROM STDIN;\n1\n\\.\n",
+        "LOCK TABLE account;" + new_key,
+    ):
         refused(strict.dsn[kind], f"{OUTSIDE} BEGIN; {text}", "40001", xid)
     # An earlier transaction's locks do not count.
     patient = Client(strict.dsn[kind]).run(f"{OUTSIDE} BEGIN; LOCK TABLE account; COMMIT; BEGIN;").send(new_key)
@@ -198,7 +243,10 @@ def table_locks_shorten_the_wait() -> None:
 
 def compat_0_4_waits_with_locks_and_undoes_counters() -> None:
     old = w.proxy("--strict", "--lock-wait=10min", env=os.environ | {"TREATY_COMPAT": "0.4"})
-    w.sql(w.dsn["mysql"], "CREATE TABLE invoice_number (next_val bigint, id int PRIMARY KEY); INSERT INTO invoice_number VALUES (1, 1)")
+    w.sql(
+        w.dsn["mysql"],
+        "CREATE TABLE invoice_number (next_val bigint, id int PRIMARY KEY); INSERT INTO invoice_number VALUES (1, 1)",
+    )
     xid = w.begin()
     w.sql(old.dsn["mysql"], f"SET treaty_xid = '{xid}'; UPDATE invoice_number SET next_val = 2 WHERE next_val = 1")
     w.finish(xid, "rollback")
@@ -207,8 +255,10 @@ def compat_0_4_waits_with_locks_and_undoes_counters() -> None:
     kind = "postgresql"
     reset(kind)
     xid = holding(kind, DEBIT)
-    clients = [Client(old.dsn[kind]).run(f"{OUTSIDE} BEGIN; {first}").send(then + "COMMIT;")
-               for first, then in (("INSERT INTO keyless VALUES (1);", "UPDATE card SET id = 2;"), ("LOCK TABLE m;", TOP_UP))]
+    clients = [
+        Client(old.dsn[kind]).run(f"{OUTSIDE} BEGIN; {first}").send(then + "COMMIT;")
+        for first, then in (("INSERT INTO keyless VALUES (1);", "UPDATE card SET id = 2;"), ("LOCK TABLE m;", TOP_UP))
+    ]
     waiting = "SELECT count(*) FROM pg_stat_activity WHERE now() - xact_start > '2 s' AND state <> 'idle in transaction (aborted)'"
     until("both wait longer than a second", lambda: w.sql(w.dsn[kind], waiting) == "2")
     w.finish(xid, "commit")
@@ -218,13 +268,17 @@ def compat_0_4_waits_with_locks_and_undoes_counters() -> None:
 
 
 def unsupported_locking_reads_wait(kind: str) -> None:
-    texts = ["SELECT balance FROM accounts WHERE id = 1 FOR UPDATE;",
-             "BEGIN; SELECT a.balance FROM account a JOIN accounts USING (id) WHERE id = 1 FOR UPDATE; COMMIT;",
-             "WITH x AS (SELECT balance FROM account ORDER BY id LIMIT 1 FOR UPDATE) SELECT * FROM x;"]
+    texts = [
+        "SELECT balance FROM accounts WHERE id = 1 FOR UPDATE;",
+        "BEGIN; SELECT a.balance FROM account a JOIN accounts USING (id) WHERE id = 1 FOR UPDATE; COMMIT;",
+        "WITH x AS (SELECT balance FROM account ORDER BY id LIMIT 1 FOR UPDATE) SELECT * FROM x;",
+    ]
     if kind == "postgresql":
-        texts += ["SELECT balance FROM account, unnest(ARRAY[1]) u WHERE id = u FOR UPDATE;",
-                  "SELECT balance FROM (SELECT * FROM account) x WHERE id = 1 FOR UPDATE;",
-                  "CREATE TEMP VIEW mine AS SELECT balance FROM account WHERE id = 1; SELECT * FROM mine FOR UPDATE;"]
+        texts += [
+            "SELECT balance FROM account, unnest(ARRAY[1]) u WHERE id = u FOR UPDATE;",
+            "SELECT balance FROM (SELECT * FROM account) x WHERE id = 1 FOR UPDATE;",
+            "CREATE TEMP VIEW mine AS SELECT balance FROM account WHERE id = 1; SELECT * FROM mine FOR UPDATE;",
+        ]
     for limit in ("", "LIMIT 1"):
         read = f"SELECT balance FROM account WHERE id = 1 {limit} FOR UPDATE"
         texts.append(f"CREATE TEMPORARY TABLE z AS {read}; SELECT * FROM z;")
@@ -256,15 +310,20 @@ def locking_subqueries_wait(kind: str) -> None:
 
 def hibernates_id_counter_is_a_sequence() -> None:
     direct, through = w.dsn["mysql"], strict.dsn["mysql"]
-    w.sql(direct, """
+    w.sql(
+        direct,
+        """
         CREATE TABLE note_seq (next_val bigint); INSERT INTO note_seq VALUES (1);
         CREATE TABLE keyed_seq (next_val bigint, id int DEFAULT 1 PRIMARY KEY); INSERT INTO keyed_seq VALUES (1, 1);
         CREATE TABLE hibernate_sequences (sequence_name varchar(255) PRIMARY KEY, next_val bigint);
-        CREATE TABLE wide_seq (next_val bigint, id int PRIMARY KEY, n int); INSERT INTO wide_seq VALUES (1, 1, 1)""")
+        CREATE TABLE wide_seq (next_val bigint, id int PRIMARY KEY, n int); INSERT INTO wide_seq VALUES (1, 1, 1)""",
+    )
 
     def refill(table: str, old: int) -> str:
-        return (f"SET autocommit = 0; select next_val as id_val from {table} for update;"
-                f"update {table} set next_val= {old + 50} where next_val={old}; COMMIT;")
+        return (
+            f"SET autocommit = 0; select next_val as id_val from {table} for update;"
+            f"update {table} set next_val= {old + 50} where next_val={old}; COMMIT;"
+        )
 
     def after_rollback(table: str, text: str) -> str:
         w.finish(holding("mysql", text), "rollback")
@@ -279,13 +338,25 @@ def hibernates_id_counter_is_a_sequence() -> None:
         w.finish(other, "rollback")
         balance_is("mysql", 100, "the write beside a refill is undone")
         check(table + " stays advanced", w.sql(direct, f"SELECT next_val FROM {table}") == "151")
-        check("other writes to it are undone", after_rollback(table, f"UPDATE {table} SET next_val = next_val + 1") == "151")
-    check("a table generator stays advanced", "50" == after_rollback("hibernate_sequences", """
+        check(
+            "other writes to it are undone",
+            after_rollback(table, f"UPDATE {table} SET next_val = next_val + 1") == "151",
+        )
+    check(
+        "a table generator stays advanced",
+        "50"
+        == after_rollback(
+            "hibernate_sequences",
+            """
         BEGIN; select tbl.next_val from hibernate_sequences tbl where tbl.sequence_name='a' for update;
         insert into hibernate_sequences (sequence_name, next_val) values ('a', 0);
-        update hibernate_sequences set next_val=50 where next_val=0 and sequence_name='a'; COMMIT"""))
-    check("a write that names the key is undone",
-          after_rollback("keyed_seq", "UPDATE keyed_seq SET next_val = 7 WHERE next_val = 151 AND id = 1") == "151")
+        update hibernate_sequences set next_val=50 where next_val=0 and sequence_name='a'; COMMIT""",
+        ),
+    )
+    check(
+        "a write that names the key is undone",
+        after_rollback("keyed_seq", "UPDATE keyed_seq SET next_val = 7 WHERE next_val = 151 AND id = 1") == "151",
+    )
     check("a table with other columns is undone", after_rollback("wide_seq", refill("wide_seq", 1)) == "1")
     report = subprocess.run([sys.argv[3], "at", "check", direct], capture_output=True, text=True, check=False).stdout
     named = {line.split()[0].rpartition(".")[2] for line in report.splitlines() if "id counter" in line}
@@ -300,10 +371,14 @@ def hibernates_id_counter_is_a_sequence() -> None:
 
 
 def an_uncovered_table_waits(kind: str) -> None:
-    w.sql(w.dsn[kind], {
-        "postgresql": "CREATE FUNCTION uncover() RETURNS int LANGUAGE sql AS 'DROP TABLE account; SELECT 1'",
-        "mysql": "DELIMITER //\nCREATE FUNCTION uncover() RETURNS int DETERMINISTIC "
-                 "BEGIN DROP TEMPORARY TABLE account; RETURN 1; END//"}[kind])
+    w.sql(
+        w.dsn[kind],
+        {
+            "postgresql": "CREATE FUNCTION uncover() RETURNS int LANGUAGE sql AS 'DROP TABLE account; SELECT 1'",
+            "mysql": "DELIMITER //\nCREATE FUNCTION uncover() RETURNS int DETERMINISTIC "
+            "BEGIN DROP TEMPORARY TABLE account; RETURN 1; END//",
+        }[kind],
+    )
     for text, expected in ((TOP_UP, 150), ("SELECT balance FROM account WHERE id = 1 FOR UPDATE;", 100)):
         reset(kind)
         client = Client(strict.dsn[kind]).send(OUTSIDE)
@@ -319,9 +394,14 @@ def an_uncovered_table_waits(kind: str) -> None:
 
 def a_locking_read_starts_no_snapshot() -> None:
     reset("mysql")
-    said = Client(strict.dsn["mysql"]).send(
-        OUTSIDE + "PREPARE p FROM 'SELECT 7'; BEGIN;"
-        "SELECT DISTINCT n FROM account JOIN card ON account = account.id FOR UPDATE; EXECUTE p; COMMIT;").close()
+    said = (
+        Client(strict.dsn["mysql"])
+        .send(
+            OUTSIDE + "PREPARE p FROM 'SELECT 7'; BEGIN;"
+            "SELECT DISTINCT n FROM account JOIN card ON account = account.id FOR UPDATE; EXECUTE p; COMMIT;"
+        )
+        .close()
+    )
     check("EXECUTE follows a locking read", said.split() == ["0", "7"], said)
 
 
@@ -339,8 +419,13 @@ def execute_follows_an_early_snapshot() -> None:
     said = w.sql(strict.dsn["mysql"], "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;" + replaced)
     check("READ COMMITTED needs no prepared text", said == "8", said)
     database = w.sql(w.dsn["mysql"], "SELECT DATABASE()")
-    refused(strict.dsn["mysql"], f"{OUTSIDE} CREATE DATABASE other; USE other; PREPARE p FROM 'DROP TABLE IF EXISTS card';"
-            f"USE {database}; {early} EXECUTE p;", "0A000", "database other")
+    refused(
+        strict.dsn["mysql"],
+        f"{OUTSIDE} CREATE DATABASE other; USE other; PREPARE p FROM 'DROP TABLE IF EXISTS card';"
+        f"USE {database}; {early} EXECUTE p;",
+        "0A000",
+        "database other",
+    )
     xid = holding("mysql", DEBIT)
     refused(hasty.dsn["mysql"], f"{OUTSIDE} PREPARE p FROM '{TOP_UP[:-1]}'; {early} EXECUTE p;", "40001", xid)
     w.finish(xid, "rollback")
@@ -378,25 +463,35 @@ def execute_waits_like_its_statement(kind: str) -> None:
 
 
 def execute_answers_like_the_server() -> None:
-    w.sql(w.dsn["mysql"], "CREATE PROCEDURE replaces() PREPARE q FROM 'SELECT 2';"
-          "CREATE PROCEDURE gives(OUT n int) SET n = 5; CREATE DATABASE elsewhere")
+    w.sql(
+        w.dsn["mysql"],
+        "CREATE PROCEDURE replaces() PREPARE q FROM 'SELECT 2';"
+        "CREATE PROCEDURE gives(OUT n int) SET n = 5; CREATE DATABASE elsewhere",
+    )
     page = executed("mysql", "SELECT SQL_CALC_FOUND_ROWS id FROM account ORDER BY id LIMIT 1")
-    for text in (f"PREPARE q FROM 'SELECT ROW_COUNT()'; {TOP_UP} EXECUTE q;",
-                 f"PREPARE q FROM 'SELECT FOUND_ROWS()'; {page} EXECUTE q;",
-                 page + "DEALLOCATE PREPARE p; SELECT FOUND_ROWS();",
-                 executed("mysql", "UPDATE account SET balance = ?", "7") + "SELECT ROW_COUNT();",
-                 executed("mysql", "CALL gives(?)", "1") + "SELECT @a;",
-                 "PREPARE q FROM 'SELECT 1';" + executed("mysql", "CALL replaces()") + "EXECUTE q;",
-                 f"USE elsewhere; PREPARE q FROM 'DROP TABLE IF EXISTS card'; USE {w.sql(w.dsn['mysql'], 'SELECT DATABASE()')};"
-                 "EXECUTE q; SELECT count(*) FROM card;"):
+    for text in (
+        f"PREPARE q FROM 'SELECT ROW_COUNT()'; {TOP_UP} EXECUTE q;",
+        f"PREPARE q FROM 'SELECT FOUND_ROWS()'; {page} EXECUTE q;",
+        page + "DEALLOCATE PREPARE p; SELECT FOUND_ROWS();",
+        executed("mysql", "UPDATE account SET balance = ?", "7") + "SELECT ROW_COUNT();",
+        executed("mysql", "CALL gives(?)", "1") + "SELECT @a;",
+        "PREPARE q FROM 'SELECT 1';" + executed("mysql", "CALL replaces()") + "EXECUTE q;",
+        f"USE elsewhere; PREPARE q FROM 'DROP TABLE IF EXISTS card'; USE {w.sql(w.dsn['mysql'], 'SELECT DATABASE()')};"
+        "EXECUTE q; SELECT count(*) FROM card;",
+    ):
         for begin in ("", "BEGIN;"):
             reset("mysql")
             wanted = w.sql(w.dsn["mysql"], begin + text)
             reset("mysql")
             got = w.sql(strict.dsn["mysql"], OUTSIDE + begin + text)
             check(f"{begin}{text} gives {wanted}", got == wanted, got)
-    said = subprocess.run([*client_command(strict.dsn["mysql"]), "--force"], text=True, capture_output=True, check=False,
-                          input=OUTSIDE + "PREPARE p FROM 'DELETE FROM missing';\nEXECUTE p;").stderr
+    said = subprocess.run(
+        [*client_command(strict.dsn["mysql"]), "--force"],
+        text=True,
+        capture_output=True,
+        check=False,
+        input=OUTSIDE + "PREPARE p FROM 'DELETE FROM missing';\nEXECUTE p;",
+    ).stderr
     check("a failed PREPARE leaves nothing to execute", "1146" in said and "1243" in said, said)
 
 
@@ -415,8 +510,11 @@ def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
     reset(kind)
     blocker = Client(w.dsn[kind]).run("BEGIN; UPDATE card SET n = 1;")
     caller = Client(hasty.dsn[kind]).send(OUTSIDE + "CALL late();")
-    blocked = ("SELECT 1 FROM pg_locks WHERE NOT granted" if kind == "postgresql" else
-               "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE card%'")
+    blocked = (
+        "SELECT 1 FROM pg_locks WHERE NOT granted"
+        if kind == "postgresql"
+        else "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE card%'"
+    )
     until("the procedure runs", lambda: w.sql(w.dsn[kind], blocked))
     xid = holding(kind, DEBIT)
     blocker.close()

@@ -8,6 +8,7 @@
 
 Everything that is started here ends with the test.
 """
+
 import atexit
 import os
 import shutil
@@ -32,8 +33,19 @@ def client_command(dsn):
     url = urlsplit(dsn)
     if url.scheme == "postgresql":
         return ["psql", "-qAtXw", "-v", "ON_ERROR_STOP=1", "-v", "VERBOSITY=verbose", dsn]
-    return ["mariadb", "--no-defaults", "-Nn", "--skip-reconnect", "-h", url.hostname,
-            "-P", str(url.port), "-u" + url.username, "-p" + url.password, url.path[1:]]
+    return [
+        "mariadb",
+        "--no-defaults",
+        "-Nn",
+        "--skip-reconnect",
+        "-h",
+        url.hostname,
+        "-P",
+        str(url.port),
+        "-u" + url.username,
+        "-p" + url.password,
+        url.path[1:],
+    ]
 
 
 class Proxy:
@@ -42,22 +54,27 @@ class Proxy:
     def __init__(self, world, options, databases):
         kinds = {urlsplit(dsn).scheme for dsn in databases}
         self.ports = {kind: free_port() for kind in KINDS if kind in kinds}
-        self.dsn = {kind: with_port(world.dsn[kind], port)
-                    for kind, port in self.ports.items() if kind in world.dsn}
+        self.dsn = {kind: with_port(world.dsn[kind], port) for kind, port in self.ports.items() if kind in world.dsn}
         self.http = free_port()
         self.log_path = os.path.join(world.folder, f"proxy-{self.http}.log")
-        self.argv = [world.proxy_program, "--coordinator", world.coordinator,
-                     "--application", "shop", f"--metrics-listen=127.0.0.1:{self.http}",
-                     *(f"--listen={k}://127.0.0.1:{port}" for k, port in self.ports.items()),
-                     *(word for dsn in databases for word in ("--database", dsn)), *options]
+        self.argv = [
+            world.proxy_program,
+            "--coordinator",
+            world.coordinator,
+            "--application",
+            "shop",
+            f"--metrics-listen=127.0.0.1:{self.http}",
+            *(f"--listen={k}://127.0.0.1:{port}" for k, port in self.ports.items()),
+            *(word for dsn in databases for word in ("--database", dsn)),
+            *options,
+        ]
         self.process = None
         atexit.register(self.stop, signal.SIGKILL)
 
     def start(self, **popen):
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(self.argv, stderr=log, **popen)
-        until("the proxy is ready",
-              lambda: "proxy ready" in self.log() or self.process.poll() is not None)
+        until("the proxy is ready", lambda: "proxy ready" in self.log() or self.process.poll() is not None)
         check("the proxy runs", self.process.poll() is None, self.log())
         return self
 
@@ -82,9 +99,12 @@ class Proxy:
 
     def metric(self, name, **labels):
         """The sum of the samples that have these labels."""
-        return sum(int(line.split()[-1]) for line in self.get("/metrics")[1].splitlines()
-                   if line.startswith((name + "{", name + " "))
-                   and all(f'{key}="{value}"' in line for key, value in labels.items()))
+        return sum(
+            int(line.split()[-1])
+            for line in self.get("/metrics")[1].splitlines()
+            if line.startswith((name + "{", name + " "))
+            and all(f'{key}="{value}"' in line for key, value in labels.items())
+        )
 
     def resident_kb(self):
         """Its heap and stacks, without the pages of the program itself."""
@@ -110,9 +130,11 @@ class ProxyWorld:
         """Also after stop_servers(), with the same data and ports."""
         names = [kind.replace("mysql", "mariadb") for kind in self.kinds]
         self.servers = subprocess.Popen(
-            [self.source + "/scripts/servers", "run", self.folder + "/servers",
-             str(os.getpid()), *names], stdout=subprocess.PIPE, text=True,
-            env=os.environ | {"TREATY_TEMPLATES": os.path.abspath(self.source + "/build/server-templates")})
+            [self.source + "/scripts/servers", "run", self.folder + "/servers", str(os.getpid()), *names],
+            stdout=subprocess.PIPE,
+            text=True,
+            env=os.environ | {"TREATY_TEMPLATES": os.path.abspath(self.source + "/build/server-templates")},
+        )
         dsns = {kind: self.servers.stdout.readline().split()[1] for kind in self.kinds}
         check("the servers are up", self.servers.stdout.readline() == "ready\n")
         return dsns
@@ -126,8 +148,7 @@ class ProxyWorld:
         return Proxy(self, options, databases or list(self.dsn.values())).start(**popen)
 
     def attempt(self, dsn, text):
-        return subprocess.run(client_command(dsn), input=text, text=True,
-                              capture_output=True, check=False, timeout=90)
+        return subprocess.run(client_command(dsn), input=text, text=True, capture_output=True, check=False, timeout=90)
 
     def sql(self, dsn, text):
         done = self.attempt(dsn, text)
@@ -140,5 +161,4 @@ class ProxyWorld:
     def finish(self, xid, decision):
         """Commits or rolls back, and waits for phase two."""
         self.tc.decide(xid, decision)
-        until(f"phase two of {xid}",
-              lambda: self.tc.status(xid) in ("Committed", "Rollbacked"))
+        until(f"phase two of {xid}", lambda: self.tc.status(xid) in ("Committed", "Rollbacked"))

@@ -7,6 +7,7 @@ One store moves from a file to PostgreSQL, to MariaDB and back to a file. On eac
 treatyd has three tombstones, takes new keyed requests, is killed, and must answer
 every request so far as it did the first time.
 """
+
 import atexit
 import json
 import os
@@ -25,12 +26,19 @@ from fixture import World, check, opener, until  # noqa: E402
 
 source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)
-servers = subprocess.Popen([os.path.join(source, "scripts/servers"), "run",
-                            os.path.join(w.folder, "servers"),
-                            str(os.getpid()), "postgresql", "mariadb"],
-                           stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(w.folder, ignore_errors=True)))
+servers = subprocess.Popen(
+    [
+        os.path.join(source, "scripts/servers"),
+        "run",
+        os.path.join(w.folder, "servers"),
+        str(os.getpid()),
+        "postgresql",
+        "mariadb",
+    ],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(w.folder, ignore_errors=True)))
 os.chmod(w.folder, 0o711)  # the servers run as users of their own
 password = Path(w.folder, "password")
 password.touch(0o600)
@@ -39,12 +47,13 @@ done = []  # path, body, key, xid
 
 
 def post(path, body, key=None):
-    headers = {"Content-Type": "application/json", "Authorization":
-               "Bearer " + Path(w.data, "token").read_text().strip()}
+    headers = {
+        "Content-Type": "application/json",
+        "Authorization": "Bearer " + Path(w.data, "token").read_text().strip(),
+    }
     if key:
         headers["Idempotency-Key"] = key
-    request = urllib.request.Request(f"http://127.0.0.1:{w.http}/api/v1/{path}",
-                                     json.dumps(body).encode(), headers)
+    request = urllib.request.Request(f"http://127.0.0.1:{w.http}/api/v1/{path}", json.dumps(body).encode(), headers)
     try:
         with opener.open(request, timeout=90) as answer:
             return answer.status, json.load(answer)
@@ -54,8 +63,7 @@ def post(path, body, key=None):
 
 def start(store, *more):
     if "://" in store:
-        more += ("--store", store, "--store-password-file", str(password),
-                 "--lease", "2s")
+        more += ("--store", store, "--store-password-file", str(password), "--lease", "2s")
     w.start("--tombstones-max", "3", "--log-level", "warn", *more)
     until("it leads", lambda: post("transactions", {"name": "ready"})[0] == 201)
 
@@ -64,11 +72,10 @@ def pay(name):
     """A transaction, a message and a saga, each sent twice at once."""
     step = {"name": "charge", "action": w.url + "/charge"}
     for path, body, key in (
-            ("transactions", {"name": "pay"}, name),
-            ("messages", {"name": "paid", "submit": True,
-                          "deliveries": [{"to": w.url + "/paid"}]}, name),
-            ("sagas", {"definition": {"name": "order", "steps": [step]},
-                       "business_key": name}, None)):
+        ("transactions", {"name": "pay"}, name),
+        ("messages", {"name": "paid", "submit": True, "deliveries": [{"to": w.url + "/paid"}]}, name),
+        ("sagas", {"definition": {"name": "order", "steps": [step]}, "business_key": name}, None),
+    ):
         with ThreadPoolExecutor(2) as pool:
             both = list(pool.map(post, [path] * 2, [body] * 2, [key] * 2))
         xids = {answer.get("xid") for _, answer in both}
@@ -84,14 +91,20 @@ def pay(name):
 def repeat_all():
     for path, body, key, xid in done:
         status, answer = post(path, body, key)
-        check("a repeat meets the first", status < 300 and answer["xid"] == xid
-              and answer["status"] == "Committed", path, body, key, xid, answer)
+        check(
+            "a repeat meets the first",
+            status < 300 and answer["xid"] == xid and answer["status"] == "Committed",
+            path,
+            body,
+            key,
+            xid,
+            answer,
+        )
         status, answer = post(f"transactions/{xid}/rollback", {})
         check("it cannot be rolled back", status == 409, xid, answer)
         if path == "transactions":
             status, answer = post(f"transactions/{xid}/commit", {})
-            check("a repeated commit is told the outcome",
-                  status == 200 and answer["status"] == "Committed", answer)
+            check("a repeated commit is told the outcome", status == 200 and answer["status"] == "Committed", answer)
             status, answer = post(path, {"name": "another"}, key)
             check("other content is refused", status in (409, 422), answer)
 
@@ -116,15 +129,13 @@ def try_store(store, name):
 
 
 def move(old, new, data):
-    said = json.loads(w.good("store", "copy", "--json", "--password-file", password,
-                             old, new))
+    said = json.loads(w.good("store", "copy", "--json", "--password-file", password, old, new))
     check("the keys are copied", said["keys"] == len(done) - 3, said, len(done))
     w.data = os.path.join(w.folder, data)
 
 
 try_store(w.data, "file")
-postgresql, mariadb = (servers.stdout.readline().split()[1].replace(":treaty@", "@")
-                       for _ in range(2))
+postgresql, mariadb = (servers.stdout.readline().split()[1].replace(":treaty@", "@") for _ in range(2))
 check("the servers are up", servers.stdout.readline() == "ready\n")
 move(w.data, postgresql, "on-postgresql")
 try_store(postgresql, "postgresql")
@@ -135,10 +146,8 @@ move(mariadb, os.path.join(w.folder, "back"), "back")
 w.good("store", "compact", "--data-dir", w.data)
 said = json.loads(w.good("store", "check", "--json", "--data-dir", w.data))
 check("check counts the keys", said["rows"]["caller_key"] == len(done) - 3, said)
-lines = [json.loads(line) for line in
-         w.good("store", "dump", "--data-dir", w.data).splitlines()]
-check("dump shows them", [line["business_key"] for line in lines
-                          if line["is"] == "caller_key"][:3] == ["file-0"] * 3)
+lines = [json.loads(line) for line in w.good("store", "dump", "--data-dir", w.data).splitlines()]
+check("dump shows them", [line["business_key"] for line in lines if line["is"] == "caller_key"][:3] == ["file-0"] * 3)
 start(w.data)
 repeat_all()
 w.stop()
@@ -159,8 +168,9 @@ w.stop()
 start(w.data, "--keys-max", "5")
 until("the oldest keys are dropped", lambda: stats()["keys"] == 5)
 now = stats()
-check("the real retention is shown", now["keys_dropped"] == len(done) - 8 and
-      0 < now["key_retention_ms"] < 3600000, now)
+check(
+    "the real retention is shown", now["keys_dropped"] == len(done) - 8 and 0 < now["key_retention_ms"] < 3600000, now
+)
 check("treaty status has it", "key retention" in w.good("status"))
 check("a dropped key is new", post(*done[0][:3])[0] == 201)
 w.stop()

@@ -6,6 +6,7 @@ usage: registry.py SOURCE_DIR TREATYD TREATY CASE…
 Redis, Consul and etcd are real servers; Nacos is fake_nacos.py. The cases run at the same
 time, because they mostly wait for the next renewal.
 """
+
 import os
 import signal
 import ssl
@@ -60,8 +61,10 @@ class Consul(Process, registries.Consul):
 
     def wait_for_renewal(self, address):
         self.call("PUT", f"agent/check/fail/service:{CLUSTER}-{address}")
-        until("the check passes again", lambda: self.call("GET", "agent/checks")
-              [f"service:{CLUSTER}-{address}"]["Status"] == "passing")
+        until(
+            "the check passes again",
+            lambda: self.call("GET", "agent/checks")[f"service:{CLUSTER}-{address}"]["Status"] == "passing",
+        )
 
 
 class Etcd(Process, registries.Etcd):
@@ -79,6 +82,7 @@ class Etcd(Process, registries.Etcd):
             left = int(self.call("lease/timetolive", {"ID": lease})["TTL"])
             lowest[lease] = min(left, lowest.get(lease, left))
             return left > lowest[lease]
+
         until("the lease is extended", rises)
 
 
@@ -114,8 +118,15 @@ class Nacos(FakeNacos):
 def start_node(name, registry, *flags, store="sqlite", password=PASSWORD):
     port = free_port()
     secret = write_secret(f"{folder}/{name}.password", password)
-    node = Node(name, store, f"--seata-listen=tcp://127.0.0.1:{port}", "--registry-url=" + registry.url,
-                "--registry-cluster=" + CLUSTER, "--registry-password-file=" + secret, *flags)
+    node = Node(
+        name,
+        store,
+        f"--seata-listen=tcp://127.0.0.1:{port}",
+        "--registry-url=" + registry.url,
+        "--registry-cluster=" + CLUSTER,
+        "--registry-password-file=" + secret,
+        *flags,
+    )
     if store == "sqlite":
         node.store = node.data  # Node.api() must not take the others for its cluster
     node.address, node.secret = f"127.0.0.1:{port}", secret
@@ -154,8 +165,13 @@ def life_cycle(name, registry):
     registry.end_sessions()
     registry.wait_for_renewal(node.address)
     check("a new login is no failure", "registry_password_file" not in node.log_text())
-    until("the status has the entry", lambda: node.api("stats")["registry"] == {
-        "url": registry.url, "cluster": CLUSTER, "address": "tcp://" + node.address, "registered": True})
+    until(
+        "the status has the entry",
+        lambda: (
+            node.api("stats")["registry"]
+            == {"url": registry.url, "cluster": CLUSTER, "address": "tcp://" + node.address, "registered": True}
+        ),
+    )
     until("treaty status has it", lambda: f"registered as tcp://{node.address}" in node.cli("status"))
     check_no_secret(node, registry)
     registry.end_sessions()
@@ -190,8 +206,10 @@ def hang(name, registry):
         node.says("cannot register")
         # From here on a request to the registry is always pending. An event loop that waited
         # for it would answer once for each failure.
-        until("treatyd answers meanwhile",
-              lambda: len({node.metric("treaty_registry_failures_total") for _ in range(5)}) == 1)
+        until(
+            "treatyd answers meanwhile",
+            lambda: len({node.metric("treaty_registry_failures_total") for _ in range(5)}) == 1,
+        )
         check("the metric shows the failure", not is_registered(node))
         node.commit(node.begin())
         registry.kill()
@@ -204,8 +222,10 @@ def hang(name, registry):
 
 
 def scenarios(name, make):
-    return [lambda run=run: run(f"{name}-{run.__name__}", make(f"{folder}/{name}-{run.__name__}"))
-            for run in (life_cycle, outage, hang)]
+    return [
+        lambda run=run: run(f"{name}-{run.__name__}", make(f"{folder}/{name}-{run.__name__}"))
+        for run in (life_cycle, outage, hang)
+    ]
 
 
 def expiry(name, registry):
@@ -232,8 +252,10 @@ def nacos_with_v1_off():
         node = start_node(f"v1-off-{status}", nacos, "--advertise-seata=tcp://[::1]:8091")
         node.address = "::1:8091"
         lists(nacos, node)
-        check("leader discovery names the advertised address",
-              '"transaction":{"host":"::1","port":8091}' in node.request("/metadata/v1/cluster")[1])
+        check(
+            "leader discovery names the advertised address",
+            '"transaction":{"host":"::1","port":8091}' in node.request("/metadata/v1/cluster")[1],
+        )
 
 
 def nacos_with_bad_replies():
@@ -241,9 +263,11 @@ def nacos_with_bad_replies():
     nacos.override = 200, "<html>Welcome</html>"
     nacos.start()
     node = leader(start_node("bad-replies", nacos))
-    for override, error in ((nacos.override, "HTTP 200: <html>Welcome</html>"),
-                            ((500, "bad token {accessToken}"), "HTTP 500"),
-                            ((200, "x" * 100000), "too long")):
+    for override, error in (
+        (nacos.override, "HTTP 200: <html>Welcome</html>"),
+        ((500, "bad token {accessToken}"), "HTTP 500"),
+        ((200, "x" * 100000), "too long"),
+    ):
         nacos.override = override
         until(error, lambda error=error: error in node.api("stats")["registry"].get("error", ""))
         check("it does not count as registered", not is_registered(node))
@@ -252,8 +276,24 @@ def nacos_with_bad_replies():
 
 def nacos_with_tls():
     certificate, key = folder + "/nacos.pem", folder + "/nacos.key"
-    output("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-           "-subj", "/CN=nacos", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate)
+    output(
+        "openssl",
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        "/CN=nacos",
+        "-addext",
+        "subjectAltName=IP:127.0.0.1",
+        "-keyout",
+        key,
+        "-out",
+        certificate,
+    )
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate, key)
     nacos = nacos_v1(tls=tls)
@@ -307,60 +347,91 @@ def settings():
     password = "--registry-password-file="
 
     def verdict(url, *flags):
-        done = subprocess.run([treatyd, "--check-config", f"--data-dir={folder}/unused", "--allow-unauthenticated=yes",
-                               "--seata-listen=tcp://127.0.0.1:0", "--registry-url=" + url, *flags],
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [
+                treatyd,
+                "--check-config",
+                f"--data-dir={folder}/unused",
+                "--allow-unauthenticated=yes",
+                "--seata-listen=tcp://127.0.0.1:0",
+                "--registry-url=" + url,
+                *flags,
+            ],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         return done.returncode, done.stdout + done.stderr
 
-    for accepted in (["nacos://localhost"], ["nacos+https://u@[::1]:1,localhost/?group=G", password + good],
-                     ["consul://localhost/", password + good, "--registry-cluster=a_b.c"],
-                     ["etcd://localhost:1,localhost:2"], ["redis://localhost/15", password + good],
-                     ["redis://localhost", "--seata-listen=tcp://0.0.0.0:8091", "--advertise-seata=tcp://localhost:1"],
-                     ["", "--seata-listen=tcp://0.0.0.0:8091"]):
+    for accepted in (
+        ["nacos://localhost"],
+        ["nacos+https://u@[::1]:1,localhost/?group=G", password + good],
+        ["consul://localhost/", password + good, "--registry-cluster=a_b.c"],
+        ["etcd://localhost:1,localhost:2"],
+        ["redis://localhost/15", password + good],
+        ["redis://localhost", "--seata-listen=tcp://0.0.0.0:8091", "--advertise-seata=tcp://localhost:1"],
+        ["", "--seata-listen=tcp://0.0.0.0:8091"],
+    ):
         check(f"{accepted} is accepted", verdict(*accepted)[0] == 0, verdict(*accepted))
     for words, *refused in (
-            ("must begin with", "zk://localhost"),
-            ("no host", "nacos://"),
-            ("port", "etcd://localhost:0"),
-            ("more than 8", "etcd://" + ",".join(["localhost"] * 9)),
-            ("several hosts", "redis://localhost,localhost"),
-            ("database number", "redis://localhost/x"),
-            ("no path", "consul://localhost/v1"),
-            ("fragment", "nacos://localhost#s3cret"),
-            ("given twice", "nacos://localhost?group=a&group=b"),
-            ("must consist of", "nacos://localhost?group="),
-            ("unknown parameter", "nacos://localhost?password=s3cret"),
-            ("unknown parameter", "etcd://localhost?group=a"),
-            ("registry_password_file", "redis://:s3cret@localhost"),
-            ("registry_password_file", "nacos://u:s3cret/x@localhost"),
-            ("registry_password_file", "consul://s3cret@localhost"),
-            ("set registry_password_file", "etcd://root@localhost"),
-            ("needs a user", "nacos://localhost", password + good),
-            ("others may read it", "redis://localhost", password + write_secret(folder + "/open", "x", 0o644)),
-            ("one line", "consul://localhost", password + write_secret(folder + "/two", "s3cret\nb")),
-            ("needs TLS", "etcd://localhost", "--registry-ca-file=" + good),
-            ("No such file", "etcd+https://localhost", f"--registry-ca-file={folder}/none"),
-            ("registry_cluster", "redis://localhost", "--registry-cluster=a_b"),
-            ("registry_cluster", "nacos://localhost", "--registry-cluster=a.b"),
-            ("registry_cluster", "etcd://localhost", "--registry-cluster="),
-            ("set seata_listen", "redis://localhost", "--seata-listen=off"),
-            ("set advertise_seata", "redis://localhost", "--seata-listen=tcp://0.0.0.0:8091"),
-            ("set advertise_seata", "redis://localhost", "--seata-listen=tcp://[::]:8091"),
-            ("set advertise_seata", "redis://localhost", f"--seata-listen=ipc://{folder}/s"),
-            *(("advertise_seata:", "redis://localhost", "--advertise-seata=" + address) for address in (
-                "tcp://0.0.0.0:1", "tcp://[::]:1", "tcp://localhost", "localhost:1", "tcp://a_b.localhost:1"))):
+        ("must begin with", "zk://localhost"),
+        ("no host", "nacos://"),
+        ("port", "etcd://localhost:0"),
+        ("more than 8", "etcd://" + ",".join(["localhost"] * 9)),
+        ("several hosts", "redis://localhost,localhost"),
+        ("database number", "redis://localhost/x"),
+        ("no path", "consul://localhost/v1"),
+        ("fragment", "nacos://localhost#s3cret"),
+        ("given twice", "nacos://localhost?group=a&group=b"),
+        ("must consist of", "nacos://localhost?group="),
+        ("unknown parameter", "nacos://localhost?password=s3cret"),
+        ("unknown parameter", "etcd://localhost?group=a"),
+        ("registry_password_file", "redis://:s3cret@localhost"),
+        ("registry_password_file", "nacos://u:s3cret/x@localhost"),
+        ("registry_password_file", "consul://s3cret@localhost"),
+        ("set registry_password_file", "etcd://root@localhost"),
+        ("needs a user", "nacos://localhost", password + good),
+        ("others may read it", "redis://localhost", password + write_secret(folder + "/open", "x", 0o644)),
+        ("one line", "consul://localhost", password + write_secret(folder + "/two", "s3cret\nb")),
+        ("needs TLS", "etcd://localhost", "--registry-ca-file=" + good),
+        ("No such file", "etcd+https://localhost", f"--registry-ca-file={folder}/none"),
+        ("registry_cluster", "redis://localhost", "--registry-cluster=a_b"),
+        ("registry_cluster", "nacos://localhost", "--registry-cluster=a.b"),
+        ("registry_cluster", "etcd://localhost", "--registry-cluster="),
+        ("set seata_listen", "redis://localhost", "--seata-listen=off"),
+        ("set advertise_seata", "redis://localhost", "--seata-listen=tcp://0.0.0.0:8091"),
+        ("set advertise_seata", "redis://localhost", "--seata-listen=tcp://[::]:8091"),
+        ("set advertise_seata", "redis://localhost", f"--seata-listen=ipc://{folder}/s"),
+        *(
+            ("advertise_seata:", "redis://localhost", "--advertise-seata=" + address)
+            for address in (
+                "tcp://0.0.0.0:1",
+                "tcp://[::]:1",
+                "tcp://localhost",
+                "localhost:1",
+                "tcp://a_b.localhost:1",
+            )
+        ),
+    ):
         status, text = verdict(*refused)
         check(f"{refused} is refused: {words}", status == 2 and words in text and "s3cret" not in text, text)
 
 
 CASES = {
     "settings": [settings],
-    "nacos": [*scenarios("nacos1", nacos_v1), *scenarios("nacos3", nacos_v3),
-              nacos_with_v1_off, nacos_with_bad_replies, nacos_with_tls],
+    "nacos": [
+        *scenarios("nacos1", nacos_v1),
+        *scenarios("nacos3", nacos_v3),
+        nacos_with_v1_off,
+        nacos_with_bad_replies,
+        nacos_with_tls,
+    ],
     "redis": [*scenarios("redis", Redis), redis_with_user],
     "consul": [*scenarios("consul", Consul), lambda: expiry("consul-expiry", Consul(folder + "/consul-expiry"))],
-    "etcd": [*scenarios("etcd", lambda place: Etcd(place, secured=True)),
-             lambda: expiry("etcd-expiry", Etcd(folder + "/etcd-expiry", secured=True))],
+    "etcd": [
+        *scenarios("etcd", lambda place: Etcd(place, secured=True)),
+        lambda: expiry("etcd-expiry", Etcd(folder + "/etcd-expiry", secured=True)),
+    ],
     "cluster": [cluster],
 }
 

@@ -5,6 +5,7 @@ usage: saga_code.py BUILD_DIR
 
 The service follows a list of plans in the run's input. The oracle is its log of calls.
 """
+
 import json
 import subprocess
 import sys
@@ -30,7 +31,9 @@ BARRIER_HELD = "an earlier call for this branch is still running"
 
 def serve(request: Any) -> tuple[int, Json, bytes]:
     body = json.loads(request.body)
-    calls.setdefault(request.headers["TX_XID"], []).append(body | {"undo": "op=compensate" in request.path, "at": time.time()})
+    calls.setdefault(request.headers["TX_XID"], []).append(
+        body | {"undo": "op=compensate" in request.path, "at": time.time()}
+    )
     is_graph = "journal" not in body
     message = running.get((body if is_graph else body["input"]).get("busy"))
     if message and (is_graph or body.get("step", {}).get("name") == "charge"):
@@ -56,7 +59,9 @@ def plan(kind: str, name: str, ms: int = 600000, **options: Any) -> Json:
 
 
 def start(*plans: Json | None, times: int = 1, name: str = "code", **more: Any) -> str:
-    return tc.api("sagas", {"definition": {"name": name, "code": url}, "input": {"plans": plans, "times": times}, **more})["xid"]
+    return tc.api(
+        "sagas", {"definition": {"name": name, "code": url}, "input": {"plans": plans, "times": times}, **more}
+    )["xid"]
 
 
 def ended(xid: str, status: str) -> Json:
@@ -89,7 +94,9 @@ def undone(xid: str) -> list[Json]:
 
 def a_journal_and_a_sleep_survive_kill_9() -> None:
     names = [f"step {n}" for n in range(30)]
-    xid = start(*(plan("undoable", name) for name in names), plan("wait", "paid"), plan("wait", "early"), FAIL, times=50)
+    xid = start(
+        *(plan("undoable", name) for name in names), plan("wait", "paid"), plan("wait", "early"), FAIL, times=50
+    )
     reaches(xid, "awaiting")
     tc.api(f"sagas/{xid}/refuse", {"step": "early", "error": "No", "reason": "why"})
     sleeper = start(plan("sleep", "nap", 500), DONE)
@@ -100,8 +107,14 @@ def a_journal_and_a_sleep_survive_kill_9() -> None:
     same(ended(xid, "Rollbacked")["error"], "NoLuck")
     steps = [{"kind": "undoable", "name": name, "result": name * 50} for name in names]
     same(undone(xid), steps[::-1])
-    same(max((call["journal"] for call in calls[xid]), key=len), [
-        *steps, {"kind": "wait", "name": "paid", "result": [1]}, {"kind": "wait", "name": "early", "error": "No", "message": "why"}])
+    same(
+        max((call["journal"] for call in calls[xid]), key=len),
+        [
+            *steps,
+            {"kind": "wait", "name": "paid", "result": [1]},
+            {"kind": "wait", "name": "early", "error": "No", "message": "why"},
+        ],
+    )
     same(ended(sleeper, "Committed")["data"]["result"], 7)
     assert calls[sleeper][-1]["at"] - calls[sleeper][0]["at"] > 0.45
 
@@ -109,9 +122,9 @@ def a_journal_and_a_sleep_survive_kill_9() -> None:
 def the_code_receives_long_refusals_and_early_answers() -> None:
     xid = start(plan("pivot", "wordy"), plan("wait", "gate"), plan("wait", "instant", 0), DONE)
     for step in ("instant", "gate"):
-        tc.api(f"sagas/{xid}/complete", {"step": step, "result": 2 ** 70})
+        tc.api(f"sagas/{xid}/complete", {"step": step, "result": 2**70})
     ended(xid, "Committed")
-    same([entry.get("error") or entry["result"] for entry in calls[xid][-1]["journal"]], ["Wordy", 2 ** 70, 2 ** 70])
+    same([entry.get("error") or entry["result"] for entry in calls[xid][-1]["journal"]], ["Wordy", 2**70, 2**70])
 
 
 def limits_end_an_endless_run() -> None:
@@ -121,8 +134,16 @@ def limits_end_an_endless_run() -> None:
 
 
 def an_unusable_plan_fails_the_run() -> None:
-    for plans in ([None], [plan("undo", "x")], [plan("step", "")], [plan("step", "x" * 256)], [plan("sleep", "x", -1)],
-                  [plan("wait", "x", 10 ** 15)], [plan("step", "x", timeout_ms=0.5)], [plan("step", "x", max_attempts=2 ** 32)]):
+    for plans in (
+        [None],
+        [plan("undo", "x")],
+        [plan("step", "")],
+        [plan("step", "x" * 256)],
+        [plan("sleep", "x", -1)],
+        [plan("wait", "x", 10**15)],
+        [plan("step", "x", timeout_ms=0.5)],
+        [plan("step", "x", max_attempts=2**32)],
+    ):
         xid = start(plan("undoable", "first"), *plans)
         same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("output", 1))
 
@@ -141,8 +162,11 @@ def a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on() -> No
 
 def an_early_refusal_stops_the_point_of_no_return() -> None:
     ship = plan("pivot", "ship")
-    for rest, status, shipped in (([FAIL], "Rollbacked", []), ([plan("pivot", "courier"), FAIL], "Rollbacked", []),
-                                  ([ship, plan("wait", "tip"), DONE], "Committed", ["ship"])):
+    for rest, status, shipped in (
+        ([FAIL], "Rollbacked", []),
+        ([plan("pivot", "courier"), FAIL], "Rollbacked", []),
+        ([ship, plan("wait", "tip"), DONE], "Committed", ["ship"]),
+    ):
         xid = start(plan("undoable", "first"), plan("wait", "gate"), ship, *rest)
         refusal = {"step": "tip", "error": "No", "reason": "why"}
         tc.api(f"sagas/{xid}/refuse", refusal)
@@ -179,8 +203,12 @@ def a_webhook_never_answers_another_saga_of_its_order() -> None:
 
 
 def options_and_the_version_survive_kill_9() -> None:
-    xid = start(plan("undoable", "item", argument=None, version=12), plan("undoable_wait", "paid"),
-                plan("undoable", "broken", argument={"id": 2 ** 70}, max_attempts=4), FAIL)
+    xid = start(
+        plan("undoable", "item", argument=None, version=12),
+        plan("undoable_wait", "paid"),
+        plan("undoable", "broken", argument={"id": 2**70}, max_attempts=4),
+        FAIL,
+    )
     reaches(xid, "awaiting")
     tc.api(f"sagas/{xid}/complete", {"step": "paid", "result": 30})
     until("an attempt has failed", lambda: tc.api("sagas/" + xid)["run"]["path"][-1].get("error"))
@@ -188,8 +216,10 @@ def options_and_the_version_survive_kill_9() -> None:
     tc.start().ready()
     same(tc.api("sagas/" + xid)["version"], "12")
     run = ended(xid, "Rollbacked")
-    same([(step["name"], step.get("argument", "none"), step.get("result")) for step in undone(xid)],
-         [("broken", {"id": 2 ** 70}, None), ("paid", "none", 30), ("item", None, "item")])
+    same(
+        [(step["name"], step.get("argument", "none"), step.get("result")) for step in undone(xid)],
+        [("broken", {"id": 2**70}, None), ("paid", "none", 30), ("item", None, "item")],
+    )
     same((run["code_version"], run["journal"]), (12, undone(xid)[::-1]))
     attempts = [call for call in calls[xid] if call.get("step", {}).get("name") == "broken" and not call["undo"]]
     assert len([call for call in attempts if "give_up" not in call]) in (4, 5), attempts  # the restart may repeat one
@@ -198,9 +228,14 @@ def options_and_the_version_survive_kill_9() -> None:
 
 
 def a_repeated_name_without_an_argument_is_noted_once() -> None:
-    xid = start(*[plan("step", "same")] * 3, *[plan("step", "item", argument=1)] * 2, *[plan("sleep", "nap", 0)] * 2, DONE)
+    xid = start(
+        *[plan("step", "same")] * 3, *[plan("step", "item", argument=1)] * 2, *[plan("sleep", "nap", 0)] * 2, DONE
+    )
     ended(xid, "Committed")
-    same([line["text"].split(":")[0] for line in tc.api("sagas/" + xid)["history"] if "repeats" in line["text"]], ['task 2 "same"'])
+    same(
+        [line["text"].split(":")[0] for line in tc.api("sagas/" + xid)["history"] if "repeats" in line["text"]],
+        ['task 2 "same"'],
+    )
 
 
 def a_payment_that_no_wait_took_hangs_the_compensated_run() -> None:
@@ -226,13 +261,31 @@ def fails_after_an_early_completion(xid: str, status: str) -> None:
 
 
 def the_starter_or_a_setting_restores_the_early_completions_of_0_4() -> None:
-    request = {"definition": {"name": "code", "code": url}, "input": {"plans": [plan("undoable", "seat"), plan("wait", "gate"), FAIL], "times": 1}}
+    request = {
+        "definition": {"name": "code", "code": url},
+        "input": {"plans": [plan("undoable", "seat"), plan("wait", "gate"), FAIL], "times": 1},
+    }
     for name, value in request.items():
         Path(tc.data + name).write_text(json.dumps(value))
     runs = {}
     for compat in ("0.3", "0.4", "0.5", "0.6", "0.4.0"):
-        by_cli = subprocess.run([sys.argv[1] + "/bin/treaty", "--data-dir", tc.data, "saga", "start", "--json", "--definition", tc.data + "definition",
-                                 "--input", tc.data + "input"], env={"TREATY_COMPAT": compat}, stdout=subprocess.PIPE, check=True).stdout
+        by_cli = subprocess.run(
+            [
+                sys.argv[1] + "/bin/treaty",
+                "--data-dir",
+                tc.data,
+                "saga",
+                "start",
+                "--json",
+                "--definition",
+                tc.data + "definition",
+                "--input",
+                tc.data + "input",
+            ],
+            env={"TREATY_COMPAT": compat},
+            stdout=subprocess.PIPE,
+            check=True,
+        ).stdout
         for started in (json.loads(by_cli), post("sagas", request, **{"Treaty-Compat": compat})[1]):
             runs[started["xid"]] = "Rollbacked" if compat in ("0.3", "0.4") else "RollbackFailed"
     in_flight = tc.api("sagas", request)["xid"]
@@ -257,7 +310,10 @@ def a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends() -> None:
     plans = [plan("undoable", "seat"), plan("undoable", "charge"), DONE]
 
     def begin(definition: Json, busy: str) -> str:
-        return tc.api("sagas", {"definition": definition, "input": {"plans": plans, "times": 1, "busy": busy}, "deadline_ms": 1000})["xid"]
+        return tc.api(
+            "sagas",
+            {"definition": definition, "input": {"plans": plans, "times": 1, "busy": busy}, "deadline_ms": 1000},
+        )["xid"]
 
     patient = begin(graph, "asynchronous")
     runs = [begin(code, "held"), begin(graph, "held")]
@@ -282,8 +338,10 @@ def a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends() -> None:
 
 def no_step_starts_after_the_deadline_unless_a_pivot_has_run() -> None:
     down.add("down")
-    runs = {kind: start(plan("undoable", "seat"), plan(kind, "down"), plan("undoable", "card"), DONE, deadline_ms=500)
-            for kind in ("step", "pivot")}
+    runs = {
+        kind: start(plan("undoable", "seat"), plan(kind, "down"), plan("undoable", "card"), DONE, deadline_ms=500)
+        for kind in ("step", "pivot")
+    }
     time.sleep(0.6)
     assert "the deadline is suspended" in tc.api("sagas/" + runs["step"])["why"]
     down.clear()
@@ -318,8 +376,11 @@ def a_skipped_wait_past_a_pivot_survives_kill_9() -> None:
 
 def a_finished_run_always_has_its_result() -> None:
     for n in range(40):
-        request = {"definition": {"name": "code", "code": url}, "input": {"plans": [DONE | {"version": 3}], "times": 1},
-                   "business_key": f"result-{n}"}
+        request = {
+            "definition": {"name": "code", "code": url},
+            "input": {"plans": [DONE | {"version": 3}], "times": 1},
+            "business_key": f"result-{n}",
+        }
         xid = tc.api("sagas", request)["xid"]
         answer: Json = {"finished": False}
         while not answer["finished"]:
@@ -334,8 +395,16 @@ def a_finished_run_always_has_its_result() -> None:
 with tempfile.TemporaryDirectory() as folder:
     peer = Peer()
     url = peer.on(serve)
-    tc = Coordinator(SimpleNamespace(folder=folder, build=sys.argv[1], service_url=url, peer=peer), "tc",
-                     "--saga-tasks-max", "50").start().ready()
+    tc = (
+        Coordinator(
+            SimpleNamespace(folder=folder, build=sys.argv[1], service_url=url, peer=peer),
+            "tc",
+            "--saga-tasks-max",
+            "50",
+        )
+        .start()
+        .ready()
+    )
     try:
         a_journal_and_a_sleep_survive_kill_9()
         the_code_receives_long_refusals_and_early_answers()

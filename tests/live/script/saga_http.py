@@ -6,6 +6,7 @@ usage: saga_http.py TREATYD TREATY
 A webhook answers a step by business key, before the step waits; a service sees
 only its own sagas; nobody cancels a saga past its point of no return.
 """
+
 import json
 import signal
 import sys
@@ -23,7 +24,8 @@ def ask(token, path, body=None):
     request = urllib.request.Request(
         f"http://127.0.0.1:{w.http}/api/v1/{path}",
         None if body is None else json.dumps(body).encode(),
-        {"Content-Type": "application/json", "Authorization": "Bearer " + token})
+        {"Content-Type": "application/json", "Authorization": "Bearer " + token},
+    )
     try:
         with opener.open(request, timeout=90) as answer:
             return answer.status, json.load(answer)
@@ -42,9 +44,9 @@ def service(label):
 
 
 def start(token, name, key, *steps):
-    return expect(201, token, "sagas", {
-        "definition": {"name": name, "strict": True, "steps": steps},
-        "business_key": key})["xid"]
+    return expect(
+        201, token, "sagas", {"definition": {"name": name, "strict": True, "steps": steps}, "business_key": key}
+    )["xid"]
 
 
 def found(token, query):
@@ -67,19 +69,18 @@ theirs = start(other, "gift", "7", waits("paid"))
 sleeper = start(shop, "renew", "8", {"name": "rest", "sleep_ms": YEAR_MS})
 wakes = w.api("sagas/" + sleeper)["run"]["path"][0]["until"]
 paid = {"business_key": "7", "step": "paid", "result": {"sum": 5}}
-check("the early answer reaches the shop's saga",
-      expect(200, shop, "sagas/complete", paid)["xid"] == order)
+check("the early answer reaches the shop's saga", expect(200, shop, "sagas/complete", paid)["xid"] == order)
 restart()
 
-check("each service finds its own saga",
-      (found(shop, "business_key=7"), found(other, "business_key=7"))
-      == ([order], [theirs]))
+check(
+    "each service finds its own saga",
+    (found(shop, "business_key=7"), found(other, "business_key=7")) == ([order], [theirs]),
+)
 check("and no other", found(other, "business_key=8") == [])
 expect(403, shop, "sagas")
 expect(403, shop, "sagas?text=7")
 expect(400, shop, "sagas?business_key=7&text=" + theirs)
-expect(404, other, "sagas/refuse",
-       {"business_key": "7", "machine": "order", "step": "paid"})
+expect(404, other, "sagas/refuse", {"business_key": "7", "machine": "order", "step": "paid"})
 expect(409, shop, "sagas/refuse", {"business_key": "7", "step": "paid"})
 shown = w.good("saga", "show", order)
 check("the answer is kept", "step paid was answered in advance" in shown, shown)
@@ -88,21 +89,23 @@ check("the sleep is as long as before", "rest sleeps until " + wakes in shown, s
 
 said = w.treaty("saga", "complete", "--business-key", "7", "charge", "--reason", "r")
 check("an operator must name the machine", "several sagas" in said.stderr, said)
-w.good("saga", "complete", "--business-key", "7", "--machine", "order", "charge",
-       "--reason", "r")
+w.good("saga", "complete", "--business-key", "7", "--machine", "order", "charge", "--reason", "r")
 check("the kept answer completed its step", w.status(order) == "Committed")
 restart()
-check("a repeated webhook succeeds after the end",
-      expect(200, shop, "sagas/complete", paid)["status"] == "Committed")
-check("the finished saga is found, by its owner",
-      (found(shop, "business_key=7&finished=1"),
-       found(other, "business_key=7&finished=1")) == ([order], []))
+check("a repeated webhook succeeds after the end", expect(200, shop, "sagas/complete", paid)["status"] == "Committed")
+check(
+    "the finished saga is found, by its owner",
+    (found(shop, "business_key=7&finished=1"), found(other, "business_key=7&finished=1")) == ([order], []),
+)
 
 w.answers["/ship"] = 500
-shipped = start(shop, "ship", "9",
-                {"name": "pay", "action": w.url + "/pay",
-                 "compensation": w.url + "/refund"},
-                {"name": "ship", "action": w.url + "/ship", "retry": False})
+shipped = start(
+    shop,
+    "ship",
+    "9",
+    {"name": "pay", "action": w.url + "/pay", "compensation": w.url + "/refund"},
+    {"name": "ship", "action": w.url + "/ship", "retry": False},
+)
 until("it hangs", lambda: w.status(shipped) == "CommitFailed")
 restart()
 refusal = expect(409, shop, f"transactions/{shipped}/rollback", {})
@@ -113,9 +116,15 @@ w.answers["/ship"] = 200
 w.good("saga", "forward", shipped, "--reason", "the carrier is back")
 until("it commits", lambda: w.status(shipped) == "Committed")
 
-lax = w.api("sagas", {"wait_ms": 60000, "definition": {"name": "lax", "steps": [
-    {"name": "a", "action": w.url + "/a", "input": "$.[coupon]"}]}})["xid"]
-until("the history notes the absent value", lambda: any(
-    "[coupon] is absent" in line["text"]
-    for line in w.api("sagas/" + lax)["history"]))
+lax = w.api(
+    "sagas",
+    {
+        "wait_ms": 60000,
+        "definition": {"name": "lax", "steps": [{"name": "a", "action": w.url + "/a", "input": "$.[coupon]"}]},
+    },
+)["xid"]
+until(
+    "the history notes the absent value",
+    lambda: any("[coupon] is absent" in line["text"] for line in w.api("sagas/" + lax)["history"]),
+)
 w.stop()

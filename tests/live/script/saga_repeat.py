@@ -6,6 +6,7 @@ usage: saga_repeat.py SOURCE TREATYD TREATY
 The oracle is the participant's log of calls. Keys are tried in active runs, in
 tombstones and in the key table, across kill -9, on a file and on PostgreSQL.
 """
+
 import atexit
 import json
 import os
@@ -28,10 +29,11 @@ source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)
 os.chmod(w.folder, 0o711)  # the server runs as a user of its own
 servers = subprocess.Popen(
-    [os.path.join(source, "scripts/servers"), "run", os.path.join(w.folder, "servers"),
-     str(os.getpid()), "postgresql"], stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(w.folder, ignore_errors=True)))
+    [os.path.join(source, "scripts/servers"), "run", os.path.join(w.folder, "servers"), str(os.getpid()), "postgresql"],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(w.folder, ignore_errors=True)))
 
 
 def post(path: str, body: Json | str) -> tuple[int, Json]:
@@ -39,7 +41,8 @@ def post(path: str, body: Json | str) -> tuple[int, Json]:
     request = urllib.request.Request(
         f"http://127.0.0.1:{w.http}/api/v1/{path}",
         (body if isinstance(body, str) else json.dumps(body)).encode(),
-        {"Content-Type": "application/json", "Authorization": "Bearer " + token})
+        {"Content-Type": "application/json", "Authorization": "Bearer " + token},
+    )
     try:
         with opener.open(request, timeout=90) as answer:
             return answer.status, json.load(answer)
@@ -61,8 +64,7 @@ def restart(*flags: str) -> None:
 
 
 def calls(xid: str) -> list[str]:
-    return [url.path[1:] for url in map(urlsplit, w.calls)
-            if parse_qs(url.query).get("gid") == [xid]]
+    return [url.path[1:] for url in map(urlsplit, w.calls) if parse_qs(url.query).get("gid") == [xid]]
 
 
 def start(definition: Json, **more: Any) -> str:
@@ -94,11 +96,18 @@ def a_key_names_one_request(*flags: str) -> None:
     xid = expect(201, "sagas", first)["xid"]
 
     def repeat_start() -> None:
-        for same in ({}, {"input": {"to": "ann", "sum": 30.0}}, {"input": None},
-                     {"definition": dict(reversed(charge.items()))}):
+        for same in (
+            {},
+            {"input": {"to": "ann", "sum": 30.0}},
+            {"input": None},
+            {"definition": dict(reversed(charge.items()))},
+        ):
             check("a repeat meets the first", expect(200, "sagas", first | same)["xid"] == xid)
-        for other in ({"input": {"sum": 500, "to": "ann"}}, {"input": {}},
-                      {"definition": graph("charge", step("games"))}):
+        for other in (
+            {"input": {"sum": 500, "to": "ann"}},
+            {"input": {}},
+            {"definition": graph("charge", step("games"))},
+        ):
             expect(422, "sagas", first | other)
 
     def repeat_hooks() -> None:
@@ -140,10 +149,24 @@ def deploy(definition: Json) -> None:
 
 def input_is_compared_by_value() -> None:
     equal_values = [
-        ["100", "1e2", "100.00", "0.1E+3"], ["10"], ["-100"], ['"100"', '"\\u003100"'],
-        ["0", "-0.0", "0e9"], ["0.001", "1e-3"], ["0.01"], ["1e60", "10e59"], ["1.5", "15e-1"],
-        ["9007199254740993"], ["9007199254740992"], ["[1,2]"], ["[2,1]"], ["[]"], ["{}"],
-        ['{"a":1,"ab":2,"":3}', '{"a":0,"ab":2,"":3,"a":1}'], ['{"a":2,"ab":1,"":3}']]
+        ["100", "1e2", "100.00", "0.1E+3"],
+        ["10"],
+        ["-100"],
+        ['"100"', '"\\u003100"'],
+        ["0", "-0.0", "0e9"],
+        ["0.001", "1e-3"],
+        ["0.01"],
+        ["1e60", "10e59"],
+        ["1.5", "15e-1"],
+        ["9007199254740993"],
+        ["9007199254740992"],
+        ["[1,2]"],
+        ["[2,1]"],
+        ["[]"],
+        ["{}"],
+        ['{"a":1,"ab":2,"":3}', '{"a":0,"ab":2,"":3,"a":1}'],
+        ['{"a":2,"ab":1,"":3}'],
+    ]
     body = '{"machine": "pay", "business_key": "%d", "input": {"v": %s}}'
     deploy(graph("pay", step("old")) | {"version": "1"})
     for i, values in enumerate(equal_values):
@@ -169,18 +192,20 @@ def a_refusal_in_advance_stops_the_shipment() -> None:
     ship = task("ship", PointOfNoReturn=True)
 
     def order(**rest: Json) -> Json:
-        return machine("order", pay=task("pay", CompensateState="refund", Next="packed"),
-                       refund=task("refund"), packed=waits | {"Next": "ship"},
-                       **({"ship": ship | {"Next": "signed"}} | rest))
+        return machine(
+            "order",
+            pay=task("pay", CompensateState="refund", Next="packed"),
+            refund=task("refund"),
+            packed=waits | {"Next": "ship"},
+            **({"ship": ship | {"Next": "signed"}} | rest),
+        )
 
     def catches(error: str) -> Json:
         return waits | {"Catch": [{"Exceptions": [error], "Next": "handler"}]}
 
     def asks(condition: str, shipment: Json) -> Json:
-        choice = {"Type": "Choice", "Default": "end",
-                  "Choices": [{"Expression": condition, "Next": "signed"}]}
-        return order(ship=shipment | {"Next": "ask"}, ask=choice, signed=waits,
-                     end={"Type": "Succeed"})
+        choice = {"Type": "Choice", "Default": "end", "Choices": [{"Expression": condition, "Next": "signed"}]}
+        return order(ship=shipment | {"Next": "ask"}, ask=choice, signed=waits, end={"Type": "Succeed"})
 
     def sub(name: str, **more: Any) -> Json:
         return {"Type": "SubStateMachine", "StateMachineName": name, **more}
@@ -189,8 +214,16 @@ def a_refusal_in_advance_stops_the_shipment() -> None:
     deploy(machine("shipping", ship=ship))
     deploy(machine("both", ship=ship | {"Next": "signed"}, signed=waits))
     cases: list[tuple[Any, ...]] = [
-        (False, graph("order", step("pay", compensation=w.url + "/refund"), wait("packed"),
-                      step("ship", point_of_no_return=True), wait("signed"))),
+        (
+            False,
+            graph(
+                "order",
+                step("pay", compensation=w.url + "/refund"),
+                wait("packed"),
+                step("ship", point_of_no_return=True),
+                wait("signed"),
+            ),
+        ),
         (False, order(signed=waits)),
         (False, order(signed=catches("other"), handler={"Type": "Succeed"})),
         (False, order(signed=catches("no"), handler={"Type": "Fail"})),
@@ -213,8 +246,7 @@ def a_refusal_in_advance_stops_the_shipment() -> None:
         expect(200, f"sagas/{xid}/refuse", refusal)
         expect(200, f"sagas/{xid}/complete", {"step": "packed"})
         ended(xid, "Committed" if ships else "Rollbacked")
-        check("the calls", calls(xid) == ["pay", "ship" if ships else "refund"],
-              definition, calls(xid))
+        check("the calls", calls(xid) == ["pay", "ship" if ships else "refund"], definition, calls(xid))
         check("nothing is left", "uncompensated" not in run_of(xid), run_of(xid))
 
 
@@ -225,20 +257,37 @@ def run_of(xid: str) -> Json:
 def a_rollback_names_what_it_left() -> None:
     w.answers |= {"/refused": 409, "/broken": 500}
     for last, more in ("refused", []), ("broken", [("broken", "unknown")]):
-        xid = start(graph("left", step("pay", compensation=w.url + "/refund"), step("ship"),
-                          step(last, point_of_no_return=False, retry=False)))
+        xid = start(
+            graph(
+                "left",
+                step("pay", compensation=w.url + "/refund"),
+                step("ship"),
+                step(last, point_of_no_return=False, retry=False),
+            )
+        )
         ended(xid, "Rollbacked")
         left = [(s["step"], s["is"]) for s in run_of(xid)["uncompensated"]]
         check("the run names them", left == [("ship", "done"), *more], left)
-    until("so does the history", lambda: 'step "ship" ran and was not compensated' in
-          [line["text"] for line in w.api("sagas/" + xid)["history"]])
+    until(
+        "so does the history",
+        lambda: (
+            'step "ship" ran and was not compensated' in [line["text"] for line in w.api("sagas/" + xid)["history"]]
+        ),
+    )
     check("and the command", "ship was not compensated" in w.good("saga", "show", xid))
 
 
 def waiting_is_not_backlog() -> None:
-    sale = {"name": "sale", "submit": True, "ordered": True, "deliveries": [
-        {"to": w.url + "/order"}, {"to": w.url + "/deadline", "deliver_after_ms": DAY_MS},
-        {"to": w.url + "/give-back"}]}
+    sale = {
+        "name": "sale",
+        "submit": True,
+        "ordered": True,
+        "deliveries": [
+            {"to": w.url + "/order"},
+            {"to": w.url + "/deadline", "deliver_after_ms": DAY_MS},
+            {"to": w.url + "/give-back"},
+        ],
+    }
     until("nothing is active", lambda: not w.api("transactions")["transactions"])
     for _ in range(30):
         xid = expect(201, "messages", sale)["xid"]
@@ -246,8 +295,10 @@ def waiting_is_not_backlog() -> None:
     for _ in range(2):
         refusal = expect(429, "messages", sale)
         check("no consumer is blamed", "too many delayed" in refusal["detail"], refusal)
-        ended(expect(201, "messages", {"name": "mail", "submit": True, "deliveries": [
-            {"to": w.url + "/mail"}]})["xid"], "Committed")
+        ended(
+            expect(201, "messages", {"name": "mail", "submit": True, "deliveries": [{"to": w.url + "/mail"}]})["xid"],
+            "Committed",
+        )
         restart()
     expect(409, f"messages/{xid}/cancel", {})
     w.good("message", "cancel", xid, "--remaining", "--reason", "paid")

@@ -1,4 +1,5 @@
 """A new database with Seata's table undo_log, on a PostgreSQL or MariaDB server."""
+
 import subprocess
 from urllib.parse import urlsplit
 
@@ -18,17 +19,34 @@ class Database:
         self.dsn = urlsplit(server)._replace(path="/" + name).geturl()
         if self.kind == "postgresql":
             self.sql("CREATE SEQUENCE undo_log_id_seq")
-        self.sql(UNDO_LOG % (("longblob", "datetime(6)", "datetime(6)") if self.kind == "mysql"
-                             else ("bytea", "timestamp(0)", "timestamp(0)")))
+        self.sql(
+            UNDO_LOG
+            % (
+                ("longblob", "datetime(6)", "datetime(6)")
+                if self.kind == "mysql"
+                else ("bytea", "timestamp(0)", "timestamp(0)")
+            )
+        )
 
     def sql(self, text):
         url = urlsplit(self.dsn)
         command = ["psql", "-qAtX", "-F", "\t", "-v", "ON_ERROR_STOP=1", self.dsn]
         if self.kind == "mysql":
-            command = ["mariadb", "--no-defaults", "-N", "--default-character-set=utf8mb4",
-                       "-h", url.hostname, "-P", str(url.port), "-u" + url.username,
-                       "-p" + url.password, url.path[1:]]
-        done = subprocess.run(command, input=text, capture_output=True, check=False,
-                              encoding="utf-8", errors="backslashreplace")
+            command = [
+                "mariadb",
+                "--no-defaults",
+                "-N",
+                "--default-character-set=utf8mb4",
+                "-h",
+                url.hostname,
+                "-P",
+                str(url.port),
+                "-u" + url.username,
+                "-p" + url.password,
+                url.path[1:],
+            ]
+        done = subprocess.run(
+            command, input=text, capture_output=True, check=False, encoding="utf-8", errors="backslashreplace"
+        )
         check(text, done.returncode == 0, done.stderr)
         return done.stdout.strip()

@@ -5,6 +5,7 @@ usage: seata_hashed_keys.py TREATYD
 
 ../seata/clients.py has the real client send them.
 """
+
 import sys
 import tempfile
 from pathlib import Path
@@ -19,7 +20,9 @@ WARNING = "lock key is a Java object's hash"
 
 def start(data: str, *flags: str) -> tuple[Treatyd, Peer]:
     port = free_port()
-    tc = Treatyd(sys.argv[1], data, f"--seata-listen=tcp://127.0.0.1:{port}", f"--seata-databases={SHARED}=shared", *flags)
+    tc = Treatyd(
+        sys.argv[1], data, f"--seata-listen=tcp://127.0.0.1:{port}", f"--seata-databases={SHARED}=shared", *flags
+    )
     tc.start().ready()
     return tc, Peer(port, "shop", [OWN, SHARED], lambda *_: UNRETRYABLE)
 
@@ -34,7 +37,9 @@ def conflict(tc: Treatyd, peer: Peer, resource: str, first: str, second: str) ->
 
 
 def warnings(tc: Treatyd) -> list[str]:
-    return [line for line in Path(tc.data + ".log").read_text().splitlines() if WARNING in line and "incident" not in line]
+    return [
+        line for line in Path(tc.data + ".log").read_text().splitlines() if WARNING in line and "incident" not in line
+    ]
 
 
 def rollback_error(tc: Treatyd, peer: Peer, resource: str, lock_keys: str) -> str:
@@ -63,12 +68,16 @@ def by_default(data: str) -> None:
     check_equal("other keys", warnings(tc), [])
     check("nothing more is locked", not conflict(tc, peer, OWN, "coupon:[B@49612baf", "coupon:[B@1b57bff9"))
     peer.register(peer.begin(), OWN, "names:z;line:7_[B@f")
-    check_equal("one warning for each table", [line.split("table=")[1].split()[0] for line in warnings(tc)], ["coupon", "line"])
+    check_equal(
+        "one warning for each table", [line.split("table=")[1].split()[0] for line in warnings(tc)], ["coupon", "line"]
+    )
     until("an incident opens", lambda: tc.api("incidents")["incidents"])
     [incident] = tc.api("incidents")["incidents"]
     check_equal("its cause", incident["cause"], "hashed_lock_keys")
     shown = tc.cli("incidents")
-    check("the advice", all(part in shown for part in ("(shop)", "table coupon", "seata_hashed_keys_lock_table")), shown)
+    check(
+        "the advice", all(part in shown for part in ("(shop)", "table coupon", "seata_hashed_keys_lock_table")), shown
+    )
     failed_rollbacks_name_the_cause(tc, peer)
     peer.close()
     until("it ends with the client", lambda: tc.api("incidents")["resolved"])
@@ -78,12 +87,14 @@ def by_default(data: str) -> None:
 def with_table_locks(data: str) -> None:
     tc, peer = start(data, "--seata-hashed-keys-lock-table=yes")
     for resource in OWN, SHARED:
-        for first, second, expected in (("coupon:[B@49612baf", "coupon:[B@1b57bff9", True),
-                                        ("line:7_[B@1", "LINE:[B@2_7", True),
-                                        ("coupon:[B@1", "coupon:[10, 11]", True),  # a newer client's key
-                                        ("coupon:[10, 11]", "names:a;coupon:[B@1", True),
-                                        ("coupon:[B@1", "line:[B@1", False),
-                                        ("names:a;coupon:[B@1,[B@2", "names:b", False)):
+        for first, second, expected in (
+            ("coupon:[B@49612baf", "coupon:[B@1b57bff9", True),
+            ("line:7_[B@1", "LINE:[B@2_7", True),
+            ("coupon:[B@1", "coupon:[10, 11]", True),  # a newer client's key
+            ("coupon:[10, 11]", "names:a;coupon:[B@1", True),
+            ("coupon:[B@1", "line:[B@1", False),
+            ("names:a;coupon:[B@1,[B@2", "names:b", False),
+        ):
             check_equal(f"{second} beside {first}", conflict(tc, peer, resource, first, second), expected)
     check("it still warns", all("whole table" in line for line in warnings(tc)) and warnings(tc))
     check("the client has no problem", "binary primary key" not in tc.cli("agent", "list", "--json"))

@@ -1,4 +1,5 @@
 """A minimal Seata client for tests in Python: one connection, as TM and RM at once."""
+
 import queue
 import socket
 import struct
@@ -17,7 +18,7 @@ def s32(text):
 
 def take16(data, at):
     end = at + 2 + struct.unpack_from(">H", data, at)[0]
-    return data[at + 2:end].decode(), end
+    return data[at + 2 : end].decode(), end
 
 
 class Peer:
@@ -40,8 +41,7 @@ class Peer:
 
     def send(self, kind, number, body):
         with self.lock:
-            self.socket.sendall(struct.pack(">HBIHBBBI", 0xDADA, 1, 16 + len(body), 16,
-                                            kind, 1, 0, number) + body)
+            self.socket.sendall(struct.pack(">HBIHBBBI", 0xDADA, 1, 16 + len(body), 16, kind, 1, 0, number) + body)
 
     def ping(self):
         while not self.closed.wait(2):
@@ -51,7 +51,7 @@ class Peer:
         stream = self.socket.makefile("rb")
         while len(head := stream.read(16)) == 16:
             _, _, size, head_size, kind, _, _, number = struct.unpack(">HBIHBBBI", head)
-            body = stream.read(size - 16)[head_size - 16:]
+            body = stream.read(size - 16)[head_size - 16 :]
             if kind == 1:
                 self.answers.put(body[2:])
             elif kind == 0 and body[1] == 5:

@@ -7,6 +7,7 @@ The undo records have the form that the Java and Go clients write; ../repair/rea
 has the Java client write them. Like the Java client, the one here refuses to roll back
 while its record exists.
 """
+
 import atexit
 import gzip
 import json
@@ -24,11 +25,12 @@ from seata_peer import ROLLED_BACK, UNRETRYABLE, Peer  # noqa: E402
 RESOURCE, REFUSED, SAGA_ROLLED_BACK = "jdbc:test://db/shop", 5, 11
 w, port = World(*sys.argv[2:]), free_port()
 os.chmod(w.folder, 0o711)  # the servers run as users of their own
-servers = subprocess.Popen([sys.argv[1] + "/scripts/servers", "run", w.folder + "/servers",
-                            str(os.getpid()), "postgresql", "mariadb"],
-                           stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(w.folder, ignore_errors=True)))
+servers = subprocess.Popen(
+    [sys.argv[1] + "/scripts/servers", "run", w.folder + "/servers", str(os.getpid()), "postgresql", "mariadb"],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(w.folder, ignore_errors=True)))
 dsns = [servers.stdout.readline().split()[1] for _ in range(2)]
 check("the servers are up", servers.stdout.readline() == "ready\n")
 w.start(f"--seata-listen=tcp://127.0.0.1:{port}")
@@ -45,13 +47,32 @@ def document(items, go):
         return (values or None) if go else ["java.util.ArrayList", values]
 
     def image(rows):
-        return {"rows": array([{"fields": array([
-            {"name": name, "keyType": "PRIMARY_KEY" if name == "id" else "NULL", "value": value}
-            for name, value in row.items()])} for row in rows])}
+        return {
+            "rows": array(
+                [
+                    {
+                        "fields": array(
+                            [
+                                {"name": name, "keyType": "PRIMARY_KEY" if name == "id" else "NULL", "value": value}
+                                for name, value in row.items()
+                            ]
+                        )
+                    }
+                    for row in rows
+                ]
+            )
+        }
 
-    return json.dumps({"sqlUndoLogs": array([
-        {"sqlType": kind, "tableName": "acc", "beforeImage": image(before), "afterImage": image(after)}
-        for kind, before, after in items])}).encode()
+    return json.dumps(
+        {
+            "sqlUndoLogs": array(
+                [
+                    {"sqlType": kind, "tableName": "acc", "beforeImage": image(before), "afterImage": image(after)}
+                    for kind, before, after in items
+                ]
+            )
+        }
+    ).encode()
 
 
 def add_branch(xid, items, context=None):
@@ -101,8 +122,9 @@ def refused(tx, why, *options):
 
 def values_file(row):
     with open(w.folder + "/values", "w", encoding="ascii") as f:
-        json.dump({"rows": [{"table": ("shop" if db.kind == "mysql" else "public") + ".acc",
-                             "key": {"id": "1"}, **row}]}, f)
+        json.dump(
+            {"rows": [{"table": ("shop" if db.kind == "mysql" else "public") + ".acc", "key": {"id": "1"}, **row}]}, f
+        )
     return "--values", w.folder + "/values"
 
 
@@ -111,17 +133,19 @@ def update(before, after):
 
 
 # Each UPDATE has only its own columns. The branch took 60, and row 1 now has 77.
-CHECKOUT = [update({"money": 100}, {"money": 40}), update({"note": "old"}, {"note": "new"}),
-            ("DELETE", [{"id": 2, "money": 2, "note": "b", "at": None, "flag": None}], []),
-            ("INSERT", [], [{"id": 3, "money": 3, "note": "c", "at": None, "flag": None}])]
+CHECKOUT = [
+    update({"money": 100}, {"money": 40}),
+    update({"note": "old"}, {"note": "new"}),
+    ("DELETE", [{"id": 2, "money": 2, "note": "b", "at": None, "flag": None}], []),
+    ("INSERT", [], [{"id": 3, "money": 3, "note": "c", "at": None, "flag": None}]),
+]
 JAVA, GO = "serializer=jackson&compressorType=NONE", "serializerKey=json&compressorTypeKey=zip"
 
 
 def test_each_resolution():
     repaired(hang(CHECKOUT), ["1 100 old", "2 2 b"], "--use-undo")
     repaired(hang(CHECKOUT, GO), ["1 137 old", "2 2 b"], "--give-back")
-    repaired(hang(CHECKOUT, "serializer=jackson&compressorType=GZIP"), ["1 77 new", "2 2 b"],
-             "--keep-current")
+    repaired(hang(CHECKOUT, "serializer=jackson&compressorType=GZIP"), ["1 77 new", "2 2 b"], "--keep-current")
     tx = hang(CHECKOUT)
     repaired(tx, ["1 5 new", "2 2 b"], *values_file({"choice": "values", "values": {"money": "5"}}))
     check("the audit log names it", "resolved in the database with --values: checked" in w.good("audit"))
@@ -139,8 +163,7 @@ def test_only_rows_that_are_still_as_shown():
         problem = str(e)
     check("the API refuses", "--undo DSN" in problem, problem)
     shown = w.good("tx", "show", xid, "--undo", db.dsn)
-    check("before, after, now", ["100", "40", "77", "137"] in
-          [line.split()[-4:] for line in shown.splitlines()], shown)
+    check("before, after, now", ["100", "40", "77", "137"] in [line.split()[-4:] for line in shown.splitlines()], shown)
     words = shlex.split(next(line for line in shown.splitlines() if "--give-back" in line))
     seen = "--seen", words[words.index("--seen") + 1]
     check("a dry run", resolve(*tx, "--undo", db.dsn, "--use-undo", "--dry-run").returncode == 0)
@@ -152,7 +175,12 @@ def test_only_rows_that_are_still_as_shown():
     ours, theirs = os.openpty()
     asking = subprocess.Popen(
         [w.program, "tx", "resolve", xid, str(branch), "--use-undo", "--undo", db.dsn, "-r", "r"],
-        stdin=theirs, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=w.environment())
+        stdin=theirs,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        env=w.environment(),
+    )
     next(line for line in asking.stdout if " 78 " in line)
     db.sql("UPDATE acc SET money = 77 WHERE id = 1")
     os.write(ours, b"yes\n")
@@ -162,8 +190,10 @@ def test_only_rows_that_are_still_as_shown():
 
 def test_rows_beyond_the_first_hundred_are_compared_too():
     ids = range(1, 103)
-    tx = hang([("UPDATE", *([{"id": i, "money": money} for i in ids] for money in (100, 40)))],
-              now=", ".join(f"({i}, 77, 'n')" for i in ids))
+    tx = hang(
+        [("UPDATE", *([{"id": i, "money": money} for i in ids] for money in (100, 40)))],
+        now=", ".join(f"({i}, 77, 'n')" for i in ids),
+    )
     seen = json.loads(w.good("--json", "tx", "show", tx[0], "--undo", db.dsn))["undo"][0]["seen"]
     db.sql("UPDATE acc SET money = 78 WHERE id = 102")
     refused(tx, "changed since", "--undo", db.dsn, "--use-undo", "--seen", seen)
@@ -182,8 +212,7 @@ def test_nothing_is_guessed():
     repaired(tx, ["1 77 new", "3 3 c"], *values_file({"choice": "keep"}))
 
     # 2024-01-02 03:04:05 in Shanghai, and a day later.
-    times = [{"money": 100 - 60 * n, "at": ["java.sql.Timestamp", 1704135845000 + n * 86400000]}
-             for n in (0, 1)]
+    times = [{"money": 100 - 60 * n, "at": ["java.sql.Timestamp", 1704135845000 + n * 86400000]} for n in (0, 1)]
     tx = hang([update(*times)])
     db.sql("UPDATE acc SET at = '2024-01-03 03:04:05'")
     refused(tx, "--time-zone", *dsn, "--use-undo")
@@ -215,8 +244,10 @@ def test_records_left_behind_are_applied_newest_first():
     xid = peer.begin()
     branch = add_branch(xid, [update({"money": 100}, {"money": 137})])
     w.api(f"transactions/{xid}/commit", {})
-    check("a committed branch is never undone",
-          resolve(xid, branch, "--undo", db.dsn, "--use-undo").returncode != 0 and rows() == ["1 137 new"])
+    check(
+        "a committed branch is never undone",
+        resolve(xid, branch, "--undo", db.dsn, "--use-undo").returncode != 0 and rows() == ["1 137 new"],
+    )
 
 
 def test_a_compensated_saga_is_not_undone_again():
@@ -224,8 +255,9 @@ def test_a_compensated_saga_is_not_undone_again():
     branch = add_branch(xid, [update({"money": 100}, {"money": 40})])
     set_rows("(1, 130, 'new')")  # compensated to 100, and 30 came in since
     peer.report_saga(xid, SAGA_ROLLED_BACK)
-    until("it is archived", lambda: w.api("transactions/" + xid)["finished"]
-          and w.api("transactions/" + xid)["branches"])
+    until(
+        "it is archived", lambda: w.api("transactions/" + xid)["finished"] and w.api("transactions/" + xid)["branches"]
+    )
     shown = w.good("tx", "show", xid, "--undo", db.dsn)
     check("tx show suggests no repair", "Rollbacked" in shown and "tx resolve" not in shown, shown)
     refused((xid, branch), "belongs to a saga", "--undo", db.dsn, "--give-back")
@@ -234,8 +266,10 @@ def test_a_compensated_saga_is_not_undone_again():
 peer = Peer(port, "shop", [RESOURCE], undo)
 for server in dsns:
     db = Database(server, "shop")
-    db.sql("CREATE TABLE acc (id int PRIMARY KEY, money int, note varchar(9), at %s, flag %s)" %
-           (("datetime", "tinyint(1)") if db.kind == "mysql" else ("timestamp", "boolean")))
+    db.sql(
+        "CREATE TABLE acc (id int PRIMARY KEY, money int, note varchar(9), at %s, flag %s)"
+        % (("datetime", "tinyint(1)") if db.kind == "mysql" else ("timestamp", "boolean"))
+    )
     test_each_resolution()
     test_only_rows_that_are_still_as_shown()
     test_nothing_is_guessed()

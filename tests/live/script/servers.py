@@ -7,6 +7,7 @@ Who reads what it prints to the end gets the end when the servers are up, though
 they run on: `servers start DIR | cat`, $(servers start DIR), or a program that
 captures it.
 """
+
 import os
 import socket
 import subprocess
@@ -40,9 +41,15 @@ def started(said: str) -> list[str]:
 
 def servers(*argv: str) -> str:
     """What it prints to both pipes, up to their end."""
-    return subprocess.run([SCRIPT, *argv], stdout=subprocess.PIPE, text=True,
-                          stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
-                          timeout=LIMIT_S, check=True).stdout
+    return subprocess.run(
+        [SCRIPT, *argv],
+        stdout=subprocess.PIPE,
+        text=True,
+        stderr=subprocess.STDOUT,
+        stdin=subprocess.DEVNULL,
+        timeout=LIMIT_S,
+        check=True,
+    ).stdout
 
 
 def check_start(folder: str) -> None:
@@ -57,9 +64,13 @@ def check_start(folder: str) -> None:
 
 
 def check_run(folder: str) -> None:
-    with subprocess.Popen([SCRIPT, "run", folder, str(os.getpid())], text=True,
-                          stdout=subprocess.PIPE, stdin=subprocess.DEVNULL,
-                          start_new_session=True) as process:
+    with subprocess.Popen(
+        [SCRIPT, "run", folder, str(os.getpid())],
+        text=True,
+        stdout=subprocess.PIPE,
+        stdin=subprocess.DEVNULL,
+        start_new_session=True,
+    ) as process:
         try:
             assert process.stdout
             said = process.stdout.read()

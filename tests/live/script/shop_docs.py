@@ -3,6 +3,7 @@
 
 usage: shop_docs.py SOURCE_DIR BUILD_DIR
 """
+
 import sys
 from pathlib import Path
 

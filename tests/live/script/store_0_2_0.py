@@ -10,6 +10,7 @@ proves that the last batch was acknowledged.
 The fixture holds the files of such a store, and the status of each transaction
 as 0.2.0 reported it. --record writes it; give it the programs of 0.2.0.
 """
+
 import json
 import os
 import shutil
@@ -69,21 +70,31 @@ def journal():
 
 def damage(name):
     """Change one byte of the batch that has the transaction of this name."""
-    path, = (p for p in journal() if name.encode() in p.read_bytes())
-    path.write_bytes(path.read_bytes().replace(name.encode(),
-                                               b"?" + name[1:].encode(), 1))
+    (path,) = (p for p in journal() if name.encode() in p.read_bytes())
+    path.write_bytes(path.read_bytes().replace(name.encode(), b"?" + name[1:].encode(), 1))
 
 
 def check_refused(what):
     done = w.treaty("store", "check", w.data)
     check(what + ": treaty store check finds it", done.returncode != 0, done)
     done = subprocess.run(
-        [w.treatyd, "--data-dir", w.data, "--coordinator", "127.0.0.1:7090",
-         "--agents-listen", "tcp://127.0.0.1:%d" % w.agents,
-         "--http-listen", "127.0.0.1:%d" % w.http],
-        capture_output=True, text=True, timeout=90, check=False)
-    check(what + ": treatyd refuses it", done.returncode != 0 and
-          "is missing or damaged" in done.stderr, done)
+        [
+            w.treatyd,
+            "--data-dir",
+            w.data,
+            "--coordinator",
+            "127.0.0.1:7090",
+            "--agents-listen",
+            "tcp://127.0.0.1:%d" % w.agents,
+            "--http-listen",
+            "127.0.0.1:%d" % w.http,
+        ],
+        capture_output=True,
+        text=True,
+        timeout=90,
+        check=False,
+    )
+    check(what + ": treatyd refuses it", done.returncode != 0 and "is missing or damaged" in done.stderr, done)
 
 
 def start_whole(what):
@@ -92,9 +103,11 @@ def start_whole(what):
     got = {xid: w.status(xid) for xid in expected}
     check(what + ": every transaction is there", got == expected, got)
     found = w.good("tx", "list", "--finished", "--name", "COMMIT")
-    check(what + ": a search finds the archived ones",
-          {xid for xid in expected if xid in found} ==
-          {xid for xid, status in expected.items() if status == "Committed"}, found)
+    check(
+        what + ": a search finds the archived ones",
+        {xid for xid in expected if xid in found} == {xid for xid, status in expected.items() if status == "Committed"},
+        found,
+    )
     check(what + ": treaty.db-mark is removed", not mark.exists())
 
 
@@ -105,9 +118,10 @@ expected = json.loads((data / "statuses.json").read_text())
 old_marker = mark.read_bytes()
 magic, number, _ = struct.unpack(">8sQQ", old_marker)
 batches = b"".join(path.read_bytes() for path in journal())
-check("the fixture has its last marker only in treaty.db-mark",
-      magic == b"TrTymark" and old_marker not in batches and
-      struct.pack(">8sQ", b"TrTyfrm1", number) in batches)
+check(
+    "the fixture has its last marker only in treaty.db-mark",
+    magic == b"TrTymark" and old_marker not in batches and struct.pack(">8sQ", b"TrTyfrm1", number) in batches,
+)
 if "--record" in sys.argv:
     sys.exit()
 

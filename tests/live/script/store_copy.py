@@ -7,6 +7,7 @@ A treatyd leaves open, hung and finished transactions, a message, a user, a toke
 key and a saga's machine. After all copies a dump of the new file says what that of
 the first one said, and a treatyd on MariaDB goes on with the work.
 """
+
 import atexit
 import json
 import os
@@ -20,12 +21,19 @@ from fixture import World, check, until  # noqa: E402
 source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)
 
-servers = subprocess.Popen([os.path.join(source, "scripts/servers"), "run",
-                            os.path.join(w.folder, "servers"),
-                            str(os.getpid()), "postgresql", "mariadb"],
-                           stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(w.folder, ignore_errors=True)))
+servers = subprocess.Popen(
+    [
+        os.path.join(source, "scripts/servers"),
+        "run",
+        os.path.join(w.folder, "servers"),
+        str(os.getpid()),
+        "postgresql",
+        "mariadb",
+    ],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(w.folder, ignore_errors=True)))
 os.chmod(w.folder, 0o711)  # the server runs as a user of its own
 postgresql = servers.stdout.readline().split()[1]
 database = servers.stdout.readline().split()[1].replace(":treaty@", "@")
@@ -57,8 +65,7 @@ w.api("applications/order/keys", {"own_transactions": False})
 w.good("token", "create", "robot", "--scope", "read")
 
 done = copy(w.data, postgresql)
-check("a running one is refused", done.returncode == 5 and
-      "a treatyd is running there" in done.stderr, done)
+check("a running one is refused", done.returncode == 5 and "a treatyd is running there" in done.stderr, done)
 w.stop()
 
 
@@ -72,8 +79,7 @@ before = dump(w.data)
 said = json.loads(copied("--json", w.data, postgresql))
 check("what was copied", said["finished"] >= 30 and said["audits"] > 0, said)
 done = copy(w.data, postgresql)
-check("only into an empty one", done.returncode == 5 and
-      "not empty" in done.stderr, done)
+check("only into an empty one", done.returncode == 5 and "not empty" in done.stderr, done)
 
 back = os.path.join(w.folder, "back")
 copied(postgresql, database)
@@ -92,8 +98,7 @@ w.data = os.path.join(w.folder, "other")
 w.answers.clear()
 w.start("--store", database, "--store-password-file", password)
 done = copy(database, os.path.join(w.folder, "no"))
-check("a database in use is refused", done.returncode == 5 and
-      "a coordinator is using this store" in done.stderr, done)
+check("a database in use is refused", done.returncode == 5 and "a coordinator is using this store" in done.stderr, done)
 for xid in open_ones:
     w.decide(xid, "commit")
     until("it is done", lambda one=xid: w.status(one) == "Committed")

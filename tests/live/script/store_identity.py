@@ -6,6 +6,7 @@ usage: store_identity.py SOURCE TREATYD TREATY
 One data directory follows its store from a file to PostgreSQL, to MariaDB and back,
 with an open transaction. At each stop, every wrong setting is refused.
 """
+
 import atexit
 import glob
 import os
@@ -23,12 +24,19 @@ source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)
 home = w.data
 
-servers = subprocess.Popen([os.path.join(source, "scripts/servers"), "run",
-                            os.path.join(w.folder, "servers"),
-                            str(os.getpid()), "postgresql", "mariadb"],
-                           stdout=subprocess.PIPE, text=True)
-atexit.register(lambda: (servers.terminate(), servers.wait(60),
-                         shutil.rmtree(w.folder, ignore_errors=True)))
+servers = subprocess.Popen(
+    [
+        os.path.join(source, "scripts/servers"),
+        "run",
+        os.path.join(w.folder, "servers"),
+        str(os.getpid()),
+        "postgresql",
+        "mariadb",
+    ],
+    stdout=subprocess.PIPE,
+    text=True,
+)
+atexit.register(lambda: (servers.terminate(), servers.wait(60), shutil.rmtree(w.folder, ignore_errors=True)))
 os.chmod(w.folder, 0o711)  # the server runs as a user of its own
 postgresql = servers.stdout.readline().split()[1]
 mariadb = servers.stdout.readline().split()[1].replace(":treaty@", "@")
@@ -43,12 +51,27 @@ def sql(url, text):
         argv = ["psql", "-qAtX", "-v", "ON_ERROR_STOP=1", url, "-c", text]
     else:
         at = urlsplit(url)
-        argv = ["mariadb", "--no-defaults", "-N", "-h", at.hostname, "-P",
-                str(at.port), "-u", "treaty", at.path[1:], "-e", text]
-    return subprocess.run(argv, check=True, stdout=subprocess.PIPE, text=True, env={
-        **os.environ, "MYSQL_PWD": "treaty",
-        "PGOPTIONS": "-c search_path=treaty -c client_min_messages=warning"
-    }).stdout.strip()
+        argv = [
+            "mariadb",
+            "--no-defaults",
+            "-N",
+            "-h",
+            at.hostname,
+            "-P",
+            str(at.port),
+            "-u",
+            "treaty",
+            at.path[1:],
+            "-e",
+            text,
+        ]
+    return subprocess.run(
+        argv,
+        check=True,
+        stdout=subprocess.PIPE,
+        text=True,
+        env={**os.environ, "MYSQL_PWD": "treaty", "PGOPTIONS": "-c search_path=treaty -c client_min_messages=warning"},
+    ).stdout.strip()
 
 
 def flags(url):
@@ -63,15 +86,31 @@ def start(url=None, data=home):
 
 def run(url, data, *more):
     return subprocess.run(
-        [treatyd, "--data-dir", data, "--coordinator", "127.0.0.1:7090",
-         "--agents-listen", "tcp://127.0.0.1:%d" % w.agents, "--http-listen", "off",
-         "--lease", "1s", *flags(url), *more],
-        capture_output=True, text=True, timeout=90, check=False)
+        [
+            treatyd,
+            "--data-dir",
+            data,
+            "--coordinator",
+            "127.0.0.1:7090",
+            "--agents-listen",
+            "tcp://127.0.0.1:%d" % w.agents,
+            "--http-listen",
+            "off",
+            "--lease",
+            "1s",
+            *flags(url),
+            *more,
+        ],
+        capture_output=True,
+        text=True,
+        timeout=90,
+        check=False,
+    )
 
 
 def refused(words, url=None, data=home, offline=False):
     """With `offline`, --check-config says so too."""
-    for more in [[], ["--check-config"]][:1 + offline]:
+    for more in [[], ["--check-config"]][: 1 + offline]:
         done = run(url, data, *more)
         check("refused: " + words, done.returncode != 0 and words in done.stderr, done)
 
@@ -98,6 +137,7 @@ def local_sql(data, text):
 
 def damage_rows(url):
     """The store has just been used, and holds the open transaction."""
+
     def change(text):
         sql(url, text)
         refused("rows are missing from treaty_row", url)
@@ -113,22 +153,26 @@ def damage_rows(url):
 
     run_until("a checkpoint", "SELECT count(*) FROM treaty_row WHERE tab = 0")
     sql(url, "CREATE TABLE old AS SELECT * FROM treaty_row")
-    run_until("a checkpoint replaces a row", "SELECT count(*) FROM treaty_row r, old o "
-              "WHERE r.tab = o.tab AND r.id = o.id AND r.checksum <> o.checksum")
+    run_until(
+        "a checkpoint replaces a row",
+        "SELECT count(*) FROM treaty_row r, old o WHERE r.tab = o.tab AND r.id = o.id AND r.checksum <> o.checksum",
+    )
     sql(url, "CREATE TABLE good AS SELECT * FROM treaty_row")
     change("DELETE FROM treaty_row WHERE tab = 2")
     refused("rows are missing from treaty_row", url, folder("new " + url[:5]))
     undo()
-    change("DELETE FROM treaty_row WHERE tab = 0; "
-           "INSERT INTO treaty_row SELECT * FROM old WHERE tab = 0")
+    change("DELETE FROM treaty_row WHERE tab = 0; INSERT INTO treaty_row SELECT * FROM old WHERE tab = 0")
     undo()
 
     # Version 0.2.0 takes over, and checkpoints without the digest.
-    sql(url, "UPDATE treaty_group SET epoch = epoch + 1, mark = 7; "
+    sql(
+        url,
+        "UPDATE treaty_group SET epoch = epoch + 1, mark = 7; "
         "UPDATE treaty_moved SET epoch = epoch + 1; "
         "INSERT INTO treaty_epoch(epoch, mark, turn, node) "
         "SELECT epoch, mark, turn, 'old' FROM treaty_group; "
-        "DELETE FROM treaty_row WHERE tab = 9")
+        "DELETE FROM treaty_row WHERE tab = 9",
+    )
     start(url)
     w.stop()
     change("INSERT INTO treaty_row SELECT * FROM good WHERE tab = 9")
@@ -138,11 +182,16 @@ def damage_rows(url):
 
     sql(url, "UPDATE treaty_group SET turn = turn + 1")
     refused("is missing or damaged in the table treaty_turn", url, folder("gap " + url[:5]))
-    sql(url, "UPDATE treaty_group SET turn = turn - 1; DELETE FROM treaty_node; "
-        "UPDATE treaty_moved SET turn = turn + 1000")
+    sql(
+        url,
+        "UPDATE treaty_group SET turn = turn - 1; DELETE FROM treaty_node; UPDATE treaty_moved SET turn = turn + 1000",
+    )
     refused("they are from different times", url)
-    sql(url, "UPDATE treaty_moved SET turn = turn - 1000; "
-        "CREATE TABLE moved AS SELECT * FROM treaty_moved; DELETE FROM treaty_moved")
+    sql(
+        url,
+        "UPDATE treaty_moved SET turn = turn - 1000; "
+        "CREATE TABLE moved AS SELECT * FROM treaty_moved; DELETE FROM treaty_moved",
+    )
     refused("treaty_moved is missing", url)
     sql(url, "INSERT INTO treaty_moved SELECT * FROM moved")
 
@@ -233,8 +282,11 @@ refused("an outdated copy", offline=True)
 # A dump of 0.2.0 is restored over all tables but treaty_identity, so the next epoch has the
 # number of the one whose digest is still there.
 other = os.path.join(w.folder, "other")
-sql(postgresql, "SET search_path = other; DELETE FROM treaty_epoch; DELETE FROM treaty_node; "
-    "UPDATE treaty_group SET epoch = 0; UPDATE treaty_identity SET digest = digest + 1")
+sql(
+    postgresql,
+    "SET search_path = other; DELETE FROM treaty_epoch; DELETE FROM treaty_node; "
+    "UPDATE treaty_group SET epoch = 0; UPDATE treaty_identity SET digest = digest + 1",
+)
 os.unlink(other + "/seen")
 start(postgresql + "?schema=other", other)
 w.stop()
@@ -245,5 +297,7 @@ os.unlink(other + "/store-id")
 start(postgresql + "?schema=other", other)
 w.stop()
 with open(other + "/store-id", encoding="ascii") as f:
-    check("the directory is bound", int(f.read().split()[1], 16) ==
-          int(sql(postgresql, "SELECT id FROM other.treaty_identity")) % 2**64)
+    check(
+        "the directory is bound",
+        int(f.read().split()[1], 16) == int(sql(postgresql, "SELECT id FROM other.treaty_identity")) % 2**64,
+    )

@@ -6,6 +6,7 @@ usage: two_services_docs.py SOURCE_DIR BUILD_DIR COMPILER [FLAGS…]
 The page's `cc` is the build's compiler with the build's flags, because a
 sanitized libtreaty links only into sanitized programs.
 """
+
 import os
 import shlex
 import shutil
@@ -22,8 +23,8 @@ def main(source, build, compiler, *flags):
             f.write(f'#!/bin/sh\nexec {cc} "$@"\n')
             os.fchmod(f.fileno(), 0o755)
         return doc_page.check_with_servers(
-            source, build, "docs/start/two-services.md", 9,
-            {"PATH": folder + ":" + os.environ["PATH"]})
+            source, build, "docs/start/two-services.md", 9, {"PATH": folder + ":" + os.environ["PATH"]}
+        )
 
 
 if __name__ == "__main__":

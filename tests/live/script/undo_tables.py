@@ -2,6 +2,7 @@
 
 usage: undo_tables.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 """
+
 import itertools
 import json
 import os
@@ -14,8 +15,11 @@ from proxy_world import KINDS, ProxyWorld, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
 numbers = itertools.count(1)
-w.sql(w.dsn["postgresql"], "CREATE ROLE shop LOGIN; CREATE ROLE web LOGIN; CREATE ROLE anon; CREATE ROLE reports LOGIN;"
-      "CREATE ROLE services; CREATE ROLE billing LOGIN BYPASSRLS IN ROLE services")
+w.sql(
+    w.dsn["postgresql"],
+    "CREATE ROLE shop LOGIN; CREATE ROLE web LOGIN; CREATE ROLE anon; CREATE ROLE reports LOGIN;"
+    "CREATE ROLE services; CREATE ROLE billing LOGIN BYPASSRLS IN ROLE services",
+)
 
 
 class Shop:
@@ -26,7 +30,10 @@ class Shop:
         w.sql(w.dsn[kind], f"CREATE DATABASE {self.name}" + " OWNER shop" * (kind == "postgresql"))
         self.admin = urlsplit(w.dsn[kind])._replace(path=self.name).geturl()
         self.dsn = self.dsn_of("shop") if kind == "postgresql" else self.admin
-        self.sql(prepare + "CREATE TABLE product (id int PRIMARY KEY, stock int); INSERT INTO product VALUES (1, 100), (2, 100), (3, 100)")
+        self.sql(
+            prepare
+            + "CREATE TABLE product (id int PRIMARY KEY, stock int); INSERT INTO product VALUES (1, 100), (2, 100), (3, 100)"
+        )
 
     def dsn_of(self, role):
         return f"postgresql://{role}@127.0.0.1:{urlsplit(self.admin).port}/{self.name}"
@@ -42,7 +49,9 @@ class Shop:
 
     def try_to_sell(self, product):
         xid = w.begin()
-        return xid, w.attempt(self.proxied, f"SET treaty_xid = '{xid}';\nUPDATE product SET stock = stock - 1 WHERE id = {product}")
+        return xid, w.attempt(
+            self.proxied, f"SET treaty_xid = '{xid}';\nUPDATE product SET stock = stock - 1 WHERE id = {product}"
+        )
 
     def sell(self, product):
         xid, done = self.try_to_sell(product)
@@ -59,15 +68,22 @@ class Shop:
         check_equal("the stock after it", self.stock(product), 100)
 
     def tables(self):
-        return self.sql("SELECT table_name FROM information_schema.tables WHERE table_schema = "
-                        + ("'public'" if self.kind == "postgresql" else "DATABASE()") + " ORDER BY 1").split()
+        return self.sql(
+            "SELECT table_name FROM information_schema.tables WHERE table_schema = "
+            + ("'public'" if self.kind == "postgresql" else "DATABASE()")
+            + " ORDER BY 1"
+        ).split()
 
 
 def needs_operator(xid):
     w.tc.decide(xid, "rollback")
     until(f"phase two of {xid}", lambda: w.tc.status(xid) in ("Rollbacked", "RollbackFailed"))
     found = w.tc.api("transactions/" + xid)
-    check("the rollback hangs, and says why", found["status"] == "RollbackFailed" and "was dropped or replaced" in json.dumps(found), found)
+    check(
+        "the rollback hangs, and says why",
+        found["status"] == "RollbackFailed" and "was dropped or replaced" in json.dumps(found),
+        found,
+    )
 
 
 def test_a_dropped_table_returns_and_its_branches_need_an_operator():
@@ -84,7 +100,11 @@ def test_a_dropped_table_returns_and_its_branches_need_an_operator():
 
 
 def test_a_restart_does_not_hide_the_loss():
-    for kind, loss in (("mysql", "DROP TABLE undo_log"), ("postgresql", "DROP TABLE undo_log"), ("postgresql", "TRUNCATE undo_log")):
+    for kind, loss in (
+        ("mysql", "DROP TABLE undo_log"),
+        ("postgresql", "DROP TABLE undo_log"),
+        ("postgresql", "TRUNCATE undo_log"),
+    ):
         shop = Shop(kind).serve()
         xid = shop.sell(1)
         shop.proxy.stop()
@@ -146,7 +166,10 @@ def test_the_manuals_sql_hides_the_tables():
         check_equal("the tables in sight", shop.tables(), ["product"])
         check("the check passes", "Ready for AT mode" in w.tc.good("at", "check", shop.dsn))
         if shop is used:
-            check("tx show finds the record", "product" in w.tc.good("tx", "show", xid, "--undo", shop.dsn).split("undo record")[1])
+            check(
+                "tx show finds the record",
+                "product" in w.tc.good("tx", "show", xid, "--undo", shop.dsn).split("undo record")[1],
+            )
             w.finish(xid, "rollback")
             check_equal("the stock", shop.stock(1), 100)
         shop.proxy.stop()
@@ -163,19 +186,27 @@ def test_capture_needs_no_table_in_sight():
 
 
 def test_default_privileges_open_the_images_only_to_services():
-    shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web, anon, billing;"
-                "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports, PUBLIC;")
+    shop = Shop(
+        prepare="ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web, anon, billing;"
+        "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports, PUBLIC;"
+    )
     shop.sql("ALTER TABLE product ENABLE ROW LEVEL SECURITY")
     shop.serve().proxy.stop()
     for role in "web", "anon", "reports":
-        check_equal(f"what {role} may do", shop.sql(
-            f"SELECT has_table_privilege('{role}', 'undo_log', 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE'),"
-            f" has_table_privilege('{role}', 'undo_log_home', 'UPDATE'), has_table_privilege('{role}', 'undo_log_identity', 'DELETE')"), "f|f|f")
+        check_equal(
+            f"what {role} may do",
+            shop.sql(
+                f"SELECT has_table_privilege('{role}', 'undo_log', 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE'),"
+                f" has_table_privilege('{role}', 'undo_log_home', 'UPDATE'), has_table_privilege('{role}', 'undo_log_identity', 'DELETE')"
+            ),
+            "f|f|f",
+        )
     shop.serve(dsn=shop.dsn_of("billing")).rolls_back(1)
     shop.proxy.stop()
 
     def exposed():
         return json.loads(w.tc.good("at", "check", shop.dsn, "--json"))["undo_table_exposed_to"]
+
     check_equal("the exposed roles", exposed(), None)
     shop.sql("GRANT ALL ON undo_log TO web")
     check_equal("the exposed roles", exposed(), "web")
@@ -184,8 +215,10 @@ def test_default_privileges_open_the_images_only_to_services():
 
 
 def test_services_and_backups_keep_their_default_privileges():
-    shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports; CREATE TABLE schema_version (n int);"
-                "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO services, anon; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO web;")
+    shop = Shop(
+        prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reports; CREATE TABLE schema_version (n int);"
+        "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO services, anon; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO web;"
+    )
     shop.serve().proxy.stop()
     for role, reads in ("anon", "f"), ("web", "f"), ("reports", "t"):
         check_equal(f"{role} may read", shop.sql(f"SELECT has_table_privilege('{role}', 'undo_log', 'SELECT')"), reads)
@@ -195,8 +228,10 @@ def test_services_and_backups_keep_their_default_privileges():
 
 def test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it():
     for compat in "0.6", "0.4":
-        shop = Shop(prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
-                    "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;").serve(compat=compat)
+        shop = Shop(
+            prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
+            "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;"
+        ).serve(compat=compat)
         shop.proxied = with_port(shop.dsn_of("web"), shop.proxy.ports["postgresql"])
         if compat == "0.6":
             for write in "UPDATE product SET stock = 0", "BEGIN; INSERT INTO product VALUES (4, 0); COMMIT":
@@ -204,8 +239,12 @@ def test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it():
                 error = w.attempt(shop.proxied, f"SET treaty_xid = '{xid}';\n{write}").stderr
                 check("the error asks for no retry, but for a grant", "42501" in error and "GRANT" in error, error)
                 w.finish(xid, "rollback")
-            check("the owning coordinator is still checked", "no second coordinator" not in shop.proxy.log(), shop.proxy.log())
-            shop.sql(error[error.index("GRANT"):].splitlines()[0].replace("ROLE", "web"))
+            check(
+                "the owning coordinator is still checked",
+                "no second coordinator" not in shop.proxy.log(),
+                shop.proxy.log(),
+            )
+            shop.sql(error[error.index("GRANT") :].splitlines()[0].replace("ROLE", "web"))
         shop.rolls_back(1)
         shop.proxy.stop()
 

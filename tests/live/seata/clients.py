@@ -14,6 +14,7 @@ comes in. With two coordinators on one store a service goes on with the second o
 the first is killed.
 The clients (40 MB each) are fetched into FOLDER, unless they are there.
 """
+
 import json
 import os
 import signal
@@ -39,8 +40,7 @@ LIMIT_S = 300
 until = partial(until, seconds=LIMIT_S)  # Java starts slowly
 JOINED_S = 10  # then clients know of a new node, says docs/guides/seata.md
 # The newest one, and the last one under its old name.
-CLIENTS = [("org.apache.seata", "2.6.0", "2.0.17"),
-           ("io.seata", "1.8.0", "1.7.36")]
+CLIENTS = [("org.apache.seata", "2.6.0", "2.0.17"), ("io.seata", "1.8.0", "1.7.36")]
 
 # As Seata's own scripts make them.
 UNDO_LOG = {
@@ -58,7 +58,8 @@ CREATE TABLE undo_log (
   log_status INT NOT NULL, log_created DATETIME(6) NOT NULL,
   log_modified DATETIME(6) NOT NULL,
   UNIQUE KEY ux_undo_log (xid, branch_id)) ENGINE = InnoDB;
-"""}
+""",
+}
 TABLES = """
 CREATE TABLE acc (id INT PRIMARY KEY, money INT);
 CREATE TABLE names (name VARCHAR(20) PRIMARY KEY, money INT);
@@ -89,28 +90,47 @@ def fetch(group: str, version: str, slf4j: str, program: str = "Service") -> str
     jars, classes = place + "/jars", place + "/classes"
     wanted = read(HERE + "/pom.xml")
     if not os.path.exists(place + "/done") or read(place + "/done") != wanted:
-        subprocess.run(["mvn", "-q", "-B", "-f", HERE + "/pom.xml",
-                        "dependency:copy-dependencies", "-DincludeScope=runtime",
-                        "-DoutputDirectory=" + jars, "-Dseata.group=" + group,
-                        "-Dseata.version=" + version, "-Dslf4j.version=" + slf4j],
-                       check=True)
+        subprocess.run(
+            [
+                "mvn",
+                "-q",
+                "-B",
+                "-f",
+                HERE + "/pom.xml",
+                "dependency:copy-dependencies",
+                "-DincludeScope=runtime",
+                "-DoutputDirectory=" + jars,
+                "-Dseata.group=" + group,
+                "-Dseata.version=" + version,
+                "-Dslf4j.version=" + slf4j,
+            ],
+            check=True,
+        )
         with open(place + "/done", "w", encoding="utf-8") as f:
             f.write(wanted)
     os.makedirs(classes, exist_ok=True)
     with open(f"{place}/{program}.java", "w", encoding="utf-8") as f:
         f.write(read(f"{HERE}/{program}.java").replace("org.apache.seata", group))
-    subprocess.run(["javac", "-nowarn", "-d", classes, "-cp", jars + "/*",
-                    f"{place}/{program}.java"], check=True,
-                   stderr=subprocess.DEVNULL)
+    subprocess.run(
+        ["javac", "-nowarn", "-d", classes, "-cp", jars + "/*", f"{place}/{program}.java"],
+        check=True,
+        stderr=subprocess.DEVNULL,
+    )
     return f"{classes}:{jars}/*"
 
 
 class Coordinator(Treatyd):
     def __init__(self, place: str, jdbc: str, *options: str) -> None:
         self.place, self.seata = place, free_port()
-        super().__init__(treatyd, place + "/data", "--log-level=warn",
-                         f"--seata-listen=tcp://127.0.0.1:{self.seata}",
-                         f"--seata-databases={jdbc}=shared", *options, logs=False)
+        super().__init__(
+            treatyd,
+            place + "/data",
+            "--log-level=warn",
+            f"--seata-listen=tcp://127.0.0.1:{self.seata}",
+            f"--seata-databases={jdbc}=shared",
+            *options,
+            logs=False,
+        )
         os.makedirs(place + "/conf")
         self.configure("file", self)
         self.start()
@@ -120,12 +140,13 @@ class Coordinator(Treatyd):
         http = ",".join(f"127.0.0.1:{n.http}" for n in nodes)
         seata = ";".join(f"127.0.0.1:{n.seata}" for n in nodes)
         with open(self.place + "/conf/registry.conf", "w", encoding="ascii") as f:
-            f.write(f'registry {{ type = "{registry}"\n'
-                    f'  raft {{ serverAddr = "{http}" }} }}\n'
-                    'config { type = "file"\n  file { name = "file.conf" } }\n')
+            f.write(
+                f'registry {{ type = "{registry}"\n'
+                f'  raft {{ serverAddr = "{http}" }} }}\n'
+                'config { type = "file"\n  file { name = "file.conf" } }\n'
+            )
         with open(self.place + "/conf/file.conf", "w", encoding="ascii") as f:
-            f.write('service {\n  vgroupMapping.group = "default"\n  '
-                    f'default.grouplist = "{seata}"\n}}\n')
+            f.write(f'service {{\n  vgroupMapping.group = "default"\n  default.grouplist = "{seata}"\n}}\n')
 
     def start(self) -> None:
         address = Path(self.data, "address")
@@ -152,10 +173,19 @@ class Database:
         place = urlsplit(self.dsn)
         command = ["psql", "-qAt", self.dsn, "-c", sql]
         if self.kind == "mariadb":
-            command = ["mariadb", "-N", "-B", "--default-character-set=utf8mb4",
-                       f"-h{place.hostname}", f"-P{place.port}",
-                       f"-u{place.username}", f"-p{place.password}", place.path[1:],
-                       "-e", sql]
+            command = [
+                "mariadb",
+                "-N",
+                "-B",
+                "--default-character-set=utf8mb4",
+                f"-h{place.hostname}",
+                f"-P{place.port}",
+                f"-u{place.username}",
+                f"-p{place.password}",
+                place.path[1:],
+                "-e",
+                sql,
+            ]
         done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True)
         return done.stdout.strip()
 
@@ -163,8 +193,7 @@ class Database:
         return int(self.ask(f"SELECT money FROM acc WHERE id = {account}"))
 
     def all(self) -> str:
-        return self.ask("SELECT * FROM acc ORDER BY id") + self.ask(
-            "SELECT * FROM names ORDER BY name")
+        return self.ask("SELECT * FROM acc ORDER BY id") + self.ask("SELECT * FROM names ORDER BY name")
 
     def points(self, xid: str) -> str:
         return self.ask(f"SELECT what FROM points WHERE xid = '{xid}'")
@@ -175,8 +204,8 @@ class Service:
 
     def __init__(self, *command: str) -> None:
         self.process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL, text=True, bufsize=1)
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, bufsize=1
+        )
         started.append(self.process)
         self.ready = self.hear() == "ready"
 
@@ -213,9 +242,18 @@ class Service:
 def shop(classes: str, tc: Coordinator, db: Database, *options: str) -> Service:
     """One of the application "shop", on Seata's client."""
     return Service(
-        "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-        "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", *options, "-cp",
-        f"{classes}:{tc.place}/conf", "Service", "shop", db.jdbc)
+        "java",
+        "-Xmx256m",
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+        *options,
+        "-cp",
+        f"{classes}:{tc.place}/conf",
+        "Service",
+        "shop",
+        db.jdbc,
+    )
 
 
 def add(money: int, account: int) -> str:
@@ -245,8 +283,7 @@ def plain_ways(a: Service, db: Database) -> None:
     check_equal("AT", (db.money(1), db.money(2)), (90, 115))
     check_equal("AT", db.ask("SELECT count(*) FROM acc"), "9")
 
-    for end, what, status in (("commit", "confirm", "Committed"),
-                              ("rollback", "cancel", "Rollbacked")):
+    for end, what, status in (("commit", "confirm", "Committed"), ("rollback", "cancel", "Rollbacked")):
         xid = a.do("begin 60000")
         a.do("try")
         a.do("xa " + add(1, 3))
@@ -292,8 +329,7 @@ def service_dies(a: Service, db: Database, start: Callable[[], Service]) -> None
 
 
 def coordinator_dies(a: Service, tc: Coordinator, db: Database) -> None:
-    for end, status, money in (("commit", "Committed", 79),
-                               ("rollback", "Rollbacked", 79)):
+    for end, status, money in (("commit", "Committed", 79), ("rollback", "Rollbacked", 79)):
         a.do("begin 600000")
         a.do("at " + add(-10, 1))
         tc.kill()
@@ -378,11 +414,12 @@ def no_heartbeat(classes: str, tc: Coordinator, db: Database) -> None:
 
 def ended_by_hand(a: Service, tc: Coordinator, db: Database, start: Callable[[], Service]) -> None:
     """Two prepared XA branches lose their service, and are ended against their decisions."""
+
     def prepared() -> set[str]:
         if db.kind == "postgresql":
             return set(db.ask("SELECT quote_literal(gid) FROM pg_prepared_xacts").splitlines())
         rows = [line.split("\t") for line in db.ask("XA RECOVER").splitlines()]
-        return {f"'{data[:int(n)]}', '{data[int(n):]}', {form}" for form, n, _, data in rows}
+        return {f"'{data[: int(n)]}', '{data[int(n) :]}', {form}" for form, n, _, data in rows}
 
     def end_in_database(verb: str, gid: str) -> bool:
         try:
@@ -420,8 +457,11 @@ def ended_by_hand(a: Service, tc: Coordinator, db: Database, start: Callable[[],
     tc.request(f"/api/v1/transactions/{xids[0]}/retry", {"reason": "skip the backoff"})
     time.sleep(3)
     commit, rollback = map(shown, xids)
-    check_equal("ended by hand", [(tx["status"], tx["ended"]) for tx in (commit, rollback)],
-                [("CommitRetrying", None), ("Rollbacked", "given_up")])
+    check_equal(
+        "ended by hand",
+        [(tx["status"], tx["ended"]) for tx in (commit, rollback)],
+        [("CommitRetrying", None), ("Rollbacked", "given_up")],
+    )
     check_equal("the reason", rollback["unconfirmed"][0]["why"].split(":")[0], "presumed rolled back")
     check_equal("the advice", "tx give-up" in tc.cli("tx", "show", xids[0]), True)
     tc.cli("tx", "give-up", xids[0], "--reason", "checked", "--yes")
@@ -430,8 +470,9 @@ def ended_by_hand(a: Service, tc: Coordinator, db: Database, start: Callable[[],
 
 def binary_key(classes: str, db: Database, hashes: bool) -> None:
     """JPA's UUID on MySQL. Clients before 2.6.0 send the hash of a byte array as its lock key."""
-    kind, key, other = (("BYTEA", "'\\x0a0b'", "'\\x0c0d'") if db.kind == "postgresql" else
-                        ("BINARY(2)", "x'0a0b'", "x'0c0d'"))
+    kind, key, other = (
+        ("BYTEA", "'\\x0a0b'", "'\\x0c0d'") if db.kind == "postgresql" else ("BINARY(2)", "x'0a0b'", "x'0c0d'")
+    )
     db.ask(f"CREATE TABLE coupon (id {kind} PRIMARY KEY, uses INT); INSERT INTO coupon VALUES ({key}, 0), ({other}, 7)")
     use = "at UPDATE coupon SET uses = uses + 1 WHERE uses < 7"
     for locks_table in False, True:
@@ -447,8 +488,9 @@ def binary_key(classes: str, db: Database, hashes: bool) -> None:
             for service in a, b:
                 service.do("commit")
             time.sleep(3)  # two scans
-            check_equal("incidents", [i["cause"] for i in tc.api("incidents")["incidents"]],
-                        ["hashed_lock_keys"] * unsafe)
+            check_equal(
+                "incidents", [i["cause"] for i in tc.api("incidents")["incidents"]], ["hashed_lock_keys"] * unsafe
+            )
             if locks_table:
                 before = db.ask("SELECT uses FROM coupon ORDER BY id")
                 xid = a.do("begin 600000")
@@ -456,8 +498,18 @@ def binary_key(classes: str, db: Database, hashes: bool) -> None:
                 a.say("rollback")
                 tx = tc.api("transactions/" + xid)
                 check_equal("the cause", "binary primary key of table coupon" in tx["last_error"], True)
-                tc.cli("tx", "resolve", xid, tx["branches"][0]["id"], "--use-undo", "--undo", db.dsn,
-                       "--reason", "binary key", "--yes")
+                tc.cli(
+                    "tx",
+                    "resolve",
+                    xid,
+                    tx["branches"][0]["id"],
+                    "--use-undo",
+                    "--undo",
+                    db.dsn,
+                    "--reason",
+                    "binary key",
+                    "--yes",
+                )
                 until("the repair", lambda: tc.status(xid) == "Rollbacked")  # noqa: B023
                 check_equal("the repair", db.ask("SELECT uses FROM coupon ORDER BY id"), before)
             for process in a, b, tc:
@@ -479,18 +531,19 @@ def exclude(one: Service, its: str, other: Service, others: str) -> None:
 def written(tc: Coordinator, db: Database, xid: str) -> list[list[str]]:
     """What undo records say of it: each row's table, key and money."""
     said = tc.cli("tx", "show", xid, "--json", "--undo", db.dsn)
-    return [[row["table"].rpartition(".")[2], row["key"]["id"], column["before"],
-             column["after"]]
-            for record in json.loads(said)["undo"] for row in record["rows"]
-            for column in row["columns"]]
+    return [
+        [row["table"].rpartition(".")[2], row["key"]["id"], column["before"], column["after"]]
+        for record in json.loads(said)["undo"]
+        for row in record["rows"]
+        for column in row["columns"]
+    ]
 
 
-def beside_ours(a: Service, tc: Coordinator, db: Database,
-                start: Callable[[], Service]) -> None:
+def beside_ours(a: Service, tc: Coordinator, db: Database, start: Callable[[], Service]) -> None:
     """A service with libtreaty: one transaction, and one lock for a row."""
+
     def start_ours() -> Service:
-        return Service(agent, f"tcp://127.0.0.1:{tc.agents}", db.dsn,
-                       "shared")
+        return Service(agent, f"tcp://127.0.0.1:{tc.agents}", db.dsn, "shared")
 
     c = start_ours()
     for end in "commit", "rollback":
@@ -500,13 +553,14 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
         a.do("at " + add(-1, 7))
         c.do("at " + add(1, 8))
         c.do("leave")
-        check_equal("records", written(tc, db, xid), [
-            ["acc", "7", str(before[0]), str(before[0] - 1)],
-            ["acc", "8", str(before[1]), str(before[1] + 1)]])
+        check_equal(
+            "records",
+            written(tc, db, xid),
+            [["acc", "7", str(before[0]), str(before[0] - 1)], ["acc", "8", str(before[1]), str(before[1] + 1)]],
+        )
         a.do(end)
         moved = int(end == "commit")
-        check_equal("together", (db.money(7), db.money(8)),
-                    (before[0] - moved, before[1] + moved))
+        check_equal("together", (db.money(7), db.money(8)), (before[0] - moved, before[1] + moved))
     bob = "UPDATE names SET money = 1 WHERE name = 'Bob'"
     same = bob
     if db.kind == "mariadb":  # for which it is the same
@@ -537,8 +591,10 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
             c.do("leave")
         victim.kill()
         until(f"all is undone when {dies} died", lambda: db.all() == before_all)
-    until("no undo record of ours is left", lambda: db.ask(
-        "SELECT count(*) FROM treaty_undo_log WHERE log_status = 0") == "0")
+    until(
+        "no undo record of ours is left",
+        lambda: db.ask("SELECT count(*) FROM treaty_undo_log WHERE log_status = 0") == "0",
+    )
     c.kill()
 
 
@@ -547,10 +603,16 @@ def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
     who they are, that was there before the second one."""
     schema = registry + db.dsn.rpartition("/")[2]
     with tempfile.TemporaryDirectory(prefix="treaty-seata-") as place:
+
         def node(name: str) -> Coordinator:
-            return Coordinator(f"{place}/{name}", db.resource, "--node=" + name,
-                               f"--store={dsn}?schema={schema}", "--lease=2s",
-                               "--coordinator=group:1")
+            return Coordinator(
+                f"{place}/{name}",
+                db.resource,
+                "--node=" + name,
+                f"--store={dsn}?schema={schema}",
+                "--lease=2s",
+                "--coordinator=group:1",
+            )
 
         nodes = [node(name) for name in ("a" if registry == "raft" else "ab")]
         nodes[0].configure(registry, *nodes)
@@ -559,21 +621,17 @@ def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
             nodes.append(node("b"))
             time.sleep(JOINED_S)
         before = db.money(1), db.money(2)
-        for end, status in (("commit", "Committed"),
-                            ("rollback", "Rollbacked")):
+        for end, status in (("commit", "Committed"), ("rollback", "Rollbacked")):
             a.do("begin 600000")
             a.do("at " + add(-1, 1))
             if end == "commit":
                 nodes[0].kill()
                 killed = time.monotonic()
-            until("another one leads",
-                  lambda: a.say("at " + add(1, 2)).startswith("ok"))
+            until("another one leads", lambda: a.say("at " + add(1, 2)).startswith("ok"))
             if end == "commit":
-                print(f"registry {registry}: a pause of "
-                      f"{time.monotonic() - killed:.1f} s", flush=True)
+                print(f"registry {registry}: a pause of {time.monotonic() - killed:.1f} s", flush=True)
             check_equal("the next leader", a.do(end), status)
-            check_equal("the next leader", (db.money(1), db.money(2)),
-                        (before[0] - 1, before[1] + 1))
+            check_equal("the next leader", (db.money(1), db.money(2)), (before[0] - 1, before[1] + 1))
         a.kill()
         nodes[1].kill()
 
@@ -581,8 +639,7 @@ def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
 def with_key(classes: str, tc: Coordinator, db: Database) -> None:
     said = tc.cli("key", "create", "shop")
     key = dict(line.split(" = ") for line in said.splitlines() if " = " in line)
-    a = shop(classes, tc, db, "-Dseata.accesskey=" + key["key_id"],
-             "-Dseata.secretkey=" + key["secret"])
+    a = shop(classes, tc, db, "-Dseata.accesskey=" + key["key_id"], "-Dseata.secretkey=" + key["secret"])
     a.do("begin 60000")
     a.do("at " + add(1, 6))
     check_equal("with a key", a.do("commit"), "Committed")
@@ -612,8 +669,7 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
         added_context(a, tc, db)
         failing_confirm(a, db)
         beside_ours(a, tc, db, start)
-        until("no undo record is left",
-              lambda: db.ask("SELECT count(*) FROM undo_log") == "0")
+        until("no undo record is left", lambda: db.ask("SELECT count(*) FROM undo_log") == "0")
         b.kill()
         ended_by_hand(a, tc, db, start)
         binary_key(classes, db, hashes=client[1].startswith("1."))
@@ -627,21 +683,20 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
     print(f"seata-all {client[1]} works on {kind}", flush=True)
 
 
-def with_servers(play: Callable[[tuple[str, str, str], str, str], None],
-                 *kinds: str) -> None:
+def with_servers(play: Callable[[tuple[str, str, str], str, str], None], *kinds: str) -> None:
     """For each client and these databases, with the kind and the address."""
     with tempfile.TemporaryDirectory(prefix="treaty-seata-db-") as place:
         os.chmod(place, 0o755)
         with subprocess.Popen(
-                [source + "/scripts/servers", "run", place + "/db",
-                 str(os.getpid())], stdout=subprocess.PIPE, text=True) as servers:
+            [source + "/scripts/servers", "run", place + "/db", str(os.getpid())], stdout=subprocess.PIPE, text=True
+        ) as servers:
             assert servers.stdout
             try:
                 lines = list(iter(servers.stdout.readline, "ready\n"))
                 for client in CLIENTS:
                     for kind, dsn in map(str.split, lines):
                         wanted = kind, client[1]
-                        if kind in kinds and wanted[:len(only)] == tuple(only):
+                        if kind in kinds and wanted[: len(only)] == tuple(only):
                             play(client, kind, dsn)
             finally:
                 end_all()

@@ -8,6 +8,7 @@ client: either begins, both change rows, neither gets the other's. Each is kille
 when it has done its part, and so is the coordinator; then all is undone, and no undo
 record is left. The coordinator is treatyd's door for such clients.
 """
+
 import tempfile
 from collections.abc import Callable
 
@@ -35,8 +36,7 @@ def together(java: Service, c: Service, db: clients.Database) -> None:
 
 def known_by_its_key(java: Service, c: Service, db: clients.Database) -> None:
     """Text, and two columns whose order is that of Java's hash map."""
-    db.ask("CREATE TABLE item (shop VARCHAR(20), amount DECIMAL(6, 2), "
-           "n INT, PRIMARY KEY (shop, amount))")
+    db.ask("CREATE TABLE item (shop VARCHAR(20), amount DECIMAL(6, 2), n INT, PRIMARY KEY (shop, amount))")
     db.ask("INSERT INTO item VALUES ('Märkt', 1.50, 0)")
     db.ask("CREATE TABLE who (name VARCHAR(20) PRIMARY KEY, n INT)")
     db.ask("INSERT INTO who VALUES ('Ann', 0)")
@@ -59,8 +59,7 @@ def other_modes(java: Service, c: Service, db: clients.Database) -> None:
         until("XA: " + end, lambda after=after: db.money(6) == after)
 
 
-def dies(victim: Service, other: Service, db: clients.Database,
-         start: Callable[[], Service]) -> Service:
+def dies(victim: Service, other: Service, db: clients.Database, start: Callable[[], Service]) -> Service:
     """Of the two in a transaction; the next of its kind undoes what it did."""
     before = pair(db)
     xid = other.do("begin 60000")
@@ -74,8 +73,7 @@ def dies(victim: Service, other: Service, db: clients.Database,
     return again
 
 
-def coordinator_dies(c: Service, tc: clients.Coordinator,
-                     db: clients.Database) -> None:
+def coordinator_dies(c: Service, tc: clients.Coordinator, db: clients.Database) -> None:
     """On rows of its own: what was just undone may still be locked after a crash."""
     for end, one, other in ("commit", 2, 3), ("rollback", 4, 5):
         before = db.money(one), db.money(other)
@@ -87,8 +85,7 @@ def coordinator_dies(c: Service, tc: clients.Coordinator,
         c.do(end)
         moved = 5 * int(end == "commit")
         after = before[0] - moved, before[1] + moved
-        until("after a crash", lambda rows=(one, other), after=after:
-              (db.money(rows[0]), db.money(rows[1])) == after)
+        until("after a crash", lambda rows=(one, other), after=after: (db.money(rows[0]), db.money(rows[1])) == after)
 
 
 def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
@@ -98,8 +95,7 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
         tc = clients.Coordinator(place, db.resource)
 
         def start_c() -> Service:
-            return Service(clients.agent, f"seata://127.0.0.1:{tc.seata}",
-                           db.dsn, db.resource)
+            return Service(clients.agent, f"seata://127.0.0.1:{tc.seata}", db.dsn, db.resource)
 
         def start_java() -> Service:
             return clients.shop(classes, tc, db)
@@ -115,8 +111,10 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
         java = dies(java, c, db, start_java)
         coordinator_dies(c, tc, db)
         for table in "undo_log", "treaty_undo_log":
-            until("no undo record is left", lambda table=table: db.ask(
-                f"SELECT count(*) FROM {table} WHERE log_status = 0") == "0")
+            until(
+                "no undo record is left",
+                lambda table=table: db.ask(f"SELECT count(*) FROM {table} WHERE log_status = 0") == "0",
+            )
         clients.end_all()
     print(f"libtreaty beside seata-all {client[1]} on {kind} works", flush=True)
 

@@ -8,14 +8,14 @@ and keeps its log of them in a PostgreSQL. They succeed, are compensated, get st
 both ways, and lose their process and treatyd by kill -9. Another process of the
 service ends what is open, each time as its machine says. FOLDER is that of clients.py.
 """
+
 import json
 import os
 import sys
 import tempfile
 from typing import Any
 
-from clients import Coordinator, Database, Service, check_equal, end_all, fetch, until, \
-    with_servers
+from clients import Coordinator, Database, Service, check_equal, end_all, fetch, until, with_servers
 
 TABLES = """
 CREATE TABLE seata_state_machine_def (
@@ -42,27 +42,42 @@ LONG_MS, SHORT_MS = 600000, 20000
 
 
 def step(method: str, **more: Any) -> dict[str, Any]:
-    return {"Type": "ServiceTask", "ServiceName": "shop", "ServiceMethod": method,
-            "IsForUpdate": True, "Input": ["$.[order]"], **more}
+    return {
+        "Type": "ServiceTask",
+        "ServiceName": "shop",
+        "ServiceMethod": method,
+        "IsForUpdate": True,
+        "Input": ["$.[order]"],
+        **more,
+    }
 
 
 def machine(name: str, gives_up: bool, **more: Any) -> dict[str, Any]:
     """If its second step fails, it is undone, or for others to go on with."""
     undo = {"Catch": [{"Exceptions": ["java.lang.Throwable"], "Next": "Undo"}]}
-    return {"Name": name, "Version": "1", "StartState": "Pay", **more, "States": {
-        "Pay": step("pay", CompensateState="Refund", Next="Send",
-                    Status={"#root == true": "SU",
-                            "$Exception{java.lang.Throwable}": "FA"}),
-        "Send": step("send", CompensateState="Fetch", Next="Done",
-                     **undo if gives_up else {}),
-        "Refund": step("refund"), "Fetch": step("fetch"),
-        "Undo": {"Type": "CompensationTrigger", "Next": "Failed"},
-        "Failed": {"Type": "Fail", "ErrorCode": "NOT_SENT", "Message": "not sent"},
-        "Done": {"Type": "Succeed"}}}
+    return {
+        "Name": name,
+        "Version": "1",
+        "StartState": "Pay",
+        **more,
+        "States": {
+            "Pay": step(
+                "pay",
+                CompensateState="Refund",
+                Next="Send",
+                Status={"#root == true": "SU", "$Exception{java.lang.Throwable}": "FA"},
+            ),
+            "Send": step("send", CompensateState="Fetch", Next="Done", **undo if gives_up else {}),
+            "Refund": step("refund"),
+            "Fetch": step("fetch"),
+            "Undo": {"Type": "CompensationTrigger", "Next": "Failed"},
+            "Failed": {"Type": "Fail", "ErrorCode": "NOT_SENT", "Message": "not sent"},
+            "Done": {"Type": "Succeed"},
+        },
+    }
 
 
-MACHINES = [machine("buy", True), machine("insist", False),
-            machine("finish", True, RecoverStrategy="Forward")]
+MACHINES = [machine("buy", True), machine("insist", False), machine("finish", True, RecoverStrategy="Forward")]
 
 
 class Shop:
@@ -73,16 +88,23 @@ class Shop:
         self.orders = 0
         os.mkdir(tc.place + "/machines")
         for m in MACHINES:
-            with open(f"{tc.place}/machines/{m['Name']}.json", "w",
-                      encoding="ascii") as f:
+            with open(f"{tc.place}/machines/{m['Name']}.json", "w", encoding="ascii") as f:
                 json.dump(m, f)
 
     def process(self, timeout_ms: int) -> Service:
         return Service(
-            "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-            "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp",
-            f"{self.classes}:{self.tc.place}/conf", "Sagas", self.db.jdbc,
-            self.tc.place + "/machines", str(timeout_ms))
+            "java",
+            "-Xmx256m",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+            "-cp",
+            f"{self.classes}:{self.tc.place}/conf",
+            "Sagas",
+            self.db.jdbc,
+            self.tc.place + "/machines",
+            str(timeout_ms),
+        )
 
     def order(self) -> str:
         self.orders += 1
@@ -98,12 +120,10 @@ class Shop:
         return self.db.ask(f"SELECT paid, sent FROM orders WHERE id = '{order}'")
 
     def called(self, order: str, name: str) -> int:
-        return int(self.db.ask("SELECT count(*) FROM calls WHERE "
-                               f"id = '{order}' AND step = '{name}'"))
+        return int(self.db.ask(f"SELECT count(*) FROM calls WHERE id = '{order}' AND step = '{name}'"))
 
     def xid(self, order: str) -> str:
-        return self.db.ask("SELECT id FROM seata_state_machine_inst WHERE "
-                           f"start_params LIKE '%\"{order}\"%'")
+        return self.db.ask(f"SELECT id FROM seata_state_machine_inst WHERE start_params LIKE '%\"{order}\"%'")
 
 
 def by_itself(shop: Shop, a: Service) -> None:
@@ -135,8 +155,7 @@ def stuck(shop: Shop, a: Service, how: str, failing: str, end: str) -> None:
         sys.exit("a saga that got stuck: " + a.do("status " + xid))
     shop.mood()
     until("it has ended", lambda: a.do("status " + xid) == end)
-    check_equal("after it got stuck", shop.state(order),
-                "1|1" if end == "Committed" else "0|0")
+    check_equal("after it got stuck", shop.state(order), "1|1" if end == "Committed" else "0|0")
 
 
 def annotated(shop: Shop, a: Service) -> None:

@@ -12,6 +12,7 @@ In Python: Cluster below, whose nodes may live in network namespaces. Run by roo
 servers are the user mysql's. TREATY_TEMPLATES=DIR keeps a copy of a fresh data folder
 there.
 """
+
 import os
 import re
 import shutil
@@ -122,16 +123,19 @@ class Node:
         return pid if is_alive(pid) else 0
 
     def command(self, *more: str) -> list[str]:
-        return self.inside + as_mysql(
-            ["setsid", "mariadbd", f"--defaults-file={self.home}/my.cnf", *more])
+        return self.inside + as_mysql(["setsid", "mariadbd", f"--defaults-file={self.home}/my.cnf", *more])
 
     def position(self) -> str:
         """Up to where it has everything, after a crash, too."""
         log = self.home / "recover.err"
         log.unlink(missing_ok=True)
-        subprocess.run(self.command("--wsrep-recover", f"--log-error={log}"),
-                       check=True, timeout=LIMIT_S, stdout=subprocess.DEVNULL,
-                       stderr=subprocess.DEVNULL)
+        subprocess.run(
+            self.command("--wsrep-recover", f"--log-error={log}"),
+            check=True,
+            timeout=LIMIT_S,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         return re.findall(r"Recovered position:? *(\S+)", log.read_text())[-1]
 
     def start(self, *more: str) -> None:
@@ -139,8 +143,7 @@ class Node:
         for name in ("log.err", "server.pid"):
             (self.home / name).unlink(missing_ok=True)
         with open(self.home / "out", "ab") as out:
-            subprocess.Popen(self.command(*more), stdin=subprocess.DEVNULL, stdout=out,
-                             stderr=out)
+            subprocess.Popen(self.command(*more), stdin=subprocess.DEVNULL, stdout=out, stderr=out)
 
     def await_ready(self) -> None:
         end = time.monotonic() + LIMIT_S
@@ -166,12 +169,12 @@ class Cluster:
     """`places`: for each node its address, and what stands in front of its command.
     `options` are more of wsrep_provider_options."""
 
-    def __init__(self, folder: str, places: list[tuple[str, list[str]]] | None = None,
-                 options: str = "") -> None:
+    def __init__(self, folder: str, places: list[tuple[str, list[str]]] | None = None, options: str = "") -> None:
         self.folder = Path(folder)
         places = places or [("127.0.0.1", [])] * 3
-        self.nodes = [Node(self.folder / f"galera{i}", address, inside)
-                      for i, (address, inside) in enumerate(places, 1)]
+        self.nodes = [
+            Node(self.folder / f"galera{i}", address, inside) for i, (address, inside) in enumerate(places, 1)
+        ]
         self.options = options
 
     def configure(self) -> None:
@@ -179,26 +182,46 @@ class Cluster:
         if not provider:
             sys.exit("Galera is not installed (Debian: galera-4)")
         free = free_ports(4 * len(self.nodes))
-        ports = [free[i:i + 4] for i in range(0, len(free), 4)]
-        group = ",".join(f"{n.address}:{p[1]}"
-                         for n, p in zip(self.nodes, ports, strict=True))
+        ports = [free[i : i + 4] for i in range(0, len(free), 4)]
+        group = ",".join(f"{n.address}:{p[1]}" for n, p in zip(self.nodes, ports, strict=True))
         for node, (sql, gcs, ist, sst) in zip(self.nodes, ports, strict=True):
             node.home.mkdir()
-            (node.home / "my.cnf").write_text(SETTINGS.format(
-                home=node.home, name=node.home.name, address=node.address, sql=sql,
-                gcs=gcs, ist=ist, sst=sst, provider=provider, group=group,
-                options=self.options))
+            (node.home / "my.cnf").write_text(
+                SETTINGS.format(
+                    home=node.home,
+                    name=node.home.name,
+                    address=node.address,
+                    sql=sql,
+                    gcs=gcs,
+                    ist=ist,
+                    sst=sst,
+                    provider=provider,
+                    group=group,
+                    options=self.options,
+                )
+            )
 
     def make_data(self, data: Path) -> None:
         """Of a cluster of one, that ended in order: who begins with a copy of it has
         hardly anything to fetch."""
         first = self.nodes[0]
         own(self.folder)
-        subprocess.run(as_mysql(
-            ["env", f"TMPDIR={first.home}", "mariadb-install-db", "--no-defaults",
-             f"--datadir={first.home}/data", "--skip-test-db",
-             "--auth-root-authentication-method=normal"]),
-            check=True, timeout=LIMIT_S, stdout=subprocess.DEVNULL)
+        subprocess.run(
+            as_mysql(
+                [
+                    "env",
+                    f"TMPDIR={first.home}",
+                    "mariadb-install-db",
+                    "--no-defaults",
+                    f"--datadir={first.home}/data",
+                    "--skip-test-db",
+                    "--auth-root-authentication-method=normal",
+                ]
+            ),
+            check=True,
+            timeout=LIMIT_S,
+            stdout=subprocess.DEVNULL,
+        )
         init = first.home / "init.sql"
         init.write_text(INIT)
         first.start("--wsrep-new-cluster", f"--init-file={init}")

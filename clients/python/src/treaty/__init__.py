@@ -3,6 +3,7 @@
 The functions of this module use a default client, which takes its settings from
 the environment or from configure(). `treaty.aio` is the same client for asyncio.
 """
+
 import sys as _sys
 from typing import Unpack
 
@@ -27,14 +28,59 @@ from ._participant import Call, CheckBack, Participant, Response
 from ._saga import AsyncSagaRun, SagaFunction, SagaRun, Step, saga
 
 __all__ = [
-    "AsyncBarrier", "AsyncClient", "AsyncSagaRun", "Barrier", "Call", "CheckBack", "Client",
-    "Conflict", "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Once",
-    "Participant", "Refused", "Rejected", "Response", "RolledBack", "Saga", "SagaFunction",
-    "SagaRun", "Settings", "Step", "Transaction", "Unavailable", "Unknown", "after_commit",
-    "after_rollback", "aio", "begin", "bind", "cancel_message", "commit", "complete_step",
-    "configure", "current_xid", "is_conflict", "message", "outside", "publish", "refuse_step",
-    "retry", "rollback", "rollback_hung", "saga", "saga_state", "send", "start_saga", "status", "tcc",
-    "transaction", "xid_headers",
+    "AsyncBarrier",
+    "AsyncClient",
+    "AsyncSagaRun",
+    "Barrier",
+    "Call",
+    "CheckBack",
+    "Client",
+    "Conflict",
+    "DBAPIBarrier",
+    "Delivery",
+    "Error",
+    "InvalidXid",
+    "Message",
+    "Once",
+    "Participant",
+    "Refused",
+    "Rejected",
+    "Response",
+    "RolledBack",
+    "Saga",
+    "SagaFunction",
+    "SagaRun",
+    "Settings",
+    "Step",
+    "Transaction",
+    "Unavailable",
+    "Unknown",
+    "after_commit",
+    "after_rollback",
+    "aio",
+    "begin",
+    "bind",
+    "cancel_message",
+    "commit",
+    "complete_step",
+    "configure",
+    "current_xid",
+    "is_conflict",
+    "message",
+    "outside",
+    "publish",
+    "refuse_step",
+    "retry",
+    "rollback",
+    "rollback_hung",
+    "saga",
+    "saga_state",
+    "send",
+    "start_saga",
+    "status",
+    "tcc",
+    "transaction",
+    "xid_headers",
 ]
 
 _default = Client()

@@ -2,6 +2,7 @@
 
 Alembic imports this module by itself, as a plugin. So it must do nothing without that variable.
 """
+
 import os
 import sys
 from contextlib import suppress
@@ -17,8 +18,12 @@ def _go_outside(connection: "sqlalchemy.Connection") -> None:
 
     dialect = connection.dialect
     # The module alembic.context has a `config` only while env.py runs.
-    if (not hasattr(sys.modules.get("alembic.context"), "config") or dialect in _session.hooked
-            or dialect.name not in ("postgresql", "mysql", "mariadb") or current_xid()):
+    if (
+        not hasattr(sys.modules.get("alembic.context"), "config")
+        or dialect in _session.hooked
+        or dialect.name not in ("postgresql", "mysql", "mariadb")
+        or current_xid()
+    ):
         return
     dbapi: Any = connection.connection.dbapi_connection
     # A real server rejects this, and needs none. After any other error, a strict proxy refuses the writes.

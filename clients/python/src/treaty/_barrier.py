@@ -3,6 +3,7 @@
 The table and the algorithm are those of docs/reference/barrier.md. The algorithm
 is written once, as coroutines; see _io.py.
 """
+
 import logging
 import re
 from abc import ABC, abstractmethod
@@ -33,20 +34,28 @@ _CREATE_RETRY_S = 60
 _UNDOES = {"cancel": "try", "compensate": "action", "rollback": "action"}
 _KEY = "gid, branch_id, op, barrier_id"
 _BY_KEY = "WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'"
-_COLUMNS = ", ".join(f"{name} varchar({size}) NOT NULL DEFAULT ''" for name, size in (
-    ("trans_type", 45), ("gid", 128), ("branch_id", 128), ("op", 45), ("barrier_id", 45),
-    ("reason", 45)))
+_COLUMNS = ", ".join(
+    f"{name} varchar({size}) NOT NULL DEFAULT ''"
+    for name, size in (
+        ("trans_type", 45),
+        ("gid", 128),
+        ("branch_id", 128),
+        ("op", 45),
+        ("barrier_id", 45),
+        ("reason", 45),
+    )
+)
 # MySQL has no advisory lock that ends with the transaction, and a second is its shortest wait.
 # COALESCE keeps the original value if a cancelled call has not restored it.
-_SHORTEN_LOCK_WAIT = ("SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout),"
-                      " innodb_lock_wait_timeout = 1")
+_SHORTEN_LOCK_WAIT = (
+    "SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout), innodb_lock_wait_timeout = 1"
+)
 _RESTORE_LOCK_WAIT = "SET innodb_lock_wait_timeout = CAST(@treaty_lock_wait AS UNSIGNED), @treaty_lock_wait = NULL"
 # For each dialect: the id column, the type of the two times, and the current time.
 _DIALECTS = {
     "postgresql": ("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "now()"),
     "mysql": ("bigint PRIMARY KEY AUTO_INCREMENT", "datetime DEFAULT NULL", "UTC_TIMESTAMP()"),
-    "sqlite": ("integer PRIMARY KEY AUTOINCREMENT", "datetime DEFAULT CURRENT_TIMESTAMP",
-               "datetime('now')"),
+    "sqlite": ("integer PRIMARY KEY AUTOINCREMENT", "datetime DEFAULT CURRENT_TIMESTAMP", "datetime('now')"),
 }
 
 
@@ -130,10 +139,16 @@ def _own_rows(row: Row) -> list[Row]:
 
 
 def _partial_error(row: Row) -> Unknown:
-    remedy = ("the message is aborted, so check the data" if row.op == "msg" else
-              "undo its writes, then delete its barrier rows that have the reason 'partial'")
-    error = Unknown(f"the work of {row.gid}, branch {row.branch_id}, committed the barrier's transaction itself"
-                    f" (on MySQL, BEGIN and DDL also commit), and may be partly applied; {remedy}", xid=row.gid)
+    remedy = (
+        "the message is aborted, so check the data"
+        if row.op == "msg"
+        else "undo its writes, then delete its barrier rows that have the reason 'partial'"
+    )
+    error = Unknown(
+        f"the work of {row.gid}, branch {row.branch_id}, committed the barrier's transaction itself"
+        f" (on MySQL, BEGIN and DDL also commit), and may be partly applied; {remedy}",
+        xid=row.gid,
+    )
     vars(error)["treaty_partial"] = True
     return error
 
@@ -165,27 +180,28 @@ class BaseBarrier(ABC, Generic[DB]):
     def ddl(self) -> list[str]:
         """The statements that create the barrier table, for a migration."""
         serial, time, _ = _DIALECTS[self.dialect]
-        return self._table_ddl(self.table, f"id {serial}, {_COLUMNS}, create_time {time},"
-                               f" update_time {time}, UNIQUE ({_KEY})")
+        return self._table_ddl(
+            self.table, f"id {serial}, {_COLUMNS}, create_time {time}, update_time {time}, UNIQUE ({_KEY})"
+        )
 
     def result_ddl(self) -> list[str]:
         """The statements that create the result table, for a migration."""
         return self._table_ddl(
-            self._result_table, "gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL,"
+            self._result_table,
+            "gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL,"
             " op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL,"
             f" result {'longtext' if self.dialect == 'mysql' else 'text'} NOT NULL,"
-            f" create_time {_DIALECTS[self.dialect][1]}, PRIMARY KEY ({_KEY})")
+            f" create_time {_DIALECTS[self.dialect][1]}, PRIMARY KEY ({_KEY})",
+        )
 
     def _table_ddl(self, table: str, columns: str) -> list[str]:
         start = f"CREATE TABLE IF NOT EXISTS {table} ({columns}"
         if self.dialect == "mysql":
-            return [start + ", KEY (create_time)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4"
-                    " COLLATE=utf8mb4_bin"]
+            return [start + ", KEY (create_time)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin"]
         # SQLite wants the schema on the index, and PostgreSQL on the table.
         name = table.rpartition(".")[2]
         index, table = (table, name) if self.dialect == "sqlite" else (name, table)
-        return [start + ")",
-                f"CREATE INDEX IF NOT EXISTS {index}_create_time ON {table} (create_time)"]
+        return [start + ")", f"CREATE INDEX IF NOT EXISTS {index}_create_time ON {table} (create_time)"]
 
     async def _run_ddl(self, statements: list[str]) -> None:
         async with self._begin() as db:
@@ -211,21 +227,24 @@ class BaseBarrier(ABC, Generic[DB]):
         """Returns ready, denied or missing. An error means that the state is unknown."""
         schema, _, name = self._result_table.rpartition(".")
         if self.dialect == "postgresql":
-            allowed = ("has_table_privilege(attrelid, 'SELECT') AND"
-                       " has_table_privilege(attrelid, 'INSERT')")
-            columns = (f"pg_attribute WHERE attrelid = to_regclass('{self._result_table}')"
-                       " AND attname")
+            allowed = "has_table_privilege(attrelid, 'SELECT') AND has_table_privilege(attrelid, 'INSERT')"
+            columns = f"pg_attribute WHERE attrelid = to_regclass('{self._result_table}') AND attname"
         elif self.dialect == "mysql":
             allowed = "INSTR(privileges, 'select') AND INSTR(privileges, 'insert')"
             database = f"'{schema}'" if schema else "DATABASE()"
-            columns = (f"information_schema.columns WHERE table_schema = {database}"
-                       f" AND table_name = '{name}' AND column_name")
+            columns = (
+                f"information_schema.columns WHERE table_schema = {database} AND table_name = '{name}' AND column_name"
+            )
         else:
             allowed = "1"
             columns = f"pragma_table_info('{name}', NULLIF('{schema}', '')) WHERE name"
         async with self._begin() as db:
-            return await self._text(db, f"SELECT CASE WHEN {allowed} THEN 'ready' ELSE 'denied'"
-                                    f" END FROM {columns} = 'result'", ()) or "missing"
+            return (
+                await self._text(
+                    db, f"SELECT CASE WHEN {allowed} THEN 'ready' ELSE 'denied' END FROM {columns} = 'result'", ()
+                )
+                or "missing"
+            )
 
     async def _has_results(self) -> bool:
         """Tells whether results can be stored, and creates their table if it is missing.
@@ -245,24 +264,30 @@ class BaseBarrier(ABC, Generic[DB]):
             self._results_ready = True
         elif may_create:
             self._create_results_at = monotonic() + _CREATE_RETRY_S
-            log.warning("the barrier cannot use the table %s (%s), so a repeated call loses its"
-                        " result; create the table, and grant SELECT, INSERT and DELETE on it",
-                        self._result_table, cause)
+            log.warning(
+                "the barrier cannot use the table %s (%s), so a repeated call loses its"
+                " result; create the table, and grant SELECT, INSERT and DELETE on it",
+                self._result_table,
+                cause,
+            )
         return state == "ready"
 
     async def _purge(self, age: float | timedelta) -> int:
         seconds = int(age.total_seconds() if isinstance(age, timedelta) else age)
         if seconds < 1:
             raise ValueError(f"cannot purge {self.table}: the age is less than a second")
-        old = "create_time < " + {
-            "postgresql": f"now() - {seconds} * interval '1 second'",
-            "mysql": f"UTC_TIMESTAMP() - INTERVAL {seconds} SECOND",
-            "sqlite": f"datetime('now', '-{seconds} seconds')",
-        }[self.dialect] + f" LIMIT {_PURGE_ROWS_MAX}"
+        old = (
+            "create_time < "
+            + {
+                "postgresql": f"now() - {seconds} * interval '1 second'",
+                "mysql": f"UTC_TIMESTAMP() - INTERVAL {seconds} SECOND",
+                "sqlite": f"datetime('now', '-{seconds} seconds')",
+            }[self.dialect]
+            + f" LIMIT {_PURGE_ROWS_MAX}"
+        )
 
         async def delete(table: str) -> int:
-            rows = (old if self.dialect == "mysql"
-                    else f"({_KEY}) IN (SELECT {_KEY} FROM {table} WHERE {old})")
+            rows = old if self.dialect == "mysql" else f"({_KEY}) IN (SELECT {_KEY} FROM {table} WHERE {old})"
             async with self._begin() as db:
                 return (await self._query(db, f"DELETE FROM {table} WHERE {rows}", ())).rowcount
 
@@ -283,10 +308,14 @@ class BaseBarrier(ABC, Generic[DB]):
         lock = " LOCK IN SHARE MODE" if self.dialect == "mysql" else ""
         return await self._text(db, f"SELECT {column} FROM {table} {_BY_KEY}{lock}", row[1:])
 
-    async def _insert_new(self, db: DB, table: str, rest: str, values: Sequence[str],
-                          attempt: Attempt | None = None) -> bool:
-        sql = (f"INSERT IGNORE INTO {table} {rest}" if self.dialect == "mysql"
-               else f"INSERT INTO {table} {rest} ON CONFLICT ({_KEY}) DO NOTHING")
+    async def _insert_new(
+        self, db: DB, table: str, rest: str, values: Sequence[str], attempt: Attempt | None = None
+    ) -> bool:
+        sql = (
+            f"INSERT IGNORE INTO {table} {rest}"
+            if self.dialect == "mysql"
+            else f"INSERT INTO {table} {rest} ON CONFLICT ({_KEY}) DO NOTHING"
+        )
         if attempt and self.dialect == "postgresql":
             sql += " RETURNING id"
         result = await self._query(db, sql, values)
@@ -300,15 +329,22 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _insert(self, db: DB, row: Row, reason: str, attempt: Attempt | None = None) -> bool:
         now = _DIALECTS[self.dialect][2]
         return await self._insert_new(
-            db, self.table, f"(trans_type, {_KEY}, reason, create_time, update_time)"
-            f" VALUES (?, ?, ?, ?, '01', ?, {now}, {now})", (*row, reason), attempt)
+            db,
+            self.table,
+            f"(trans_type, {_KEY}, reason, create_time, update_time) VALUES (?, ?, ?, ?, '01', ?, {now}, {now})",
+            (*row, reason),
+            attempt,
+        )
 
     async def _reason(self, db: DB, row: Row) -> str:
         """Raises if the row is missing or the local transaction has failed."""
         reason = await self._select(db, "reason", self.table, row)
         if reason is None:
-            raise Diagnosis(f"the barrier row of {row.gid} is gone: the local transaction was"
-                            " rolled back in the middle of its work", xid=row.gid)
+            raise Diagnosis(
+                f"the barrier row of {row.gid} is gone: the local transaction was"
+                " rolled back in the middle of its work",
+                xid=row.gid,
+            )
         if reason == "partial":
             raise _partial_error(row)
         return reason
@@ -325,8 +361,11 @@ class BaseBarrier(ABC, Generic[DB]):
         """Stores JSON from encode(), unless the row has a result already."""
         with self._using_results():
             return await self._insert_new(
-                db, self._result_table, f"({_KEY}, result, create_time) VALUES (?, ?, ?, '01', ?,"
-                f" {_DIALECTS[self.dialect][2]})", (*row[1:], result.decode("ascii")))
+                db,
+                self._result_table,
+                f"({_KEY}, result, create_time) VALUES (?, ?, ?, '01', ?, {_DIALECTS[self.dialect][2]})",
+                (*row[1:], result.decode("ascii")),
+            )
 
     async def _store_result(self, db: DB, row: Row, result: bytes) -> None:
         if not await self._insert_result(db, row, result):
@@ -365,10 +404,13 @@ class BaseBarrier(ABC, Generic[DB]):
                 if attempt.row_id:
                     committed = await self._has_id(db, row, attempt.row_id)
                 else:  # a duplicate's row would have come with its result
-                    committed = (await self._select(db, "reason", self.table, row) == row.op
-                                 and not await self._load_result(db, row))
+                    committed = await self._select(
+                        db, "reason", self.table, row
+                    ) == row.op and not await self._load_result(db, row)
                 if committed:
-                    log.warning("the work of %s committed the barrier's transaction itself; remove that commit", row.gid)
+                    log.warning(
+                        "the work of %s committed the barrier's transaction itself; remove that commit", row.gid
+                    )
                     await attempt.store(db)
             attempt.row_id = 0
         except Exception as error:
@@ -395,8 +437,11 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _claiming(self, db: DB, row: Row) -> AsyncIterator[None]:
         """Its body inserts barrier rows. Raises InProgress instead of waiting for another process's row."""
         if self.dialect == "postgresql" and not await self._text(
-                db, "SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
-                f" CAST(CAST(to_regclass('{self.table}') AS oid) AS bigint))) IS NOT FALSE", [work_key(row)]):
+            db,
+            "SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
+            f" CAST(CAST(to_regclass('{self.table}') AS oid) AS bigint))) IS NOT FALSE",
+            [work_key(row)],
+        ):
             raise InProgress
         if self.dialect != "mysql":
             yield
@@ -454,8 +499,9 @@ class BaseBarrier(ABC, Generic[DB]):
                 attempt.row_id = row_id
             raise
         if await self._reason(db, row) != row.op or row_id:
-            raise Diagnosis(f"the local transaction of {row.gid} was rolled back in the middle of"
-                            " its work", xid=row.gid)
+            raise Diagnosis(
+                f"the local transaction of {row.gid} was rolled back in the middle of its work", xid=row.gid
+            )
 
     async def _confirm_and_store(self, db: DB, attempt: Attempt, store: Callable[[DB], Awaitable[None]]) -> None:
         """As _confirm_intact(), for work with a result. It has not succeeded until that is stored."""
@@ -532,8 +578,9 @@ class AsyncBarrier(BaseBarrier[DB]):
 def execute_on_cursor(cursor: Any, sql: str, values: Sequence[str], placeholder: str) -> Result:
     with closing(cursor):
         cursor.execute(sql.replace("?", placeholder), tuple(values))
-        return Result(cursor.rowcount, cursor.fetchone() if cursor.description else None,
-                      getattr(cursor, "lastrowid", None))
+        return Result(
+            cursor.rowcount, cursor.fetchone() if cursor.description else None, getattr(cursor, "lastrowid", None)
+        )
 
 
 class DBAPIBarrier(Barrier[DB]):
@@ -542,8 +589,9 @@ class DBAPIBarrier(Barrier[DB]):
     `connect` returns a connection for one local transaction, after which it is closed.
     """
 
-    def __init__(self, connect: Callable[[], DB],
-                 dialect: Literal["postgresql", "mysql", "sqlite"], table: str = "barrier") -> None:
+    def __init__(
+        self, connect: Callable[[], DB], dialect: Literal["postgresql", "mysql", "sqlite"], table: str = "barrier"
+    ) -> None:
         super().__init__(dialect, table)
         self._connect = connect
 
@@ -573,5 +621,4 @@ class DBAPIBarrier(Barrier[DB]):
                 raise
 
     def execute(self, db: Any, sql: str, values: Sequence[str]) -> Result:
-        return execute_on_cursor(db.cursor(), sql, values,
-                                 "?" if self.dialect == "sqlite" else "%s")
+        return execute_on_cursor(db.cursor(), sql, values, "?" if self.dialect == "sqlite" else "%s")

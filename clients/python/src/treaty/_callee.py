@@ -1,4 +1,5 @@
 """What the middlewares share: the routes that join, and the responses that they make themselves."""
+
 import logging
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -23,8 +24,7 @@ class Answer(NamedTuple):
 
 def error_answer(status: int, error: str, message: str) -> Answer:
     body = error_response(status, error, message).body
-    return Answer(status, [("content-type", "application/json"),
-                           ("content-length", str(len(body)))], body)
+    return Answer(status, [("content-type", "application/json"), ("content-length", str(len(body)))], body)
 
 
 def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
@@ -50,13 +50,13 @@ def refuse_success(binding: Binding, why: str) -> Answer:
 
 
 def declared_length(headers: Sequence[tuple[str, str]]) -> float:
-    return next((int(value) for name, value in headers
-                 if name.lower() == "content-length" and value.isdecimal()), float("inf"))
+    return next(
+        (int(value) for name, value in headers if name.lower() == "content-length" and value.isdecimal()), float("inf")
+    )
 
 
 def matches(paths: Sequence[str], prefixes: Sequence[str] | None) -> bool:
-    return any(path.startswith(prefixes if isinstance(prefixes, str) else tuple(prefixes or ()))
-               for path in paths)
+    return any(path.startswith(prefixes if isinstance(prefixes, str) else tuple(prefixes or ())) for path in paths)
 
 
 class Routes(NamedTuple):
@@ -68,8 +68,7 @@ class Routes(NamedTuple):
         """Raises InvalidXid. `paths` are the spellings of one request's path."""
         required = matches(paths, self.join) or matches(paths, self.require)
         every_route = self.join is None and self.may_join is None
-        xid = (read_xid() if required or every_route or matches(paths, self.may_join)
-               else inherited_xid())
+        xid = read_xid() if required or every_route or matches(paths, self.may_join) else inherited_xid()
         if required and not xid:
             raise InvalidXid(MISSING)
         return request_binding(xid, queue_header)

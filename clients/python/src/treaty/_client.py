@@ -1,4 +1,5 @@
 """Transactions, TCC branches, sagas and messages. All durations are in seconds."""
+
 import inspect
 import logging
 import math
@@ -154,6 +155,7 @@ def _hold_response(request: Binding, block: Binding, outcome: Outcome) -> None:
         nonlocal was_open
         was_open |= not block.ended
         return was_open and not outcome.committed
+
     request.watch(block, is_unfinished, f"the block of {block.xid} in a dependency has not committed")
 
 
@@ -165,8 +167,10 @@ def _mark_hung(error: BaseException, note: str) -> None:
 
 def _report_hung(binding: Binding, error: BaseException) -> None:
     if binding.hung and not rollback_hung(error):
-        _mark_hung(error, f"the rollback of {binding.xid} is hung, so some of its changes remain; see"
-                   f" `treaty tx show {binding.xid}`")
+        _mark_hung(
+            error,
+            f"the rollback of {binding.xid} is hung, so some of its changes remain; see `treaty tx show {binding.xid}`",
+        )
 
 
 class AsyncClient:
@@ -177,26 +181,36 @@ class AsyncClient:
     def __init__(self, **settings: Unpack[Settings]) -> None:
         self._coordinator = Coordinator(settings)
 
-    async def _create(self, action: str, path: str, body: Mapping[str, Any], key: str | None,
-                      harmless: bool = False) -> dict[str, Any]:
+    async def _create(
+        self, action: str, path: str, body: Mapping[str, Any], key: str | None, harmless: bool = False
+    ) -> dict[str, Any]:
         return await self._coordinator.request(
-            self._io, action, path, {**body, "application": self._coordinator.application},
-            key=key, harmless=harmless)
+            self._io, action, path, {**body, "application": self._coordinator.application}, key=key, harmless=harmless
+        )
 
-    async def _post(self, kind: str, xid: str, verb: str, body: Mapping[str, Any],
-                    key: str | None = None, harmless: bool = False) -> dict[str, Any]:
+    async def _post(
+        self, kind: str, xid: str, verb: str, body: Mapping[str, Any], key: str | None = None, harmless: bool = False
+    ) -> dict[str, Any]:
         action = f"registering a branch of {xid}" if verb == "branches" else f"{verb} of {xid}"
         return await self._coordinator.request(
-            self._io, action, f"{kind}/{quote(checked(xid), safe=':')}/{verb}", body,
-            xid=xid, key=key, harmless=harmless)
+            self._io,
+            action,
+            f"{kind}/{quote(checked(xid), safe=':')}/{verb}",
+            body,
+            xid=xid,
+            key=key,
+            harmless=harmless,
+        )
 
     async def _clean_up(self, request: Coroutine[Any, Any, object]) -> None:
         """Runs a request whose failure the coordinator's timeout makes up for."""
+
         async def attempt() -> None:
             try:
                 await request
             except Exception as error:
                 log.warning("%s; the coordinator settles it at its timeout", error)
+
         await self._io.shield(attempt())
 
     async def _fail(self, binding: Binding, xid: str, error: BaseException) -> None:
@@ -209,8 +223,7 @@ class AsyncClient:
 
     async def _roll_back_block(self, binding: Binding, xid: str, why: str | None) -> None:
         try:
-            answer = await self._post("transactions", xid, "rollback",
-                                      {"why": why, "wait_ms": _ms(ROLLBACK_WAIT)})
+            answer = await self._post("transactions", xid, "rollback", {"why": why, "wait_ms": _ms(ROLLBACK_WAIT)})
         except RolledBack:
             answer = await self._read(xid)
         except Rejected as error:
@@ -220,13 +233,17 @@ class AsyncClient:
         binding.hung = bool(answer.get("hung"))
         binding.undone = bool(answer.get("finished")) and not answer.get("ended")
 
-    async def begin(self, name: str, *, timeout: float | None = None,
-                    ordered: bool = False, business_key: str | None = None) -> str:
+    async def begin(
+        self, name: str, *, timeout: float | None = None, ordered: bool = False, business_key: str | None = None
+    ) -> str:
         """Begins a transaction and returns its xid, without binding it."""
         answer = await self._create(
-            f"begin of {name!r}", "transactions",
-            {"name": name, "timeout_ms": _ms(timeout), "ordered": ordered,
-             "business_key": business_key}, _new_key(), harmless=True)
+            f"begin of {name!r}",
+            "transactions",
+            {"name": name, "timeout_ms": _ms(timeout), "ordered": ordered, "business_key": business_key},
+            _new_key(),
+            harmless=True,
+        )
         return checked(answer["xid"])
 
     async def commit(self, xid: str, *, wait: float = 0) -> None:
@@ -244,9 +261,12 @@ class AsyncClient:
             await self._post("transactions", xid, "commit", {"wait_ms": _ms(wait)})
         except Rejected as error:
             if error.code in ("transaction_not_found", "other_life"):
-                raise Unknown(f"the coordinator has no record of {xid}, which may have been"
-                              " committed; check your own data", xid=xid, code=error.code,
-                              status=error.status) from error
+                raise Unknown(
+                    f"the coordinator has no record of {xid}, which may have been committed; check your own data",
+                    xid=xid,
+                    code=error.code,
+                    status=error.status,
+                ) from error
             if error.code != "wrong_state":
                 raise
             found = await self._read(xid)
@@ -255,25 +275,31 @@ class AsyncClient:
             await self.rollback(xid, why="a branch failed in phase one")
             raise RolledBack(str(error), xid=xid, code=error.code, status=error.status) from error
 
-    async def rollback(self, xid: str, *, why: str | None = None,
-                       wait: float = ROLLBACK_WAIT) -> None:
+    async def rollback(self, xid: str, *, why: str | None = None, wait: float = ROLLBACK_WAIT) -> None:
         """Returns once the rollback is decided, after waiting up to `wait` for phase two."""
         with suppress(RolledBack):
             await self._post("transactions", xid, "rollback", {"why": why, "wait_ms": _ms(wait)})
 
     async def _read(self, xid: str) -> dict[str, Any]:
         return await self._coordinator.request(
-            self._io, f"reading {xid}", "transactions/" + quote(checked(xid), safe=":"), None,
-            xid=xid, harmless=True)
+            self._io, f"reading {xid}", "transactions/" + quote(checked(xid), safe=":"), None, xid=xid, harmless=True
+        )
 
     async def status(self, xid: str) -> str:
         """The status of a transaction, saga or message, such as Begin or Committed."""
         return str((await self._read(xid))["status"])
 
     @asynccontextmanager
-    async def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
-                          ordered: bool = False, new: bool = False,
-                          business_key: str | None = None) -> AsyncIterator[Transaction]:
+    async def transaction(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        wait: float = 0,
+        ordered: bool = False,
+        new: bool = False,
+        business_key: str | None = None,
+    ) -> AsyncIterator[Transaction]:
         """Runs a block in a global transaction, and commits unless the block raises.
 
         The commit raises RolledBack or Unknown. Inside another transaction the block
@@ -349,8 +375,9 @@ class AsyncClient:
         if why := why or binding.unfinished() or ("a part of it failed" if binding.failed else ""):
             raise RolledBack(f"{binding.xid} is rolled back, because {why}", xid=binding.xid)
 
-    async def retry(self, name: str, work: Callable[[], Awaitable[T]], *, attempts: int = 10,
-                    **options: Unpack[BlockOptions]) -> T:
+    async def retry(
+        self, name: str, work: Callable[[], Awaitable[T]], *, attempts: int = 10, **options: Unpack[BlockOptions]
+    ) -> T:
         """Runs `work` in a block, and again in a new transaction after each lock conflict.
 
         Any failure of a block whose callee has reported a conflict counts as one, except with
@@ -385,11 +412,20 @@ class AsyncClient:
             except Exception as error:
                 failures, conflict = failures + 1, error
                 conflicted = is_conflict(error) or block.conflicted and block.failed and block.compat >= Compat.V0_5
-                if joins or failures >= attempts or not conflicted or isinstance(error, Unknown) or rollback_hung(error):
+                if (
+                    joins
+                    or failures >= attempts
+                    or not conflicted
+                    or isinstance(error, Unknown)
+                    or rollback_hung(error)
+                ):
                     raise
                 if block.xid and not block.undone and (why := await self._await_undo(block.xid)):
-                    _mark_hung(error, f"retry gave up, because the rollback of {block.xid} {why}; some of its"
-                               f" changes may remain, see `treaty tx show {block.xid}`")
+                    _mark_hung(
+                        error,
+                        f"retry gave up, because the rollback of {block.xid} {why}; some of its"
+                        f" changes may remain, see `treaty tx show {block.xid}`",
+                    )
                     raise
                 if queue.note_conflict(block, error):
                     continue
@@ -411,8 +447,11 @@ class AsyncClient:
             branches = [branch for branch in found.get("branches", ()) if branch["mode"] == "AT"]
             if found.get("hung"):
                 return "is hung"
-            if ("Commit" in found["status"] or found.get("ended") == "deleted"
-                    or any(branch["given_up"] for branch in branches)):
+            if (
+                "Commit" in found["status"]
+                or found.get("ended") == "deleted"
+                or any(branch["given_up"] for branch in branches)
+            ):
                 return "was overruled"
             if found.get("finished") or all(branch["status"] in _UNDONE for branch in branches):
                 return None
@@ -422,46 +461,74 @@ class AsyncClient:
 
     async def _register(self, binding: Binding, xid: str, branch: Mapping[str, Any]) -> str:
         try:
-            return str((await self._post("transactions", xid, "branches", branch,
-                                         _new_key()))["branch"])
+            return str((await self._post("transactions", xid, "branches", branch, _new_key()))["branch"])
         except BaseException as error:
             if isinstance(error, Unknown) or not isinstance(error, Exception):
                 await self._fail(binding, xid, error)  # the branch may exist
             raise
 
-    async def tcc(self, url: str, data: Any = None, *, headers: Mapping[str, str] | None = None,
-                  timeout: float = 30, lock_keys: Sequence[Mapping[str, Any]] | None = None,
-                  lock_wait: float | None = None) -> Any:
+    async def tcc(
+        self,
+        url: str,
+        data: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
+        timeout: float = 30,
+        lock_keys: Sequence[Mapping[str, Any]] | None = None,
+        lock_wait: float | None = None,
+    ) -> Any:
         """Registers a TCC branch at a Participant's URL, calls try, and returns its JSON.
 
         If try fails, the transaction is rolled back, and this raises Refused or Unknown.
         """
         binding, xid = _require_transaction("tcc")
         with binding.in_flight("a try"):
-            branch = await self._register(binding, xid, {
-                "mode": "TCC", "confirm": url, "cancel": url, "data": data,
-                "headers": dict(headers) if headers else None,
-                "lock_keys": lock_keys, "lock_wait_ms": _ms(lock_wait)})
+            branch = await self._register(
+                binding,
+                xid,
+                {
+                    "mode": "TCC",
+                    "confirm": url,
+                    "cancel": url,
+                    "data": data,
+                    "headers": dict(headers) if headers else None,
+                    "lock_keys": lock_keys,
+                    "lock_wait_ms": _ms(lock_wait),
+                },
+            )
             return await self._try(binding, xid, branch, url, data, headers, timeout)
 
-    async def _try(self, binding: Binding, xid: str, branch: str, url: str, data: Any,
-                   headers: Mapping[str, str] | None, timeout: float) -> Any:
+    async def _try(
+        self,
+        binding: Binding,
+        xid: str,
+        branch: str,
+        url: str,
+        data: Any,
+        headers: Mapping[str, str] | None,
+        timeout: float,
+    ) -> Any:
         query = urlencode({"gid": xid, "trans_type": "tcc", "branch_id": branch, "op": "try"})
         subject = f"try of {xid} at {url.partition('?')[0]}"
         try:
             try:
-                reply = await self._io.call(partial(
-                    _participants.request, url + ("&" if "?" in url else "?") + query,
-                    b"" if data is None else encode(data),
-                    {**(headers or {}), **xid_headers(), "Idempotency-Key": f"{xid}/{branch}/try"},
-                    timeout))
+                reply = await self._io.call(
+                    partial(
+                        _participants.request,
+                        url + ("&" if "?" in url else "?") + query,
+                        b"" if data is None else encode(data),
+                        {**(headers or {}), **xid_headers(), "Idempotency-Key": f"{xid}/{branch}/try"},
+                        timeout,
+                    )
+                )
             except NoReply as error:
                 raise Unknown(f"{subject} got no response: {error}", xid=xid) from error
             answer = reply.json()
             if reply.status == 409:
                 said = answer if isinstance(answer, dict) else {}
-                raise Refused(said.get("message") or subject + " was refused", xid=xid,
-                              code=said.get("error"), status=409)
+                raise Refused(
+                    said.get("message") or subject + " was refused", xid=xid, code=said.get("error"), status=409
+                )
             if not 200 <= reply.status < 300:
                 raise Unknown(f"{subject} returned {reply.status}", xid=xid, status=reply.status)
             return answer
@@ -469,70 +536,115 @@ class AsyncClient:
             await self._fail(binding, xid, error)
             raise
 
-    async def start_saga(self, machine: str | Mapping[str, Any],
-                         input: Mapping[str, Any] | None = None, *, version: str | None = None,
-                         business_key: str | None = None, idempotency_key: str | None = None,
-                         headers: Mapping[str, str] | None = None, deadline: float | None = None,
-                         wait: float = 0) -> Saga:
+    async def start_saga(
+        self,
+        machine: str | Mapping[str, Any],
+        input: Mapping[str, Any] | None = None,
+        *,
+        version: str | None = None,
+        business_key: str | None = None,
+        idempotency_key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        deadline: float | None = None,
+        wait: float = 0,
+    ) -> Saga:
         """Starts a deployed machine by its name, or a definition."""
-        answer = await self._create("the start of a saga", "sagas", {
-            "machine" if isinstance(machine, str) else "definition": machine, "version": version,
-            "input": input, "business_key": business_key, "deadline_ms": _ms(deadline),
-            "headers": dict(headers) if headers else None, "wait_ms": _ms(wait),
-        }, idempotency_key or (None if business_key else _new_key()))
-        return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"],
-                    answer["run"])
+        answer = await self._create(
+            "the start of a saga",
+            "sagas",
+            {
+                "machine" if isinstance(machine, str) else "definition": machine,
+                "version": version,
+                "input": input,
+                "business_key": business_key,
+                "deadline_ms": _ms(deadline),
+                "headers": dict(headers) if headers else None,
+                "wait_ms": _ms(wait),
+            },
+            idempotency_key or (None if business_key else _new_key()),
+        )
+        return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"], answer["run"])
 
     async def saga_state(self, xid: str) -> Saga:
         """The state of a saga, always with its `run` while the coordinator's archive has it."""
         answer = await self._coordinator.request(
-            self._io, f"reading {xid}", "sagas/" + quote(checked(xid), safe=":"), None, xid=xid, harmless=True)
+            self._io, f"reading {xid}", "sagas/" + quote(checked(xid), safe=":"), None, xid=xid, harmless=True
+        )
         return Saga(answer["xid"], answer["status"], answer["finished"], True, answer["run"])
 
-    async def complete_step(self, step: str, result: Any = None, *, xid: str | None = None,
-                            business_key: str | None = None, machine: str | None = None,
-                            reason: str | None = None) -> None:
+    async def complete_step(
+        self,
+        step: str,
+        result: Any = None,
+        *,
+        xid: str | None = None,
+        business_key: str | None = None,
+        machine: str | None = None,
+        reason: str | None = None,
+    ) -> None:
         """Completes a saga's waiting step, also before the saga reaches it. It is safe to repeat.
 
         Identify the saga by `xid`, or by `business_key` and its name as `machine`.
         """
-        await self._answer("complete", xid, business_key, machine,
-                           {"step": step, "result": result, "reason": reason})
+        await self._answer("complete", xid, business_key, machine, {"step": step, "result": result, "reason": reason})
 
-    async def refuse_step(self, step: str, error: str, *, xid: str | None = None,
-                          business_key: str | None = None, machine: str | None = None,
-                          reason: str | None = None) -> None:
+    async def refuse_step(
+        self,
+        step: str,
+        error: str,
+        *,
+        xid: str | None = None,
+        business_key: str | None = None,
+        machine: str | None = None,
+        reason: str | None = None,
+    ) -> None:
         """As complete_step(), but refuses the step with an error name, and `reason` as its message."""
-        await self._answer("refuse", xid, business_key, machine,
-                           {"step": step, "error": error, "reason": reason})
+        await self._answer("refuse", xid, business_key, machine, {"step": step, "error": error, "reason": reason})
 
-    async def _answer(self, verb: str, xid: str | None, business_key: str | None,
-                      machine: str | None, body: Mapping[str, Any]) -> None:
+    async def _answer(
+        self, verb: str, xid: str | None, business_key: str | None, machine: str | None, body: Mapping[str, Any]
+    ) -> None:
         if (xid is None) == (business_key is None):
             raise TypeError("identify the saga by either xid or business_key")
         if xid is not None:
             await self._post("sagas", xid, verb, body)
         else:
             await self._coordinator.request(
-                self._io, f"the answer to step {body['step']!r}", "sagas/" + verb,
-                {**body, "business_key": business_key, "machine": machine})
+                self._io,
+                f"the answer to step {body['step']!r}",
+                "sagas/" + verb,
+                {**body, "business_key": business_key, "machine": machine},
+            )
 
-    async def cancel_message(self, xid: str, *, remaining: bool = False,
-                             why: str | None = None) -> None:
+    async def cancel_message(self, xid: str, *, remaining: bool = False, why: str | None = None) -> None:
         """Cancels a delayed message, and raises Rejected if it is too late. It is safe to repeat.
 
         `remaining` drops the deliveries that are not due, even if others were made.
         """
         await self._post("messages", xid, "cancel", {"why": why, "remaining": remaining or None})
 
-    async def publish(self, name: str, deliveries: Iterable[Delivery], *,
-                      idempotency_key: str | None = None, wait: float = 0,
-                      business_key: str | None = None) -> str:
+    async def publish(
+        self,
+        name: str,
+        deliveries: Iterable[Delivery],
+        *,
+        idempotency_key: str | None = None,
+        wait: float = 0,
+        business_key: str | None = None,
+    ) -> str:
         """Sends a message that is tied to no transaction, and returns its xid."""
-        answer = await self._create(f"publishing {name!r}", "messages", {
-            "name": name, "submit": True, "deliveries": list(deliveries), "wait_ms": _ms(wait),
-            "business_key": business_key,
-        }, idempotency_key or _new_key())
+        answer = await self._create(
+            f"publishing {name!r}",
+            "messages",
+            {
+                "name": name,
+                "submit": True,
+                "deliveries": list(deliveries),
+                "wait_ms": _ms(wait),
+                "business_key": business_key,
+            },
+            idempotency_key or _new_key(),
+        )
         if "Rollback" in answer["status"]:  # the key belongs to a cancelled message
             raise RolledBack(f"message {answer['xid']} was rolled back", xid=answer["xid"])
         return str(answer["xid"])
@@ -544,10 +656,17 @@ class AsyncClient:
             await self._register(binding, xid, {"mode": "MSG", **delivery})
 
     @asynccontextmanager
-    async def message(self, name: str, barrier: BaseBarrier[DB], *, check: str,
-                      deliveries: Iterable[Delivery] = (), timeout: float | None = None,
-                      headers: Mapping[str, str] | None = None,
-                      business_key: str | None = None) -> AsyncIterator[Message[DB]]:
+    async def message(
+        self,
+        name: str,
+        barrier: BaseBarrier[DB],
+        *,
+        check: str,
+        deliveries: Iterable[Delivery] = (),
+        timeout: float | None = None,
+        headers: Mapping[str, str] | None = None,
+        business_key: str | None = None,
+    ) -> AsyncIterator[Message[DB]]:
         """Runs a block in a local transaction, and sends the message if that commits.
 
         `check` is the URL of the barrier's CheckBack, and `headers` are for that call.
@@ -556,45 +675,63 @@ class AsyncClient:
         if isinstance(barrier, AsyncBarrier) == isinstance(self._io, BlockingIO):
             raise TypeError("Client needs a Barrier, and AsyncClient an AsyncBarrier")
         deliveries = list(deliveries)
-        xid = (await self._create(f"preparing {name!r}", "messages", {
-            "name": name, "submit": False, "deliveries": deliveries or None, "check": check,
-            "headers": dict(headers) if headers else None, "timeout_ms": _ms(timeout),
-            "business_key": business_key,
-        }, _new_key(), harmless=True))["xid"]
+        xid = (
+            await self._create(
+                f"preparing {name!r}",
+                "messages",
+                {
+                    "name": name,
+                    "submit": False,
+                    "deliveries": deliveries or None,
+                    "check": check,
+                    "headers": dict(headers) if headers else None,
+                    "timeout_ms": _ms(timeout),
+                    "business_key": business_key,
+                },
+                _new_key(),
+                harmless=True,
+            )
+        )["xid"]
         committing = False
         try:
             with outside():
                 async with barrier._attempt(sender_row(xid)) as (db, attempt):
                     if await barrier._enter(db, attempt) is not Verdict.RUN:
-                        raise RolledBack(f"message {xid} timed out before its local transaction"
-                                         " began; send a new one", xid=xid)
+                        raise RolledBack(
+                            f"message {xid} timed out before its local transaction began; send a new one", xid=xid
+                        )
                     message = Message(xid, db)
                     yield message
                     await barrier._confirm_intact(db, attempt)
                     # Harmless, because a failure rolls the local transaction back.
                     for delivery in message._added:
-                        await self._post("transactions", xid, "branches",
-                                         {"mode": "MSG", **delivery}, _new_key(), harmless=True)
+                        await self._post(
+                            "transactions", xid, "branches", {"mode": "MSG", **delivery}, _new_key(), harmless=True
+                        )
                     if any(delivery.get("key") for delivery in deliveries + message._added):
                         await self._post("messages", xid, "reserve", {}, harmless=True)
                     attempt.row_id = 0
                     committing = True
         except BaseException as error:
             if not committing:
-                await self._clean_up(self._post("messages", xid, "abort",
-                                                {"why": type(error).__name__}))
+                await self._clean_up(self._post("messages", xid, "abort", {"why": type(error).__name__}))
             elif isinstance(error, Exception):
-                raise Unknown(f"the local COMMIT of message {xid} failed; the check-back sends"
-                              " the message if the commit took effect", xid=xid) from error
+                raise Unknown(
+                    f"the local COMMIT of message {xid} failed; the check-back sends"
+                    " the message if the commit took effect",
+                    xid=xid,
+                ) from error
             raise
         await self._clean_up(self._post("messages", xid, "submit", {}))
 
 
-def _blocking(method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
-              ) -> Callable[Concatenate["Client", P], T]:
+def _blocking(
+    method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate["Client", P], T]:
     @wraps(method)
     def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return run(method(self._core, *args, **kwargs))
+
     return call
 
 
@@ -618,29 +755,57 @@ class Client:
     publish = _blocking(AsyncClient.publish)
     send = _blocking(AsyncClient.send)
 
-    def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
-                    ordered: bool = False, new: bool = False, business_key: str | None = None,
-                    ) -> Block[Transaction]:
+    def transaction(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        wait: float = 0,
+        ordered: bool = False,
+        new: bool = False,
+        business_key: str | None = None,
+    ) -> Block[Transaction]:
         """See AsyncClient.transaction(). It also decorates a function."""
-        return Block(lambda: BlockingContext(self._core.transaction(
-            name, timeout=timeout, wait=wait, ordered=ordered, new=new,
-            business_key=business_key)), does_io=True)
+        return Block(
+            lambda: BlockingContext(
+                self._core.transaction(
+                    name, timeout=timeout, wait=wait, ordered=ordered, new=new, business_key=business_key
+                )
+            ),
+            does_io=True,
+        )
 
-    def retry(self, name: str, work: Callable[[], T], *, attempts: int = 10,
-              **options: Unpack[BlockOptions]) -> T:
+    def retry(self, name: str, work: Callable[[], T], *, attempts: int = 10, **options: Unpack[BlockOptions]) -> T:
         """See AsyncClient.retry()."""
+
         async def call() -> T:
             if inspect.iscoroutine(result := work()):
                 result.close()
                 raise TypeError("retry an `async def` function with treaty.aio.retry()")
             return result
+
         return run(self._core.retry(name, call, attempts=attempts, **options))
 
-    def message(self, name: str, barrier: Barrier[DB], *, check: str,
-                deliveries: Iterable[Delivery] = (), timeout: float | None = None,
-                headers: Mapping[str, str] | None = None, business_key: str | None = None,
-                ) -> AbstractContextManager[Message[DB], None]:
+    def message(
+        self,
+        name: str,
+        barrier: Barrier[DB],
+        *,
+        check: str,
+        deliveries: Iterable[Delivery] = (),
+        timeout: float | None = None,
+        headers: Mapping[str, str] | None = None,
+        business_key: str | None = None,
+    ) -> AbstractContextManager[Message[DB], None]:
         """See AsyncClient.message()."""
-        return BlockingContext(self._core.message(
-            name, barrier, check=check, deliveries=deliveries, timeout=timeout, headers=headers,
-            business_key=business_key))
+        return BlockingContext(
+            self._core.message(
+                name,
+                barrier,
+                check=check,
+                deliveries=deliveries,
+                timeout=timeout,
+                headers=headers,
+                business_key=business_key,
+            )
+        )

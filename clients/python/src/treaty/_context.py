@@ -1,4 +1,5 @@
 """The global transaction of the running thread or task, its unfinished work, and its headers."""
+
 import inspect
 import logging
 import os
@@ -35,8 +36,10 @@ MISSING = "this route runs only in a global transaction, but the header TX-XID i
 _XID = re.compile(r"[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}")
 _NEEDS_AIO = "decorate an `async def` function with treaty.aio.transaction()"
 _NEEDS_ASYNC_BLOCK = "an `async def` callback needs an open `async with` block"
-_NEEDS_MIDDLEWARE = ("a block that spans the yield of a FastAPI dependency or stream needs"
-                     " treaty.asgi.Middleware; add that to the application")
+_NEEDS_MIDDLEWARE = (
+    "a block that spans the yield of a FastAPI dependency or stream needs"
+    " treaty.asgi.Middleware; add that to the application"
+)
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
 
 
@@ -76,8 +79,7 @@ class Outcome:
                             raise TypeError(_NEEDS_ASYNC_BLOCK)
                         await result
             except Exception:  # the caller would take it for the transaction's failure
-                log.exception("a callback after the %s of %s failed",
-                              "commit" if committed else "rollback", self._xid)
+                log.exception("a callback after the %s of %s failed", "commit" if committed else "rollback", self._xid)
 
 
 @dataclass(eq=False)
@@ -126,8 +128,11 @@ class Binding:
 
     def check_open(self, subject: str) -> None:
         if self.ended:
-            raise Error(f"{subject} is refused, because the block of {self.xid} has ended; finish"
-                        " the work inside the block, or run it in treaty.outside()", xid=self.xid)
+            raise Error(
+                f"{subject} is refused, because the block of {self.xid} has ended; finish"
+                " the work inside the block, or run it in treaty.outside()",
+                xid=self.xid,
+            )
 
     def note_error(self, error: BaseException) -> None:
         """Notes a request's conflict, which its framework may turn into a response unseen.
@@ -154,8 +159,9 @@ class Binding:
             yield
         except BaseException as error:
             if self.closing and self._depends_on(subject):
-                self.watch(key, lambda: True, f"{subject} that the block did not wait for failed"
-                           f" with {type(error).__name__}")
+                self.watch(
+                    key, lambda: True, f"{subject} that the block did not wait for failed with {type(error).__name__}"
+                )
             raise
         finally:
             del self.calls[key]
@@ -182,14 +188,17 @@ class Binding:
             if self.compat >= Compat.V0_6:
                 return _DROPPED
             _warn_of_dropped_work()
-        return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()),
-                    None)
+        return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()), None)
 
     def after(self, committed: bool, callback: Callable[[], object]) -> None:
         if not self.outcome:
-            raise Error(f"{self.xid} is decided by the program that began it, so no callback can"
-                        " follow its outcome here; use treaty.send()" if self.xid else
-                        "a callback needs a transaction block", xid=self.xid)
+            raise Error(
+                f"{self.xid} is decided by the program that began it, so no callback can"
+                " follow its outcome here; use treaty.send()"
+                if self.xid
+                else "a callback needs a transaction block",
+                xid=self.xid,
+            )
         self.outcome.add(committed, callback)
 
 
@@ -200,8 +209,9 @@ blocks: WeakValueDictionary[str, Binding] = WeakValueDictionary()
 
 def checked(xid: str) -> str:
     if not _XID.fullmatch(xid):
-        raise InvalidXid(f"{xid[:140]!a} is not an xid: expected host:port:number, made of"
-                         " letters, digits and . _ - : [ ]")
+        raise InvalidXid(
+            f"{xid[:140]!a} is not an xid: expected host:port:number, made of letters, digits and . _ - : [ ]"
+        )
     return xid
 
 
@@ -295,8 +305,7 @@ class Block(Generic[T]):
 
     def __call__(self, function: Function) -> Function:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError("a generator runs after its call has returned: use `with` inside it,"
-                            " between its yields")
+            raise TypeError("a generator runs after its call has returned: use `with` inside it, between its yields")
         is_async = inspect.iscoroutinefunction(function)
         if is_async and self._does_io:
             raise TypeError(_NEEDS_AIO)
@@ -334,12 +343,12 @@ def _outside() -> Iterator[None]:
     def resolve() -> Binding:
         is_consumer = thread_or_task() is consumer
         # A running generator has a caller. SQLAlchemy's greenlets hide it from the stack.
-        if not outer.xid or generator and (generator.f_back if is_consumer
-                                           else is_on_stack(generator)):
+        if not outer.xid or generator and (generator.f_back if is_consumer else is_on_stack(generator)):
             return _innermost(own)
         if is_consumer:
             return previous.resolve() if previous and previous.resolve else outer
         return Binding(None, unbound=True)  # either of the two may have started this task
+
     try:
         with enter(Binding(None, resolve=resolve)):
             yield
@@ -364,8 +373,10 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
     """
     if xid is None:
         if process_compat() >= Compat.V0_6:
-            raise InvalidXid("bind() got no xid, so the work would escape its caller's rollback; pass"
-                             " the xid on, or use treaty.outside() for work in no global transaction")
+            raise InvalidXid(
+                "bind() got no xid, so the work would escape its caller's rollback; pass"
+                " the xid on, or use treaty.outside() for work in no global transaction"
+            )
         return outside()
     if isinstance(xid, str):
         known = checked(xid)
@@ -376,9 +387,12 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
 
     @contextmanager
     def bound() -> Iterator[None]:
-        with use(binding), (binding.in_flight("a bound function")
-                            if binding.xid and not binding.ended else nullcontext()):
+        with (
+            use(binding),
+            binding.in_flight("a bound function") if binding.xid and not binding.ended else nullcontext(),
+        ):
             yield
+
     return Block(bound)(xid)
 
 
@@ -441,6 +455,7 @@ class Origins:
             if response.status_code >= 400 and response.headers.get(CONFLICT_HEADER) == binding.xid:
                 binding.conflicted = True
                 binding.conflict_row = row_token(response.headers.get(ROW_HEADER)) or binding.conflict_row
+
         if binding.ended or binding.compat_0_3 or method in ("GET", "HEAD", "OPTIONS"):
             yield note_conflict
             return
@@ -449,9 +464,13 @@ class Origins:
             note_conflict(response)
             status = response.status_code
             if status >= 400 and binding.closing:
-                binding.watch(responded, lambda: True, "a call to a service that the block did not"
-                              f" wait for failed with status {status}")
+                binding.watch(
+                    responded,
+                    lambda: True,
+                    f"a call to a service that the block did not wait for failed with status {status}",
+                )
             return binding if 200 <= status < 300 and status != 204 else None
+
         with binding.in_flight("a call to a service"):
             yield responded
 

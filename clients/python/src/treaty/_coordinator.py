@@ -1,4 +1,5 @@
 """Requests to the coordinator: settings, retries, failover, and the meaning of a failure."""
+
 import os
 import random
 import re
@@ -56,8 +57,7 @@ class Settings(TypedDict, total=False):
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
-    context = ssl.create_default_context(
-        cafile=settings.get("ca_file") or os.environ.get("TREATY_CA_FILE") or None)
+    context = ssl.create_default_context(cafile=settings.get("ca_file") or os.environ.get("TREATY_CA_FILE") or None)
     if cert := settings.get("cert") or os.environ.get("TREATY_CERT"):
         context.load_cert_chain(cert, settings.get("key") or os.environ.get("TREATY_KEY") or None)
     return context
@@ -74,7 +74,8 @@ def _redirect_target(server: str, reply: Reply) -> str | None:
 def _is_oversized(problem: Mapping[str, Any]) -> bool:
     """True for a size limit, which no retry can pass. Capacity limits have the same code."""
     return problem.get("code") == "limit_reached" and bool(
-        re.search(r" longer than \w+_max$", str(problem.get("detail"))))
+        re.search(r" longer than \w+_max$", str(problem.get("detail")))
+    )
 
 
 def _traceparent() -> str | None:
@@ -105,13 +106,13 @@ class Coordinator:
 
     @cached_property
     def _servers(self) -> list[str]:
-        given = (self._settings.get("servers") or os.environ.get("TREATY_SERVER")
-                 or "http://127.0.0.1:7091")
-        urls = [url.strip().rstrip("/")
-                for url in (given.split(",") if isinstance(given, str) else given)]
+        given = self._settings.get("servers") or os.environ.get("TREATY_SERVER") or "http://127.0.0.1:7091"
+        urls = [url.strip().rstrip("/") for url in (given.split(",") if isinstance(given, str) else given)]
         if not all(re.fullmatch(r"https?://[^/@?#\s]+(/[^?#\s]*)?", url) for url in urls):
-            raise ValueError("each of servers (TREATY_SERVER) must be the coordinator's HTTP"
-                             " address without a password, such as http://127.0.0.1:7091")
+            raise ValueError(
+                "each of servers (TREATY_SERVER) must be the coordinator's HTTP"
+                " address without a password, such as http://127.0.0.1:7091"
+            )
         return urls
 
     def _authorization(self) -> dict[str, str]:
@@ -126,8 +127,9 @@ class Coordinator:
             raise ValueError("the Treaty token contains a space or a control character")
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
-    def _send(self, url: str, payload: bytes | None, key: str | None, timeout: float,
-              traceparent: str | None = None) -> Reply:
+    def _send(
+        self, url: str, payload: bytes | None, key: str | None, timeout: float, traceparent: str | None = None
+    ) -> Reply:
         try:
             headers = self._authorization()
         except OSError as error:  # treatyd replaces its token file when it restarts
@@ -140,9 +142,17 @@ class Coordinator:
             headers["Treaty-Compat"] = str(self.compat)
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
-    async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | bytes | None,
-                      *, xid: str | None = None, key: str | None = None,
-                      harmless: bool = False) -> dict[str, Any]:
+    async def request(
+        self,
+        io: AsyncIO,
+        action: str,
+        path: str,
+        body: Mapping[str, Any] | bytes | None,
+        *,
+        xid: str | None = None,
+        key: str | None = None,
+        harmless: bool = False,
+    ) -> dict[str, Any]:
         """Repeats the request until a coordinator answers it or the retry time is over.
 
         `action` is the subject of error messages. A request is `harmless` if it
@@ -150,8 +160,7 @@ class Coordinator:
         """
         members = {} if isinstance(body, bytes) else {k: v for k, v in (body or {}).items() if v is not None}
         payload = body if body is None or isinstance(body, bytes) else encode(members)
-        timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0)
-                                      + members.get("lock_wait_ms", 0)) / 1000
+        timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
         # With asyncio, _send() runs in a thread that lacks the caller's context.
         traceparent = _traceparent() if path in _BEGIN_PATHS and self.compat >= Compat.V0_6 else None
@@ -163,8 +172,9 @@ class Coordinator:
             while queue:
                 tried.add(server := queue.pop(0))
                 try:
-                    reply = await io.call(partial(
-                        self._send, f"{server}/api/v1/{path}", payload, key, timeout, traceparent))
+                    reply = await io.call(
+                        partial(self._send, f"{server}/api/v1/{path}", payload, key, timeout, traceparent)
+                    )
                 except NoReply as error:
                     maybe_applied |= error.sent and not harmless
                     failure = f"{server}: {error}"
@@ -189,10 +199,14 @@ class Coordinator:
                     maybe_applied |= not harmless
             if time.monotonic() + pause > deadline:
                 if maybe_applied:
-                    raise Unknown(f"{action} may have been applied ({failure}); repeat the"
-                                  " request to find out", xid=xid, idempotency_key=key)
-                raise Unavailable(f"{action} failed: no coordinator accepted it ({failure})",
-                                  xid=xid, idempotency_key=key)
+                    raise Unknown(
+                        f"{action} may have been applied ({failure}); repeat the request to find out",
+                        xid=xid,
+                        idempotency_key=key,
+                    )
+                raise Unavailable(
+                    f"{action} failed: no coordinator accepted it ({failure})", xid=xid, idempotency_key=key
+                )
             await io.sleep(pause)
             backoff = min(2 * backoff, BACKOFF_MAX)
 
@@ -205,8 +219,9 @@ def process_compat() -> Compat:
     return Compat.V0_6 if Coordinator.opted_in else Coordinator.default.compat
 
 
-def _rejection(action: str, status: int, problem: Mapping[str, Any], maybe_applied: bool,
-               xid: str | None, key: str | None) -> Error:
+def _rejection(
+    action: str, status: int, problem: Mapping[str, Any], maybe_applied: bool, xid: str | None, key: str | None
+) -> Error:
     code, state = problem.get("code"), problem.get("transaction_status") or ""
     kind: type[Error]
     if code == "wrong_state" and "Rollback" in state:
@@ -218,7 +233,12 @@ def _rejection(action: str, status: int, problem: Mapping[str, Any], maybe_appli
     else:
         kind = Rejected
     verdict = "may have been applied, but its repeat failed" if kind is Unknown else "failed"
-    error = kind(f"{action} {verdict}: {problem.get('detail') or f'HTTP status {status}'}",
-                 xid=xid, code=code, status=status, idempotency_key=key)
+    error = kind(
+        f"{action} {verdict}: {problem.get('detail') or f'HTTP status {status}'}",
+        xid=xid,
+        code=code,
+        status=status,
+        idempotency_key=key,
+    )
     error._transaction_status = state
     return error

@@ -4,6 +4,7 @@ FastAPI runs the two halves of a `def` dependency and the endpoint in three copi
 request's context, so a context variable that the first half sets reaches neither of the others.
 Starlette does the same with each step of a `def` generator that produces a response.
 """
+
 import ast
 import linecache
 import sys
@@ -28,21 +29,24 @@ def _module(frame: FrameType) -> str:
 
 def in_threaded_dependency() -> bool:
     """True if a worker thread was started only to enter a context manager."""
-    return any(frame.f_code.co_name == "__enter__" and _module(caller).startswith("anyio.")
-               for frame, caller in pairwise(_stack()))
+    return any(
+        frame.f_code.co_name == "__enter__" and _module(caller).startswith("anyio.")
+        for frame, caller in pairwise(_stack())
+    )
 
 
 def in_threaded_stream() -> bool:
     """True if a worker thread was started only to produce one chunk of a response."""
-    return any(_module(frame) == "starlette.concurrency" and _module(caller).startswith("anyio.")
-               for frame, caller in pairwise(_stack()))
+    return any(
+        _module(frame) == "starlette.concurrency" and _module(caller).startswith("anyio.")
+        for frame, caller in pairwise(_stack())
+    )
 
 
 def in_dependency() -> bool:
     if "fastapi" in sys.modules:
         require("fastapi", sys.modules.get("fastapi.dependencies.utils"), "solve_dependencies")
-    return in_threaded_dependency() or any(
-        _module(frame).startswith("fastapi.dependencies.") for frame in _stack())
+    return in_threaded_dependency() or any(_module(frame).startswith("fastapi.dependencies.") for frame in _stack())
 
 
 def spans_yield() -> bool:
@@ -51,6 +55,9 @@ def spans_yield() -> bool:
     if _module(frame).startswith("treaty."):  # the application's iterator is no generator
         return False
     source = ast.parse("".join(linecache.getlines(frame.f_code.co_filename)))
-    return any(isinstance(node, ast.With) and node.lineno <= frame.f_lineno < node.body[0].lineno
-               and any(isinstance(inner, ast.Yield) for inner in ast.walk(node))
-               for node in ast.walk(source))
+    return any(
+        isinstance(node, ast.With)
+        and node.lineno <= frame.f_lineno < node.body[0].lineno
+        and any(isinstance(inner, ast.Yield) for inner in ast.walk(node))
+        for node in ast.walk(source)
+    )

@@ -1,4 +1,5 @@
 """Django's hook: the xid of each statement, the end of local transactions, and on_commit()."""
+
 import sys
 import warnings
 from collections.abc import Callable, Sequence
@@ -61,7 +62,11 @@ def _session(connection: Any) -> BlockingSession | None:
     driver, session = getattr(connection, "treaty_session", (None, None))
     if driver is not connection.connection:
         driver, session = connection.connection, None
-        if connection.vendor == "postgresql" and _execute in connection.execute_wrappers and (link := blocking_link(driver)):
+        if (
+            connection.vendor == "postgresql"
+            and _execute in connection.execute_wrappers
+            and (link := blocking_link(driver))
+        ):
             with connection.wrap_database_errors:
                 session = BlockingSession(Session(link, target_of(link), is_short_lived=True))
             connection.treaty_session = driver, session
@@ -78,14 +83,17 @@ def _direct(connection: Any, sql: str) -> BlockingSession | None:
             # The test runner creates its database from the database "postgres", which needs no capture.
             if connection.alias != NO_DB_ALIAS or sqlstate(error) != "42704" or current_binding().xid:
                 if sqlstate(error) == "42704":
-                    error.args = (f'{error} (database {connection.settings_dict["NAME"]}). For tests, install capture there and pass --keepdb,'
-                                  ' or set "TREATY": False in DATABASES',)
+                    error.args = (
+                        f"{error} (database {connection.settings_dict['NAME']}). For tests, install capture there and pass --keepdb,"
+                        ' or set "TREATY": False in DATABASES',
+                    )
                 raise
             return session
 
 
 def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[], Any]) -> Any:
     """The session tracks the local transaction. This adds what only atomic() knows."""
+
     def note_writes() -> _Local | None:
         local, count = _local(connection), session.core.write_count
         if count and connection.in_atomic_block and count != (local and local.write_count):
@@ -106,22 +114,23 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
 
 
 @noting_errors()
-def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
-             context: dict[str, Any]) -> Any:
+def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
     connection = context["connection"]
     text = text_of(sql, connection.connection) if _session(connection) else ""
     if session := _direct(connection, text):
         connection.validate_no_broken_transaction()
         cursor = context["cursor"].cursor
         repeatable = (not many or isinstance(params, Sequence)) and not getattr(cursor, "name", None)
-        return _run_direct(connection, session, partial(
-            session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor))
+        return _run_direct(
+            connection,
+            session,
+            partial(session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor),
+        )
     refuse_unbound_write(text or str(sql))
     return _execute_proxied(execute, sql, params, many, context)
 
 
-def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
-                     context: dict[str, Any]) -> Any:
+def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
     connection = context["connection"]
     if ends_transaction(sql):
         return execute(sql, params, many, context)
@@ -177,18 +186,25 @@ def _hooked_cursor(base: Any, is_server_side: bool) -> type:
     def hooked(name: str) -> property:
         def get(cursor: Any) -> Callable[..., Any]:
             method = partial(getattr(base, name), cursor) if hasattr(base, name) else base.__getattr__(cursor, name)
-            return lambda *args, **kwargs: call_method(cursor.db, getattr(cursor.cursor, "cursor", cursor.cursor), name, method, *args, **kwargs)
+            return lambda *args, **kwargs: call_method(
+                cursor.db, getattr(cursor.cursor, "cursor", cursor.cursor), name, method, *args, **kwargs
+            )
+
         return property(get)
 
-    members: dict[str, Any] = {name: hooked(name) for name in (
-        "callproc", "stream", *UNTRACKED_METHODS, *(FETCH_METHODS if is_server_side else ()))}
+    members: dict[str, Any] = {
+        name: hooked(name)
+        for name in ("callproc", "stream", *UNTRACKED_METHODS, *(FETCH_METHODS if is_server_side else ()))
+    }
     return type(base.__name__, (base,), members | ({"__iter__": iterate} if is_server_side else {}))
 
 
 def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -> Any:
     wrapper = prepare(connection, cursor)
     if _execute in connection.execute_wrappers:
-        wrapper.__class__ = _hooked_cursor(wrapper.__class__, bool(_session(connection) and getattr(cursor, "name", None)))
+        wrapper.__class__ = _hooked_cursor(
+            wrapper.__class__, bool(_session(connection) and getattr(cursor, "name", None))
+        )
     return wrapper
 
 
@@ -247,13 +263,16 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
     set_rollback(connection, rollback)
 
 
-def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
-               robust: bool = False) -> None:
+def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any, robust: bool = False) -> None:
     binding = current_binding()
     if binding.xid and not binding.outcome:
         if not binding.compat_0_3:
-            warnings.warn("on_commit() runs before the global outcome is known, because another"
-                          " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
+            warnings.warn(
+                "on_commit() runs before the global outcome is known, because another"
+                " service decides it; use treaty.send()",
+                RuntimeWarning,
+                stacklevel=4,
+            )
         if callable(func):  # a later rollback must undo the callback's writes
             func = Block(lambda: use(binding))(func)
     outcome = binding.outcome or binding.joined_block
@@ -264,6 +283,7 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
     def after_local_commit() -> None:
         in_event_loop = outcome.is_async and outcome.committed is None
         outcome.add(True, sync_to_async(func) if in_event_loop else func)
+
     return on_commit(connection, after_local_commit, robust)
 
 
@@ -274,9 +294,11 @@ def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
 
 
 def _hook(connection: BaseDatabaseWrapper, **signal: Any) -> None:
-    if (connection.vendor in ("postgresql", "mysql")
-            and connection.settings_dict.get("TREATY", True)
-            and _execute not in connection.execute_wrappers):
+    if (
+        connection.vendor in ("postgresql", "mysql")
+        and connection.settings_dict.get("TREATY", True)
+        and _execute not in connection.execute_wrappers
+    ):
         # Not at the end, from where an enclosing execute_wrapper() block would pop it.
         connection.execute_wrappers.insert(0, _execute)
 

@@ -1,4 +1,5 @@
 """The exceptions of the package, and tests on any exception."""
+
 import re
 from collections.abc import Iterator
 
@@ -12,8 +13,15 @@ class Error(Exception):
 
     _transaction_status = ""  # of the problem document
 
-    def __init__(self, message: str, *, xid: str | None = None, code: str | None = None,
-                 status: int | None = None, idempotency_key: str | None = None) -> None:
+    def __init__(
+        self,
+        message: str,
+        *,
+        xid: str | None = None,
+        code: str | None = None,
+        status: int | None = None,
+        idempotency_key: str | None = None,
+    ) -> None:
         super().__init__(message)
         self.xid = xid
         self.code = code
@@ -78,24 +86,32 @@ def sqlstate(error: BaseException) -> object:
 
 def can_repeat(error: BaseException) -> bool:
     """True if capture says that the conflict may be over after a rollback."""
-    return any(_sqlstate(cause) == "40001" and "Repeating the local transaction can succeed." in (
-        getattr(cause, "hint", None), getattr(getattr(cause, "diag", None), "message_hint", None))
-        for cause in _causes(error))
+    return any(
+        _sqlstate(cause) == "40001"
+        and "Repeating the local transaction can succeed."
+        in (getattr(cause, "hint", None), getattr(getattr(cause, "diag", None), "message_hint", None))
+        for cause in _causes(error)
+    )
 
 
 def is_conflict(error: BaseException) -> bool:
     """True if the error or its cause is a lock conflict, of Treaty or of a database."""
     return any(
         isinstance(cause, Conflict)
-        or isinstance(cause, ExceptionGroup) and all(map(is_conflict, cause.exceptions))
+        or isinstance(cause, ExceptionGroup)
+        and all(map(is_conflict, cause.exceptions))
         or _sqlstate(cause) in ("40001", "40P01")
-        or type(cause).__name__ == "OperationalError" and cause.args[:1] in ((1205,), (1213,))
-        for cause in _causes(error))
+        or type(cause).__name__ == "OperationalError"
+        and cause.args[:1] in ((1205,), (1213,))
+        for cause in _causes(error)
+    )
 
 
 def is_refusal(error: BaseException) -> bool:
     """True for the database error of a refused write or a failed registration. 29999 is the proxy's on MySQL."""
-    return any(_sqlstate(cause) in ("0A000", "25000", "58000") or cause.args[:1] == (29999,) for cause in _causes(error))
+    return any(
+        _sqlstate(cause) in ("0A000", "25000", "58000") or cause.args[:1] == (29999,) for cause in _causes(error)
+    )
 
 
 def row_token(text: object) -> str | None:
@@ -120,8 +136,9 @@ def conflict_row(error: BaseException) -> str | None:
 
 def is_in_failed_transaction(error: BaseException) -> bool:
     """True if PostgreSQL or Django refused a statement because an earlier one had failed."""
-    return any(_sqlstate(cause) == "25P02" or type(cause).__name__ == "TransactionManagementError"
-               for cause in _causes(error))
+    return any(
+        _sqlstate(cause) == "25P02" or type(cause).__name__ == "TransactionManagementError" for cause in _causes(error)
+    )
 
 
 def is_mysql_duplicate(error: BaseException) -> bool:

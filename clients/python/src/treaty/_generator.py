@@ -1,4 +1,5 @@
 """Finds a generator that yields inside a `with` statement. It shares its consumer's context."""
+
 import ast
 import asyncio
 import linecache
@@ -24,10 +25,12 @@ def _may_yield(filename: str, line: int) -> bool:
         source = ast.parse("".join(linecache.getlines(filename)))
     except SyntaxError:
         return True
-    blocks = [node for node in ast.walk(source) if isinstance(node, ast.With | ast.AsyncWith)
-              and node.lineno <= line <= (node.end_lineno or line)]
-    return not blocks or any(isinstance(node, ast.Yield | ast.YieldFrom)
-                             for node in ast.walk(blocks[-1]))
+    blocks = [
+        node
+        for node in ast.walk(source)
+        if isinstance(node, ast.With | ast.AsyncWith) and node.lineno <= line <= (node.end_lineno or line)
+    ]
+    return not blocks or any(isinstance(node, ast.Yield | ast.YieldFrom) for node in ast.walk(blocks[-1]))
 
 
 def yielding_frame() -> FrameType | None:

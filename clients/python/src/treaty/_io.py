@@ -3,6 +3,7 @@
 The protocols are coroutines. For a synchronous caller they get BlockingIO, whose
 methods never suspend, so run() completes them without an event loop.
 """
+
 import asyncio
 import http.client
 import json
@@ -55,8 +56,9 @@ class BlockingContext(Generic[T]):
     def __enter__(self) -> T:
         return run(self._manager.__aenter__())
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None,
-                 traceback: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         run(self._manager.__aexit__(kind, error, traceback))
 
 
@@ -147,12 +149,12 @@ class Connections:
                 connection.close()
         _, scheme, address = key
         if scheme == "https":
-            return http.client.HTTPSConnection(address, timeout=CONNECT_TIMEOUT,
-                                               context=self._tls())
+            return http.client.HTTPSConnection(address, timeout=CONNECT_TIMEOUT, context=self._tls())
         return http.client.HTTPConnection(address, timeout=CONNECT_TIMEOUT)
 
-    def request(self, url: str, body: bytes | None, headers: Mapping[str, str],
-                timeout: float, lean: bool = False) -> Reply:
+    def request(
+        self, url: str, body: bytes | None, headers: Mapping[str, str], timeout: float, lean: bool = False
+    ) -> Reply:
         """POSTs the body, or GETs without one. Raises NoReply.
 
         If `lean`, the reply to a success may lack its headers.
@@ -170,8 +172,9 @@ class Connections:
             if lean and body is not None and _PRINTABLE.fullmatch(url + "".join(headers.values()).replace(" ", "")):
                 reply, keep = _post(connection.sock, parts.netloc, target, body, headers)
                 return reply
-            connection.request("GET" if body is None else "POST", target, body,
-                               {"Content-Type": "application/json", **headers})
+            connection.request(
+                "GET" if body is None else "POST", target, body, {"Content-Type": "application/json", **headers}
+            )
             response = connection.getresponse()
             reply = Reply(response.status, response.headers, response.read())
             keep = not response.will_close
@@ -192,15 +195,26 @@ def _post(sock: Any, host: str, target: str, body: bytes, headers: Mapping[str, 
     response that is not a success of known length in one piece.
     """
     lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-    sock.sendall(f"POST {target} HTTP/1.1\r\nHost: {host}\r\nAccept-Encoding: identity\r\n"
-                 f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n{lines}\r\n".encode() + body)
+    sock.sendall(
+        f"POST {target} HTTP/1.1\r\nHost: {host}\r\nAccept-Encoding: identity\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n{lines}\r\n".encode()
+        + body
+    )
     with sock.makefile("rb") as stream:
         head, _, content = stream.peek().partition(b"\r\n\r\n")
         head = head.lower() + b"\r\n"
-        if (content and head.startswith((b"http/1.1 200 ", b"http/1.1 201 ")) and (length := _LENGTH.search(head))
-                and int(length[1]) == len(content) and b"close" not in head and b"transfer-encoding" not in head):
+        if (
+            content
+            and head.startswith((b"http/1.1 200 ", b"http/1.1 201 "))
+            and (length := _LENGTH.search(head))
+            and int(length[1]) == len(content)
+            and b"close" not in head
+            and b"transfer-encoding" not in head
+        ):
             return Reply(int(head[9:12]), {}, content), True
-        with http.client.HTTPResponse(cast(Any, SimpleNamespace(makefile=lambda mode: stream)), method="POST") as response:
+        with http.client.HTTPResponse(
+            cast(Any, SimpleNamespace(makefile=lambda mode: stream)), method="POST"
+        ) as response:
             response.begin()
             return Reply(response.status, response.headers, response.read()), not response.will_close
 

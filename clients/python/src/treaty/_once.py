@@ -2,6 +2,7 @@
 
 The call's row is written under the caller's xid, so a rollback removes it with the call's work.
 """
+
 import json
 import logging
 import time
@@ -36,9 +37,11 @@ class Once:
 
     def ddl(self) -> list[str]:
         """The statements that create the table, for a migration."""
-        return ["CREATE TABLE IF NOT EXISTS treaty_calls (id varchar(64) PRIMARY KEY,"
-                " xid varchar(128) NOT NULL, request varchar(64) NOT NULL,"
-                f" response {'mediumtext' if self._mysql else 'text'}, created bigint NOT NULL)"]
+        return [
+            "CREATE TABLE IF NOT EXISTS treaty_calls (id varchar(64) PRIMARY KEY,"
+            " xid varchar(128) NOT NULL, request varchar(64) NOT NULL,"
+            f" response {'mediumtext' if self._mysql else 'text'}, created bigint NOT NULL)"
+        ]
 
     def create_table(self) -> None:
         run(self._create_table(BlockingIO()))
@@ -59,11 +62,13 @@ class Once:
         return await self._purge(AsyncIO(), age)
 
     async def _purge(self, io: AsyncIO, age: float) -> int:
-        return (await self._execute(
-            io, None, f"DELETE FROM treaty_calls WHERE created < {int(time.time() - age)}")).rowcount
+        return (
+            await self._execute(io, None, f"DELETE FROM treaty_calls WHERE created < {int(time.time() - age)}")
+        ).rowcount
 
     async def _execute(self, io: AsyncIO, xid: str | None, sql: str, *values: str) -> Result:
         """Runs one statement in a local transaction of its own."""
+
         def blocking(database: Barrier[Any]) -> Result:
             with use(Binding(xid)), database.transaction() as db:
                 return database.execute(db, sql, values)
@@ -74,8 +79,9 @@ class Once:
                 if isinstance(self._database, Barrier):
                     return await io.call(partial(blocking, self._database))
                 if isinstance(io, BlockingIO):
-                    raise TypeError("this Once has an AsyncBarrier: use its asynchronous methods"
-                                    " and treaty.asgi.Middleware")
+                    raise TypeError(
+                        "this Once has an AsyncBarrier: use its asynchronous methods and treaty.asgi.Middleware"
+                    )
                 with use(Binding(xid)):
                     async with self._database.transaction() as db:
                         return await self._database.execute(db, sql, values)
@@ -89,8 +95,9 @@ class Once:
 class OnceCall:
     """One arrival of a call. The handler runs only if claim() returns None."""
 
-    def __init__(self, once: Once, io: AsyncIO, binding: Binding, key: str, method: str, path: str,
-                 query: str, body: bytes) -> None:
+    def __init__(
+        self, once: Once, io: AsyncIO, binding: Binding, key: str, method: str, path: str, query: str, body: bytes
+    ) -> None:
         self._binding, xid = binding, binding.xid or ""
         self._io, self._xid, self._key, self._mysql = io, xid, key, once._mysql
         self._execute = partial(once._execute, io, xid)
@@ -98,13 +105,18 @@ class OnceCall:
         self._request = sha256(f"{method}\n{query}\n".encode() + body).hexdigest()
 
     def _unknown(self, why: str) -> Answer:
-        return marked_answer(self._binding, error_answer(
-            503, "Unknown", f"this call of {self._xid} {why}; roll the transaction back"))
+        return marked_answer(
+            self._binding, error_answer(503, "Unknown", f"this call of {self._xid} {why}; roll the transaction back")
+        )
 
     async def claim(self) -> Answer | None:
         if not self._key:
-            return error_answer(400, "BadRequest", "this route applies a call once, so it needs"
-                                " the header Idempotency-Key, with the same value in each retry")
+            return error_answer(
+                400,
+                "BadRequest",
+                "this route applies a call once, so it needs"
+                " the header Idempotency-Key, with the same value in each retry",
+            )
         try:
             return None if await self._insert() else await self._replay()
         except Exception as error:
@@ -114,9 +126,9 @@ class OnceCall:
 
     async def _insert(self) -> bool:
         # In AT mode, INSERT IGNORE takes a gap lock, on which concurrent calls deadlock.
-        sql = ("INSERT INTO treaty_calls (id, xid, request, created)"
-               f" VALUES (?, ?, ?, {int(time.time())})"
-               + ("" if self._mysql else " ON CONFLICT (id) DO NOTHING"))
+        sql = f"INSERT INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, {int(time.time())})" + (
+            "" if self._mysql else " ON CONFLICT (id) DO NOTHING"
+        )
         try:
             return (await self._execute(sql, self._id, self._xid, self._request)).rowcount == 1
         except Exception as error:
@@ -126,17 +138,18 @@ class OnceCall:
 
     async def _replay(self) -> Answer:
         deadline = time.monotonic() + REPLAY_WAIT
-        while row := (await self._execute(
-                "SELECT request, response FROM treaty_calls WHERE id = ?", self._id)).row:
+        while row := (await self._execute("SELECT request, response FROM treaty_calls WHERE id = ?", self._id)).row:
             request, response = row.values() if isinstance(row, Mapping) else row
             if request != self._request:
-                return error_answer(422, "KeyReused", f"another request of {self._xid} had this"
-                                    " Idempotency-Key; give each call a key of its own")
+                return error_answer(
+                    422,
+                    "KeyReused",
+                    f"another request of {self._xid} had this Idempotency-Key; give each call a key of its own",
+                )
             if response:
                 stored = json.loads(response)
                 headers = [(name, value) for name, value in stored["headers"]]
-                return Answer(stored["status"], [*headers, ("idempotent-replayed", "true")],
-                              b64decode(stored["body"]))
+                return Answer(stored["status"], [*headers, ("idempotent-replayed", "true")], b64decode(stored["body"]))
             if time.monotonic() > deadline:
                 return self._unknown("repeats one that has not finished")
             await self._io.sleep(0.1)
@@ -145,14 +158,17 @@ class OnceCall:
     async def store(self, answer: Answer) -> Answer:
         """Returns the response to send. Failures are stored too: half of the work may be done."""
         if len(answer.body) > BODY_MAX:
-            answer = error_answer(500, "TooLarge", f"the response to this call of {self._xid}"
-                                  " exceeds 1 MiB, so it cannot be stored for a retry")
+            answer = error_answer(
+                500,
+                "TooLarge",
+                f"the response to this call of {self._xid} exceeds 1 MiB, so it cannot be stored for a retry",
+            )
         answer = marked_answer(self._binding, answer)
-        stored = encode({"status": answer.status, "headers": answer.headers,
-                         "body": b64encode(answer.body).decode()}).decode()
+        stored = encode(
+            {"status": answer.status, "headers": answer.headers, "body": b64encode(answer.body).decode()}
+        ).decode()
         try:
-            updated = await self._execute("UPDATE treaty_calls SET response = ? WHERE id = ?",
-                                          stored, self._id)
+            updated = await self._execute("UPDATE treaty_calls SET response = ? WHERE id = ?", stored, self._id)
         except Exception:
             log.exception("cannot store the response to a call of %s in treaty_calls", self._xid)
             return self._unknown("ran, but its response could not be stored")

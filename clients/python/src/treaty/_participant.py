@@ -1,4 +1,5 @@
 """The HTTP endpoints that the coordinator calls, independent of any web framework."""
+
 import asyncio
 import inspect
 import json
@@ -96,8 +97,11 @@ class Endpoint(ABC, Generic[DB]):
         for name, length in _LENGTHS.items():
             values = given.get(name, [])
             if len(values) != 1 or not re.fullmatch(f"[!-~]{{1,{length}}}", values[0]):
-                return error_response(400, "BadRequest", f"the query needs one {name}, of 1 to"
-                                      f" {length} printable ASCII characters without spaces")
+                return error_response(
+                    400,
+                    "BadRequest",
+                    f"the query needs one {name}, of 1 to {length} printable ASCII characters without spaces",
+                )
         row = Row(*(given[name][0] for name in Row._fields))
         try:
             # The request has the header TX_XID, but AT mode must not undo this work too.
@@ -159,10 +163,10 @@ class Participant(Endpoint[DB]):
 
         def register(handler: Handler) -> Handler:
             if inspect.iscoroutinefunction(handler) != self._is_async:
-                raise TypeError("a handler must be `async def` if, and only if, the barrier is"
-                                " an AsyncBarrier")
+                raise TypeError("a handler must be `async def` if, and only if, the barrier is an AsyncBarrier")
             self._handlers.update(dict.fromkeys(ops, handler))
             return handler
+
         return register
 
     async def _call(self, name: str, db: DB, row: Row, body: bytes) -> bytes:
@@ -194,12 +198,13 @@ class Participant(Endpoint[DB]):
                 verdict = await barrier._enter(db, attempt, self._require_try or "try" in self._handlers)
             if verdict is Verdict.SUSPENDED:
                 ended = "confirmed" if row.op == "cancel" else "rolled back"
-                raise Refused(f"{row.op} of {row.gid} arrived after its branch was {ended}",
-                              code="Suspended")
+                raise Refused(f"{row.op} of {row.gid} arrived after its branch was {ended}", code="Suspended")
             if verdict is Verdict.UNTRIED:
-                raise Refused(f"branch {row.branch_id} of {row.gid} has no successful try to"
-                              " confirm; run the try and retry, or resolve the branch by hand",
-                              code="NoTry")
+                raise Refused(
+                    f"branch {row.branch_id} of {row.gid} has no successful try to"
+                    " confirm; run the try and retry, or resolve the branch by hand",
+                    code="NoTry",
+                )
             if verdict is Verdict.RUN:
                 output = await self._call(row.op, db, row, body)
                 if has_results and output != b"{}":

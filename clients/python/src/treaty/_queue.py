@@ -2,6 +2,7 @@
 
 It holds no database connection there, so the row's holder can always get one from the pool.
 """
+
 import asyncio
 import logging
 import random
@@ -45,7 +46,9 @@ class _OwnThreadIO(AsyncIO):
 
 @cache
 def _suggest_queue() -> None:
-    log.warning("retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection")
+    log.warning(
+        "retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection"
+    )
 
 
 class Queue:
@@ -74,8 +77,13 @@ class Queue:
         while self._is_on and self._rows:
             try:
                 await self._coordinator.request(
-                    self._io, f"queueing {xid}", f"transactions/{quote(xid, safe=':')}/queue",
-                    {"rows": self._rows, "previous": self._previous, "wait_ms": WAIT_MS}, xid=xid, harmless=True)
+                    self._io,
+                    f"queueing {xid}",
+                    f"transactions/{quote(xid, safe=':')}/queue",
+                    {"rows": self._rows, "previous": self._previous, "wait_ms": WAIT_MS},
+                    xid=xid,
+                    harmless=True,
+                )
                 break
             except Error as error:
                 if error.code == "lock_conflict":  # the coordinator has no room for another long request
@@ -86,7 +94,8 @@ class Queue:
                     raise QueueTimeout(
                         f"retry gave up, because {xid} timed out after {time.monotonic() - began:.1f} s in the queue"
                         f" for the row {self._rows[-1].rpartition('@')[0]}; raise the transaction's timeout,"
-                        " unless `treaty lock blockers` shows a stuck holder") from error
+                        " unless `treaty lock blockers` shows a stuck holder"
+                    ) from error
                 log.warning("%s; retry waits in the database instead", error)
                 self._is_on = False
                 raise QueueFailed from error

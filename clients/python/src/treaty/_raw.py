@@ -1,4 +1,5 @@
 """The hook for the DBAPI connections that SQLAlchemy's pool hands out, whose cursors fire no event."""
+
 import asyncio
 import re
 import sys
@@ -69,12 +70,14 @@ def _link(dialect: Dialect, dbapi: Any) -> Link | None:
     if dialect.driver == "asyncpg":
         link = AsyncpgLink(dbapi)
     elif dialect.driver == "psycopg":
+
         async def locked(generator: Any, raw: Any) -> Any:
             async with raw.lock:
                 return await raw.wait(generator)
 
         async def wait(generator: Any) -> Any:
             return dbapi.run_async(partial(locked, generator))
+
         link = PsycopgLink(dbapi.driver_connection, wait)
     else:
         return None
@@ -136,8 +139,10 @@ class ConnectionLock:
         epoch = self.epoch
         with self.held():
             if epoch != self.epoch:  # the connection may have another user by now
-                raise Error("another task ended the local transaction while this statement waited for the"
-                            " connection, so it was not sent; give each task its own connection")
+                raise Error(
+                    "another task ended the local transaction while this statement waited for the"
+                    " connection, so it was not sent; give each task its own connection"
+                )
             yield
 
 
@@ -183,7 +188,9 @@ class _Unhooked:
         self._cursor = cursor
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(super(type(self._cursor), self._cursor) if name in ("execute", "fetchone") else self._cursor, name)
+        return getattr(
+            super(type(self._cursor), self._cursor) if name in ("execute", "fetchone") else self._cursor, name
+        )
 
 
 class _Checkout:
@@ -200,14 +207,23 @@ class _Checkout:
             return cursor  # the engine's events cover it
         # A subclass passes the type checks of the driver's helpers, which a wrapper would fail.
         base = type(cursor)
-        members: dict[str, Any] = {name: self._hooked(name, getattr(base, name))
-                                   for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
-                                   if hasattr(base, name)}
+        members: dict[str, Any] = {
+            name: self._hooked(name, getattr(base, name))
+            for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
+            if hasattr(base, name)
+        }
         if self.lock.session:
             if is_server_side(cursor):
-                members |= {name: partialmethod(lambda cursor, method, *args, **kwargs: self.lock.fetch(
-                    _Unhooked(cursor), method, cursor, *args, **kwargs), getattr(base, name))
-                    for name in FETCH_METHODS if hasattr(base, name)}
+                members |= {
+                    name: partialmethod(
+                        lambda cursor, method, *args, **kwargs: self.lock.fetch(
+                            _Unhooked(cursor), method, cursor, *args, **kwargs
+                        ),
+                        getattr(base, name),
+                    )
+                    for name in FETCH_METHODS
+                    if hasattr(base, name)
+                }
                 members |= {"__iter__": iterate, "__next__": lambda cursor: next(iter(cursor.fetchone, None))}
             if self._dialect.is_async and hasattr(base, "__getattr__"):
                 members |= {name: property(partial(self._forward, name)) for name in ("copy", "stream")}
@@ -220,8 +236,10 @@ class _Checkout:
     def _forward(self, name: str, cursor: Any) -> Any:
         """SQLAlchemy 2.0 hands out these methods of psycopg's AsyncCursor, which run outside its greenlet."""
         if current_xid() and self.lock.session and self.lock.session.core.is_direct:
-            raise Error(f"{name}() of an asynchronous engine cannot join a global transaction; use"
-                        " treaty.psycopg.AsyncConnection")
+            raise Error(
+                f"{name}() of an asynchronous engine cannot join a global transaction; use"
+                " treaty.psycopg.AsyncConnection"
+            )
         return cursor.__getattr__(name)
 
     def execute(self, *args: Any, **kwargs: Any) -> Any:
@@ -257,10 +275,15 @@ class _Checkout:
             sets_xid = bool(_SETS_XID.match(sql))
             if not (self._manual or sets_xid) and (session := self.lock.direct(sql)):
                 rows = (*args[1:], *kwargs.values()) if name == "executemany" else ()
-                repeatable = (name in ("execute", "executemany", "callproc") and not getattr(cursor, "name", None)
-                              and all(isinstance(value, Sequence | bool) for value in rows))
+                repeatable = (
+                    name in ("execute", "executemany", "callproc")
+                    and not getattr(cursor, "name", None)
+                    and all(isinstance(value, Sequence | bool) for value in rows)
+                )
                 with self.lock.statement():
-                    return session.call(name, sql, partial(method, cursor, *args, **kwargs), repeatable, _Unhooked(cursor))
+                    return session.call(
+                        name, sql, partial(method, cursor, *args, **kwargs), repeatable, _Unhooked(cursor)
+                    )
             if not self._manual:
                 is_call = name == "callproc" and self._dialect.name != "postgresql"
                 refuse_unbound_write("CALL" if is_call else METHOD_TEXTS.get(name, sql))
@@ -272,12 +295,18 @@ class _Checkout:
                 self.local = None
             if ends_transaction(sql) and self.local and self._dialect.name == "postgresql":
                 self.local.aborted = False  # a savepoint undoes the error
-            with (self.lock.statement() if self._manual or sets_xid or ends_transaction(sql)
-                  else self._statement(sql, name == "executemany")), (
-                    keeping_xid(cursor) if name == "callproc" and not self._manual else nullcontext()):
+            with (
+                (
+                    self.lock.statement()
+                    if self._manual or sets_xid or ends_transaction(sql)
+                    else self._statement(sql, name == "executemany")
+                ),
+                keeping_xid(cursor) if name == "callproc" and not self._manual else nullcontext(),
+            ):
                 result = method(cursor, *args, **kwargs)
             self._manual |= sets_xid  # only a proxy accepts it
             return result
+
         return call
 
     @contextmanager
@@ -288,12 +317,16 @@ class _Checkout:
         with binding.writing() if writes else nullcontext(), self.lock.statement():
             if writes and not autocommit and not (self.local and self.local.binding is binding):
                 mine: LocalTransaction = LocalTransaction(
-                    binding, lambda: self.local is mine and self._in_transaction() is not False)
+                    binding, lambda: self.local is mine and self._in_transaction() is not False
+                )
                 self.local = mine
             try:
                 self.lock.set_xid(dialect)
-                with (one_transaction(dialect, dbapi)
-                      if many and autocommit and self._in_transaction() is False else nullcontext()):
+                with (
+                    one_transaction(dialect, dbapi)
+                    if many and autocommit and self._in_transaction() is False
+                    else nullcontext()
+                ):
                     yield
             except dialect.loaded_dbapi.Error as error:
                 if self.local:
@@ -305,8 +338,9 @@ class _Checkout:
 
 def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
     checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
-    vars(pooled).update(cursor=checkout.cursor, commit=partial(checkout.end, "commit"),
-                        rollback=partial(checkout.end, "rollback"))
+    vars(pooled).update(
+        cursor=checkout.cursor, commit=partial(checkout.end, "commit"), rollback=partial(checkout.end, "rollback")
+    )
     if dialect.driver in ("psycopg", "asyncpg") and hasattr(dbapi, "execute"):
         pooled.execute = checkout.execute
 

@@ -3,6 +3,7 @@
 A pass replays the journal, runs or undoes at most one step, and stops at the next
 one. docs/reference/saga-language.md has the calls.
 """
+
 import asyncio
 import inspect
 import json
@@ -83,8 +84,15 @@ def _milliseconds(span: float | timedelta) -> int:
     return max(0, math.ceil((span.total_seconds() if isinstance(span, timedelta) else span) * 1000))
 
 
-def _step_plan(name: str, undo: Work | None, pivot: bool, harmless: bool, argument: Any,
-               timeout: float | timedelta | None, max_attempts: int | None) -> Json:
+def _step_plan(
+    name: str,
+    undo: Work | None,
+    pivot: bool,
+    harmless: bool,
+    argument: Any,
+    timeout: float | timedelta | None,
+    max_attempts: int | None,
+) -> Json:
     if bool(undo) + bool(pivot) + bool(harmless) > 1:
         raise Diagnosis(f'step "{name}" can have only one of undo, point_of_no_return and harmless', code="BadStep")
     plan: Json = {"kind": "pivot" if pivot else "undoable" if undo else "step", "name": name}
@@ -97,7 +105,9 @@ def _step_plan(name: str, undo: Work | None, pivot: bool, harmless: bool, argume
     if max_attempts is not None:
         plan["max_attempts"] = max_attempts
     if not all(type(limit) is int and limit > 0 for limit in (plan.get("timeout_ms", 1), plan.get("max_attempts", 1))):
-        raise Diagnosis(f'step "{name}" needs a positive timeout, and a positive integer as max_attempts', code="BadStep")
+        raise Diagnosis(
+            f'step "{name}" needs a positive timeout, and a positive integer as max_attempts', code="BadStep"
+        )
     return plan
 
 
@@ -136,16 +146,21 @@ class _Pass:
         """Returns the plan's entry. Past the last entry, the plan is the response."""
         kind, name = plan["kind"], plan["name"]
         if self.returned:
-            log.error('saga %s: step "%s" never runs, because the function has returned; await each step',
-                      self.row.gid, name)
+            log.error(
+                'saga %s: step "%s" never runs, because the function has returned; await each step', self.row.gid, name
+            )
         if self.end is not None:
             raise _Stop
         self.returned = kind == "done"
         if self.busy:
             what = f'step "{name}" starts' if kind not in ("done", "fail") else "the function ends"
-            self.stop(Diagnosis(f"{what} while another step is running; steps run one at a time: await each one,"
-                                " without gather(), start none inside an action, and limit one with its timeout option",
-                                code="ConcurrentSteps"))
+            self.stop(
+                Diagnosis(
+                    f"{what} while another step is running; steps run one at a time: await each one,"
+                    " without gather(), start none inside an action, and limit one with its timeout option",
+                    code="ConcurrentSteps",
+                )
+            )
         if kind in _ACTIONS and "argument" not in plan:
             self.unnamed[kind, name] += 1
         if self.position == len(self.entries):
@@ -154,10 +169,14 @@ class _Pass:
         entry = self.entries[self.position]
         self.position += 1
         if (entry["kind"], entry["name"]) != (kind, name):
-            self.changed(f'step {self.position} was "{entry["name"]}" ({entry["kind"]}), but the code'
-                         f' now reaches "{name}" ({kind})')
+            self.changed(
+                f'step {self.position} was "{entry["name"]}" ({entry["kind"]}), but the code'
+                f' now reaches "{name}" ({kind})'
+            )
         if "argument" in entry and entry["argument"] != plan.get("argument", _NO_ARGUMENT):
-            self.changed(f'step {self.position}, "{name}", had another argument; a loop needs a fixed order, which a set lacks')
+            self.changed(
+                f'step {self.position}, "{name}", had another argument; a loop needs a fixed order, which a set lacks'
+            )
         # Steps that overlap are no reason to withhold an undo.
         self.busy = self.row.op == "action" or entry is self.current
         return entry
@@ -166,12 +185,19 @@ class _Pass:
         name = plan["name"]
         option = "undo" if plan["kind"] == "undoable_wait" else next((key for key in _OPTIONS if key in plan), None)
         if option and self.request.get("protocol", 1) < _PROTOCOL:
-            self.stop(Diagnosis(f'step "{name}" has the option {option.removesuffix("_ms")}, which treatyd 0.4.0'
-                                " lacks; upgrade treatyd", code="Unsupported"))
+            self.stop(
+                Diagnosis(
+                    f'step "{name}" has the option {option.removesuffix("_ms")}, which treatyd 0.4.0'
+                    " lacks; upgrade treatyd",
+                    code="Unsupported",
+                )
+            )
         count = 0 if "argument" in plan else self.unnamed[plan["kind"], name]
         if count > 1:
-            warning = (f'step "{name}" repeats without an argument, so a replay in another order would take one step'
-                       " for another; give each an argument")
+            warning = (
+                f'step "{name}" repeats without an argument, so a replay in another order would take one step'
+                " for another; give each an argument"
+            )
             if self.function.strict:
                 self.stop(Diagnosis(warning, code="RepeatedStep"))
             if count == 2:
@@ -181,17 +207,30 @@ class _Pass:
         except (TypeError, ValueError) as error:
             self.stop(Diagnosis(f"the saga's result is stored as JSON: {error}", code="NotJSON"))
 
-    def step(self, name: str, action: Work, undo: Work | None, pivot: bool, harmless: bool, argument: Any,
-             timeout: float | timedelta | None, max_attempts: int | None) -> Coroutine[Any, Any, Any]:
+    def step(
+        self,
+        name: str,
+        action: Work,
+        undo: Work | None,
+        pivot: bool,
+        harmless: bool,
+        argument: Any,
+        timeout: float | timedelta | None,
+        max_attempts: int | None,
+    ) -> Coroutine[Any, Any, Any]:
         try:
             plan = _step_plan(name, undo, pivot, harmless, argument, timeout, max_attempts)
         except Diagnosis as error:
             self.stop(error)
         return self.start(plan, action if self.row.op == "action" else undo)
 
-    def pause(self, kind: str, name: str, span: float | timedelta, undo: Work | None = None) -> Coroutine[Any, Any, Any]:
-        return self.start({"kind": "undoable_wait" if undo else kind, "name": name, "ms": _milliseconds(span)},
-                          None if self.row.op == "action" else undo)
+    def pause(
+        self, kind: str, name: str, span: float | timedelta, undo: Work | None = None
+    ) -> Coroutine[Any, Any, Any]:
+        return self.start(
+            {"kind": "undoable_wait" if undo else kind, "name": name, "ms": _milliseconds(span)},
+            None if self.row.op == "action" else undo,
+        )
 
     def start(self, plan: Json, work: Work | None) -> Coroutine[Any, Any, Any]:
         if not self.undoing or _working.get() is self or self.end is not None:
@@ -246,8 +285,17 @@ class _Pass:
     async def call(self, plan: Json, work: Work, db: Any, outcome: Json) -> Any:
         token = _working.set(self)
         try:
-            result = work(db, Step(self.row.gid, f"{self.row.gid}/{self.row.branch_id}", json.loads(self.body)["input"],
-                                   outcome.get("result"), "result" in outcome, plan.get("argument")))
+            result = work(
+                db,
+                Step(
+                    self.row.gid,
+                    f"{self.row.gid}/{self.row.branch_id}",
+                    json.loads(self.body)["input"],
+                    outcome.get("result"),
+                    "result" in outcome,
+                    plan.get("argument"),
+                ),
+            )
             if not inspect.isawaitable(result):
                 return result
             if not self.function.is_async:
@@ -281,8 +329,11 @@ class _Pass:
             except Exception as error:
                 if "Timeout" not in type(error).__name__:  # each pool has its own class
                     raise
-                raise Diagnosis("the barrier's pool gave no connection in time: steps that hang may hold them all,"
-                                " or the database is down", code="NoConnection") from error
+                raise Diagnosis(
+                    "the barrier's pool gave no connection in time: steps that hang may hold them all,"
+                    " or the database is down",
+                    code="NoConnection",
+                ) from error
             return await barrier._load_result(db, self.outcome_row)
 
     async def refuse(self, barrier: BaseBarrier[Any], error: str, message: str) -> bytes:
@@ -297,8 +348,11 @@ class _Pass:
         if outcome := await self.load(barrier, plan):
             return outcome
         if "give_up" in self.request:
-            return await self.refuse(barrier, "attempts_exhausted",
-                                     f'step "{plan["name"]}" has used up its attempts: {self.request["give_up"]}')
+            return await self.refuse(
+                barrier,
+                "attempts_exhausted",
+                f'step "{plan["name"]}" has used up its attempts: {self.request["give_up"]}',
+            )
         try:
             async with barrier._attempt(row) as (db, attempt):
                 async with barrier._claiming(db, row):
@@ -320,8 +374,11 @@ class _Pass:
             return encoded
         except Refused as refusal:
             if type(refusal) is not Refused:
-                raise Diagnosis(f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"
-                                " Refused; raise Refused itself, and compare its code", code="RefusalSubclass") from refusal
+                raise Diagnosis(
+                    f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"
+                    " Refused; raise Refused itself, and compare its code",
+                    code="RefusalSubclass",
+                ) from refusal
             return await self.refuse(barrier, refusal_name(refusal), str(refusal))
 
     async def undo(self, barrier: BaseBarrier[Any], plan: Json, undo: Work, outcome: Json) -> None:
@@ -352,8 +409,10 @@ class _Pass:
         function = self.function
         with suppress(_Stop):
             if self.request["saga"] != function.name or self.version > function.version:
-                self.changed(f'the run is "{self.request["saga"]}" version {self.version}, but this URL serves'
-                             f' "{function.name}" version {function.version}')
+                self.changed(
+                    f'the run is "{self.request["saga"]}" version {self.version}, but this URL serves'
+                    f' "{function.name}" version {function.version}'
+                )
             try:
                 if function.is_async:
                     try:
@@ -370,8 +429,10 @@ class _Pass:
                 cause = error if isinstance(error, Exception) else Error(repr(error))
                 if not self.barrier or is_diagnosis(cause):
                     self.stop(cause)
-                failure = Diagnosis(f"the saga's function failed with {type(error).__name__} outside its steps;"
-                                    " see the participant's log")
+                failure = Diagnosis(
+                    f"the saga's function failed with {type(error).__name__} outside its steps;"
+                    " see the participant's log"
+                )
                 failure.__cause__ = cause
                 self.stop(failure)
             self.finish({"kind": "done", "name": "", "result": result})
@@ -389,9 +450,18 @@ class _BaseRun:
 class SagaRun(_BaseRun):
     """The first argument of a saga's function. `version` is the version that began the run."""
 
-    def step(self, name: str, action: Work, *, undo: Work | None = None, point_of_no_return: bool = False,
-             harmless: bool = False, argument: Any = _NO_ARGUMENT, timeout: float | timedelta | None = None,
-             max_attempts: int | None = None) -> Any:
+    def step(
+        self,
+        name: str,
+        action: Work,
+        *,
+        undo: Work | None = None,
+        point_of_no_return: bool = False,
+        harmless: bool = False,
+        argument: Any = _NO_ARGUMENT,
+        timeout: float | timedelta | None = None,
+        max_attempts: int | None = None,
+    ) -> Any:
         """Runs `action(db, step)` in a local transaction, and returns its result as JSON.
 
         The action may raise Refused, which is final and which the saga can catch. After any
@@ -419,9 +489,18 @@ class SagaRun(_BaseRun):
 class AsyncSagaRun(_BaseRun):
     """As SagaRun, for an `async def` saga."""
 
-    def step(self, name: str, action: AsyncWork, *, undo: AsyncWork | None = None, point_of_no_return: bool = False,
-             harmless: bool = False, argument: Any = _NO_ARGUMENT, timeout: float | timedelta | None = None,
-             max_attempts: int | None = None) -> Awaitable[Any]:
+    def step(
+        self,
+        name: str,
+        action: AsyncWork,
+        *,
+        undo: AsyncWork | None = None,
+        point_of_no_return: bool = False,
+        harmless: bool = False,
+        argument: Any = _NO_ARGUMENT,
+        timeout: float | timedelta | None = None,
+        max_attempts: int | None = None,
+    ) -> Awaitable[Any]:
         return self._pass.step(name, action, undo, point_of_no_return, harmless, argument, timeout, max_attempts)
 
     def sleep(self, name: str, seconds: float | timedelta) -> Awaitable[None]:
@@ -467,8 +546,16 @@ class SagaFunction:
         journal = list(found["journal"])
         current = journal.pop() if journal and not {"result", "error"} & journal[-1].keys() else None
         data = {key: value for key, value in found["data"].items() if (key, found["status"]) != ("result", "succeeded")}
-        body = encode({"saga": found["machine"], "version": found.get("code_version"), "protocol": _PROTOCOL,
-                       "input": data, "journal": journal, "step": current})
+        body = encode(
+            {
+                "saga": found["machine"],
+                "version": found.get("code_version"),
+                "protocol": _PROTOCOL,
+                "input": data,
+                "journal": journal,
+                "step": current,
+            }
+        )
         row = Row("saga", document.get("xid", "replay"), "0", "action")
         end = await _Pass(None, row, body, self).run_function()
         if isinstance(end, Exception):
@@ -506,13 +593,16 @@ class _SagaEndpoint(Endpoint[DB]):
 def saga(code: Code, /) -> SagaFunction: ...
 @overload
 def saga(*, name: str | None = None, version: int = 1, strict: bool = False) -> Callable[[Code], SagaFunction]: ...
-def saga(code: Code | None = None, /, *, name: str | None = None, version: int = 1,
-         strict: bool = False) -> SagaFunction | Callable[[Code], SagaFunction]:
+def saga(
+    code: Code | None = None, /, *, name: str | None = None, version: int = 1, strict: bool = False
+) -> SagaFunction | Callable[[Code], SagaFunction]:
     """Makes `function(saga, input)` a saga. It is replayed from its start at every step, so
     the code between steps must be deterministic and free of effects.
 
     A step's name that repeats without an argument is a warning, or with `strict` an error.
     """
+
     def decorate(function: Code) -> SagaFunction:
         return SagaFunction(function, name or function.__name__, version, strict)
+
     return decorate(code) if code else decorate

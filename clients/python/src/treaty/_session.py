@@ -3,6 +3,7 @@
 A block does not commit while such a change is unflushed, and no flush stores it under another xid.
 Nor does a barrier commit while a session on its connection has one.
 """
+
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache, partial, wraps
@@ -32,10 +33,14 @@ def watching(connection: object) -> Iterator[None]:
 
 
 def check_flushed(connection: object) -> None:
-    if any(session.new or session.deleted or any(map(session.is_modified, session.dirty))
-           for session in _barrier_sessions.get(connection, ())):
-        raise Error("an ORM session on the barrier's connection has unflushed changes; call"
-                    " session.flush() before the work ends")
+    if any(
+        session.new or session.deleted or any(map(session.is_modified, session.dirty))
+        for session in _barrier_sessions.get(connection, ())
+    ):
+        raise Error(
+            "an ORM session on the barrier's connection has unflushed changes; call"
+            " session.flush() before the work ends"
+        )
 
 
 def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
@@ -45,9 +50,11 @@ def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
         sessions.add(session)
     if hooked and (binding := current_binding()).xid:
         session.info.setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
-        binding.watch(session, partial(_has_unflushed, session, binding.xid),
-                      "an ORM session has unflushed changes; commit the session before the block"
-                      " or the request ends")
+        binding.watch(
+            session,
+            partial(_has_unflushed, session, binding.xid),
+            "an ORM session has unflushed changes; commit the session before the block or the request ends",
+        )
 
 
 def _is_hooked(session: Session, state: InstanceState[Any]) -> bool:
@@ -59,17 +66,23 @@ def _is_hooked(session: Session, state: InstanceState[Any]) -> bool:
 
 def _has_unflushed(session: Session, xid: str) -> bool:
     deleted = session.deleted
-    return any((instance := state.obj()) is not None and state.session is session
-               and (state.pending or instance in deleted or session.is_modified(instance))
-               and _is_hooked(session, state)
-               for state in list(session.info.get(_KEY, {}).get(xid, ())))
+    return any(
+        (instance := state.obj()) is not None
+        and state.session is session
+        and (state.pending or instance in deleted or session.is_modified(instance))
+        and _is_hooked(session, state)
+        for state in list(session.info.get(_KEY, {}).get(xid, ()))
+    )
 
 
 def _before_flush(session: Session, *rest: Any) -> None:
     for xid in session.info.get(_KEY, ()):
         if xid != current_xid() and _has_unflushed(session, xid):
-            raise Error(f"this session has changes that were made in {xid}, and cannot store them"
-                        " outside it; call session.rollback() after a block has failed", xid=xid)
+            raise Error(
+                f"this session has changes that were made in {xid}, and cannot store them"
+                " outside it; call session.rollback() after a block has failed",
+                xid=xid,
+            )
 
 
 def _forget(session: Session, *rest: Any) -> None:

@@ -1,4 +1,5 @@
 """Watches a callee's streamed response. The callee may write until it ends, and cuts it on failure."""
+
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -36,6 +37,7 @@ class Stream:
                     if time.monotonic() > deadline:
                         break
             close()
+
         thread = threading.Thread(target=drain, daemon=True)
         thread.start()
         return thread.join(DRAIN_TIME)

@@ -1,4 +1,5 @@
 """Middleware and participants for ASGI."""
+
 import asyncio
 import logging
 import sys
@@ -39,19 +40,24 @@ _JOINED = "treaty.joined"  # in a scope: a list that gets the request's binding
 
 
 async def _respond(send: Send, response: Response) -> None:
-    await send({"type": "http.response.start", "status": response.status, "headers": [
-        (b"content-type", b"application/json"), (b"content-length", b"%d" % len(response.body))]})
+    await send(
+        {
+            "type": "http.response.start",
+            "status": response.status,
+            "headers": [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(response.body))],
+        }
+    )
     await send({"type": "http.response.body", "body": response.body})
 
 
 def scope_xid(scope: Scope) -> str | None:
-    return incoming_xid(value.decode("latin-1") for name, value in scope["headers"]
-                        if name.decode("latin-1").upper() in HEADERS)
+    return incoming_xid(
+        value.decode("latin-1") for name, value in scope["headers"] if name.decode("latin-1").upper() in HEADERS
+    )
 
 
 def _headers(event: Event) -> list[tuple[str, str]]:
-    return [(name.decode("latin-1"), value.decode("latin-1"))
-            for name, value in event.get("headers", ())]
+    return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.get("headers", ())]
 
 
 def _encoded(headers: list[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
@@ -60,10 +66,12 @@ def _encoded(headers: list[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
 
 def _marking(send: Send, joined: list[Binding]) -> Send:
     """Marks an error response after a lock conflict."""
+
     async def send_marked(event: Event) -> None:
         if event["type"] == "http.response.start" and joined and joined[-1].conflicted:
             event = {**event, "headers": _encoded(marked(joined[-1], event["status"], _headers(event)))}
         await send(event)
+
     return send_marked
 
 
@@ -77,6 +85,7 @@ def _mark_outermost(layer: Any) -> None:
         if scope["type"] == "http" and _JOINED not in scope:
             send = _marking(send, scope.setdefault(_JOINED, []))
         await inner(self, scope, receive, send)
+
     layer.__call__ = call
 
 
@@ -103,10 +112,16 @@ async def _answer_conflict(binding: Binding, serve: Callable[[Send], Awaitable[N
     except Exception as error:
         if not binding.conflicted or status and not (status >= 400 and is_complete):
             raise
-        log.log(logging.INFO if is_conflict(error) else logging.WARNING,
-                "a request of %s met a lock conflict, and ended with %r; its caller retries", binding.xid, error)
+        log.log(
+            logging.INFO if is_conflict(error) else logging.WARNING,
+            "a request of %s met a lock conflict, and ended with %r; its caller retries",
+            binding.xid,
+            error,
+        )
         if not status:
-            await _answer(send, error_answer(500, "Conflict", f"{binding.xid} met a lock conflict; roll back and try again"))
+            await _answer(
+                send, error_answer(500, "Conflict", f"{binding.xid} met a lock conflict; roll back and try again")
+            )
 
 
 async def _read_body(receive: Receive) -> bytes | None:
@@ -216,8 +231,8 @@ class _HeldResponse:
         except Exception as error:
             self._binding.note_error(error)
             if self._finished_at_response and any(
-                    frame.f_globals.get("__name__") == "starlette.background"
-                    for frame, _ in walk_tb(error.__traceback__)):
+                frame.f_globals.get("__name__") == "starlette.background" for frame, _ in walk_tb(error.__traceback__)
+            ):
                 why = None  # a background task's failure does not change the response
             raise
         finally:
@@ -237,9 +252,16 @@ class Middleware:
     `hold` seconds until the request's work is committed locally, and otherwise becomes 500.
     """
 
-    def __init__(self, app: Callable[..., Awaitable[None]], *, join: Sequence[str] | None = None,
-                 may_join: Sequence[str] | None = None, require: Sequence[str] = (),
-                 once: Once | None = None, hold: float = HOLD_TIME) -> None:
+    def __init__(
+        self,
+        app: Callable[..., Awaitable[None]],
+        *,
+        join: Sequence[str] | None = None,
+        may_join: Sequence[str] | None = None,
+        require: Sequence[str] = (),
+        once: Once | None = None,
+        hold: float = HOLD_TIME,
+    ) -> None:
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
@@ -255,7 +277,9 @@ class Middleware:
                 return await self._app(scope, receive, send)
         paths = (scope["path"], scope["path"].removeprefix(scope.get("root_path", "")))
         try:
-            binding = self._routes.binding(paths, lambda: scope_xid(scope), dict(_headers(scope)).get(QUEUE_HEADER.lower()))
+            binding = self._routes.binding(
+                paths, lambda: scope_xid(scope), dict(_headers(scope)).get(QUEUE_HEADER.lower())
+            )
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
         if binding.xid:
@@ -269,14 +293,20 @@ class Middleware:
             return await self._call_once(self._once, binding, scope, receive, send)
         await _HeldResponse(scope, send, binding, self._hold).run(self._app, receive)
 
-    async def _call_once(self, once: Once, binding: Binding, scope: Scope, receive: Receive,
-                         send: Send) -> None:
+    async def _call_once(self, once: Once, binding: Binding, scope: Scope, receive: Receive, send: Send) -> None:
         body = await _read_body(receive)
         if body is None:
             return
-        call = OnceCall(once, AsyncIO(), binding,
-                        dict(_headers(scope)).get("idempotency-key", ""), scope["method"],
-                        scope["path"], scope["query_string"].decode("latin-1"), body)
+        call = OnceCall(
+            once,
+            AsyncIO(),
+            binding,
+            dict(_headers(scope)).get("idempotency-key", ""),
+            scope["method"],
+            scope["path"],
+            scope["query_string"].decode("latin-1"),
+            body,
+        )
         if answer := await call.claim():
             return await _answer(send, answer)
         # The application sees no disconnect before its response, which a retry will need.
@@ -318,5 +348,6 @@ class App:
         body = await _read_body(receive)
         if body is None:
             return
-        await _respond(send, await self._endpoint.handle_async(
-            scope["method"], scope["query_string"].decode("latin-1"), body))
+        await _respond(
+            send, await self._endpoint.handle_async(scope["method"], scope["query_string"].decode("latin-1"), body)
+        )

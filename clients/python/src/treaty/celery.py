@@ -1,4 +1,5 @@
 """Celery tasks that are part of their sender's global transaction."""
+
 from typing import Any
 
 import celery
@@ -22,8 +23,11 @@ class JoinedTask(celery.Task):  # type: ignore[type-arg]
         options["headers"] = {**(options.get("headers") or {}), "treaty_xid": binding.xid}
         with binding.in_flight(f"the task {self.name}"):
             result = super().apply_async(*args, **options)
-            binding.watch(result.id, lambda: not result.successful(),
-                          f"the task {self.name} has not succeeded; wait for it with get()")
+            binding.watch(
+                result.id,
+                lambda: not result.successful(),
+                f"the task {self.name} has not succeeded; wait for it with get()",
+            )
         return result
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
@@ -31,8 +35,9 @@ class JoinedTask(celery.Task):  # type: ignore[type-arg]
             return super().__call__(*args, **kwargs)
         xid = (self.request.headers or {}).get("treaty_xid") or current_xid()
         if not xid:
-            raise Error(f"the task {self.name} arrived without an xid: send it in a block, with"
-                        " delay() or apply_async()")
+            raise Error(
+                f"the task {self.name} arrived without an xid: send it in a block, with delay() or apply_async()"
+            )
         binding = Binding(checked(xid))
         with use(binding):
             result = self.run(*args, **kwargs)

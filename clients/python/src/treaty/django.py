@@ -1,8 +1,9 @@
 """The hook, the middleware and the barrier for Django.
 
-    INSTALLED_APPS = ["treaty.django.Hook", ...]
-    MIDDLEWARE = ["treaty.django.route_middleware", ...]
+INSTALLED_APPS = ["treaty.django.Hook", ...]
+MIDDLEWARE = ["treaty.django.route_middleware", ...]
 """
+
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
@@ -21,15 +22,24 @@ from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
 from ._callee import Answer, marked, refuse_success
-from ._context import MISSING, Binding, Block, current_binding, inherited_xid, noting_errors, outside, request_binding, use
+from ._context import (
+    MISSING,
+    Binding,
+    Block,
+    current_binding,
+    inherited_xid,
+    noting_errors,
+    outside,
+    request_binding,
+    use,
+)
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._participant import Endpoint, Response, error_response
 from .asgi import scope_xid
 from .wsgi import BoundBody, environ_xid, read_limited
 
-__all__ = ["Barrier", "Hook", "Once", "may_join", "middleware", "require_xid", "route_middleware",
-           "view"]
+__all__ = ["Barrier", "Hook", "Once", "may_join", "middleware", "require_xid", "route_middleware", "view"]
 
 View = TypeVar("View", bound=Callable[..., Any])
 
@@ -99,8 +109,7 @@ def _bound_chunks(chunks: Iterator[bytes], binding: Binding) -> Iterator[bytes]:
     _check_end_of_stream(binding)
 
 
-async def _bound_chunks_async(chunks: AsyncIterator[bytes],
-                              binding: Binding) -> AsyncIterator[bytes]:
+async def _bound_chunks_async(chunks: AsyncIterator[bytes], binding: Binding) -> AsyncIterator[bytes]:
     current = binding
     while True:
         with use(current):
@@ -130,6 +139,7 @@ def route_middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Ht
 
     The success of a view that has joined becomes 500 if its work is not committed locally.
     """
+
     def handle(http: HttpRequest) -> Any:
         request = _Request(http, Binding(inherited_xid()))
         with request.bound():
@@ -157,8 +167,11 @@ def _joining(function: View, required: bool) -> View:
                 request.join()
                 binding = request.binding
             if required and not binding.xid:
-                raise InvalidXid(MISSING if request else "this view joins a global transaction,"
-                                 " so MIDDLEWARE needs treaty.django.route_middleware")
+                raise InvalidXid(
+                    MISSING
+                    if request
+                    else "this view joins a global transaction, so MIDDLEWARE needs treaty.django.route_middleware"
+                )
         except InvalidXid as error:
             return _http(error_response(400, "InvalidXid", str(error)))
         return binding
@@ -239,9 +252,16 @@ class Once(_once.Once):
             if request.method in _once.SAFE_METHODS:
                 return run_view(*args, **kwargs)
             binding = current_binding()
-            call = _once.OnceCall(self, BlockingIO(), binding,
-                                  request.headers.get("Idempotency-Key", ""), request.method or "",
-                                  request.path, request.META.get("QUERY_STRING", ""), _body(request))
+            call = _once.OnceCall(
+                self,
+                BlockingIO(),
+                binding,
+                request.headers.get("Idempotency-Key", ""),
+                request.method or "",
+                request.path,
+                request.META.get("QUERY_STRING", ""),
+                _body(request),
+            )
             if answer := run(call.claim()):
                 return _answer(answer)
             try:
@@ -255,8 +275,7 @@ class Once(_once.Once):
                 response = response_for_exception(getattr(request, "_request", request), error)
                 body = response.content
             cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]
-            return _answer(run(call.store(
-                Answer(response.status_code, [*response.items(), *cookies], body))))
+            return _answer(run(call.store(Answer(response.status_code, [*response.items(), *cookies], body))))
 
         async def call_once_async(*args: Any, **kwargs: Any) -> Any:
             return await sync_to_async(call_once)(*args, **kwargs)
@@ -268,9 +287,9 @@ class Once(_once.Once):
 
 def view(endpoint: Endpoint[Any]) -> Callable[[HttpRequest], HttpResponse]:
     """A Participant or CheckBack as a view, exempt from CSRF and ATOMIC_REQUESTS."""
+
     def handle(request: HttpRequest) -> HttpResponse:
-        return _http(endpoint.handle(request.method or "", request.META.get("QUERY_STRING", ""),
-                                     request.body))
+        return _http(endpoint.handle(request.method or "", request.META.get("QUERY_STRING", ""), request.body))
 
     for alias in connections:
         transaction.non_atomic_requests(alias)(handle)

@@ -1,4 +1,5 @@
 """Runs transaction blocks inside Django's TestCase, without a coordinator or a proxy."""
+
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from itertools import count
@@ -29,8 +30,9 @@ def savepoint_blocks() -> Iterator[None]:
         raise Error("savepoint_blocks() needs the open transaction of a django.test.TestCase")
     numbers, real_body = count(1), AsyncClient._body
 
-    async def request(coordinator: Coordinator, io: Any, action: str, path: str, body: Any,
-                      xid: str | None = None, **options: Any) -> dict[str, Any]:
+    async def request(
+        coordinator: Coordinator, io: Any, action: str, path: str, body: Any, xid: str | None = None, **options: Any
+    ) -> dict[str, Any]:
         if path.rpartition("/")[2] not in ("transactions", "commit", "rollback"):
             raise Error(f"{action} needs a coordinator: mock it, or use a TransactionTestCase")
         return {"xid": xid or f"test:0:{next(numbers)}"}
@@ -65,6 +67,5 @@ def savepoint_blocks() -> Iterator[None]:
         patches.enter_context(mock.patch.object(AsyncClient, "_body", body))
         patches.enter_context(mock.patch.object(_django_hook, "call_method", outside()(_django_hook.call_method)))
         for db in databases:
-            patches.enter_context(mock.patch.object(
-                db, "execute_wrappers", [without_xid, *db.execute_wrappers]))
+            patches.enter_context(mock.patch.object(db, "execute_wrappers", [without_xid, *db.execute_wrappers]))
         yield

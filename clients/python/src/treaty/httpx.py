@@ -1,4 +1,5 @@
 """Passes the xid on with httpx."""
+
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import suppress
 from typing import Any, TypeVar

@@ -3,6 +3,7 @@
 Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 `connection_class`, with the address of a database that has capture, or of treaty-proxy.
 """
+
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
@@ -47,11 +48,21 @@ _STATEMENTS = {"_execute_gen", "_executemany_gen_pipeline", "_executemany_gen_no
 _STREAMS = {"_stream_send_gen", "_start_copy_gen"}
 _STREAM_READS = {"_stream_fetchone_gen", "_read_gen", "_read_row_gen"}
 _FETCHES = {"ServerCursorMixin._fetch_gen", "ServerCursorMixin._scroll_gen"}
-_CONTROLS = {"BaseConnection._commit_gen", "BaseConnection._rollback_gen", "BaseTransaction._enter_gen",
-             "BaseTransaction._exit_gen", "BaseConnection._tpc_begin_gen", "BaseConnection._tpc_prepare_gen",
-             "BaseConnection._tpc_finish_gen"}
-_SYNCS = {"BasePipeline._sync_gen", "BasePipeline._enter_gen", "BasePipeline._exit_gen",
-          "BaseConnection._set_autocommit_gen"}
+_CONTROLS = {
+    "BaseConnection._commit_gen",
+    "BaseConnection._rollback_gen",
+    "BaseTransaction._enter_gen",
+    "BaseTransaction._exit_gen",
+    "BaseConnection._tpc_begin_gen",
+    "BaseConnection._tpc_prepare_gen",
+    "BaseConnection._tpc_finish_gen",
+}
+_SYNCS = {
+    "BasePipeline._sync_gen",
+    "BasePipeline._enter_gen",
+    "BasePipeline._exit_gen",
+    "BaseConnection._set_autocommit_gen",
+}
 
 
 def _check_psycopg() -> None:
@@ -59,9 +70,14 @@ def _check_psycopg() -> None:
     require("psycopg", psycopg.BaseConnection, "_start_query", "_exec_command")
     require("psycopg", psycopg.Cursor, "_reset", "_tx")
     require_call("psycopg", psycopg.Cursor, "_start_query", "_start_query")
-    methods = {name: method for public in (psycopg.Connection, psycopg.ServerCursor, psycopg.Transaction, psycopg.Pipeline, psycopg.Copy)
-               for base in public.__mro__ for method in vars(base).values() if isgeneratorfunction(method)
-               for name in (method.__name__, method.__qualname__)}
+    methods = {
+        name: method
+        for public in (psycopg.Connection, psycopg.ServerCursor, psycopg.Transaction, psycopg.Pipeline, psycopg.Copy)
+        for base in public.__mro__
+        for method in vars(base).values()
+        if isgeneratorfunction(method)
+        for name in (method.__name__, method.__qualname__)
+    }
     if missing := (_STATEMENTS | _STREAMS | _STREAM_READS | _FETCHES | _CONTROLS | _SYNCS) - methods.keys():
         raise unsupported("psycopg", f"it has no {min(missing)}")
     for name in _STATEMENTS | _STREAMS:
@@ -137,19 +153,29 @@ class _Hook(psycopg.BaseConnection[Any]):
                         await self._begin_batch(sql)
                     start = partial(getattr(cursor, method), **arguments)
                     # A pipeline takes single statements in the extended protocol, which a client cursor is meant to avoid.
-                    fits_pipeline = (pipeline.IS_SUPPORTED and method == "_execute_gen" and not self._pipeline
-                                     and ";" not in sql.rstrip("; \t\r\n")
-                                     and not isinstance(cursor, (psycopg.ClientCursor, psycopg.AsyncClientCursor)))
+                    fits_pipeline = (
+                        pipeline.IS_SUPPORTED
+                        and method == "_execute_gen"
+                        and not self._pipeline
+                        and ";" not in sql.rstrip("; \t\r\n")
+                        and not isinstance(cursor, (psycopg.ClientCursor, psycopg.AsyncClientCursor))
+                    )
                     result: T = await session.execute(
-                        sql, lambda: self._send(start()),
-                        isinstance(arguments.get("params_seq", ()), Sequence), method == "_declare_gen", cursor._reset,
-                        partial(self._send_between, start) if fits_pipeline else None)
+                        sql,
+                        lambda: self._send(start()),
+                        isinstance(arguments.get("params_seq", ()), Sequence),
+                        method == "_declare_gen",
+                        cursor._reset,
+                        partial(self._send_between, start) if fits_pipeline else None,
+                    )
                     return result
                 finally:
                     self._in_statement = False
         return await self._send(gen, *args, **kwargs)
 
-    async def _send_between(self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str]) -> str | None:
+    async def _send_between(
+        self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str]
+    ) -> str | None:
         try:
             return decode(self, await self._send(pipeline.surround(self, before, start(), after)))
         finally:
@@ -172,7 +198,9 @@ class _Hook(psycopg.BaseConnection[Any]):
             self._recorded = None
         try:
             for sql in commands:
-                if session.is_direct and sql.startswith("DEALLOCATE "):  # follows a rollback, and must not begin a transaction
+                if session.is_direct and sql.startswith(
+                    "DEALLOCATE "
+                ):  # follows a rollback, and must not begin a transaction
                     await self._send(super()._exec_command(sql))
                 elif session.is_direct or session.is_involved or not ends_transaction(sql) and await session.detect():
                     await session.execute(sql, partial(self._send, super()._exec_command(sql)))
@@ -212,6 +240,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             while part := (yield from reader._read_gen() if is_copy else reader._stream_fetchone_gen(not parts)):
                 parts.append(part)
             return parts
+
         try:
             parts = await self._continue_stream(read_all())
         except BaseException:
@@ -237,8 +266,10 @@ class _Hook(psycopg.BaseConnection[Any]):
     async def _begin_batch(self, sql: str) -> None:
         """In autocommit, a pipeline's statements up to its next sync are one transaction."""
         session, binding = self._treaty, current_binding()
-        if self._batch and ((self._batch.xid, self._batch.unbound) != (binding.xid, binding.unbound)
-                            or classify(sql).kind not in NO_CONTROL):
+        if self._batch and (
+            (self._batch.xid, self._batch.unbound) != (binding.xid, binding.unbound)
+            or classify(sql).kind not in NO_CONTROL
+        ):
             await self._end_batch()
         if not self._batch and await session.would_wrap(sql):
             self._batch = binding
@@ -265,7 +296,9 @@ class _Hook(psycopg.BaseConnection[Any]):
 
     def _exec_command(self, command: Any, *args: Any, **kwargs: Any) -> PQGen[Any]:
         if self._recorded is not None:
-            self._recorded.append(command.decode(self.info.encoding) if isinstance(command, bytes) else text_of(command, self))
+            self._recorded.append(
+                command.decode(self.info.encoding) if isinstance(command, bytes) else text_of(command, self)
+            )
             return _nothing()
         session = self._treaty
         if session.is_direct and not self._in_statement and (session.is_involved or current_binding().xid):
@@ -301,8 +334,12 @@ class _Hook(psycopg.BaseConnection[Any]):
             if writes and not self._local:
                 # The status is read first: the pool may give the connection to another thread.
                 mine: LocalTransaction = LocalTransaction(
-                    binding, lambda: self.pgconn.transaction_status not in (
-                        TransactionStatus.IDLE, TransactionStatus.UNKNOWN) and self._local is mine)
+                    binding,
+                    lambda: (
+                        self.pgconn.transaction_status not in (TransactionStatus.IDLE, TransactionStatus.UNKNOWN)
+                        and self._local is mine
+                    ),
+                )
                 self._local = mine
 
 
@@ -369,8 +406,7 @@ class Barrier(_barrier.Barrier[psycopg.Connection[Any]]):
         with self._pool.connection() as db, db.transaction(), _no_silent_rollback():
             yield db
 
-    def execute(self, db: psycopg.Connection[Any], sql: str,
-                values: Sequence[str]) -> _barrier.Result:
+    def execute(self, db: psycopg.Connection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:
         return _barrier.execute_on_cursor(db.cursor(), sql, values, "%s")
 
 
@@ -392,9 +428,7 @@ class AsyncBarrier(_barrier.AsyncBarrier[psycopg.AsyncConnection[Any]]):
                     db.pgconn.finish()
                 raise
 
-    async def execute(self, db: psycopg.AsyncConnection[Any], sql: str,
-                      values: Sequence[str]) -> _barrier.Result:
+    async def execute(self, db: psycopg.AsyncConnection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:
         async with db.cursor() as cursor:
             await cursor.execute(sql.replace("?", "%s").encode(), values)
-            return _barrier.Result(cursor.rowcount,
-                                   await cursor.fetchone() if cursor.description else None)
+            return _barrier.Result(cursor.rowcount, await cursor.fetchone() if cursor.description else None)

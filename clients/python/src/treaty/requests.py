@@ -1,4 +1,5 @@
 """Passes the xid on with requests."""
+
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
@@ -53,8 +54,13 @@ class Session(requests.Session):
             response = super().send(request, **kwargs)
             binding, raw = responded(response), response.raw
             # After a redirect, an inner send() has seen this response.
-            if (binding and kwargs.get("stream", self.stream) and not response.history
-                    and getattr(raw, "length_remaining", 0) != 0 and not raw.isclosed()):
+            if (
+                binding
+                and kwargs.get("stream", self.stream)
+                and not response.history
+                and getattr(raw, "length_remaining", 0) != 0
+                and not raw.isclosed()
+            ):
                 stream = Stream(binding)
                 vars(response)["close"] = partial(stream.close, _watch(raw, stream), response.close)
         return response

@@ -1,4 +1,5 @@
 """The hook and the barrier for SQLAlchemy 2."""
+
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import partial
@@ -46,10 +47,12 @@ def install(engine: AnyEngine) -> AnyEngine:
         event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
     listener: Any
-    for name, listener in (*_EXECUTORS.items(),
-                           ("after_cursor_execute", _after_execute),
-                           ("handle_error", _on_error),
-                           ("commit", _before_commit)):
+    for name, listener in (
+        *_EXECUTORS.items(),
+        ("after_cursor_execute", _after_execute),
+        ("handle_error", _on_error),
+        ("commit", _before_commit),
+    ):
         if not event.contains(target, name, listener):
             event.listen(target, name, listener)
     return engine
@@ -86,7 +89,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
     dbapi, needs_xid = connection.connection.dbapi_connection, not ends_transaction(statement)
     lock = _raw.lock_of(dialect, connection.connection)
     listeners = list(getattr(dialect.dispatch, method))
-    later = listeners[listeners.index(_EXECUTORS[method]) + 1:]
+    later = listeners[listeners.index(_EXECUTORS[method]) + 1 :]
 
     def send() -> None:
         if not any(listener(cursor, statement, *rest) for listener in later):
@@ -116,12 +119,14 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
     return True
 
 
-_EXECUTORS = {method: partial(_run_statement, method)
-              for method in ("do_execute", "do_execute_no_params", "do_executemany")}
+_EXECUTORS = {
+    method: partial(_run_statement, method) for method in ("do_execute", "do_execute_no_params", "do_executemany")
+}
 
 
-def _after_execute(connection: Connection, cursor: Any, statement: str, parameters: Any,
-                   context: Any, many: bool) -> None:
+def _after_execute(
+    connection: Connection, cursor: Any, statement: str, parameters: Any, context: Any, many: bool
+) -> None:
     write = getattr(context, "treaty_write", None)
     if local := _local(connection):
         local.wrote |= write is not None
@@ -133,8 +138,7 @@ def _after_execute(connection: Connection, cursor: Any, statement: str, paramete
 def _on_error(failure: Any) -> None:
     error = failure.original_exception
     current_binding().note_error(error)
-    if (local := _local(failure.connection)) and isinstance(
-            error, failure.dialect.loaded_dbapi.Error):
+    if (local := _local(failure.connection)) and isinstance(error, failure.dialect.loaded_dbapi.Error):
         local.aborted |= aborts_transaction(failure.dialect.name, error)
         if local.committing:  # another task's COMMIT is queued behind this statement
             local.before_commit()
@@ -178,9 +182,11 @@ class Barrier(_barrier.Barrier[Connection]):
 def _stop_other_tasks(db: Connection) -> None:
     """After a failure, gather() leaves its other tasks running. A write that followed the
     ROLLBACK would be committed by the connection's next user."""
+
     def refuse(*_: object) -> None:
-        raise Error("the handler has failed and the barrier's transaction is rolled back, so the"
-                    " statement was not sent")
+        raise Error(
+            "the handler has failed and the barrier's transaction is rolled back, so the statement was not sent"
+        )
 
     event.listen(db, "before_cursor_execute", refuse)
     # Unlike rollback(), a query waits for the statements in flight.
@@ -207,6 +213,5 @@ class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
                 await db.run_sync(_stop_other_tasks)
                 raise
 
-    async def execute(self, db: "AsyncConnection", sql: str,
-                      values: Sequence[str]) -> _barrier.Result:
+    async def execute(self, db: "AsyncConnection", sql: str, values: Sequence[str]) -> _barrier.Result:
         return await db.run_sync(_execute, sql, values)

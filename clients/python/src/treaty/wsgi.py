@@ -1,4 +1,5 @@
 """Middleware and participants for WSGI."""
+
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -29,8 +30,10 @@ __all__ = ["App", "Middleware"]
 
 
 def _respond(start_response: StartResponse, response: Response) -> list[bytes]:
-    start_response(f"{response.status} {HTTPStatus(response.status).phrase}", [
-        ("Content-Type", "application/json"), ("Content-Length", str(len(response.body)))])
+    start_response(
+        f"{response.status} {HTTPStatus(response.status).phrase}",
+        [("Content-Type", "application/json"), ("Content-Length", str(len(response.body)))],
+    )
     return [response.body]
 
 
@@ -71,8 +74,14 @@ def _answer(start_response: StartResponse, answer: Answer) -> list[bytes]:
 class _HeldResponse:
     """Holds a success while work is unfinished: the body or its close() may still commit."""
 
-    def __init__(self, app: WSGIApplication, environ: WSGIEnvironment,
-                 start_response: StartResponse, binding: Binding, hold: float) -> None:
+    def __init__(
+        self,
+        app: WSGIApplication,
+        environ: WSGIEnvironment,
+        start_response: StartResponse,
+        binding: Binding,
+        hold: float,
+    ) -> None:
         self._start_response, self._binding, self._hold = start_response, binding, hold
         self._status, self._started = "", False
         self._headers: list[tuple[str, str]] = []
@@ -82,8 +91,7 @@ class _HeldResponse:
         if self._status and not self._unfinished():
             self._send_start()
 
-    def _start(self, status: str, headers: list[tuple[str, str]],
-               exc_info: Any = None) -> Callable[[bytes], object]:
+    def _start(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], object]:
         if self._started:
             self._start_response(status, marked(self._binding, int(status[:3]), headers), exc_info)
         self._status, self._headers = status, headers
@@ -150,9 +158,16 @@ class Middleware:
     `hold` seconds until the request's work is committed locally, and otherwise becomes 500.
     """
 
-    def __init__(self, app: WSGIApplication, *, join: Sequence[str] | None = None,
-                 may_join: Sequence[str] | None = None, require: Sequence[str] = (),
-                 once: Once | None = None, hold: float = HOLD_TIME) -> None:
+    def __init__(
+        self,
+        app: WSGIApplication,
+        *,
+        join: Sequence[str] | None = None,
+        may_join: Sequence[str] | None = None,
+        require: Sequence[str] = (),
+        once: Once | None = None,
+        hold: float = HOLD_TIME,
+    ) -> None:
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
@@ -164,8 +179,7 @@ class Middleware:
             binding = self._routes.binding(paths, lambda: environ_xid(environ), environ.get("HTTP_TX_QUEUE"))
         except InvalidXid as error:
             return _respond(start_response, error_response(400, "InvalidXid", str(error)))
-        if (self._once and matches(paths, self._routes.join)
-                and environ["REQUEST_METHOD"] not in SAFE_METHODS):
+        if self._once and matches(paths, self._routes.join) and environ["REQUEST_METHOD"] not in SAFE_METHODS:
             return _answer(start_response, self._call_once(self._once, binding, environ))
         if binding.xid:
             return _HeldResponse(self._app, environ, start_response, binding, self._hold)
@@ -177,14 +191,20 @@ class Middleware:
 
     def _call_once(self, once: Once, binding: Binding, environ: WSGIEnvironment) -> Answer:
         length = int(environ.get("CONTENT_LENGTH") or 0)
-        body = environ["wsgi.input"].read(
-            length or (-1 if environ.get("wsgi.input_terminated") else 0))
+        body = environ["wsgi.input"].read(length or (-1 if environ.get("wsgi.input_terminated") else 0))
         if len(body) < length:
             return error_answer(400, "BadRequest", "incomplete body")
         environ["wsgi.input"] = BytesIO(body)
-        call = OnceCall(once, BlockingIO(), binding,
-                        environ.get("HTTP_IDEMPOTENCY_KEY", ""), environ["REQUEST_METHOD"],
-                        environ["PATH_INFO"], environ.get("QUERY_STRING", ""), body)
+        call = OnceCall(
+            once,
+            BlockingIO(),
+            binding,
+            environ.get("HTTP_IDEMPOTENCY_KEY", ""),
+            environ["REQUEST_METHOD"],
+            environ["PATH_INFO"],
+            environ.get("QUERY_STRING", ""),
+            body,
+        )
         if answer := run(call.claim()):
             return answer
         heads = []
@@ -213,5 +233,6 @@ class App:
         body = environ["wsgi.input"].read(length)
         if len(body) != length:
             return _respond(start_response, error_response(400, "BadRequest", "incomplete body"))
-        return _respond(start_response, self._endpoint.handle(
-            environ["REQUEST_METHOD"], environ.get("QUERY_STRING", ""), body))
+        return _respond(
+            start_response, self._endpoint.handle(environ["REQUEST_METHOD"], environ.get("QUERY_STRING", ""), body)
+        )

@@ -53,8 +53,13 @@ class OutgoingCall extends grpc.InterceptingCall {
 			onReceiveStatus: (status) => {
 				let failure: Error | undefined;
 				if (scope && status.code !== grpc.status.OK) {
-					noteResponse(scope, { status: HTTP_FAILURE, headers: { get: (key) => status.metadata.get(key)[0]?.toString() ?? null } });
-					failure = new Error(`${isStream ? 'the stream' : 'a call to'} ${path} ended with ${grpc.status[status.code]}`);
+					noteResponse(scope, {
+						status: HTTP_FAILURE,
+						headers: { get: (key) => status.metadata.get(key)[0]?.toString() ?? null },
+					});
+					failure = new Error(
+						`${isStream ? 'the stream' : 'a call to'} ${path} ended with ${grpc.status[status.code]}`,
+					);
 					if (isStream) scope.lost ??= failure;
 				}
 				finish?.(failure);
@@ -63,9 +68,14 @@ class OutgoingCall extends grpc.InterceptingCall {
 		});
 	}
 
-	override sendMessageWithContext(...[context, message]: Parameters<grpc.InterceptingCall['sendMessageWithContext']>): void {
+	override sendMessageWithContext(
+		...[context, message]: Parameters<grpc.InterceptingCall['sendMessageWithContext']>
+	): void {
 		const { callback } = context;
-		super.sendMessageWithContext(callback ? { ...context, callback: (error) => this.#asCaller(() => callback(error)) } : context, message);
+		super.sendMessageWithContext(
+			callback ? { ...context, callback: (error) => this.#asCaller(() => callback(error)) } : context,
+			message,
+		);
 	}
 }
 
@@ -96,7 +106,8 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 		super.start({
 			onReceiveMetadata: (metadata) => {
 				const scope = this.admit(metadata);
-				if (typeof scope === 'string') return this.sendStatus({ code: grpc.status.FAILED_PRECONDITION, details: scope });
+				if (typeof scope === 'string')
+					return this.sendStatus({ code: grpc.status.FAILED_PRECONDITION, details: scope });
 				withScope((this.#scope = scope), () => listener.onReceiveMetadata(metadata));
 			},
 			onReceiveMessage: (message) => withScope(this.#scope, () => listener.onReceiveMessage(message)),
@@ -155,9 +166,15 @@ export interface ServerInterceptorOptions {
  * It holds the status OK until the call's writes are committed, and sends INTERNAL if they are not. An error after a
  * lock conflict is marked for the caller's `retry()`. List it last.
  */
-export function serverInterceptor({ join, mayJoin = [], holdMs = HOLD_MS, compat }: ServerInterceptorOptions): grpc.ServerInterceptor {
+export function serverInterceptor({
+	join,
+	mayJoin = [],
+	holdMs = HOLD_MS,
+	compat,
+}: ServerInterceptorOptions): grpc.ServerInterceptor {
 	for (const name of [...join, ...mayJoin]) {
-		if (!/^\/[^/*]+\/[^/*]*$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not of the form /package.Service/Method or /package.Service/`);
+		if (!/^\/[^/*]+\/[^/*]*$/.test(name))
+			throw new TypeError(`${JSON.stringify(name)} is not of the form /package.Service/Method or /package.Service/`);
 	}
 	const level = selectCompat(compat);
 	const warned = new Set<string>();
@@ -167,7 +184,9 @@ export function serverInterceptor({ join, mayJoin = [], holdMs = HOLD_MS, compat
 		const xid = readXid((key) => metadata.get(key).map(String));
 		if (xid === undefined) {
 			const advice = "the caller must be in one, and use Treaty's client interceptor";
-			return isIn(join) ? `${path} needs a global transaction, but the call has no tx-xid metadata; ${advice}` : undefined;
+			return isIn(join)
+				? `${path} needs a global transaction, but the call has no tx-xid metadata; ${advice}`
+				: undefined;
 		}
 		if (!isIn(join) && !isIn(mayJoin)) {
 			if (!warned.has(path) && warned.size < WARNINGS_MAX) {

@@ -1,4 +1,5 @@
 """python -m order --port PORT: creates the tables, and serves until SIGTERM."""
+
 import argparse
 import os
 import signal

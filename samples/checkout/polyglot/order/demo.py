@@ -1,4 +1,5 @@
 """The audit and the breakpoints, which only the demo needs."""
+
 import json
 import queue
 
@@ -52,8 +53,7 @@ def release(request: HttpRequest) -> JsonResponse:
 
 
 def audit(request: HttpRequest) -> JsonResponse:
-    sums = Order.objects.aggregate(orders=Count("id"), stock=Sum("quantity", default=0),
-                                   money=Sum("amount", default=0))
+    sums = Order.objects.aggregate(orders=Count("id"), stock=Sum("quantity", default=0), money=Sum("amount", default=0))
     with connection.cursor() as cursor:
         cursor.execute("SELECT count(*) FROM undo_log WHERE log_status = 0")
         return JsonResponse({**sums, "left": {"undo rows": cursor.fetchone()[0]}})

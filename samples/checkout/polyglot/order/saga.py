@@ -1,4 +1,5 @@
 """The checkout as a saga in code. It holds no locks, so it can wait an hour for the buyer's confirmation."""
+
 import json
 from typing import Any
 
@@ -21,8 +22,16 @@ def checkout(saga: treaty.SagaRun, cart: dict[str, Any]) -> str:
     saga.wait("confirmed", timeout=3600)
 
     def record(db: object, step: treaty.Step) -> str:
-        order, is_new = Order.objects.get_or_create(token=cart["token"], defaults={
-            "xid": step.xid, "user_id": cart["user"], "item": cart["item"], "quantity": cart["quantity"], "amount": amount})
+        order, is_new = Order.objects.get_or_create(
+            token=cart["token"],
+            defaults={
+                "xid": step.xid,
+                "user_id": cart["user"],
+                "item": cart["item"],
+                "quantity": cart["quantity"],
+                "amount": amount,
+            },
+        )
         if not is_new:
             raise treaty.Refused("another checkout has used this token", code="TokenUsed")
         demo.breakpoint_at("record")
@@ -33,9 +42,14 @@ def checkout(saga: treaty.SagaRun, cart: dict[str, Any]) -> str:
 
 def remote_step(saga: treaty.SagaRun, name: str, service: str, **body: Any) -> Any:
     """A step in another service, whose barrier recognizes a repeat by the step's key."""
+
     def call(op: str, step: treaty.Step) -> Any:
-        response = services.post(f"{service}/saga/{name}", json=body, timeout=30, params={
-            "trans_type": "saga", "gid": step.xid, "branch_id": step.key, "op": op})
+        response = services.post(
+            f"{service}/saga/{name}",
+            json=body,
+            timeout=30,
+            params={"trans_type": "saga", "gid": step.xid, "branch_id": step.key, "op": op},
+        )
         if response.status_code == requests.codes.conflict:
             raise treaty.Refused(response.json()["message"], code=response.json()["error"])
         response.raise_for_status()

@@ -1,4 +1,5 @@
 """The checkout: takes the goods, charges the wallet and records the order, or does none of it."""
+
 import json
 from typing import Any
 
@@ -19,8 +20,9 @@ from .models import Order
 # The session passes the xid on. Both services detect a repeat by its token, so POST is safe to retry.
 services = treaty.requests.Session(origins=[settings.GOODS_URL, settings.USER_URL])
 services.trust_env = False
-services.mount("http://", requests.adapters.HTTPAdapter(
-    pool_maxsize=48, max_retries=Retry(total=2, allowed_methods=["POST"])))
+services.mount(
+    "http://", requests.adapters.HTTPAdapter(pool_maxsize=48, max_retries=Retry(total=2, allowed_methods=["POST"]))
+)
 
 
 class Cart(forms.Form):
@@ -51,12 +53,19 @@ def checkout(request: HttpRequest) -> JsonResponse:
 
     try:
         with treaty.transaction("checkout", timeout=(cart["timeout_ms"] or 60_000) / 1000) as tx:
-            amount = call(settings.GOODS_URL + "/pick", token=cart["token"],
-                          item=cart["item"], quantity=cart["quantity"])["amount"]
+            amount = call(
+                settings.GOODS_URL + "/pick", token=cart["token"], item=cart["item"], quantity=cart["quantity"]
+            )["amount"]
             call(settings.USER_URL + "/deduct", token=cart["token"], user=cart["user"], amount=amount)
             with transaction.atomic():
-                order = Order.objects.create(token=cart["token"], xid=tx.xid, user_id=cart["user"],
-                                             item=cart["item"], quantity=cart["quantity"], amount=amount)
+                order = Order.objects.create(
+                    token=cart["token"],
+                    xid=tx.xid,
+                    user_id=cart["user"],
+                    item=cart["item"],
+                    quantity=cart["quantity"],
+                    amount=amount,
+                )
                 demo.breakpoint_at("phase one")
             demo.breakpoint_at("phase one done")
             if cart["hold_ms"] and demo.pause(cart["token"], cart["hold_ms"] / 1000):

@@ -41,9 +41,11 @@ export function revertColumns({ rows }: Difference, picks: Picks = {}): RevertCo
 
 /* True if every dirty row is listed and can be reverted, and there is a column to revert. */
 export function canGiveBack(difference: Difference): boolean {
-	return difference.dirty <= difference.rows.length &&
+	return (
+		difference.dirty <= difference.rows.length &&
 		difference.rows.every((row) => row.seen && (row.back ?? row.back_numeric)) &&
-		revertColumns(difference).some((column) => column.computable);
+		revertColumns(difference).some((column) => column.computable)
+	);
 }
 
 /* The values to write to this row. Its other columns are kept. */
@@ -58,7 +60,11 @@ export function revertDocument(difference: Difference, picks: Picks): Json {
 	if (columns.length === 0 || columns.some((column) => !column.computable)) return null;
 	return {
 		rows: difference.rows.map((row) => ({
-			table: row.table, key: row.key, seen: row.seen!, choice: 'values', values: Object.fromEntries(revertedValues(row, columns)),
+			table: row.table,
+			key: row.key,
+			seen: row.seen!,
+			choice: 'values',
+			values: Object.fromEntries(revertedValues(row, columns)),
 			recompute: true,
 		})),
 	};

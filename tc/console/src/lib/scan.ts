@@ -44,7 +44,8 @@ export function useScan<T extends { next: string | null }>(
 		return () => clearTimeout(timer);
 	}, [ended]);
 
-	if (settled.current?.start === start) return { ...live, data: settled.current.page, loading: false, searching: false };
+	if (settled.current?.start === start)
+		return { ...live, data: settled.current.page, loading: false, searching: false };
 	// An empty page that is kept from another filter would read as "No results".
 	if (live.loading && !here && live.data && isEmpty(live.data)) return { ...live, data: undefined, searching: false };
 	return { ...live, searching: !!next || !!here };

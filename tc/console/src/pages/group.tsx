@@ -86,8 +86,14 @@ export function GroupPage() {
 						<Table
 							label={t('group.nodes')}
 							heads={[
-								t('group.node'), t('state'), right(t('heard')), right(t('group.seen')), t('agents.at'),
-								t('group.http'), t('version'), t('actions'),
+								t('group.node'),
+								t('state'),
+								right(t('heard')),
+								right(t('group.seen')),
+								t('agents.at'),
+								t('group.http'),
+								t('version'),
+								t('actions'),
 							]}
 						>
 							{group.nodes.map((n) => (

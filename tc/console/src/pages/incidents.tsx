@@ -23,7 +23,11 @@ function Cause({ incident }: { incident: Incident }) {
 	const list = [...names.map(({ name }) => name).filter(Boolean), ...(others && names.length > 0 ? ['…'] : [])];
 	const parts = {
 		names: list.length > 0 && <Sentence text="incident.names" parts={{ list: list.join(', ') }} />,
-		resource: <span class="mono wrap" title={resource ?? undefined}>{incident.database ?? resource}</span>,
+		resource: (
+			<span class="mono wrap" title={resource ?? undefined}>
+				{incident.database ?? resource}
+			</span>
+		),
 		what: t(`counted.${incident.kind ?? 'plain'}`, { n: number(n) }),
 	};
 	return <Sentence text={text} n={n} parts={parts} />;
@@ -40,7 +44,9 @@ function Line({ incident, onAct }: { incident: Incident; onAct: () => void }) {
 	const { cause, count, trend, no_agent, captured } = incident;
 	const action = no_agent && captured ? null : incident.action; /* only an agent helps */
 	const to = placeOf(incident);
-	const why = no_agent ? t(captured ? 'incident.no.agent.captured' : 'incident.no.agent') : incident.error && said(incident.error);
+	const why = no_agent
+		? t(captured ? 'incident.no.agent.captured' : 'incident.no.agent')
+		: incident.error && said(incident.error);
 	const all = `incident.all.${action}`;
 	return (
 		<li class="incident">
@@ -121,7 +127,9 @@ export function IncidentList() {
 			</Shown>
 			{chosen && (
 				<BulkDialog
-					filter={chosen.filter!} action={chosen.action!} subject={<Cause incident={chosen} />}
+					filter={chosen.filter!}
+					action={chosen.action!}
+					subject={<Cause incident={chosen} />}
 					onClose={() => setChosen(undefined)}
 				/>
 			)}

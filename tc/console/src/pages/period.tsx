@@ -1,7 +1,16 @@
 /* The time filter of a list: a preset, a day, or any range. */
 import { useState } from 'preact/hooks';
 import { t, word } from '../i18n';
-import { absolute, periodOf, periodOfDay, presetOf, PRESETS, wholeDayOf, type Period, type Preset } from '../lib/period';
+import {
+	absolute,
+	periodOf,
+	periodOfDay,
+	presetOf,
+	PRESETS,
+	wholeDayOf,
+	type Period,
+	type Preset,
+} from '../lib/period';
 import { fromWallClock, wallClock, zoneName } from '../lib/zone';
 import type { Query } from './filters';
 
@@ -9,7 +18,12 @@ import type { Query } from './filters';
 const isComplete = (value: string) => value === '' || /^(19|[2-9]\d)\d\d-/.test(value);
 
 /* Keeps a half-typed date when the list around it is rendered again. */
-function DateField({ type, label, value, onPick }: {
+function DateField({
+	type,
+	label,
+	value,
+	onPick,
+}: {
 	type: 'date' | 'datetime-local';
 	label: string;
 	value: string;
@@ -34,7 +48,11 @@ function DateField({ type, label, value, onPick }: {
 	);
 }
 
-export function PeriodFilter({ label, query, change }: {
+export function PeriodFilter({
+	label,
+	query,
+	change,
+}: {
 	label: string;
 	query: Query;
 	change: (period: Period) => void;
@@ -72,7 +90,9 @@ export function PeriodFilter({ label, query, change }: {
 					{PRESETS.map((name) => (
 						<option value={name}>{word('period', name)}</option>
 					))}
-					<option value="day" hidden>{t('period.one.day')}</option>
+					<option value="day" hidden>
+						{t('period.one.day')}
+					</option>
 					<option value="custom">{t('period.custom')}</option>
 				</select>
 			</label>

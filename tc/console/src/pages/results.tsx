@@ -14,7 +14,13 @@ function reachText(kept: Kept, { since }: Reach): string {
 }
 
 /* "No results" is said only after everything was searched, and with the reach of that. */
-export function NoResults({ searching, next, continued, kept, reach }: {
+export function NoResults({
+	searching,
+	next,
+	continued,
+	kept,
+	reach,
+}: {
 	searching: boolean;
 	next: string | null;
 	continued: boolean; /* this is not the first page */
@@ -39,7 +45,10 @@ export function ShortReach({ kept, reach, query }: { kept: Kept; reach: Reach | 
 }
 
 /* Plain links: the browser streams the download to disk. */
-export function ExportLinks({ what, filter }: {
+export function ExportLinks({
+	what,
+	filter,
+}: {
 	what: 'transactions' | 'audit';
 	filter: Record<string, string | undefined>;
 }) {

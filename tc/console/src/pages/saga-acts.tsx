@@ -34,11 +34,7 @@ export function bodyOf({ what, task }: Step, text: string): object | null {
 	}
 }
 
-export function StepDialog({ xid, given, close }: {
-	xid: string;
-	given: Step;
-	close: (done: boolean) => void;
-}) {
+export function StepDialog({ xid, given, close }: { xid: string; given: Step; close: (done: boolean) => void }) {
 	const { what, task, step } = given;
 	const [text, setText] = useState('');
 	const body = bodyOf(given, text);

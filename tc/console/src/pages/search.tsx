@@ -42,9 +42,15 @@ export function SearchBox({ searched }: { searched: string }) {
 }
 
 function Found({ q, after }: { q: string; after: string | undefined }) {
-	const scan = useScan<TxPage>(['search'], { q, after, limit: '50' }, 'after', (page) => page.transactions.length === 0, {
-		every: 10_000,
-	});
+	const scan = useScan<TxPage>(
+		['search'],
+		{ q, after, limit: '50' },
+		'after',
+		(page) => page.transactions.length === 0,
+		{
+			every: 10_000,
+		},
+	);
 	const rows = scan.data?.transactions ?? [];
 	const selection = useSelection(rows, q);
 	const exact = rows.length === 1 && rows[0].matched === 'xid' ? rows[0] : undefined;
@@ -67,9 +73,19 @@ function Found({ q, after }: { q: string; after: string | undefined }) {
 					{rows.length > 0 ? (
 						<TxTable list={rows} label={t('search')} state="all" selection={selection} />
 					) : (
-						<NoResults searching={scan.searching} next={page.next} continued={!!after} kept="archive" reach={page.archive} />
+						<NoResults
+							searching={scan.searching}
+							next={page.next}
+							continued={!!after}
+							kept="archive"
+							reach={page.archive}
+						/>
 					)}
-					{selection.inUse && <p class="pinned"><SelectionButton selection={selection} /></p>}
+					{selection.inUse && (
+						<p class="pinned">
+							<SelectionButton selection={selection} />
+						</p>
+					)}
 					{rows.length > 0 && page.cut_short && <p class="quiet">{t('searched.partly')}</p>}
 					{!scan.searching && <Pages place={['search']} query={after ? { q, after } : { q }} next={page.next} />}
 				</>

@@ -3,6 +3,7 @@
 
 usage: run.py BUILD_DIR [jpa] [mybatis] [cloud] [proxy] [capture]
 """
+
 import http.client
 import itertools
 import os
@@ -53,41 +54,78 @@ class Order:
 
 def build_shops(folder: Path, shops: list[str]) -> None:
     """Installs the starter into a Maven repository of its own, and builds the shops outside the clone."""
+
     def maven(source: Path, *words: str) -> None:
         shutil.copytree(source, folder / source.name, ignore=shutil.ignore_patterns("target"))
-        output("mvn", "-q", "-B", f"-Dmaven.repo.local={ROOT}/build/clients/frameworks/maven", *words,
-               cwd=folder / source.name, env=os.environ | {"MAVEN_OPTS": " ".join(JVM)})
+        output(
+            "mvn",
+            "-q",
+            "-B",
+            f"-Dmaven.repo.local={ROOT}/build/clients/frameworks/maven",
+            *words,
+            cwd=folder / source.name,
+            env=os.environ | {"MAVEN_OPTS": " ".join(JVM)},
+        )
 
     starter = Path(ROOT, "clients/java")
     maven(starter, "install")
     for shop in shops:
-        maven(HERE / shop, f"-Dtreaty.version={ElementTree.parse(starter / 'pom.xml').findtext('{*}version')}", "package")
+        maven(
+            HERE / shop, f"-Dtreaty.version={ElementTree.parse(starter / 'pom.xml').findtext('{*}version')}", "package"
+        )
 
 
 def behind_proxy(world: World, name: str) -> Database:
     assert world.sql["mysql"]("SELECT VERSION()")[0][0].startswith("9."), "this is not MySQL 9"
     world.sql["mysql"]("CREATE DATABASE " + name)
     url, port = urlsplit(world.urls["mysql"])._replace(path="/" + name).geturl(), free_port()
-    proxy = Process([world.build + "/bin/treaty-proxy", "--listen", f"mysql://127.0.0.1:{port}", "--strict", "--application", name,
-                     "--database", url, "--coordinator", world.tc.address], f"{world.folder}/proxy-{name}.log")
-    return Database(Shell(url), proxy.start().listening(port), {
-        "SPRING_DATASOURCE_URL": f"jdbc:mysql://127.0.0.1:{port}/{name}?allowPublicKeyRetrieval=true",
-        "SPRING_DATASOURCE_USERNAME": "treaty", "SPRING_DATASOURCE_PASSWORD": "treaty"})
+    proxy = Process(
+        [
+            world.build + "/bin/treaty-proxy",
+            "--listen",
+            f"mysql://127.0.0.1:{port}",
+            "--strict",
+            "--application",
+            name,
+            "--database",
+            url,
+            "--coordinator",
+            world.tc.address,
+        ],
+        f"{world.folder}/proxy-{name}.log",
+    )
+    return Database(
+        Shell(url),
+        proxy.start().listening(port),
+        {
+            "SPRING_DATASOURCE_URL": f"jdbc:mysql://127.0.0.1:{port}/{name}?allowPublicKeyRetrieval=true",
+            "SPRING_DATASOURCE_USERNAME": "treaty",
+            "SPRING_DATASOURCE_PASSWORD": "treaty",
+        },
+    )
 
 
 def under_capture(world: World) -> Database:
     db = Direct(world)
     db.admin("SET client_min_messages = warning; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION shop")
     db.install()
-    return Database(db.admin, db.agent, {"SPRING_DATASOURCE_URL": f"jdbc:postgresql://127.0.0.1:{db.port}/{db.name}",
-                                         "SPRING_DATASOURCE_USERNAME": "shop"})
+    return Database(
+        db.admin,
+        db.agent,
+        {
+            "SPRING_DATASOURCE_URL": f"jdbc:postgresql://127.0.0.1:{db.port}/{db.name}",
+            "SPRING_DATASOURCE_USERNAME": "shop",
+        },
+    )
 
 
 def buy(url: str, buyer: str, orders: list[Order], stop: threading.Event) -> None:
     for number in itertools.count():
         order = Order(f"{buyer}-{number}", buyer, random.choice(list(PRICES)), deliverable=random.random() > 0.2)
         try:
-            order.status = fetch(url, {name: getattr(order, name) for name in ("token", "buyer", "product", "deliverable")})[0]
+            order.status = fetch(
+                url, {name: getattr(order, name) for name in ("token", "buyer", "product", "deliverable")}
+            )[0]
         except ConnectionRefusedError:
             order.status = FAILED
         except (OSError, http.client.HTTPException):
@@ -104,7 +142,11 @@ def sell(url: str, victims: dict[str, Process]) -> list[Order]:
 
     def await_sales(when: str) -> None:
         start = len(orders)
-        until("sales " + when, lambda: sum(order.status == SOLD for order in orders[start:]) >= SALES_BETWEEN_KILLS, RECOVERY_S)
+        until(
+            "sales " + when,
+            lambda: sum(order.status == SOLD for order in orders[start:]) >= SALES_BETWEEN_KILLS,
+            RECOVERY_S,
+        )
 
     with ThreadPoolExecutor(BUYERS) as pool:
         buyers = [pool.submit(buy, url, f"buyer{i}", orders, stop) for i in range(BUYERS)]
@@ -141,8 +183,11 @@ def audit(world: World, orders: list[Order], goods: Database, money: Database) -
         assert rows == wanted, f"{what}: unexpected {list(rows - wanted)}, missing {list(wanted - rows)}"
 
     same("purchases", purchases, [(order.token, order.buyer, order.product) for order in sales])
-    same("payments", money.sql("SELECT token, buyer, amount FROM payment"),
-         [(order.token, order.buyer, PRICES[order.product]) for order in sales])
+    same(
+        "payments",
+        money.sql("SELECT token, buyer, amount FROM payment"),
+        [(order.token, order.buyer, PRICES[order.product]) for order in sales],
+    )
     stock, balances = dict(STOCK), dict(FUNDS)
     for order in sales:
         stock[order.product] -= 1
@@ -158,24 +203,48 @@ def audit(world: World, orders: list[Order], goods: Database, money: Database) -
 
 
 def run_shop(world: World, shop: str, way: str) -> None:
-    goods, money = (behind_proxy(world, f"{shop}_{name}") if way == "proxy" else under_capture(world) for name in ("goods", "money"))
+    goods, money = (
+        behind_proxy(world, f"{shop}_{name}") if way == "proxy" else under_capture(world) for name in ("goods", "money")
+    )
     store_port, wallet_port, ledger_port = free_port(), free_port(), free_port()
     jvm = [*JVM, *dubbo_on_loopback(world.folder)]
     wallet_url = f"http://127.0.0.1:{wallet_port}"
     store, wallet = (
-        Process(["java", *jvm, "-jar", f"{world.folder}/{shop}/target/shop-1.jar"], f"{world.folder}/{shop}-{way}-{port}.log", db.env | {
-            "SERVER_ADDRESS": "127.0.0.1", "SERVER_PORT": str(port), "WALLET_URL": wallet_url, "TREATY_ORIGINS": wallet_url,
-            "LEDGER_PORT": str(ledger_port), "SPRING_PROFILES_ACTIVE": "store" if port == store_port else "wallet",
-            "TREATY_SERVER": world.tc.url, "TREATY_TOKEN_FILE": world.folder + "/token"}).start()
-        for db, port in ((goods, store_port), (money, wallet_port)))
-    victims = {"the wallet": wallet, "the wallet's " + way: money.keeper, "treatyd": world.tc,
-               "the store's " + way: goods.keeper, "the store": store}
+        Process(
+            ["java", *jvm, "-jar", f"{world.folder}/{shop}/target/shop-1.jar"],
+            f"{world.folder}/{shop}-{way}-{port}.log",
+            db.env
+            | {
+                "SERVER_ADDRESS": "127.0.0.1",
+                "SERVER_PORT": str(port),
+                "WALLET_URL": wallet_url,
+                "TREATY_ORIGINS": wallet_url,
+                "LEDGER_PORT": str(ledger_port),
+                "SPRING_PROFILES_ACTIVE": "store" if port == store_port else "wallet",
+                "TREATY_SERVER": world.tc.url,
+                "TREATY_TOKEN_FILE": world.folder + "/token",
+            },
+        ).start()
+        for db, port in ((goods, store_port), (money, wallet_port))
+    )
+    victims = {
+        "the wallet": wallet,
+        "the wallet's " + way: money.keeper,
+        "treatyd": world.tc,
+        "the store's " + way: goods.keeper,
+        "the store": store,
+    }
     began = time.monotonic()
     try:
-        until("the services listen", lambda: listens(store_port) and listens(wallet_port) or not (store.runs() and wallet.runs()),
-              RECOVERY_S)
+        until(
+            "the services listen",
+            lambda: listens(store_port) and listens(wallet_port) or not (store.runs() and wallet.runs()),
+            RECOVERY_S,
+        )
         assert store.runs() and wallet.runs(), "a service did not start"
-        goods.sql("INSERT INTO product VALUES " + ", ".join(f"({i}, {price}, {STOCK[i]}, 0)" for i, price in PRICES.items()))
+        goods.sql(
+            "INSERT INTO product VALUES " + ", ".join(f"({i}, {price}, {STOCK[i]}, 0)" for i, price in PRICES.items())
+        )
         money.sql("INSERT INTO account VALUES " + ", ".join(map(str, FUNDS.items())))
         orders = sell(f"http://127.0.0.1:{store_port}/orders", victims)
         until("all transactions have finished", lambda: not world.tc.api("transactions")["transactions"], RECOVERY_S)

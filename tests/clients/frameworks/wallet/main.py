@@ -1,4 +1,5 @@
 """The shop's wallet: FastAPI with SQLModel. Every payment credits the merchant's row, so lock conflicts arise here too."""
+
 import os
 from typing import Annotated
 

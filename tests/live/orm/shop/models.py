@@ -1,4 +1,5 @@
 """What a Django application of a shop keeps."""
+
 from django.db import models
 from django.db.models import Q
 
@@ -22,8 +23,7 @@ class Product(models.Model):
     picture = models.BinaryField(null=True)
 
     class Meta:
-        constraints = [models.CheckConstraint(condition=Q(price__gte=0),
-                                              name="price_not_negative")]
+        constraints = [models.CheckConstraint(condition=Q(price__gte=0), name="price_not_negative")]
 
 
 class Order(models.Model):

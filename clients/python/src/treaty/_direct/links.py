@@ -2,6 +2,7 @@
 
 All of it uses the simple query protocol, so it leaves no prepared statement in the session.
 """
+
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import closing, suppress
@@ -297,6 +298,7 @@ class AsyncpgLink(Link):
 
         async def receive(chunk: bytes) -> None:
             data.extend(chunk)
+
         self._run(lambda raw: raw.copy_from_query("SELECT " + expression, output=receive, format="binary"))
         # A header of 19 bytes, the number of fields in 2, the length in 4, the value, and a trailer of 2.
         return data[25:-2].decode() or None
@@ -331,4 +333,5 @@ def blocking_link(connection: Any) -> Link | None:
     async def wait(generator: Any) -> Any:
         with connection.lock:
             return connection.wait(generator)
+
     return PsycopgLink(connection, wait)

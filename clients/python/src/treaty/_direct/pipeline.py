@@ -2,6 +2,7 @@
 
 psycopg's Pipeline waits on the socket for each command, so this module only lets it queue the statement.
 """
+
 import re
 from collections.abc import Generator, Sequence
 from contextlib import suppress
@@ -15,10 +16,12 @@ from psycopg.pq import ConnStatus, ExecStatus
 # psycopg must forget a statement that an aborted pipeline did not prepare. This is the oldest release tested for that.
 _VERSION_MIN = [3, 3, 11]
 # If this is false, the hook sends the commands one by one.
-IS_SUPPORTED = ([int(number) for number in re.findall(r"\d+", psycopg.__version__)] >= _VERSION_MIN
-                and psycopg.Pipeline.is_supported()
-                and all(hasattr(generators, name) for name in ("send", "fetch_many"))
-                and all(hasattr(psycopg.Pipeline, name) for name in ("_communicate_gen", "_process_results")))
+IS_SUPPORTED = (
+    [int(number) for number in re.findall(r"\d+", psycopg.__version__)] >= _VERSION_MIN
+    and psycopg.Pipeline.is_supported()
+    and all(hasattr(generators, name) for name in ("send", "fetch_many"))
+    and all(hasattr(psycopg.Pipeline, name) for name in ("_communicate_gen", "_process_results"))
+)
 
 
 class _Queue(psycopg.Pipeline):
@@ -26,8 +29,9 @@ class _Queue(psycopg.Pipeline):
         yield from ()
 
 
-def surround(connection: Any, before: Sequence[str], statement: Generator[Any, Any, None],
-             after: Sequence[str]) -> Generator[Any, Any, bytes | None]:
+def surround(
+    connection: Any, before: Sequence[str], statement: Generator[Any, Any, None], after: Sequence[str]
+) -> Generator[Any, Any, bytes | None]:
     """Returns the last command's value, or raises the first error once the server has answered everything.
 
     After an interruption the connection may still be in pipeline mode, and must then be closed.
@@ -53,7 +57,7 @@ def surround(connection: Any, before: Sequence[str], statement: Generator[Any, A
     pgconn.pipeline_sync()
     yield from generators.send(pgconn)
 
-    sent = list(queue.result_queue)[:len(queue.result_queue) - len(queue.command_queue)]
+    sent = list(queue.result_queue)[: len(queue.result_queue) - len(queue.command_queue)]
     for receiver in [*(None for _ in before), *sent, *(None for _ in after), None]:  # the last is for the Sync
         try:
             results = yield from generators.fetch_many(pgconn)

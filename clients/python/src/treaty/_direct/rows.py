@@ -1,4 +1,5 @@
 """Keeps the rows of a locking statement from the application until the wait for their holders has succeeded."""
+
 import io
 from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
@@ -30,6 +31,7 @@ def replay_copy(copy: Any, chunks: Iterable[Any]) -> None:
     def read() -> Generator[Any, Any, Any]:
         yield from ()
         return next(rest, memoryview(b""))
+
     copy._read_gen = read
 
 
@@ -38,8 +40,13 @@ def spool_copy(copy_expert: "partial[Any]", run: Callable[[Callable[[], Any]], A
     args, keywords = list(copy_expert.args), dict(copy_expert.keywords)
     file = keywords["file"] if "file" in keywords else next(arg for arg in args if hasattr(arg, "write"))
     spool = io.StringIO(newline="") if isinstance(file, io.TextIOBase) else io.BytesIO()
-    run(partial(copy_expert.func, *(spool if arg is file else arg for arg in args),
-                **{name: spool if arg is file else arg for name, arg in keywords.items()}))
+    run(
+        partial(
+            copy_expert.func,
+            *(spool if arg is file else arg for arg in args),
+            **{name: spool if arg is file else arg for name, arg in keywords.items()},
+        )
+    )
     spool.seek(0)
     for line in spool:
         file.write(line)

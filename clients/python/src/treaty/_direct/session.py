@@ -9,6 +9,7 @@ Otherwise it is rolled back, or its connection is closed.
 After a locking statement, and before the application sees its result, the local transaction
 waits for the global transactions that hold the locked rows.
 """
+
 import logging
 import os
 import time
@@ -38,12 +39,18 @@ Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 
 REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
 STRICT_REUSE_TIME = 1.0
-NEITHER = ('this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent",'
-           " or connect through treaty-proxy")
-_ESCAPES = ("refused: in a global transaction, a text with several statements must not control the local"
-            " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself")
-_OLD_FUNCTIONS = ("capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
-                  ' undecided rows; run "treaty at install" again')
+NEITHER = (
+    'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent",'
+    " or connect through treaty-proxy"
+)
+_ESCAPES = (
+    "refused: in a global transaction, a text with several statements must not control the local"
+    " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
+)
+_OLD_FUNCTIONS = (
+    "capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
+    ' undecided rows; run "treaty at install" again'
+)
 # For the cursor methods whose first argument is no SQL.
 METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
 _NO_WORK: AbstractContextManager[None] = nullcontext()
@@ -159,7 +166,8 @@ class Session:
             await link.command("ROLLBACK TO treaty_probe")
             await link.command("RELEASE treaty_probe")
         if is_direct and not await link.ask_aside(
-                link.test("pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")):
+            link.test("pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")
+        ):
             raise link.error("42704", f"{NEITHER} (the server rejects SET treaty_xid_once)")
         self.is_direct = self._target.is_direct = is_direct
         return is_direct
@@ -224,9 +232,15 @@ class Session:
         text = await self._inspect(current_binding(), sql)
         return bool(text and self._needs_wrapper(text))
 
-    async def execute(self, sql: str, send: Callable[[], Awaitable[T]], repeatable: bool = False,
-                      declares: bool = False, discard: Callable[[], None] | None = None,
-                      pipeline: Pipeline | None = None) -> T:
+    async def execute(
+        self,
+        sql: str,
+        send: Callable[[], Awaitable[T]],
+        repeatable: bool = False,
+        declares: bool = False,
+        discard: Callable[[], None] | None = None,
+        pipeline: Pipeline | None = None,
+    ) -> T:
         """Runs a statement of the application. If it is `repeatable`, `send` may be called again.
 
         `declares` says that the driver makes it a server-side cursor. `discard` empties the
@@ -258,7 +272,9 @@ class Session:
     async def _can_pipeline(self) -> bool:
         target = self._target
         if target.can_pipeline is None:
-            target.can_pipeline = await self.link.test("pg_catalog.to_regprocedure('treaty_at.seal_wrapped(text)') IS NOT NULL")
+            target.can_pipeline = await self.link.test(
+                "pg_catalog.to_regprocedure('treaty_at.seal_wrapped(text)') IS NOT NULL"
+            )
         return target.can_pipeline
 
     async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
@@ -270,7 +286,8 @@ class Session:
         try:
             local.registration = await pipeline(
                 ("BEGIN", f"SELECT treaty_at.enter('{xid}'){_queue_sql(binding)}"),
-                ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"))
+                ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"),
+            )
             local.is_sealed = True
             async with self._committing():
                 await self.link.command("COMMIT")
@@ -298,16 +315,24 @@ class Session:
                     succeeded = True
             except BaseException:
                 if stream.is_dropped and binding.xid and (succeeded or text.writes):
-                    binding.watch(stream, lambda: True, "a statement failed after its stream was dropped; read it to its end")
+                    binding.watch(
+                        stream, lambda: True, "a statement failed after its stream was dropped; read it to its end"
+                    )
                 raise
 
     @asynccontextmanager
-    async def _step(self, binding: Binding, text: Text, discard: Callable[[], None] | None = None) -> AsyncIterator[bool]:
+    async def _step(
+        self, binding: Binding, text: Text, discard: Callable[[], None] | None = None
+    ) -> AsyncIterator[bool]:
         """Surrounds one attempt at a statement. Yields whether a wait for locked rows will follow."""
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
-        if self._local and self._local.is_wrapper and kind not in NO_CONTROL or (
-                kind is Kind.ESCAPE and (binding.xid or self._local and self._local.binding)):
+        if (
+            self._local
+            and self._local.is_wrapper
+            and kind not in NO_CONTROL
+            or (kind is Kind.ESCAPE and (binding.xid or self._local and self._local.binding))
+        ):
             raise link.error("0A000", _ESCAPES)
         if wraps := self._needs_wrapper(text):
             self._local = _Local(is_wrapper=True)
@@ -321,8 +346,12 @@ class Session:
                 self._local.joined = None if self._local.binding else ""
                 if self._local.outside_mark is _Mark.SET:  # ROLLBACK TO may revert SET LOCAL
                     self._local.outside_mark = _Mark.UNKNOWN
-            joins = (kind is Kind.QUERY and (link.status() is not Status.FAILED or link.infers_failure)
-                     or kind is Kind.SAVEPOINT and link.in_transaction())
+            joins = (
+                kind is Kind.QUERY
+                and (link.status() is not Status.FAILED or link.infers_failure)
+                or kind is Kind.SAVEPOINT
+                and link.in_transaction()
+            )
             if joins:
                 await self._enter(binding, text, wraps)
             lock = await self._lock_to_wait_for(text) if joins and binding.xid else Lock.NONE
@@ -394,7 +423,9 @@ class Session:
         local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
         lock = max(text.lock, local.cursor_lock) if text.fetches else text.lock
         if lock and not target.can_wait:
-            found = await self.link.test("pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL")
+            found = await self.link.test(
+                "pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL"
+            )
             if not found and target.can_wait is None:
                 log.warning(_OLD_FUNCTIONS, self.link.database())
             target.can_wait = found
@@ -403,7 +434,9 @@ class Session:
 
     async def _wait_for_locked_rows(self, lock: Lock, discard: Callable[[], None] | None) -> None:
         try:
-            await self.link.command(f"SELECT treaty_at.wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})")
+            await self.link.command(
+                f"SELECT treaty_at.wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"
+            )
         except BaseException as error:
             if sqlstate(error) in ("3F000", "42883"):
                 self._target.can_wait = None
@@ -421,8 +454,11 @@ class Session:
     async def _note_writes(self, binding: Binding, text: Text) -> None:
         """Makes an explicit local transaction that has written the work of its global one."""
         local = self._local
-        if not local or local.is_wrapper or not (text.writes or text.may_write and (
-                local.writes or await self.link.test("treaty_at.has_written()"))):
+        if (
+            not local
+            or local.is_wrapper
+            or not (text.writes or text.may_write and (local.writes or await self.link.test("treaty_at.has_written()")))
+        ):
             return
         local.writes += 1
         self._watch(local, binding)
@@ -430,10 +466,18 @@ class Session:
             binding.check_open("a write")
             if _is_callee(binding) and not local.work_key:
                 local.work_key = uuid.uuid4().hex
-                await self._post(binding, "work", {"key": local.work_key, "status": "open", "resource": self.link.database()})
+                await self._post(
+                    binding, "work", {"key": local.work_key, "status": "open", "resource": self.link.database()}
+                )
         except BaseException as error:
-            local.refusal = (error if isinstance(error, Exception) else self.link.error(
-                "25000", f"the local transaction was interrupted while it was announced in {binding.xid}; roll it back"))
+            local.refusal = (
+                error
+                if isinstance(error, Exception)
+                else self.link.error(
+                    "25000",
+                    f"the local transaction was interrupted while it was announced in {binding.xid}; roll it back",
+                )
+            )
             raise
 
     # The end of a local transaction
@@ -482,8 +526,10 @@ class Session:
                 yield
             except BaseException as error:
                 # These classes of SQLSTATE are errors of the connection or the server, not of the transaction.
-                is_refused = (not str(sqlstate(error) or "08").startswith(("08", "57", "58", "XX"))
-                              and link.status() is not Status.GONE)
+                is_refused = (
+                    not str(sqlstate(error) or "08").startswith(("08", "57", "58", "XX"))
+                    and link.status() is not Status.GONE
+                )
                 if body and not (is_refused and local.is_wrapper):
                     local.failure = "the COMMIT of a local transaction failed, or its result is unknown"
                     local.work_key = local.work_key or (uuid.uuid4().hex if _is_callee(local.binding) else None)
@@ -536,19 +582,26 @@ class Session:
     async def _report(self, binding: Binding, local: _Local, status: str) -> None:
         try:
             await _coordinator(binding).request(
-                self.link.io, f"reporting the end of a local transaction of {local.xid}",
-                f"transactions/{_path(local.xid)}/work", {"key": local.work_key, "status": status}, harmless=True)
+                self.link.io,
+                f"reporting the end of a local transaction of {local.xid}",
+                f"transactions/{_path(local.xid)}/work",
+                {"key": local.work_key, "status": status},
+                harmless=True,
+            )
         except Exception as error:
             if not (isinstance(error, Error) and error.code == "wrong_state"):
-                log.warning("%s; if the coordinator has recorded its start, the global transaction cannot commit", error)
+                log.warning(
+                    "%s; if the coordinator has recorded its start, the global transaction cannot commit", error
+                )
 
     async def _post(self, binding: Binding, verb: str, body: Mapping[str, Any] | bytes, key: str | None = None) -> None:
         """Harmless, because the local transaction does not commit after a failure. Raises the driver's error."""
         xid = binding.xid or ""
         action = f"registering a branch of {xid}" if key else f"announcing a local transaction of {xid}"
         try:
-            await _coordinator(binding).request(self.link.io, action, f"transactions/{_path(xid)}/{verb}", body,
-                                                xid=xid, key=key, harmless=True)
+            await _coordinator(binding).request(
+                self.link.io, action, f"transactions/{_path(xid)}/{verb}", body, xid=xid, key=key, harmless=True
+            )
         except Error as error:
             state = "40001" if isinstance(error, Conflict) else "25000" if error.status in (404, 409, 410) else "58000"
             raise self.link.error(state, str(error)) from error
@@ -570,11 +623,19 @@ class BlockingSession:
             run(self.core.detect())
         return bool(self.core.is_direct)
 
-    def execute(self, sql: str, send: Callable[[], T], repeatable: bool = False, cursor: Any = None,
-                declares: bool = False) -> T:
+    def execute(
+        self, sql: str, send: Callable[[], T], repeatable: bool = False, cursor: Any = None, declares: bool = False
+    ) -> T:
         """`cursor` is the driver's, if the application has it. Its methods must not lead back to the hook."""
-        return run(self.core.execute(sql, _awaitable(send), repeatable, declares or is_server_side(cursor),
-                                     None if cursor is None else partial(discard_rows, cursor)))
+        return run(
+            self.core.execute(
+                sql,
+                _awaitable(send),
+                repeatable,
+                declares or is_server_side(cursor),
+                None if cursor is None else partial(discard_rows, cursor),
+            )
+        )
 
     def end(self, verb: str, send: Callable[[], None]) -> None:
         if not self.core.is_involved:
@@ -624,4 +685,5 @@ def iterate(cursor: Any) -> Iterator[Any]:
 def _awaitable(function: Callable[[], T]) -> Callable[[], Awaitable[T]]:
     async def call() -> T:
         return function()
+
     return call

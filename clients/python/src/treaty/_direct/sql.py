@@ -1,4 +1,5 @@
 """Classifies a PostgreSQL text by what it does to the local transaction. clients/README.md defines the terms."""
+
 import re
 from collections.abc import Iterator
 from enum import Enum, IntEnum, auto
@@ -38,10 +39,18 @@ class Text(NamedTuple):
 
 
 NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
-_KINDS = {word: kind for kind, words in {
-    Kind.PASSIVE: "SET SHOW LOCK RESET DISCARD", Kind.BEGIN: "BEGIN START",
-    Kind.SAVEPOINT: "SAVEPOINT", Kind.RELEASE: "RELEASE", Kind.COMMIT: "COMMIT END",
-    Kind.ROLLBACK: "ROLLBACK ABORT"}.items() for word in words.split()}
+_KINDS = {
+    word: kind
+    for kind, words in {
+        Kind.PASSIVE: "SET SHOW LOCK RESET DISCARD",
+        Kind.BEGIN: "BEGIN START",
+        Kind.SAVEPOINT: "SAVEPOINT",
+        Kind.RELEASE: "RELEASE",
+        Kind.COMMIT: "COMMIT END",
+        Kind.ROLLBACK: "ROLLBACK ABORT",
+    }.items()
+    for word in words.split()
+}
 _WRITES = frozenset("INSERT UPDATE DELETE MERGE WITH".split())
 _RUNS = frozenset("CALL DO EXECUTE COPY FETCH MOVE TRUNCATE".split())
 _READS = frozenset("SELECT WITH VALUES TABLE DECLARE EXPLAIN".split())
@@ -51,26 +60,33 @@ _LETTER = r"A-Za-z_\x80-\U0010ffff"
 _WORD_START = rf"(?<![{_LETTER}0-9$])"
 # After a newline, a further quoted part continues the string and keeps its escapes.
 _ESCAPED = r"'(?:[^'\\]++|\\.|''|'(?:[ \t\f]|--[^\n\r]*+)*+[\n\r](?:\s|--[^\n\r]*+)*+')*+'?"
-_OTHER_TOKENS = (rf"""{_WORD_START}[Ee]{_ESCAPED}|"[^"]*+"?|--[^\n\r]*+|/\*|;"""
-                 rf"|{_WORD_START}(\$(?:[{_LETTER}][{_LETTER}0-9]*+)?\$).*?(?:\1|\Z)")
-_TOKENS = {False: re.compile(_OTHER_TOKENS + "|'[^']*+'?", re.DOTALL),
-           True: re.compile(_OTHER_TOKENS + "|" + _ESCAPED, re.DOTALL)}
+_OTHER_TOKENS = (
+    rf"""{_WORD_START}[Ee]{_ESCAPED}|"[^"]*+"?|--[^\n\r]*+|/\*|;"""
+    rf"|{_WORD_START}(\$(?:[{_LETTER}][{_LETTER}0-9]*+)?\$).*?(?:\1|\Z)"
+)
+_TOKENS = {
+    False: re.compile(_OTHER_TOKENS + "|'[^']*+'?", re.DOTALL),
+    True: re.compile(_OTHER_TOKENS + "|" + _ESCAPED, re.DOTALL),
+}
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _WORDS = re.compile(r"[\s(]*+(\w*)\s*(\w*)\s*(\w*)")
 _STATED_WRITE = re.compile(
     r"[\s(]*+(?:(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD\s+DATA)\b|COPY\b(?!.*\bTO\b)"
-    r"|WITH\b.*[()]\s*(?:INSERT|UPDATE|DELETE|MERGE)\b(?!\())", re.IGNORECASE | re.DOTALL)
+    r"|WITH\b.*[()]\s*(?:INSERT|UPDATE|DELETE|MERGE)\b(?!\())",
+    re.IGNORECASE | re.DOTALL,
+)
 _GAP = r"(?:\s|--[^\n\r]*+|/\*.*?\*/)++"  # the body of a DO still has its comments
-_LOCKING_CLAUSE = re.compile(rf"(?<![\w$])FOR{_GAP}(?:(KEY{_GAP})?SHARE|(?:NO{_GAP}KEY{_GAP})?UPDATE)(?![\w$])",
-                             re.IGNORECASE | re.DOTALL)
+_LOCKING_CLAUSE = re.compile(
+    rf"(?<![\w$])FOR{_GAP}(?:(KEY{_GAP})?SHARE|(?:NO{_GAP}KEY{_GAP})?UPDATE)(?![\w$])", re.IGNORECASE | re.DOTALL
+)
 
 
 def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
     """Yields the statements, without their comments, strings and quoted names."""
     parts, position = [], 0
     while token := _TOKENS[backslash_escapes].search(sql, position):
-        parts.append(sql[position:token.start()])
-        position, start = token.end(), sql[token.start():token.start() + 2]
+        parts.append(sql[position : token.start()])
+        position, start = token.end(), sql[token.start() : token.start() + 2]
         if start[0] == ";":
             yield "".join(parts)
             parts = []
@@ -102,9 +118,16 @@ def _classify_statement(sql: str, source: str) -> Text:
     runs = writes or first in _RUNS or first == "EXPLAIN" and second in ("ANALYZE", "ANALYSE")
     clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
-    return Text(kind, writes, may_write=runs or "(" in sql, changes_rows=runs or "(" in sql and first in _READS,
-                lock=lock, cursor_lock=lock if first == "DECLARE" else Lock.NONE,
-                fetches=first in ("FETCH", "MOVE"), states_write=states_write)
+    return Text(
+        kind,
+        writes,
+        may_write=runs or "(" in sql,
+        changes_rows=runs or "(" in sql and first in _READS,
+        lock=lock,
+        cursor_lock=lock if first == "DECLARE" else Lock.NONE,
+        fetches=first in ("FETCH", "MOVE"),
+        states_write=states_write,
+    )
 
 
 def _classify(sql: str, backslash_escapes: bool) -> Text:
@@ -113,12 +136,16 @@ def _classify(sql: str, backslash_escapes: bool) -> Text:
         return texts[0]
     if any(text.kind not in NO_CONTROL for text in texts):
         return Text(Kind.ESCAPE, states_write=any(text.states_write for text in texts))
-    return Text(Kind.QUERY if any(text.kind is Kind.QUERY for text in texts) else Kind.PASSIVE,
-                any(text.writes for text in texts), any(text.may_write for text in texts),
-                any(text.changes_rows for text in texts),
-                max((text.lock for text in texts), default=Lock.NONE),
-                max((text.cursor_lock for text in texts), default=Lock.NONE),
-                any(text.fetches for text in texts), any(text.states_write for text in texts))
+    return Text(
+        Kind.QUERY if any(text.kind is Kind.QUERY for text in texts) else Kind.PASSIVE,
+        any(text.writes for text in texts),
+        any(text.may_write for text in texts),
+        any(text.changes_rows for text in texts),
+        max((text.lock for text in texts), default=Lock.NONE),
+        max((text.cursor_lock for text in texts), default=Lock.NONE),
+        any(text.fetches for text in texts),
+        any(text.states_write for text in texts),
+    )
 
 
 _classify_cached = lru_cache(1024)(_classify)

@@ -1,4 +1,5 @@
 """Makes a hook refuse a library whose private names have changed, because a statement could get past it."""
+
 from inspect import unwrap
 
 from .._errors import Error
@@ -11,7 +12,9 @@ def unsupported(distribution: str, why: str) -> Error:
         version = metadata.version(distribution)
     except metadata.PackageNotFoundError:
         version = "(version unknown)"
-    return Error(f"treaty does not support {distribution} {version}: {why}; upgrade treaty, or install an earlier {distribution}")
+    return Error(
+        f"treaty does not support {distribution} {version}: {why}; upgrade treaty, or install an earlier {distribution}"
+    )
 
 
 def require(distribution: str, owner: object, *names: str) -> None:

@@ -3,6 +3,7 @@
 A branch registers at its local COMMIT. After the global commit that would be
 refused, and the other branches would stay committed without it.
 """
+
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -15,31 +16,38 @@ from .private import require_call
 _ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
 _ONLY_READS = re.compile(
     r"(?:[\s(]|--[^\n]*|/\*(?!M?!).*?\*/)*+(?:\Z|(?:SELECT|SHOW|SET|SAVEPOINT|VALUES|TABLE)\b"
-    r"|(?:WITH|EXPLAIN)\b(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))", re.IGNORECASE | re.DOTALL)
+    r"|(?:WITH|EXPLAIN)\b(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))",
+    re.IGNORECASE | re.DOTALL,
+)
 _MYSQL_DEADLOCK = 1213
 _MYSQL_DRIVERS = {"pymysql": "PyMySQL", "MySQLdb": "mysqlclient"}  # by module
 # Cursor methods that need the xid but store nothing under one: the proxy refuses COPY FROM there.
 UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
 FETCH_METHODS = ("fetchone", "fetchmany", "fetchall", "scroll")
 STILL_OPEN = "one of its local transactions is still open; commit that before the block or the request ends"
-LOST_WRITES = ("a local transaction lost its writes to an SQL error that was caught inside it; catch the error"
-               " outside a savepoint, such as a nested atomic()")
+LOST_WRITES = (
+    "a local transaction lost its writes to an SQL error that was caught inside it; catch the error"
+    " outside a savepoint, such as a nested atomic()"
+)
 
 
 def statement_binding() -> Binding:
     binding = current_binding()
     if binding.forked:
         binding.forked = False
-        log.warning("this process was forked %s, and its tasks run there whichever block submits"
-                    " them; run each task in treaty.bind(xid) or treaty.outside()",
-                    f"in {binding.xid}" if binding.xid else "outside any global transaction")
+        log.warning(
+            "this process was forked %s, and its tasks run there whichever block submits"
+            " them; run each task in treaty.bind(xid) or treaty.outside()",
+            f"in {binding.xid}" if binding.xid else "outside any global transaction",
+        )
     return binding
 
 
 def set_xid_sql() -> str:
     binding = statement_binding()
-    return (f"SET treaty_xid_once = '{binding.xid or ''}'"
-            + (" /* unbound */" if binding.unbound else " /* queue */" if binding.queues else ""))
+    return f"SET treaty_xid_once = '{binding.xid or ''}'" + (
+        " /* unbound */" if binding.unbound else " /* queue */" if binding.queues else ""
+    )
 
 
 @contextmanager
@@ -63,6 +71,7 @@ def keeping_xid(cursor: Any) -> Iterator[None]:
             query(set_xid_sql())
         is_first = False
         return query(sql)
+
     cursor._query = send
     try:
         yield

@@ -1,4 +1,5 @@
 """With the compat level 0.6, the hooks refuse a write from code that has no context."""
+
 import re
 
 from .._context import current_binding
@@ -20,5 +21,7 @@ def refuse_unbound_write(sql: str | None) -> None:
     sql = _MYSQL_COMMENTS.sub("", sql, count=1)
     # Whether a backslash escapes depends on the server, and a string must not pass for a write.
     if classify(sql).states_write and classify(sql, True).states_write:
-        raise Error("refused: this code writes, but is neither in a global transaction nor deliberately outside; pass the"
-                    " transaction on with treaty.bind(), or use treaty.outside() (for a whole process, TREATY_OUTSIDE=yes)")
+        raise Error(
+            "refused: this code writes, but is neither in a global transaction nor deliberately outside; pass the"
+            " transaction on with treaty.bind(), or use treaty.outside() (for a whole process, TREATY_OUTSIDE=yes)"
+        )

@@ -1,4 +1,5 @@
 """Interceptors that pass the xid through gRPC, for grpcio and its asyncio API."""
+
 from ._client import async_client_interceptors, intercept_channel
 from ._server import AsyncServerInterceptor, ServerInterceptor
 

@@ -1,4 +1,5 @@
 """Sends the xid, and counts each call as its caller's work."""
+
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
@@ -95,8 +96,10 @@ class _Details(grpc.ClientCallDetails):
 def _send(kind: str, continuation: Any, details: Any, request: Any) -> Any:
     outgoing = _Outgoing(details, kind)
     try:
-        call = continuation(_Details(details, outgoing.metadata),
-                            iterate_in(copy_context(), request) if kind.startswith("stream") else request)
+        call = continuation(
+            _Details(details, outgoing.metadata),
+            iterate_in(copy_context(), request) if kind.startswith("stream") else request,
+        )
     except BaseException:
         outgoing.finish(grpc.StatusCode.CANCELLED)
         raise
@@ -136,10 +139,16 @@ async def _send_async(kind: str, continuation: Any, details: Any, request: Any) 
 
 def _client_interceptors(api: Any, send: Callable[..., Any]) -> list[Any]:
     """One for each kind of call, because an asyncio channel uses an interceptor for only one."""
-    bases = (api.UnaryUnaryClientInterceptor, api.UnaryStreamClientInterceptor,
-             api.StreamUnaryClientInterceptor, api.StreamStreamClientInterceptor)
-    return [type("Treaty" + base.__name__, (base,), {"intercept_" + kind: staticmethod(partial(send, kind))})()
-            for kind, base in zip(KINDS.values(), bases, strict=True)]
+    bases = (
+        api.UnaryUnaryClientInterceptor,
+        api.UnaryStreamClientInterceptor,
+        api.StreamUnaryClientInterceptor,
+        api.StreamStreamClientInterceptor,
+    )
+    return [
+        type("Treaty" + base.__name__, (base,), {"intercept_" + kind: staticmethod(partial(send, kind))})()
+        for kind, base in zip(KINDS.values(), bases, strict=True)
+    ]
 
 
 def intercept_channel(channel: grpc.Channel) -> grpc.Channel:

@@ -1,4 +1,5 @@
 """Binds each handler to its caller's xid, holds its status, and marks a conflict."""
+
 import asyncio
 import inspect
 import re
@@ -168,8 +169,10 @@ class _Methods:
             return Binding(inherited_xid())
         xid = incoming_xid(xids)
         if not xid and names & self._join:
-            raise InvalidXid(f"{method} needs a global transaction, but the call has no tx-xid metadata;"
-                             " the caller must be in one, and use Treaty's client interceptor")
+            raise InvalidXid(
+                f"{method} needs a global transaction, but the call has no tx-xid metadata;"
+                " the caller must be in one, and use Treaty's client interceptor"
+            )
         return request_binding(xid, dict(metadata).get(QUEUE_KEY))
 
     def _wrap(self, handler: Any, details: Any) -> Any:
@@ -184,14 +187,23 @@ class _Methods:
         if not binding.xid and getattr(inner, "experimental_non_blocking", False):
             return handler  # such as the health service's Watch, which would otherwise occupy a thread
         call = _Incoming(inner, binding, self._hold)
-        wrapper = (call.coroutine if inspect.iscoroutinefunction(inner)
-                   else call.async_generator if inspect.isasyncgenfunction(inner)
-                   else call.generator if handler.response_streaming else call.function)
-        return getattr(grpc, kind + "_rpc_method_handler")(wrapper, handler.request_deserializer, handler.response_serializer)
+        wrapper = (
+            call.coroutine
+            if inspect.iscoroutinefunction(inner)
+            else call.async_generator
+            if inspect.isasyncgenfunction(inner)
+            else call.generator
+            if handler.response_streaming
+            else call.function
+        )
+        return getattr(grpc, kind + "_rpc_method_handler")(
+            wrapper, handler.request_deserializer, handler.response_serializer
+        )
 
 
 def _refusal(handler: Any, why: str) -> Any:
     """A handler of the same form that only refuses."""
+
     def function(request: Any, context: Any) -> Iterable[Any]:
         context.abort(grpc.StatusCode.FAILED_PRECONDITION, why)
         return ()  # on an asyncio server, that abort() returns
@@ -202,8 +214,13 @@ def _refusal(handler: Any, why: str) -> Any:
     async def async_generator(request: Any, context: Any) -> AsyncIterator[None]:
         yield await context.abort(grpc.StatusCode.FAILED_PRECONDITION, why)
 
-    return (coroutine if inspect.iscoroutinefunction(handler)
-            else async_generator if inspect.isasyncgenfunction(handler) else function)
+    return (
+        coroutine
+        if inspect.iscoroutinefunction(handler)
+        else async_generator
+        if inspect.isasyncgenfunction(handler)
+        else function
+    )
 
 
 class ServerInterceptor(_Methods, grpc.ServerInterceptor):

@@ -1,4 +1,5 @@
 """The metadata's keys and the kinds of calls, for both sides."""
+
 import inspect
 from collections.abc import Iterable, Iterator
 from contextvars import Context
@@ -9,8 +10,12 @@ from .._context import HEADERS, QUEUE_HEADER
 XID_KEYS = tuple(name.lower() for name in HEADERS)
 QUEUE_KEY = QUEUE_HEADER.lower()
 # By whether the requests and the responses are streams.
-KINDS = {(False, False): "unary_unary", (False, True): "unary_stream",
-          (True, False): "stream_unary", (True, True): "stream_stream"}
+KINDS = {
+    (False, False): "unary_unary",
+    (False, True): "unary_stream",
+    (True, False): "stream_unary",
+    (True, True): "stream_stream",
+}
 
 
 def iterate_in(context: Context, messages: Iterable[Any]) -> Iterator[Any]:

@@ -73,7 +73,12 @@ function Preview({ job }: { job: Job | undefined }) {
 	);
 }
 
-export function ActionChoice({ action, actions = ACTIONS, disabled, onChange }: {
+export function ActionChoice({
+	action,
+	actions = ACTIONS,
+	disabled,
+	onChange,
+}: {
 	action: string;
 	actions?: readonly string[];
 	disabled: boolean;
@@ -92,7 +97,12 @@ export function ActionChoice({ action, actions = ACTIONS, disabled, onChange }: 
 }
 
 /* With `action` there is nothing to choose; `subject` then describes the filter in words. */
-export function BulkDialog({ filter, action: fixed, subject, onClose }: {
+export function BulkDialog({
+	filter,
+	action: fixed,
+	subject,
+	onClose,
+}: {
 	filter: Query;
 	action?: string;
 	subject?: ComponentChildren;

@@ -15,7 +15,9 @@ const OUTCOMES = ['done', 'refused', 'skipped', 'pending', 'cancelled'] as const
 const OUTCOME_TONES: Record<string, Tone> = { done: 'good', refused: 'bad', pending: 'info' };
 
 export function filterText(filter: Job['filter']): string {
-	return Object.entries(filter).map(([name, value]) => `${name}=${value}`).join(' ');
+	return Object.entries(filter)
+		.map(([name, value]) => `${name}=${value}`)
+		.join(' ');
 }
 
 function Scope({ job }: { job: Job }) {
@@ -85,7 +87,9 @@ export function JobList() {
 	const live = useLive<{ jobs: Job[] }>('jobs', { every: 2000 });
 	return (
 		<Page title={t('menu.jobs')}>
-			<Shown live={live}>{({ jobs }) => (jobs.length > 0 ? <JobTable jobs={jobs} /> : <Empty>{t('jobs.none')}</Empty>)}</Shown>
+			<Shown live={live}>
+				{({ jobs }) => (jobs.length > 0 ? <JobTable jobs={jobs} /> : <Empty>{t('jobs.none')}</Empty>)}
+			</Shown>
 		</Page>
 	);
 }
@@ -107,16 +111,22 @@ export function RunningJobs() {
 function Results({ job, query }: { job: Job; query: Query }) {
 	const { outcome, after } = query;
 	const live = useLive<JobResults>(path(['jobs', job.id, 'results'], { outcome, after, limit: '50' }), {
-		every: job.finished ? 0 : 1000, keep: true,
+		every: job.finished ? 0 : 1000,
+		keep: true,
 	});
 	return (
 		<section aria-labelledby="results">
 			<h2 id="results">{t('job.results')}</h2>
 			<div class="filters">
 				<Choice
-					name="outcome" label={t('outcome')} query={query}
+					name="outcome"
+					label={t('outcome')}
+					query={query}
 					change={(changes) => go(urlOf(['jobs', job.id], changes), true)}
-					options={[['', t('any')], ...OUTCOMES.map((o): [string, string] => [o, `${word('result', o)} (${number(job[o])})`])]}
+					options={[
+						['', t('any')],
+						...OUTCOMES.map((o): [string, string] => [o, `${word('result', o)} (${number(job[o])})`]),
+					]}
 				/>
 			</div>
 			<Shown live={live}>
@@ -167,7 +177,14 @@ export function JobShow({ id, query }: { id: string; query: Query }) {
 	return (
 		<Page
 			title={job ? t('job.of', { verb: word('act', job.action), id }) : t('job')}
-			aside={job && !job.finished && <Act class="grave" onClick={cancel}>{t('job.cancel')}</Act>}
+			aside={
+				job &&
+				!job.finished && (
+					<Act class="grave" onClick={cancel}>
+						{t('job.cancel')}
+					</Act>
+				)
+			}
 		>
 			{error && <ErrorBox error={error} />}
 			<Shown live={live}>

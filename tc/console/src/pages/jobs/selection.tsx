@@ -39,7 +39,8 @@ export function useSelection(list: Row[], scope: string): Selection {
 		rows,
 		inUse: ids.length > 0,
 		opened,
-		set: (changed, checked) => setIds([...rows.filter((tx) => !changed.includes(tx)), ...(checked ? changed : [])].map(idOf)),
+		set: (changed, checked) =>
+			setIds([...rows.filter((tx) => !changed.includes(tx)), ...(checked ? changed : [])].map(idOf)),
 		open: () => setOpened(rows),
 		close: (applied) => {
 			setOpened(undefined);
@@ -52,7 +53,9 @@ export function SelectionButton({ selection }: { selection: Selection }) {
 	if (!selection.inUse) return null;
 	return (
 		<>
-			<button type="button" onClick={() => selection.set(selection.rows, false)}>{t('select.clear')}</button>
+			<button type="button" onClick={() => selection.set(selection.rows, false)}>
+				{t('select.clear')}
+			</button>
 			<Act class="primary" disabled={selection.rows.length === 0} onClick={selection.open}>
 				{t('select.act', { n: selection.rows.length })}
 			</Act>
@@ -62,15 +65,30 @@ export function SelectionButton({ selection }: { selection: Selection }) {
 
 type Reply = Acted | Problem;
 
-const FORCED_ENDS: Record<string, Key> = { 'give-up': 'end.given_up', 'delete': 'end.deleted' };
+const FORCED_ENDS: Record<string, Key> = { 'give-up': 'end.given_up', delete: 'end.deleted' };
 
-function ReplyCell({ row, action, reply, applied }: { row: Row; action: string; reply: Reply | undefined; applied: boolean }) {
+function ReplyCell({
+	row,
+	action,
+	reply,
+	applied,
+}: {
+	row: Row;
+	action: string;
+	reply: Reply | undefined;
+	applied: boolean;
+}) {
 	if (!reply) return <td class="quiet">{t('loading')}</td>;
 	if (!(reply instanceof Problem))
 		return (
 			<td>
 				{t(applied ? 'result.done' : 'select.eligible')}
-				{!row.branch && <> → <Status status={reply.change?.after?.status ?? reply.status} /></>}
+				{!row.branch && (
+					<>
+						{' '}
+						→ <Status status={reply.change?.after?.status ?? reply.status} />
+					</>
+				)}
 				{applied && FORCED_ENDS[action] && <small class="below urgent">{t(FORCED_ENDS[action])}</small>}
 			</td>
 		);
@@ -90,10 +108,16 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 	const [dryRun, setDryRun] = useState<{ action: string; replies: Reply[] } | undefined>();
 	const [results, setResults] = useState<(Reply | undefined)[] | undefined>();
 	const post = (tx: Row, body: object, query = {}): Promise<Reply> =>
-		send<Acted>('POST', path(tx.branch ? ['dead-letters', tx.xid, tx.branch, action] : ['transactions', tx.xid, action], query), body).catch(asProblem);
+		send<Acted>(
+			'POST',
+			path(tx.branch ? ['dead-letters', tx.xid, tx.branch, action] : ['transactions', tx.xid, action], query),
+			body,
+		).catch(asProblem);
 	useEffect(() => {
 		let abandoned = false;
-		void Promise.all(rows.map((tx) => post(tx, {}, { dry_run: '1' }))).then((replies) => abandoned || setDryRun({ action, replies }));
+		void Promise.all(rows.map((tx) => post(tx, {}, { dry_run: '1' }))).then(
+			(replies) => abandoned || setDryRun({ action, replies }),
+		);
 		return () => {
 			abandoned = true;
 		};
@@ -109,9 +133,14 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 		const alone = (row: Row) => rows.every((other) => other === row || other.xid !== row.xid);
 		const replies: Promise<Reply | undefined>[] = [];
 		for (const [i, preview] of previews.entries()) {
-			replies.push(preview instanceof Problem
-				? Promise.resolve(undefined)
-				: post(rows[i], { reason: reason.trim(), revision: alone(rows[i]) ? preview.revision ?? undefined : undefined }));
+			replies.push(
+				preview instanceof Problem
+					? Promise.resolve(undefined)
+					: post(rows[i], {
+							reason: reason.trim(),
+							revision: alone(rows[i]) ? (preview.revision ?? undefined) : undefined,
+						}),
+			);
 			// Deliveries with the same key must be replayed in order.
 			if (letters) await replies[i];
 		}
@@ -121,15 +150,29 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 	const close = () => onClose(!!results);
 	const heading = results ? t('outcome') : t('plan');
 	return (
-		<Frame title={t(letters ? 'select.letters.title' : 'select.title', { n: rows.length })} busy={busy} onSubmit={() => void apply()} onClose={close}>
-			<ActionChoice action={action} actions={letters ? ['replay', 'give-up'] : undefined} disabled={busy || !!results} onChange={setAction} />
+		<Frame
+			title={t(letters ? 'select.letters.title' : 'select.title', { n: rows.length })}
+			busy={busy}
+			onSubmit={() => void apply()}
+			onClose={close}
+		>
+			<ActionChoice
+				action={action}
+				actions={letters ? ['replay', 'give-up'] : undefined}
+				disabled={busy || !!results}
+				onChange={setAction}
+			/>
 			<p class="quiet">{t(`act.${action}.explain` as Key)}</p>
 			<div class="field" aria-live="polite">
 				<Table label={heading} heads={[t('transaction'), heading]}>
 					{rows.map((tx, i) => (
 						<tr key={idOf(tx)}>
 							<TxCell tx={tx}>
-								{tx.branch && <small class="below wrap">{t('delivery')} {tx.branch} → {tx.resource}</small>}
+								{tx.branch && (
+									<small class="below wrap">
+										{t('delivery')} {tx.branch} → {tx.resource}
+									</small>
+								)}
 							</TxCell>
 							<ReplyCell row={tx} action={action} reply={results?.[i] ?? previews[i]} applied={!!results?.[i]} />
 						</tr>
@@ -139,7 +182,9 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 			<div class="foot">
 				{results ? (
 					<p class="buttons">
-						<button type="button" class="primary" onClick={close}>{t('close')}</button>
+						<button type="button" class="primary" onClick={close}>
+							{t('close')}
+						</button>
 					</p>
 				) : (
 					<>

@@ -235,9 +235,9 @@ def lint_python(root, build, files):
     tools = python_env(os.path.join(os.path.dirname(build), "lint"), os.path.join(HERE, "requirements.txt"))
     yield run([tools + "/ruff", "check", *RUFF, *files], root)
     product = [f for f in files if not f.startswith("tests/")]
-    # The tutorial's Django app has the name of another sample's module.
-    tutorial = [f for f in product if f.startswith("samples/django-and-go/")]
-    for group in (tutorial, [f for f in product if f not in tutorial]):
+    # These have modules with the same names as others, so mypy must see them apart.
+    apart = [f for f in product if f.startswith(("samples/django-and-go/", "samples/shop/", "packaging/"))]
+    for group in (apart, [f for f in product if f not in apart]):
         if group:
             yield run([tools + "/mypy", *MYPY, *group], root)
 

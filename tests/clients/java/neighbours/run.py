@@ -5,6 +5,7 @@ usage: run.py BUILD_DIR
 
 LONG=1 adds Kotlin, ShardingSphere, the single properties and treaty.enabled. BOOT=4 selects Spring Boot 4.
 """
+
 import json
 import os
 import re
@@ -51,11 +52,29 @@ def build_bank(project: Path) -> str:
     for jar in project.glob("treaty/*[0-9].jar"):  # Kotlin's compiler sees only this folder and the pom's libraries
         if "starter" in jar.name or "client" in jar.name:
             shutil.unpack_archive(jar, classes, "zip")
-    subprocess.run(["mvn", "-q", "-B", "-P", profiles, "dependency:copy-dependencies", *["kotlin:compile"] * LONG],
-                   cwd=project, env=os.environ | {"MAVEN_OPTS": " ".join(JVM)}, check=True)
+    subprocess.run(
+        ["mvn", "-q", "-B", "-P", profiles, "dependency:copy-dependencies", *["kotlin:compile"] * LONG],
+        cwd=project,
+        env=os.environ | {"MAVEN_OPTS": " ".join(JVM)},
+        check=True,
+    )
     path = f"{classes}:{project}/target/dependency/*"
-    subprocess.run(["javac", *("-J" + option for option in JVM), "-parameters", "-proc:none", "-Xlint:all,-classfile,-path", "-Werror",
-                    "-cp", path, "-d", classes, *project.glob("*/*.java" if LONG else "bank/*.java")], check=True)
+    subprocess.run(
+        [
+            "javac",
+            *("-J" + option for option in JVM),
+            "-parameters",
+            "-proc:none",
+            "-Xlint:all,-classfile,-path",
+            "-Werror",
+            "-cp",
+            path,
+            "-d",
+            classes,
+            *project.glob("*/*.java" if LONG else "bank/*.java"),
+        ],
+        check=True,
+    )
     shutil.copy(project / "application.properties", classes)
     return path
 
@@ -63,15 +82,28 @@ def build_bank(project: Path) -> str:
 class Bank:
     def __init__(self, world: World, class_path: str, options: list[str]) -> None:
         self.db, self.port = Direct(world), free_port()
-        self.db.admin("SET ROLE shop; CREATE TABLE account (id text PRIMARY KEY, balance int); RESET ROLE;"
-                      "INSERT INTO account VALUES ('a', 100), ('b', 100); ALTER ROLE shop RESET treaty.strict")
+        self.db.admin(
+            "SET ROLE shop; CREATE TABLE account (id text PRIMARY KEY, balance int); RESET ROLE;"
+            "INSERT INTO account VALUES ('a', 100), ('b', 100); ALTER ROLE shop RESET treaty.strict"
+        )
         self.db.install()
         self.url = f"http://127.0.0.1:{self.port}/"
         self.process = Process(
-            ["java", *JVM, *dubbo_on_loopback(world.folder), "-cp", class_path, "bank.Bank", f"--server.port={self.port}",
-             f"--spring.datasource.url=jdbc:postgresql://127.0.0.1:{self.db.port}/{self.db.name}?user=shop",
-             f"--treaty.server={world.tc.url}", f"--treaty.token-file={world.folder}/token", *options],
-            f"{world.folder}/bank-{self.port}.log").start()
+            [
+                "java",
+                *JVM,
+                *dubbo_on_loopback(world.folder),
+                "-cp",
+                class_path,
+                "bank.Bank",
+                f"--server.port={self.port}",
+                f"--spring.datasource.url=jdbc:postgresql://127.0.0.1:{self.db.port}/{self.db.name}?user=shop",
+                f"--treaty.server={world.tc.url}",
+                f"--treaty.token-file={world.folder}/token",
+                *options,
+            ],
+            f"{world.folder}/bank-{self.port}.log",
+        ).start()
         until("the bank has started", lambda: self.logged("Started Bank") or not self.process.runs(), 240)
         assert self.process.runs(), self.process.log_text()
 
@@ -82,7 +114,7 @@ class Bank:
         self.db.admin("UPDATE account SET balance = 100")
         got, body = fetch(self.url + route, {}, raw=True)
         until("all transactions have finished", lambda: not self.db.tc.api("transactions")["transactions"])
-        found = [int(balance) for balance, in self.db.admin("SELECT balance FROM account ORDER BY id")]
+        found = [int(balance) for (balance,) in self.db.admin("SELECT balance FROM account ORDER BY id")]
         assert (got, found) == (status, balances) and text in body, f"{route}: {got} {found} {body[:1500]}"
 
     def health(self) -> str | None:
@@ -129,7 +161,14 @@ def a_hidden_failure_rolls_back(bank: Bank) -> None:
 
 
 def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
-    for name in "Cases.retry ", "Cases.retryR4j", "Cases.fallback", "Cases.callable", "CircuitBreakerFactory", "BulkheadRegistry":
+    for name in (
+        "Cases.retry ",
+        "Cases.retryR4j",
+        "Cases.fallback",
+        "Cases.callable",
+        "CircuitBreakerFactory",
+        "BulkheadRegistry",
+    ):
         assert bank.logged(f"WARN.*{name}.*treaty.compat=0.6"), name
     assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
     bank.expect("retry", 200, [80, 110])
@@ -138,7 +177,9 @@ def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
     bank.expect("callable", 500, DEBITED)
     bank.expect("transfer?to=credit-handled", 200, DEBITED)
     bank.expect("rollback-inner", 200, DEBITED)
-    assert bank.logged("WARN.*creditHandled.*ArithmeticException") and bank.logged("WARN.*creditWithdrawn.*setRollbackOnly")
+    assert bank.logged("WARN.*creditHandled.*ArithmeticException") and bank.logged(
+        "WARN.*creditWithdrawn.*setRollbackOnly"
+    )
     same(bank.health(), None)
 
 
@@ -151,8 +192,10 @@ def a_block_rolls_back_and_returns(bank: Bank) -> None:
 def threads_of_libraries_may_write(bank: Bank) -> None:
     bank.db.admin("INSERT INTO spring_session VALUES ('1', '1', 0, 0, 1, 1, NULL)")
     until("the expired session is gone", lambda: not bank.db.admin("SELECT 1 FROM spring_session"))
-    until("the job has fired, and its trigger is gone",
-          lambda: bank.logged("the job has fired") and not bank.db.admin("SELECT 1 FROM qrtz_triggers"))
+    until(
+        "the job has fired, and its trigger is gone",
+        lambda: bank.logged("the job has fired") and not bank.db.admin("SELECT 1 FROM qrtz_triggers"),
+    )
     same(bank.logged("refused: the thread.*"), [])
     bank.expect("thread?name=poller-1", 200, DEBITED)
     bank.expect("thread?name=other-1", 500, UNTOUCHED, "treaty.outside-threads")
@@ -231,16 +274,41 @@ def main(build: str) -> int:
     (project / "treaty").mkdir()
     build_starter(project)
     class_path = build_bank(project)
-    guarded = [each_retry_has_its_own_transaction, breakers_and_bulkheads_keep_the_xid, deferred_work_is_refused,
-               a_hidden_failure_rolls_back, a_conflict_passes_breakers_and_fallbacks]
-    runs = [(["--treaty.compat=0.6", "--management.health.treaty.enabled=true", f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"],
-             [*guarded, dubbo_follows_the_rules_of_http, health_follows_the_coordinator]),
-            ([], [the_default_is_as_in_0_5_and_warns, a_block_rolls_back_and_returns, threads_of_libraries_may_write,
-                  an_unjoined_get_warns_when_it_writes, layered_data_sources_work_or_say_what_to_hook, log_lines_have_the_xid,
-                  the_jars_serve_an_ide])]
+    guarded = [
+        each_retry_has_its_own_transaction,
+        breakers_and_bulkheads_keep_the_xid,
+        deferred_work_is_refused,
+        a_hidden_failure_rolls_back,
+        a_conflict_passes_breakers_and_fallbacks,
+    ]
+    runs = [
+        (
+            [
+                "--treaty.compat=0.6",
+                "--management.health.treaty.enabled=true",
+                f"--bank.dubbo={free_port()}",
+                f"--bank.tri={free_port()}",
+            ],
+            [*guarded, dubbo_follows_the_rules_of_http, health_follows_the_coordinator],
+        ),
+        (
+            [],
+            [
+                the_default_is_as_in_0_5_and_warns,
+                a_block_rolls_back_and_returns,
+                threads_of_libraries_may_write,
+                an_unjoined_get_warns_when_it_writes,
+                layered_data_sources_work_or_say_what_to_hook,
+                log_lines_have_the_xid,
+                the_jars_serve_an_ide,
+            ],
+        ),
+    ]
     if LONG:
-        runs += [([f"--treaty.{name}=true" for name in SAFEGUARDS], guarded),
-                 (["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so])]
+        runs += [
+            ([f"--treaty.{name}=true" for name in SAFEGUARDS], guarded),
+            (["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so]),
+        ]
     failures = 0
     for options, checks in runs:
         bank = Bank(world, class_path, options)

@@ -83,7 +83,7 @@ $$;
 -- The replica role turns triggers off without a table lock, but foreign keys and deferrable
 -- constraints too. It is used only where the guard alone keeps those true. Returns whether writes
 -- to these tables now behave as in that role. undo() leaves the role again.
-CREATE OR REPLACE FUNCTION treaty_at.enter_replica_role(tables regclass[]) RETURNS boolean
+CREATE OR REPLACE FUNCTION treaty_at.enter_replica_role(me text, tables regclass[]) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
   link record;
@@ -115,7 +115,11 @@ BEGIN
     END IF;
   END LOOP;
   -- A change of the role discards all the session's plans, so it is made only if it has an effect.
-  IF has_foreign_key OR EXISTS (SELECT FROM treaty_at.application_triggers(tables)) THEN
+  -- A transaction that holds only its rows' own locks has added no parent and removed no reference,
+  -- so its undo gives the foreign keys nothing to do.
+  IF EXISTS (SELECT FROM treaty_at.application_triggers(tables))
+     OR has_foreign_key AND EXISTS (SELECT FROM treaty_at.change
+                                    WHERE xid = me AND old_image IS NULL AND new_image IS NULL) THEN
     SET LOCAL session_replication_role = replica;
   END IF;
   RETURN true;

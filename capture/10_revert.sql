@@ -71,7 +71,7 @@ BEGIN
 
   resume := treaty_at.open_tables(tables);
   IF EXISTS (SELECT FROM treaty_at.application_triggers(tables)) THEN
-    resume := treaty_at.silence(tables, treaty_at.enter_replica_role(tables)) || resume;
+    resume := treaty_at.silence(tables, treaty_at.enter_replica_role(me, tables)) || resume;
   END IF;
   SET CONSTRAINTS ALL IMMEDIATE; -- so that they run as the owner
   PERFORM set_config('treaty.xid', me, true);

@@ -103,7 +103,7 @@ BEGIN
     PERFORM treaty_at.require_exclusive(treaty_at.tables_with_moves(me, steps));
   END IF;
   IF is_untouched THEN
-    as_replica := treaty_at.enter_replica_role(tables);
+    as_replica := treaty_at.enter_replica_role(me, tables);
   END IF;
   resume := treaty_at.silence(tables, as_replica) || resume;
 

@@ -298,7 +298,7 @@ def main():
                 ]
             )
             print(*rows[-1], sep=" | ", flush=True)
-            for label, f in zip(ENGINES, both, strict=True):
+            for label, f in zip(("parser", "2PC") if "two-phase" in work else ENGINES, both, strict=True):
                 if figure == "rate":
                     print(
                         f"  {label}: p99 {f['p99']:.0f} ms; CPU in µs:",

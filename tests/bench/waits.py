@@ -56,7 +56,7 @@ def main(build: Path) -> None:
         100,
     )
     run("INSERT INTO request SELECT generate_series(1, 50000)", "COMMIT")
-    measure("The same beside 50,000 undecided rows of another table", READ, 100)
+    measure("A locking read beside 50,000 undecided rows of another table", READ, 100)
     run("UPDATE account SET balance = 1 WHERE id <= 10", "COMMIT")
     measure("The same beside 10 undecided rows of its table", READ, 100)
     measure("An `INSERT` of 1,000 new rows", INSERT.format("200001, 201000"), 1)

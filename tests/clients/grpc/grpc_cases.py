@@ -216,7 +216,8 @@ def only_an_error_after_a_conflict_is_marked(p, kind):
     for steps, code, keys in (
         ([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
         ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
-        ([catch(add(row, 1))], "OK", set()),
+        ([catch(add(row, 1))], "INTERNAL", {"tx-conflict", "tx-conflict-row"}),
+        ([catch(add(row, 1)), insert(row + "-other")], "OK", set()),
         ([FAIL], "OUT_OF_RANGE", {"own"}),
     ):
         xid = p.tc.begin()

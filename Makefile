@@ -12,7 +12,7 @@
 #                   replaces Go;
 #                   DB=servers STORE=group: three treatyds share a PostgreSQL, and
 #                   whoever leads is killed, frozen, cut off and relieved
-#   make test       the suites for every change, in about ten minutes
+#   make test       the suites for every change, in about a quarter of an hour
 #   make test-slow  the others: long live runs, client packages, MySQL, browser, linters,
 #                   sanitizers; needs micromamba, or your own servers (see scripts/conda)
 #   make bench      whole transfers in every mode, then the coordinator beside an

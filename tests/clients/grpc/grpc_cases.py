@@ -217,7 +217,7 @@ def only_an_error_after_a_conflict_is_marked(p, kind):
         ([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
         ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
         ([catch(add(row, 1))], "INTERNAL", {"tx-conflict", "tx-conflict-row"}),
-        ([catch(add(row, 1)), insert(row + "-other")], "OK", set()),
+        ([catch(add(row, 1)), insert(next(numbers))], "OK", set()),
         ([FAIL], "OUT_OF_RANGE", {"own"}),
     ):
         xid = p.tc.begin()

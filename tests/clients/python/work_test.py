@@ -3,6 +3,8 @@
 import asyncio
 import contextvars
 import http.client
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -1028,6 +1030,19 @@ class FailedHandler(Case):
         for autocommit in (False, True):
             asyncio.run(attempt(autocommit))
             self.assertEqual(self.rows(), {})
+
+    def test_its_locks_are_free_when_its_error_arrives(self) -> None:
+        async def attempt() -> None:
+            async with AsyncConnectionPool(ENV["POSTGRESQL_URL"], min_size=1, open=False) as pool:
+                with self.assertRaises(Failure):
+                    async with treaty.psycopg.AsyncBarrier(pool).transaction() as db:
+                        await db.execute("SELECT pg_advisory_xact_lock(425)")
+                        os.kill(pid := db.info.backend_pid, signal.SIGSTOP)  # a busy server
+                        threading.Timer(0.5, os.kill, (pid, signal.SIGCONT)).start()
+                        raise Failure
+                self.assertEqual(direct("SELECT pg_try_advisory_xact_lock(425)"), [("t",)])
+
+        asyncio.run(attempt())
 
     def test_no_write_survives_a_caught_deadlock(self) -> None:
         def attempt(autocommit: bool, duplicate: bool) -> None:

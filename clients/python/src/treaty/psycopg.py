@@ -7,7 +7,7 @@ Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
 from functools import cached_property, partial
 from inspect import isgeneratorfunction, signature
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -421,11 +421,17 @@ class AsyncBarrier(_barrier.AsyncBarrier[psycopg.AsyncConnection[Any]]):
             try:
                 with _no_silent_rollback():
                     yield db
-            except BaseException:
+            except BaseException as error:
                 # After a failure, gather() leaves its other tasks running. Their writes would
                 # follow a ROLLBACK and be committed, so disconnect; the pool reconnects.
                 async with db.lock:
-                    db.pgconn.finish()
+                    try:
+                        # The server notices a disconnect only later, so the next call could find this one's locks.
+                        if isinstance(error, Exception):
+                            with suppress(psycopg.Error):
+                                await PsycopgLink(db, partial(psycopg.AsyncConnection.wait, db)).rollback()
+                    finally:
+                        db.pgconn.finish()
                 raise
 
     async def execute(self, db: psycopg.AsyncConnection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:

@@ -13,13 +13,14 @@ END $$;
 
 -- Writes the old image to each row that is still in its place, and equals its new image byte for
 -- byte. Returns how many rows then equal their old image, or 0 if any other row was updated too.
+-- Each image is parsed in a subquery of its own, which frees the parser's copies of a large value.
 CREATE OR REPLACE FUNCTION treaty_at.revert_table(me text, rel regclass) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
   template CONSTANT text := $sql$
     WITH reverted AS (
       UPDATE ONLY {table} t SET {assignments}
-      FROM (SELECT place, old_image::{table} AS r, new_image::{table} AS expected
+      FROM (SELECT place, (SELECT old_image::{table}) AS r, (SELECT new_image::{table}) AS expected
             FROM treaty_at.updates_of({xid}, {oid}::oid) OFFSET 0) s
       WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected}))
       RETURNING pg_catalog.record_image_eq(ROW({present}), ROW({target})) AS is_exact)

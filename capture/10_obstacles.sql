@@ -160,14 +160,29 @@ BEGIN
     FROM treaty_at.application_triggers(tables) WHERE enabled IN ('A', this_role) ORDER BY rel));
 END $$;
 
--- Whether a CHECK may reject a row that it once accepted, because it reads the clock or a setting.
+-- Whether a CHECK may reject a row that it once accepted, because it reads the clock, a setting or
+-- other rows. A function is VOLATILE unless its author says otherwise, so the words of its body
+-- decide. A word in a comment or string counts too, which only makes the answer true more often.
 CREATE OR REPLACE FUNCTION treaty_at.can_expire(k pg_constraint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
+  WITH RECURSIVE mutable AS NOT MATERIALIZED (
+    SELECT p.oid, p.proname, p.pronargs, l.lanname,
+           concat(p.prosrc, pg_get_function_sqlbody(p.oid)) AS body
+    FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
+    WHERE p.provolatile <> 'i'
+  ), called AS (
+    SELECT f.* FROM regexp_matches(k.conbin::text, 'funcid ([0-9]+)', 'g') m
+    JOIN mutable f ON f.oid = m[1]::oid
+    UNION
+    SELECT f.* FROM called, regexp_matches(called.body, '([[:alnum:]_]+)"?[[:space:]]*[(]', 'g') m
+    JOIN mutable f ON f.proname IN (m[1]::name, lower(m[1])::name))
   SELECT k.conbin::text LIKE '%SQLVALUEFUNCTION%' OR EXISTS (
-    SELECT FROM regexp_matches(k.conbin::text, 'funcid ([0-9]+)', 'g') m
-    JOIN pg_catalog.pg_proc p ON p.oid = m[1]::oid
-    WHERE p.provolatile <> 'i' AND (p.pronargs = 0 OR p.proname IN ('age', 'current_setting')
-                                    OR treaty_at.is_user_object(p.oid)))
+    SELECT FROM called WHERE CASE
+      WHEN NOT treaty_at.is_user_object(oid)
+        THEN pronargs = 0 OR proname IN ('age', 'current_setting')
+      WHEN lanname IN ('sql', 'plpgsql')
+        THEN body ~* E'\\m(from|table|execute|current_\\w+|localtime\\w*|\\w*user)\\M'
+      ELSE true END)
 $$;
 
 -- A pair for suspend(), which drops a constraint of a table or domain, and adds it as NOT VALID.
@@ -193,8 +208,9 @@ BEGIN
 END $$;
 
 -- The checks of these tables and their domains that a stored row need not satisfy: those that are
--- NOT VALID, and those that call IMMUTABLE `functions` of the application. The server lets a
--- stricter body replace such a function without a look at the rows.
+-- NOT VALID, and those that call `functions` of the application. The server lets a stricter body
+-- replace such a function without a look at the rows. A check that can expire is left out: it may
+-- count other rows, and a rival may have taken the room that the old row needs.
 CREATE OR REPLACE FUNCTION treaty_at.unproven_checks(tables regclass[])
 RETURNS TABLE (id oid, name name, is_valid boolean, functions name[]) LANGUAGE plpgsql AS $$
 DECLARE

@@ -12,7 +12,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from capture_world import check, check_equal, main, output, until
+from capture_world import check, check_equal, main, output, threads, until
 
 DRAIN = "treaty at drain"
 MEMBER = "CREATE TABLE member (id int PRIMARY KEY, email text, visits int); INSERT INTO member VALUES (1, 'one', 0), (2, 'two', 0)"
@@ -150,6 +150,32 @@ def test_ddl_waits_only_if_it_could_break_the_rollback(w):
     undo(db, xid)
 
 
+def test_a_statement_that_is_under_way_during_a_rename_misses_no_later_lock(w):
+    db, service = prepare(w, MEMBER)
+    job, gate = impatient(db), db.direct()
+    gate.sql("SELECT pg_advisory_lock(1)")
+    job.sql("BEGIN; UPDATE member SET visits = 1 WHERE id = 2; UPDATE member SET visits = 2 WHERE id = 2")
+    slow = job.later(
+        "UPDATE member SET visits = visits + 10 WHERE id = (SELECT 1 FROM pg_advisory_xact_lock(1)); COMMIT"
+    )
+    await_lock_wait(db, slow)
+    renamed = db.direct().later("ALTER SCHEMA app RENAME TO club")
+    until(
+        "the rename ends or waits",
+        lambda: renamed.done() or db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "2",
+    )
+    # Either order is right, as long as the job does not overwrite the undecided row.
+    holding = threads.submit(
+        lambda: renamed.result() and hold(service, "UPDATE club.member SET visits = 5 WHERE id = 1")
+    )
+    if renamed.done():
+        holding.result()
+    gate.close()
+    slow.result()
+    undo(db, holding.result())
+    service.sql("DROP SCHEMA club CASCADE")
+
+
 def test_a_unique_index_is_guarded_during_its_build_and_after_a_failure(w):
     for ending in "built", "cancelled":
         db, service = prepare(w, MEMBER)
@@ -255,6 +281,8 @@ def test_a_validation_blocks_no_writer_and_misses_no_restored_row(w):
 
 def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
     rule = "CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT $1 > {}';"
+    nested = """CREATE FUNCTION lowest(int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN abs($1); END';
+        CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean RETURN $1 >= lowest(1)"""
     raising = """CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS
         $$ BEGIN IF $1 = -1 THEN RAISE 'too low'; END IF; RETURN $1 > 0; END $$"""
     for setup, migration in (
@@ -267,6 +295,10 @@ def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
         ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", raising),
         ("ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (fits(VALUE))", rule.format(0)),
         ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", rule.format(0)),
+        # VOLATILE is the default.
+        ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", raising.replace("IMMUTABLE", "")),
+        ("ALTER DOMAIN amount ADD CONSTRAINT rule CHECK (fits(VALUE))", rule.format(0).replace("IMMUTABLE", "")),
+        ("ALTER TABLE bill ADD CONSTRAINT rule CHECK (fits(n))", nested),
     ):
         db, service = prepare(
             w,
@@ -293,6 +325,27 @@ def test_an_old_row_passes_a_check_that_was_never_proven_for_it(w):
         )
         if before:
             check_equal("the database", db.dump(), before)
+
+
+def test_an_old_row_does_not_pass_a_check_that_counts_other_rows(w):
+    for check_sql in "taken(room) < 1", "is_free(room)":
+        db, service = prepare(
+            w,
+            f"""CREATE TABLE booking (id int PRIMARY KEY, room int);
+            CREATE FUNCTION taken(int) RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM app.booking WHERE room = $1';
+            CREATE FUNCTION is_free(int) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RETURN app.TAKEN ($1) = 0; END';
+            ALTER TABLE booking ADD CONSTRAINT rule CHECK ({check_sql}); INSERT INTO booking VALUES (1, 7)""",
+        )
+        xid = hold(service, "DELETE FROM booking")
+        service.sql("INSERT INTO booking VALUES (2, 7)")
+        db.root.fails(f"SELECT treaty_at.undo('{xid}')", "23000", "nothing is undone", "rule")
+        service.sql("DELETE FROM booking")
+        undo(db, xid)
+        check_equal(
+            "the rows, and whether the check is valid",
+            service.sql("SELECT booking.*, convalidated FROM booking, pg_constraint WHERE conname = 'rule'"),
+            "1|7|t",
+        )
 
 
 def test_an_old_value_of_a_domain_stops_neither_an_index_nor_the_first_rollback(w):

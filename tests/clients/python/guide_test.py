@@ -74,6 +74,7 @@ class Guide(unittest.TestCase):
                 "tests.py",
                 "pools.py",
                 "api.py",
+                "tortoise_config.py",
                 "wallet.py",
                 "routes.py",
                 "order.py",

@@ -45,6 +45,7 @@ def example(name, scope):
         "http://wallet:8080": URL,
         "http://shop:8000": URL,
         "postgresql://shop@127.0.0.1:5433/shop": ENV["POSTGRESQL_PROXY_URL"],
+        "://shop@127.0.0.1:5432/shop": ENV["POSTGRESQL_DIRECT_URL"].removeprefix("postgresql"),
         "://shop@127.0.0.1:3307/shop": ENV["MYSQL_PROXY_URL"].removeprefix("mysql"),
     }.items():
         code = code.replace(shown, real)

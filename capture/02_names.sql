@@ -6,6 +6,7 @@
 --   treaty.branch    '' at first, then 'written', then 'sealed'. In a rollback it is 'undoing'
 --                    (restore()), or 'reverting' and a table's oid (revert_updates())
 --   treaty.internal  'true' while capture runs its own DDL
+--   treaty.large_images  in a rollback, where the large images are stored (map_large_images())
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.

@@ -10,6 +10,71 @@ RETURNS treaty_at.step LANGUAGE sql IMMUTABLE AS $$
              dirty)::treaty_at.step
 $$;
 
+-- Each sort and each array would copy a large image, so a step has only its digest. The setting
+-- treaty.large_images maps these digests to the transaction's rows of treaty_at.change.
+CREATE OR REPLACE FUNCTION treaty_at.is_large(image text) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT pg_catalog.octet_length(image) > 100000
+$$;
+
+-- No image starts with '#'.
+CREATE OR REPLACE FUNCTION treaty_at.digest(image text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN '#' || encode(sha256(convert_to(image, getdatabaseencoding())), 'hex');
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.map_large_images(me text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM set_config('treaty.large_images', jsonb_object_agg(
+    treaty_at.digest(v.image), jsonb_build_object('ctid', c.ctid, 'side', v.side))::text, true)
+  FROM treaty_at.change c,
+       LATERAL (VALUES ('old', c.old_image), ('new', c.new_image)) v (side, image)
+  WHERE c.xid = me AND treaty_at.is_large(v.image);
+END $$;
+
+-- The digest if the map has it, or else the image. Every image passes through here on its way into
+-- a step, so two steps have equal texts exactly if they stand for equal images.
+CREATE OR REPLACE FUNCTION treaty_at.abbreviate(image text) RETURNS text
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+  digest text;
+BEGIN
+  IF treaty_at.is_large(image) THEN
+    digest := treaty_at.digest(image);
+    IF nullif(current_setting('treaty.large_images', true), '')::jsonb ? digest THEN
+      RETURN digest;
+    END IF;
+  END IF;
+  RETURN image;
+END $$;
+
+-- Reverses abbreviate(), before an image is parsed or shown.
+CREATE OR REPLACE FUNCTION treaty_at.in_full(image text) RETURNS text
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  entry jsonb;
+BEGIN
+  IF NOT starts_with(image, '#') THEN
+    RETURN image;
+  END IF;
+  PERFORM treaty_at.require_phase_two();
+  entry := current_setting('treaty.large_images')::jsonb -> image;
+  SELECT CASE entry ->> 'side' WHEN 'old' THEN c.old_image ELSE c.new_image END INTO image
+  FROM treaty_at.change c WHERE c.ctid = (entry ->> 'ctid')::tid;
+  IF NOT FOUND THEN -- only images() can be overtaken by phase two
+    RAISE 'the transaction has ended while its images were read; try again'
+      USING ERRCODE = 'serialization_failure';
+  END IF;
+  RETURN image;
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.steps_in_full(steps treaty_at.step[])
+RETURNS SETOF treaty_at.step LANGUAGE sql STABLE AS $$
+  SELECT n, rel, changed, target_key, treaty_at.in_full(target),
+         expected_key, treaty_at.in_full(expected), place, treaty_at.in_full(found), dirty
+  FROM pg_catalog.unnest(steps)
+$$;
+
 -- The net effect of some changes, as steps in the order of the changes. Only the images that are
 -- gone and those that are new count, so the order in which triggers fired does not matter.
 --
@@ -70,15 +135,16 @@ END $$;
 
 -- The step that reverses one change.
 CREATE OR REPLACE FUNCTION treaty_at.as_step(c treaty_at.change) RETURNS treaty_at.step
-LANGUAGE sql IMMUTABLE AS $$
+LANGUAGE sql STABLE AS $$
   SELECT treaty_at.new_step(0, c.rel, c.changed, place => c.place,
-                            target_key => c.old_key, target => c.old_image,
-                            expected_key => c.new_key, expected => c.new_image)
+    target_key => c.old_key, target => treaty_at.abbreviate(c.old_image),
+    expected_key => c.new_key, expected => treaty_at.abbreviate(c.new_image))
 $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.steps_of(me text) RETURNS treaty_at.step[]
 LANGUAGE plpgsql AS $$
 BEGIN
+  PERFORM treaty_at.map_large_images(me);
   RETURN treaty_at.net(ARRAY(SELECT treaty_at.as_step(c) FROM treaty_at.change c
                              WHERE c.xid = me AND num_nonnulls(c.old_image, c.new_image) > 0));
 END $$;
@@ -103,7 +169,9 @@ BEGIN
   -- rows. A pair is certain if one change has both images, or if the table has no other target.
   mispaired := ARRAY(
     WITH rekeyed AS (
-      SELECT rel, coalesce(new_key, '') AS key, old_image, new_image FROM treaty_at.change
+      SELECT rel, coalesce(new_key, '') AS key, treaty_at.abbreviate(old_image) AS old_image,
+             treaty_at.abbreviate(new_image) AS new_image
+      FROM treaty_at.change
       WHERE xid = me AND num_nonnulls(old_image, new_image) = 2 AND (new_key = old_key) IS NOT TRUE
     ), guessed AS (
       SELECT rel, target, expected FROM unnest(steps)
@@ -121,7 +189,8 @@ RETURNS TABLE (n int, place tid, image text) LANGUAGE plpgsql AS $$
 DECLARE
   by_key CONSTANT text := $sql$
     SELECT s.n, hit.*
-    FROM (SELECT n, coalesce(expected, target)::{table} AS r FROM pg_catalog.unnest($1) OFFSET 0) s,
+    FROM (SELECT n, (SELECT treaty_at.in_full(coalesce(expected, target))::{table}) AS r
+          FROM pg_catalog.unnest($1) OFFSET 0) s,
          LATERAL (SELECT t.ctid, {image} FROM ONLY {table} t WHERE {same_key}
                   LIMIT 1 FOR NO KEY UPDATE) hit$sql$;
   by_place CONSTANT text := $sql$
@@ -130,7 +199,8 @@ DECLARE
   by_image CONSTANT text := $sql$
     SELECT 0, t.ctid, {image} FROM ONLY {table} t
     WHERE {image} IN (SELECT expected FROM pg_catalog.unnest($1)) FOR NO KEY UPDATE OF t$sql$;
-  image_sql text := format('treaty_at.image(%s) COLLATE "C"', treaty_at.row_sql(rel, 't'));
+  image_sql text := format('treaty_at.abbreviate(treaty_at.image(%s)) COLLATE "C"',
+                           treaty_at.row_sql(rel, 't'));
   same_key text;
   template text;
   statement text;

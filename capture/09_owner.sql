@@ -69,7 +69,7 @@ END $$;
 -- and a text, and pads those that its caller does not need.
 --
 -- The statements parse images in a subquery with OFFSET 0, or the planner would repeat the cast for
--- each column.
+-- each column. Around the cast, a further subquery frees the parser's copies of a large value.
 CREATE OR REPLACE FUNCTION treaty_at.as_owner(rel regclass, statement text, steps treaty_at.step[])
 RETURNS TABLE (n int, place tid, image text)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

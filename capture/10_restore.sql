@@ -42,12 +42,12 @@ DECLARE
     WHERE t.ctid = s.place$sql$;
   update_rows CONSTANT text := $sql$
     UPDATE ONLY {table} t SET {assignments}
-    FROM (SELECT place, target::{table} AS r FROM pg_catalog.unnest($1)
+    FROM (SELECT place, (SELECT treaty_at.in_full(target)::{table}) AS r FROM pg_catalog.unnest($1)
           WHERE rel = {oid}::oid AND target IS NOT NULL AND place IS NOT NULL OFFSET 0) s
     WHERE t.ctid = s.place$sql$;
   insert_rows CONSTANT text := $sql$
     INSERT INTO {table} {columns} SELECT {values}
-    FROM (SELECT target::{table} AS r FROM pg_catalog.unnest($1)
+    FROM (SELECT (SELECT treaty_at.in_full(target)::{table}) AS r FROM pg_catalog.unnest($1)
           WHERE rel = {oid}::oid AND target IS NOT NULL AND place IS NULL OFFSET 0) s$sql$;
   rel regclass;
   columns name[];

@@ -13,7 +13,6 @@ END $$;
 
 -- Writes the old image to each row that is still in its place, and equals its new image byte for
 -- byte. Returns how many rows then equal their old image, or 0 if any other row was updated too.
--- Each image is parsed in a subquery of its own, which frees the parser's copies of a large value.
 CREATE OR REPLACE FUNCTION treaty_at.revert_table(me text, rel regclass) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE

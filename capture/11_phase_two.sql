@@ -115,7 +115,7 @@ CREATE OR REPLACE FUNCTION treaty_at.images(me text) RETURNS SETOF treaty_at.ste
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
-  RETURN QUERY SELECT * FROM unnest(treaty_at.steps_of(me));
+  RETURN QUERY SELECT * FROM treaty_at.steps_in_full(treaty_at.steps_of(me));
 END $$;
 
 -- Lets the guard tell waiting writers that the rollback needs an operator.

@@ -7,7 +7,8 @@ RETURNS TABLE (n int, key text, image text) LANGUAGE plpgsql AS $$
 DECLARE
   template CONSTANT text := $sql$
     SELECT s.n, NULL::tid, treaty_at.image({output})
-    FROM (SELECT n, target::{table} AS target, found::{table} AS found
+    FROM (SELECT n, (SELECT treaty_at.in_full(target)::{table}) AS target,
+                 (SELECT treaty_at.in_full(found)::{table}) AS found
           FROM pg_catalog.unnest($1) OFFSET 0) s,
          LATERAL (SELECT {columns}) r$sql$;
   t record;
@@ -29,7 +30,7 @@ BEGIN
       'output', format('ROW(%s)', treaty_at.list_sql('r', treaty_at.key_columns(t.rel))));
     images_sql := treaty_at.fill(template, 'table', t.rel::text, 'columns', columns,
       'output', treaty_at.row_sql(t.rel, 'r'));
-    RETURN QUERY SELECT k.n, nullif(k.image, '()'), r.image
+    RETURN QUERY SELECT k.n, nullif(k.image, '()'), treaty_at.abbreviate(r.image)
     FROM treaty_at.as_owner(t.rel, keys_sql, t.own) k
     JOIN treaty_at.as_owner(t.rel, images_sql, t.own) r ON r.n = k.n;
   END LOOP;
@@ -208,5 +209,5 @@ BEGIN
   END IF;
   PERFORM set_config('lock_timeout', callers_timeout, true);
   PERFORM treaty_at.set_internal(false);
-  RETURN QUERY SELECT * FROM unnest(steps);
+  RETURN QUERY SELECT * FROM treaty_at.steps_in_full(steps);
 END $$;

@@ -110,9 +110,11 @@ BEGIN
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems,
+    -- These compute a text from their argument.
+    treaty_at.is_large, treaty_at.digest, treaty_at.abbreviate,
     -- Each of these reaches require_phase_two() before it does anything.
     treaty_at.release, treaty_at.release_many, treaty_at.undo, treaty_at.updates_of,
-    treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images,
+    treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images, treaty_at.in_full,
     treaty_at.publish, treaty_at.pause, treaty_at.drain_blockers,
     treaty_at.wait_counts, treaty_at.waiters
   TO PUBLIC;

@@ -33,6 +33,12 @@ WRITES = [
     ("10,000 inserted rows", "INSERT INTO request SELECT generate_series(1, 10000)", 3),
     ("An updated row with a 4 MB value", "UPDATE file SET seen = true WHERE mb = 4", 1),
     ("An updated row with a 16 MB value", "UPDATE file SET seen = true WHERE mb = 16", 1),
+    (
+        "The same, and one inserted row",
+        "UPDATE file SET seen = true WHERE mb = 16; INSERT INTO request VALUES (1)",
+        1,
+    ),
+    ("An inserted row with a 16 MB value", "INSERT INTO file SELECT 0, content FROM file WHERE mb = 16", 1),
     ("A deleted row with a 16 MB value", "DELETE FROM file WHERE mb = 16", 1),
 ]
 

@@ -103,6 +103,54 @@ def test_shifted_unique_values_come_back_under_a_restricting_key(w):
     check_equal("the database", db.dump(), before)
 
 
+LARGE = """CREATE TABLE file (id int PRIMARY KEY, name text UNIQUE, body text, version int);
+    CREATE TABLE copy (file int REFERENCES file ON UPDATE CASCADE ON DELETE CASCADE, body text);
+    INSERT INTO file SELECT n, n, repeat('é' || n, 50000), 1 FROM generate_series(1, 2) n;
+    INSERT INTO copy SELECT id, body FROM file, generate_series(1, 2)"""
+
+
+def test_large_images_are_restored_from_their_digests(w):
+    for managed in False, True:
+        db, service = prepare(w, LARGE, managed)
+        before = db.dump()
+        for write in (
+            "UPDATE file SET body = body || 'x'; UPDATE file SET body = body || 'y' WHERE id = 1",
+            "INSERT INTO file SELECT 3, 3, body FROM file WHERE id = 1; DELETE FROM file WHERE id = 2",
+            "UPDATE file SET id = id + 10; UPDATE copy SET body = upper(body)",
+            "UPDATE file SET name = 'x' || name; UPDATE file SET name = 3 - id",
+        ):
+            xid = hold(service, write)
+            check_equal(
+                "whether the steps have only digests",
+                db.root.sql(
+                    f"SELECT max(length(concat(target, expected))) <= 130 FROM unnest(treaty_at.steps_of('{xid}'))"
+                ),
+                "t",
+            )
+            check_equal("the dirty rows", db.root.sql(f"SELECT n FROM treaty_at.undo('{xid}')"), "")
+            check(f"the database is as before {write}", (db.dump(), db.undecided()) == (before, 0))
+
+
+def test_an_operator_sees_large_images_in_full(w):
+    db = w.database(LARGE, "--version-columns", "file.version", serve=False)
+    row = "SELECT f::text FROM file f WHERE id = 1"
+    old = db.root.sql(row)
+    xid = hold(db.direct(), "UPDATE file SET body = body || 'x', version = 2")
+    new = db.root.sql(row)
+    db.root.sql("BEGIN; SET LOCAL treaty.bypass = on; UPDATE file SET body = body || 'y' WHERE id = 1; COMMIT")
+    for query, images in (
+        (f"SELECT target, expected FROM treaty_at.images('{xid}') WHERE target_key = '(1)'", [old, new]),
+        (f"SELECT target, expected, found FROM treaty_at.undo('{xid}') WHERE dirty", [old, new, db.root.sql(row)]),
+    ):
+        check(query, db.root.sql(query).split("|") == images)
+    check_equal("the dirty rows", db.root.sql(f"SELECT treaty_at.overrule('{xid}', false, true)"), "0")
+    check_equal(
+        "the rows",
+        db.root.sql("SELECT id, body = repeat('é' || id, 50000), version FROM file ORDER BY id"),
+        "1|t|3\n2|t|3",
+    )
+
+
 def test_an_image_ignores_the_settings_of_the_session(w):
     db, service = prepare(
         w, "CREATE TABLE event (id int PRIMARY KEY, at timestamptz); INSERT INTO event VALUES (1, '2020-01-02 03:04Z')"
@@ -126,7 +174,7 @@ def test_only_phase_two_may_use_the_short_undo(w):
         "SET search_path = app; SELECT set_config('treaty.branch', 'reverting ' || 'account'::regclass::oid, true);"
         + DEBIT,
     )
-    for call in f"updates_of('{xid}', 'account')", f"release_many('{{{xid}}}')":
+    for call in f"updates_of('{xid}', 'account')", f"release_many('{{{xid}}}')", "in_full('#')":
         web.fails("SELECT treaty_at." + call, "42501")
     db.root.sql(f"SELECT treaty_at.undo('{xid}')")
     check_equal("the balances", service.sql("SELECT sum(balance) FROM account"), "200")

@@ -79,6 +79,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   has_bystander boolean;
   has_writer boolean;
+  reasons record;
 BEGIN
   IF treaty_at.take_seal_lock_soon(me, shared) THEN
     RETURN;
@@ -97,6 +98,17 @@ BEGIN
   FROM rival;
 
   IF has_bystander IS NOT TRUE THEN
+    -- The rollback may need a row of this late branch. A deadlock's error would make clients retry.
+    WHILE shared LOOP
+      reasons := treaty_at.reasons_to_give_way(me, any_session => false);
+      EXIT WHEN NOT reasons.holder_rolls_back;
+      IF reasons.blocks_holder THEN
+        RAISE 'the global transaction % is rolling back, as after its timeout, so this local'
+          ' transaction cannot commit (see "treaty tx show %")', me, me
+          USING ERRCODE = 'invalid_transaction_state';
+      END IF;
+      EXIT WHEN treaty_at.take_seal_lock_soon(me, shared);
+    END LOOP;
     PERFORM treaty_at.take_seal_lock(me, shared);
   ELSIF has_writer THEN
     RAISE 'another local transaction of % has not ended; try again', me

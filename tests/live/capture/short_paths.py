@@ -90,6 +90,18 @@ def test_a_dirty_row_stops_the_undo_and_its_repair_checks_foreign_keys(w):
     db.root.sql(f"ROLLBACK; SELECT treaty_at.release('{xid}')")
 
 
+def test_a_late_branch_that_blocks_its_rollback_is_told_so(w):
+    db, service = prepare(w, ACCOUNT)
+    before, xid = db.dump(), hold(service, DEBIT)
+    service.sql(f"BEGIN; SELECT treaty_at.enter('{xid}'); {DEBIT}")
+    agent = db.admin()
+    undone = agent.later(f"SELECT n FROM treaty_at.undo('{xid}')")
+    until("the rollback waits for the row", lambda: db.root.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    service.fails(f"SELECT treaty_at.close_branch('{xid}', 10, 10, true)", "25000", xid, "is rolling back")
+    service.sql("ROLLBACK")
+    check_equal("the rollback and the database", (undone.result().error, db.dump()), (None, before))
+
+
 def test_shifted_unique_values_come_back_under_a_restricting_key(w):
     """Of restore()'s methods, only `row by row` can do this."""
     db, service = prepare(

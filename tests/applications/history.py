@@ -9,15 +9,17 @@ import json
 import logging.handlers
 import os
 import random
+import re
 import subprocess
 import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from typing import Any
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import IO, Any
 
 import django
 import psycopg
@@ -25,9 +27,10 @@ import treaty
 import treaty.psycopg
 from direct_world import Direct
 from django.conf import settings
+from django.core.management import call_command
 from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
-from world import World, output, until
+from world import ROOT, World, output, until
 
 WORKERS, ACCOUNTS, FIRST_ORDER = 16, 40, 1_000_000
 APPS = [
@@ -139,31 +142,16 @@ class Shop:
         assert not self.db.admin("SELECT xid FROM treaty_at.change")
 
 
-@contextmanager
-def drained(db: Direct) -> Iterator[None]:
-    """The body runs as the drain's command would. Starting Django for each migration would take most of the time."""
-    with subprocess.Popen(
-        [
-            db.build + "/bin/treaty",
-            "at",
-            "drain",
-            db.url("agent"),
-            "--timeout",
-            "90s",
-            "--",
-            "sh",
-            "-c",
-            "echo started; cat",
-        ],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as drain:
-        assert drain.stdout and drain.stdout.readline() == "started\n"
-        yield
-        complaints, _ = drain.communicate()
-    assert drain.returncode == 0 and not complaints, complaints
+def recipe(db: Direct, complaints: IO[bytes]) -> Any:
+    """The manual's command, with this test's database and a longer timeout."""
+    page = Path(ROOT, "docs/operate/migrations.md").read_text()
+    (code,) = re.findall(r"/drained_migrate.py\n(.*?)```", page, re.DOTALL)
+    code = code.replace('"treaty"', repr(db.build + "/bin/treaty"))
+    code = code.replace('"@shop-agent.dsn"', f'"{db.url("agent")}", "--timeout", "90s"')
+    scope: dict[str, Any] = {}
+    exec(code, scope)
+    scope["Popen"] = partial(subprocess.Popen, stderr=complaints)
+    return scope["Command"]
 
 
 def main(build: str) -> None:
@@ -195,10 +183,9 @@ def main(build: str) -> None:
     logging.getLogger("treaty").addHandler(warnings := logging.handlers.BufferingHandler(1_000_000))
     executor = MigrationExecutor(connection)
     plan = [migration for migration, _ in executor.migration_plan(executor.loader.graph.leaf_nodes())]
-    state = executor.loader.project_state([])
     shop, n_busy = Shop(db), 0
 
-    with ThreadPoolExecutor(WORKERS) as pool:
+    with ThreadPoolExecutor(WORKERS) as pool, open(world.folder + "/drain.log", "wb") as complaints:
         workers = [pool.submit(shop.work, seed) for seed in range(WORKERS)]
 
         def await_orders() -> None:
@@ -211,15 +198,22 @@ def main(build: str) -> None:
                 ),
             )
 
-        try:
-            for migration in plan:
-                await_orders()
-                n_busy += bool(db.admin("SELECT 1 FROM treaty_at.change LIMIT 1"))
-                began = time.monotonic()
-                with drained(db):
-                    state = executor.apply_migration(state, migration)
+        class Observed(recipe(db, complaints)):
+            def migration_progress_callback(self, action: str, migration: Any = None, fake: bool = False) -> None:
+                nonlocal n_busy
+                if action == "apply_start":
+                    await_orders()
+                    n_busy += bool(db.admin("SELECT 1 FROM treaty_at.change LIMIT 1"))
+                    self.began = time.monotonic()
+                elif action == "apply_success":
                     shop.notice_tables()
-                print(f"{migration}: paused for {time.monotonic() - began:.2f} s", flush=True)
+                super().migration_progress_callback(action, migration, fake)
+                if action == "apply_success":
+                    assert self.drain.returncode == 0 and not complaints.tell(), Path(complaints.name).read_text()
+                    print(f"{migration}: paused for {time.monotonic() - self.began:.2f} s", flush=True)
+
+        try:
+            call_command(Observed(), verbosity=0)
             await_orders()
         finally:
             shop.stopping.set()

@@ -152,6 +152,8 @@ BEGIN
   advice := treaty_at.missing_agent();
   IF advice = '' AND me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
     advice := '; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection';
+  ELSIF me = '' AND need IS NOT NULL AND clock_timestamp() > deadline THEN -- a row's write
+    advice := advice || '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
   END IF;
   RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%',
     rel, holder, why, advice

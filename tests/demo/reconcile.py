@@ -2,7 +2,7 @@
 """The reconciliation of the flash sale finds each planted discrepancy, and the
 demo fails when check-backs are answered without the barrier's fence.
 
-  reconcile.py DEMO BUILD
+  reconcile.py DEMO BUILD [CASE…]
 """
 
 import contextlib
@@ -16,6 +16,8 @@ import unittest
 
 DEMO, BUILD = sys.argv[1:3]
 sys.path.insert(0, os.path.join(os.path.dirname(DEMO), "demo_lib"))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../live/script"))
+from fixture import run_unittests  # noqa: E402
 from sale import SaleStack  # noqa: E402
 from sale_scenarios import Sale  # noqa: E402
 
@@ -147,4 +149,4 @@ class NaiveCheck(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1] + sys.argv[3:], warnings="ignore")
+    run_unittests(sys.argv[3:], warnings="ignore")

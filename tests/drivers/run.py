@@ -154,8 +154,9 @@ def attempt(server, client):
 def main(build, *words):
     check_page()
     names = set(words) - set(SERVERS)
-    if names - {name for c in CLIENTS for name in (c.name, c.language)}:
-        sys.exit(__doc__)
+    known = {name for c in CLIENTS for name in (c.name, c.language)}
+    if names - known:
+        sys.exit("\n  ".join([f"{__doc__}\nThe names are:", *SERVERS, *sorted(known)]))
     clients = [c for c in CLIENTS if not names or names & {c.name, c.language}]
     for language in sorted({client.language for client in clients}):
         (OUT / language).mkdir(parents=True, exist_ok=True)

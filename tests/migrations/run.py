@@ -21,7 +21,7 @@ sys.dont_write_bytecode = True
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/live/script"))
-from fixture import check, check_equal, output  # noqa: E402
+from fixture import check, check_equal, output, select_cases  # noqa: E402
 from proxy_world import ProxyWorld, with_port  # noqa: E402
 
 OUT = ROOT / "build/migrations"
@@ -159,14 +159,13 @@ def survives(migrate):
     return kept
 
 
+chosen = select_cases((alembic, drizzle, prisma, rails), sys.argv[2:])
 install()
 build, numbers = Path(sys.argv[1]).resolve(), itertools.count(1)
 w = ProxyWorld(
     str(ROOT), *(str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy")), ["postgresql"]
 )
-for tool in alembic, drizzle, prisma, rails:
-    if sys.argv[2:] and tool.__name__ not in sys.argv[2:]:
-        continue
+for tool in chosen:
     recipe = re.search(rf"### {tool.__name__}\n.*?```\w+\n(.*?)```", PAGE, re.S | re.I)[1]
     check(f"{tool.__name__} needs the recipe", not survives(lambda folder, dsn, tool=tool: tool(folder, dsn, "")))
     check(

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""lint_test.py SOURCE BUILD LANGUAGE: in a small tree of its own, each linter
+"""lint_test.py SOURCE BUILD LANGUAGE [CASE…]: in a small tree of its own, each linter
 must report a bad new file, pass a good one and leave a listed one alone."""
 
 import contextlib
@@ -13,6 +13,9 @@ import unittest
 
 import lint
 import tidy
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../live/script"))
+from fixture import run_unittests  # noqa: E402
 
 SOURCE, BUILD, LANGUAGE = sys.argv[1:4]
 ESLINT_CONFIG = "tc/console/eslint.config.js"
@@ -170,4 +173,4 @@ class Notices(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1])
+    run_unittests(sys.argv[4:])

@@ -2,9 +2,13 @@
 """A check that notices nothing is worse than none: each rule is shown a
 breach, and something innocent that looks like one."""
 import os
+import sys
 import unittest
 
 import tidy
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../live/script"))
+from fixture import run_unittests  # noqa: E402
 
 
 def what(found):
@@ -105,4 +109,4 @@ class Notices(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main()
+    run_unittests(sys.argv[1:])

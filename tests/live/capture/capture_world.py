@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
-from fixture import check, check_equal, fetch, output, until  # noqa: E402
+from fixture import check, check_equal, fetch, output, select_cases, until  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [
@@ -236,9 +236,12 @@ class CaptureWorld(ProxyWorld):
 
 
 def main(tests):
-    """Runs the functions named test_…, or those that contain a further argument."""
-    w = CaptureWorld(*sys.argv[1:5])
-    for name, test in list(tests.items()):
-        if name.startswith("test_") and (not sys.argv[5:] or any(word in name for word in sys.argv[5:])):
+    """Runs the functions named test_…, or those that the further arguments select."""
+    # A script may divide its tests among several calls, so a word may match in another one.
+    names = [name for name in vars(sys.modules["__main__"]) | tests if name.startswith("test_")]
+    wanted = select_cases(names, sys.argv[5:])
+    if chosen := {name: test for name, test in tests.items() if name in wanted}:
+        w = CaptureWorld(*sys.argv[1:5])
+        for name, test in chosen.items():
             print(name, flush=True)
             test(w)

@@ -214,6 +214,7 @@ def cases(mode):
 def run(w, mode):
     words = [word for word in os.environ.get("ONLY", "").split(",") if word]
     chosen = [case for case in cases(mode) if all(word in case for word in words)]
+    check("ONLY matches a case", chosen, *sorted({str(word) for case in cases(mode) for word in case}))
     if 0 < (count := int(os.environ.get("COUNT", "60"))) < len(chosen):
         chosen = [case for case in chosen if case[:4] in ALWAYS] + random.Random(
             int(os.environ.get("SEED", "1"))

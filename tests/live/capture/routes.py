@@ -3,7 +3,7 @@
 
 Each case runs with the replica role and, under a managed admin, without it.
 usage: routes.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
-CASE selects cases by a part of their name.
+ONLY=TEXT keeps the routes whose names contain the text.
 """
 
 import os
@@ -295,8 +295,10 @@ def rows_of(dump):
 
 
 def test_every_route_is_undone(w):
+    only = os.environ.get("ONLY", "")
+    check("ONLY matches a route", any(only in name for name in CASES), *CASES)
     for name, (schema, statements, *since) in CASES.items():
-        if since and w.version < since[0] or os.environ.get("CASE", "") not in name:
+        if since and w.version < since[0] or only not in name:
             continue
         print(" ", name, flush=True)
         twin = w.database(schema, install=False, serve=False)

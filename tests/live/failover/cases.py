@@ -1,8 +1,7 @@
-"""cases.py SOURCE BUILD_DIR KIND…: rollbacks reach the database that was written.
+"""cases.py SOURCE BUILD_DIR KIND… [CASE…]: rollbacks reach the database that was written.
 
 KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server. With
 OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
-ONLY=NAME,… selects among GROUPS.
 """
 
 import atexit
@@ -35,7 +34,7 @@ from fleet import (
     tc,
     until,
 )
-from fixture import Treatyd, free_port
+from fixture import Treatyd, free_port, select_cases
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
@@ -673,14 +672,16 @@ def run(kind: str, cases: Callable[[Server], None]) -> None:
 
 
 # The cases mostly wait for servers, so each group has its own and all run at once.
-GROUPS = [
-    group
-    for group in (copies, failovers, lookalikes, logins, a_fenced_primary_gets_no_phase_two)
-    if group.__name__ in os.environ.get("ONLY", group.__name__)
-]
+GROUPS = [copies, failovers, lookalikes, logins, a_fenced_primary_gets_no_phase_two]
+KINDS = [word for word in sys.argv[3:] if word in ("postgresql", "mariadb")]
+ON_SQLITE = [another_sqlite_file_at_the_same_path_is_no_answer] if "sqlite" in sys.argv[3:] else []
+check("a KIND is given", KINDS or ON_SQLITE, __doc__)
+chosen = select_cases(
+    (GROUPS if KINDS else []) + ON_SQLITE, [word for word in sys.argv[3:] if word not in (*KINDS, "sqlite")]
+)
 with ThreadPoolExecutor(len(GROUPS) * len(sys.argv[3:])) as pool:
-    runs = [pool.submit(run, kind, group) for kind in sys.argv[3:] if kind != "sqlite" for group in GROUPS]
-    if "sqlite" in sys.argv[3:]:
+    runs = [pool.submit(run, kind, group) for kind in KINDS for group in GROUPS if group in chosen]
+    if another_sqlite_file_at_the_same_path_is_no_answer in chosen:
         another_sqlite_file_at_the_same_path_is_no_answer()
     for finished in runs:
         finished.result()

@@ -15,7 +15,7 @@ import threading
 import time
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../script"))
-from fixture import Process, Treatyd, check, free_port, until  # noqa: E402
+from fixture import Process, Treatyd, check, free_port, select_cases, until  # noqa: E402
 
 __all__ = ["check", "free_port", "until"]
 
@@ -242,9 +242,7 @@ class World:
 
 def main(cases):
     """Arguments: the build folder, and the names of cases."""
-    for case in cases:
-        if sys.argv[2:] and case.__name__ not in sys.argv[2:]:
-            continue
+    for case in select_cases(cases, sys.argv[2:]):
         world, failed, began = World(sys.argv[1]), True, time.monotonic()
         try:
             world.start()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The barrier for Redis, on a real server and a real cluster.
 
-usage: barrier_redis.py SOURCE_DIR
+usage: barrier_redis.py SOURCE_DIR [CASE…]
 
 The oracle is the SQL barrier as docs/reference/barrier.md describes it: its table
 in SQLite, and its algorithm.
@@ -17,7 +17,7 @@ import sys
 import tempfile
 import unittest
 
-from fixture import free_port, until
+from fixture import free_port, run_unittests, until
 
 SOURCE = sys.argv[1]
 WEEK = 604800
@@ -453,4 +453,4 @@ class Cluster(Case):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1] + sys.argv[2:])
+    run_unittests(sys.argv[2:])

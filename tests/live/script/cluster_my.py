@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A cluster on MariaDB never writes to a replica, waits out errors, and says why.
 
-usage: cluster_my.py SOURCE_DIR TREATYD TREATY
+usage: cluster_my.py SOURCE_DIR TREATYD TREATY [CASE…]
 
 With SERVERS_MARIADB=mysql it runs on MySQL instead.
 """
@@ -9,6 +9,7 @@ With SERVERS_MARIADB=mysql it runs on MySQL instead.
 import os
 import signal
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -229,4 +230,5 @@ run(
     a_missing_replica_is_waited_for,
     commits_of_an_application_prevent_no_failover,
     a_switchover_and_a_failover_are_followed,
+    words=sys.argv[4:],
 )

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A cluster on PostgreSQL waits out its database's troubles, and says why.
 
-usage: cluster_pg.py SOURCE_DIR TREATYD TREATY TROUBLE_LIBRARY
+usage: cluster_pg.py SOURCE_DIR TREATYD TREATY TROUBLE_LIBRARY [CASE…]
 """
 
 import atexit
@@ -221,4 +221,5 @@ run(
     lost_batches_are_remembered_by_the_store,
     an_accepted_loss_stops_no_later_takeover,
     a_missing_replica_is_waited_for,
+    words=sys.argv[5:],
 )

@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 
-from fixture import Treatyd, World, check, output, until
+from fixture import Treatyd, World, check, output, select_cases, until
 
 source, treatyd, treaty = sys.argv[1:4]
 LEASE_S = 1
@@ -145,11 +145,9 @@ def check_replica_wait(members, read_epoch):
         check(node.name + " does not try to take over", node.runs() and "taking over" not in node.log_text()[start:])
 
 
-def run(*cases):
-    """Runs the cases in order; CASE=NAME in the environment picks one."""
-    for case in cases:
-        if os.environ.get("CASE", case.__name__) != case.__name__:
-            continue
+def run(*cases, words):
+    """Runs the cases that the words select, in order."""
+    for case in select_cases(cases, words):
         began = time.monotonic()
         try:
             case()

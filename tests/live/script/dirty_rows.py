@@ -12,7 +12,7 @@ import re
 import sys
 
 sys.dont_write_bytecode = True
-from fixture import check, check_equal, until  # noqa: E402
+from fixture import check, check_equal, select_cases, until  # noqa: E402
 from proxy_world import ProxyWorld, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -368,10 +368,10 @@ def test_a_replaced_column_is_not_taken_for_a_renamed_one(s):
     s.outside("ALTER TABLE plain RENAME COLUMN color TO title")
 
 
+tests = select_cases([test for name, test in globals().items() if name.startswith("test_")], sys.argv[5:])
 for shop in (Shop("postgresql"), Shop("mysql"), Shop("postgresql", captured=True)):
-    for name, test in list(globals().items()):
-        if name.startswith("test_") and (not sys.argv[5:] or any(word in name for word in sys.argv[5:])):
-            print(shop.kind, "under capture" * shop.captured, name, flush=True)
-            shop.fill()
-            test(shop)
+    for test in tests:
+        print(shop.kind, "under capture" * shop.captured, test.__name__, flush=True)
+        shop.fill()
+        test(shop)
     check_equal("the proxy's exit status", shop.proxy.stop(), 0)

@@ -1,4 +1,4 @@
-"""The fixtures that the Python tests share: checks, waits, child processes and treatyd.
+"""The fixtures that the Python tests share: case selection, checks, waits, child processes and treatyd.
 
 A failed check() or until() raises SystemExit. Child processes end with the test.
 World is a treatyd with a mock participant and the CLI's environment; Treatyd is the bare daemon.
@@ -11,7 +11,9 @@ import os
 import socket
 import ssl
 import subprocess
-from collections.abc import Mapping, Sequence
+import sys
+import unittest
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
@@ -34,12 +36,39 @@ __all__ = [
     "listens",
     "opener",
     "output",
+    "run_unittests",
+    "select_cases",
     "until",
 ]
 
 LIMIT_S = 90
 # The caller's own settings must not reach a coordinator or a service.
 ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
+
+
+def select_cases(cases: Iterable[Any], words: Sequence[str]) -> list[Any]:
+    """The cases that the words select, in order. CASE=WORD in the environment narrows them further.
+
+    A case is a function, a partial of one, or a name. A word selects the case of that name, or else
+    all whose names contain it. A word that selects nothing ends the test and lists the names.
+    """
+    named = [(case if isinstance(case, str) else getattr(case, "func", case).__name__, case) for case in cases]
+    for group in words, os.environ.get("CASE", "").split():
+        names, wanted = list(dict.fromkeys(name for name, _ in named)), set()
+        for word in group:
+            found = [word] if word in names else [name for name in names if word in name]
+            if not found:
+                sys.exit("\n  ".join([f'no case matches "{word}"; the cases are:', *names]))
+            wanted.update(found)
+        named = [(name, case) for name, case in named if name in wanted or not group]
+    return [case for _, case in named]
+
+
+def run_unittests(words: Sequence[str], **options: Any) -> None:
+    """unittest.main() on the tests of the main module that the words select."""
+    suites = unittest.defaultTestLoader.loadTestsFromModule(sys.modules["__main__"])
+    names = [test.id().removeprefix("__main__.") for suite in suites for test in suite]
+    unittest.main(argv=[sys.argv[0], *select_cases(names, words)], **options)
 
 
 def check_equal(what: str, got: object, expected: object) -> None:

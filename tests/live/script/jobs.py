@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Bulk jobs act on all that they counted, once each, also across a crash and a takeover.
 
-usage: jobs.py SOURCE_DIR TREATYD TREATY
+usage: jobs.py SOURCE_DIR TREATYD TREATY [CASE…]
 
-The oracle is each transaction's own status and history. CASE=NAME runs one case.
+The oracle is each transaction's own status and history.
 """
 
 import atexit
@@ -13,6 +13,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -355,4 +356,5 @@ run(
     old_jobs_are_dropped,
     a_job_survives_a_crash,
     a_job_survives_a_takeover,
+    words=sys.argv[4:],
 )

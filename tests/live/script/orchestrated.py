@@ -2,7 +2,7 @@
 """What an orchestrator needs: mounted secrets, a first start from secrets, scraping by
 any name, readiness of standbys, and a warning for misspelt variables.
 
-usage: orchestrated.py SOURCE_DIR TREATYD TREATY TREATY_PROXY
+usage: orchestrated.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
 """
 
 import atexit
@@ -270,4 +270,5 @@ run(
     only_misspelt_variables_are_reported,
     the_command_reaches_a_wildcard_listener,
     a_standby_is_ready_only_when_asked_for,
+    words=sys.argv[5:],
 )

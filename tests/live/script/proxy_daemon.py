@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import check, free_port, until  # noqa: E402
+from fixture import check, free_port, select_cases, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, client_command, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -375,7 +375,7 @@ def a_server_that_is_down_is_named():
     check("it stops while it retries", proxy.stop() == 0)
 
 
-for test in (
+CASES = (
     bad_settings_are_explained_without_secrets,
     phase_two_survives_kill_9_and_shows_no_password,
     limits_hold_and_are_counted,
@@ -386,7 +386,7 @@ for test in (
     a_stop_waits_for_open_transactions_only,
     a_server_that_is_down_is_named,
     it_starts_before_its_database_and_its_coordinator,
-):
-    if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:
-        print(test.__name__, flush=True)
-        test()
+)
+for test in select_cases(CASES, sys.argv[5:]):
+    print(test.__name__, flush=True)
+    test()

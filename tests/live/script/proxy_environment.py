@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import check, free_port, until  # noqa: E402
+from fixture import check, free_port, select_cases, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -293,13 +293,13 @@ def clients_and_phase_two_follow_a_postgresql_failover() -> None:
     check("the rollback reaches the new primary", balance(standby) == 100 and proxy.stop() == 0)
 
 
-for test in (
+CASES = (
     a_changed_password_is_reported_and_then_read,
     a_renewed_certificate_is_served,
     variables_stand_between_the_file_and_the_options,
     a_demoted_mariadb_gets_neither_rollbacks_nor_clients,
     clients_and_phase_two_follow_a_postgresql_failover,
-):
-    if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:
-        print(test.__name__, flush=True)
-        test()
+)
+for test in select_cases(CASES, sys.argv[5:]):
+    print(test.__name__, flush=True)
+    test()

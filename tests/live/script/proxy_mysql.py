@@ -22,7 +22,7 @@ from functools import partial, update_wrapper
 from itertools import product
 from urllib.parse import urlsplit
 
-from fixture import check, until
+from fixture import check, select_cases, until
 from mysql_wire import (
     COMPRESS,
     CURSOR_EXISTS,
@@ -953,11 +953,15 @@ LONG = [large_messages_pass_and_stream]
 # It empties MySQL's authentication cache, without which Client cannot log in.
 LAST = [authentication_passes_with_tls_on_either_side]
 
-chosen = sys.argv[5:] or [case.__name__ for case in WITH_CAPABILITIES + ONCE + LAST]
+words = sys.argv[5:]
+chosen = select_cases(
+    WITH_CAPABILITIES + ONCE + (LONG if words or os.environ.get("CASE") else []) + LAST,
+    [] if words == ["all"] else words,
+)
 for case, arguments in [(case, [caps]) for case in WITH_CAPABILITIES for caps in (OLD, NEW)] + [
     (case, []) for case in ONCE + LONG + LAST
 ]:
-    if case.__name__ in chosen or chosen == ["all"]:
+    if case in chosen:
         print(case.__name__, *map(hex, arguments), flush=True)
         reset_table()
         case(*arguments)

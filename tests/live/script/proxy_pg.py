@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 
-from fixture import check, until
+from fixture import check, select_cases, until
 from pg_wire import (
     FLUSH,
     SYNC,
@@ -813,7 +813,7 @@ def pgbench_is_undone():
     undone(xid, before)
 
 
-for case in (
+CASES = (
     dialogues_are_as_direct,
     bytes_pass_untouched,
     nothing_runs_unjudged,
@@ -828,7 +828,7 @@ for case in (
     a_failing_write_is_acknowledged_as_direct,
     a_migration_invalidates_a_prepared_result,
     authentication_and_tls,
-):
-    if case.__name__ in sys.argv[5:] or not sys.argv[5:]:
-        print(case.__name__, flush=True)
-        case()
+)
+for case in select_cases(CASES, sys.argv[5:]):
+    print(case.__name__, flush=True)
+    case()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """treatyd lists its Seata listener in a service registry.
 
-usage: registry.py SOURCE_DIR TREATYD TREATY CASE…
+usage: registry.py SOURCE_DIR TREATYD TREATY [CASE…]
 
 Redis, Consul and etcd are real servers; Nacos is fake_nacos.py. The cases run at the same
 time, because they mostly wait for the next renewal.
@@ -16,7 +16,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from fixture import check, free_port, until
+from fixture import check, free_port, select_cases, until
 from cluster_world import Node, Servers, folder, leader, nodes, output, source, treatyd, write_secret
 from fake_nacos import FakeNacos
 
@@ -437,7 +437,7 @@ CASES = {
 
 
 def main():
-    jobs = [job for case in sys.argv[4:] for job in CASES[case]]
+    jobs = [job for case in select_cases(CASES, sys.argv[4:]) for job in CASES[case]]
     try:
         with ThreadPoolExecutor(len(jobs)) as pool:
             for future in [pool.submit(job) for job in jobs]:

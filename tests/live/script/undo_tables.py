@@ -10,7 +10,7 @@ import sys
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import check, check_equal, until  # noqa: E402
+from fixture import check, check_equal, select_cases, until  # noqa: E402
 from proxy_world import KINDS, ProxyWorld, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -270,7 +270,6 @@ def test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose():
     shop.sql("SET GLOBAL read_only = OFF")
 
 
-for name, test in list(globals().items()):
-    if name.startswith("test_") and (not sys.argv[5:] or any(word in name for word in sys.argv[5:])):
-        print(name, flush=True)
-        test()
+for test in select_cases([test for name, test in globals().items() if name.startswith("test_")], sys.argv[5:]):
+    print(test.__name__, flush=True)
+    test()

@@ -33,7 +33,7 @@ only = sys.argv[4:]
 treatyd = build + "/tc/host/treatyd"
 agent = build + "/tests/live/seata_agent"
 sys.path.append(os.path.join(source, "tests/live/script"))
-from fixture import Treatyd, check_equal, free_port, until  # noqa: E402
+from fixture import Treatyd, check_equal, free_port, select_cases, until  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
@@ -685,6 +685,8 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
 
 def with_servers(play: Callable[[tuple[str, str, str], str, str], None], *kinds: str) -> None:
     """For each client and these databases, with the kind and the address."""
+    runs = [f"{kind} {client[1]}" for client in CLIENTS for kind in kinds]
+    chosen = select_cases(runs, [" ".join(only)] if only else [])
     with tempfile.TemporaryDirectory(prefix="treaty-seata-db-") as place:
         os.chmod(place, 0o755)
         with subprocess.Popen(
@@ -695,8 +697,7 @@ def with_servers(play: Callable[[tuple[str, str, str], str, str], None], *kinds:
                 lines = list(iter(servers.stdout.readline, "ready\n"))
                 for client in CLIENTS:
                     for kind, dsn in map(str.split, lines):
-                        wanted = kind, client[1]
-                        if kind in kinds and wanted[: len(only)] == tuple(only):
+                        if f"{kind} {client[1]}" in chosen:
                             play(client, kind, dsn)
             finally:
                 end_all()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Clients that are generated from the API's description work with a real treatyd.
 
-usage: clients.py TREATYD TREATY BUILD_DIR
+usage: clients.py TREATYD TREATY BUILD_DIR [CASE…]
 
 For Python, Go and TypeScript: generate a client from the document that treatyd
 serves, compile use.* with it, and run that. Each program commits a TCC
@@ -17,7 +17,7 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
 sys.path += [HERE + "/../script", HERE + "/../.."]
-from fixture import World, check  # noqa: E402
+from fixture import World, check, select_cases  # noqa: E402
 from python_env import python_env  # noqa: E402
 
 EXPECTED = """commit: Committed
@@ -121,7 +121,7 @@ with open(document, "w", encoding="utf-8") as f:
     json.dump(w.api("openapi.json"), f)
 with open(os.path.join(w.data, "token"), encoding="ascii") as f:
     token = f.read().strip()
-for generate in (python, go, typescript):
+for generate in select_cases((python, go, typescript), sys.argv[4:]):
     folder, command = generate()
     said = run(
         folder,

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""relay.py BUILD JARS: treaty-relay sends to a real RocketMQ broker with access control, and Java's consumer reads what arrived.
+"""relay.py BUILD JARS [CASE…]: treaty-relay sends to a real RocketMQ broker with access control, and Java's consumer reads what arrived.
 
 The jars (80 MB) are fetched by maven unless JARS has them. One of the broker's ports listens on every address, so the test moves into a
 network namespace of its own, which also makes fixed ports safe. The name server is a stand-in: see Peer.java."""
@@ -15,7 +15,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent / "script"))
-from fixture import Treatyd, listens, until  # noqa: E402
+from fixture import Treatyd, listens, select_cases, until  # noqa: E402
 
 until = partial(until, seconds=300)  # Java starts slowly
 BUILD, JARS = (Path(argument).resolve() for argument in sys.argv[1:3])
@@ -39,6 +39,7 @@ JAVA = [
 class World:
     def __init__(self, folder):
         self.dir, self.processes = Path(folder), []
+        self.forms = 0  # the messages that the topic "forms" must have
 
     def write(self, name, text):
         path = self.dir / name
@@ -168,6 +169,7 @@ def test_bytes_and_properties_arrive(w):
         headers={"tags": "paid", "city": '杭州 "west"'},
     )
     w.wait_delivered(xid)
+    w.forms += 1
     [message] = until("the message", lambda: w.read("forms"))
     assert base64.b64decode(message["body"]) == payload
     assert message["queue"] == message["java_queue"]
@@ -187,7 +189,7 @@ def test_refusals_name_their_cause(w):
     w.wait_error(w.send("wrong/forms", data=1), "signature")
     w.wait_error(w.send("mq/missing", data=1), "does not exist")
     assert [letter["xid"] for letter in w.tc.api("dead-letters")["dead_letters"]] == [large]
-    assert len(w.read("forms")) == 1
+    assert len(w.read("forms")) == w.forms
 
 
 def test_check_config_tries_the_keys(w):
@@ -206,7 +208,7 @@ def test_check_config_tries_the_keys(w):
     assert right.returncode == 0, right
     assert wrong.returncode != 0 and "signature" in wrong.stderr, wrong
     assert check("").returncode != 0
-    assert len(w.read("forms")) == 1
+    assert len(w.read("forms")) == w.forms
 
 
 def test_keys_keep_their_order_through_kills(w):
@@ -237,6 +239,13 @@ def test_keys_keep_their_order_through_kills(w):
 
 
 def main():
+    cases = (
+        test_bytes_and_properties_arrive,
+        test_refusals_name_their_cause,
+        test_check_config_tries_the_keys,
+        test_keys_keep_their_order_through_kills,
+    )
+    chosen = select_cases(cases, sys.argv[3:])
     if not os.environ.get("TREATY_IN_NAMESPACE"):
         if not (JARS / "done").exists():
             subprocess.run(
@@ -263,12 +272,7 @@ def main():
         world = World(folder)
         try:
             world.up()
-            for test in (
-                test_bytes_and_properties_arrive,
-                test_refusals_name_their_cause,
-                test_check_config_tries_the_keys,
-                test_keys_keep_their_order_through_kills,
-            ):
+            for test in chosen:
                 test(world)
                 print("ok", test.__name__, flush=True)
         except BaseException:

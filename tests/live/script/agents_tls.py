@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """tls:// between agents and treatyd.
 
-usage: agents_tls.py SOURCE TREATYD TREATY TREATY_PROXY TREATY_RELAY
+usage: agents_tls.py SOURCE TREATYD TREATY TREATY_PROXY TREATY_RELAY [CASE…]
 
 The agents are treaty-proxy and treaty-relay. OpenSSL makes the certificates, and
 checks the listener through Python's ssl module.
@@ -13,11 +13,12 @@ import socket
 import ssl
 import subprocess
 import sys
+from functools import partial
 
-from fixture import World, check, free_port, until
+from fixture import World, check, free_port, select_cases, until
 from proxy_world import ProxyWorld
 
-SOURCE, TREATYD, TREATY, PROXY, RELAY = sys.argv[1:]
+SOURCE, TREATYD, TREATY, PROXY, RELAY = sys.argv[1:6]
 SP_REP = b"\0SP\0\0\x31\0\0"
 ROWS = 5000
 
@@ -173,6 +174,7 @@ def unverified_peers_are_refused(address, plain):
 
 
 def certificates_change_without_a_restart(proxy, address):
+    says(proxy, "connected to the")
     connections = proxy.log().count("connected to the")
     issue_server("other")
     until("treatyd finds the new certificate", lambda: greeting("other") == SP_REP)
@@ -227,7 +229,6 @@ def main():
     issue_server("ca")
     issue("client", "ca", "extendedKeyUsage=clientAuth")
     issue("stranger", "other", "extendedKeyUsage=clientAuth")
-    wrong_settings_are_refused()
 
     plain, address = free_port(), f"tls://127.0.0.1:{w.tc.agents}"
     w.tc.stop()
@@ -243,11 +244,16 @@ def main():
         "ALTER TABLE item ADD PRIMARY KEY (id)",
     )
     proxy = start_proxy(address)
-    large_transactions_commit_and_roll_back(proxy)
-    the_relay_connects(address)
-    unverified_peers_are_refused(address, plain)
-    certificates_change_without_a_restart(proxy, address)
-    a_group_never_sends_an_agent_to_a_plain_address()
+    cases = (
+        wrong_settings_are_refused,
+        partial(large_transactions_commit_and_roll_back, proxy),
+        partial(the_relay_connects, address),
+        partial(unverified_peers_are_refused, address, plain),
+        partial(certificates_change_without_a_restart, proxy, address),
+        a_group_never_sends_an_agent_to_a_plain_address,
+    )
+    for case in select_cases(cases, sys.argv[6:]):
+        case()
 
 
 main()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Actions reach what was named, and lists and the audit log show what happened.
 
-usage: cli_select.py TREATYD TREATY
+usage: cli_select.py TREATYD TREATY [CASE…]
 
 With TREATY_STORE (see on_store.py) it runs on a remote store.
 """
@@ -18,9 +18,10 @@ import shutil
 import subprocess
 import sys
 import termios
+from functools import partial
 from typing import Any
 
-from fixture import World, check, until
+from fixture import World, check, select_cases, until
 
 PASSWORD = "only for this test run"
 w = World(*sys.argv[1:3])
@@ -521,23 +522,25 @@ def filters_find_active_and_completed_ones() -> None:
 
 
 w.start(*FLAGS)
-operator = log_in("ann", "operator")
-empty_and_repeated_filters_are_refused(operator)
-decisions_of_people_are_audited(operator)
-a_future_time_of_day_is_the_last_one()
-no_condition_is_dropped(operator)
-forced_ends_are_marked()
-a_terminal_leads_with_the_key()
-examples_are_valid_commands()
-filters_find_active_and_completed_ones()
-skipped_steps_and_abandoned_deliveries_are_marked()
-the_local_token_decides_nothing_unaudited()
-job_results_lead_with_the_key()
-operator = log_in("bea", "operator")
-a_key_with_several_spellings_is_refused(operator)
-for number in range(60):
-    a_bulk_action_reaches_one_spelling(operator, number)
-a_stale_skip_takes_no_other_step(operator, backward=False, recovers=False)
-a_stale_skip_takes_no_other_step(operator, backward=True, recovers=True)
+ann, bea = log_in("ann", "operator"), log_in("bea", "operator")
+CASES = (
+    partial(empty_and_repeated_filters_are_refused, ann),
+    partial(decisions_of_people_are_audited, ann),
+    a_future_time_of_day_is_the_last_one,
+    partial(no_condition_is_dropped, ann),
+    forced_ends_are_marked,
+    a_terminal_leads_with_the_key,
+    examples_are_valid_commands,
+    filters_find_active_and_completed_ones,
+    skipped_steps_and_abandoned_deliveries_are_marked,
+    the_local_token_decides_nothing_unaudited,
+    job_results_lead_with_the_key,
+    partial(a_key_with_several_spellings_is_refused, bea),
+    *(partial(a_bulk_action_reaches_one_spelling, bea, seed) for seed in range(60)),
+    partial(a_stale_skip_takes_no_other_step, bea, backward=False, recovers=False),
+    partial(a_stale_skip_takes_no_other_step, bea, backward=True, recovers=True),
+)
+for case in select_cases(CASES, sys.argv[3:]):
+    case()
 w.stop()
 shutil.rmtree(w.folder)

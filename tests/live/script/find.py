@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Business keys, search, filters and exports, as an operator uses them.
 
-usage: find.py TREATYD TREATY
+usage: find.py TREATYD TREATY [CASE…]
 
 The oracle is the test's own list of what it began. on_store.py runs it on a database.
 """
@@ -24,9 +24,9 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 sys.dont_write_bytecode = True
-from fixture import World, check, until  # noqa: E402
+from fixture import World, check, select_cases, until  # noqa: E402
 
-w = World(*sys.argv[1:])
+w = World(*sys.argv[1:3])
 RISKY = [
     "=1+1",
     "+1",
@@ -155,7 +155,8 @@ def keys_are_durable():
     until("a status in words", lambda: listed("--finished", "--status", "rolled back") == [gone])
     refused = w.treaty("tx", "list", "--status", "done")
     check("a wrong status lists the names", refused.returncode == 2 and "Committed" in refused.stderr, refused.stderr)
-    return xids
+    same("a completed one by its digits", w.good("find", "-q", plain[-15:]).split(), [plain])
+    same("a name", w.good("find", "-q", "CheckOut").split(), [plain])
 
 
 def programs_compare_exactly():
@@ -175,7 +176,7 @@ def programs_compare_exactly():
     same("a batch is exact", matched, [1, 0])
 
 
-def search_ranks(orders):
+def search_ranks():
     target = begin("plain")
     digits = target[-15:]  # fewer could also end an xid from before the restart
     keyed = [begin("k", "refund-" + digits) for _ in range(4)]
@@ -191,8 +192,6 @@ def search_ranks(orders):
         )
     for text in (target, f" {target}\u00a0", target.split(":")[-1]):
         same("an xid", [(t["xid"], t["matched"]) for t in walk("search", q=text)], [(target, "xid")])
-    same("a completed one by its digits", w.good("find", "-q", orders[0][-15:]).split(), orders[:1])
-    same("a name", w.good("find", "-q", "CheckOut").split(), orders[:1])
     check("a page that is not all says so", "more: add --after" in w.good("find", digits, "-n", 2))
     for i in range(30):
         w.decide(xid := begin("brief", f"brief-{i}"), "commit")
@@ -267,6 +266,7 @@ def read_csv(text):
 
 
 def cells_stay_text():
+    finish(begin("earlier"))  # the archive must reach back beyond --since
     xids = [begin("cells", key) for key in RISKY + HARMLESS + list(SPLIT)]
     since = w.api("transactions/" + xids[0])["began_at"]
     file = Path(w.folder, "out.csv")
@@ -368,12 +368,17 @@ def a_hidden_truncation_is_noticed():
 
 w.start()
 same("a new store", w.good("tx", "list", "--finished"), "no completed transactions\nthe archive is empty\n")
-order_xids = keys_are_durable()
-programs_compare_exactly()
-search_ranks(order_xids)
-times_select()
-audit_filters()
-cells_stay_text()
-exports_stream()
-a_hidden_truncation_is_noticed()
+CASES = (
+    keys_are_durable,
+    programs_compare_exactly,
+    search_ranks,
+    times_select,
+    audit_filters,
+    cells_stay_text,
+    exports_stream,
+    a_hidden_truncation_is_noticed,
+)
+for case in select_cases(CASES, sys.argv[3:]):
+    case()
+w.stop()
 shutil.rmtree(w.folder)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Clients of the HTTP door that are slow, wrong, greedy or gone.
 
-usage: http_abuse.py TREATYD
+usage: http_abuse.py TREATYD [CASE…]
 
 Each part does something to a real treatyd that it must not suffer from. After
 each, an ordinary request is answered at once; in the end nobody is connected,
@@ -18,6 +18,8 @@ import subprocess
 import sys
 import tempfile
 import time
+
+from fixture import select_cases
 
 treatyd = sys.argv[1]
 SEED, REQUEST_S, CONNECTIONS, STREAMS, DRAIN_S = 20261121, 5, 220, 100, 3
@@ -410,12 +412,15 @@ def streams(d):
 
 
 def main(where):
-    d = Treatyd(where)
     parts = (trickle, silent, oversized, chunked, smuggled, malformed,
              pipelined, half_closed, reset, deaf, crowd)
+    chosen = select_cases((*parts, streams, strangers), sys.argv[2:])
+    d = Treatyd(where)
     pipelined(d)  # what it needs once
     before = d.rss_kb()
     for part in parts:
+        if part not in chosen:
+            continue
         began = time.monotonic()
         part(d)
         if d.process.poll() is not None:
@@ -432,11 +437,14 @@ def main(where):
     check(d.metric("treaty_http_streams") == 0, "nobody listens")
     stats = json.loads(d.ask("/api/v1/stats").text)["core"]
     # Only the two well-formed requests of chunked() began a transaction.
-    check(stats["begun"] == 2, "%d transactions began" % stats["begun"])
+    check(stats["begun"] == (2 if chunked in chosen else 0),
+          "%d transactions began" % stats["begun"])
     grown = d.rss_kb() - before
     check(grown < 20000 or d.is_sanitized(), "it has grown by %d kB" % grown)
-    streams(d)
-    strangers(where)
+    if streams in chosen:
+        streams(d)
+    if strangers in chosen:
+        strangers(where)
     return 1 if wrong else 0
 
 

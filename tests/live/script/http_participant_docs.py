@@ -2,7 +2,7 @@
 """docs/guides/http-participants.md is true: its example works against a treatyd, and so
 do certificates.
 
-usage: http_participant_docs.py SOURCE_DIR TREATYD
+usage: http_participant_docs.py SOURCE_DIR TREATYD [CASE…]
 """
 import http.server
 import json
@@ -17,7 +17,9 @@ import time
 import urllib.error
 import urllib.request
 
-source, treatyd = sys.argv[1:]
+from fixture import select_cases
+
+source, treatyd = sys.argv[1:3]
 wrong = []
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -200,8 +202,8 @@ def certificates(folder):
 
 def main():
     with tempfile.TemporaryDirectory(prefix="treaty-docs-") as folder:
-        example(folder)
-        certificates(folder)
+        for case in select_cases((example, certificates), sys.argv[3:]):
+            case(folder)
     for line in wrong:
         print(line)
     return 1 if wrong else 0

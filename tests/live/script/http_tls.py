@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """https, mutual TLS, names and proxies, with a real treatyd.
 
-usage: http_tls.py TREATYD [TREATY]
+usage: http_tls.py TREATYD [TREATY [CASE…]]
 
 Certificates are made by openssl: of the server, of clients (right, of another
 CA, over, made for servers). Then what is to work does, and what is not to be
@@ -22,6 +22,8 @@ import sys
 import tempfile
 import time
 import warnings
+
+from fixture import select_cases
 
 warnings.simplefilter("ignore", DeprecationWarning)  # of old TLS
 treatyd = sys.argv[1]
@@ -308,7 +310,9 @@ def stream(d):
             break
         got += part
     check(b"event: changed" in got, "a stream over https: %r" % got[-200:])
-    return s
+    took = d.stop()  # the transaction is unfinished
+    check(took < 30, "stopping takes %.1f s" % took)
+    s.close()
 
 
 def reload(d):
@@ -451,8 +455,8 @@ def greed():
     d.stop()
 
 
-def mutual(ca, key):
-    flags = (*SERVER, "--http-tls-client-ca", ca)
+def mutual():
+    flags = (*SERVER, "--http-tls-client-ca", path("ca.pem"))
     d = Treatyd(*flags).wait_ready()
     check(status(d, context("alice")) == 200, "a client of the CA")
     is_refused(status(d, context()), "a client without certificate")
@@ -569,6 +573,9 @@ def starts():
 
 def main():
     global SERVER
+    shared = (https, versions, plaintext, stalls, origins, reload, stream)
+    apart = (sessions, knocks, greed, mutual, proxy)
+    chosen = select_cases((starts, *shared, *apart), sys.argv[3:])
     for ca in ("ca", "ca2", "other"):
         make_ca(ca)
     make_cert("server", "ca", "serverAuth")
@@ -582,19 +589,16 @@ def main():
               path("server.pem"), "--http-tls-key", path("server.key"),
               "--http-request-timeout", "5s", "--http-names",
               "tc.example  second.example")
-    starts()
+    if starts in chosen:
+        starts()
     d = Treatyd(*SERVER).wait_ready()
-    for test in (https, versions, plaintext, stalls, origins, reload):
-        test(d)
-    open_stream = stream(d)
-    took = d.stop()  # a transaction of stream()'s is unfinished
-    check(took < 30, "stopping takes %.1f s" % took)
-    open_stream.close()
-    sessions()
-    knocks()
-    greed()
-    mutual(path("ca.pem"), path("ca.key"))
-    proxy()
+    for test in shared:
+        if test in chosen:
+            test(d)
+    d.stop()
+    for test in apart:
+        if test in chosen:
+            test()
     return 1 if wrong else 0
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Logging in to a real treatyd, and where its secrets do not stand.
 
-usage: login.py TREATYD TREATY
+usage: login.py TREATYD TREATY [CASE…]
 
 The one-time password of the first start, sessions, tokens, guesses from many
 clients at a time, a restart; then everything that somebody else could read (the
@@ -21,9 +21,10 @@ import tempfile
 import threading
 import time
 
+from fixture import select_cases
 from free_port import free_port
 
-treatyd, treaty = sys.argv[1:]
+treatyd, treaty = sys.argv[1:3]
 PASSWORD, OTHER = "a password of some length", "another one of some length"
 wrong = []
 
@@ -363,34 +364,39 @@ def command(d):
     return once[1]
 
 
+def sessions_and_secrets(folder):
+    os.mkdir(folder)
+    d = Treatyd(folder)
+    d.start()
+    try:
+        once, session = first_login(d)
+        token = programs(d, session)
+        bobs = command(d)
+        key = d.as_local("POST", "/api/v1/applications/shop/keys", {})
+        guesses(d)
+        audited(d)
+        secrets = {
+            "password": PASSWORD, "one-time password": once, "bob's": bobs,
+            "token": token, "another password": OTHER,
+            "an application's": key[1]["secret"],
+            "cookie": session["Cookie"].partition("=")[2],
+            "csrf": session["X_Treaty_CSRF"], "guess": "guess 7"}
+        search(d, secrets)
+        restart(d, session, token, signal.SIGTERM)
+        restart(d, session, token, signal.SIGKILL)
+        search(d, secrets)
+        ended_sessions_stay_ended(d, session)
+        after_an_older_leader(d, session)
+        below_a_base_path(d)
+    finally:
+        d.stop(signal.SIGKILL)
+
+
 def main():
+    cases = (sessions_and_secrets, from_a_file, journal)
     with tempfile.TemporaryDirectory(prefix="treaty-login-") as folder:
-        d = Treatyd(folder)
-        d.start()
-        try:
-            once, session = first_login(d)
-            token = programs(d, session)
-            bobs = command(d)
-            key = d.as_local("POST", "/api/v1/applications/shop/keys", {})
-            guesses(d)
-            audited(d)
-            secrets = {
-                "password": PASSWORD, "one-time password": once, "bob's": bobs,
-                "token": token, "another password": OTHER,
-                "an application's": key[1]["secret"],
-                "cookie": session["Cookie"].partition("=")[2],
-                "csrf": session["X_Treaty_CSRF"], "guess": "guess 7"}
-            search(d, secrets)
-            restart(d, session, token, signal.SIGTERM)
-            restart(d, session, token, signal.SIGKILL)
-            search(d, secrets)
-            ended_sessions_stay_ended(d, session)
-            after_an_older_leader(d, session)
-            below_a_base_path(d)
-        finally:
-            d.stop(signal.SIGKILL)
-        from_a_file(os.path.join(folder, "file"))
-        journal(os.path.join(folder, "journal"))
+        for case in select_cases(cases, sys.argv[3:]):
+            case(os.path.join(folder, case.__name__))
     for line in wrong:
         print(line)
     return 1 if wrong else 0

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What treatyd answers is what docs/openapi.json says.
 
-usage: openapi.py SOURCE_DIR TREATYD
+usage: openapi.py SOURCE_DIR TREATYD [CASE…]
 
 Transactions of every mode are brought into every state that can be reached
 without a database; each operation is called well and badly. Of every answer
@@ -9,7 +9,8 @@ the status must be listed, the type of content be the right one, and the body
 be valid, with all members that are listed and none that are not. What breaks
 the schema of a body in one place (a member missing, unknown, of another type,
 too long, …) must be refused. In the end every operation has given each good
-answer and each code that is listed for it, but for those named below.
+answer and each code that is listed for it, but for those named below; only a
+run of all cases checks that.
 """
 import copy
 import http.client
@@ -28,9 +29,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote, urlsplit
 
 import jsonschema
+from fixture import select_cases
 from free_port import free_port
 
-source, treatyd = sys.argv[1:]
+source, treatyd = sys.argv[1:3]
 NOBODY = "http://127.0.0.1:%d" % free_port()  # may not be called
 wrong, seen, counts = [], set(), {"calls": 0, "broken": 0}
 # What takes a failing store, a full memory, a bug, or a stop in the right
@@ -1411,22 +1413,41 @@ def missing():
                 complain(name, "%s never came" % code)
 
 
+PARTS = (events, probes, transactions, waiting_and_hung, dirty, registrations,
+         locks, queue, limits, messages, letters, topics, keys, webhook, people,
+         machines, sagas, operate, batches, jobs, lists, queries, bodies, nulls,
+         envelopes, ids, audit, searches, full)
+# The earlier parts whose transactions, users and machines a part works on.
+NEEDS = {
+    **dict.fromkeys((dirty, registrations, letters, operate, audit, searches),
+                    (waiting_and_hung,)),
+    **dict.fromkeys((queries, bodies, nulls, envelopes, ids),
+                    (waiting_and_hung, registrations, people, machines, sagas,
+                     jobs)),
+    messages: (waiting_and_hung, registrations),
+    topics: (waiting_and_hung, registrations),
+    sagas: (waiting_and_hung, machines),
+    lists: (transactions, waiting_and_hung, machines, sagas),
+    full: (waiting_and_hung, machines),
+}
+
+
 def main():
+    chosen = set(select_cases(PARTS, sys.argv[3:]))
+    chosen.update(*[NEEDS.get(part, ()) for part in chosen])
     world.start()
     try:
-        for part in (events, probes, transactions, waiting_and_hung, dirty,
-                     registrations, locks, queue, limits, messages, letters, topics,
-                     keys, webhook, people, machines, sagas, operate, batches,
-                     jobs, lists, queries, bodies, nulls, envelopes, ids, audit,
-                     searches, full):
-            part()
-        missing()
+        for part in PARTS:
+            if part in chosen:
+                part()
+        if chosen == set(PARTS):
+            missing()
     finally:
         world.stop()
     for line in wrong[:60]:
         print(line)
     print("%(calls)d calls, %(broken)d bodies that break their schema" % counts)
-    if counts["broken"] < 300:
+    if bodies in chosen and counts["broken"] < 300:
         sys.exit("too few")
     return 1 if wrong else 0
 

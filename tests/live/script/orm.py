@@ -2,7 +2,7 @@
 """Django and SQLAlchemy, which know nothing of Treaty, do their usual work in
 global transactions on PostgreSQL, MariaDB and SQLite.
 
-usage: orm.py SOURCE_DIR BUILD_DIR TREATYD PRELOAD
+usage: orm.py SOURCE_DIR BUILD_DIR TREATYD PRELOAD [CASE…]
 
 The work is in tests/live/orm, and there is a library that is preloaded to send
 the calls of their drivers through Treaty's. Each step must give what it gives
@@ -18,9 +18,9 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from fixture import Treatyd
+from fixture import Treatyd, select_cases
 
-source, build, treatyd, preload = map(os.path.abspath, sys.argv[1:])
+source, build, treatyd, preload = map(os.path.abspath, sys.argv[1:5])
 sys.path.append(os.path.join(source, "tests"))
 from python_env import python_env  # noqa: E402
 
@@ -125,6 +125,7 @@ def compare(world: World, python: str, framework: str, scheme: str) -> int:
 
 
 def main() -> int:
+    frameworks = select_cases(FRAMEWORKS, sys.argv[5:])
     # Debian's Python, for which Debian has the drivers; the libraries below
     # them are the system's, which a preload reaches.
     python = (
@@ -142,7 +143,7 @@ def main() -> int:
             with ThreadPoolExecutor(os.cpu_count()) as pool:
                 return sum(
                     pool.map(
-                        lambda pair: compare(world, python, *pair), [(f, s) for f in FRAMEWORKS for s in world.dsns]
+                        lambda pair: compare(world, python, *pair), [(f, s) for f in frameworks for s in world.dsns]
                     )
                 )
         finally:

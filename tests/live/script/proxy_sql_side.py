@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """An operator sees a branch's statements and database, denied locks, and the proxy's refusals.
 
-usage: proxy_sql_side.py SOURCE TREATYD TREATY TREATY_PROXY
+usage: proxy_sql_side.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
 """
 
 import json
@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import check, until  # noqa: E402
+from fixture import check, select_cases, until  # noqa: E402
 from proxy_world import KINDS, ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -53,6 +53,7 @@ def statements(branch: dict[str, Any]) -> list[tuple[str, str, int, int]]:
 
 
 def a_branch_shows_its_statements(kind: str) -> None:
+    check("the second proxy stops", patient.stop() == 0)
     xid = write(
         kind,
         """BEGIN;
@@ -192,11 +193,14 @@ def a_large_branch_is_cut(kind: str) -> None:
 
 
 until("idle agents name their databases", lambda: all(database(k) in w.tc.good("agent", "list") for k in KINDS))
-for test in (only_written_rows_count, a_denied_lock_names_the_row_and_the_holder, refusals_are_logged_and_counted):
-    for each in KINDS:
+CASES = (
+    only_written_rows_count,
+    a_denied_lock_names_the_row_and_the_holder,
+    refusals_are_logged_and_counted,
+    a_large_branch_is_cut,
+    a_branch_shows_its_statements,
+)
+for test in select_cases(CASES, sys.argv[5:]):
+    for each in ["postgresql"] if test is a_large_branch_is_cut else KINDS:
         print(test.__name__, each, flush=True)
         test(each)
-a_large_branch_is_cut("postgresql")
-check("the second proxy stops", patient.stop() == 0)
-for each in KINDS:
-    a_branch_shows_its_statements(each)

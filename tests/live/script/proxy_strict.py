@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """treaty-proxy --strict, and commits that meet an open local transaction.
 
-usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY
+usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
 """
 
 import os
@@ -9,10 +9,11 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from fixture import check, until  # noqa: E402
+from fixture import check, select_cases, until  # noqa: E402
 from proxy_world import ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -25,6 +26,7 @@ CREATE TABLE card (id int PRIMARY KEY, account int, n int,
                    FOREIGN KEY (account) REFERENCES account (id) ON DELETE CASCADE);
 CREATE TABLE deposit (id int PRIMARY KEY);
 CREATE TABLE keyless (n int);
+CREATE TABLE spare (id int PRIMARY KEY);
 CREATE VIEW accounts AS SELECT * FROM account;
 """
 ROUTINES = {
@@ -100,7 +102,6 @@ def refused(dsn: str, text: str, *words: str) -> None:
 
 def migrations_pass(kind: str) -> None:
     dsn = strict.dsn[kind]
-    w.sql(dsn, OUTSIDE + SCHEMA + ROUTINES[kind])
     got = w.sql(
         dsn,
         OUTSIDE
@@ -257,7 +258,10 @@ def compat_0_4_waits_with_locks_and_undoes_counters() -> None:
     xid = holding(kind, DEBIT)
     clients = [
         Client(old.dsn[kind]).run(f"{OUTSIDE} BEGIN; {first}").send(then + "COMMIT;")
-        for first, then in (("INSERT INTO keyless VALUES (1);", "UPDATE card SET id = 2;"), ("LOCK TABLE m;", TOP_UP))
+        for first, then in (
+            ("INSERT INTO keyless VALUES (1);", "UPDATE card SET id = 2;"),
+            ("LOCK TABLE spare;", TOP_UP),
+        )
     ]
     waiting = "SELECT count(*) FROM pg_stat_activity WHERE now() - xact_start > '2 s' AND state <> 'idle in transaction (aborted)'"
     until("both wait longer than a second", lambda: w.sql(w.dsn[kind], waiting) == "2")
@@ -626,35 +630,46 @@ def trust_is_reloaded() -> None:
     check("it stops", proxy.stop() == 0)
 
 
+def nothing_is_written_without_the_coordinator() -> None:
+    lonely = w.proxy("--strict", "--request-timeout=300ms")
+    w.tc.stop(signal.SIGKILL)
+    for each in w.kinds:
+        reset(each)
+        refused(lonely.dsn[each], OUTSIDE + TOP_UP, "58000")
+        w.sql(lonely.dsn[each], OUTSIDE + "SELECT * FROM account; DROP TABLE spare")
+        balance_is(each, 100, "no write without the coordinator")
+
+
 strict = w.proxy("--strict", "--lock-wait=10min")
 hasty = w.proxy("--strict", "--lock-wait=20ms", "--rows-max=10")
 plain = w.proxy("--require-xid")
 for each in w.kinds:
-    migrations_pass(each)
-    unbound_code_cannot_write(each)
-    outside_writes_leave_rollbacks_clean(each)
-    outside_writes_wait(each)
-    unsupported_locking_reads_wait(each)
-    locking_subqueries_wait(each)
-    an_uncovered_table_waits(each)
-    execute_waits_like_its_statement(each)
-    a_lock_taken_during_a_procedure_counts(each)
-    commits_cover_open_work(each)
-hibernates_id_counter_is_a_sequence()
-table_locks_shorten_the_wait()
-compat_0_4_waits_with_locks_and_undoes_counters()
-pg_dump_passes()
-trust_is_reloaded()
-a_duplicate_after_analyze_is_no_conflict()
-a_locking_read_starts_no_snapshot()
-execute_follows_an_early_snapshot()
-execute_answers_like_the_server()
-open_work_outlasts_proxy_and_coordinator("postgresql")
-
-lonely = w.proxy("--strict", "--request-timeout=300ms")
-w.tc.stop(signal.SIGKILL)
-for each in w.kinds:
-    reset(each)
-    refused(lonely.dsn[each], OUTSIDE + TOP_UP, "58000")
-    w.sql(lonely.dsn[each], OUTSIDE + "SELECT * FROM account; DROP TABLE m")
-    balance_is(each, 100, "no write without the coordinator")
+    w.sql(strict.dsn[each], OUTSIDE + SCHEMA + ROUTINES[each])
+ON_EACH_KIND = (
+    migrations_pass,
+    unbound_code_cannot_write,
+    outside_writes_leave_rollbacks_clean,
+    outside_writes_wait,
+    unsupported_locking_reads_wait,
+    locking_subqueries_wait,
+    an_uncovered_table_waits,
+    execute_waits_like_its_statement,
+    a_lock_taken_during_a_procedure_counts,
+    commits_cover_open_work,
+)
+CASES = (
+    *(partial(case, kind) for kind in w.kinds for case in ON_EACH_KIND),
+    hibernates_id_counter_is_a_sequence,
+    table_locks_shorten_the_wait,
+    compat_0_4_waits_with_locks_and_undoes_counters,
+    pg_dump_passes,
+    trust_is_reloaded,
+    a_duplicate_after_analyze_is_no_conflict,
+    a_locking_read_starts_no_snapshot,
+    execute_follows_an_early_snapshot,
+    execute_answers_like_the_server,
+    partial(open_work_outlasts_proxy_and_coordinator, "postgresql"),
+    nothing_is_written_without_the_coordinator,
+)
+for case in select_cases(CASES, sys.argv[5:]):
+    case()

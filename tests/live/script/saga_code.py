@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The coordinator's side of sagas as code: restarts, limits and unusable plans.
 
-usage: saga_code.py BUILD_DIR
+usage: saga_code.py BUILD_DIR [CASE…]
 
 The service follows a list of plans in the run's input. The oracle is its log of calls.
 """
@@ -18,6 +18,7 @@ from typing import Any
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2] / "clients"))
 from cases import same  # noqa: E402
+from fixture import select_cases  # noqa: E402
 from world import Coordinator, Peer, fetch, until  # noqa: E402
 
 Json = dict[str, Any]
@@ -392,6 +393,25 @@ def a_finished_run_always_has_its_result() -> None:
     same(tc.api("sagas", request)["run"]["data"]["result"], 7)
 
 
+CASES = (
+    a_journal_and_a_sleep_survive_kill_9,
+    the_code_receives_long_refusals_and_early_answers,
+    limits_end_an_endless_run,
+    an_unusable_plan_fails_the_run,
+    a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on,
+    an_early_refusal_stops_the_point_of_no_return,
+    a_wait_can_be_repeated_until_it_has_an_answer,
+    a_webhook_never_answers_another_saga_of_its_order,
+    options_and_the_version_survive_kill_9,
+    a_repeated_name_without_an_argument_is_noted_once,
+    a_payment_that_no_wait_took_hangs_the_compensated_run,
+    no_step_starts_after_the_deadline_unless_a_pivot_has_run,
+    a_function_that_fails_past_a_pivot_is_committed_only_on_request,
+    a_skipped_wait_past_a_pivot_survives_kill_9,
+    a_finished_run_always_has_its_result,
+    the_starter_or_a_setting_restores_the_early_completions_of_0_4,
+    a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends,
+)
 with tempfile.TemporaryDirectory() as folder:
     peer = Peer()
     url = peer.on(serve)
@@ -406,22 +426,7 @@ with tempfile.TemporaryDirectory() as folder:
         .ready()
     )
     try:
-        a_journal_and_a_sleep_survive_kill_9()
-        the_code_receives_long_refusals_and_early_answers()
-        limits_end_an_endless_run()
-        an_unusable_plan_fails_the_run()
-        a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on()
-        an_early_refusal_stops_the_point_of_no_return()
-        a_wait_can_be_repeated_until_it_has_an_answer()
-        a_webhook_never_answers_another_saga_of_its_order()
-        options_and_the_version_survive_kill_9()
-        a_repeated_name_without_an_argument_is_noted_once()
-        a_payment_that_no_wait_took_hangs_the_compensated_run()
-        no_step_starts_after_the_deadline_unless_a_pivot_has_run()
-        a_function_that_fails_past_a_pivot_is_committed_only_on_request()
-        a_skipped_wait_past_a_pivot_survives_kill_9()
-        a_finished_run_always_has_its_result()
-        the_starter_or_a_setting_restores_the_early_completions_of_0_4()
-        a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends()
+        for case in select_cases(CASES, sys.argv[2:]):
+            case()
     finally:
         tc.kill()

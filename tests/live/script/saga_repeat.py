@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Repeated starts and answers, refusals in advance, and delayed messages.
 
-usage: saga_repeat.py SOURCE TREATYD TREATY
+usage: saga_repeat.py SOURCE TREATYD TREATY [CASE…]
 
 The oracle is the participant's log of calls. Keys are tried in active runs, in
 tombstones and in the key table, across kill -9, on a file and on PostgreSQL.
@@ -21,11 +21,11 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import World, check, opener, until  # noqa: E402
+from fixture import World, check, opener, select_cases, until  # noqa: E402
 
 Json = dict[str, Any]
 DAY_MS = 86400000
-source, treatyd, treaty = sys.argv[1:]
+source, treatyd, treaty = sys.argv[1:4]
 w = World(treatyd, treaty)
 os.chmod(w.folder, 0o711)  # the server runs as a user of its own
 servers = subprocess.Popen(
@@ -309,20 +309,31 @@ def waiting_is_not_backlog() -> None:
     until("its slot is free", lambda: post("messages", sale)[0] == 201)
 
 
-a_key_names_one_request()
-input_is_compared_by_value()
-a_refusal_in_advance_stops_the_shipment()
-a_rollback_names_what_it_left()
-waiting_is_not_backlog()
+def a_key_names_one_request_on_postgresql() -> None:
+    assert servers.stdout
+    store = servers.stdout.readline().split()[1].replace(":treaty@", "@")
+    check("the server is up", servers.stdout.readline() == "ready\n")
+    password = Path(w.folder, "password")
+    password.touch(0o600)
+    password.write_text("treaty\n")
+    w.data = os.path.join(w.folder, "on-postgresql")
+    a_key_names_one_request("--store", store, "--store-password-file", str(password), "--lease", "3s")
+    w.stop()
+
+
+ON_A_FILE = (
+    a_key_names_one_request,
+    input_is_compared_by_value,
+    a_refusal_in_advance_stops_the_shipment,
+    a_rollback_names_what_it_left,
+    waiting_is_not_backlog,
+)
+chosen = select_cases((*ON_A_FILE, a_key_names_one_request_on_postgresql), sys.argv[4:])
+restart()
+for case in ON_A_FILE:
+    if case in chosen:
+        case()
 w.stop()
 w.good("store", "check", "--data-dir", w.data)
-
-assert servers.stdout
-store = servers.stdout.readline().split()[1].replace(":treaty@", "@")
-check("the server is up", servers.stdout.readline() == "ready\n")
-password = Path(w.folder, "password")
-password.touch(0o600)
-password.write_text("treaty\n")
-w.data = os.path.join(w.folder, "on-postgresql")
-a_key_names_one_request("--store", store, "--store-password-file", str(password), "--lease", "3s")
-w.stop()
+if a_key_names_one_request_on_postgresql in chosen:
+    a_key_names_one_request_on_postgresql()

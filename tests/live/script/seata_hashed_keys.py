@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Lock keys that are a Java object's hash, as Seata's clients before 2.6.0 send a binary primary key.
 
-usage: seata_hashed_keys.py TREATYD
+usage: seata_hashed_keys.py TREATYD [CASE…]
 
 ../seata/clients.py has the real client send them.
 """
@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from fixture import Treatyd, check, check_equal, free_port, until  # noqa: E402
+from fixture import Treatyd, check, check_equal, free_port, select_cases, until  # noqa: E402
 from seata_peer import UNRETRYABLE, Peer  # noqa: E402
 
 OWN, SHARED = "jdbc:mysql://db/shop", "jdbc:mysql://db/shared"
@@ -104,6 +104,6 @@ def with_table_locks(data: str) -> None:
 
 
 with tempfile.TemporaryDirectory(prefix="treaty-seata-") as folder:
-    by_default(folder + "/default")
-    with_table_locks(folder + "/locks")
+    for case in select_cases((by_default, with_table_locks), sys.argv[2:]):
+        case(f"{folder}/{case.__name__}")
 print("passed")

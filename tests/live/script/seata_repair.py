@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """treaty tx show and tx resolve on the dirty rows of Seata's clients.
 
-usage: seata_repair.py SOURCE TREATYD TREATY
+usage: seata_repair.py SOURCE TREATYD TREATY [CASE…]
 
 The undo records have the form that the Java and Go clients write; ../repair/real_clients.py
 has the Java client write them. Like the Java client, the one here refuses to roll back
@@ -18,12 +18,12 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from fixture import World, check, free_port, until  # noqa: E402
+from fixture import World, check, free_port, select_cases, until  # noqa: E402
 from seata_database import Database  # noqa: E402
 from seata_peer import ROLLED_BACK, UNRETRYABLE, Peer  # noqa: E402
 
 RESOURCE, REFUSED, SAGA_ROLLED_BACK = "jdbc:test://db/shop", 5, 11
-w, port = World(*sys.argv[2:]), free_port()
+w, port = World(*sys.argv[2:4]), free_port()
 os.chmod(w.folder, 0o711)  # the servers run as users of their own
 servers = subprocess.Popen(
     [sys.argv[1] + "/scripts/servers", "run", w.folder + "/servers", str(os.getpid()), "postgresql", "mariadb"],
@@ -263,6 +263,15 @@ def test_a_compensated_saga_is_not_undone_again():
     refused((xid, branch), "belongs to a saga", "--undo", db.dsn, "--give-back")
 
 
+CASES = (
+    test_each_resolution,
+    test_only_rows_that_are_still_as_shown,
+    test_nothing_is_guessed,
+    test_records_left_behind_are_applied_newest_first,
+    test_a_compensated_saga_is_not_undone_again,
+    test_rows_beyond_the_first_hundred_are_compared_too,
+)
+chosen = select_cases(CASES, sys.argv[4:])
 peer = Peer(port, "shop", [RESOURCE], undo)
 for server in dsns:
     db = Database(server, "shop")
@@ -270,9 +279,5 @@ for server in dsns:
         "CREATE TABLE acc (id int PRIMARY KEY, money int, note varchar(9), at %s, flag %s)"
         % (("datetime", "tinyint(1)") if db.kind == "mysql" else ("timestamp", "boolean"))
     )
-    test_each_resolution()
-    test_only_rows_that_are_still_as_shown()
-    test_nothing_is_guessed()
-    test_records_left_behind_are_applied_newest_first()
-    test_a_compensated_saga_is_not_undone_again()
-    test_rows_beyond_the_first_hundred_are_compared_too()
+    for case in chosen:
+        case()

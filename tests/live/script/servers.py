@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """scripts/servers gives back the pipes that it was called with.
 
-usage: servers.py SOURCE_DIR
+usage: servers.py SOURCE_DIR [CASE…]
 
 Who reads what it prints to the end gets the end when the servers are up, though
 they run on: `servers start DIR | cat`, $(servers start DIR), or a program that
@@ -14,6 +14,8 @@ import subprocess
 import sys
 import tempfile
 from urllib.parse import urlsplit
+
+from fixture import select_cases
 
 SCRIPT = os.path.join(sys.argv[1], "scripts/servers")
 NAMES = ["postgresql", "mariadb"]
@@ -86,8 +88,8 @@ def check_run(folder: str) -> None:
 
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="treaty-servers-") as folder:
-        check_start(folder)
-        check_run(folder)
+        for case in select_cases((check_start, check_run), sys.argv[2:]):
+            case(folder)
 
 
 main()

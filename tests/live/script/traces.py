@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One checkout is one trace, from who began it to the last participant.
 
-usage: traces.py TREATYD BEGIN_COMMIT_PY
+usage: traces.py TREATYD BEGIN_COMMIT_PY [CASE…]
 
 A collector of this test takes what treatyd sends by OTLP/HTTP and checks each
 span: its ids, its parent, its times, its attributes. Participants by URL and
@@ -17,11 +17,13 @@ import subprocess
 import sys
 import tempfile
 import time
+from functools import partial
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from fixture import select_cases  # noqa: E402
 from outlets import Receiver, Treatyd, check, finish, wait_for  # noqa: E402
 
-treatyd, begin_commit = sys.argv[1:]
+treatyd, begin_commit = sys.argv[1:3]
 TRACE = "4bf92f3577b34da6a3ce929d0e0e47"  # and two digits
 MINE = "00f067aa0ba902b7"
 TIMEOUT_S = 8  # of a request to the collector; who waits for it takes as long
@@ -324,16 +326,21 @@ def main():
                     to, "--otlp-url",
                     "http://127.0.0.1:%d/v1/traces" % collector.port,
                     "--otlp-timeout", "%ds" % TIMEOUT_S, "--retry-first", "200ms")
-        check_checkout(t, collector, shop, to)
-        check_failures(t, collector, shop, to)
-        check_hung(t, collector, shop, to)
-        check_others(t, collector, shop, to)
-        check_agent(t, collector)
-        check_restart(t, collector, shop, to)
-        check_down(t, collector, to)
-        check_slow(t, collector, to)
-        check_stop(t, collector, to)
-        check_full(folder, shop, to)
+        cases = (
+            partial(check_checkout, t, collector, shop, to),
+            partial(check_failures, t, collector, shop, to),
+            partial(check_hung, t, collector, shop, to),
+            partial(check_others, t, collector, shop, to),
+            partial(check_agent, t, collector),
+            partial(check_restart, t, collector, shop, to),
+            partial(check_down, t, collector, to),
+            partial(check_slow, t, collector, to),
+            partial(check_stop, t, collector, to),
+            partial(check_full, folder, shop, to),
+        )
+        for case in select_cases(cases, sys.argv[3:]):
+            case()
+        t.kill()
     finish()
 
 

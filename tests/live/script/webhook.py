@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Who is told of what hangs, and how often.
 
-usage: webhook.py TREATYD TREATY
+usage: webhook.py TREATYD TREATY [CASE…]
 
 A receiver of this test checks each signature and keeps what it was told. It is
 up, down, slow, refuses and redirects; treatyd is killed while it is down. In
@@ -18,10 +18,11 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from fixture import select_cases  # noqa: E402
 from outlets import (Receiver, Treatyd, check, finish, free_port,  # noqa: E402
                      wait_for)
 
-treatyd, treaty = sys.argv[1:]
+treatyd, treaty = sys.argv[1:3]
 SECRET = b"0123456789abcdef0123456789abcdef"
 shop = Receiver()
 TO = "http://127.0.0.1:%d" % shop.port
@@ -371,13 +372,17 @@ def check_none(folder):
 
 
 def main():
+    shared = (check_once, check_saga, check_down, check_stopped, check_no,
+              check_test)
+    apart = (check_refused, check_given_up, check_none, check_late,
+             check_backlog)
+    chosen = select_cases(shared + apart, sys.argv[3:])
     hook = Receiver()
     with tempfile.TemporaryDirectory() as folder:
         secret = os.path.join(folder, "secret")
         with open(secret, "wb") as f:
             f.write(SECRET + b"\n")
         os.chmod(secret, 0o600)
-        check_refused(folder)
         t = Treatyd(treatyd, os.path.join(folder, "data"), "--http-targets",
                     TO, "--webhook-url",
                     "http://127.0.0.1:%d/hook" % hook.port,
@@ -385,17 +390,13 @@ def main():
                     "10s", "--console-url", "https://console.example/",
                     "--attempts-max", "3", "--retry-first", "50ms",
                     "--retry-max", "100ms")
-        check_once(t, hook)
-        check_saga(t, hook)
-        check_down(t, hook)
-        check_stopped(t, hook)
-        check_no(t, hook)
-        check_test(t, hook)
+        for case in shared:
+            if case in chosen:
+                case(t, hook)
         check(t.stop() == 0, "it stops")
-        check_given_up(folder)
-        check_none(folder)
-        check_late(folder)
-        check_backlog(folder)
+        for case in apart:
+            if case in chosen:
+                case(folder)
     finish()
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """treaty at check, on real servers.
 
-usage: at_check.py SOURCE TREATY
+usage: at_check.py SOURCE TREATY [CASE…]
 
 Verdicts for tables of each kind; the options; missing privileges, and that the
 printed GRANT statements supply them; that the check writes nothing; and the
@@ -16,12 +16,13 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+from functools import partial
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from fixture import check  # noqa: E402
+from fixture import check, select_cases  # noqa: E402
 
-source, treaty = sys.argv[1:]
+source, treaty = sys.argv[1:3]
 folder = tempfile.mkdtemp(prefix="treaty-check-")
 os.chmod(folder, 0o711)  # the servers run as users of their own
 servers = subprocess.Popen(
@@ -107,7 +108,6 @@ def verdicts(report):
 
 
 def tables(dsn):
-    sql(dsn, TABLES + TRIGGERS[dsn])
     report = run(9, dsn, "--json")
     check("the verdicts", verdicts(report) == EXPECTED, dsn, verdicts(report))
     check("the summary", (report["ready"], report["partly"], report["missing_privileges"]) == (False, 2, []), report)
@@ -152,107 +152,119 @@ def privileges(admin, user, dsn, expected):
     run(0, *options)
 
 
-for dsn in TRIGGERS:
-    tables(dsn)
-
+for dsn, trigger in TRIGGERS.items():
+    sql(dsn, TABLES + trigger)
 sql(postgresql, "CREATE ROLE shop LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC;")
 shop = postgresql.replace("treaty@", "shop@")
-privileges(
-    postgresql,
-    "shop",
-    shop,
-    [
-        'GRANT DELETE ON "public"."plain" TO shop',
-        'GRANT UPDATE ON "public"."undo_log" TO shop',
-        'GRANT INSERT, UPDATE ON "public"."item" TO shop',
-    ],
-)
-sql(postgresql, "ALTER TABLE plain ENABLE ROW LEVEL SECURITY;")
-check(
-    "row level security",
-    verdicts(run(9, shop, "--json", "--tables", "plain")) == {"plain": ("refused row_security",) * 3},
-)
 
-sql(
-    postgresql,
-    """
+
+def postgresql_privileges():
+    privileges(
+        postgresql,
+        "shop",
+        shop,
+        [
+            'GRANT DELETE ON "public"."plain" TO shop',
+            'GRANT UPDATE ON "public"."undo_log" TO shop',
+            'GRANT INSERT, UPDATE ON "public"."item" TO shop',
+        ],
+    )
+    sql(postgresql, "ALTER TABLE plain ENABLE ROW LEVEL SECURITY;")
+    check(
+        "row level security",
+        verdicts(run(9, shop, "--json", "--tables", "plain")) == {"plain": ("refused row_security",) * 3},
+    )
+
+
+def old_rows_that_could_not_be_restored():
+    sql(
+        postgresql,
+        """
 CREATE TABLE old (id int PRIMARY KEY, cart int);
 ALTER TABLE old ADD FOREIGN KEY (cart) REFERENCES cart NOT VALID;
 CREATE TABLE tag (id int PRIMARY KEY, name text);
 CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql
   AS $$BEGIN NEW.name := lower(NEW.name); RETURN NEW; END$$;
 CREATE TRIGGER tidy BEFORE INSERT OR UPDATE ON tag FOR EACH ROW EXECUTE FUNCTION tidy();""",
-)
-found = verdicts(run(0, postgresql, "--json", "--tables", "old,tag"))
-check(
-    "old rows that could not be restored",
-    found
-    == {
-        "old": ("protected", "partly not_valid", "partly not_valid"),
-        "tag": ("protected", "partly stale_rows", "partly stale_rows"),
-    },
-    found,
-)
+    )
+    found = verdicts(run(0, postgresql, "--json", "--tables", "old,tag"))
+    check(
+        "old rows that could not be restored",
+        found
+        == {
+            "old": ("protected", "partly not_valid", "partly not_valid"),
+            "tag": ("protected", "partly stale_rows", "partly stale_rows"),
+        },
+        found,
+    )
 
-sql(
-    postgresql,
-    """
+
+def refused_routines_are_listed():
+    sql(
+        postgresql,
+        """
 CREATE FUNCTION restock() RETURNS int LANGUAGE sql AS 'UPDATE plain SET n = n + 1 RETURNING n';
 CREATE FUNCTION stock() RETURNS bigint LANGUAGE sql STABLE AS 'SELECT sum(n) FROM plain';
 CREATE FUNCTION ifnull(int, int) RETURNS int LANGUAGE sql AS 'SELECT coalesce($1, $2)';
 CREATE PROCEDURE sell_out() LANGUAGE sql AS 'DELETE FROM plain';""",
-)
-sql(
-    mariadb,
-    """
+    )
+    sql(
+        mariadb,
+        """
 CREATE FUNCTION stock() RETURNS int READS SQL DATA RETURN (SELECT sum(n) FROM plain);
 CREATE PROCEDURE sell_out() DELETE FROM plain;
 DELIMITER //
 CREATE FUNCTION restock() RETURNS int DETERMINISTIC BEGIN UPDATE plain SET n = n + 1; RETURN 1; END//""",
-)
-for dsn in postgresql, mariadb:
-    for options, refused in (
-        ([], [("function", "restock"), ("procedure", "sell_out")]),
-        (["--trust-functions", "restock"], [("procedure", "sell_out")]),
-    ):
-        report = run(0, dsn, "--json", "--strict", "--tables", "cart", *options)
-        check(
-            "refused routines are listed, and the schema stays ready",
-            report["ready"] and [(r["kind"], r["name"]) for r in report["refused_routines"]] == refused,
-            report,
-        )
-    said = run(0, dsn, "--tables", "cart")
-    check(
-        "only PostgreSQL has capture",
-        ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql),
-        said,
     )
-    check("the advice to trust names its cost", "stay after a rollback" in run(9, dsn, "--tables", "audited"))
+    for dsn in postgresql, mariadb:
+        for options, refused in (
+            ([], [("function", "restock"), ("procedure", "sell_out")]),
+            (["--trust-functions", "restock"], [("procedure", "sell_out")]),
+        ):
+            report = run(0, dsn, "--json", "--strict", "--tables", "cart", *options)
+            check(
+                "refused routines are listed, and the schema stays ready",
+                report["ready"] and [(r["kind"], r["name"]) for r in report["refused_routines"]] == refused,
+                report,
+            )
+        said = run(0, dsn, "--tables", "cart")
+        check(
+            "only PostgreSQL has capture",
+            ".restock\n" in said and ("treaty at install" in said) == (dsn == postgresql),
+            said,
+        )
+        check("the advice to trust names its cost", "stay after a rollback" in run(9, dsn, "--tables", "audited"))
 
-sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
-privileges(
-    mariadb,
-    "shop",
-    mariadb.replace("treaty:treaty", "shop:hunter2"),
-    [
-        "GRANT PROCESS ON *.* TO 'shop'@'%'",
-        "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",
-        "GRANT UPDATE ON `test`.`undo_log` TO 'shop'@'%'",
-        "GRANT INSERT, UPDATE ON `test`.`item` TO 'shop'@'%'",
-    ],
-)
-said = run(1, mariadb.replace("treaty:treaty", "shop:hunter3"))
-check("a wrong password is not shown", "cannot open" in said and "hunter3" not in said, said)
 
-sql(sqlite, 'CREATE TABLE "a\033[2Jb" (id integer PRIMARY KEY);')
-with open(folder + "/dsn", "w", encoding="utf-8") as f:
-    f.write(sqlite + "\n")
-check("a name cannot steer the terminal", "a\\x1b[2Jb" in run(9, "@" + folder + "/dsn"))
+def mariadb_privileges():
+    sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
+    privileges(
+        mariadb,
+        "shop",
+        mariadb.replace("treaty:treaty", "shop:hunter2"),
+        [
+            "GRANT PROCESS ON *.* TO 'shop'@'%'",
+            "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",
+            "GRANT UPDATE ON `test`.`undo_log` TO 'shop'@'%'",
+            "GRANT INSERT, UPDATE ON `test`.`item` TO 'shop'@'%'",
+        ],
+    )
+    said = run(1, mariadb.replace("treaty:treaty", "shop:hunter3"))
+    check("a wrong password is not shown", "cannot open" in said and "hunter3" not in said, said)
 
-sql(postgresql, "CREATE DATABASE shop;")
-sql(
-    postgresql.removesuffix("postgres") + "shop",
-    """
+
+def a_name_cannot_steer_the_terminal():
+    sql(sqlite, 'CREATE TABLE "a\033[2Jb" (id integer PRIMARY KEY);')
+    with open(folder + "/dsn", "w", encoding="utf-8") as f:
+        f.write(sqlite + "\n")
+    check("a name cannot steer the terminal", "a\\x1b[2Jb" in run(9, "@" + folder + "/dsn"))
+
+
+def the_manuals_example():
+    sql(postgresql, "CREATE DATABASE shop;")
+    sql(
+        postgresql.removesuffix("postgres") + "shop",
+        """
 CREATE TABLE cart (id int PRIMARY KEY);
 CREATE TABLE event (what text, day date) PARTITION BY RANGE (day);
 CREATE TABLE invoice (id int PRIMARY KEY, state text);
@@ -264,8 +276,21 @@ CREATE FUNCTION reserve() RETURNS int LANGUAGE sql AS 'INSERT INTO cart VALUES (
 GRANT CREATE ON SCHEMA public TO shop;
 GRANT ALL ON cart, event, invoice TO shop;
 GRANT SELECT, INSERT, UPDATE ON note TO shop;""",
+    )
+    with open(source + "/docs/operate/schema-check.md", encoding="utf-8") as f:
+        shown = f.read().split("$ treaty at check ")[1].split("\n", 1)[1].split("\n\nHere ")[0]
+    said = run(9, shop.removesuffix("postgres") + "shop")
+    check("the manual's example", said == textwrap.dedent(shown) + "\n", said)
+
+
+CASES = (
+    *(partial(tables, dsn) for dsn in TRIGGERS),
+    postgresql_privileges,
+    old_rows_that_could_not_be_restored,
+    refused_routines_are_listed,
+    mariadb_privileges,
+    a_name_cannot_steer_the_terminal,
+    the_manuals_example,
 )
-with open(source + "/docs/operate/schema-check.md", encoding="utf-8") as f:
-    shown = f.read().split("$ treaty at check ")[1].split("\n", 1)[1].split("\n\nHere ")[0]
-said = run(9, shop.removesuffix("postgres") + "shop")
-check("the manual's example", said == textwrap.dedent(shown) + "\n", said)
+for case in select_cases(CASES, sys.argv[3:]):
+    case()

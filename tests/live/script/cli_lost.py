@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Orders of the treaty command whose answers are lost.
 
-usage: cli_lost.py TREATYD TREATY
+usage: cli_lost.py TREATYD TREATY [CASE…]
 
 Between both stands a proxy that can be told to lose what the coordinator
 answers, to answer like one that has nobody behind it, or to say nothing. What
@@ -18,6 +18,7 @@ import threading
 
 sys.dont_write_bytecode = True
 from cli_world import World, check, until  # noqa: E402
+from fixture import select_cases  # noqa: E402
 from free_port import free_port  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
@@ -86,63 +87,76 @@ def losing(path, how="closed", after=0):
 
 # ---- one ----
 
-for how in "closed", "proxy":
-    losing("/rollback ", how)
-    xid = w.begin("lost")
-    done = w.treaty("-s", URL, "tx", "rollback", xid, *WHY, "--yes")
-    check("it is said to be unknown: " + how, done.returncode == 1 and
-          "he outcome is unknown" in done.stderr, done)
-    until("it was done", lambda: w.status(xid) == "Rollbacked")
 
-# Nothing left, nothing was done; a question changes nothing.
-done = w.treaty("-s", "http://127.0.0.1:%d" % free_port(), "tx", "rollback", xid, *WHY, "-y")
-check("nobody there", done.returncode == 4 and "is unknown" not in done.stderr,
-      done)
-losing("dry_run|GET ")
-for argv in (["tx", "list"], ["tx", "rollback", xid, "--dry-run"]):
-    done = w.treaty("-s", URL, *argv)
-    check("no order", done.returncode == 4 and "is unknown" not in done.stderr,
-          argv, done)
+def one_order():
+    for how in "closed", "proxy":
+        losing("/rollback ", how)
+        xid = w.begin("lost")
+        done = w.treaty("-s", URL, "tx", "rollback", xid, *WHY, "--yes")
+        check("it is said to be unknown: " + how, done.returncode == 1 and
+              "he outcome is unknown" in done.stderr, done)
+        until("it was done", lambda: w.status(xid) == "Rollbacked")
+
+    # Nothing left, nothing was done; a question changes nothing.
+    done = w.treaty("-s", "http://127.0.0.1:%d" % free_port(), "tx", "rollback", xid, *WHY, "-y")
+    check("nobody there", done.returncode == 4 and "is unknown" not in done.stderr,
+          done)
+    losing("dry_run|GET ")
+    for argv in (["tx", "list"], ["tx", "rollback", xid, "--dry-run"]):
+        done = w.treaty("-s", URL, *argv)
+        check("no order", done.returncode == 4 and "is unknown" not in done.stderr,
+              argv, done)
+
 
 # ---- a job: its start is repeated, and applied once ----
 
-many = [w.begin("job %d" % i) for i in range(4)]
-losing("/start ", "proxy")
-threading.Timer(0.5, losing, [None]).start()
-done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--text", "job", *WHY, "-y")
-check("a job", done.returncode == 0 and "4 done, 0 refused" in done.stdout and
-      len(w.api("jobs")["jobs"]) == 1, done)
+
+def a_job_starts_once():
+    many = [w.begin("job %d" % i) for i in range(4)]
+    losing("/start ", "proxy")
+    threading.Timer(0.5, losing, [None]).start()
+    done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--text", "job", *WHY, "-y")
+    check("a job", done.returncode == 0 and "4 done, 0 refused" in done.stdout and
+          len(w.api("jobs")["jobs"]) == 1, done)
+
 
 # ---- many without jobs: more than the command can take ----
 
-older.append(True)
-for _ in range(1001):
-    w.api("transactions", {"name": "crowd", "timeout_ms": 600000})
-done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
-check("not all", done.returncode == 6 and "only the first 1000" in done.stderr and
-      "1000 done, 0 refused, 1000 of 1001 matched" in done.stdout, done)
-w.good("tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
+
+def too_many_without_jobs():
+    older.append(True)
+    for _ in range(1001):
+        w.api("transactions", {"name": "crowd", "timeout_ms": 600000})
+    done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
+    check("not all", done.returncode == 6 and "only the first 1000" in done.stderr and
+          "1000 done, 0 refused, 1000 of 1001 matched" in done.stdout, done)
+    w.good("tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
+
 
 # ---- many without jobs: the first is done, of the second nobody knows ----
 
-many = [w.begin("many %d" % i) for i in range(4)]
-losing("/rollback ", after=1)
-argv = ["-s", URL, "tx", "rollback", "--all-matching", "--text", "many", *WHY,
-        "--yes"]
-done = w.treaty(*argv)
-check("many", done.returncode == 1 and
-      "1 done, 0 refused, 1 unknown, 2 not sent, 4 matched" in done.stdout and
-      re.search(many[1] + "  unknown", done.stdout) and
-      'requests marked "unknown" were sent' in done.stderr, done)
-until("both were done", lambda: [w.status(x) for x in many[:2]] ==
-      ["Rollbacked"] * 2)
-check("the others were left", w.status(many[3]) == "Begin")
-losing("/rollback ", "proxy", after=1)
-done = w.treaty(*argv, "--json")
-said = json.loads(done.stdout)
-check("as JSON", done.returncode == 1 and
-      [(r["outcome"], r["ok"]) for r in said["results"]] ==
-      [("done", True), ("unknown", None)], done)
+
+def many_without_jobs():
+    older.append(True)
+    many = [w.begin("many %d" % i) for i in range(4)]
+    losing("/rollback ", after=1)
+    argv = ["-s", URL, "tx", "rollback", "--all-matching", "--text", "many", *WHY,
+            "--yes"]
+    done = w.treaty(*argv)
+    check("many", done.returncode == 1 and
+          "1 done, 0 refused, 1 unknown, 2 not sent, 4 matched" in done.stdout and
+          re.search(many[1] + "  unknown", done.stdout) and
+          'requests marked "unknown" were sent' in done.stderr, done)
+    until("both were done", lambda: [w.status(x) for x in many[:2]] ==
+          ["Rollbacked"] * 2)
+    check("the others were left", w.status(many[3]) == "Begin")
+    losing("/rollback ", "proxy", after=1)
+    done = w.treaty(*argv, "--json")
+    said = json.loads(done.stdout)
+    check("as JSON", done.returncode == 1 and
+          [(r["outcome"], r["ok"]) for r in said["results"]] ==
+          [("done", True), ("unknown", None)], done)
+
 
 # ---- ^C ends the wait, and what is known is said ----
 
@@ -156,43 +170,61 @@ def at_terminal(*argv):
     return re.sub(r"\s+", " ", t.text())
 
 
-xid = w.begin("waited for")
-losing("/rollback ", "silent")
-out = at_terminal("tx", "rollback", xid, *WHY, "--yes")
-check("unknown after ^C", "the outcome is unknown" in out, out)
-many = [w.begin("broken off %d" % i) for i in range(4)]
-losing("/rollback ", "silent", after=1)
-out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
-                  *WHY, "--yes")
-check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not sent" in out, out)
-older.clear()
-losing("/start ", "silent")
-out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
-                  *WHY, "--yes")
-check("a job after ^C", re.search(r" 0 refused, (\d cancelled, )?\d matched", out), out)
+def ctrl_c_ends_the_wait():
+    older.append(True)
+    xid = w.begin("waited for")
+    losing("/rollback ", "silent")
+    out = at_terminal("tx", "rollback", xid, *WHY, "--yes")
+    check("unknown after ^C", "the outcome is unknown" in out, out)
+    many = [w.begin("broken off %d" % i) for i in range(4)]
+    losing("/rollback ", "silent", after=1)
+    out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
+                      *WHY, "--yes")
+    check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not sent" in out, out)
+    older.clear()
+    losing("/start ", "silent")
+    out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
+                      *WHY, "--yes")
+    check("a job after ^C", re.search(r" 0 refused, (\d cancelled, )?\d matched", out), out)
+
 
 # ---- top ----
 
-w.answers["/wallet/confirm"] = 503
-xid = w.begin("slow")
-w.decide(xid, "commit")
-until("it is tried again", lambda: w.status(xid) == "CommitRetrying")
-losing("/stop ")
-t = Terminal([w.program, "-s", URL, "top", "--text", "slow"],
-             w.environment(), 12, 100)
-t.until(xid)
-t.type("t")
-t.until("Reason for pausing: ")
-t.type("it is slow\r")
-t.until("the outcome is unknown")
-for _ in range(5):
-    t.read(0.2)
-check("it stays there to be read", "is unknown" in t.text(), t.text())
-t.type("enter")
-t.until("paused by an operator")
-t.type("qq")
-check("top ends", t.ends() == 0)
 
+def top():
+    w.answers["/wallet/confirm"] = 503
+    xid = w.begin("slow")
+    w.decide(xid, "commit")
+    until("it is tried again", lambda: w.status(xid) == "CommitRetrying")
+    losing("/stop ")
+    t = Terminal([w.program, "-s", URL, "top", "--text", "slow"],
+                 w.environment(), 12, 100)
+    t.until(xid)
+    t.type("t")
+    t.until("Reason for pausing: ")
+    t.type("it is slow\r")
+    t.until("the outcome is unknown")
+    for _ in range(5):
+        t.read(0.2)
+    check("it stays there to be read", "is unknown" in t.text(), t.text())
+    t.type("enter")
+    t.until("paused by an operator")
+    t.type("qq")
+    check("top ends", t.ends() == 0)
+
+
+CASES = (
+    one_order,
+    a_job_starts_once,
+    too_many_without_jobs,
+    many_without_jobs,
+    ctrl_c_ends_the_wait,
+    top,
+)
+for case in select_cases(CASES, sys.argv[3:]):
+    losing(None)
+    older.clear()
+    case()
 w.stop()
 shutil.rmtree(w.folder)
 os.close(proxy.detach())

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """treaty dev, with PostgreSQL and MariaDB. Direct connections are the oracle.
 
-usage: proxy_dev.py SOURCE TREATYD TREATY TREATY_PROXY
+usage: proxy_dev.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
 """
 
 import atexit
@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 sys.dont_write_bytecode = True
-from fixture import check, free_port, until  # noqa: E402
+from fixture import check, free_port, select_cases, until  # noqa: E402
 from proxy_world import ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -25,6 +25,7 @@ direct = list(w.dsn.values())
 for dsn in direct:
     w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 0)")
 w.sql(direct[1], "CREATE TABLE legacy (id int PRIMARY KEY) ENGINE=MyISAM")
+tenant = direct[0] + "?options=-csearch_path%3Dtenant"
 state = Path(w.folder, "it's state")
 PRELUDE = """
 api() { curl -sS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_SERVER/api/v1/$1"; }
@@ -81,6 +82,11 @@ def stores() -> list[Path]:
     return list(state.glob("treaty/*"))
 
 
+def set_balance(balance: int) -> None:
+    for dsn in direct:
+        w.sql(dsn, f"UPDATE account SET balance = {balance}")
+
+
 def is_clean(what: str, balance: int) -> None:
     found = [
         w.sql(dsn, "SELECT balance FROM account; SELECT count(*) FROM undo_log WHERE log_status = 0") for dsn in direct
@@ -92,62 +98,79 @@ def http_status(*arguments: str) -> str:
     return subprocess.check_output(["curl", "-so", "/dev/null", "-w", "%{http_code}", *arguments], text=True)
 
 
-said = Dev("""write kept; api transactions/$xid/commit {}
+def a_command_commits_or_is_undone():
+    said = Dev("""write kept; api transactions/$xid/commit {}
               for i in $(seq 12); do echo "$add;"; done | psql -qX 2> /dev/null
               echo "$TREATY_DATABASE_2" | grep -q treaty:treaty@
               test -z "${TREATY_COMPAT+set}"
               write abandoned; exit 7""").ends(7, "cannot protect.* table=legacy")
-check(
-    "each transaction and refusal has one line",
-    said.count("statement refused") == 12
-    and re.findall(r"finished: xid=\S+ name=(\w+) status=(\w+)", said)
-    == [("kept", "Committed"), ("abandoned", "Rollbacked")],
-    said,
-)
-check(
-    "it prints no database password, and no needless warning",
-    "treaty:treaty" not in said and said.count("treaty dev:") == 16,
-    said,
-)
-is_clean("the commit stays, and the undecided transaction is undone", 1)
-
-dev = Dev(None)
-variables, url, password = dev.says(r"variables +(.*)\n"), dev.says(r"(http:\S+)/console"), dev.says(r"#admin=(\w+)")
-subprocess.run(["sh", "-ec", f"{variables}{PRELUDE} write elsewhere"], check=True)
-check("the API needs a token", http_status(url + "/api/v1/transactions") == "401")
-check(
-    "the link's password logs in",
-    http_status(url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200",
-)
-for port in set(re.findall(r"127\.0\.0\.1:(\d+)", dev.text())):
     check(
-        "it listens on loopback only",
-        subprocess.check_output(["ss", "-Hltn", f"sport = :{port}"], text=True).split()[3::5] == [f"127.0.0.1:{port}"],
+        "each transaction and refusal has one line",
+        said.count("statement refused") == 12
+        and re.findall(r"finished: xid=\S+ name=(\w+) status=(\w+)", said)
+        == [("kept", "Committed"), ("abandoned", "Rollbacked")],
+        said,
     )
-Dev("true").ends(125, "another treaty dev is running")
-with subprocess.Popen(client_command(direct[0]), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as blocker:
-    blocker.stdin.write(b"BEGIN; SELECT id FROM account FOR UPDATE;\n")
-    blocker.stdout.readline()
-    os.killpg(dev.process.pid, signal.SIGINT)
-    dev.says("waiting for phase two")
-dev.ends(0, "name=elsewhere status=Rollbacked")
-is_clean("Ctrl-C rolls back, and waits for a slow rollback", 1)
+    check(
+        "it prints no database password, and no needless warning",
+        "treaty:treaty" not in said and said.count("treaty dev:") == 16,
+        said,
+    )
+    is_clean("the commit stays, and the undecided transaction is undone", 1)
 
-# A kill leaves an undecided transaction, and may leave the record of a committed one.
-dev = Dev("""write kept; PGOPTIONS='-c treaty_xid=' psql -qX -c 'CREATE TABLE saved AS TABLE undo_log'
+
+def without_a_command_it_serves_until_ctrl_c():
+    set_balance(1)
+    dev = Dev(None)
+    variables, url, password = (
+        dev.says(r"variables +(.*)\n"),
+        dev.says(r"(http:\S+)/console"),
+        dev.says(r"#admin=(\w+)"),
+    )
+    subprocess.run(["sh", "-ec", f"{variables}{PRELUDE} write elsewhere"], check=True)
+    check("the API needs a token", http_status(url + "/api/v1/transactions") == "401")
+    check(
+        "the link's password logs in",
+        http_status(url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200",
+    )
+    for port in set(re.findall(r"127\.0\.0\.1:(\d+)", dev.text())):
+        check(
+            "it listens on loopback only",
+            subprocess.check_output(["ss", "-Hltn", f"sport = :{port}"], text=True).split()[3::5]
+            == [f"127.0.0.1:{port}"],
+        )
+    Dev("true").ends(125, "another treaty dev is running")
+    with subprocess.Popen(
+        client_command(direct[0]), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+    ) as blocker:
+        blocker.stdin.write(b"BEGIN; SELECT id FROM account FOR UPDATE;\n")
+        blocker.stdout.readline()
+        os.killpg(dev.process.pid, signal.SIGINT)
+        dev.says("waiting for phase two")
+    dev.ends(0, "name=elsewhere status=Rollbacked")
+    is_clean("Ctrl-C rolls back, and waits for a slow rollback", 1)
+
+
+def the_next_run_recovers_from_a_kill():
+    set_balance(1)
+    # A kill leaves an undecided transaction, and may leave the record of a committed one.
+    dev = Dev("""write kept; PGOPTIONS='-c treaty_xid=' psql -qX -c 'CREATE TABLE saved AS TABLE undo_log'
              api transactions/$xid/commit '{"wait_ms": 60000}'; write killed; pause""")
-dev.says("paused")
-dev.stop(signal.SIGKILL)
-w.sql(direct[0], "INSERT INTO undo_log TABLE saved ON CONFLICT DO NOTHING; DROP TABLE saved")
-(killed,) = stores()
-Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-dir " + re.escape(str(killed)))
-Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
-is_clean("the next run recovers before its command starts", 2)
+    dev.says("paused")
+    dev.stop(signal.SIGKILL)
+    w.sql(direct[0], "INSERT INTO undo_log TABLE saved ON CONFLICT DO NOTHING; DROP TABLE saved")
+    (killed,) = stores()
+    Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-dir " + re.escape(str(killed)))
+    Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
+    is_clean("the next run recovers before its command starts", 2)
 
-# The command is a TCC participant. Only the write after its try can be undone without it.
-port = free_port()
-wallet = f"http://127.0.0.1:{port}/"
-PARTICIPANT = f"""
+
+def the_command_takes_part_in_the_recovery():
+    set_balance(2)
+    # The command is a TCC participant. Only the write after its try can be undone without it.
+    port = free_port()
+    wallet = f"http://127.0.0.1:{port}/"
+    participant = f"""
 from http.server import BaseHTTPRequestHandler, HTTPServer
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
@@ -155,99 +178,118 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(200)
         self.end_headers()
 HTTPServer(("127.0.0.1", {port}), Handler).handle_request()"""
-dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
+    dev = Dev(f"""begin mixed; psql -qX -c "SET treaty_xid = '$xid'" -c "$add"
               api transactions/$xid/branches '{{"mode": "TCC", "confirm": "{wallet}", "cancel": "{wallet}", "data": {{}}}}'
               mariadb -e "SET treaty_xid = '$xid'; $add"; pause""")
-dev.says("paused")
-dev.stop(signal.SIGKILL)
-said = Dev(
-    f"""echo sees $(psql -XAtc 'SELECT balance FROM account') $(mariadb -Ne 'SELECT balance FROM account')
+    dev.says("paused")
+    dev.stop(signal.SIGKILL)
+    said = Dev(
+        f"""echo sees $(psql -XAtc 'SELECT balance FROM account') $(mariadb -Ne 'SELECT balance FROM account')
                PGOPTIONS='-c treaty_xid= -c lock_timeout=200' psql -qXc "$add" || true
-               {sys.executable} -c '{PARTICIPANT}'""",
-    "--finish-timeout=10min",
-).ends(0, "sees 3 2")
-check(
-    "a lock wait is not shown as a transaction",
-    "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"],
-    said,
-)
-is_clean("the command starts, and its cancel lets the rollback finish", 2)
+               {sys.executable} -c '{participant}'""",
+        "--finish-timeout=10min",
+    ).ends(0, "sees 3 2")
+    check(
+        "a lock wait is not shown as a transaction",
+        "lock timeout" in said and re.findall(r"finished: xid=\S+ name=(.*)", said) == ["mixed status=Rollbacked"],
+        said,
+    )
+    is_clean("the command starts, and its cancel lets the rollback finish", 2)
 
-dev = Dev("write dirty; pause")
-xid = dev.says(r"paused (\S+)")
-w.sql(direct[0], "UPDATE account SET balance = 50")
-dev.ends(122, "1 hung.*The store is kept")
-w.sql(direct[0], "UPDATE account SET balance = 3")
-Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is unfinished")
-is_clean("a later run can repair a hung rollback", 2)
 
-path = w.sql(direct[1], "SELECT @@socket")
-Dev(
-    """begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
-    databases=[f"mysql://treaty:treaty@localhost/test?socket={path}"],
-).ends(0, r"database 1 .*\?socket=.*%20state/")
-is_clean("a Unix socket gets no port", 2)
+def a_later_run_repairs_a_hung_rollback():
+    set_balance(2)
+    dev = Dev("write dirty; pause")
+    xid = dev.says(r"paused (\S+)")
+    w.sql(direct[0], "UPDATE account SET balance = 50")
+    dev.ends(122, "1 hung.*The store is kept")
+    w.sql(direct[0], "UPDATE account SET balance = 3")
+    Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is unfinished")
+    is_clean("a later run can repair a hung rollback", 2)
 
-named = Path(w.folder, "named")
-dev = Dev("echo token $TREATY_TOKEN; write orphan; pause", f"--data-dir={named}")
-token = dev.says(r"(?m)^token (\S+)")
-dev.says("paused")
-os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
-dev.process.wait(120)
-dev.ends(123, "treatyd has died")
-Dev("true", "--capture").ends(125, "only its own coordinator can finish")
-check("another coordinator's database gets no capture", w.sql(direct[0], "SELECT to_regnamespace('treaty_at')") == "")
-dev = Dev(f"test $TREATY_TOKEN = {token}; write interrupted; pause", f"--data-dir={named}")
-dev.says("paused")
-dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
-is_clean("a named store recovers too", 2)
-check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
-Dev(
-    f"""{w.tc.program} token revoke $({w.tc.program} token list --json | jq -r '.tokens[0].id')""",
-    f"--data-dir={named}",
-    databases=[],
-).ends(0)
-Dev(f"test $TREATY_TOKEN != {token}; {w.tc.program} user list", f"--data-dir={named}", databases=[]).ends(0, "admin")
 
-Dev(
-    """api messages '{"name": "later", "submit": true,
+def a_unix_socket_gets_no_port():
+    set_balance(2)
+    path = w.sql(direct[1], "SELECT @@socket")
+    Dev(
+        """begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
+        databases=[f"mysql://treaty:treaty@localhost/test?socket={path}"],
+    ).ends(0, r"database 1 .*\?socket=.*%20state/")
+    is_clean("a Unix socket gets no port", 2)
+
+
+def a_named_store_stays():
+    set_balance(2)
+    named = Path(w.folder, "named")
+    dev = Dev("echo token $TREATY_TOKEN; write orphan; pause", f"--data-dir={named}")
+    token = dev.says(r"(?m)^token (\S+)")
+    dev.says("paused")
+    os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
+    dev.process.wait(120)
+    dev.ends(123, "treatyd has died")
+    Dev("true", "--capture").ends(125, "only its own coordinator can finish")
+    check(
+        "another coordinator's database gets no capture", w.sql(direct[0], "SELECT to_regnamespace('treaty_at')") == ""
+    )
+    dev = Dev(f"test $TREATY_TOKEN = {token}; write interrupted; pause", f"--data-dir={named}")
+    dev.says("paused")
+    dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
+    is_clean("a named store recovers too", 2)
+    check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
+    Dev(
+        f"""{w.tc.program} token revoke $({w.tc.program} token list --json | jq -r '.tokens[0].id')""",
+        f"--data-dir={named}",
+        databases=[],
+    ).ends(0)
+    Dev(f"test $TREATY_TOKEN != {token}; {w.tc.program} user list", f"--data-dir={named}", databases=[]).ends(
+        0, "admin"
+    )
+
+    Dev(
+        """api messages '{"name": "later", "submit": true,
          "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'
        api sagas '{"definition": {"name": "nap", "steps": [{"name": "nap", "sleep_ms": 3600000}]}}'""",
-    f"--data-dir={named}",
-    databases=[],
-).ends(0, "0 in phase two.* 2 scheduled")
+        f"--data-dir={named}",
+        databases=[],
+    ).ends(0, "0 in phase two.* 2 scheduled")
 
-w.sql(
-    direct[0],
-    "CREATE SCHEMA tenant; CREATE TABLE tenant.account (LIKE account INCLUDING ALL);"
-    "INSERT INTO tenant.account VALUES (1, 40)",
-)
-tenant = direct[0] + "?options=-csearch_path%3Dtenant"
-Dev(
-    f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'INSERT INTO account VALUES (2, 0)'
+
+def the_options_of_a_url_apply():
+    set_balance(2)
+    w.sql(
+        direct[0],
+        "CREATE SCHEMA tenant; CREATE TABLE tenant.account (LIKE account INCLUDING ALL);"
+        "INSERT INTO tenant.account VALUES (1, 40)",
+    )
+    Dev(
+        f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'INSERT INTO account VALUES (2, 0)'
         {w.tc.program} run --database '{tenant}' -- psql -qXc "$add WHERE id = 1"
         echo sees $(psql -XAtc 'SELECT count(*) FROM tenant.account') $(psql -XAtc 'SHOW search_path' template1) \\
             $(PGOPTIONS=-csearch_path=own psql -XAtc 'SHOW search_path')""",
-    databases=[tenant],
-).ends(0, 'sees 2 ".user", public own')
-check("a URL's options apply to the command", w.sql(direct[0], "SELECT balance FROM tenant.account") == "41")
-is_clean("the default schema is untouched", 2)
+        databases=[tenant],
+    ).ends(0, 'sees 2 ".user", public own')
+    check("a URL's options apply to the command", w.sql(direct[0], "SELECT balance FROM tenant.account") == "41")
+    is_clean("the default schema is untouched", 2)
 
-# psql on the direct URL is the oracle for each pair of option spellings.
-SHOW = "SELECT current_setting('search_path'), current_setting('TimeZone')"
-OPTIONS = ["-csearch_path=tenant", r'--search-path="a\ b&c",public', "-c  TimeZone=Etc/GMT+3"]
-for pair in itertools.combinations(OPTIONS, 2):
-    url = direct[0] + "?options=" + quote(" ".join(pair))
-    Dev(f'psql -XAt "$TREATY_DATABASE_1" -c "{SHOW}"', databases=[url]).ends(0, re.escape(w.sql(url, SHOW)))
+    # psql on the direct URL is the oracle for each pair of option spellings.
+    show = "SELECT current_setting('search_path'), current_setting('TimeZone')"
+    options = ["-csearch_path=tenant", r'--search-path="a\ b&c",public', "-c  TimeZone=Etc/GMT+3"]
+    for pair in itertools.combinations(options, 2):
+        url = direct[0] + "?options=" + quote(" ".join(pair))
+        Dev(f'psql -XAt "$TREATY_DATABASE_1" -c "{show}"', databases=[url]).ends(0, re.escape(w.sql(url, show)))
 
-Dev("true", databases=[tenant, direct[0]]).ends(125, "with other options")
-Dev("true", databases=["", direct[0]]).ends(125, "--database is empty")
-os.environ.pop("PGHOST", None)
-Dev("true", databases=["postgresql:///shop?port=1"]).ends(125, r'at (/\S+): cannot connect.* socket "\1"')
-Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did not make")
-Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
-Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")
-is_clean("a failed start leaves nothing", 2)
+
+def a_failed_start_leaves_nothing():
+    set_balance(2)
+    Dev("true", databases=[tenant, direct[0]]).ends(125, "with other options")
+    Dev("true", databases=["", direct[0]]).ends(125, "--database is empty")
+    os.environ.pop("PGHOST", None)
+    Dev("true", databases=["postgresql:///shop?port=1"]).ends(125, r'at (/\S+): cannot connect.* socket "\1"')
+    Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did not make")
+    Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
+    Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")
+    is_clean("a failed start leaves nothing", 2)
+
 
 # Capture. psql and curl act as a package's hook does.
 DIRECT = r"""
@@ -281,61 +323,86 @@ def is_settled(what: str, balance: int) -> None:
     check(what, found == f"{balance}|0" and not stores(), found, stores())
 
 
-Dev("true", "--capture", databases=direct[1:]).ends(125, "--capture needs a PostgreSQL")
-Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(
-    125, "cannot install capture in database shop"
-)
-Dev('test -z "$TREATY_DIRECT_1"', databases=[shop]).ends(0, "cannot protect.* table=account")
-check("capture is installed only on request", not has_capture())
+def capture_is_installed_recovered_and_checked():
+    Dev("true", "--capture", databases=direct[1:]).ends(125, "--capture needs a PostgreSQL")
+    Dev("true", "--capture", databases=[f"postgresql://clerk@{server}/shop"]).ends(
+        125, "cannot install capture in database shop"
+    )
+    Dev('test -z "$TREATY_DIRECT_1"', databases=[shop]).ends(0, "cannot protect.* table=account")
+    check("capture is installed only on request", not has_capture())
 
-said = Dev(
-    DIRECT
-    + """direct kept; api transactions/$xid/commit '{"wait_ms": 60000}'
+    said = Dev(
+        DIRECT
+        + """direct kept; api transactions/$xid/commit '{"wait_ms": 60000}'
     test -z "$TREATY_DIRECT_2"; echo "$TREATY_DIRECT_1" | grep -q boss:hush@
     pg -c 'SELECT inet_server_port()' -c 'SHOW application_name' -c 'SHOW work_mem' | xargs echo sees
     pg -c "$add" || pg -c 'SET treaty.strict = off' -c "$add"
     begin proxied; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"; api transactions/$xid/commit '{"wait_ms": 60000}'
     direct abandoned""",
-    "--capture",
-    databases=[shop, direct[1]],
-).ends(0, "name=abandoned status=Rollbacked")
-check(
-    "the direct URL is strict, and keeps the parameters",
-    f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said,
-    said,
+        "--capture",
+        databases=[shop, direct[1]],
+    ).ends(0, "name=abandoned status=Rollbacked")
+    check(
+        "the direct URL is strict, and keeps the parameters",
+        f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said,
+        said,
+    )
+    check(
+        "it prints no password, and no verdict of the parser", "hush" not in said and "table=account" not in said, said
+    )
+    is_settled("the direct URL and the proxy both work", 3)
+    check("no role has changed", w.sql(shop, "SELECT count(*) FROM pg_db_role_setting") == "0")
+
+    dev = Dev(DIRECT + 'pg -c "$add"; direct killed; pause', "--strict=no", databases=[shop])
+    dev.says("paused")
+    dev.stop(signal.SIGKILL)
+    Dev("true", f"--data-dir={w.folder}/other", databases=[shop]).ends(125, "dev-[0-9a-f]{8}:")
+    said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", "--capture", databases=[shop]).ends(0, "sees 4")
+    check("capture is installed once", "installed capture" not in said, said)
+    is_settled("the next run recovers under capture too", 4)
+
+    w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
+    hosts = f"postgresql://boss@{server},{server}/shop"
+    Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(
+        0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs="
+    )
+
+
+def capture_adds_no_table_and_takes_version_columns():
+    w.sql(direct[0], "CREATE DATABASE fresh")
+    fresh = f"postgresql://boss@{server}/fresh"
+    w.sql(fresh, "CREATE TABLE account (balance int); INSERT INTO account VALUES (0)")
+    Dev(
+        """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
+        "--capture",
+        databases=[fresh],
+    ).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
+    tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    check("--capture creates no table among the user's", tables == "account", tables)
+    w.sql(fresh, "ALTER TABLE account ADD id int PRIMARY KEY DEFAULT 1, ADD version int DEFAULT 1")
+    Dev(
+        """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'UPDATE account SET version = 2' """,
+        "--version-columns=*.version",
+        databases=[fresh, direct[1]],
+    ).ends(0, "name=undone status=Rollbacked")
+    check("an existing capture gets the version columns", w.sql(fresh, "SELECT version FROM account") == "3")
+
+
+CASES = (
+    a_command_commits_or_is_undone,
+    without_a_command_it_serves_until_ctrl_c,
+    the_next_run_recovers_from_a_kill,
+    the_command_takes_part_in_the_recovery,
+    a_later_run_repairs_a_hung_rollback,
+    a_unix_socket_gets_no_port,
+    a_named_store_stays,
+    the_options_of_a_url_apply,
+    a_failed_start_leaves_nothing,
+    capture_is_installed_recovered_and_checked,
+    capture_adds_no_table_and_takes_version_columns,
 )
-check("it prints no password, and no verdict of the parser", "hush" not in said and "table=account" not in said, said)
-is_settled("the direct URL and the proxy both work", 3)
-check("no role has changed", w.sql(shop, "SELECT count(*) FROM pg_db_role_setting") == "0")
-
-dev = Dev(DIRECT + 'pg -c "$add"; direct killed; pause', "--strict=no", databases=[shop])
-dev.says("paused")
-dev.stop(signal.SIGKILL)
-Dev("true", f"--data-dir={w.folder}/other", databases=[shop]).ends(125, "dev-[0-9a-f]{8}:")
-said = Dev(DIRECT + "echo sees $(pg -c 'TABLE account')", "--capture", databases=[shop]).ends(0, "sees 4")
-check("capture is installed once", "installed capture" not in said, said)
-is_settled("the next run recovers under capture too", 4)
-
-w.sql(direct[0], "CREATE DATABASE fresh")
-fresh = f"postgresql://boss@{server}/fresh"
-w.sql(fresh, "CREATE TABLE account (balance int); INSERT INTO account VALUES (0)")
-Dev(
-    """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
-    "--capture",
-    databases=[fresh],
-).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
-tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
-check("--capture creates no table among the user's", tables == "account", tables)
-w.sql(fresh, "ALTER TABLE account ADD id int PRIMARY KEY DEFAULT 1, ADD version int DEFAULT 1")
-Dev(
-    """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'UPDATE account SET version = 2' """,
-    "--version-columns=*.version",
-    databases=[fresh, direct[1]],
-).ends(0, "name=undone status=Rollbacked")
-check("an existing capture gets the version columns", w.sql(fresh, "SELECT version FROM account") == "3")
-
-w.sql(shop, "ALTER EVENT TRIGGER " + w.sql(shop, "SELECT min(evtname) FROM pg_event_trigger") + " DISABLE")
-hosts = f"postgresql://boss@{server},{server}/shop"
-Dev(DIRECT + "pg -c 'TABLE account'", databases=[hosts]).ends(
-    0, f"(?s)capture has a problem.*direct 1 +{hosts}.target_session_attrs="
-)
+chosen = select_cases(CASES, sys.argv[5:])
+if a_command_commits_or_is_undone not in chosen:
+    Dev("true").ends(0)  # the first run creates the undo tables, which is_clean() reads
+for case in chosen:
+    case()

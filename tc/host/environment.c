@@ -25,8 +25,11 @@ static const char *const other_uses[] = {
 	"tls_cert_file=*",
 	"tls_key_file=*",
 	"xid=*",
+	"compat=*",
+	"outside=*",
 	"proxy_*",
 	"database_*",
+	"direct_*",
 	"mysql_cnf_*",
 	/* Kubernetes sets these for each Service named treaty or treaty-…. */
 	"*service_host=*",

@@ -22,7 +22,7 @@ import yaml
 
 sys.dont_write_bytecode = True
 from chart import ROOT  # noqa: E402
-from fixture import check, output, until  # noqa: E402
+from fixture import check, output, select_cases, until  # noqa: E402
 
 CONTAINER = ROOT / "packaging/container"
 SERVICES = yaml.safe_load((CONTAINER / "compose.yaml").read_text())["services"]
@@ -213,8 +213,8 @@ def main():
     os.environ["PATH"] += ":/usr/sbin"
     if os.getpid() == 1:
         output("ip", "link", "set", "lo", "up")
-        a_bare_first_start_makes_its_credentials(Path(sys.argv[1]))
-        the_compose_file_moves_money(Path(sys.argv[1]))
+        for case in select_cases([a_bare_first_start_makes_its_credentials, the_compose_file_moves_money], ()):
+            case(Path(sys.argv[1]))
         return
     with tempfile.TemporaryDirectory(prefix="treaty-image-") as name:
         folder = Path(name)

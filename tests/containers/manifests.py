@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Validates each variant of the Helm chart, the proxy's recipe and the compose file. Nothing is started.
 
-usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY
+usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY [PART OF A CASE'S NAME …]
 """
 
 import re
@@ -14,10 +14,10 @@ import yaml
 
 sys.dont_write_bytecode = True
 from chart import CHART, RECIPE, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
-from fixture import check, output  # noqa: E402
+from fixture import check, output, select_cases  # noqa: E402
 from python_env import python_env  # noqa: E402
 
-build, treatyd, proxy = sys.argv[1:]
+build, treatyd, proxy = sys.argv[1:4]
 STORE = {"url": "postgresql://treaty@db1,db2/treaty", "passwordSecret": "store"}
 VARIANTS = {
     "single": {"credentials": {"applications": ["order"]}},
@@ -144,11 +144,14 @@ def check_variant(name, values, folder):
     return path
 
 
-def main():
+def each_variant_of_the_chart_is_valid():
     validate = python_env(f"{build}/kubernetes-validate", str(Path(__file__).resolve().with_name("requirements.txt")))
     with tempfile.TemporaryDirectory() as folder:
         files = [check_variant(name, values, folder) for name, values in VARIANTS.items()]
         output(f"{validate}/kubernetes-validate", "--strict", RECIPE, *files)
+
+
+def wrong_values_are_refused():
     for values, says in (
         ({"stoer": STORE}, "stoer"),
         ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
@@ -163,6 +166,8 @@ def main():
         )
         check(f"{values} is refused", done.returncode != 0 and says in done.stderr, done.stderr)
 
+
+def the_compose_file_and_the_recipe_fit_this_version():
     compose = ROOT / "packaging/container/compose.yaml"
     services = yaml.safe_load(output(tool("docker-compose"), "--file", compose, "config"))["services"]
     check_settings("compose", services["treatyd"]["environment"] | {"TREATY_AGENTS_AUTH": "required"})
@@ -178,4 +183,8 @@ def main():
     check("the versions are treatyd's", versions == {output(treatyd, "--version").split()[1]}, versions)
 
 
-main()
+for case in select_cases(
+    [each_variant_of_the_chart_is_valid, wrong_values_are_refused, the_compose_file_and_the_recipe_fit_this_version],
+    sys.argv[4:],
+):
+    case()

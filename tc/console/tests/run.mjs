@@ -3,7 +3,7 @@
  * Each *.test.ts is bundled by esbuild and run by node's own test runner.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
@@ -30,7 +30,12 @@ try {
 	});
 	const files = readdirSync(folder).map((name) => join(folder, name));
 	if (files.length === 0) throw new Error('there are no tests');
-	status = spawnSync(process.execPath, ['--test', ...files], { stdio: 'inherit' }).status ?? 1;
+	// Node passes if a pattern matches nothing.
+	const word = process.env.CASE;
+	const chosen = word ? files.filter((file) => readFileSync(file, 'utf8').includes(word)) : files;
+	if (chosen.length === 0) throw new Error(`no test matches "${word}"`);
+	const pattern = word ? [`--test-name-pattern=${word}`] : [];
+	status = spawnSync(process.execPath, ['--test', ...pattern, ...chosen], { stdio: 'inherit' }).status ?? 1;
 } finally {
 	rmSync(folder, { recursive: true });
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the starter beside Spring's usual libraries and Dubbo, under capture, and judges each case by two balances.
 
-usage: run.py BUILD_DIR
+usage: run.py BUILD_DIR [PART OF A CASE'S NAME …]
 
 LONG=1 adds Kotlin, ShardingSphere, the single properties and treaty.enabled. BOOT=4 selects Spring Boot 4.
 """
@@ -22,6 +22,7 @@ sys.dont_write_bytecode = True
 sys.path.append(str(HERE.parents[1]))
 from cases import same  # noqa: E402
 from direct_world import Direct  # noqa: E402
+from fixture import select_cases  # noqa: E402
 from world import LONG, ROOT, Process, World, fetch, free_port, until  # noqa: E402
 
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -268,7 +269,7 @@ def the_jars_serve_an_ide(bank: Bank) -> None:
     same({"server", "token-file", "origins", "compat", "enabled", "outside-threads", *SAFEGUARDS} - described, set())
 
 
-def main(build: str) -> int:
+def main(build: str, *words: str) -> int:
     world = World(build)
     project = Path(shutil.copytree(HERE, world.folder + "/bank"))
     (project / "treaty").mkdir()
@@ -310,9 +311,12 @@ def main(build: str) -> int:
             (["--treaty.enabled=false"], [a_disabled_starter_does_nothing_and_says_so]),
         ]
     failures = 0
+    wanted = select_cases([check for _, checks in runs for check in checks], words)
     for options, checks in runs:
+        if not (chosen := [check for check in checks if check in wanted]):
+            continue
         bank = Bank(world, class_path, options)
-        for check in checks:
+        for check in chosen:
             try:
                 check(bank)
                 print("ok", check.__name__, flush=True)
@@ -324,4 +328,4 @@ def main(build: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]) if len(sys.argv) == 2 else __doc__)
+    sys.exit(main(*sys.argv[1:]) if len(sys.argv) > 1 else __doc__)

@@ -14,7 +14,7 @@ from cases import Service, block, check_all, direct_case, same, sql
 from world import LONG, Shell, fetch, until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/capture"))
-from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet, runs_in_autocommit
+from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("auto", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 WAITERS = "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event_type IN ('Lock', 'Timeout')"
@@ -57,7 +57,8 @@ def a_rollback_leaves_no_trace_in_a_rival(s: Service, hook: str) -> None:
             "phase two of both",
             lambda: not admin("SELECT 1 FROM treaty_at.change WHERE rel::text IN ('account', 'card', 'loan')"),
         )
-        assert not error or error["kind"] == "conflict" or error["code"] in (*CONFLICTS, *["23505"] * is_open), error
+        violations = ["23505"] * is_open + [code for pair, code in VIOLATIONS.items() if pair == (holder, rival)]
+        assert not error or error["kind"] == "conflict" or error["code"] in (*CONFLICTS, *violations), error
         same(admin(STATE), untouched if error else alone)
 
     if not admin("SELECT 1 FROM pg_class WHERE relname = 'loan'"):

@@ -15,6 +15,8 @@ ROWS = [
 STATE = """SELECT (SELECT string_agg(a::text, '' ORDER BY id) FROM account a), (SELECT string_agg(c::text, '' ORDER BY id) FROM card c),
                   (SELECT string_agg(l::text, '' ORDER BY id) FROM loan l)"""
 CONFLICTS = ("40001", "40P01", "55P03")
+# A named limit: PostgreSQL's foreign key sees an undecided child, and refuses before Treaty can wait.
+VIOLATIONS = {("card", "delete"): "23503"}
 
 # A condition passes over a row that is deleted or no longer matches. That is AT mode's named limit,
 # so a holder lists what it `hides`, and never meets a rival that `finds` its row by that.

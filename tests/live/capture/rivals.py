@@ -18,7 +18,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from capture_world import Answer, Session, check, main, pg_wire, threads, until
-from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, can_meet, runs_in_autocommit
+from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
 # When the rival arrives: before the holder's local commit, after it, or while its rollback waits for
@@ -175,7 +175,7 @@ class Arena:
         return seen, error
 
     def judge(self, *case):
-        _, rival, _, moment, _ = case
+        holder, rival, _, moment, _ = case
         if not (outcome := self.race(*case)):
             return "refused"
         (seen, error), tables = outcome, self.db.root.sql(STATE)
@@ -189,6 +189,8 @@ class Arena:
                 return "refused"
             # PostgreSQL's own answer to a duplicate. Capture waits first if it can see that row.
             if error == "23505" and (self.mode == "parser" or moment == "open"):
+                return "violation"
+            if error == VIOLATIONS.get((holder, rival)):
                 return "violation"
         if not error and tables == twin_tables and seen == twin_seen[: len(seen)]:
             return "as alone"

@@ -100,5 +100,7 @@ def runs_in_autocommit(rival):
 
 
 def can_meet(holder, rival, before_local_commit=False):
-    """A statement that waits for a local transaction misses a row that it replaces, as in plain PostgreSQL."""
-    return RIVALS[rival].finds not in HOLDERS["delete" if holder == "replace" and before_local_commit else holder].hides
+    """A statement that waits for a local transaction misses a row that it replaces or renames, as in plain PostgreSQL."""
+    if before_local_commit:
+        holder = {"replace": "delete", "swap": "rename"}.get(holder, holder)
+    return RIVALS[rival].finds not in HOLDERS[holder].hides

@@ -75,10 +75,12 @@ def late_write(s: Service) -> bool:
     holder("BEGIN; " + insert(item))
     ((pid,),) = holder("SELECT pg_backend_pid()")
     waits = f"SELECT 1 FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))"
+    # With psycopg2, the service runs Django's statements in a bound function, whose failure counts at every level.
+    hook = "sqlalchemy-psycopg2" if "sqlalchemy-psycopg2" in s.info["hooks"] else next(iter(s.info["hooks"]))
     with holder.process:
         return fails_its_block(
             s,
-            sql(next(iter(s.info["hooks"])), "auto", insert(item)),
+            sql(hook, "auto", insert(item)),
             lambda: s.world.admin(waits),
             lambda: holder("COMMIT"),
         )

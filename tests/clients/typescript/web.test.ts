@@ -175,10 +175,11 @@ await test('a response waits for writes that were not awaited, and a stream for 
 		sql`INSERT INTO items (id) SELECT ${id} FROM pg_sleep(0.05)`.execute().catch(() => undefined);
 	const app = new Hono().use(web.join()).post('/late/:id', (c) => (void late(c.req.param('id')), c.text('ok')));
 	app.post('/stream/:id', (c) => {
+		const id = c.req.param('id'); // Hono 5 forgets it when the handler returns
 		let pulls = 0;
 		const pull = (stream: ReadableStreamDefaultController) => {
 			if (pulls++ === 0) return stream.enqueue(Buffer.from('ok'));
-			void late(c.req.param('id'));
+			void late(id);
 			stream.close();
 		};
 		return new Response(new ReadableStream({ pull }, { highWaterMark: 0 }), { headers: { 'content-length': '2' } });

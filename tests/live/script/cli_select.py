@@ -388,7 +388,8 @@ def skipped_steps_and_abandoned_deliveries_are_marked() -> None:
 
 def the_local_token_decides_nothing_unaudited() -> None:
     def actors(xid: str) -> list[str]:
-        return [e["actor"] for e in w.api("audit?xid=" + xid)["audit"]]
+        """A skip that act() had to repeat has a further entry, for its refusal."""
+        return [e["actor"] for e in w.api("audit?xid=" + xid)["audit"] if e["done"]]
 
     hung, saga, (message, letters) = w.hang("local", "/refuses"), failing_saga("local"), dead_message("local")
     for command in (

@@ -114,6 +114,7 @@ serve() {
 	shop="$shop $!"
 }
 postgres() {	# a server with a database for each service
+	: >servers	# the background job may open it after the first grep
 	"$source/scripts/servers" run "$PWD/db" $$ postgresql >servers 2>&1 &
 	for _ in $(seq 4000); do grep -q ready servers && break; sleep 0.05; done
 	dsn=$(sed -n 's/^postgresql //p' servers)

@@ -7,6 +7,7 @@
 --                    (restore()), or 'reverting' and a table's oid (revert_updates())
 --   treaty.internal  'true' while capture runs its own DDL
 --   treaty.large_images  in a rollback, where the large images are stored (map_large_images())
+--   treaty.ended_renames  the renames that had no stale writer at the join (note_ended_renames())
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.
@@ -23,7 +24,7 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7091 $$;
 CREATE OR REPLACE FUNCTION treaty_at.seal_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7092 $$;
 
--- Held by the agent that renews treaty_at.uncovered. The second key is 0.
+-- Held by the agent that renews treaty_at.uncovered or treaty_at.renaming. The second key is 0.
 CREATE OR REPLACE FUNCTION treaty_at.listing_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7093 $$;
 
@@ -34,6 +35,10 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7094 $$;
 -- Shared by each session that waits for a row. The second key is the table's oid.
 CREATE OR REPLACE FUNCTION treaty_at.awaited_table_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7095 $$;
+
+-- Held by a rename, and shared from a seal to the local commit. The second key is the table's oid.
+CREATE OR REPLACE FUNCTION treaty_at.rename_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7096 $$;
 
 -- Held by DDL that generates a table's functions. The second key is the table's oid.
 CREATE OR REPLACE FUNCTION treaty_at.generator_lock() RETURNS int

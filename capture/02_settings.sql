@@ -36,6 +36,11 @@ CREATE OR REPLACE FUNCTION treaty_at.is_in_use() RETURNS boolean LANGUAGE sql ST
   SELECT treaty_at.settings() ->> 'mode' IN ('on', 'stopping')
 $$;
 
+-- Whether an install has run with TREATY_COMPAT=0.6.
+CREATE OR REPLACE FUNCTION treaty_at.has_compat_0_6() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT coalesce(treaty_at.settings() ->> 'compat' = '0.6', false)
+$$;
+
 -- Whether a list in the settings names a table or its column. A partition has its root's name too.
 CREATE OR REPLACE FUNCTION treaty_at.is_listed(list text, rel regclass, suffix text) RETURNS boolean
 LANGUAGE sql STABLE AS $$

@@ -71,6 +71,9 @@ END $$;
 -- With treaty.queue, the client would rather queue for the row at the coordinator than hold a
 -- connection. It waits only for a holder that has had the row for under 100 ms, so a slow holder
 -- dismisses all such waiters at once.
+--
+-- A job outside global transactions may have no retry. So with compat 0.6, its write by default
+-- outlasts the holder's default timeout and an agent's restart, unless the holder is hung.
 CREATE OR REPLACE FUNCTION treaty_at.await_row(me text, holder text, rel regclass, need bigint)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
@@ -79,11 +82,16 @@ DECLARE
   cycle_wait CONSTANT interval := '1s';
   queue_after CONSTANT interval := '100ms';
   started timestamptz := clock_timestamp();
-  lock_wait interval := coalesce(nullif(current_setting('treaty.lock_wait', true), ''), '10s');
+  is_job boolean := me = '' AND need IS NOT NULL; -- DDL needs no single lock
+  chosen_wait interval := nullif(current_setting('treaty.lock_wait', true), '');
+  lock_wait interval := coalesce(chosen_wait, '10s');
   lock_timeout interval := nullif(current_setting('lock_timeout'), '0');
   -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
   deadline timestamptz := greatest(statement_timestamp() + lock_wait,
                                    started + least(lock_wait, cycle_wait));
+  job_deadline timestamptz := CASE
+    WHEN is_job AND chosen_wait IS NULL AND treaty_at.has_compat_0_6()
+    THEN statement_timestamp() + interval '2min' END;
   queues boolean := me <> '' AND current_setting('treaty.queue', true) IS NOT DISTINCT FROM 'on';
   row_name text;
   held_since timestamptz;
@@ -120,10 +128,9 @@ BEGIN
       WHEN timed_out THEN 'and lock_timeout has passed'
       WHEN queues AND clock_timestamp() > least(held_since + queue_after, deadline)
         THEN 'so this one must queue for the row'
-      WHEN clock_timestamp() > deadline
-        THEN format('which did not end in time (see "treaty tx show %s"%s)', holder,
-                    CASE me WHEN '' THEN '; if this write comes from its own cancel handler or'
-                                         ' outside block, it can never have the row' END)
+      WHEN clock_timestamp() > greatest(deadline, job_deadline)
+           OR clock_timestamp() > deadline AND treaty_at.is_hung(holder)
+        THEN format('which did not end in time (see "treaty tx show %s")', holder)
       -- Each cycle of global transactions has an older one that waits for a younger one.
       WHEN may_be_cycle AND me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder)
         THEN 'which began later and may be waiting for this one in another database'
@@ -152,8 +159,14 @@ BEGIN
   advice := treaty_at.missing_agent();
   IF advice = '' AND me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
     advice := '; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection';
-  ELSIF me = '' AND need IS NOT NULL AND clock_timestamp() > deadline THEN -- a row's write
+  ELSIF is_job AND clock_timestamp() > greatest(deadline, job_deadline) THEN
     advice := advice || '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
+  ELSIF is_job THEN
+    advice := advice || '; repeat the reads too, as a job in the package''s retry does';
+  END IF;
+  IF is_job AND clock_timestamp() > deadline THEN
+    advice := advice || '; if this write comes from the holder''s own cancel handler or outside'
+                        ' block, it can never have the row';
   END IF;
   RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%',
     rel, holder, why, advice

@@ -78,6 +78,7 @@ CREATE OR REPLACE FUNCTION treaty_at.wait_counts(known_mark bigint, OUT waits bi
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
+  PERFORM treaty_at.end_renames(); -- sooner than publish(), which is all that an older agent calls
   waits := coalesce(pg_sequence_last_value('treaty_at.waits'), 0);
   conflicts := coalesce(pg_sequence_last_value('treaty_at.conflicts'), 0);
   mark := coalesce(pg_sequence_last_value('treaty_at.last_blocker'), 0);

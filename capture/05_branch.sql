@@ -81,6 +81,9 @@ BEGIN
     IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
       PERFORM treaty_at.check_pause(xid);
     END IF;
+    IF treaty_at.has_compat_0_6() THEN
+      ignored := treaty_at.note_ended_renames();
+    END IF;
     ignored := pg_catalog.pg_advisory_xact_lock_shared(treaty_at.join_lock(),
                                                        pg_catalog.hashtext(xid));
   END IF;

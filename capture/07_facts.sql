@@ -143,6 +143,7 @@ END $$;
 -- A rename takes no lock on the tables that spell the name, so they are locked here, as they are if
 -- the old facts are unknown. That includes writers outside global transactions: one that is under
 -- way would keep looking for locks under the old name, and miss those taken after the rename.
+-- With compat 0.6, 08_renames.sql replaces that lock.
 CREATE OR REPLACE FUNCTION treaty_at.guard_change(rel regclass, old text[], new text[])
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -150,7 +151,10 @@ DECLARE
                         AND treaty_at.has_extra('name', old, new);
   indexed name[];
 BEGIN
-  IF old IS NULL OR new IS NULL OR is_renamed THEN
+  IF is_renamed AND treaty_at.has_compat_0_6() THEN
+    PERFORM treaty_at.begin_rename(rel);
+    PERFORM treaty_at.guard_table(rel);
+  ELSIF old IS NULL OR new IS NULL OR is_renamed THEN
     EXECUTE format('LOCK TABLE ONLY %s IN SHARE ROW EXCLUSIVE MODE', rel);
     PERFORM treaty_at.guard_table(rel);
   ELSIF treaty_at.has_extra('rule', new, old) THEN

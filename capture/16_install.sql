@@ -78,6 +78,13 @@ BEGIN
       EXECUTE format('REVOKE ALL ON %s FROM %s', item.object, item.role);
     END LOOP;
   END IF;
+  -- They may also have opened this table, which an upgrade adds. Only these functions write it.
+  FOR item IN
+    SELECT treaty_at.grantees(relacl, relowner) AS role FROM pg_class
+    WHERE oid = 'treaty_at.renaming'::regclass
+  LOOP
+    EXECUTE format('REVOKE ALL ON treaty_at.renaming FROM %s', item.role);
+  END LOOP;
   -- A restore can disable this trigger for a while, or leave out all privileges.
   IF NOT EXISTS (SELECT FROM pg_trigger
                  WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
@@ -97,11 +104,13 @@ BEGIN
 
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
   GRANT SELECT ON ALL SEQUENCES IN SCHEMA treaty_at TO PUBLIC; -- for pg_dump
+  GRANT SELECT ON treaty_at.renaming TO PUBLIC; -- likewise, because an upgrade adds it
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   GRANT EXECUTE ON FUNCTION
     -- Phase one, for the caller's own local transaction.
     treaty_at.join, treaty_at.enter, treaty_at.join_lock, treaty_at.check_pause, treaty_at.image,
     treaty_at.has_written, treaty_at.check_locked_tables,
+    treaty_at.has_compat_0_6, treaty_at.note_ended_renames,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
     -- Locking reads.
     treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,

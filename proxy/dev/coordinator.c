@@ -213,8 +213,9 @@ static bool find_program(const char *name, char *path, size_t size)
 
 static bool is_inherited(const char *entry, bool uses_libpq)
 {
-	static const char *const prefixes[] = { "LD_", "PG", "HOME=", "KRB5",
-						"SSL_CERT_" };
+	static const char *const prefixes[] = { "LD_",       "PG",
+						"HOME=",     "KRB5",
+						"SSL_CERT_", "TREATY_COMPAT=" };
 
 	for (size_t i = 0; i < (uses_libpq ? ARRAY_LEN(prefixes) : 1); i++)
 		if (bytes_has_prefix(bytes_of(entry), bytes_of(prefixes[i])))

@@ -44,7 +44,8 @@ const char *dev_coordinator_directory_of(const struct dev_coordinator *c,
 MUST_CHECK int dev_coordinator_call(const struct dev_coordinator *c,
 				    const char *const *words,
 				    struct buf *output);
-/* The same for a command that connects to PostgreSQL. It gets libpq's variables. */
+/* The same for a command that connects to PostgreSQL. It gets libpq's variables,
+ * and TREATY_COMPAT. */
 MUST_CHECK int dev_coordinator_call_libpq(const struct dev_coordinator *c,
 					  const char *const *words,
 					  struct buf *output);

@@ -187,6 +187,11 @@ ELSEWHERE = {
     "`setRollbackOnly()`": ("tests/clients/java/neighbours/run.py", "a_hidden_failure_rolls_back"),
     "tRPC": ("tests/clients/typescript/trpc.test.ts", "with 0.6, either side refuses a batch under an xid"),
     "OpenTelemetry": ("tests/clients/python/spec_test.py", "test_a_begin_joins_the_current_trace"),
+    "without an xid waits": ("tests/live/capture/guard.py", "test_with_compat_0_6_a_job_outlasts_a_slow_holder"),
+    "locks no further table": (
+        "tests/live/capture/renames.py",
+        "test_a_rename_takes_the_locks_of_a_database_without_capture",
+    ),
     "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
     "`treaty tx resolve`": (
         "tests/live/script/dirty_rows.py",

@@ -57,7 +57,8 @@ class Direct:
         return f"postgresql://{role}@127.0.0.1:{port or self.port}/{self.name}"
 
     def install(self) -> None:
-        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), "--grant", "agent", env=self.agent.env)
+        env = self.agent.env | {"TREATY_COMPAT": "0.6"}
+        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), "--grant", "agent", env=env)
         self.start_agent()
 
     def start_agent(self) -> None:

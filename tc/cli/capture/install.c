@@ -1,11 +1,15 @@
 #include "tc/cli/commands.h"
 
+#include "base/conf/compat.h"
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/capture/report.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "undo/quote.h"
+
+#include <stdlib.h>
+#include <string.h>
 
 /*
  * treaty at install and treaty at uninstall.
@@ -29,6 +33,7 @@ static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
+	"    After an install with TREATY_COMPAT=0.6, a write without an xid waits up to 2 min.\n"
 	"  - A locking read in a function or view waits only with \"AND treaty_at.wait(alias)\".\n"
 	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
@@ -72,6 +77,19 @@ static void put_list(struct buf *sql, const char *member,
 	buf_put_text(sql, "]::pg_catalog.text[]));\n");
 }
 
+/* Without a known value, an installation keeps its own, as it keeps its lists. */
+static void put_compat(struct buf *sql)
+{
+	const char *value = getenv("TREATY_COMPAT");
+	const enum compat compat = compat_from_env();
+
+	if (compat != COMPAT_0_5 || (value && strcmp(value, "0.5") == 0))
+		buf_printf(
+			sql,
+			"SELECT treaty_at.configure('{\"compat\": \"%s\"}');\n",
+			compat >= COMPAT_0_6 ? "0.6" : "0.5");
+}
+
 /* Everything that locks no table of the application. */
 static void put_schema(struct buf *sql, const struct install_options *o)
 {
@@ -79,6 +97,7 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
 	put_list(sql, "version_columns", o->version_columns);
+	put_compat(sql);
 	for (const char *const *role = o->grant; role && *role; role++) {
 		buf_put_text(
 			sql,

@@ -40,6 +40,7 @@ __all__ = [
 ]
 
 ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
+COMPAT = os.environ.get("TREATY_COMPAT", "")
 threads = ThreadPoolExecutor(32)
 
 
@@ -116,12 +117,13 @@ class Database:
         self.root = Session(world.dsn_of("treaty", name))
         self.proxy = None
 
-    def install(self, *options):
+    def install(self, *options, compat=COMPAT):
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
         self.root.sql("ALTER ROLE managed SUPERUSER")
-        said = self.w.tc.good("at", "install", self.admin_dsn, "--grant", "app", *options)
+        done = self.w.tc.treaty("at", "install", self.admin_dsn, "--grant", "app", *options, TREATY_COMPAT=compat)
+        check("treaty at install", done.returncode == 0, done)
         self.root.sql("ALTER ROLE managed NOSUPERUSER")
-        return said
+        return done.stdout
 
     def serve(self, *options):
         self.proxy = self.w.proxy(*options, databases=[self.dsn])
@@ -187,7 +189,7 @@ class CaptureWorld(ProxyWorld):
         url = urlsplit(self.dsn["postgresql"])
         return f"postgresql://{user}@{url.hostname}:{url.port}/{name}"
 
-    def database(self, schema, *options, managed=False, install=True, serve=True):
+    def database(self, schema, *options, managed=False, install=True, serve=True, compat=COMPAT):
         name = f"db{next(self.numbers)}"
         self.root.sql(f"CREATE DATABASE {name} OWNER app")
         db = Database(self, name, "managed" if managed else "treaty")
@@ -197,7 +199,7 @@ class CaptureWorld(ProxyWorld):
         if install:
             db.root.close()  # the install waits for other sessions to notice it
             db.root = self.root
-            db.install(*options)
+            db.install(*options, compat=compat)
             db.root = Session(self.dsn_of("treaty", name))
         if serve:
             db.serve()

@@ -23,7 +23,7 @@ xids = (f"tc:7090:{n}" for n in itertools.count(1))
 
 @functools.cache
 def shared_database(w):
-    return w.database("SELECT", serve=False)
+    return w.database("SELECT", serve=False, compat="")  # renames.py has what 0.6 changes
 
 
 def prepare(w, schema):

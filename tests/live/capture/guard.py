@@ -115,6 +115,34 @@ def test_a_direct_writer_waits_for_the_decision(w):
     db.stop()
 
 
+def test_with_compat_0_6_a_job_outlasts_a_slow_holder(w):
+    schema = (
+        "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 4), 100"
+    )
+    new, old = (w.database(schema, compat=value) for value in ("0.6", ""))
+    slow, hung = (hold(w, new, f"UPDATE account SET balance = 70 WHERE id {ids}", rows="") for ids in ("< 4", "= 4"))
+    new.root.sql(f"SELECT treaty_at.mark_hung('{hung}')")
+    old_holder = hold(w, old, DEBIT, rows="")
+    job = new.blocked(new.direct(), TOP_UP)
+    # These begin later than the job, and still give up after 10 s or their own setting.
+    for words, waiter in [
+        (words, db.direct().later(text))
+        for words, db, text in (
+            ("a longer treaty.lock_wait", old, TOP_UP),
+            ("in time", new, "SET treaty.lock_wait = '11s'; DELETE FROM account WHERE id = 2"),
+            ("in time", new, f"SELECT treaty_at.enter('{w.begin()}'); DELETE FROM account WHERE id = 3"),
+            ("is hung", new, "DELETE FROM account WHERE id = 4"),
+        )
+    ]:
+        answer = waiter.result()
+        check(words, answer.state == "40001" and words in answer.error["M"], answer.error)
+    for xid in slow, hung, old_holder:
+        w.finish(xid, "commit")
+    check_equal("the job", (job.result().error, new.root.sql("SELECT max(balance) FROM account")), (None, "75"))
+    new.stop()
+    old.stop()
+
+
 def test_an_old_snapshot_misses_no_lock(w):
     db = w.database(SCHEMA)
     writer = db.direct()

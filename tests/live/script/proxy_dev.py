@@ -38,7 +38,7 @@ pause() { echo "paused $xid"; exec cat; }
 
 
 class Dev:
-    def __init__(self, script: str | None, *options: str, databases: list[str] = direct) -> None:
+    def __init__(self, script: str | None, *options: str, databases: list[str] = direct, **env: str) -> None:
         handle, self.log = tempfile.mkstemp(dir=w.folder)
         self.process = subprocess.Popen(
             [
@@ -52,7 +52,7 @@ class Dev:
             stdout=handle,
             stderr=handle,
             start_new_session=True,
-            env=os.environ | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"},
+            env=os.environ | env | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"},
         )
         os.close(handle)
         atexit.register(self.process.kill)
@@ -341,7 +341,9 @@ def capture_is_installed_recovered_and_checked():
     direct abandoned""",
         "--capture",
         databases=[shop, direct[1]],
+        TREATY_COMPAT="0.6",
     ).ends(0, "name=abandoned status=Rollbacked")
+    check("the install gets TREATY_COMPAT", w.sql(shop, "SELECT treaty_at.has_compat_0_6()") == "t")
     check(
         "the direct URL is strict, and keeps the parameters",
         f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said,

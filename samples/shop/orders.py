@@ -17,8 +17,10 @@ class Declined(Exception):
     pass
 
 
-def place_order(buyer: str, item: str) -> None:
+def place_order(buyer: str, item: str, cart: str) -> None:
     with pool.connection() as db:  # a local transaction, which commits at the end of this block
+        if not db.execute("INSERT INTO checkout VALUES (%s, %s) ON CONFLICT DO NOTHING", [buyer, cart]).rowcount:
+            return  # an earlier click has bought this cart
         row = db.execute("SELECT price, stock FROM item WHERE name = %s FOR UPDATE", [item]).fetchone()
         price, stock = row or (0, 0)
         if stock == 0:
@@ -31,10 +33,10 @@ def place_order(buyer: str, item: str) -> None:
     response.raise_for_status()
 
 
-@app.post("/buy/<buyer>/<item>")
-def buy(buyer: str, item: str) -> tuple[str, int]:
+@app.post("/buy/<buyer>/<item>/<cart>")
+def buy(buyer: str, item: str, cart: str) -> tuple[str, int]:
     try:
-        treaty.retry("buy", lambda: place_order(buyer, item), business_key=buyer)
+        treaty.retry("buy", lambda: place_order(buyer, item, cart), business_key=buyer)
     except (Declined, treaty.RolledBack) as error:
         return f"declined: {error}\n", 409
     except treaty.Unknown as error:  # the commit got no response, and may have succeeded

@@ -10,7 +10,7 @@ class OrderTest(unittest.TestCase):
         with treaty.outside(), pool.connection() as db:
             db.execute("INSERT INTO item VALUES ('yacht', 1000000, 1) ON CONFLICT DO NOTHING")
 
-        self.assertEqual(app.test_client().post("/buy/ann/yacht").text, "declined: too little money\n")
+        self.assertEqual(app.test_client().post("/buy/ann/yacht/test").text, "declined: too little money\n")
 
         def stock() -> object:
             with pool.connection() as db:  # a locking read waits if the rollback is still running

@@ -78,6 +78,8 @@ class Guide(unittest.TestCase):
                 "wallet.py",
                 "routes.py",
                 "order.py",
+                "job.py",
+                "repeated.py",
                 "hold.py",
                 "saga.py",
                 "send.py",

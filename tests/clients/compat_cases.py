@@ -192,7 +192,8 @@ ELSEWHERE = {
         "tests/live/capture/renames.py",
         "test_a_rename_takes_the_locks_of_a_database_without_capture",
     ),
-    "`on_commit()`": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
+    "A Celery task": ("tests/clients/python/undecided_test.py", "test_a_callees_task_starts_only_after_the_commit"),
+    "`on_commit()` in a block": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
     "`treaty tx resolve`": (
         "tests/live/script/dirty_rows.py",
         "test_a_script_of_0_4_resolves_while_the_service_is_stopped",

@@ -1,22 +1,31 @@
-"""The guides' cures for work that meets an undecided row: a repeated request, a job, and a Celery worker."""
+"""Work that meets an undecided row, with compat 0.6: a repeated request, a job, and a Celery task.
+
+It needs a process of its own, in which Celery is imported before Django starts, as in a worker.
+"""
 
 import re
 import threading
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
+from unittest import mock
 
 import celery
 import psycopg
 from celery.contrib.testing.worker import start_worker
+from celery.exceptions import TaskRevokedError
+from django.db import connections, transaction
 from psycopg_pool import ConnectionPool
-from steps import ENV
+from steps import ENV, database
 from support import ROOT, example, outcome, until
 from world import LIMIT_S, Shell
 
 import treaty
+import treaty.celery
 import treaty.psycopg
+from treaty._coordinator import Compat, Coordinator
 
 admin = Shell(ENV["POSTGRESQL_ADMIN_URL"])
 DEBIT = "UPDATE saving SET balance = balance - 30"
@@ -39,6 +48,20 @@ def waits():
 
 def balance():
     return admin("SELECT balance FROM saving")[0][0]
+
+
+def celery_app():
+    app = celery.Celery(broker="memory://", backend="cache+memory://")
+    app.conf.update(
+        broker_transport_options={"polling_interval": 0.01},
+        worker_hijack_root_logger=False,
+        worker_prefetch_multiplier=0,
+    )
+    return app
+
+
+def worker(app):
+    return start_worker(app, perform_ping_check=False, loglevel="critical", shutdown_timeout=LIMIT_S)
 
 
 class Undecided(unittest.TestCase):
@@ -100,8 +123,7 @@ class Undecided(unittest.TestCase):
         self.check_job(lambda: example("job.py", {"pool": self.pool, "treaty": treaty}))
 
     def test_celery_repeats_an_unchanged_task(self):
-        app = celery.Celery(broker="memory://", backend="cache+memory://")
-        app.conf.update(broker_transport_options={"polling_interval": 0.01}, worker_hijack_root_logger=False)
+        app = celery_app()
         page = Path(ROOT, "docs/guides/queues.md").read_text(encoding="utf-8")
         exec(re.search(r"app\.conf\..*", page)[0], {"app": app, "OperationalError": psycopg.OperationalError})
 
@@ -111,5 +133,80 @@ class Undecided(unittest.TestCase):
                 db.execute("UPDATE saving SET balance = %s", [read + read // 10])
 
         task = app.task(add_interest, name="interest")
-        with start_worker(app, perform_ping_check=False, loglevel="critical", shutdown_timeout=LIMIT_S):
+        with worker(app):
             self.check_job(lambda: task.delay().get(LIMIT_S, interval=0.01))
+
+    def send_on_commit(self, xid, send):
+        """As a called service does."""
+        sent = []
+        with treaty.bind(xid), self.assertWarns(RuntimeWarning), transaction.atomic():
+            transaction.on_commit(lambda: sent.append(send()))
+        return sent[0]
+
+    def test_a_callees_task_starts_only_after_the_commit(self):
+        app, ran, started = celery_app(), [], []
+
+        def note(word):
+            ran.append(word)
+
+        def send(xid, word):
+            return self.send_on_commit(xid, lambda: task.delay(word))
+
+        task = app.task(note, name="note", max_retries=0, before_start=lambda _, id, args, kwargs: started.extend(args))
+        joined = app.task(note, name="joined", base=treaty.celery.JoinedTask)
+        paid, declined = treaty.begin("paid"), treaty.begin("declined")
+        for xid in paid, declined:
+            with treaty.bind(xid):
+                self.write(f"INSERT INTO request VALUES ('{xid}')")
+        with worker(app), psycopg.connect(ENV["POSTGRESQL_ADMIN_URL"]) as brake:  # the worker has one slot
+            brake.execute("SELECT FROM treaty_at.change FOR UPDATE")  # keeps phase two running
+            chain = self.send_on_commit(paid, (task.si("paid") | task.si("next")).delay)
+            dropped = send(declined, "declined")
+            self.send_on_commit(paid, lambda: joined.delay("joined"))
+            with mock.patch.object(Coordinator.default, "compat", Compat.V0_5):
+                send(paid, "0.5")
+            with treaty.bind(paid):
+                task.delay("direct").get(LIMIT_S, interval=0.01)
+            self.assertEqual(ran, ["joined", "0.5", "direct"])
+
+            with self.assertLogs("treaty", "ERROR") as logs, mock.patch.dict(ENV, TREATY_TOKEN="wrong"):
+                until("the worker is refused", lambda: len(logs.output) > 1)
+            treaty.commit(paid)
+            treaty.rollback(declined, wait=0)
+            chain.get(LIMIT_S, interval=0.01)
+            self.assertRaisesRegex(TaskRevokedError, "rolled back", dropped.get, LIMIT_S, interval=0.01)
+
+            with self.assertLogs("treaty", "WARNING"):
+                send(paid.rpartition(":")[0] + ":999999999999", "forgotten").get(LIMIT_S, interval=0.01)
+        self.assertEqual((outcome(paid), outcome(declined)), ("Committed", "Rollbacked"))
+        self.assertEqual((ran[3:], started), (["paid", "next", "forgotten"], ran[1:]))
+
+    def test_retry_returns_its_connection_to_djangos_pool_before_it_queues(self):
+        settings = database("POSTGRESQL_DIRECT_URL", OPTIONS={"pool": {"min_size": 1, "timeout": 20}})
+        connections.settings["small"] = connections.configure_settings({"default": settings})["default"]
+        self.addCleanup(connections["small"].close_pool)
+        admin("UPDATE saving SET balance = 200")
+
+        def debit():
+            connections["small"].cursor().execute(DEBIT)
+
+        def request(tenant=""):
+            with closing(connections["small"]) as db:
+                if tenant:
+                    db.cursor().execute(f"SET app.tenant = {tenant}")
+                taken = db.connection
+                treaty.retry("rival", lambda: (self.assertIs(db.connection, taken), debit()))
+
+        with treaty.transaction("holder"), closing(connections["small"]):
+            self.write(DEBIT)
+            before, rival = waits(), self.threads.submit(request)
+            until("the rival waits", lambda: waits() != before)
+            debit()
+        rival.result(LIMIT_S)
+
+        with treaty.transaction("holder"), self.assertLogs("treaty") as logs:
+            self.write(DEBIT)
+            rival = self.threads.submit(request, "north")
+            until("the warning", lambda: "connection.close()" in str(logs.output))
+        rival.result(LIMIT_S)
+        self.assertEqual(balance(), "50")

@@ -1,10 +1,13 @@
 """Django's hook: the xid of each statement, the end of local transactions, and on_commit()."""
 
+import logging
 import sys
+import threading
 import warnings
 from collections.abc import Callable, Sequence
 from contextlib import closing, nullcontext
 from functools import cache, partial, wraps
+from types import ModuleType
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -14,8 +17,9 @@ from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ._context import Binding, Block, current_binding, noting_errors, outside, use
+from ._coordinator import Compat
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
-from ._errors import sqlstate
+from ._errors import conflict_row, sqlstate
 from ._io import run
 from ._direct.links import blocking_link
 from ._hook.private import require_call
@@ -32,6 +36,8 @@ from ._hook.statements import (
     text_of,
 )
 from ._hook.unbound import lacks_context, refuse_unbound_write
+
+log = logging.getLogger("treaty")
 
 
 class _Local(LocalTransaction):
@@ -105,7 +111,11 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
     try:
         with connection.wrap_database_errors:
             result = statement()
-    except DatabaseError:
+    except DatabaseError as error:
+        binding = current_binding()
+        will_queue = binding.outcome and binding.queues and conflict_row(error)
+        if will_queue and connection.pool and getattr(connection, "treaty_taken_in", None) != binding.xid:
+            _warn_of_kept_connection()
         if local:
             local.error_in_atomic, local.handling = connection.in_atomic_block, handling
         raise
@@ -263,18 +273,29 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
     set_rollback(connection, rollback)
 
 
+def _load_celery_hook() -> ModuleType | None:
+    """A project that uses Celery has imported it, and so has a worker."""
+    if "celery" not in sys.modules:
+        return None
+    from . import _celery_hook
+
+    return _celery_hook
+
+
 def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any, robust: bool = False) -> None:
     binding = current_binding()
     if binding.xid and not binding.outcome:
         if not binding.compat_0_3:
             warnings.warn(
                 "on_commit() runs before the global outcome is known, because another"
-                " service decides it; use treaty.send()",
+                " service decides it; use treaty.send(). With TREATY_COMPAT=0.6, the Celery tasks that it sends wait",
                 RuntimeWarning,
                 stacklevel=4,
             )
         if callable(func):  # a later rollback must undo the callback's writes
             func = Block(lambda: use(binding))(func)
+            if binding.compat >= Compat.V0_6 and (celery_hook := _load_celery_hook()):
+                func = Block(partial(celery_hook.tasks_await, binding.xid))(func)
     outcome = binding.outcome or binding.joined_block
     if not outcome or not callable(func) or binding.compat_0_3:
         return on_commit(connection, func, robust)
@@ -291,6 +312,31 @@ def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
     """Else the hook would refuse to record a migration whose DDL has run, also for a test's database."""
     with outside() if lacks_context() else nullcontext():
         return handle(*args, **options)
+
+
+@cache
+def _warn_of_kept_connection() -> None:
+    log.warning(
+        "retry queues for a row with a connection that Django took from its pool earlier, so waiters can"
+        " exhaust the pool; call connection.close() before retry"
+    )
+
+
+def _release_after_rollback(connection: Any, **signal: Any) -> None:
+    """Django keeps a pool's connection until the request ends, even while retry() queues for a row.
+
+    One that was taken before the block stays, because it may have a tenant's search_path or a cursor.
+    """
+    binding, thread = current_binding(), threading.get_ident()
+    if not (binding.queues and binding.outcome and not binding.ended and getattr(connection, "pool", None)):
+        return
+
+    def release() -> None:
+        if threading.get_ident() == thread and not connection.in_atomic_block:
+            connection.close()
+
+    connection.treaty_taken_in = binding.xid
+    binding.outcome.add(False, sync_to_async(release) if binding.outcome.is_async else release)
 
 
 def _hook(connection: BaseDatabaseWrapper, **signal: Any) -> None:
@@ -321,7 +367,9 @@ def _check_django() -> None:
 
 def install() -> None:
     _check_django()
+    _load_celery_hook()
     connection_created.connect(_hook)
+    connection_created.connect(_release_after_rollback)
     for connection in connections.all(initialized_only=True):
         _hook(connection)
     # Django has no signals for these.

@@ -18,6 +18,7 @@ BEGIN
         UNION ALL SELECT drain, clock_timestamp() + lease) l (key, until)
   WHERE l.until > clock_timestamp();
   PERFORM treaty_at.configure(jsonb_build_object('drains', leases));
+  PERFORM treaty_at.end_renames(); -- so a backfill after the drain does not count as stale
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 

@@ -1,4 +1,4 @@
--- With compat 0.6, a rename pauses only the global writes to its tables, and locks no table.
+-- With compat 0.6, a rename pauses only the global writes to its tables, and no other writer.
 --
 -- Locks and images spell names. A local transaction that is writing a table when the rename commits
 -- is stale: it may go on with the old trigger, and so take and look for the old locks. That is
@@ -10,6 +10,7 @@ BEGIN
     -- One row for each local transaction with a rename. A crash ends all stale writers.
     CREATE UNLOGGED TABLE treaty_at.renaming (
       local_xact xid8 PRIMARY KEY,
+      pid int NOT NULL DEFAULT pg_catalog.pg_backend_pid(), -- this session is never stale
       tables oid[] NOT NULL,
       unlocked oid[] NOT NULL, -- those of the tables that the server has left open to writers
       writers text[] -- their virtual transaction ids, once an agent has listed them
@@ -43,12 +44,29 @@ BEGIN
   -- A later writer refreshes its caches when it locks the table. A prepared transaction has no pid.
   RETURN ARRAY(
     SELECT DISTINCT l.virtualtransaction FROM pg_lock_status() l
-    WHERE l.relation = ANY (r.unlocked) AND l.mode = 'RowExclusiveLock' AND l.pid IS NOT NULL
+    WHERE l.relation = ANY (r.unlocked) AND l.mode = 'RowExclusiveLock' AND l.pid <> r.pid
       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
       AND (r.writers IS NULL OR l.virtualtransaction = ANY (r.writers)));
 END $$;
 
--- An agent's step. A busy table always has writers, so the row remembers which ones to wait for.
+-- The other sessions among these, for a message.
+CREATE OR REPLACE FUNCTION treaty_at.pids_of(writers text[]) RETURNS text LANGUAGE sql AS $$
+  SELECT string_agg(DISTINCT l.pid::text, ', ') FROM pg_lock_status() l
+  WHERE l.virtualtransaction = ANY (writers) AND l.pid <> pg_backend_pid()
+$$;
+
+-- Those of the tables whose writers can need a lock that a write to `rel` takes.
+CREATE OR REPLACE FUNCTION treaty_at.sharing_locks(tables oid[], rel regclass) RETURNS oid[]
+LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(
+    SELECT t FROM unnest(tables) t
+    WHERE t = rel OR coalesce(pg_partition_root(t), t) IN (
+      SELECT coalesce(pg_partition_root(key_end), key_end)
+      FROM treaty_at.foreign_keys(rel), unnest(ARRAY[(fk).conrelid, (fk).confrelid]) key_end))
+$$;
+
+-- Agents and drains call this. A busy table always has writers, so the row remembers which ones to
+-- wait for. The server does not tell when a writer began, so all that are in the first list count.
 CREATE OR REPLACE FUNCTION treaty_at.end_renames() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('transaction_read_only')::boolean THEN
@@ -89,7 +107,6 @@ LANGUAGE plpgsql AS $$
 DECLARE
   r treaty_at.renaming;
   stale text[];
-  pids text;
 BEGIN
   IF NOT pg_try_advisory_xact_lock_shared(treaty_at.rename_lock(), rel::oid::int) THEN
     BEGIN
@@ -110,14 +127,28 @@ BEGIN
   END IF;
 
   FOR r IN SELECT * FROM treaty_at.renaming LOOP
-    CONTINUE WHEN rel <> ALL (r.tables) OR r.unlocked = '{}' OR r.local_xact::text = ANY (
+    CONTINUE WHEN rel <> ALL (r.tables) OR r.local_xact::text = ANY (
       string_to_array(current_setting('treaty.ended_renames', true), ' '));
+    r.unlocked := treaty_at.sharing_locks(r.unlocked, rel);
+    CONTINUE WHEN r.unlocked = '{}';
     stale := treaty_at.stale_writers(r);
     CONTINUE WHEN stale = '{}';
-    SELECT string_agg(DISTINCT l.pid::text, ', ') INTO pids FROM pg_lock_status() l
-    WHERE l.virtualtransaction = ANY (stale);
-    PERFORM treaty_at.refuse_for_rename(me, rel, concat(
-      'local transactions that were writing during a rename must end first',
-      ' (pid ' || pids || ')', treaty_at.missing_agent()));
+    PERFORM treaty_at.refuse_for_rename(me, rel, coalesce(
+      'writers from the time of a rename must end first (pid ' || treaty_at.pids_of(stale) || ')',
+      'this local transaction is from the time of a rename') || treaty_at.missing_agent());
   END LOOP;
+END $$;
+
+-- For "treaty at check".
+CREATE OR REPLACE FUNCTION treaty_at.pending_renames() RETURNS TABLE (problem text, remedy text)
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF NOT pg_is_in_recovery() THEN
+    RETURN QUERY
+    SELECT format('writers from the time of a rename (pid %s) keep global transactions from writing'
+                  ' their tables', pids),
+           'let their local transactions end, or end them with pg_terminate_backend()'
+    FROM treaty_at.renaming r, treaty_at.pids_of(treaty_at.stale_writers(r)) pids
+    WHERE pids IS NOT NULL;
+  END IF;
 END $$;

@@ -171,6 +171,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.job_queues()
+  UNION ALL SELECT false, * FROM treaty_at.pending_renames()
   UNION ALL
   SELECT false, format('%s tables still have the triggers of an earlier version, such as %s',
                        count(*), min(tgrelid::regclass::text)),

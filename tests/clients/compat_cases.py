@@ -188,7 +188,7 @@ ELSEWHERE = {
     "tRPC": ("tests/clients/typescript/trpc.test.ts", "with 0.6, either side refuses a batch under an xid"),
     "OpenTelemetry": ("tests/clients/python/spec_test.py", "test_a_begin_joins_the_current_trace"),
     "without an xid waits": ("tests/live/capture/guard.py", "test_with_compat_0_6_a_job_outlasts_a_slow_holder"),
-    "locks no further table": (
+    "adds no lock against writers": (
         "tests/live/capture/renames.py",
         "test_a_rename_takes_the_locks_of_a_database_without_capture",
     ),

@@ -292,7 +292,7 @@ def test_one_role_cannot_stop_the_others(w):
 
 
 def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
-    db = w.database("CREATE TABLE t (n int)", managed=True)
+    db = w.database("CREATE TABLE t (n int)", managed=True, compat="")  # 0.6 refuses both newer tables
     session, grant = db.joined(w.begin()), f"GRANT CREATE ON DATABASE {db.name} TO managed"
     session.fails(grant, "0A000", "role or database")
     session.sql("SET treaty_xid = ''")

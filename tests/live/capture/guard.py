@@ -325,7 +325,7 @@ def test_a_locking_read_waits_if_it_asks(w):
 
 
 def test_truncate_and_ddl_wait(w):
-    db = w.database(SCHEMA + "CREATE TABLE gone (n int);")
+    db = w.database(SCHEMA + "CREATE TABLE gone (n int);", compat="")  # with 0.6, a rename outlasts a rollback
     migrator = db.direct()
     for held, text in (
         (DEBIT, "TRUNCATE account CASCADE"),

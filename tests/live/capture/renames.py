@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""With TREATY_COMPAT=0.6, a rename locks no table, and still no writer misses a global lock.
+"""With TREATY_COMPAT=0.6, a rename adds no lock against writers, and still no writer misses a global lock.
 
 usage: renames.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
@@ -95,7 +95,9 @@ def test_no_row_becomes_undecided_while_a_writer_has_the_old_trigger(w):
     for level in "read committed", "repeatable read":
         Branch(db, VISIT, level).is_refused("must end first", pid)
         db.root.sql(POLL)
-    Branch(db, "INSERT INTO other VALUES (1)").commits().undo()
+    Branch(db, "INSERT INTO card VALUES (1, 3)").is_refused(pid)
+    Branch(db, "INSERT INTO other VALUES (1); INSERT INTO event VALUES (1)").commits().undo()
+    check("at check names the job", f"(pid {pid})" in w.tc.good("at", "check", db.dsn))
 
     later_job.sql("BEGIN; UPDATE member SET visits = 1 WHERE id = 3")
     gate.close()
@@ -113,6 +115,18 @@ def test_no_row_becomes_undecided_while_a_writer_has_the_old_trigger(w):
     Branch(db, "INSERT INTO person VALUES (9)").is_refused(pid)
     job.fails("COMMIT", "23503")
 
+    # No constraint links one table's partition to the other's.
+    job.sql(
+        "CREATE TABLE note (day int REFERENCES event) PARTITION BY LIST (day); CREATE TABLE notes PARTITION OF note DEFAULT"
+    )
+    writes = "INSERT INTO event VALUES (1)", "INSERT INTO note VALUES (NULL)"
+    for (stale, later), text in zip(itertools.permutations(writes), (RENAME_BACK, RENAME), strict=True):
+        job.sql("BEGIN; " + stale)
+        impatient(db).sql(text)
+        db.root.sql(POLL)
+        Branch(db, later).is_refused(pid)
+        job.sql("ROLLBACK")
+
 
 def test_no_branch_commits_with_the_old_names(w):
     db = w.database(SCHEMA, serve=False, compat="0.6")
@@ -126,7 +140,7 @@ def test_no_branch_commits_with_the_old_names(w):
         migrator.sql("COMMIT")
         for _ in range(polls):
             db.root.sql(POLL)
-        early.is_refused()
+        early.is_refused("this local transaction is" if level == "read committed" else "since the snapshot")
         Branch(db, VISIT, level).commits().undo()  # with no writer left, it needs no agent
 
     sealed = Branch(db, VISIT)
@@ -151,6 +165,15 @@ def test_a_branch_passes_unless_it_can_be_stale(w):
     migrator.sql("ALTER TABLE member RENAME login TO nick")  # the server locks the only table that has this name
     branch.session.sql(VISIT)
     branch.commits().undo()
+
+    for rename in (
+        lambda: migrator.sql(RENAME),
+        lambda: w.tc.good("at", "drain", db.dsn, "--", w.pg_program("psql"), "-Xc", RENAME_BACK, db.dsn),
+    ):
+        rename()
+        migrator.sql("BEGIN; UPDATE member SET visits = 1 WHERE id = 2")  # a backfill
+        Branch(db, VISIT).commits().undo()
+        migrator.sql("COMMIT")
 
     db.root.sql("CREATE ROLE bystander LOGIN")
     bystander, table = Session(w.dsn_of("bystander", db.name)), migrator.sql("SELECT 'member'::regclass::oid")

@@ -278,7 +278,7 @@ class Session:
         return target.can_pipeline
 
     async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
-        """One attempt at a write in autocommit, as capture/12_wrapped.sql shows. False if _step() must run it."""
+        """One attempt at a write in autocommit, as capture/12_direct.sql shows. False if _step() must run it."""
         xid = binding.xid
         if not (xid and text.writes and not text.lock and self._needs_wrapper(text) and await self._can_pipeline()):
             return False

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partialmethod
+from inspect import getattr_static
 from typing import Any
 
 from celery import signals
 from celery.exceptions import Ignore, Reject
 
 from . import commit, rollback, status
-from ._errors import Error
 
 log = logging.getLogger("treaty")
 HEADER = "treaty_after"
@@ -55,8 +55,8 @@ def _may_run(name: str, xid: str) -> bool | None:
             return False
         if found == "Begin":
             return None
-    except Error as error:
-        if error.code not in ("transaction_not_found", "other_life"):
+    except Exception as error:  # a wrong setting must not fail the task either
+        if getattr(error, "code", None) not in ("transaction_not_found", "other_life"):
             log.error(
                 "the task %s waits for the outcome of %s: %s; check TREATY_SERVER and the token", name, xid, error
             )
@@ -66,7 +66,7 @@ def _may_run(name: str, xid: str) -> bool | None:
     return True
 
 
-def _before_start(task: Any, own_handler: Any, *args: Any) -> None:
+def _before_start(task: Any, own_handler: Any, /, *args: Any, **kwargs: Any) -> None:
     request = task.request
     if xid := (request.headers or {}).get(HEADER):
         may_run = _may_run(task.name, xid)
@@ -81,13 +81,13 @@ def _before_start(task: Any, own_handler: Any, *args: Any) -> None:
             task.backend.mark_as_revoked(request.id, f"{xid} is rolled back", request, not task.ignore_result)
             raise Ignore
         del request.headers[HEADER]  # the task's retries need not ask
-    own_handler(task, *args)
+    own_handler.__get__(task, type(task))(*args, **kwargs)
 
 
 def _hook_tasks(sender: Any, **signal: Any) -> None:
     """A signal cannot stop a task, and Celery calls before_start() only if the task's class overrides it."""
     for task_class in {type(task) for task in sender.app.tasks.values()}:
-        task_class.before_start = partialmethod(_before_start, task_class.before_start)
+        task_class.before_start = partialmethod(_before_start, getattr_static(task_class, "before_start"))
 
 
 signals.before_task_publish.connect(_add_header)

@@ -275,7 +275,7 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
 
 def _load_celery_hook() -> ModuleType | None:
     """A project that uses Celery has imported it, and so has a worker."""
-    if "celery" not in sys.modules:
+    if not sys.modules.get("celery"):
         return None
     from . import _celery_hook
 

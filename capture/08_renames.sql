@@ -66,7 +66,7 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- Agents and drains call this. A busy table always has writers, so the row remembers which ones to
--- wait for. The server does not tell when a writer began, so all that are in the first list count.
+-- wait for. The time of the rename's commit is unknown, so all in the first list count.
 CREATE OR REPLACE FUNCTION treaty_at.end_renames() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('transaction_read_only')::boolean THEN

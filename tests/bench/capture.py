@@ -67,7 +67,7 @@ class Bench:
                 f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account",
             )
             if name.startswith("capture"):
-                Databases.output(measure.treaty, "at", "install", self.dsn(name))
+                Databases.output("env", "TREATY_COMPAT=0.6", measure.treaty, "at", "install", self.dsn(name))
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod

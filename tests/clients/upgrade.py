@@ -302,7 +302,7 @@ class Deployment:
         yield from east.upgrade_packages(new)
         if self.had_capture:
             check("rows are undecided", self.captured_rows())
-            said = output(new.treaty, "at", "install", self.world.urls["postgresql"])
+            said = output("env", "TREATY_COMPAT=0.6", new.treaty, "at", "install", self.world.urls["postgresql"])
             check("the install upgrades the functions", "upgraded from version 1" in said, said)
             yield "capture's functions"
         if first is not last:

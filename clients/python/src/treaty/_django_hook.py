@@ -277,9 +277,9 @@ def _load_celery_hook() -> ModuleType | None:
     """A project that uses Celery has imported it, and so has a worker."""
     if not sys.modules.get("celery"):
         return None
-    from . import _celery_hook
+    from ._hook import celery_tasks
 
-    return _celery_hook
+    return celery_tasks
 
 
 def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any, robust: bool = False) -> None:

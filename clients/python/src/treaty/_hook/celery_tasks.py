@@ -15,7 +15,7 @@ from typing import Any
 from celery import signals
 from celery.exceptions import Ignore, Reject
 
-from . import commit, rollback, status
+from .. import commit, rollback, status
 
 log = logging.getLogger("treaty")
 HEADER = "treaty_after"

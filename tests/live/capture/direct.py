@@ -254,6 +254,12 @@ def test_only_a_server_that_an_agent_has_seen_accepts_branches(w):
     agent.stop()
     write(w, db.direct(), xid, "DELETE FROM t WHERE id = 2")  # a stopped agent delays only phase two
 
+    # A write waits for the agent's check, which is played by hand here.
+    db.root.sql("UPDATE treaty_at.server SET started = '2000-01-01'")
+    waiting = db.blocked(db.direct(), f"BEGIN; SELECT treaty_at.join('{xid}'); ROLLBACK")
+    db.root.sql("UPDATE treaty_at.server SET started = pg_postmaster_start_time()")
+    check_equal("a join during the check", waiting.result().error, None)
+
     db.root.close()
     until(
         "the sessions end",
@@ -301,6 +307,7 @@ def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w)
     servers("kill", "postgresql")
     servers("start", "postgresql")
     db.root = db.admin()
+    until("the agent has checked the server", lambda: db.root.sql("SELECT treaty_at.has_agent()") == "t")
     write_sealed(w, db.direct(), undone, "UPDATE t SET n = 3 WHERE id = 3")
     w.finish(undone, "rollback")
     until("the sweep repeats the release", lambda: db.undecided() == 0)

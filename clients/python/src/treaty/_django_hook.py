@@ -1,4 +1,4 @@
-"""Django's hook: the xid of each statement, the end of local transactions, and on_commit()."""
+"""Django's hook: the xid of each statement, the end of local transactions, on_commit(), and the pool."""
 
 import logging
 import sys

@@ -1,1 +1,1 @@
-"""What the database hooks share, with a proxy and without one."""
+"""The database hooks' shared code, with a proxy and without one, and the hook for Celery's tasks."""

@@ -631,6 +631,11 @@ bool identity_is_copy(struct identity *id)
 	return last_sighting(id).tenure == TENURE_COPY;
 }
 
+bool identity_is_reachable(struct identity *id)
+{
+	return last_sighting(id).reachable;
+}
+
 uint64_t identity_version(struct identity *id)
 {
 	const struct sighting s = last_sighting(id);

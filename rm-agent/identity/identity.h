@@ -62,6 +62,8 @@ bool identity_is_copy(struct identity *id);
 /* Changes with the instance and with those two answers. 0: the server is down or read-only,
  * or has another id now. */
 uint64_t identity_version(struct identity *id);
+/* Whether the last check has reached the server. */
+bool identity_is_reachable(struct identity *id);
 /* Whether an idle connection of the DSN is known to reach a former instance. */
 bool identity_is_outdated(struct identity *id, const struct db *db);
 

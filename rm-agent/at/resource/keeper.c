@@ -320,7 +320,10 @@ static uint64_t purge_in_ms(int rc, bool *first)
 /* Notices an install even while no statement runs, for the sake of phase two. */
 static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
 {
-	const bool due = clock_ms() - *swept_ms >= CAPTURE_SWEEP_MS;
+	/* A sweep can wait long for the coordinator. So after an outage it follows the
+	 * publication, without which direct connections cannot write. */
+	const bool due = clock_ms() - *swept_ms >= CAPTURE_SWEEP_MS &&
+			 identity_is_reachable(r->identity);
 	int rc = capture_publish(r, due);
 
 	if (rc != OK)

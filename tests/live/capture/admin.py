@@ -367,7 +367,9 @@ def test_a_dropped_schema_is_no_rollback(w):
         db.root.fails(drop, "2BP01", "exclude it in your migration tool")
     db.root.sql("CREATE SCHEMA treaty_attic; DROP SCHEMA treaty_attic; SELECT FROM treaty_at.change")
     db.root.sql("DROP EVENT TRIGGER treaty_at_schema")
-    db.root.sql("DROP SCHEMA treaty_at CASCADE")
+    # The DROP locks capture's tables in another order than the running agent, so PostgreSQL may abort either.
+    until("the DROP meets no deadlock", lambda: db.root.attempt("DROP SCHEMA treaty_at CASCADE").state != "40P01")
+    check_equal("the schema", db.root.sql("SELECT to_regnamespace('treaty_at')"), "")
     db.install()
     check("it says why", "was dropped" in w.hangs(xid)["last_error"])
     db.stop()

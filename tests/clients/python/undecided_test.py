@@ -9,14 +9,18 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
 import celery
 import psycopg
+from celery.contrib.django.task import DjangoTask
 from celery.contrib.testing.worker import start_worker
 from celery.exceptions import TaskRevokedError
 from django.db import connections, transaction
+from django.http import HttpResponse
+from django.test import RequestFactory, override_settings
 from psycopg_pool import ConnectionPool
 from steps import ENV, database
 from support import ROOT, example, outcome, until
@@ -24,6 +28,7 @@ from world import LIMIT_S, Shell
 
 import treaty
 import treaty.celery
+import treaty.django
 import treaty.psycopg
 from treaty._coordinator import Compat, Coordinator
 
@@ -139,7 +144,7 @@ class Undecided(unittest.TestCase):
     def send_on_commit(self, xid, send):
         """As a called service does."""
         sent = []
-        with treaty.bind(xid), self.assertWarns(RuntimeWarning), transaction.atomic():
+        with treaty.bind(xid), override_settings(TREATY_EARLY_ON_COMMIT=["undecided_test.*"]), transaction.atomic():
             transaction.on_commit(lambda: sent.append(send()))
         return sent[0]
 
@@ -180,6 +185,46 @@ class Undecided(unittest.TestCase):
                 send(paid.rpartition(":")[0] + ":999999999999", "forgotten").get(LIMIT_S, interval=0.01)
         self.assertEqual((outcome(paid), outcome(declined)), ("Committed", "Rollbacked"))
         self.assertEqual((ran[3:], started), (["paid", "next", "forgotten"], ran[1:]))
+
+    def test_a_views_delay_on_commit_reaches_the_broker_before_the_decision(self):
+        app, xid = celery_app(), treaty.begin("paid")
+
+        @app.task(base=DjangoTask, queue="mails", shared=False)
+        def task():
+            pass
+
+        def view(request):
+            task.delay_on_commit()
+            return HttpResponse()
+
+        treaty.django.middleware(view)(RequestFactory().post("/", headers={"TX-XID": xid}))
+        with app.connection() as broker:
+            self.assertEqual(broker.SimpleQueue("mails", no_ack=True).get_nowait().headers["treaty_after"], xid)
+        treaty.rollback(xid)
+
+    def test_a_callee_refuses_any_other_callback_unless_it_is_listed(self):
+        xid, mails = treaty.begin("declined"), []
+
+        def mail(text):
+            mails.append(text)
+
+        def view(request):
+            try:
+                transaction.on_commit(partial(mail, "private"))
+            except treaty.Error as error:
+                self.assertRegex(str(error), rf"undecided_test.*\.mail, .*{xid}.*TREATY_EARLY_ON_COMMIT")
+            return HttpResponse()
+
+        def call(**settings):
+            with override_settings(**settings):
+                return treaty.django.middleware(view)(RequestFactory().post("/", headers={"TX-XID": xid})).status_code
+
+        self.assertEqual((call(), call(TREATY_EARLY_ON_COMMIT="cacheops.*"), mails), (500, 500, []))
+        self.assertEqual((call(TREATY_EARLY_ON_COMMIT=["*.mail"]), len(mails)), (200, 1))
+        with mock.patch.object(Coordinator.default, "compat", Compat.V0_5), self.assertWarns(RuntimeWarning) as warned:
+            self.assertEqual((call(), len(mails)), (200, 2))
+        self.assertEqual(warned.filename, __file__)
+        treaty.rollback(xid)
 
     def test_retry_returns_its_connection_to_djangos_pool_before_it_queues(self):
         settings = database("POSTGRESQL_DIRECT_URL", OPTIONS={"pool": {"min_size": 1, "timeout": 20}})

@@ -1,13 +1,11 @@
-"""Django's hook: the xid of each statement, the end of local transactions, on_commit(), and the pool."""
+"""Django's hook: the xid of each statement, the end of local transactions, and the pool."""
 
 import logging
 import sys
 import threading
-import warnings
 from collections.abc import Callable, Sequence
 from contextlib import closing, nullcontext
 from functools import cache, partial, wraps
-from types import ModuleType
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -16,12 +14,12 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, Block, current_binding, noting_errors, outside, use
-from ._coordinator import Compat
+from ._context import Binding, current_binding, noting_errors, outside
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import conflict_row, sqlstate
 from ._io import run
 from ._direct.links import blocking_link
+from ._hook import django_on_commit
 from ._hook.private import require_call
 from ._hook.statements import (
     FETCH_METHODS,
@@ -273,41 +271,6 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
     set_rollback(connection, rollback)
 
 
-def _load_celery_hook() -> ModuleType | None:
-    """A project that uses Celery has imported it, and so has a worker."""
-    if not sys.modules.get("celery"):
-        return None
-    from ._hook import celery_tasks
-
-    return celery_tasks
-
-
-def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any, robust: bool = False) -> None:
-    binding = current_binding()
-    if binding.xid and not binding.outcome:
-        if not binding.compat_0_3:
-            warnings.warn(
-                "on_commit() runs before the global outcome is known, because another"
-                " service decides it; use treaty.send(). With TREATY_COMPAT=0.6, the Celery tasks that it sends wait",
-                RuntimeWarning,
-                stacklevel=4,
-            )
-        if callable(func):  # a later rollback must undo the callback's writes
-            func = Block(lambda: use(binding))(func)
-            if binding.compat >= Compat.V0_6 and (celery_hook := _load_celery_hook()):
-                func = Block(partial(celery_hook.tasks_await, binding.xid))(func)
-    outcome = binding.outcome or binding.joined_block
-    if not outcome or not callable(func) or binding.compat_0_3:
-        return on_commit(connection, func, robust)
-
-    @wraps(func)
-    def after_local_commit() -> None:
-        in_event_loop = outcome.is_async and outcome.committed is None
-        outcome.add(True, sync_to_async(func) if in_event_loop else func)
-
-    return on_commit(connection, after_local_commit, robust)
-
-
 def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
     """Else the hook would refuse to record a migration whose DDL has run, also for a test's database."""
     with outside() if lacks_context() else nullcontext():
@@ -367,7 +330,7 @@ def _check_django() -> None:
 
 def install() -> None:
     _check_django()
-    _load_celery_hook()
+    django_on_commit.load_celery_hook()
     connection_created.connect(_hook)
     connection_created.connect(_release_after_rollback)
     for connection in connections.all(initialized_only=True):
@@ -381,5 +344,5 @@ def install() -> None:
     _wrap("close", _close)
     _wrap("savepoint_rollback", _savepoint_rollback)
     _wrap("set_rollback", _set_rollback)
-    _wrap("on_commit", _on_commit)
+    _wrap("on_commit", django_on_commit.register)
     _wrap("handle", _migrate, migrate.Command)

@@ -12,7 +12,8 @@ from functools import partialmethod
 from inspect import getattr_static
 from typing import Any
 
-from celery import signals
+from celery import Task, signals
+from celery.canvas import Signature
 from celery.exceptions import Ignore, Reject
 
 from .. import commit, rollback, status
@@ -22,6 +23,12 @@ HEADER = "treaty_after"
 POLL_INTERVAL = 1.0
 
 _awaited_xid: ContextVar[str | None] = ContextVar("treaty_awaited_xid", default=None)
+
+
+def only_sends_task(function: object) -> bool:
+    """True for the method that delay_on_commit() registers, and its like. A lambda may do anything else too."""
+    is_method = isinstance(getattr(function, "__self__", None), (Task, Signature))
+    return is_method and getattr(function, "__name__", "") in ("delay", "apply_async")
 
 
 @contextmanager

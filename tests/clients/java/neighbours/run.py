@@ -161,6 +161,14 @@ def a_hidden_failure_rolls_back(bank: Bank) -> None:
     bank.expect("transfer?to=credit-conflict", 200, MOVED)
 
 
+def a_callee_refuses_a_listener_unless_it_is_listed(bank: Bank) -> None:
+    bank.expect("transfer?to=receipt-plain", 200, MOVED)
+    bank.expect("transfer?to=receipt-plain&fails=true", 500, UNTOUCHED, "declined")
+    bank.expect("transfer?to=receipt-mailed", 500, UNTOUCHED)
+    assert bank.logged("refused, because bank.Receipts.mail .*treaty.early-listeners")
+    same(bank.logged("the mail is sent"), [])
+
+
 def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
     for name in (
         "Cases.retry ",
@@ -181,6 +189,9 @@ def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
     assert bank.logged("WARN.*creditHandled.*ArithmeticException") and bank.logged(
         "WARN.*creditWithdrawn.*setRollbackOnly"
     )
+    bank.expect("transfer?to=receipt-mailed", 200, MOVED)
+    assert bank.logged("the mail is sent")
+    same(bank.logged(r"WARN.*Receipts\.(\w+)"), ["mail"])
     same(bank.health(), None)
 
 
@@ -290,7 +301,12 @@ def main(build: str, *words: str) -> int:
                 f"--bank.dubbo={free_port()}",
                 f"--bank.tri={free_port()}",
             ],
-            [*guarded, dubbo_follows_the_rules_of_http, health_follows_the_coordinator],
+            [
+                *guarded,
+                a_callee_refuses_a_listener_unless_it_is_listed,
+                dubbo_follows_the_rules_of_http,
+                health_follows_the_coordinator,
+            ],
         ),
         (
             [],

@@ -42,6 +42,7 @@ import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.postgresql.PGConnection;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
 import org.springframework.http.MediaType;
@@ -58,6 +59,7 @@ import service.Pools;
 import treaty.Action;
 import treaty.Barrier;
 import treaty.ConflictException;
+import treaty.Framework;
 import treaty.Once;
 import treaty.RolledBackException;
 import treaty.Treaty;
@@ -149,6 +151,74 @@ final class Checks {
             }
         }));
         rows("a=6");
+    }
+
+    public void openInViewQueuesWithoutItsConnectionUnlessThatHasState() throws Exception {
+        oracle.update("INSERT INTO items VALUES (?, 0)", prefix + "a");
+        same(warnings(() -> same(retriesWithAConnection("SELECT n FROM items WHERE id = 'user'"), false)), List.of());
+        List<String> warnings = warnings(() -> {
+            same(retriesWithAConnection("SELECT lower('a function may set a tenant')"), true);
+            same(retriesWithAConnection("SELECT " + (postgres ? "set_config('app.tenant', id, false)" : "get_lock(id, 0)")
+                    + " FROM items WHERE id = 'user'"), true);
+        });
+        same(warnings.stream().filter(text -> text.contains("open-in-view=false")).count(), 1L);
+        rows("a=6");
+    }
+
+    /** A request runs the query, and then meets a held row. The pool tells what its next attempt has come with. */
+    private boolean retriesWithAConnection(String query) throws Exception {
+        var pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
+        var conflicted = new CompletableFuture<Void>();
+        var active = new AtomicInteger();
+        try (Treaty queueing = withCompat06()) {
+            treaty.transaction("holder").call(() -> {
+                work.increment(prefix + "a");
+                var rival = CompletableFuture.runAsync(() -> post("/public", () -> {
+                    entities.createNativeQuery(query).getResultList();
+                    queueing.transaction("rival").attempts(10).run(() -> {
+                        active.set(pool.getActiveConnections());
+                        Treaty.afterRollback(() -> conflicted.complete(null));
+                        work.increment(prefix + "a");
+                    });
+                }));
+                conflicted.get(LIMIT_S, TimeUnit.SECONDS);
+                return rival;
+            }).get(LIMIT_S, TimeUnit.SECONDS);
+        }
+        return active.get() > 0;
+    }
+
+    public void openInViewLosesNoChangeOfAnEntityThatARetryHasDetached() {
+        oracle.update("INSERT INTO items VALUES (?, 5)", prefix + "a");
+        for (Consumer<Item> change : List.<Consumer<Item>>of(item -> item.n++, item -> item.n = 9)) {
+            post("/public", () -> expect("a refusal", () -> runTwiceOnALoadedItem(change),
+                    error -> error.getMessage().contains("would lose the change of defaults.Item.n")));
+        }
+        rows("a=5");
+        post("/public", () -> runTwiceOnALoadedItem(item -> work.increment(item.id)));
+        post("/public", () -> runTwiceOnALoadedItem(item -> {
+            item.n += 10;
+            entities.merge(item);
+        }));
+        rows("a=16");
+    }
+
+    private void runTwiceOnALoadedItem(Consumer<Item> change) throws Exception {
+        Item item = entities.find(Item.class, prefix + "a");
+        var attempts = new AtomicInteger();
+        try (Treaty client = withCompat06()) {
+            client.transaction("twice").attempts(10).run(() -> {
+                work.local(() -> change.accept(item));
+                if (attempts.incrementAndGet() == 1) {
+                    throw new ConflictException("as from a callee");
+                }
+            });
+        }
+    }
+
+    private Treaty withCompat06() {
+        var framework = (Framework) new DirectFieldAccessor(treaty).getPropertyValue("framework");
+        return Treaty.builder().compat("0.6").framework(framework).build();
     }
 
     public void transactionalOnTheSameMethodCommitsFirstAndInEachAttempt() throws Exception {

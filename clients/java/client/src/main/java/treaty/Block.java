@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import treaty.internal.Backoff;
+import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
@@ -105,16 +106,19 @@ public final class Block {
         }
         treaty.framework().beforeBegin();
         var backoff = new Backoff(50, 2000);
-        var queue = new RetryQueue(treaty.coordinator());
+        var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
+        Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().compareTo(Compat.V0_6) >= 0
+                ? treaty.framework().beforeAttempts() : Framework.Snapshot.EMPTY;
         Throwable lastConflict = null;
         int attempt = 1;
         while (true) {
             Scope scope = Scope.began(begin());
+            boolean isFirst = attempt == 1;
             boolean isLast = attempt == attempts;
             try {
                 return runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);
-                    return code.call();
+                    return isFirst ? code.call() : repeat(scope, loaded, code);
                 });
             } catch (RetryQueue.Failure failure) {
                 if (failure.timeout() != null) {
@@ -142,6 +146,16 @@ public final class Block {
                 attempt++;
             }
         }
+    }
+
+    private static <T, E extends Throwable> T repeat(Scope scope, Framework.Snapshot loaded, Computation<T, E> code)
+            throws E {
+        loaded.restore();
+        T result = code.call();
+        if (!scope.isRollbackOnly()) {
+            loaded.requireSaved();
+        }
+        return result;
     }
 
     /** An attempt's exception is an E or unchecked, and the cast is erased. */

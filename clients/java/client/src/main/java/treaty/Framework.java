@@ -7,4 +7,24 @@ public interface Framework {
 
     /** Is called on the block's thread if its transaction has not committed, to forget data that it has cached. */
     default void afterFailure() { }
+
+    /** Is called before a block's next attempt queues for a row, to return the thread's idle connections to their pools. */
+    default void beforeQueue() { }
+
+    /** With compat 0.6, is called before a block that may repeat its code. */
+    default Snapshot beforeAttempts() {
+        return Snapshot.EMPTY;
+    }
+
+    /** The objects that the framework has loaded before a block. The block's code may still refer to them. */
+    interface Snapshot {
+        /** Has no objects. */
+        Snapshot EMPTY = new Snapshot() { };
+
+        /** Is called before each repeat of the code. */
+        default void restore() { }
+
+        /** Is called after a repeat has returned, and throws if its commit would lack a change of these objects. */
+        default void requireSaved() { }
+    }
 }

@@ -24,6 +24,7 @@ final class RetryQueue {
     private static final AtomicBoolean SUGGESTED = new AtomicBoolean();
 
     private final Coordinator coordinator;
+    private final Framework framework;
     private final List<String> rows = new ArrayList<>();
     private String previous;
     private boolean on;
@@ -44,8 +45,9 @@ final class RetryQueue {
         }
     }
 
-    RetryQueue(Coordinator coordinator) {
+    RetryQueue(Coordinator coordinator, Framework framework) {
         this.coordinator = coordinator;
+        this.framework = framework;
         this.on = coordinator.compat().compareTo(Compat.V0_6) >= 0;
     }
 
@@ -72,6 +74,7 @@ final class RetryQueue {
     void takeTurn(Scope block, boolean isLast) {
         long began = System.nanoTime();
         while (on && !rows.isEmpty()) {
+            framework.beforeQueue();
             try {
                 coordinator.send(new Request("queueing", "transactions/{xid}/queue", block.xid(),
                         Json.object("rows", rows, "previous", previous, "wait_ms", WAIT)).waiting(WAIT).harmless());

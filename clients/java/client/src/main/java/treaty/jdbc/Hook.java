@@ -2,6 +2,7 @@ package treaty.jdbc;
 
 import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
@@ -63,6 +64,15 @@ public final class Hook {
             }
         }
         return HookedConnection.wrap(this, connection);
+    }
+
+    /**
+     * Returns whether code outside a block may have changed the connection's session since the checkout. A block's
+     * next attempt would not repeat that change on another connection. Without a hook, nothing is known.
+     */
+    public static boolean isPinned(Connection connection) throws SQLException {
+        return !connection.isWrapperFor(Hooked.class)
+                || ((HookedConnection) Proxy.getInvocationHandler(connection.unwrap(Hooked.class))).isPinned();
     }
 
     Set<String> direct() {

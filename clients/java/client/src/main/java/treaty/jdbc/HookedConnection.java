@@ -11,7 +11,9 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.regex.Pattern;
 import treaty.Computation;
+import treaty.Treaty;
 
 /**
  * One checkout of a connection. It shows its session each JDBC call that runs a statement or ends a transaction.
@@ -20,12 +22,17 @@ import treaty.Computation;
  */
 final class HookedConnection extends Forwarder {
     private static final Set<String> ROW_WRITES = Set.of("insertRow", "updateRow", "deleteRow");
+    /** Any other statement may change the session, as {@code SELECT set_tenant(?)} does. */
+    private static final Pattern ROW_ACCESS = Pattern.compile(
+            "(?is)\\s*(?>/\\*.*?\\*/\\s*)?(?:insert|update|delete|merge|with|set\\s+local|select\\b.*?\\b(?:from|nextval))\\b");
+    private static final Pattern SESSION_FUNCTION = Pattern.compile("(?i)set_config|advisory_lock|get_lock");
 
     private final Hook hook;
     private final Connection inner;
     private Connection self;
     private Session session;
     private boolean hookedBelow;
+    private boolean pinned;
 
     private HookedConnection(Hook hook, Connection inner) {
         super(inner);
@@ -37,6 +44,14 @@ final class HookedConnection extends Forwarder {
         var handler = new HookedConnection(hook, inner);
         handler.self = proxy(handler, Connection.class);
         return handler.self;
+    }
+
+    boolean isPinned() {
+        return pinned;
+    }
+
+    private static boolean mayChangeSession(String sql) {
+        return !ROW_ACCESS.matcher(sql).lookingAt() || SESSION_FUNCTION.matcher(sql).find();
     }
 
     @Override
@@ -58,6 +73,9 @@ final class HookedConnection extends Forwarder {
                 if ((Boolean) arguments[0] && session != null && session.isBusy() && !inner.getAutoCommit()) {
                     self.commit(); // the driver would commit past the hook
                 }
+                return original.call();
+            case "setSchema", "setCatalog":
+                pinned |= Treaty.xid() == null;
                 return original.call();
             case "close", "abort":
                 try {
@@ -160,6 +178,7 @@ final class HookedConnection extends Forwarder {
                 throws SQLException {
             lockWait = null;
             hookedRows.clear();
+            pinned = pinned || Treaty.xid() == null && sql.stream().anyMatch(HookedConnection::mayChangeSession);
             Object result;
             try {
                 result = run(sql, repeatable, call);

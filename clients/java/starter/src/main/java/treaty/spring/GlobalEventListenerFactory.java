@@ -7,20 +7,30 @@ import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationEvent;
 import org.springframework.context.ApplicationListener;
+import org.springframework.core.env.Environment;
 import org.springframework.transaction.annotation.RestrictedTransactionalEventListenerFactory;
 import org.springframework.transaction.event.TransactionPhase;
 import org.springframework.transaction.event.TransactionalApplicationListenerMethodAdapter;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.PatternMatchUtils;
+import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
 
 /** Makes a TransactionalEventListener wait for the global outcome. {@link GlobalTransaction} has the rules. */
 final class GlobalEventListenerFactory extends RestrictedTransactionalEventListenerFactory {
-    GlobalEventListenerFactory() {
+    private final boolean refusesEarly;
+    private final String[] allowedEarly;
+
+    GlobalEventListenerFactory(Environment environment) {
+        refusesEarly = Compat.lenient(environment.getProperty("treaty.compat")) != Compat.V0_5;
+        allowedEarly = Binder.get(environment).bind("treaty.early-listeners", String[].class).orElse(new String[0]);
         setOrder(getOrder() - 1); // ahead of Spring's own
     }
 
@@ -30,11 +40,13 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
         return new Listener(beanName, type, method);
     }
 
-    private static final class Listener extends TransactionalApplicationListenerMethodAdapter {
+    private final class Listener extends TransactionalApplicationListenerMethodAdapter {
         private final AtomicBoolean warned = new AtomicBoolean();
+        private final String name;
 
         Listener(String beanName, Class<?> type, Method method) {
             super(beanName, type, method);
+            name = ClassUtils.getQualifiedMethodName(method);
         }
 
         @Override
@@ -45,12 +57,25 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
             } else if (scope.isBlock()) {
                 defer(scope, event);
             } else {
-                if (!warned.getAndSet(true)) {
-                    Coordinator.LOG.log(Level.WARNING, getListenerId() + " runs when the local transaction ends, though "
-                            + scope.xid() + " may still roll back: a service that joins never learns the outcome;"
-                            + " use Treaty.send instead");
+                if (!PatternMatchUtils.simpleMatch(allowedEarly, name)) {
+                    refuseOrWarn(scope, event);
                 }
                 super.onApplicationEvent(event);
+            }
+        }
+
+        /** A callee cannot keep the event: a crash would lose it, and its entities would overwrite newer rows. */
+        private void refuseOrWarn(Scope scope, ApplicationEvent event) {
+            String hazard = name + " runs when the local transaction ends, though " + scope.xid()
+                    + " may still roll back: a service that joins never learns the outcome; use Treaty.send instead."
+                    + " If the listener only writes to the database or does no harm after a rollback, list its name in"
+                    + " treaty.early-listeners";
+            if (refusesEarly && shouldHandle(event)) {
+                var refusal = new IllegalStateException("the event is refused, because " + hazard);
+                scope.lose("an event for " + name + " was refused", refusal);
+                throw refusal;
+            } else if (!refusesEarly && !warned.getAndSet(true)) {
+                Coordinator.LOG.log(Level.WARNING, hazard);
             }
         }
 

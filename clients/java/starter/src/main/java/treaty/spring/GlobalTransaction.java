@@ -14,7 +14,8 @@ import java.lang.annotation.Target;
  * after the global outcome, and outside. AFTER_COMMIT needs both the global commit and that of the publisher's local
  * transaction, if it has one; AFTER_ROLLBACK runs otherwise. By then the local transaction's persistence context may be
  * closed, so put values into the event, not lazy entities. BEFORE_COMMIT listeners, and a TransactionSynchronization
- * that you register yourself, stay with the local transaction.
+ * that you register yourself, stay with the local transaction. A callee never learns the outcome, so with
+ * {@code treaty.compat=0.6} it refuses the event, unless {@code treaty.early-listeners} names the listener.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

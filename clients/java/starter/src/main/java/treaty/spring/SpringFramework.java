@@ -5,11 +5,14 @@ import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import treaty.Framework;
+import treaty.spring.internal.HibernateConnections;
+import treaty.spring.internal.HibernateSnapshot;
 
 /** Keeps Spring's local transactions and persistence contexts from outliving a block. */
 final class SpringFramework implements Framework {
     static final boolean HAS_JPA = ClassUtils.isPresent("org.springframework.orm.jpa.EntityManagerHolder", null)
             && ClassUtils.isPresent("jakarta.persistence.EntityManager", null);
+    private static final boolean HAS_HIBERNATE = HAS_JPA && ClassUtils.isPresent("org.hibernate.Session", null);
 
     @Override
     public void beforeBegin() {
@@ -25,6 +28,18 @@ final class SpringFramework implements Framework {
         if (HAS_JPA) {
             Jpa.clear();
         }
+    }
+
+    @Override
+    public void beforeQueue() {
+        if (HAS_HIBERNATE) {
+            HibernateConnections.release();
+        }
+    }
+
+    @Override
+    public Snapshot beforeAttempts() {
+        return HAS_HIBERNATE ? new HibernateSnapshot() : Snapshot.EMPTY;
     }
 
     private static final class Jpa {

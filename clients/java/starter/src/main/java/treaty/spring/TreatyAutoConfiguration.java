@@ -100,8 +100,8 @@ public class TreatyAutoConfiguration {
     }
 
     @Bean
-    static GlobalEventListenerFactory treatyEventListenerFactory() {
-        return new GlobalEventListenerFactory();
+    static GlobalEventListenerFactory treatyEventListenerFactory(Environment environment) {
+        return new GlobalEventListenerFactory(environment);
     }
 
     @Bean

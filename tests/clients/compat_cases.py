@@ -192,6 +192,18 @@ ELSEWHERE = {
         "tests/live/capture/renames.py",
         "test_a_rename_takes_the_locks_of_a_database_without_capture",
     ),
+    "TREATY_EARLY_ON_COMMIT": (
+        "tests/clients/python/undecided_test.py",
+        "test_a_callee_refuses_any_other_callback_unless_it_is_listed",
+    ),
+    "`@TransactionalEventListener`": (
+        "tests/clients/java/neighbours/run.py",
+        "a_callee_refuses_a_listener_unless_it_is_listed",
+    ),
+    "open-in-view": (
+        "tests/clients/java/src/defaults/Checks.java",
+        "openInViewLosesNoChangeOfAnEntityThatARetryHasDetached",
+    ),
     "A Celery task": ("tests/clients/python/undecided_test.py", "test_a_callees_task_starts_only_after_the_commit"),
     "`on_commit()` in a block": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
     "`treaty tx resolve`": (

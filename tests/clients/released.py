@@ -10,6 +10,7 @@ WHOLE=1 runs everything.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -61,6 +62,13 @@ def allow_source_folders(tree: Path) -> None:
     script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
 
 
+def upgrade_guides_pom(tree: Path, release: str) -> None:
+    """The pom.xml in a release's guide names that release's starter, so Maven would not take today's."""
+    version = re.findall(r"<version>.*?</version>", (ROOT / "clients/java/pom.xml").read_text())[0]
+    guide = tree / "docs/guides/java.md"
+    guide.write_text(guide.read_text().replace(f"<version>{release}</version>", version))
+
+
 def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
     tree.mkdir(parents=True, exist_ok=True)
@@ -89,6 +97,8 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
         with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
             file.write(f"\n{text}\n")
     allow_source_folders(tree)
+    if language == "java":
+        upgrade_guides_pom(tree, release)
     if language != "python" or whole:
         return run("today's package", "proxy", *SLOW) or status
     # The cases leave retries behind, which would reach the servers that Python's extras start on the same port.

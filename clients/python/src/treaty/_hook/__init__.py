@@ -1,1 +1,1 @@
-"""The database hooks' shared code, with a proxy and without one, and the hook for Celery's tasks."""
+"""The database hooks' shared code, with or without a proxy, and the hooks for Celery and Django's on_commit()."""

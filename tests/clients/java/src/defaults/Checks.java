@@ -190,10 +190,9 @@ final class Checks {
 
     public void openInViewLosesNoChangeOfAnEntityThatARetryHasDetached() {
         oracle.update("INSERT INTO items VALUES (?, 5)", prefix + "a");
-        for (Consumer<Item> change : List.<Consumer<Item>>of(item -> item.n++, item -> item.n = 9)) {
-            post("/public", () -> expect("a refusal", () -> runTwiceOnALoadedItem(change),
-                    error -> error.getMessage().contains("would lose the change of defaults.Item.n")));
-        }
+        post("/public", () -> runTwiceOnALoadedItem(item -> item.n++));
+        rows("a=6");
+        post("/public", () -> runTwiceOnALoadedItem(item -> item.n = 5));
         rows("a=5");
         post("/public", () -> runTwiceOnALoadedItem(item -> work.increment(item.id)));
         post("/public", () -> runTwiceOnALoadedItem(item -> {

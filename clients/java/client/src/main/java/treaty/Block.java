@@ -118,7 +118,10 @@ public final class Block {
             try {
                 return runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);
-                    return isFirst ? code.call() : repeat(scope, loaded, code);
+                    if (!isFirst) {
+                        loaded.restore();
+                    }
+                    return code.call();
                 });
             } catch (RetryQueue.Failure failure) {
                 if (failure.timeout() != null) {
@@ -146,16 +149,6 @@ public final class Block {
                 attempt++;
             }
         }
-    }
-
-    private static <T, E extends Throwable> T repeat(Scope scope, Framework.Snapshot loaded, Computation<T, E> code)
-            throws E {
-        loaded.restore();
-        T result = code.call();
-        if (!scope.isRollbackOnly()) {
-            loaded.requireSaved();
-        }
-        return result;
     }
 
     /** An attempt's exception is an E or unchecked, and the cast is erased. */

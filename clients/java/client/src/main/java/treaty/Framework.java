@@ -19,12 +19,9 @@ public interface Framework {
     /** The objects that the framework has loaded before a block. The block's code may still refer to them. */
     interface Snapshot {
         /** Has no objects. */
-        Snapshot EMPTY = new Snapshot() { };
+        Snapshot EMPTY = () -> { };
 
-        /** Is called before each repeat of the code. */
-        default void restore() { }
-
-        /** Is called after a repeat has returned, and throws if its commit would lack a change of these objects. */
-        default void requireSaved() { }
+        /** Is called before each repeat of the code, to make the objects usable again. It throws if it cannot. */
+        void restore();
     }
 }

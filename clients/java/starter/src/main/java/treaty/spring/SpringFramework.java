@@ -39,7 +39,7 @@ final class SpringFramework implements Framework {
 
     @Override
     public Snapshot beforeAttempts() {
-        return HAS_HIBERNATE ? new HibernateSnapshot() : Snapshot.EMPTY;
+        return HAS_HIBERNATE ? HibernateSnapshot.take() : Snapshot.EMPTY;
     }
 
     private static final class Jpa {

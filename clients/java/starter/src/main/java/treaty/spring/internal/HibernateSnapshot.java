@@ -1,120 +1,135 @@
 package treaty.spring.internal;
 
 import java.util.ArrayList;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Collectors;
+import org.hibernate.CacheMode;
+import org.hibernate.Hibernate;
 import org.hibernate.Session;
-import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.EntityEntry;
-import org.hibernate.engine.spi.EntityKey;
+import org.hibernate.engine.spi.EntityHolder;
+import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.persister.entity.EntityPersister;
-import org.hibernate.type.Type;
+import org.hibernate.persister.collection.CollectionPersister;
+import org.hibernate.proxy.HibernateProxy;
+import org.hibernate.proxy.LazyInitializer;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ReflectionUtils;
 import treaty.Framework;
 import treaty.Treaty;
 
 /**
- * The entities that open-in-view manages when a block begins. Hibernate saves their changes only in the first attempt,
- * because a rollback detaches them, and JPA cannot attach an object again.
+ * The objects that open-in-view manages when a block begins. A rollback detaches them, but the controller cannot tell
+ * that a retry has happened, and goes on using them. So a retry attaches the same objects again, with their rows'
+ * current values. JPA has no call for that: merge() makes a copy, and refresh() refuses a detached entity.
  */
-public final class HibernateSnapshot implements Framework.Snapshot {
-    private static final Object UNFETCHED = LazyPropertyInitializer.UNFETCHED_PROPERTY;
+public final class HibernateSnapshot {
+    private final SessionImplementor session;
+    private final List<EntitySnapshot> entities = new ArrayList<>();
+    private final List<ProxySnapshot> proxies = new ArrayList<>();
+    private final List<CollectionSnapshot> collections = new ArrayList<>();
 
-    private final List<Loaded> entities = new ArrayList<>();
+    private HibernateSnapshot(SessionImplementor session) {
+        this.session = session;
+        PersistenceContext context = session.getPersistenceContext();
+        for (Map.Entry<Object, EntityEntry> each : context.reentrantSafeEntityEntries()) {
+            entities.add(new EntitySnapshot(session, each.getKey(), each.getValue()));
+        }
+        if (context.getEntityHoldersByKey() != null) {
+            for (EntityHolder holder : context.getEntityHoldersByKey().values()) {
+                if (holder.getProxy() instanceof HibernateProxy proxy) {
+                    proxies.add(new ProxySnapshot(proxy, Hibernate.isInitialized(proxy)));
+                }
+            }
+        }
+        context.forEachCollectionEntry((collection, entry) -> {
+            if (entry.getLoadedPersister() != null) {
+                collections.add(new CollectionSnapshot(collection, collection.getOwner(), entry.getLoadedPersister(),
+                        entry.getLoadedKey(), collection.wasInitialized(), collection.isDirty()));
+            }
+        }, false);
+    }
 
-    public HibernateSnapshot() {
+    /** Takes a snapshot of each session that is bound to the thread. It runs no SQL. */
+    public static Framework.Snapshot take() {
+        List<HibernateSnapshot> snapshots = new ArrayList<>();
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
             if (resource instanceof EntityManagerHolder holder && holder.getEntityManager().isOpen()
                     && holder.getEntityManager().getDelegate() instanceof Session session) {
-                add(session.unwrap(SessionImplementor.class));
+                snapshots.add(new HibernateSnapshot(session.unwrap(SessionImplementor.class)));
+            }
+        }
+        return () -> snapshots.forEach(HibernateSnapshot::restore);
+    }
+
+    static IllegalStateException cannotRetry(String reason) {
+        return new IllegalStateException(Treaty.xid() + " cannot retry after a lock conflict, because " + reason
+                + "; pass ids to the global transaction, and load and change its entities there");
+    }
+
+    static IllegalStateException changedCollection(String role) {
+        return cannotRetry("the request changed the collection " + role + " before the transaction");
+    }
+
+    private void restore() {
+        Map<Object, Object> copies = loadCopies();
+        // All objects are attached before any gets its values, because those refer to each other.
+        entities.forEach(EntitySnapshot::attach);
+        proxies.forEach(proxy -> proxy.attach(session));
+        collections.forEach(collection -> collection.attach(session));
+        entities.forEach(each -> each.restore(copies.get(each.entity())));
+        for (CollectionSnapshot each : collections) {
+            if (each.wasLoaded() && copies.get(each.owner()) != null) {
+                each.collection().forceInitialization();
             }
         }
     }
 
-    private void add(SessionImplementor session) {
-        for (Map.Entry<Object, EntityEntry> each : session.getPersistenceContext().reentrantSafeEntityEntries()) {
-            if (each.getValue().getLoadedState() != null) { // a read-only entity has none
-                entities.add(new Loaded(session, each.getKey(), each.getValue()));
+    /** Maps each entity to a detached copy of its current row, or to null if the row has gone. */
+    private Map<Object, Object> loadCopies() {
+        Map<Object, Object> copies = new IdentityHashMap<>();
+        session.clear(); // an afterRollback callback may have loaded entities
+        entities.stream().collect(Collectors.groupingBy(EntitySnapshot::entityName)).forEach((name, group) -> {
+            List<Object> found = session.byMultipleIds(name).with(CacheMode.IGNORE)
+                    .multiLoad(group.stream().map(EntitySnapshot::id).toList());
+            for (int i = 0; i < group.size(); i++) {
+                copies.put(group.get(i).entity(), Hibernate.unproxy(found.get(i)));
             }
+        });
+        session.clear();
+        return copies;
+    }
+
+    private record ProxySnapshot(HibernateProxy proxy, boolean wasLoaded) {
+        void attach(SessionImplementor session) {
+            LazyInitializer initializer = proxy.getHibernateLazyInitializer();
+            if (!wasLoaded) { // a failed attempt may have loaded and changed its target
+                initializer.setImplementation(null);
+                new DirectFieldAccessor(initializer).setPropertyValue("initialized", false);
+            }
+            session.getPersistenceContext().reassociateProxy(proxy, initializer.getInternalIdentifier());
         }
     }
 
-    @Override
-    public void restore() {
-        entities.forEach(Loaded::restore);
-    }
-
-    @Override
-    public void requireSaved() {
-        entities.forEach(Loaded::requireSaved);
-    }
-
-    private static final class Loaded {
-        private final SessionImplementor session;
-        private final Object entity;
-        private final EntityPersister mapping;
-        private final EntityKey key;
-        private final Object[] stored;
-        private final Object[] initial;
-
-        Loaded(SessionImplementor session, Object entity, EntityEntry entry) {
-            this.session = session;
-            this.entity = entity;
-            mapping = entry.getPersister();
-            key = entry.getEntityKey();
-            stored = entry.getLoadedState().clone();
-            initial = mapping.getValues(entity);
-            for (int i = 0; i < initial.length; i++) {
-                if (isTracked(i)) {
-                    // A converted value without equals() differs from its own copy, so its changes cannot be seen.
-                    Object copy = copyOfInitial(i);
-                    initial[i] = mapping.getPropertyTypes()[i].isSame(initial[i], copy) ? copy : UNFETCHED;
-                }
+    private record CollectionSnapshot(PersistentCollection<?> collection, Object owner, CollectionPersister mapping,
+            Object key, boolean wasLoaded, boolean wasChanged) {
+        /** Makes the same object lazy again, because the controller or its view may hold it. */
+        void attach(SessionImplementor session) {
+            if (wasChanged) {
+                throw changedCollection(mapping.getRole());
             }
-        }
-
-        private boolean isTracked(int i) {
-            return stored[i] != UNFETCHED && initial[i] != UNFETCHED;
-        }
-
-        private Object copyOfInitial(int i) {
-            return mapping.getPropertyTypes()[i].deepCopy(initial[i], session.getFactory());
-        }
-
-        /** Takes the failed attempt's changes back, so that the next one's are visible, and a merge applies them once. */
-        void restore() {
-            for (int i = 0; i < initial.length; i++) {
-                if (isTracked(i) && !mapping.getPropertyTypes()[i].isSame(initial[i], mapping.getValue(entity, i))) {
-                    mapping.setValue(entity, i, copyOfInitial(i));
-                }
-                if (initial[i] instanceof PersistentCollection<?> collection) {
-                    collection.clearDirty();
-                }
+            if (mapping.isArray()) { // it cannot be lazy, so its owner gets a new one
+                return;
             }
-        }
-
-        void requireSaved() {
-            for (int i = 0; i < initial.length; i++) {
-                if (isTracked(i) && !isSaved(i)) {
-                    throw new IllegalStateException(Treaty.xid() + " would lose the change of " + mapping.getEntityName()
-                            + "." + mapping.getPropertyNames()[i] + ", because a retry has detached that entity; pass its"
-                            + " id to the global transaction, and load it there");
-                }
-            }
-        }
-
-        private boolean isSaved(int i) {
-            Type type = mapping.getPropertyTypes()[i];
-            Object value = mapping.getValue(entity, i);
-            if (value instanceof PersistentCollection<?> collection && collection.isDirty()) {
-                return false;
-            }
-            Object merged = session.getPersistenceContext().getEntity(key);
-            return type.isSame(stored[i], value)
-                    || merged != null && type.isEqual(mapping.getValue(merged, i), value, session.getFactory());
+            Object unloaded = mapping.getCollectionSemantics().instantiateWrapper(key, mapping, session);
+            ReflectionUtils.shallowCopyFieldState(unloaded, collection);
+            collection.setOwner(owner);
+            session.getPersistenceContext().addUninitializedCollection(mapping, collection, key);
         }
     }
 }

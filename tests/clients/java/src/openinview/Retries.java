@@ -1,0 +1,312 @@
+package openinview;
+
+import com.zaxxer.hikari.HikariDataSource;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.LockModeType;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.atomic.AtomicInteger;
+import openinview.Model.Customer;
+import openinview.Model.Region;
+import openinview.Model.Stock;
+import org.hibernate.Hibernate;
+import org.hibernate.Session;
+import org.hibernate.SessionFactory;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ApplicationContext;
+import org.springframework.dao.OptimisticLockingFailureException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.orm.jpa.support.OpenEntityManagerInViewInterceptor;
+import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.web.context.request.ServletWebRequest;
+import service.Pools;
+import treaty.ConflictException;
+import treaty.Treaty;
+
+/**
+ * Each public method is a request under open-in-view that loads entities and then runs a block three times. It runs
+ * with conflicts before the local commit, and again with conflicts after it.
+ *
+ * <p>Arguments: the variables with the application's URL and the oracle's, which has no Treaty.
+ */
+public final class Retries {
+    private final String id = UUID.randomUUID().toString();
+    private final JdbcTemplate oracle;
+    private final EntityManager entities;
+    private final EntityManagerFactory factory;
+    private final TransactionTemplate transactions;
+    private final Treaty treaty;
+    private final boolean commitsLocally;
+
+    @EnableAutoConfiguration
+    static class Application { }
+
+    private Retries(ApplicationContext context, JdbcTemplate oracle, boolean commitsLocally) {
+        this.oracle = oracle;
+        this.commitsLocally = commitsLocally;
+        entities = context.getBean(EntityManager.class);
+        factory = context.getBean(EntityManagerFactory.class);
+        transactions = context.getBean(TransactionTemplate.class);
+        treaty = context.getBean(Treaty.class);
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        var application = new SpringApplication(Application.class);
+        try (HikariDataSource given = Pools.of(arguments[0], 1)) {
+            application.setDefaultProperties(Map.of("spring.datasource.url", given.getJdbcUrl(),
+                    "spring.datasource.username", given.getUsername(),
+                    "spring.datasource.password", Objects.toString(given.getPassword(), "")));
+        }
+        boolean passed = true;
+        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run("--treaty.compat=0.6",
+                "--treaty.version-columns-configured=true", "--treaty.outside=true", "--spring.flyway.enabled=false",
+                "--spring.jpa.hibernate.ddl-auto=update", "--spring.jpa.properties.hibernate.generate_statistics=true",
+                "--spring.main.web-application-type=none", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
+            for (Method check : Retries.class.getDeclaredMethods()) {
+                if (check.getModifiers() == Modifier.PUBLIC) {
+                    passed &= new Retries(context, new JdbcTemplate(oracle), false).request(check);
+                    passed &= new Retries(context, new JdbcTemplate(oracle), true).request(check);
+                }
+            }
+        }
+        System.exit(passed ? 0 : 1);
+    }
+
+    public void lazyFieldsLoadAfterTheBlock() {
+        Customer customer = customer();
+        List<?> inTheView = customer.purchases;
+        retry(() -> customer().points++);
+        same(List.of(Hibernate.isInitialized(inTheView), Hibernate.isInitialized(customer.notes)), List.of(false, true));
+        same(List.of(inTheView.size(), customer.region.add(0), customer.points), List.of(1, 0, 1));
+        same(Set.copyOf(customer.tags), Set.of("a"));
+        same(customer.purchases.get(0).customer == customer && customer.card.customer == customer, true);
+    }
+
+    public void changesBeforeInsideAndAfterTheBlockAreSavedOnce() {
+        Customer customer = customer();
+        customer.name = "new";
+        retry(() -> {
+            customer.points++;
+            customer.card.stamps++;
+            customer.address = new Model.Address(customer.address.city() + "!");
+            entities.merge(customer);
+        });
+        local(() -> customer.points += 10);
+        row("customer", "name, points, city", "new", 11, "Oslo!");
+        row("card", "stamps", 1);
+    }
+
+    public void aRivalsCommitIsKept() {
+        Customer customer = customer();
+        same(customer.purchases.size() + customer.region.add(0), 1);
+        retry(() -> {
+            customer.points++;
+            customer.region.add(1);
+        }, "UPDATE view_customer SET points = 100, cents = 7, city = 'Rome' WHERE id = ?",
+                "UPDATE view_region SET sales = 50 WHERE id = ?", "DELETE FROM view_purchase WHERE customer_id = ?");
+        row("customer", "points, cents, city", 101, 7, "Rome");
+        row("region", "sales", 51);
+        same(customer.purchases.size(), 0);
+    }
+
+    public void aLockingRefreshWorksInEachAttempt() {
+        Region region = entities.find(Region.class, id);
+        retry(() -> {
+            entities.refresh(region, LockModeType.PESSIMISTIC_WRITE);
+            region.add(1);
+        });
+        row("region", "sales", 1);
+    }
+
+    public void additionsToCollectionsAreSavedOnce() {
+        Customer customer = customer();
+        retry(() -> {
+            customer.buy();
+            customer.notes.add(new Model.Note());
+            customer.tags.add("b" + customer.tags.size());
+        });
+        same(List.of(count("purchase"), count("note"), count("tag"), customer.purchases.size()), List.of(2, 2, 2, 2));
+    }
+
+    public void eachAttemptFindsTheChildrenThatTheLastOneRemoved() {
+        Customer customer = customer();
+        List<?> purchases = customer.purchases;
+        same(purchases.size(), 1);
+        retry(() -> {
+            customer.points += purchases.size();
+            purchases.clear();
+        });
+        row("customer", "points", 1);
+        same(count("purchase"), 0);
+    }
+
+    public void aBlockMayHoldAProxyOrAPartOfAnEntity() {
+        Region region = entities.getReference(Region.class, id);
+        Model.Wallet wallet = customer().wallet;
+        List<String> words = customer().words;
+        retry(() -> {
+            region.add(1);
+            wallet.cents++;
+            words.add("b");
+        });
+        row("region", "sales", 1);
+        row("customer", "cents, words", 1, "a+b");
+    }
+
+    public void aReadOnlyEntityStaysReadOnly() {
+        Customer customer = customer();
+        entities.unwrap(Session.class).setReadOnly(customer, true);
+        retry(() -> customer.points++);
+        row("customer", "points", 0);
+        same(customer.tags.size(), 1);
+    }
+
+    public void theVersionOfItsOwnRollbackKeepsTheOptimisticLock() {
+        Stock stock = entities.find(Stock.class, id);
+        // These databases have no version columns, so the oracle does what a rollback does with one.
+        retry(() -> stock.sold++, "UPDATE view_stock SET version = 2 WHERE id = ?");
+        row("stock", "sold, version", 1, 3);
+    }
+
+    public void aRivalsUpdateBreaksTheOptimisticLock() {
+        Stock stock = entities.find(Stock.class, id);
+        fails(OptimisticLockingFailureException.class, "",
+                () -> retry(() -> stock.sold++, "UPDATE view_stock SET sold = 5, version = 1 WHERE id = ?"));
+        row("stock", "sold", 5);
+    }
+
+    public void anUpdateOfADeletedRowFails() {
+        Model.Card card = customer().card;
+        fails(OptimisticLockingFailureException.class, "",
+                () -> retry(() -> card.stamps++, "DELETE FROM view_card WHERE id = ?"));
+    }
+
+    public void anUnsavedChangeOfACollectionStopsTheRetry() {
+        for (Runnable change : List.<Runnable>of(() -> customer().tags.add("b"), () -> customer().tags = new HashSet<>())) {
+            change.run();
+            fails(IllegalStateException.class, "Customer.tags before", () -> retry(() -> customer().points++));
+        }
+        row("customer", "points", 0);
+        same(count("tag"), 1);
+    }
+
+    public void manyEntitiesAreReloadedTogether() {
+        local(() -> {
+            for (int i = 0; i < 200; i++) {
+                var region = new Region();
+                region.id = id + i;
+                entities.persist(region);
+            }
+        });
+        var statistics = factory.unwrap(SessionFactory.class).getStatistics();
+        statistics.clear();
+        retry(() -> { });
+        same(statistics.getPrepareStatementCount(), 2L);
+    }
+
+    /** Runs the code in three attempts. A rival commits the statements before the last one. */
+    private void retry(Runnable code, String... rival) {
+        var attempts = new AtomicInteger();
+        treaty.transaction("retried").attempts(3).run(() -> {
+            boolean conflicts = attempts.incrementAndGet() < 3;
+            if (attempts.get() == 2) {
+                String xid = Treaty.xid();
+                Treaty.afterRollback(() -> {
+                    same(treaty.rollback(xid, null).finished(), true);
+                    List.of(rival).forEach(statement -> oracle.update(statement, id));
+                });
+            }
+            local(() -> {
+                code.run();
+                if (conflicts && !commitsLocally) {
+                    entities.flush();
+                    throw new ConflictException("as from the database");
+                }
+            });
+            if (conflicts) {
+                throw new ConflictException("as from a callee");
+            }
+        });
+    }
+
+    private boolean request(Method check) throws IllegalAccessException {
+        local(this::insertRows);
+        var openInView = new OpenEntityManagerInViewInterceptor();
+        openInView.setEntityManagerFactory(factory);
+        var request = new ServletWebRequest(new MockHttpServletRequest());
+        String name = check.getName() + (commitsLocally ? ", after a local commit" : "");
+        openInView.preHandle(request);
+        try {
+            check.invoke(this);
+            System.out.println("ok " + name);
+            return true;
+        } catch (InvocationTargetException e) {
+            System.out.println("FAILED " + name);
+            e.getCause().printStackTrace(System.out);
+            return false;
+        } finally {
+            openInView.afterCompletion(request, null);
+        }
+    }
+
+    private void insertRows() {
+        var customer = new Customer();
+        customer.id = id;
+        customer.region = new Region();
+        customer.region.id = id;
+        customer.card = new Model.Card();
+        customer.card.id = id;
+        customer.card.customer = customer;
+        customer.notes.add(new Model.Note());
+        customer.buy();
+        entities.persist(customer);
+        var stock = new Stock();
+        stock.id = id;
+        entities.persist(stock);
+    }
+
+    private Customer customer() {
+        return entities.find(Customer.class, id);
+    }
+
+    private void local(Runnable code) {
+        transactions.executeWithoutResult(status -> code.run());
+    }
+
+    private void row(String table, String columns, Object... expected) {
+        same(List.copyOf(oracle.queryForMap("SELECT " + columns + " FROM view_" + table + " WHERE id = ?", id).values()),
+                List.of(expected));
+    }
+
+    private int count(String table) {
+        return oracle.queryForObject("SELECT count(*) FROM view_" + table + " WHERE customer_id = ?", Integer.class, id);
+    }
+
+    private static void fails(Class<?> type, String text, Runnable code) {
+        try {
+            code.run();
+        } catch (RuntimeException e) {
+            if (type.isInstance(e) && e.getMessage().contains(text)) {
+                return;
+            }
+            throw e;
+        }
+        throw new AssertionError("expected " + type.getName());
+    }
+
+    private static void same(Object got, Object expected) {
+        if (!Objects.equals(got, expected)) {
+            throw new AssertionError("got " + got + ", expected " + expected);
+        }
+    }
+}

@@ -66,6 +66,10 @@ public final class Retries {
             application.setDefaultProperties(Map.of("spring.datasource.url", given.getJdbcUrl(),
                     "spring.datasource.username", given.getUsername(),
                     "spring.datasource.password", Objects.toString(given.getPassword(), "")));
+            if (new JdbcTemplate(given).queryForObject("SELECT version()", String.class).contains("MariaDB")) {
+                // Hibernate does not recognize MariaDB behind MySQL's driver.
+                System.setProperty("spring.jpa.database-platform", "org.hibernate.dialect.MariaDBDialect");
+            }
         }
         boolean passed = true;
         try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run("--treaty.compat=0.6",

@@ -18,9 +18,13 @@ import jakarta.persistence.OneToMany;
 import jakarta.persistence.OneToOne;
 import jakarta.persistence.Table;
 import jakarta.persistence.Version;
+import java.math.BigDecimal;
+import java.time.Instant;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 
@@ -129,6 +133,13 @@ final class Model {
         @Id
         String id;
         int sold;
+        BigDecimal price;
+        Instant counted;
+        @Embedded
+        Address neverSet;
+        @ElementCollection
+        @CollectionTable(name = "view_shelf")
+        Map<String, Integer> shelves = new HashMap<>(Map.of("a", 1));
         @Version
         int version;
     }

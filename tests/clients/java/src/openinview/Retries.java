@@ -7,6 +7,8 @@ import jakarta.persistence.LockModeType;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.time.Instant;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -99,6 +101,7 @@ public final class Retries {
     public void changesBeforeInsideAndAfterTheBlockAreSavedOnce() {
         Customer customer = customer();
         customer.name = "new";
+        customer.tags.add("b");
         retry(() -> {
             customer.points++;
             customer.card.stamps++;
@@ -107,20 +110,61 @@ public final class Retries {
         });
         local(() -> customer.points += 10);
         row("customer", "name, points, city", "new", 11, "Oslo!");
+        same(count("tag"), 2);
         row("card", "stamps", 1);
     }
 
-    public void aRivalsCommitIsKept() {
+    public void aRetrySeesWhatTheControllerSaw() {
         Customer customer = customer();
-        same(customer.purchases.size() + customer.region.add(0), 1);
+        same(customer.tags.size(), 1);
         retry(() -> {
-            customer.points++;
-            customer.region.add(1);
-        }, "UPDATE view_customer SET points = 100, cents = 7, city = 'Rome' WHERE id = ?",
-                "UPDATE view_region SET sales = 50 WHERE id = ?", "DELETE FROM view_purchase WHERE customer_id = ?");
-        row("customer", "points, cents, city", 101, 7, "Rome");
+            customer.card.stamps += customer.points + customer.tags.size();
+            customer.region.add(1); // the controller has not loaded it
+        }, "UPDATE view_customer SET points = 100 WHERE id = ?", "UPDATE view_region SET sales = 50 WHERE id = ?",
+                "INSERT INTO view_tag (customer_id, tags) VALUES (?, 'late')");
+        row("card", "stamps", 1);
+        row("customer", "points", 100);
         row("region", "sales", 51);
-        same(customer.purchases.size(), 0);
+        same(count("tag"), 2);
+    }
+
+    public void aSecondCheckoutOfOneCartFails() {
+        Customer customer = customer();
+        same(customer.purchases.size(), 1);
+        fails(OptimisticLockingFailureException.class, "", () -> retry(() -> {
+            customer.points++;
+            customer.purchases.clear();
+        }, "DELETE FROM view_purchase WHERE customer_id = ?"));
+        row("customer", "points", 0);
+    }
+
+    public void aFetchJoinKeepsItsFilter() {
+        Object chosen = customer().purchases.get(0).id;
+        local(customer()::buy);
+        entities.clear();
+        Customer customer = entities.createQuery("SELECT c FROM Customer c JOIN FETCH c.purchases p WHERE p.id = ?1",
+                Customer.class).setParameter(1, chosen).getSingleResult();
+        retry(() -> customer.purchases.clear());
+        same(count("purchase"), 1);
+    }
+
+    public void theControllerMayIterateAroundItsBlocks() {
+        local(customer()::buy);
+        for (Model.Purchase purchase : customer().purchases) {
+            retry(() -> purchase.customer.points++);
+        }
+        row("customer", "points", 2);
+    }
+
+    public void aRetryDoesNotOverwriteARivalsNumber() {
+        Region region = entities.find(Region.class, id);
+        fails(OptimisticLockingFailureException.class, "Region.sales",
+                () -> retry(() -> region.add(1), "UPDATE view_region SET sales = 50 WHERE id = ?"));
+        row("region", "sales", 50);
+        Customer customer = customer();
+        fails(OptimisticLockingFailureException.class, "Customer.wallet",
+                () -> retry(() -> customer.wallet.cents++, "UPDATE view_customer SET cents = 7 WHERE id = ?"));
+        row("customer", "cents", 7);
     }
 
     public void aLockingRefreshWorksInEachAttempt() {
@@ -128,8 +172,8 @@ public final class Retries {
         retry(() -> {
             entities.refresh(region, LockModeType.PESSIMISTIC_WRITE);
             region.add(1);
-        });
-        row("region", "sales", 1);
+        }, "UPDATE view_region SET sales = 50 WHERE id = ?");
+        row("region", "sales", 51);
     }
 
     public void additionsToCollectionsAreSavedOnce() {
@@ -175,11 +219,24 @@ public final class Retries {
         same(customer.tags.size(), 1);
     }
 
-    public void theVersionOfItsOwnRollbackKeepsTheOptimisticLock() {
+    public void aRollbacksVersionKeepsTheOptimisticLock() {
         Stock stock = entities.find(Stock.class, id);
+        local(() -> { // the database rounds both values
+            stock.price = new BigDecimal("1.195");
+            stock.counted = Instant.parse("2026-01-01T00:00:00.123456789Z");
+        });
+        same(stock.shelves.size(), 1);
         // These databases have no version columns, so the oracle does what a rollback does with one.
-        retry(() -> stock.sold++, "UPDATE view_stock SET version = 2 WHERE id = ?");
-        row("stock", "sold, version", 1, 3);
+        retry(() -> stock.sold += stock.shelves.merge("a", 1, Integer::sum), "UPDATE view_stock SET version = 3 WHERE id = ?");
+        row("stock", "sold, version", 2, 4);
+    }
+
+    public void aRivalsChangeOfACollectionBreaksTheOptimisticLock() {
+        Stock stock = entities.find(Stock.class, id);
+        same(stock.shelves.size(), 1);
+        fails(OptimisticLockingFailureException.class, "", () -> retry(() -> stock.sold++,
+                "UPDATE view_stock SET version = 1 WHERE id = ?", "UPDATE view_shelf SET shelves = 0 WHERE stock_id = ?"));
+        row("stock", "sold", 0);
     }
 
     public void aRivalsUpdateBreaksTheOptimisticLock() {
@@ -195,16 +252,16 @@ public final class Retries {
                 () -> retry(() -> card.stamps++, "DELETE FROM view_card WHERE id = ?"));
     }
 
-    public void anUnsavedChangeOfACollectionStopsTheRetry() {
-        for (Runnable change : List.<Runnable>of(() -> customer().tags.add("b"), () -> customer().tags = new HashSet<>())) {
+    public void aCollectionThatCannotBeRestoredStopsTheRetry() {
+        for (Runnable change : List.<Runnable>of(() -> customer().buy(), () -> customer().tags = new HashSet<>())) {
             change.run();
-            fails(IllegalStateException.class, "Customer.tags before", () -> retry(() -> customer().points++));
+            fails(IllegalStateException.class, "collection openinview.Model$Customer.", () -> retry(() -> customer().points++));
         }
         row("customer", "points", 0);
         same(count("tag"), 1);
     }
 
-    public void manyEntitiesAreReloadedTogether() {
+    public void manyEntitiesAreComparedInOneQuery() {
         local(() -> {
             for (int i = 0; i < 200; i++) {
                 var region = new Region();

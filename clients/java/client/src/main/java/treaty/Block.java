@@ -118,10 +118,7 @@ public final class Block {
             try {
                 return runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);
-                    if (!isFirst) {
-                        loaded.restore();
-                    }
-                    return code.call();
+                    return isFirst ? code.call() : repeat(scope, loaded, code);
                 });
             } catch (RetryQueue.Failure failure) {
                 if (failure.timeout() != null) {
@@ -149,6 +146,16 @@ public final class Block {
                 attempt++;
             }
         }
+    }
+
+    private static <T, E extends Throwable> T repeat(Scope scope, Framework.Snapshot loaded, Computation<T, E> code)
+            throws E {
+        loaded.restore();
+        T result = code.call();
+        if (!scope.isRollbackOnly()) {
+            loaded.requireNoLostUpdate();
+        }
+        return result;
     }
 
     /** An attempt's exception is an E or unchecked, and the cast is erased. */

@@ -19,9 +19,12 @@ public interface Framework {
     /** The objects that the framework has loaded before a block. The block's code may still refer to them. */
     interface Snapshot {
         /** Has no objects. */
-        Snapshot EMPTY = () -> { };
+        Snapshot EMPTY = new Snapshot() { };
 
-        /** Is called before each repeat of the code, to make the objects usable again. It throws if it cannot. */
-        void restore();
+        /** Is called before each repeat of the code, to reset the objects. It throws if it cannot. */
+        default void restore() { }
+
+        /** Is called after a repeat has returned, and throws if it has written stale values of these objects. */
+        default void requireNoLostUpdate() { }
     }
 }

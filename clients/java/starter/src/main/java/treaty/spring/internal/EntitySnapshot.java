@@ -1,7 +1,12 @@
 package treaty.spring.internal;
 
-import java.util.Collection;
-import java.util.Map;
+import java.math.BigDecimal;
+import java.math.RoundingMode;
+import java.time.Duration;
+import java.time.temporal.ChronoField;
+import java.time.temporal.ChronoUnit;
+import java.time.temporal.Temporal;
+import java.util.List;
 import java.util.stream.IntStream;
 import org.hibernate.LockMode;
 import org.hibernate.engine.spi.EntityEntry;
@@ -11,13 +16,13 @@ import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.property.access.internal.PropertyAccessStrategyBackRefImpl;
-import org.hibernate.proxy.HibernateProxy;
 import org.hibernate.type.CollectionType;
-import org.hibernate.type.CompositeType;
+import org.hibernate.type.ComponentType;
 import org.hibernate.type.Type;
-import org.springframework.util.ReflectionUtils;
+import org.springframework.orm.ObjectOptimisticLockingFailureException;
+import treaty.Treaty;
 
-/** One entity of a {@link HibernateSnapshot}. Each array has an element for each mapped property. */
+/** One entity of a {@link HibernateSnapshot}. Its arrays are indexed by Hibernate's property numbers. */
 final class EntitySnapshot {
     private final SessionImplementor session;
     private final Object entity;
@@ -25,28 +30,33 @@ final class EntitySnapshot {
     private final EntityKey key;
     private final boolean readOnly;
     private final Type[] types;
-    /** The indexes of the properties that are the entity's fields. Hibernate adds synthetic ones. */
+    /** The numbers of the properties that are the entity's fields. Hibernate adds synthetic ones. */
     private final int[] fields;
-    /** The objects in the fields when the block began. */
-    private final Object[] originals;
-    /** Their values at that time. */
-    private final Object[] initial;
-    /** The row as the request had read it. It differs from initial where the request has an unsaved change. */
+    private final ValueSnapshot[] initial;
+    /** The row as the request knew it. It differs from initial where the request has an unsaved change. */
     private final Object[] stored;
+    /** The row at the start of this retry, or null if it has gone. */
+    private Object[] current;
+    private Object version;
+    private EntityEntry attached;
 
     EntitySnapshot(SessionImplementor session, Object entity, EntityEntry entry) {
         this.session = session;
         this.entity = entity;
         mapping = entry.getPersister();
         key = entry.getEntityKey();
+        version = entry.getVersion();
         readOnly = entry.getStatus() == Status.READ_ONLY;
         types = mapping.getPropertyTypes();
-        originals = mapping.getValues(entity);
+        Object[] values = mapping.getValues(entity);
         fields = IntStream.range(0, isEnhanced() ? 0 : types.length)
-                .filter(i -> originals[i] != entity || types[i].isAssociationType())
-                .filter(i -> originals[i] != PropertyAccessStrategyBackRefImpl.UNKNOWN).toArray();
-        initial = deepCopy(originals);
-        stored = entry.getLoadedState() == null ? initial : entry.getLoadedState().clone();
+                .filter(i -> values[i] != entity || types[i].isAssociationType())
+                .filter(i -> values[i] != PropertyAccessStrategyBackRefImpl.UNKNOWN).toArray();
+        initial = new ValueSnapshot[types.length];
+        for (int i : fields) {
+            initial[i] = new ValueSnapshot(session.getFactory(), types[i], values[i]);
+        }
+        stored = entry.getLoadedState() == null ? values : entry.getLoadedState().clone();
     }
 
     Object entity() {
@@ -66,110 +76,80 @@ final class EntitySnapshot {
         return entity instanceof ManagedEntity;
     }
 
-    void attach() {
+    /** Notes the current row. A rollback increments a version and changes nothing else, so that keeps the lock. */
+    void compareWith(Object copy, List<CollectionSnapshot> collections) {
+        current = copy == null ? null : mapping.getValues(copy);
+        if (current == null || !(version instanceof Number)) {
+            return;
+        }
+        int at = versionProperty();
+        boolean[] isWritable = mapping.getPropertyUpdateability();
+        if (!version.equals(current[at])
+                && IntStream.of(fields).allMatch(i -> i == at || !isWritable[i] || matches(types[i], stored[i], current[i]))
+                && collections.stream().allMatch(CollectionSnapshot::isCurrent)) {
+            version = current[at];
+        }
+    }
+
+    void restore() {
         if (isEnhanced()) {
-            throw HibernateSnapshot.cannotRetry("the request loaded " + entityName()
-                    + " before the transaction, and that class has bytecode enhancement");
-        }
-        attach(stored);
-    }
-
-    private void attach(Object[] row) {
-        session.getPersistenceContext().addEntity(entity, readOnly ? Status.READ_ONLY : Status.MANAGED,
-                readOnly ? null : deepCopy(row), key, mapping.isVersioned() ? row[versionIndex()] : null,
-                LockMode.NONE, true, mapping, false);
-    }
-
-    /**
-     * Gives the entity the values of the copy, and on top of them the request's unsaved changes. If the row has gone or
-     * the optimistic lock is lost, the entity gets its old values, so that Hibernate refuses an update as it always does.
-     */
-    void restore(Object copy) {
-        Object[] row = stored;
-        if (copy != null) {
-            Object[] current = stored.clone();
-            for (int i : fields) {
-                current[i] = resolve(types[i], mapping.getValue(copy, i));
-            }
-            if (!mapping.isVersioned() || keepsOptimisticLock(current)) {
-                row = current;
-                attach(row);
-            }
+            throw HibernateSnapshot.cannotRetry("loaded the bytecode-enhanced entity " + entityName());
         }
         for (int i : fields) {
-            boolean isUnsaved = !types[i].isSame(stored[i], initial[i]);
-            if (isUnsaved && types[i] instanceof CollectionType type) {
-                throw HibernateSnapshot.changedCollection(type.getRole());
+            if (types[i] instanceof CollectionType type && !type.isSame(stored[i], initial[i].original())) {
+                throw HibernateSnapshot.cannotRetry("replaced the collection " + type.getRole());
             }
-            mapping.setValue(entity, i, reuse(i, types[i].deepCopy(isUnsaved ? initial[i] : row[i], session.getFactory())));
+            mapping.setValue(entity, i, initial[i].restore());
+        }
+        Object[] row = stored.clone();
+        if (mapping.isVersioned()) {
+            row[versionProperty()] = version;
+            mapping.setValue(entity, versionProperty(), version);
+        }
+        attached = session.getPersistenceContext().addEntity(entity, readOnly ? Status.READ_ONLY : Status.MANAGED,
+                readOnly ? null : row, key, version, LockMode.NONE, true, mapping, false);
+    }
+
+    /** Throws if the retry has changed a number, such as a balance, whose old value was known to be stale. */
+    void requireNoLostUpdate() {
+        boolean wasRefreshed = session.getPersistenceContext().getEntry(entity) != attached;
+        if (current == null || readOnly || mapping.isVersioned() || wasRefreshed) {
+            return;
+        }
+        for (int i : fields) {
+            if (isLost(types[i], stored[i], current[i], mapping.getValue(entity, i))) {
+                throw new ObjectOptimisticLockingFailureException(entityName(), id(), Treaty.xid() + " would overwrite a"
+                        + " rival's change of " + entityName() + "." + mapping.getPropertyNames()[i] + ", because the"
+                        + " request loaded that entity before the transaction; load it first inside the transaction,"
+                        + " with PESSIMISTIC_WRITE", null);
+            }
         }
     }
 
-    /** The rollback of a failed attempt's own update increments the version too, but leaves the other values. */
-    private boolean keepsOptimisticLock(Object[] current) {
-        int version = versionIndex();
-        boolean wasUpdated = !isStored(version, mapping.getVersion(entity));
-        return isStored(version, current[version])
-                || wasUpdated && IntStream.of(fields).allMatch(i -> i == version || isStored(i, current[i]));
+    private boolean isLost(Type type, Object old, Object rivals, Object own) {
+        if (type instanceof ComponentType parts) {
+            return IntStream.range(0, parts.getSubtypes().length).anyMatch(i -> isLost(parts.getSubtypes()[i],
+                    parts.getPropertyValue(old, i), parts.getPropertyValue(rivals, i), parts.getPropertyValue(own, i)));
+        }
+        return old instanceof Number && !matches(type, old, rivals) && !type.isSame(old, own);
     }
 
-    private int versionIndex() {
+    /** Allows for the database's rounding of a value that this request has saved. */
+    private boolean matches(Type type, Object known, Object read) {
+        if (type instanceof ComponentType parts) {
+            return IntStream.range(0, parts.getSubtypes().length).allMatch(
+                    i -> matches(parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
+        } else if (known instanceof BigDecimal exact && read instanceof BigDecimal rounded && rounded.scale() > 0) {
+            return exact.setScale(rounded.scale(), RoundingMode.HALF_UP).equals(rounded);
+        } else if (known instanceof Temporal exact && read instanceof Temporal rounded
+                && exact.isSupported(ChronoUnit.NANOS)) {
+            ChronoUnit precision = rounded.get(ChronoField.NANO_OF_SECOND) == 0 ? ChronoUnit.SECONDS : ChronoUnit.MICROS;
+            return Duration.between(exact, rounded).abs().compareTo(precision.getDuration()) < 0;
+        }
+        return type.isCollectionType() || type.isEqual(known, read, session.getFactory());
+    }
+
+    private int versionProperty() {
         return mapping.getVersionMapping().getVersionAttribute().getStateArrayPosition();
-    }
-
-    private boolean isStored(int i, Object value) {
-        return types[i].isEqual(stored[i], value, session.getFactory());
-    }
-
-    /** Replaces the detached objects in a value of the copy with the session's own. */
-    private Object resolve(Type type, Object value) {
-        if (value == null) {
-            return null;
-        } else if (type instanceof CollectionType collection) {
-            return collection.getCollection(collection.getKeyOfOwner(entity, session), session, entity, null);
-        } else if (type.isAssociationType()) {
-            return value instanceof HibernateProxy ? session.getReference(value)
-                    : session.find(value.getClass(), session.getEntityPersister(null, value).getIdentifier(value, session));
-        } else if (type instanceof CompositeType embeddable) {
-            Object[] parts = embeddable.getPropertyValues(value);
-            for (int i = 0; i < embeddable.getSubtypes().length; i++) {
-                parts[i] = resolve(embeddable.getSubtypes()[i], parts[i]);
-            }
-            return embeddable.replacePropertyValues(value, parts, session);
-        }
-        return value;
-    }
-
-    /**
-     * Prefers the field's original object, such as an embeddable or a JSON map, because the block may hold it. That
-     * object is overwritten only if an attempt has changed it; otherwise it may be immutable or shared.
-     */
-    private Object reuse(int i, Object value) {
-        boolean hasEquals = types[i].isSame(initial[i], types[i].deepCopy(initial[i], session.getFactory()));
-        if (value != null && hasEquals && !types[i].isSame(originals[i], initial[i])) {
-            overwrite(originals[i], value);
-        }
-        return types[i].isSame(originals[i], value) ? originals[i] : value;
-    }
-
-    @SuppressWarnings("unchecked") // both objects are values of one property
-    private static void overwrite(Object target, Object source) {
-        if (target instanceof Map<?, ?> map) {
-            map.clear();
-            ((Map<Object, Object>) map).putAll((Map<?, ?>) source);
-        } else if (target instanceof Collection<?> collection) {
-            collection.clear();
-            ((Collection<Object>) collection).addAll((Collection<?>) source);
-        } else if (target.getClass() == source.getClass() && !target.getClass().getModule().isNamed()) {
-            ReflectionUtils.shallowCopyFieldState(source, target);
-        }
-    }
-
-    private Object[] deepCopy(Object[] values) {
-        Object[] copy = values.clone();
-        for (int i : fields) {
-            copy[i] = types[i].deepCopy(values[i], session.getFactory());
-        }
-        return copy;
     }
 }

@@ -8,25 +8,23 @@ import java.util.stream.Collectors;
 import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
-import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.EntityHolder;
 import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.persister.collection.CollectionPersister;
 import org.hibernate.proxy.HibernateProxy;
 import org.hibernate.proxy.LazyInitializer;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ReflectionUtils;
 import treaty.Framework;
 import treaty.Treaty;
 
 /**
  * The objects that open-in-view manages when a block begins. A rollback detaches them, but the controller cannot tell
- * that a retry has happened, and goes on using them. So a retry attaches the same objects again, with their rows'
- * current values. JPA has no call for that: merge() makes a copy, and refresh() refuses a detached entity.
+ * that a retry has happened, and goes on using them. So a retry attaches the same objects again, which JPA has no call
+ * for. They get their old values, never the current ones: the controller has based its checks and totals on those, and
+ * Hibernate needs them to notice a rival, such as a second checkout of one cart.
  */
 public final class HibernateSnapshot {
     private final SessionImplementor session;
@@ -49,8 +47,7 @@ public final class HibernateSnapshot {
         }
         context.forEachCollectionEntry((collection, entry) -> {
             if (entry.getLoadedPersister() != null) {
-                collections.add(new CollectionSnapshot(collection, collection.getOwner(), entry.getLoadedPersister(),
-                        entry.getLoadedKey(), collection.wasInitialized(), collection.isDirty()));
+                collections.add(new CollectionSnapshot(session, collection, entry));
             }
         }, false);
     }
@@ -64,72 +61,55 @@ public final class HibernateSnapshot {
                 snapshots.add(new HibernateSnapshot(session.unwrap(SessionImplementor.class)));
             }
         }
-        return () -> snapshots.forEach(HibernateSnapshot::restore);
+        return new Framework.Snapshot() {
+            @Override
+            public void restore() {
+                snapshots.forEach(HibernateSnapshot::restore);
+            }
+
+            @Override
+            public void requireNoLostUpdate() {
+                snapshots.forEach(each -> each.entities.forEach(EntitySnapshot::requireNoLostUpdate));
+            }
+        };
     }
 
-    static IllegalStateException cannotRetry(String reason) {
-        return new IllegalStateException(Treaty.xid() + " cannot retry after a lock conflict, because " + reason
-                + "; pass ids to the global transaction, and load and change its entities there");
-    }
-
-    static IllegalStateException changedCollection(String role) {
-        return cannotRetry("the request changed the collection " + role + " before the transaction");
+    static IllegalStateException cannotRetry(String action) {
+        return new IllegalStateException(Treaty.xid() + " cannot retry after a lock conflict, because the request " + action
+                + " before the transaction; pass ids to the transaction, and load and change its entities there");
     }
 
     private void restore() {
-        Map<Object, Object> copies = loadCopies();
-        // All objects are attached before any gets its values, because those refer to each other.
-        entities.forEach(EntitySnapshot::attach);
-        proxies.forEach(proxy -> proxy.attach(session));
-        collections.forEach(collection -> collection.attach(session));
-        entities.forEach(each -> each.restore(copies.get(each.entity())));
-        for (CollectionSnapshot each : collections) {
-            if (each.wasLoaded() && copies.get(each.owner()) != null) {
-                each.collection().forceInitialization();
-            }
-        }
+        session.clear(); // an afterRollback callback may have loaded entities
+        compareWithDatabase();
+        session.clear();
+        entities.forEach(EntitySnapshot::restore);
+        proxies.forEach(proxy -> proxy.restore(session));
+        collections.forEach(CollectionSnapshot::restore);
+        collections.forEach(CollectionSnapshot::refill);
     }
 
-    /** Maps each entity to a detached copy of its current row, or to null if the row has gone. */
-    private Map<Object, Object> loadCopies() {
-        Map<Object, Object> copies = new IdentityHashMap<>();
-        session.clear(); // an afterRollback callback may have loaded entities
+    private void compareWithDatabase() {
+        Map<Object, List<CollectionSnapshot>> owned = new IdentityHashMap<>();
+        collections.forEach(each -> owned.computeIfAbsent(each.owner(), owner -> new ArrayList<>()).add(each));
         entities.stream().collect(Collectors.groupingBy(EntitySnapshot::entityName)).forEach((name, group) -> {
-            List<Object> found = session.byMultipleIds(name).with(CacheMode.IGNORE)
+            List<Object> copies = session.byMultipleIds(name).with(CacheMode.IGNORE)
                     .multiLoad(group.stream().map(EntitySnapshot::id).toList());
             for (int i = 0; i < group.size(); i++) {
-                copies.put(group.get(i).entity(), Hibernate.unproxy(found.get(i)));
+                EntitySnapshot each = group.get(i);
+                each.compareWith(Hibernate.unproxy(copies.get(i)), owned.getOrDefault(each.entity(), List.of()));
             }
         });
-        session.clear();
-        return copies;
     }
 
     private record ProxySnapshot(HibernateProxy proxy, boolean wasLoaded) {
-        void attach(SessionImplementor session) {
+        void restore(SessionImplementor session) {
             LazyInitializer initializer = proxy.getHibernateLazyInitializer();
             if (!wasLoaded) { // a failed attempt may have loaded and changed its target
                 initializer.setImplementation(null);
                 new DirectFieldAccessor(initializer).setPropertyValue("initialized", false);
             }
             session.getPersistenceContext().reassociateProxy(proxy, initializer.getInternalIdentifier());
-        }
-    }
-
-    private record CollectionSnapshot(PersistentCollection<?> collection, Object owner, CollectionPersister mapping,
-            Object key, boolean wasLoaded, boolean wasChanged) {
-        /** Makes the same object lazy again, because the controller or its view may hold it. */
-        void attach(SessionImplementor session) {
-            if (wasChanged) {
-                throw changedCollection(mapping.getRole());
-            }
-            if (mapping.isArray()) { // it cannot be lazy, so its owner gets a new one
-                return;
-            }
-            Object unloaded = mapping.getCollectionSemantics().instantiateWrapper(key, mapping, session);
-            ReflectionUtils.shallowCopyFieldState(unloaded, collection);
-            collection.setOwner(owner);
-            session.getPersistenceContext().addUninitializedCollection(mapping, collection, key);
         }
     }
 }

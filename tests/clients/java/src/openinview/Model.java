@@ -92,6 +92,8 @@ final class Model {
         @Id
         String id;
         int sales;
+        @OneToMany(mappedBy = "region")
+        List<Customer> customers;
 
         public int add(int count) {
             sales += count;

@@ -34,6 +34,7 @@ import org.springframework.web.context.request.ServletWebRequest;
 import service.Pools;
 import treaty.ConflictException;
 import treaty.Treaty;
+import treaty.spring.GlobalTransaction;
 
 /**
  * Each public method is a request under open-in-view that loads entities and then runs a block three times. It runs
@@ -42,16 +43,22 @@ import treaty.Treaty;
  * <p>Arguments: the variables with the application's URL and the oracle's, which has no Treaty.
  */
 public final class Retries {
-    private final String id = UUID.randomUUID().toString();
+    private String id = UUID.randomUUID().toString();
     private final JdbcTemplate oracle;
     private final EntityManager entities;
     private final EntityManagerFactory factory;
     private final TransactionTemplate transactions;
     private final Treaty treaty;
+    private final Application service;
     private final boolean commitsLocally;
 
     @EnableAutoConfiguration
-    static class Application { }
+    static class Application {
+        @GlobalTransaction(attempts = 3)
+        public void run(Object entity, List<?> more, Runnable attempt) {
+            attempt.run();
+        }
+    }
 
     private Retries(ApplicationContext context, JdbcTemplate oracle, boolean commitsLocally) {
         this.oracle = oracle;
@@ -60,6 +67,7 @@ public final class Retries {
         factory = context.getBean(EntityManagerFactory.class);
         transactions = context.getBean(TransactionTemplate.class);
         treaty = context.getBean(Treaty.class);
+        service = context.getBean(Application.class);
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -252,13 +260,37 @@ public final class Retries {
                 () -> retry(() -> card.stamps++, "DELETE FROM view_card WHERE id = ?"));
     }
 
+    public void theControllersNewChildrenAreInsertedOnce() {
+        Customer customer = customer();
+        customer.buy();
+        customer.notes.add(new Model.Note());
+        customer.tags = new HashSet<>(Set.of("x", "y"));
+        retry(() -> customer.tags.add("z" + customer.tags.size()));
+        same(List.of(count("purchase"), count("note"), count("tag")), List.of(2, 2, 3));
+    }
+
+    public void aNewEntityAmongTheArgumentsIsInsertedOnce() {
+        var customer = new Customer();
+        customer.id = id + "-new";
+        customer.tags = Set.of("immutable");
+        customer.buy();
+        var purchase = new Model.Purchase();
+        purchase.customer = customer;
+        service.run(customer, List.of(purchase), attempt(() -> {
+            customer.points++;
+            customer.buy();
+            entities.persist(customer);
+            entities.persist(purchase);
+        }));
+        id = customer.id;
+        row("customer", "points", 1);
+        same(List.of(count("purchase"), count("tag")), List.of(3, 1));
+    }
+
     public void aCollectionThatCannotBeRestoredStopsTheRetry() {
-        for (Runnable change : List.<Runnable>of(() -> customer().buy(), () -> customer().tags = new HashSet<>())) {
-            change.run();
-            fails(IllegalStateException.class, "collection openinview.Model$Customer.", () -> retry(() -> customer().points++));
-        }
+        entities.find(Region.class, id).customers.clear();
+        fails(IllegalStateException.class, "Region.customers before", () -> retry(() -> customer().points++));
         row("customer", "points", 0);
-        same(count("tag"), 1);
     }
 
     public void manyEntitiesAreComparedInOneQuery() {
@@ -277,8 +309,12 @@ public final class Retries {
 
     /** Runs the code in three attempts. A rival commits the statements before the last one. */
     private void retry(Runnable code, String... rival) {
+        service.run(null, null, attempt(code, rival));
+    }
+
+    private Runnable attempt(Runnable code, String... rival) {
         var attempts = new AtomicInteger();
-        treaty.transaction("retried").attempts(3).run(() -> {
+        return () -> {
             boolean conflicts = attempts.incrementAndGet() < 3;
             if (attempts.get() == 2) {
                 String xid = Treaty.xid();
@@ -297,7 +333,7 @@ public final class Retries {
             if (conflicts) {
                 throw new ConflictException("as from a callee");
             }
-        });
+        };
     }
 
     private boolean request(Method check) throws IllegalAccessException {

@@ -33,6 +33,7 @@ public final class Block {
     private Duration timeout;
     private Duration commitWait;
     private int attempts = 1;
+    private List<Object> arguments = List.of();
     private boolean ordered;
     private boolean requiresNew;
 
@@ -75,6 +76,12 @@ public final class Block {
         return this;
     }
 
+    /** Names objects that the code gets from outside. With compat 0.6, the starter resets such entities for a retry. */
+    public Block arguments(Object... values) {
+        arguments = Arrays.asList(values);
+        return this;
+    }
+
     /** Makes phase two handle one branch at a time. */
     public Block ordered(boolean value) {
         ordered = value;
@@ -108,7 +115,7 @@ public final class Block {
         var backoff = new Backoff(50, 2000);
         var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
         Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().compareTo(Compat.V0_6) >= 0
-                ? treaty.framework().beforeAttempts() : Framework.Snapshot.EMPTY;
+                ? treaty.framework().beforeAttempts(arguments) : Framework.Snapshot.EMPTY;
         Throwable lastConflict = null;
         int attempt = 1;
         while (true) {

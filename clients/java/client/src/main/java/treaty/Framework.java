@@ -1,5 +1,7 @@
 package treaty;
 
+import java.util.List;
+
 /** Connects blocks to a framework that keeps transactions or data of its own on the thread. The starter has one. */
 public interface Framework {
     /** Is called before a block begins a transaction, and throws if the thread must not. */
@@ -11,8 +13,8 @@ public interface Framework {
     /** Is called before a block's next attempt queues for a row, to return the thread's idle connections to their pools. */
     default void beforeQueue() { }
 
-    /** With compat 0.6, is called before a block that may repeat its code. */
-    default Snapshot beforeAttempts() {
+    /** With compat 0.6, is called before a block that may repeat its code, with its {@link Block#arguments}. */
+    default Snapshot beforeAttempts(List<Object> arguments) {
         return Snapshot.EMPTY;
     }
 

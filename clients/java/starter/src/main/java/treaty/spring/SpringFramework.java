@@ -1,5 +1,6 @@
 package treaty.spring;
 
+import java.util.List;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -38,8 +39,8 @@ final class SpringFramework implements Framework {
     }
 
     @Override
-    public Snapshot beforeAttempts() {
-        return HAS_HIBERNATE ? HibernateSnapshot.take() : Snapshot.EMPTY;
+    public Snapshot beforeAttempts(List<Object> arguments) {
+        return HAS_HIBERNATE ? HibernateSnapshot.take(arguments) : Snapshot.EMPTY;
     }
 
     private static final class Jpa {

@@ -178,7 +178,8 @@ public final class AnnotationAdvice implements MethodInterceptor {
                 .parseExpression(options.businessKey()).getValue(new MethodBasedEvaluationContext(invocation.getThis(),
                         method, invocation.getArguments(), new DefaultParameterNameDiscoverer()), String.class);
         return treaty.getObject().transaction(options.name().isEmpty() ? name : options.name()).timeout(timeout)
-                .businessKey(businessKey).attempts(options.attempts()).requiresNew(options.requiresNew()).call(() -> {
+                .businessKey(businessKey).attempts(options.attempts()).requiresNew(options.requiresNew())
+                .arguments(invocation.getArguments()).call(() -> {
                     // A clone, because each attempt must pass the further advice again.
                     Object result = ((ProxyMethodInvocation) invocation).invocableClone().proceed();
                     if (result instanceof Future<?> future) {

@@ -28,13 +28,15 @@ final class CollectionSnapshot {
     private final boolean wasDirty;
     /** Hibernate's record of the rows, from which a flush computes its statements. */
     private final Serializable stored;
-    private final List<Member> members;
+    /** Of an unloaded collection, only the additions that Hibernate has queued. */
+    private final List<Member> members = new ArrayList<>();
 
     /** The index is a map's key, an ordered list's position, or null. */
     private record Member(Object index, ValueSnapshot element) { }
 
     @SuppressWarnings("removal") // only a Type copies each kind of element, in Hibernate 6 and 7
-    CollectionSnapshot(SessionImplementor session, PersistentCollection<?> collection, CollectionEntry entry) {
+    CollectionSnapshot(SessionImplementor session, PersistentCollection<?> collection, CollectionEntry entry,
+            UnmanagedSnapshot unmanaged) {
         this.session = session;
         this.collection = collection;
         mapping = entry.getLoadedPersister();
@@ -44,7 +46,16 @@ final class CollectionSnapshot {
         wasLoaded = collection.wasInitialized();
         wasDirty = collection.isDirty();
         stored = entry.getSnapshot();
-        members = wasLoaded ? membersOf(collection) : List.of();
+        if (wasLoaded) {
+            members.addAll(membersOf(collection));
+        } else if (collection instanceof Collection) {
+            collection.queuedAdditionIterator().forEachRemaining(added -> {
+                if (added != null) {
+                    members.add(new Member(null, new ValueSnapshot(session.getFactory(), elementType, added)));
+                }
+            });
+        }
+        members.forEach(member -> unmanaged.add(elementType, member.element().original()));
     }
 
     Object owner() {
@@ -53,7 +64,7 @@ final class CollectionSnapshot {
 
     /** Resets and attaches the same object, because the controller or its view may hold it. */
     void restore() {
-        if (wasDirty && !wasLoaded) {
+        if (wasDirty && !wasLoaded && members.isEmpty()) {
             throw HibernateSnapshot.cannotRetry("changed the unloaded collection " + mapping.getRole());
         } else if (wasLoaded && (mapping.isArray() || collection instanceof PersistentIdentifierBag)) {
             throw HibernateSnapshot.cannotRetry("loaded the array or id bag " + mapping.getRole());

@@ -16,7 +16,6 @@ import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.property.access.internal.PropertyAccessStrategyBackRefImpl;
-import org.hibernate.type.CollectionType;
 import org.hibernate.type.ComponentType;
 import org.hibernate.type.Type;
 import org.springframework.orm.ObjectOptimisticLockingFailureException;
@@ -30,7 +29,6 @@ final class EntitySnapshot {
     private final EntityKey key;
     private final boolean readOnly;
     private final Type[] types;
-    /** The numbers of the properties that are the entity's fields. Hibernate adds synthetic ones. */
     private final int[] fields;
     private final ValueSnapshot[] initial;
     /** The row as the request knew it. It differs from initial where the request has an unsaved change. */
@@ -40,7 +38,7 @@ final class EntitySnapshot {
     private Object version;
     private EntityEntry attached;
 
-    EntitySnapshot(SessionImplementor session, Object entity, EntityEntry entry) {
+    EntitySnapshot(SessionImplementor session, Object entity, EntityEntry entry, UnmanagedSnapshot unmanaged) {
         this.session = session;
         this.entity = entity;
         mapping = entry.getPersister();
@@ -49,14 +47,20 @@ final class EntitySnapshot {
         readOnly = entry.getStatus() == Status.READ_ONLY;
         types = mapping.getPropertyTypes();
         Object[] values = mapping.getValues(entity);
-        fields = IntStream.range(0, isEnhanced() ? 0 : types.length)
-                .filter(i -> values[i] != entity || types[i].isAssociationType())
-                .filter(i -> values[i] != PropertyAccessStrategyBackRefImpl.UNKNOWN).toArray();
+        fields = isEnhanced() ? new int[0] : fieldsOf(mapping, entity);
         initial = new ValueSnapshot[types.length];
         for (int i : fields) {
-            initial[i] = new ValueSnapshot(session.getFactory(), types[i], values[i]);
+            initial[i] = unmanaged.add(types[i], values[i]);
         }
         stored = entry.getLoadedState() == null ? values : entry.getLoadedState().clone();
+    }
+
+    /** Returns the numbers of the properties that are the entity's fields. Hibernate adds synthetic ones. */
+    static int[] fieldsOf(EntityPersister mapping, Object entity) {
+        Object[] values = mapping.getValues(entity);
+        return IntStream.range(0, values.length)
+                .filter(i -> values[i] != entity || mapping.getPropertyTypes()[i].isAssociationType())
+                .filter(i -> values[i] != PropertyAccessStrategyBackRefImpl.UNKNOWN).toArray();
     }
 
     Object entity() {
@@ -96,9 +100,6 @@ final class EntitySnapshot {
             throw HibernateSnapshot.cannotRetry("loaded the bytecode-enhanced entity " + entityName());
         }
         for (int i : fields) {
-            if (types[i] instanceof CollectionType type && !type.isSame(stored[i], initial[i].original())) {
-                throw HibernateSnapshot.cannotRetry("replaced the collection " + type.getRole());
-            }
             mapping.setValue(entity, i, initial[i].restore());
         }
         Object[] row = stored.clone();

@@ -31,12 +31,14 @@ public final class HibernateSnapshot {
     private final List<EntitySnapshot> entities = new ArrayList<>();
     private final List<ProxySnapshot> proxies = new ArrayList<>();
     private final List<CollectionSnapshot> collections = new ArrayList<>();
+    private final UnmanagedSnapshot unmanaged;
 
-    private HibernateSnapshot(SessionImplementor session) {
+    private HibernateSnapshot(SessionImplementor session, List<Object> arguments) {
         this.session = session;
+        unmanaged = new UnmanagedSnapshot(session, arguments);
         PersistenceContext context = session.getPersistenceContext();
         for (Map.Entry<Object, EntityEntry> each : context.reentrantSafeEntityEntries()) {
-            entities.add(new EntitySnapshot(session, each.getKey(), each.getValue()));
+            entities.add(new EntitySnapshot(session, each.getKey(), each.getValue(), unmanaged));
         }
         if (context.getEntityHoldersByKey() != null) {
             for (EntityHolder holder : context.getEntityHoldersByKey().values()) {
@@ -47,18 +49,19 @@ public final class HibernateSnapshot {
         }
         context.forEachCollectionEntry((collection, entry) -> {
             if (entry.getLoadedPersister() != null) {
-                collections.add(new CollectionSnapshot(session, collection, entry));
+                collections.add(new CollectionSnapshot(session, collection, entry, unmanaged));
             }
         }, false);
+        unmanaged.complete();
     }
 
-    /** Takes a snapshot of each session that is bound to the thread. It runs no SQL. */
-    public static Framework.Snapshot take() {
+    /** Takes a snapshot of each session that is bound to the thread. */
+    public static Framework.Snapshot take(List<Object> arguments) {
         List<HibernateSnapshot> snapshots = new ArrayList<>();
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
             if (resource instanceof EntityManagerHolder holder && holder.getEntityManager().isOpen()
                     && holder.getEntityManager().getDelegate() instanceof Session session) {
-                snapshots.add(new HibernateSnapshot(session.unwrap(SessionImplementor.class)));
+                snapshots.add(new HibernateSnapshot(session.unwrap(SessionImplementor.class), arguments));
             }
         }
         return new Framework.Snapshot() {
@@ -86,6 +89,7 @@ public final class HibernateSnapshot {
         entities.forEach(EntitySnapshot::restore);
         proxies.forEach(proxy -> proxy.restore(session));
         collections.forEach(CollectionSnapshot::restore);
+        unmanaged.restore();
         collections.forEach(CollectionSnapshot::refill);
     }
 

@@ -11,7 +11,8 @@
  *
  * The generation comes from the catalog, so it needs no privilege and no row. It also
  * changes when a table is rebuilt, and an agent's copy may be seconds old. Both can only
- * make a rollback without a record wait for an operator.
+ * make a rollback without a record wait for an operator. On MySQL a restart or failover
+ * can change it too, so the first write after one reads it again.
  */
 
 #define DATA_PREFIX "{\"undo_table\":\""

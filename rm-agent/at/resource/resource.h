@@ -131,6 +131,8 @@ const struct at_undo_sql *at_resource_guard(const struct at_resource *r);
 /* The application data of a branch of the parser; see generation.c. */
 struct bytes at_resource_branch_data(struct at_resource *r,
 				     char out[AT_BRANCH_DATA_MAX]);
+/* Updates that data if `app` reaches a server that has restarted or taken over since. */
+void at_resource_follow_restart(struct at_resource *r, const struct db *app);
 /* Makes the next write check the agent's tables first, and create missing ones. */
 void at_resource_suspect_tables(struct at_resource *r);
 /* Appends why the undo table cannot be created again; false if nothing is wrong. */

@@ -23,7 +23,7 @@ struct committed {
 	uint64_t branch;
 };
 
-/* For the home of the database; see owner.c. */
+/* Lets one writer ask the database for all: about its home (owner.c), or its undo table. */
 struct asking {
 	pthread_mutex_t lock; /* held while somebody asks */
 	uint64_t failed_ms;   /* when he had .failed with .why; 0: had not */
@@ -46,6 +46,8 @@ struct at_resource {
 	atomic_bool only_capture;    /* there is no undo table for the parser */
 	atomic_bool tables_suspect;  /* check them before the next write */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
+	/* The server instance that .generation was read from. */
+	_Atomic uint64_t generation_instance;
 	/* When a connection last got through a long queue of a pooler, and when it last
 	 * did so while writers waited; 0: never. */
 	_Atomic uint64_t queued_ms, shared_pool_ms;

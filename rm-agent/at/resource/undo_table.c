@@ -325,6 +325,7 @@ int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 	if (rc == OK && (rc = generation_read(r, own, "", &generation)) != OK)
 		return resource_fail(own, rc, "identifying the undo table");
 	r->generation = generation;
+	r->generation_instance = instance_cached(own);
 	r->only_capture =
 		rc != OK && rc != E_NOMEM && capture_is_in_use(capture.mode);
 	return r->only_capture ? OK : rc;
@@ -399,7 +400,30 @@ int undo_table_restore(struct at_resource *r, struct db *db, bool needed)
 	if (generation != r->generation || (!home && at_resource_has_home(r)))
 		home_set_up(r, db);
 	r->generation = generation;
+	r->generation_instance = instance_cached(db);
 	r->only_capture = r->tables_suspect = false;
 	set_problem(r, "");
 	return OK;
+}
+
+/* A failure keeps the old generation, which can only make a rollback wait for an operator. */
+void at_resource_follow_restart(struct at_resource *r, const struct db *app)
+{
+	const uint64_t instance = instance_cached(app);
+	struct db_error error;
+	struct db *db = NULL;
+	int rc;
+
+	if (r->generation_instance == instance ||
+	    identity_version(r->identity) == 0)
+		return;
+	/* All writers return at once after an outage, and one connection serves them. */
+	pthread_mutex_lock(&r->asking.lock);
+	if (r->generation_instance != instance)
+		db = resource_take(r, &error, &rc);
+	if (db) {
+		(void)!undo_table_restore(r, db, true);
+		resource_give(r, db);
+	}
+	pthread_mutex_unlock(&r->asking.lock);
 }

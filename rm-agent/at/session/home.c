@@ -63,6 +63,8 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 
 	if (rc != OK)
 		return rc;
+	if (tx && at->server->local_create_time)
+		at_resource_follow_restart(at->resource, at->db);
 	name_coordinator(at, tx, coordinator);
 	if (!coordinator[0])
 		return OK;

@@ -29,6 +29,7 @@ const struct server_facts server_facts[] = {
 		.gap_locks = true,
 		.snapshot_reads = true,
 		.keeps_row_locks = true,
+		.local_create_time = true,
 		.all_rows = MY_ALL_ROWS,
 		.current = " FOR UPDATE",
 		.current_shared = " LOCK IN SHARE MODE",

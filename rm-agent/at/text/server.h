@@ -25,6 +25,7 @@ struct server_facts {
 	bool snapshot_reads; /* a plain read misses changes, even in rows that it has locked */
 	bool keeps_row_locks; /* after ROLLBACK TO */
 	bool untyped_columns; /* each value has a type of its own */
+	bool local_create_time; /* a restart or failover can change that of a table */
 
 	/* Ends of a SELECT, which are empty without .snapshot_reads. */
 	const char *all_rows; /* see MY_ALL_ROWS */

@@ -7,6 +7,8 @@ import itertools
 import json
 import os
 import sys
+import time
+from pathlib import Path
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
@@ -113,6 +115,30 @@ def test_a_restart_does_not_hide_the_loss():
         needs_operator(xid)
         shop.rolls_back(2)
         shop.proxy.stop()
+
+
+def test_a_database_restart_is_not_taken_for_a_loss():
+    shop = Shop("mysql").serve()
+    shop.rolls_back(1)
+    w.stop_servers()
+    time.sleep(1)  # MariaDB's CREATE_TIME is a file's ctime in seconds, which a start script's chown changes
+    files = list(Path(w.folder, "servers/mariadb/data", shop.name).glob("undo_log.*"))
+    check("the table has files", files)
+    for file in files:
+        file.touch()
+    w.start_servers()
+    written, failed = shop.sell(1), shop.sell(2)
+    # A service that dies between its registration and its local commit leaves this state.
+    shop.sql(f"UPDATE product SET stock = 100 WHERE id = 2; DELETE FROM undo_log WHERE xid = '{failed}'")
+    w.tc.decide(failed, "rollback")
+    until("its phase two", lambda: w.tc.status(failed) in ("Rollbacked", "RollbackFailed"))
+    check_equal("the first rollback after the restart", w.tc.status(failed), "Rollbacked")
+
+    time.sleep(1)
+    shop.sql("CREATE TABLE twin LIKE undo_log; RENAME TABLE undo_log TO aside, twin TO undo_log")
+    needs_operator(written)
+    check_equal("the stock", (shop.stock(1), shop.stock(2)), (99, 100))
+    shop.proxy.stop()
 
 
 def test_a_rebuilt_table_keeps_its_records():

@@ -16,9 +16,11 @@ import jakarta.persistence.JoinColumn;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.OneToMany;
 import jakarta.persistence.OneToOne;
+import jakarta.persistence.OrderColumn;
 import jakarta.persistence.Table;
 import jakarta.persistence.Version;
 import java.math.BigDecimal;
+import java.sql.Types;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -27,8 +29,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
+import org.hibernate.annotations.CollectionId;
+import org.hibernate.annotations.CollectionIdJdbcTypeCode;
 
-/** The usual kinds of JPA mappings. A customer and its region, card and stock share an id. */
+/** The usual kinds of JPA mappings, and two that a retry refuses. A customer and its region, card and stock share an id. */
 final class Model {
     private Model() { }
 
@@ -127,6 +131,31 @@ final class Model {
         @Id
         @GeneratedValue
         UUID id;
+    }
+
+    @Entity(name = "Route")
+    @Table(name = "view_route")
+    static class Route {
+        @Id
+        @GeneratedValue
+        UUID id;
+        @ElementCollection
+        @CollectionTable(name = "view_stop")
+        @OrderColumn
+        String[] stops = {"Oslo"};
+    }
+
+    @Entity(name = "Parcel")
+    @Table(name = "view_parcel")
+    static class Parcel {
+        @Id
+        @GeneratedValue
+        UUID id;
+        @ElementCollection
+        @CollectionTable(name = "view_label")
+        @CollectionId(column = @Column(name = "id"), generator = "increment")
+        @CollectionIdJdbcTypeCode(Types.BIGINT)
+        List<String> labels = new ArrayList<>(List.of("fragile"));
     }
 
     @Entity(name = "Stock")

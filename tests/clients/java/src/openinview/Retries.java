@@ -289,8 +289,24 @@ public final class Retries {
 
     public void aCollectionThatCannotBeRestoredStopsTheRetry() {
         entities.find(Region.class, id).customers.clear();
-        fails(IllegalStateException.class, "Region.customers before", () -> retry(() -> customer().points++));
-        row("customer", "points", 0);
+        refusesToRetry("Region.customers before");
+    }
+
+    public void anAdditionDoesNotHideThatACollectionWasCleared() {
+        List<Customer> customers = entities.find(Region.class, id).customers;
+        customers.clear();
+        customers.add(customer());
+        refusesToRetry("Region.customers before");
+    }
+
+    public void aMappedArrayStopsTheRetry() {
+        local(() -> entities.persist(new Model.Route()));
+        refusesToRetry("Route.stops before");
+    }
+
+    public void anIdBagStopsTheRetry() {
+        local(() -> entities.persist(new Model.Parcel()));
+        refusesToRetry("Parcel.labels before");
     }
 
     public void manyEntitiesAreComparedInOneQuery() {
@@ -310,6 +326,11 @@ public final class Retries {
     /** Runs the code in three attempts. A rival commits the statements before the last one. */
     private void retry(Runnable code, String... rival) {
         service.run(null, null, attempt(code, rival));
+    }
+
+    private void refusesToRetry(String cause) {
+        fails(IllegalStateException.class, cause, () -> retry(() -> customer().points++));
+        row("customer", "points", 0);
     }
 
     private Runnable attempt(Runnable code, String... rival) {

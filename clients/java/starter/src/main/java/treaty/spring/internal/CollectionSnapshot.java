@@ -6,6 +6,7 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Function;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.collection.spi.PersistentIdentifierBag;
 import org.hibernate.engine.spi.CollectionEntry;
@@ -28,7 +29,7 @@ final class CollectionSnapshot {
     private final boolean wasDirty;
     /** Hibernate's record of the rows, from which a flush computes its statements. */
     private final Serializable stored;
-    /** Of an unloaded collection, only the additions that Hibernate has queued. */
+    /** Of an unloaded collection, the operations that Hibernate has queued. One that adds nothing has a null element. */
     private final List<Member> members = new ArrayList<>();
 
     /** The index is a map's key, an ordered list's position, or null. */
@@ -47,15 +48,11 @@ final class CollectionSnapshot {
         wasDirty = collection.isDirty();
         stored = entry.getSnapshot();
         if (wasLoaded) {
-            members.addAll(membersOf(collection));
+            members.addAll(membersOf(collection, element -> unmanaged.add(elementType, element)));
         } else if (collection instanceof Collection) {
-            collection.queuedAdditionIterator().forEachRemaining(added -> {
-                if (added != null) {
-                    members.add(new Member(null, new ValueSnapshot(session.getFactory(), elementType, added)));
-                }
-            });
+            collection.queuedAdditionIterator()
+                    .forEachRemaining(added -> members.add(new Member(null, unmanaged.add(elementType, added))));
         }
-        members.forEach(member -> unmanaged.add(elementType, member.element().original()));
     }
 
     Object owner() {
@@ -64,7 +61,7 @@ final class CollectionSnapshot {
 
     /** Resets and attaches the same object, because the controller or its view may hold it. */
     void restore() {
-        if (wasDirty && !wasLoaded && members.isEmpty()) {
+        if (wasDirty && !wasLoaded && !hasOnlyAdditions()) {
             throw HibernateSnapshot.cannotRetry("changed the unloaded collection " + mapping.getRole());
         } else if (wasLoaded && (mapping.isArray() || collection instanceof PersistentIdentifierBag)) {
             throw HibernateSnapshot.cannotRetry("loaded the array or id bag " + mapping.getRole());
@@ -109,14 +106,19 @@ final class CollectionSnapshot {
             return false;
         }
         current.forceInitialization();
-        return count(members).equals(count(membersOf(current)));
+        return count(members).equals(count(
+                membersOf(current, element -> new ValueSnapshot(session.getFactory(), elementType, element))));
     }
 
-    private List<Member> membersOf(PersistentCollection<?> loaded) {
+    private boolean hasOnlyAdditions() {
+        return !members.isEmpty() && members.stream().allMatch(member -> member.element().original() != null);
+    }
+
+    private List<Member> membersOf(PersistentCollection<?> loaded, Function<Object, ValueSnapshot> snapshot) {
         List<Member> found = new ArrayList<>();
         loaded.entries(mapping).forEachRemaining(entry -> found.add(new Member(
                 mapping.hasIndex() ? loaded.getIndex(entry, found.size(), mapping) : null,
-                new ValueSnapshot(session.getFactory(), elementType, loaded.getElement(entry)))));
+                snapshot.apply(loaded.getElement(entry)))));
         return found;
     }
 

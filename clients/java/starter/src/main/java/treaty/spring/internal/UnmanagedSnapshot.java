@@ -18,8 +18,8 @@ import org.hibernate.type.CollectionType;
 import org.hibernate.type.Type;
 
 /**
- * The new entities and plain collections that a block can reach. A failed attempt leaves its generated ids in them, so
- * Hibernate would take them for rows that exist.
+ * The new or detached entities, and the plain collections, that a block can reach. A failed attempt leaves its changes
+ * in them, and Hibernate would take a generated id for a row that exists.
  */
 final class UnmanagedSnapshot {
     private final SessionImplementor session;

@@ -854,7 +854,7 @@ int identity_judge(struct identity *id, struct db *own,
 	s = check_server(id, NULL);
 	if (!s.reachable || s.in.id != instance_cached(own)) {
 		*out = (struct standing){
-			.why = "the branch ran on another server, and this one could not be checked",
+			.why = "the server has restarted or changed since the branch ran, and the agent could not check it yet",
 		};
 		return OK;
 	}

@@ -820,6 +820,8 @@ static void rollback(struct undoing *u)
 	for (int try = 0; try < 5; try++) {
 		u->spoiled = false;
 		u->notes = (struct buf){ 0 };
+		buf_clear(u->result->error);
+		buf_clear(u->result->detail);
 		u->db = resource_take(u->r, &error, &rc);
 		if (!u->db) {
 			(void)undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
@@ -830,8 +832,6 @@ static void rollback(struct undoing *u)
 		u->ids[0] =
 			(struct value){ VALUE_TEXT, bytes_of(u->command->xid) };
 		u->ids[1] = value_of_number(&u->arena, u->command->branch);
-		buf_clear(u->result->error);
-		buf_clear(u->result->detail);
 		rc = identity_judge(u->r->identity, u->db,
 				    u->command->participant, &u->standing);
 		if (rc != OK)

@@ -31,6 +31,7 @@ import java.util.Set;
 import java.util.UUID;
 import org.hibernate.annotations.CollectionId;
 import org.hibernate.annotations.CollectionIdJdbcTypeCode;
+import org.hibernate.annotations.DynamicUpdate;
 
 /** The usual kinds of JPA mappings, and two that a retry refuses. A customer and its region, card and stock share an id. */
 final class Model {
@@ -90,12 +91,31 @@ final class Model {
         }
     }
 
+    /** A value without equals(), and its converter. */
+    public static class Design implements AttributeConverter<Design, String> {
+        private String colour;
+
+        @Override
+        public String convertToDatabaseColumn(Design design) {
+            return design == null ? null : design.colour;
+        }
+
+        @Override
+        public Design convertToEntityAttribute(String text) {
+            var design = new Design();
+            design.colour = text;
+            return text == null ? null : design;
+        }
+    }
+
     @Entity(name = "Region")
     @Table(name = "view_region")
+    @DynamicUpdate
     public static class Region {
         @Id
         String id;
         int sales;
+        String name;
         @OneToMany(mappedBy = "region")
         List<Customer> customers;
 
@@ -111,6 +131,8 @@ final class Model {
         @Id
         String id;
         int stamps;
+        @Convert(converter = Design.class)
+        Design design;
         @OneToOne
         Customer customer;
     }

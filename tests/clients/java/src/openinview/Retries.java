@@ -175,6 +175,40 @@ public final class Retries {
         row("customer", "cents", 7);
     }
 
+    public void aRetryDoesNotWriteARolledBackValueAgain() {
+        // The oracle does what a rival and its rollback do. The block never touches these columns.
+        Map.of("points", "points = 7", "address", "city = 'Rome'", "words", "words = 'x'", "region", "region_id = NULL")
+                .forEach((field, undecided) -> {
+                    oracle.update("UPDATE view_customer SET " + undecided + " WHERE id = ?", id);
+                    Customer customer = customer();
+                    fails(OptimisticLockingFailureException.class, "Customer." + field, () -> retry(() -> customer.name = "new",
+                            "UPDATE view_customer SET points = 0, city = 'Oslo', words = 'a', region_id = id WHERE id = ?"));
+                    row("customer", "name, points, city, words, region_id", "old", 0, "Oslo", "a", id);
+                });
+    }
+
+    public void aSecondClickThatSetsTheSameStatusFails() {
+        Customer customer = customer();
+        fails(OptimisticLockingFailureException.class, "Customer.name", () -> retry(() -> {
+            customer.name = "paid";
+            customer.card.stamps++;
+        }, "UPDATE view_customer SET name = 'paid' WHERE id = ?"));
+        row("card", "stamps", 0);
+    }
+
+    public void aDynamicUpdateKeepsARivalsOtherColumns() {
+        Region region = entities.find(Region.class, id);
+        retry(() -> region.add(1), "UPDATE view_region SET name = 'north' WHERE id = ?");
+        row("region", "sales, name", 1, "north");
+    }
+
+    public void aValueWithoutEqualsIsNotTakenForARivalsChange() {
+        oracle.update("UPDATE view_card SET design = 'gold' WHERE id = ?", id);
+        Model.Card card = customer().card;
+        retry(() -> card.stamps++);
+        row("card", "stamps, design", 1, "gold");
+    }
+
     public void aLockingRefreshWorksInEachAttempt() {
         Region region = entities.find(Region.class, id);
         retry(() -> {

@@ -9,6 +9,7 @@ import java.time.temporal.Temporal;
 import java.util.List;
 import java.util.stream.IntStream;
 import org.hibernate.LockMode;
+import org.hibernate.annotations.DynamicUpdate;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.EntityKey;
 import org.hibernate.engine.spi.ManagedEntity;
@@ -111,28 +112,45 @@ final class EntitySnapshot {
                 readOnly ? null : row, key, version, LockMode.NONE, true, mapping, false);
     }
 
-    /** Throws if the retry has changed a number, such as a balance, whose old value was known to be stale. */
+    /** Throws if the retry has written a column that a rival's commit or rollback changed after the request read it. */
     void requireNoLostUpdate() {
         boolean wasRefreshed = session.getPersistenceContext().getEntry(entity) != attached;
         if (current == null || readOnly || mapping.isVersioned() || wasRefreshed) {
             return;
         }
-        for (int i : fields) {
-            if (isLost(types[i], stored[i], current[i], mapping.getValue(entity, i))) {
+        for (int i : writtenFields()) {
+            if (isStale(types[i], stored[i], current[i])) {
                 throw new ObjectOptimisticLockingFailureException(entityName(), id(), Treaty.xid() + " would overwrite a"
-                        + " rival's change of " + entityName() + "." + mapping.getPropertyNames()[i] + ", because the"
-                        + " request loaded that entity before the transaction; load it first inside the transaction,"
-                        + " with PESSIMISTIC_WRITE", null);
+                        + " rival's change or rollback of " + entityName() + "." + mapping.getPropertyNames()[i]
+                        + ", because the request loaded that entity before the transaction; load it first inside the"
+                        + " transaction, with PESSIMISTIC_WRITE", null);
             }
         }
     }
 
-    private boolean isLost(Type type, Object old, Object rivals, Object own) {
+    /** By default, Hibernate updates all columns if one has changed. */
+    private int[] writtenFields() {
+        boolean[] isWritable = mapping.getPropertyUpdateability();
+        int[] columns = IntStream.of(fields).filter(i -> isWritable[i] && !types[i].isCollectionType()).toArray();
+        int[] changed = IntStream.of(columns).filter(i -> !types[i].isSame(stored[i], mapping.getValue(entity, i))).toArray();
+        return changed.length == 0 || mapping.getMappedClass().isAnnotationPresent(DynamicUpdate.class) ? changed : columns;
+    }
+
+    private boolean isStale(Type type, Object known, Object read) {
         if (type instanceof ComponentType parts) {
-            return IntStream.range(0, parts.getSubtypes().length).anyMatch(i -> isLost(parts.getSubtypes()[i],
-                    parts.getPropertyValue(old, i), parts.getPropertyValue(rivals, i), parts.getPropertyValue(own, i)));
+            return IntStream.range(0, parts.getSubtypes().length).anyMatch(
+                    i -> isStale(parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
         }
-        return old instanceof Number && !matches(type, old, rivals) && !type.isSame(old, own);
+        return !matches(type, known, read) && (known == null || read == null || hasEquality(type, known));
+    }
+
+    /** Two reads of a Blob, or of a class without equals(), always differ. */
+    private boolean hasEquality(Type type, Object value) {
+        Object copy = type.deepCopy(value, session.getFactory());
+        if (copy != value) {
+            return type.isEqual(value, copy);
+        }
+        return type.isEntityType() || value instanceof Comparable || value instanceof Record;
     }
 
     /** Allows for the database's rounding of a value that this request has saved. */

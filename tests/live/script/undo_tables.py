@@ -127,6 +127,7 @@ def test_a_database_restart_is_not_taken_for_a_loss():
     for file in files:
         file.touch()
     w.start_servers()
+    check_equal("the stock after the restart", shop.stock(1), 100)
     written, failed = shop.sell(1), shop.sell(2)
     # A service that dies between its registration and its local commit leaves this state.
     shop.sql(f"UPDATE product SET stock = 100 WHERE id = 2; DELETE FROM undo_log WHERE xid = '{failed}'")

@@ -15,12 +15,14 @@
  */
 
 #define ER_HANDSHAKE_ERROR                1043
+#define ER_ACCESS_DENIED_ERROR            1045
 #define ER_NOT_SUPPORTED_AUTH_MODE        1251
 #define ER_CONNECT_TO_FOREIGN_DATA_SOURCE 1429
 #define ER_SECURE_TRANSPORT_REQUIRED      3159
 
 #define LOGIN_MESSAGE_MAX ((size_t)256 * 1024)
 #define AUTH_STEPS_MAX    64
+#define RSA_BYTES_MIN     128 /* of an encrypted password */
 
 /* The first byte of a server's message during authentication. */
 enum { AUTH_MORE_DATA = 1, AUTH_NEXT_FACTOR = 2, AUTH_SWITCH = MYWIRE_EOF };
@@ -77,6 +79,13 @@ static int check_plugin(struct myproxy *c, struct bytes plugin)
 static struct bytes nonce_of(const struct myproxy *c)
 {
 	return (struct bytes){ c->greeting.nonce, sizeof c->greeting.nonce };
+}
+
+/* MariaDB's Connector/C sends one if it has asked for TLS, even if it got none. */
+static bool is_clear_password(struct bytes answer)
+{
+	return answer.len > 1 && answer.len < RSA_BYTES_MIN &&
+	       answer.data[answer.len - 1] == '\0';
 }
 
 /* The client wants a public key, and the server expects the password in clear. */
@@ -138,6 +147,11 @@ static int relay_client_step(struct myproxy *c, struct auth_exchange *a)
 	else if (key_request.len && answer.len > 1 && client_is_secure(c->s) &&
 		 !server_is_secure(c->s))
 		(void)encrypt_for_server(c, key_request);
+	else if (key_request.len && !server_is_secure(c->s) &&
+		 is_clear_password(answer))
+		(void)fail_login(
+			c, ER_ACCESS_DENIED_ERROR, "28000",
+			"the client sent its password in clear without TLS, which the database would refuse; give the proxy tls_cert_file, or give the mariadb client --skip-ssl, which makes it encrypt the password");
 	else
 		continue_to_server(c, answer);
 	if (c->request.data)

@@ -892,6 +892,13 @@ def authentication_passes_with_tls_on_either_side():
             done = login(user, password, tls, "--default-auth=mysql_clear_password")
             check("a clear password is held back", "1251" in done.stderr, done)
         p.stop()
+    if not admin.mariadb:
+        p = w.proxy(databases=[RECORDED + "?ssl=0"])
+        admin.run("FLUSH PRIVILEGES")
+        done = login("caching_sha2_password", password, p=p)
+        check("a client that expected TLS gets the remedy", "1045" in done.stderr and "--skip-ssl" in done.stderr, done)
+        same("the remedy", login("caching_sha2_password", password, "--skip-ssl", p=p).returncode, 0)
+        p.stop()
     check("no password went in clear", not any(password.encode() in s.up for s in recorder.sessions))
     p = w.proxy(databases=[f"{RECORDED}?ssl_ca={cert}"])
     done = w.attempt(p.dsn["mysql"], "SELECT 1")

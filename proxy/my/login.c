@@ -15,7 +15,6 @@
  */
 
 #define ER_HANDSHAKE_ERROR                1043
-#define ER_ACCESS_DENIED_ERROR            1045
 #define ER_NOT_SUPPORTED_AUTH_MODE        1251
 #define ER_CONNECT_TO_FOREIGN_DATA_SOURCE 1429
 #define ER_SECURE_TRANSPORT_REQUIRED      3159
@@ -36,6 +35,9 @@ struct auth_exchange {
 	 * server's public key. Empty in any other step. */
 	struct bytes key_request;
 	bool clients_turn;
+	/* Without TLS on either side. The server refuses it, unless a tunnel leads to
+	 * its Unix socket. */
+	bool sent_clear_password;
 };
 
 static bool client_is_secure(const struct session *s)
@@ -141,17 +143,15 @@ static int relay_client_step(struct myproxy *c, struct auth_exchange *a)
 	answer = buf_bytes(&c->request);
 	a->key_request = (struct bytes){ 0 };
 	a->clients_turn = false;
+	a->sent_clear_password = key_request.len && !client_is_secure(c->s) &&
+				 !server_is_secure(c->s) &&
+				 is_clear_password(answer);
 	if (key_request.len && server_is_secure(c->s) &&
 	    bytes_equal(answer, key_request))
 		(void)decrypt_for_server(c);
 	else if (key_request.len && answer.len > 1 && client_is_secure(c->s) &&
 		 !server_is_secure(c->s))
 		(void)encrypt_for_server(c, key_request);
-	else if (key_request.len && !server_is_secure(c->s) &&
-		 is_clear_password(answer))
-		(void)fail_login(
-			c, ER_ACCESS_DENIED_ERROR, "28000",
-			"the client sent its password in clear without TLS, which the database would refuse; give the proxy tls_cert_file, or give the mariadb client --skip-ssl, which makes it encrypt the password");
 	else
 		continue_to_server(c, answer);
 	if (c->request.data)
@@ -249,6 +249,10 @@ static int authenticate(struct myproxy *c, const struct mywire_login *login)
 		}
 		buf_clear(&c->last);
 		buf_put(&c->last, message);
+		if (a.sent_clear_password && myproxy_last_is_error(c))
+			buf_put_text(
+				&c->last,
+				"; treaty-proxy: the client sent its password in clear, which MySQL refuses over plain TCP; give the proxy tls_cert_file, or give the mariadb client --skip-ssl, which makes it encrypt the password");
 		myproxy_finish(c);
 		return c->broken;
 	}

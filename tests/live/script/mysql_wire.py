@@ -291,20 +291,23 @@ class Recording:
 
 
 class Recorder:
-    """A relay to a server on the loopback. .sessions has a Recording for each connection."""
+    """A relay to a loopback port, or to the path of a Unix socket. .sessions has a Recording for each connection."""
 
-    def __init__(self, port):
+    def __init__(self, target):
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port, self.sessions = self.listener.getsockname()[1], []
-        threading.Thread(target=self.accept, args=(port,), daemon=True).start()
+        threading.Thread(target=self.accept, args=(target,), daemon=True).start()
 
-    def accept(self, port):
+    def accept(self, target):
         while True:
             client = self.listener.accept()[0]
-            server = socket.create_connection(("127.0.0.1", port))
+            is_path = isinstance(target, str)
+            server = socket.socket(socket.AF_UNIX if is_path else socket.AF_INET)
+            server.connect(target if is_path else ("127.0.0.1", target))
             self.sessions.append(recording := Recording())
             for ends in ((client, server, True), (server, client, False)):
-                ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if ends[0].family == socket.AF_INET:
+                    ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 threading.Thread(target=self.copy, args=(recording, *ends), daemon=True).start()
 
     def session_of(self, client):

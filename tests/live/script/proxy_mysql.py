@@ -892,18 +892,24 @@ def authentication_passes_with_tls_on_either_side():
             done = login(user, password, tls, "--default-auth=mysql_clear_password")
             check("a clear password is held back", "1251" in done.stderr, done)
         p.stop()
-    if not admin.mariadb:
-        p = w.proxy(databases=[RECORDED + "?ssl=0"])
-        admin.run("FLUSH PRIVILEGES")
-        done = login("caching_sha2_password", password, p=p)
-        check("a client that expected TLS gets the remedy", "1045" in done.stderr and "--skip-ssl" in done.stderr, done)
-        same("the remedy", login("caching_sha2_password", password, "--skip-ssl", p=p).returncode, 0)
-        p.stop()
     check("no password went in clear", not any(password.encode() in s.up for s in recorder.sessions))
     p = w.proxy(databases=[f"{RECORDED}?ssl_ca={cert}"])
     done = w.attempt(p.dsn["mysql"], "SELECT 1")
     check("another CA", "1429" in done.stderr and "certificate" in done.stderr, done)
     p.stop()
+    if not admin.mariadb:
+        admin.run("CREATE USER plain IDENTIFIED BY 'clear'", "GRANT ALL ON test.* TO plain")
+        p = w.proxy(databases=[DIRECT + "?ssl=0"])
+        done = login("plain", "clear", p=p)
+        check("a client that expected TLS gets the remedy", "1045" in done.stderr and "--skip-ssl" in done.stderr, done)
+        same("the remedy", login("plain", "clear", "--skip-ssl", p=p).returncode, 0)
+        p.stop()
+        tunnel = Recorder(w.folder + "/servers/mariadb/sock")
+        p = w.proxy(databases=[with_port(DIRECT, tunnel.port) + "?ssl=0"])
+        admin.run("FLUSH PRIVILEGES")
+        done = login("plain", "clear", p=p)
+        check("the server accepts that client through a tunnel to its socket", done.returncode == 0, done)
+        p.stop()
 
 
 def a_function_is_held_to_its_declaration():

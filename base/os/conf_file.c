@@ -3,7 +3,21 @@
 #include "base/conf/conf_line.h"
 
 #include <errno.h>
-#include <stdio.h>
+
+char *conf_file_gets(char *line, int size, FILE *file)
+{
+	int n = 0, c = 0;
+
+	while (n + 1 < size && c != '\n' && (c = getc(file)) != EOF) {
+		if (c == '\r' && (c = getc(file)) != '\n') {
+			(void)ungetc(c, file);
+			c = '\n';
+		}
+		line[n++] = (char)c;
+	}
+	line[n] = '\0';
+	return n > 0 ? line : NULL;
+}
 
 int conf_file_read(const char *path, size_t line_max, int *number,
 		   conf_line_fn *on_line, void *ctx)
@@ -16,7 +30,7 @@ int conf_file_read(const char *path, size_t line_max, int *number,
 	if (!file)
 		return E_IO;
 	*number = 0;
-	while (rc == OK && fgets(line, sizeof line, file)) {
+	while (rc == OK && conf_file_gets(line, sizeof line, file)) {
 		char *text = line + (conf_skip_blanks(line) - line);
 
 		++*number;

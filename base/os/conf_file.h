@@ -5,7 +5,12 @@
 
 #include "base/base.h"
 
+#include <stdio.h>
+
 #define CONF_LINE_MAX 8189
+
+/* fgets() that also ends a line at CR or CRLF, and gives '\n' for them. */
+char *conf_file_gets(char *line, int size, FILE *file);
 
 /* `text` starts at the line's first character that is not blank. */
 typedef int conf_line_fn(void *ctx, char *text, bool indented);

@@ -79,6 +79,7 @@ static const struct field fields[] = {
 	[63] = { KIND_BYTES, offsetof(struct msg, sql) },
 	[64] = { KIND_U64, offsetof(struct msg, intervention) },
 	[65] = { KIND_FLAG, offsetof(struct msg, holder_hung) },
+	[66] = { KIND_FLAG, offsetof(struct msg, has_sibling) },
 };
 
 static const char *const names[] = {

@@ -138,6 +138,7 @@ struct msg {
 	struct bytes key;
 	uint64_t holder_age_ms;
 	bool holder_hung;
+	bool has_sibling;    /* an earlier XA branch is open on the resource */
 	struct bytes text;   /* a sentence: error, reason; a machine's text */
 	struct bytes detail; /* JSON: a dirty row's difference, a run */
 	uint64_t command;    /* COMMAND, BRANCH_DONE: enum command_type */

@@ -8,6 +8,10 @@
  * the head, then those of each session. They are the columns of treaty_at.wait_counts() and
  * treaty_at.waiters() (capture/03_waiters.sql). The report is valid for .timeout_ms.
  *
+ * Agents since 0.7 add two parts, which older coordinators ignore. .list has each session's
+ * lock key, or an empty one if its row is unknown. .input has the fields of the database's
+ * oldest drain, in the same encoding; without a drain, they are empty.
+ *
  * Pure.
  */
 
@@ -32,5 +36,17 @@ enum waiters_field {
 	WAITER_GLOBAL, /* "t" if the session is in a global transaction */
 	WAITER_FIELDS,
 };
+
+/* A drain of 0.6 has only an id. */
+enum drain_field {
+	DRAIN_ID,
+	DRAIN_AGE_MS,
+	DRAIN_ROLE,
+	DRAIN_PID,     /* of the backend that started it */
+	DRAIN_PROCESS, /* of `treaty at drain`, as PID@HOST */
+	DRAIN_FIELDS,
+};
+
+#define DRAIN_BYTES_MAX 1024
 
 #endif

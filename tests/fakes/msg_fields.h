@@ -34,7 +34,8 @@
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
-			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung  \
+			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung, \
+			&(m)->has_sibling                                      \
 	}
 #define MSG_N_NUMBERS 23
 #define MSG_N_TEXTS   29

@@ -131,6 +131,7 @@ static int emit(struct core *c, const struct answer *a)
 		.count = a->count,
 		.holder_age_ms = a->holder_age_ms,
 		.holder_hung = a->holder_hung,
+		.has_sibling = a->has_sibling,
 		.detail = a->detail,
 		.existed = a->existed,
 		.maybe_crash = a->maybe_crash,

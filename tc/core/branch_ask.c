@@ -227,6 +227,22 @@ static uint64_t count_same(const struct gtx *g, uint64_t client_key)
 	return n;
 }
 
+bool branch_has_sibling(const struct gtx *g, const struct request *rq,
+			uint64_t id)
+{
+	if (rq->mode != MODE_XA)
+		return false;
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		if (b->id < id && b->mode == MODE_XA &&
+		    !branch_finished(b->status) &&
+		    bytes_equal(b->job.lane->resource->name, rq->resource))
+			return true;
+	}
+	return false;
+}
+
 int branch_repeat(struct core *c, struct gtx *g, const struct branch *b,
 		  const struct request *rq)
 {
@@ -240,6 +256,7 @@ int branch_repeat(struct core *c, struct gtx *g, const struct branch *b,
 		return request_refuse(c, rq, g, E_STATE,
 				      "this branch was reported as failed");
 	a.branch = b->id;
+	a.has_sibling = branch_has_sibling(g, rq, b->id);
 	a.count = rq->topic ? count_same(g, rq->client_key) : 0;
 	return answer_give(c, &a, b->seq);
 }

@@ -29,4 +29,8 @@ bool branch_urls_differ(struct bytes first, struct bytes second);
 MUST_CHECK int branch_repeat(struct core *c, struct gtx *g,
 			     const struct branch *b, const struct request *rq);
 
+/* Whether the XA branch `id` follows an open one on its resource, whose rows it cannot see. */
+bool branch_has_sibling(const struct gtx *g, const struct request *rq,
+			uint64_t id);
+
 #endif

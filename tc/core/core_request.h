@@ -269,6 +269,9 @@ struct request {
 	bool skip_retries;
 	/* WORK: the sender will not repeat it after a restart of the coordinator. */
 	bool sent_once;
+	/* WORK: it is one execution of a call, and .resource names its route. */
+	bool needs_receipt;
+	struct bytes receipts; /* COMMIT: the keys of such work, each a u64 */
 
 	/* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY, or REGISTERED */
 	enum branch_status report;
@@ -405,6 +408,7 @@ struct reply {
 	struct bytes key;    /* a lock key */
 	uint64_t holder_age_ms;
 	bool holder_hung; /* it waits for an operator */
+	bool has_sibling; /* REGISTER: see branch_has_sibling() */
 	/* A sentence for people; empty if OK, but for STATUS of one that is
 	 * not END_CONFIRMED. */
 	struct bytes text;

@@ -134,6 +134,7 @@ struct orphaned_view {
 	uint64_t gtx, branch;
 	struct bytes
 		captured; /* the xid of captured rows; then the numbers mean nothing */
+	const char *reason; /* ORPHAN_… of base/wire/orphan.h, or NULL */
 	struct bytes resource;
 	uint64_t since_wall_ms; /* of the first report since this start */
 };
@@ -201,6 +202,7 @@ struct lock_view {
 	uint64_t age_ms;        /* the same */
 	size_t n_waiters;       /* in its queue, looks too */
 	bool shared;            /* others may have it, too */
+	bool captured;          /* the lock is in the database */
 };
 
 struct lock_filter {
@@ -249,6 +251,7 @@ struct database_wait_view {
 	uint64_t holder; /* 0: it is an orphan, or has ended */
 	uint64_t pid;
 	struct bytes user, application, table;
+	struct bytes key;   /* of the holder's row; empty if unknown */
 	bool global;        /* the session is in a global transaction */
 	uint64_t waited_ms; /* since its first report */
 };
@@ -257,6 +260,17 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 			 bool (*each)(void *ctx,
 				      const struct database_wait_view *),
 			 void *ctx);
+
+/* The oldest `treaty at drain` of a database. One of 0.6 names no session. */
+struct drain_view {
+	struct bytes resource;
+	struct bytes role, process;
+	uint64_t pid;
+	uint64_t age_ms;
+};
+
+void core_drains(const struct core *c, uint64_t now_ms,
+		 void (*each)(void *ctx, const struct drain_view *), void *ctx);
 
 struct unwatched_view {
 	struct bytes resource;

@@ -52,27 +52,55 @@ void database_waits_free(struct core *c)
 		free_database(c, database_at(node));
 }
 
-size_t database_waits_count(const struct core *c, const struct branch *b)
+static bool gtx_lists_key(const struct gtx *g, struct bytes key)
+{
+	LIST_EACH(node, &g->branches) {
+		const struct lock_set *locks = branch_locks(branch_at(node));
+
+		for (size_t i = 0; locks && i < locks->n; i++)
+			if (bytes_equal(locks->keys[i], key))
+				return true;
+	}
+	return false;
+}
+
+size_t database_waits_count(const struct core *c, const struct branch *b,
+			    struct bytes key)
 {
 	const struct database_waits *d = NULL;
 	size_t n = 0;
 
 	if (c->n_database_waiters > 0 && b->gtx->party.blocking.began)
 		d = database_waits_find(c, b->job.lane->resource->name);
-	for (size_t i = 0; d && i < d->n_waiters; i++)
-		n += d->waiters[i].holder == b->gtx->party.number;
+	for (size_t i = 0; d && i < d->n_waiters; i++) {
+		const struct database_waiter *w = &d->waiters[i];
+
+		if (w->holder != b->gtx->party.number)
+			continue;
+		n += key.len > 0 ? bytes_equal(w->key, key)
+				 : w->key.len == 0 ||
+					   !gtx_lists_key(b->gtx, w->key);
+	}
 	return n;
 }
 
 /* ---- a report ---- */
 
-static bool is_well_formed(struct bytes report, size_t *n_waiters)
+/* Returns 0 if the last one has no end. */
+static size_t count_fields(struct bytes texts)
 {
 	size_t n = 0;
 
-	for (size_t i = 0; i < report.len; i++)
-		n += report.data[i] == '\0';
-	if (n < WAITERS_HEAD_FIELDS || report.data[report.len - 1] != '\0')
+	for (size_t i = 0; i < texts.len; i++)
+		n += texts.data[i] == '\0';
+	return n > 0 && texts.data[texts.len - 1] == '\0' ? n : 0;
+}
+
+static bool is_well_formed(struct bytes report, size_t *n_waiters)
+{
+	size_t n = count_fields(report);
+
+	if (n < WAITERS_HEAD_FIELDS)
 		return false;
 	n -= WAITERS_HEAD_FIELDS;
 	*n_waiters = n / WAITER_FIELDS;
@@ -171,6 +199,51 @@ static void apply_report(struct core *c, struct database_waits *d,
 	c->n_database_waiters += n;
 }
 
+/* Ignores a report without this part, and fields that a later release may add. */
+static void note_drain(const struct core *c, struct database_drain *drain,
+		       struct bytes text, uint64_t expires_ms)
+{
+	bool is_known;
+
+	if (text.len > sizeof drain->text || count_fields(text) < DRAIN_FIELDS)
+		return;
+	is_known = bytes_equal(drain->fields[DRAIN_ID],
+			       bytes_of((const char *)text.data));
+	memcpy(drain->text, text.data, text.len);
+	(void)read_fields(drain->text, drain->fields, DRAIN_FIELDS);
+	if (!is_known) {
+		drain->age_ms = decimal_prefix(drain->fields[DRAIN_AGE_MS]);
+		drain->reported_ms = c->now_ms;
+	}
+	drain->expires_ms = drain->fields[DRAIN_ID].len > 0 ? expires_ms : 0;
+}
+
+/* One allocation for n > 0 waiters and the keys that the report has for them; or NULL. */
+static struct database_waiter *new_waiters(const struct core *c,
+					   const struct request *rq, size_t n)
+{
+	size_t n_keys = 0, size = 0;
+	struct database_waiter *waiters;
+	uint8_t *at;
+
+	while (n_keys < n && n_keys < rq->n_lock_keys &&
+	       size + rq->lock_keys[n_keys].len <= (size_t)WAITERS_BYTES_MAX)
+		size += rq->lock_keys[n_keys++].len;
+	waiters = mem_alloc(c->mem, n * sizeof *waiters + size);
+	if (!waiters)
+		return NULL;
+	at = (uint8_t *)(waiters + n);
+	for (size_t i = 0; i < n_keys; i++) {
+		const struct bytes key = rq->lock_keys[i];
+
+		if (key.len > 0)
+			memcpy(at, key.data, key.len);
+		waiters[i].key = (struct bytes){ at, key.len };
+		at += key.len;
+	}
+	return waiters;
+}
+
 /* NULL: no memory. */
 static struct database_waits *new_database(struct core *c,
 					   struct bytes resource)
@@ -196,6 +269,9 @@ int handle_waiters(struct core *c, const struct request *rq)
 	struct database_waiter *waiters = NULL;
 	struct bytes report = { 0 };
 	const bool is_first = !d;
+	const uint64_t expires_ms =
+		c->now_ms +
+		(rq->timeout_ms < VALID_MS_MAX ? rq->timeout_ms : VALID_MS_MAX);
 	size_t n = 0;
 
 	if (!is_well_formed(rq->application_data, &n))
@@ -215,7 +291,7 @@ int handle_waiters(struct core *c, const struct request *rq)
 	if (is_first)
 		d = new_database(c, rq->resource);
 	if (n > 0)
-		waiters = mem_array(c->mem, n, sizeof *waiters);
+		waiters = new_waiters(c, rq, n);
 	if (!d || (n > 0 && !waiters) ||
 	    model_dup(&report, c->mem, rq->application_data) != OK ||
 	    answer_give(c, &a, 0) != OK) {
@@ -226,9 +302,8 @@ int handle_waiters(struct core *c, const struct request *rq)
 		return E_NOMEM;
 	}
 	apply_report(c, d, report, waiters, n, is_first);
-	timer_set(c, &d->timer,
-		  c->now_ms + (rq->timeout_ms < VALID_MS_MAX ? rq->timeout_ms
-							     : VALID_MS_MAX));
+	note_drain(c, &d->drain, rq->input, expires_ms);
+	timer_set(c, &d->timer, expires_ms);
 	return OK;
 }
 

@@ -22,11 +22,20 @@ struct database_waiter {
 	uint64_t holder;   /* 0: not among the unfinished transactions */
 	uint64_t since_ms; /* of the first report that listed it */
 	struct bytes fields[WAITER_FIELDS]; /* borrowed from .report */
+	struct bytes key; /* behind the array of waiters; may be empty */
 };
 
 /* One of a database's counters, as far as core.stats includes it. */
 struct database_total {
 	uint64_t value, raised_ms;
+};
+
+/* It outlives the reports of older agents, which do not look for drains. */
+struct database_drain {
+	uint8_t text[DRAIN_BYTES_MAX];
+	struct bytes fields[DRAIN_FIELDS]; /* in .text */
+	uint64_t age_ms, reported_ms;
+	uint64_t expires_ms; /* 0: there is none */
 };
 
 struct database_waits {
@@ -38,6 +47,7 @@ struct database_waits {
 	size_t n_waiters;
 	struct database_total waits, conflicts;
 	uint64_t mark;
+	struct database_drain drain;
 };
 
 MUST_CHECK int handle_waiters(struct core *c, const struct request *rq);
@@ -47,8 +57,10 @@ void database_waits_free(struct core *c);
 /* NULL if no agent has reported for that resource. */
 struct database_waits *database_waits_find(const struct core *c,
 					   struct bytes resource);
-/* How many sessions wait for the branch's transaction in the branch's database. */
-size_t database_waits_count(const struct core *c, const struct branch *b);
+/* How many sessions wait for this row of the branch's transaction, in the branch's database.
+ * An empty key counts those whose row is unknown, or is listed by no branch. */
+size_t database_waits_count(const struct core *c, const struct branch *b,
+			    struct bytes key);
 
 bool branch_is_captured(const struct branch *b);
 /* Its transaction commits: frees .locks, or moves them to .unreleased. */

@@ -248,12 +248,14 @@ const struct kind_hooks plain_kind = { .timeout = plain_timeout };
 struct work_entry {
 	uint64_t key;
 	uint8_t state; /* enum work_state */
-	uint8_t mode;  /* enum branch_mode */
+	uint8_t mode;  /* enum branch_mode, or WORK_OF_CALL */
 	struct bytes resource;
 };
 
 enum work_state { WORK_OPEN, WORK_FAILED, WORK_WITHDRAWN };
 
+/* An older treatyd takes this mode for a local transaction, and so does not commit either. */
+#define WORK_OF_CALL       0x80
 #define RESOURCE_SHOWN_MAX 200
 
 static bool read_entry(struct reader *r, struct work_entry *e)
@@ -304,7 +306,8 @@ static size_t put_updated(struct buf *out, const struct gtx *g,
 	put_entry(out, &(struct work_entry){
 			       .key = rq->client_key,
 			       .state = failed ? WORK_FAILED : WORK_OPEN,
-			       .mode = (uint8_t)rq->mode,
+			       .mode = rq->needs_receipt ? WORK_OF_CALL
+							 : (uint8_t)rq->mode,
 			       .resource = model_cut(rq->resource,
 						     RESOURCE_SHOWN_MAX) });
 	return n + 1;
@@ -394,6 +397,10 @@ static int hold_commit(struct core *c, struct gtx *g, const struct request *rq)
 
 static const char *what_happened(const struct work_entry *e)
 {
+	if (e->mode == WORK_OF_CALL && e->state == WORK_OPEN)
+		return "left work in it, but its caller has no receipt: the handler failed after a write, its response was lost, or the request was repeated; run the block again, return a decline instead of throwing it, or on HTTP put the route behind Once";
+	if (e->mode == WORK_OF_CALL && e->state == WORK_FAILED)
+		return "lost work, or got a success without a receipt from a service that it called; see its log";
 	if (e->state == WORK_OPEN)
 		return "had not finished; finish all work before the commit, and in a callee before its response";
 	if (e->mode == MODE_TCC)
@@ -403,24 +410,45 @@ static const char *what_happened(const struct work_entry *e)
 		       : "was rolled back while the commit waited for it";
 }
 
+static bool is_presented(const struct work_entry *e, struct bytes receipts)
+{
+	struct reader r = reader_of(receipts);
+
+	for (size_t i = 0; i < receipts.len / sizeof e->key; i++)
+		if (read_u64(&r) == e->key)
+			return e->state == WORK_OPEN;
+	return false;
+}
+
+static bool can_still_finish(const struct work_entry *e)
+{
+	return e->state == WORK_OPEN && e->mode != WORK_OF_CALL;
+}
+
 int open_work_commit(struct core *c, struct gtx *g, const struct request *rq)
 {
 	struct reader r = reader_of(g->work);
 	struct work_entry e, worst = { 0 };
+	bool unfinished = false;
 	struct buf why;
 
-	while (worst.state == WORK_OPEN && read_entry(&r, &e))
+	while (can_still_finish(&worst) && read_entry(&r, &e)) {
+		if (is_presented(&e, rq->receipts))
+			continue;
 		worst = e;
-	if (!c->operation && worst.state == WORK_OPEN &&
+		unfinished = true;
+	}
+	if (!unfinished)
+		return decide(c, g, GTX_EV_COMMIT, rq);
+	if (!c->operation && can_still_finish(&worst) &&
 	    (!g->commit_by_ms || c->now_ms < g->commit_by_ms) &&
 	    c->n_held_commits <= c->config.gtx_max)
 		return hold_commit(c, g, rq);
 	buf_init(&why, &c->fx.arena.as_mem);
-	buf_put_text(
-		&why,
-		worst.mode == MODE_TCC
-			? "it cannot commit, because the try of "
-			: "it cannot commit, because a local transaction on ");
+	buf_printf(&why, "it cannot commit, because %s ",
+		   worst.mode == WORK_OF_CALL ? "a call to"
+		   : worst.mode == MODE_TCC   ? "the try of"
+					      : "a local transaction on");
 	credential_put(&why, worst.resource);
 	buf_printf(&why, " %s", what_happened(&worst));
 	if (buf_error(&why) != OK)

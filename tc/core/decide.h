@@ -32,6 +32,8 @@ MUST_CHECK int decide_because(struct core *c, struct gtx *g,
  *  - Only the agent ends its work. If the agent dies, the work stays open.
  *  - A commit rolls back if work has failed, is still open after OPEN_WORK_WAIT_MS, or
  *    is withdrawn during that wait. Work that was withdrawn before does not count.
+ *  - Work that .needs_receipt is finished if the commit presents its key. Otherwise the
+ *    commit rolls back at once, because its sender has received all that it will.
  *  - The list is part of the transaction's row, and is written asynchronously, except
  *    for the start or failure of work that is .sent_once. A transaction without a row does
  *    not survive a restart anyway.

@@ -1,6 +1,7 @@
 #include "tc/core/dispatch.h"
 
 #include "base/hash.h"
+#include "base/wire/orphan.h"
 #include "tc/core/answer.h"
 #include "tc/core/branch_count.h"
 #include "tc/core/database_waits.h"
@@ -283,6 +284,11 @@ static int note_captured_orphan(struct core *c, const struct request *rq)
 	const struct orphaned_report report = {
 		.branch = hash_bytes(hash_bytes(0, rq->resource), rq->xid),
 		.captured = model_cut(rq->xid, XID_LEN_MAX),
+		.reason = bytes_equal(rq->text, BYTES(ORPHAN_HALF_RESTORED))
+				  ? ORPHAN_HALF_RESTORED
+			  : bytes_equal(rq->text, BYTES(ORPHAN_NOT_UNDONE))
+				  ? ORPHAN_NOT_UNDONE
+				  : NULL,
 		.resource = model_cut(rq->resource, ORPHANED_TEXT_MAX),
 		.now_ms = c->now_ms,
 		.wall_ms = c->wall_ms,

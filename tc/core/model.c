@@ -628,6 +628,7 @@ static const size_t texts[] = {
 	offsetof(struct request, person),
 	offsetof(struct request, traceparent),
 	offsetof(struct request, key),
+	offsetof(struct request, receipts),
 };
 
 static struct bytes *text_of(struct request *rq, size_t i)

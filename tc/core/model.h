@@ -75,7 +75,7 @@ struct answer {
 	uint64_t count;
 	uint64_t holder; /* transaction; 0: none */
 	uint64_t holder_age_ms;
-	bool holder_hung;
+	bool holder_hung, has_sibling;
 	struct bytes key; /* borrowed; only in answers that leave at once */
 	/* An ask owns copies of all these. */
 	const char *what; /* is wrong, or which limit */
@@ -159,6 +159,8 @@ struct gtx {
 	uint32_t n_open; /* not finished */
 	uint32_t n_hung;
 	uint32_t n_in_turn; /* open branches that the blocked ones wait for */
+	uint32_t
+		n_committing_xa; /* open XA branches that deliveries wait for */
 	/* With deliveries that have a key: it was decided as the turn-th such
 	 * one. 0 until then. */
 	uint64_t turn;

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/json.h"
 #include "tc/core/answer.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/hold.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/sentence.h"
@@ -231,6 +232,27 @@ static void say_branches(struct sentences *s, const struct request *rq,
 	}
 }
 
+/* These actions change only the coordinator, and captured rows still follow the decision. */
+static void say_captured(struct sentences *s, const struct request *rq,
+			 const struct gtx *g)
+{
+	bool captured = false;
+
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		captured |= branch_is_captured(b) &&
+			    !branch_finished(b->status) &&
+			    (!rq->branch || rq->branch == b->id);
+	}
+	if (captured && (rq->type == RQ_GIVE_UP || rq->type == RQ_DELETE))
+		say(s,
+		    BYTES("rows under capture stay locked until an agent applies the decision; if it cannot, end them with \"treaty at resolve\""));
+	if (captured && rq->type == RQ_STOP && rq->branch)
+		say(s,
+		    BYTES("rows under capture may still follow the decision; to prevent that, pause the whole transaction"));
+}
+
 static void say_release(struct sentences *s)
 {
 	struct bytes texts[HOLD_SENTENCES_MAX];
@@ -256,6 +278,8 @@ static void put_changes(struct sentences *s, const struct operation *op,
 	}
 	if (g)
 		say_branches(s, op->rq, a, g);
+	if (g && a->err == OK)
+		say_captured(s, op->rq, g);
 	if (op->rq->type == RQ_END_HOLD)
 		say_release(s);
 	if (s->n > CHANGES_MAX)

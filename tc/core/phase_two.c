@@ -107,7 +107,14 @@ static bool in_line(const struct branch *b)
 	return b->delivery && b->delivery->line.stands;
 }
 
-/* Nothing is in its way any more. */
+/* A consumer must see the rows of its message's transaction, and those of an XA branch
+ * appear only with phase two. An ordered transaction keeps its own order. */
+static bool precedes_deliveries(const struct branch *b)
+{
+	return b->mode == MODE_XA && !b->gtx->ordered && !rolls_back(b->gtx);
+}
+
+/* Neither its turn nor its key is in its way any more. */
 static void let_go(struct core *c, struct branch *b)
 {
 	if (branch_hung(b->status)) {
@@ -117,6 +124,8 @@ static void let_go(struct core *c, struct branch *b)
 	} else if (is_silent(b)) {
 		job_place(c, &b->job, PLACE_SILENT);
 		list_append(&c->silent, &b->job.at);
+	} else if (b->mode == MODE_MSG && b->gtx->n_committing_xa > 0) {
+		job_place(c, &b->job, PLACE_BLOCKED);
 	} else if (delivery_rest_ms(c, b) > 0 && !in_line(b)) {
 		job_due(c, &b->job, delivery_rest_ms(c, b));
 	} else {
@@ -205,6 +214,9 @@ void phase_two_start(struct core *c, struct gtx *g)
 	bool any_waits = false;
 
 	g->started = true;
+	LIST_EACH(node, &g->branches)
+		g->n_committing_xa += precedes_deliveries(branch_at(node)) &&
+				      !branch_finished(branch_at(node)->status);
 	for (struct branch *b = next_in_order(g, &g->branches); b;
 	     b = next_in_order(g, &b->of_gtx)) {
 		if (branch_finished(b->status))
@@ -506,6 +518,13 @@ static void take_texts(struct core *c, struct branch *b, struct outcome *o)
 		t->intervention = INTERVENTION_NONE;
 }
 
+static void start_deliveries(struct core *c, struct gtx *g)
+{
+	LIST_EACH(node, &g->branches)
+		if (branch_at(node)->job.place == PLACE_BLOCKED)
+			go_or_wait(c, branch_at(node));
+}
+
 void phase_two_finish(struct core *c, struct branch *b)
 {
 	/* An operator can end a branch before its turn. The branches behind it then go
@@ -520,6 +539,9 @@ void phase_two_finish(struct core *c, struct branch *b)
 	phase_two_leave(c, b);
 	if (had_turn && --b->gtx->n_in_turn == 0)
 		start_next_turn(c, b->gtx, &b->of_gtx);
+	if (b->gtx->started && precedes_deliveries(b) &&
+	    --b->gtx->n_committing_xa == 0)
+		start_deliveries(c, b->gtx);
 }
 
 void phase_two_go_on(struct core *c, struct branch *b)

@@ -196,6 +196,22 @@ static uint64_t number_to_look_up(const struct core *c,
 	return number;
 }
 
+/* A lookup would miss the archive record, and count no branch. That record rides on the next
+ * fsync, which an idle coordinator never makes, so this forces one. */
+static int refuse_until_archived(struct core *c, const struct request *rq,
+				 const struct tomb *tomb)
+{
+	if (tomb->leaving)
+		row_delete_tombstone(c, tomb->number, true);
+	else
+		row_put_tombstone(c, tomb, true);
+	return fx_ok(&c->fx)
+		       ? request_deny(
+				 c, rq, E_CLOSED,
+				 "its branches are being archived; ask again")
+		       : E_NOMEM;
+}
+
 int recall_around(struct core *c, const struct request *rq,
 		  int (*handle)(struct core *, const struct request *))
 {
@@ -211,11 +227,8 @@ int recall_around(struct core *c, const struct request *rq,
 			(struct recall){ .gtx = number_to_look_up(c, rq) };
 		if (r->question.gtx != 0)
 			tomb = tombs_find(&c->tombs, r->question.gtx);
-		/* The lookup would miss the archive record, and count no branch. */
 		if (tomb && tomb->rows_seq > c->stored)
-			return request_deny(
-				c, rq, E_CLOSED,
-				"its branches are being archived; ask again");
+			return refuse_until_archived(c, rq, tomb);
 	}
 	if (r->answer || r->question.gtx == 0)
 		rc = handle(c, rq);

@@ -131,6 +131,7 @@ static int admit(struct core *c, struct gtx *g, const struct request *rq,
 	if (rc != OK)
 		return rc;
 	a.branch = b->id;
+	a.has_sibling = branch_has_sibling(g, rq, b->id);
 	rc = stage_branch(c, g, b, set);
 	if (rc == OK)
 		rc = answer_stage(c, &a, row_seq(c), 0, &ask);

@@ -1,5 +1,7 @@
 #include "tc/door/allow_list.h"
 
+#include <string.h>
+
 #define NET "net:"
 
 struct entry {
@@ -17,6 +19,8 @@ struct allow_list {
 	struct address_range *nets;
 	size_t n_nets;
 	bool loopback;
+	const char *setting;         /* its name, for errors */
+	struct allow_list *receipts; /* owned; NULL: no URL must send one */
 };
 
 /* ---- reading ---- */
@@ -37,9 +41,10 @@ static bool next_word(struct bytes *rest, struct bytes *word)
 	return n > 0;
 }
 
-static int refuse(struct buf *why, struct bytes word, const char *text)
+static int refuse(const struct allow_list *l, struct buf *why,
+		  struct bytes word, const char *text)
 {
-	buf_put_text(why, "http_targets: ");
+	buf_printf(why, "%s: ", l->setting);
 	json_put_text(why, word);
 	buf_printf(why, ": %s", text);
 	return E_INVALID;
@@ -58,11 +63,11 @@ static int add_net(struct allow_list *l, struct bytes word, struct buf *why)
 			       word.len - (sizeof NET - 1) };
 
 	if (address_range_parse(r, range) != OK)
-		return refuse(why, word,
+		return refuse(l, why, word,
 			      "this is not a range of addresses as "
 			      "net:10.0.0.0/8 or net:fd00:1::/32");
 	if (!address_range_is_own(r))
-		return refuse(why, word,
+		return refuse(l, why, word,
 			      "it must lie in one range of private, loopback "
 			      "or other special addresses; public ones need "
 			      "no entry");
@@ -108,14 +113,14 @@ static int add_url(struct allow_list *l, struct bytes word, struct buf *why)
 	if (copy_url(l, word, star, &text) != OK)
 		return E_NOMEM;
 	if (url_parse(&e->url, text, &wrong) != OK)
-		return refuse(why, word, wrong);
+		return refuse(l, why, word, wrong);
 	if (memchr(text.data, '?', text.len))
-		return refuse(why, word,
+		return refuse(l, why, word,
 			      "an entry has no query; what is called may have "
 			      "any");
 	if ((e->url.v4 || e->url.v6) &&
 	    address_parse(&e->literal, e->url.host) != OK)
-		return refuse(why, word, "its host is not an address");
+		return refuse(l, why, word, "its host is not an address");
 	if (star)
 		e->suffix = (struct bytes){ e->url.host.data + 1,
 					    e->url.host.len - 1 };
@@ -128,7 +133,7 @@ static int add_url(struct allow_list *l, struct bytes word, struct buf *why)
 static int add(struct allow_list *l, struct bytes word, struct buf *why)
 {
 	if (l->n_entries + l->n_nets == ALLOW_LIST_MAX) {
-		buf_printf(why, "http_targets: there may be %d entries",
+		buf_printf(why, "%s: there may be %d entries", l->setting,
 			   ALLOW_LIST_MAX);
 		return E_LIMIT;
 	}
@@ -155,8 +160,8 @@ static int read_all(struct allow_list *l, struct bytes text, struct buf *why)
 	return rc;
 }
 
-int allow_list_new(struct allow_list **out, const struct mem *mem,
-		   struct bytes entries, struct buf *why)
+static int new_list(struct allow_list **out, const struct mem *mem,
+		    const char *setting, struct bytes entries, struct buf *why)
 {
 	struct allow_list *l = mem_alloc(mem, sizeof *l);
 	int rc;
@@ -164,6 +169,7 @@ int allow_list_new(struct allow_list **out, const struct mem *mem,
 	if (!l)
 		return E_NOMEM;
 	l->mem = mem;
+	l->setting = setting;
 	arena_init(&l->arena, mem, 0);
 	rc = read_all(l, entries, why);
 	if (rc != OK) {
@@ -174,12 +180,42 @@ int allow_list_new(struct allow_list **out, const struct mem *mem,
 	return OK;
 }
 
+int allow_list_new(struct allow_list **out, const struct mem *mem,
+		   struct bytes entries, struct buf *why)
+{
+	return new_list(out, mem, "http_targets", entries, why);
+}
+
+int allow_list_require_receipts(struct allow_list *l, struct bytes entries,
+				struct buf *why)
+{
+	int rc;
+
+	/* As a part of a path, it would silently exempt that participant. */
+	if (entries.len && memchr(entries.data, ',', entries.len)) {
+		buf_put_text(
+			why,
+			"receipt_targets: separate the URLs by spaces, not by commas");
+		return E_INVALID;
+	}
+	rc = new_list(&l->receipts, l->mem, "receipt_targets", entries, why);
+	if (rc != OK || l->receipts->n_nets == 0)
+		return rc;
+	buf_put_text(
+		why,
+		"receipt_targets: a net: range selects no URL; list the participants' URLs");
+	return E_INVALID;
+}
+
 void allow_list_free(struct allow_list *l)
 {
-	if (!l)
-		return;
-	arena_fini(&l->arena);
-	mem_free(l->mem, l);
+	while (l) {
+		struct allow_list *receipts = l->receipts;
+
+		arena_fini(&l->arena);
+		mem_free(l->mem, l);
+		l = receipts;
+	}
 }
 
 /* ---- URLs ---- */
@@ -256,6 +292,11 @@ static bool fits_loopback(const struct allow_list *l, const struct url *url)
 	if (url->v4 || url->v6)
 		return address_parse(&a, url->host) == OK && is_loopback(&a);
 	return bytes_equal(url->host, BYTES("localhost"));
+}
+
+bool allow_list_needs_receipt(const struct allow_list *l, const struct url *url)
+{
+	return l && (find(l->receipts, url) || fits_loopback(l->receipts, url));
 }
 
 static void put_url(struct buf *out, const struct url *url)

@@ -51,6 +51,10 @@ struct allow_list;
  */
 MUST_CHECK int allow_list_new(struct allow_list **out, const struct mem *mem,
 			      struct bytes entries, struct buf *why);
+/* Reads the setting receipt_targets, once: the same entries and errors, but no ranges. */
+MUST_CHECK int allow_list_require_receipts(struct allow_list *l,
+					   struct bytes entries,
+					   struct buf *why);
 void allow_list_free(struct allow_list *l); /* NULL is fine */
 
 /* In what follows a list that is NULL is an empty one. */
@@ -58,6 +62,9 @@ void allow_list_free(struct allow_list *l); /* NULL is fine */
 /* OK, or E_DENIED: *why says that it is not allowed and how to allow it. */
 MUST_CHECK int allow_list_url(const struct allow_list *l, const struct url *url,
 			      struct buf *why);
+
+bool allow_list_needs_receipt(const struct allow_list *l,
+			      const struct url *url);
 
 /* May a connection for this URL, which is allowed, be made to this address?
  * OK, or E_DENIED with *why. */

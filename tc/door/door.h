@@ -62,6 +62,9 @@ struct door_stats {
 	uint64_t limited; /* asked too much */
 	size_t streams_now;
 	size_t connections_now;
+	/* Of HTTP only; see http/server/capacity.h. */
+	size_t connections_max;
+	uint64_t evicted, overloaded;
 };
 
 /* What the agents' door knows of one that said hello. Borrowed. */
@@ -123,6 +126,7 @@ struct door_port {
 	int (*apply)(void *ctx, const struct request *request,
 		     struct reply *reply);
 	struct bulk_jobs *jobs; /* tc/door/http/bulk/bulk_job.h; NULL: none */
+	struct connection_budget *budget; /* budget.h; NULL: unlimited */
 
 	/* Monotonic, and milliseconds since 1970; of this turn. */
 	uint64_t (*now_ms)(void *ctx);

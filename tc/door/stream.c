@@ -2,6 +2,7 @@
 #include "tc/door/stream_impl.h"
 
 #include "base/log.h"
+#include "tc/door/budget.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -95,6 +96,8 @@ static void drop(struct stream *s)
 	buf_fini(&s->out);
 	mem_free(o->mem, s);
 	o->stats.connections_now--;
+	if (o->options.budget)
+		o->options.budget->agents_now--;
 }
 
 static void end(struct stream *s)
@@ -168,15 +171,32 @@ static struct stream *make(struct streams *o, int fd, bool ipc)
 	list_init(&s->dirty);
 	list_append(&o->all, &s->link);
 	o->stats.connections_now++;
+	if (o->options.budget)
+		o->options.budget->agents_now++;
 	return s;
+}
+
+static bool limit_warning_is_due(struct streams *o)
+{
+	if (o->now_ms < o->limit_quiet_until_ms)
+		return false;
+	o->limit_quiet_until_ms = o->now_ms + COMPLAIN_MS;
+	return true;
 }
 
 static void welcome(struct streams *o, int fd, const struct listener *l,
 		    const struct sockaddr *sa, socklen_t len)
 {
+	const struct connection_budget *budget = o->options.budget;
+	bool at_max = o->stats.connections_now >= o->options.connections_max;
 	struct stream *s;
 
-	if (o->stats.connections_now >= o->options.connections_max) {
+	if (at_max || (budget && !budget_admits_agent(budget))) {
+		if (limit_warning_is_due(o))
+			LOG_WARN(
+				at_max ? "agents' connections are refused; raise connections_max"
+				       : "agents' connections are refused; " RAISE_OPEN_FILES,
+				LOG_U("connections", o->stats.connections_now));
 		o->stats.refused++;
 		(void)close(fd);
 		return;
@@ -208,9 +228,8 @@ static void rest(struct streams *o, int error)
 		(void)listener_watch(o, CONTAINER_OF(l, struct listener, link),
 				     false);
 	}
-	if (o->said_ms != 0 && o->now_ms - o->said_ms < COMPLAIN_MS)
+	if (!limit_warning_is_due(o))
 		return;
-	o->said_ms = o->now_ms + 1;
 	LOG_ERROR("cannot accept connections; raise the limit of open files "
 		  "(ulimit -n, LimitNOFILE) or lower connections_max",
 		  LOG_S("error", strerror(error)),

@@ -23,12 +23,14 @@
 #include "base/buf.h"
 #include "base/heap.h"
 
+struct connection_budget;
 struct server_tls;
 struct streams;
 struct stream;
 
 struct stream_options {
 	size_t connections_max;
+	struct connection_budget *budget; /* NULL: unlimited */
 	size_t input_max;  /* bytes of one message and its framing */
 	size_t output_max; /* bytes waiting to be sent to one peer */
 };

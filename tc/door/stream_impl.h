@@ -69,10 +69,10 @@ struct streams {
 	struct heap timers;
 	struct streams_stats stats;
 	uint64_t now_ms;
-	uint64_t rest_until_ms; /* listeners are off; 0: they are on */
-	uint64_t said_ms;       /* when we last complained about descriptors */
-	struct server_tls *tls; /* NULL: there is no tls:// listener */
-	uint64_t tls_quiet_until_ms; /* about failed handshakes */
+	uint64_t rest_until_ms;        /* listeners are off; 0: they are on */
+	uint64_t limit_quiet_until_ms; /* about refused connections */
+	struct server_tls *tls;        /* NULL: there is no tls:// listener */
+	uint64_t tls_quiet_until_ms;   /* about failed handshakes */
 	bool stopped;
 	size_t strangers; /* bytes kept for those who are not known */
 	uint8_t *scratch; /* one read */

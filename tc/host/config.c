@@ -2,6 +2,7 @@
 
 #include "base/buf.h"
 #include "base/conf/conf_line.h"
+#include "base/os/conf_file.h"
 #include "base/url.h"
 #include "tc/core/config.h"
 #include "tc/door/http/base_path.h"
@@ -38,6 +39,7 @@ int config_new(struct config **out, const struct mem *mem)
 	c->admin_password_file = c->credentials_dir = "";
 	c->http_listen = HTTP_ADDRESS_DEFAULT;
 	c->http_targets = "";
+	c->receipt_targets = "";
 	c->store_url = "sqlite";
 	c->store_password_file = "";
 	c->store_timeout_ms = 10000;
@@ -203,7 +205,7 @@ static void read_line(struct ini_state *st, char *line)
 static char *ini_line(char *text, int size, void *ctx)
 {
 	struct ini_state *st = ctx;
-	char *got = fgets(text, size, st->file);
+	char *got = conf_file_gets(text, size, st->file);
 	size_t len = got ? strlen(got) : 0;
 	struct buf why;
 
@@ -504,6 +506,9 @@ static int check_targets(const struct config *c, struct buf *error)
 	int rc = allow_list_new(&list, c->arena.mem, bytes_of(c->http_targets),
 				error);
 
+	if (rc == OK)
+		rc = allow_list_require_receipts(
+			list, bytes_of(c->receipt_targets), error);
 	allow_list_free(list);
 	return rc == E_LIMIT ? E_INVALID : rc;
 }

@@ -4,6 +4,7 @@
 #include "tc/host/group/member.h"
 #include "tc/host/name.h"
 #include "tc/host/oidc/worker.h"
+#include "tc/host/open_files.h"
 #include "tc/host/people.h"
 #include "tc/host/registry/registrar.h"
 #include "tc/host/source.h"
@@ -21,6 +22,7 @@ struct server {
 	struct config *config;
 	const struct server_args *args;
 	const struct mem *mem;
+	struct open_files files;
 	struct data_dir dir;
 	struct source source;
 	struct member member;
@@ -78,7 +80,7 @@ static void log_changes(struct bytes lines)
 	}
 }
 
-/* What http_targets says from now on. */
+/* What http_targets and receipt_targets say from now on. */
 static int allow_targets(struct server *s, const struct config *config,
 			 struct buf *error)
 {
@@ -88,6 +90,12 @@ static int allow_targets(struct server *s, const struct config *config,
 
 	if (rc != OK)
 		return rc;
+	rc = allow_list_require_receipts(
+		list, bytes_of(config->receipt_targets), error);
+	if (rc != OK) {
+		allow_list_free(list);
+		return rc;
+	}
 	loop_port(s->loop)->allow_list = list;
 	allow_list_free(s->allow_list);
 	s->allow_list = list;
@@ -323,14 +331,15 @@ static int open_http(struct server *s)
 
 static int open_caller(struct server *s)
 {
+	struct caller_config config = s->config->caller;
 	struct door door;
 	int rc = allow_targets(s, s->config, &s->error);
 
 	if (rc != OK)
 		return rc;
-	s->config->caller.version = TREATY_VERSION;
-	rc = caller_open(&door, s->mem, &s->config->caller, loop_port(s->loop),
-			 &s->error);
+	config.version = TREATY_VERSION;
+	config.calls_max = s->files.calls_max;
+	rc = caller_open(&door, s->mem, &config, loop_port(s->loop), &s->error);
 	return rc == OK ? loop_add(s->loop, &door) : rc;
 }
 
@@ -488,8 +497,11 @@ static int start(struct server *s)
 				   &s->error);
 	if (rc == OK)
 		rc = loop_new(&s->loop, s->mem, s->config);
-	if (rc == OK)
+	if (rc == OK) {
+		s->files = open_files_divide(s->config);
+		loop_port(s->loop)->budget = &s->files.connections;
 		loop_show_registrar(s->loop, s->registrar);
+	}
 	if (rc == OK)
 		rc = loop_watch(s->loop, s->signals, on_signal, s);
 	if (rc == OK)

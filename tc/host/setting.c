@@ -236,9 +236,10 @@ const struct setting settings[] = {
 	  "Time allowed from connecting to completing the handshake." },
 
 	{ "http_connections_max", "HTTP listener", SET_NUMBER,
-	  AT(http.connections_max), 1, 100000, false,
-	  "Maximum concurrent HTTP connections. A quarter of them may wait in the queue for hot rows. With TLS, one address may use half of\n"
-	  "them." },
+	  AT(http.connections_max), 0, 100000, false,
+	  "Maximum kept HTTP connections; beyond it, the longest-idle one is closed.\n"
+	  "A quarter of them may wait in the queue for hot rows. 0: 10000 connections,\n"
+	  "of which 64 may wait there." },
 	{ "http_streams_max", NULL, SET_NUMBER, AT(http.streams_max),
 	  0, 100000, false,
 	  "Maximum number of those connections that are exports, or event streams\n"
@@ -342,6 +343,12 @@ const struct setting settings[] = {
 	  "net:10.0.0.0/8, which must lie within one non-public range. A literal\n"
 	  "address needs no range. treatyd checks the address for each connection and\n"
 	  "each call." },
+	{ "receipt_targets", NULL, SET_WORDS, AT(receipt_targets),
+	  0, 0, true,
+	  "URLs, written as in http_targets, whose 2xx counts only with the header\n"
+	  "TX-Receipt: participant. Without it, a gateway or an exception handler may\n"
+	  "have answered, so the outcome is unknown and treatyd calls again. List the\n"
+	  "participants and check-backs that use a package of 0.7.0 or later." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
 	  1, DAY, false,
 	  "Maximum duration of one call; command_timeout also applies. So does a\n"

@@ -229,6 +229,9 @@ static void act(struct conn *c, const char *path, const char *body)
 	} else if (is(path, "/redirect"))
 		put_text(c, "HTTP/1.1 302 Found\r\nLocation: /s/200\r\n"
 			    "Content-Length: 0\r\n\r\n");
+	else if (is(path, "/receipt"))
+		put_text(c, "HTTP/1.1 200 OK\r\ntx-receipt: participant\r\n"
+			    "Content-Length: 0\r\n\r\n");
 	else if (is(path, "/gzip"))
 		put_text(c, "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n"
 			    "Content-Type: application/json\r\n"

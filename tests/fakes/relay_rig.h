@@ -118,10 +118,18 @@ static inline void rig_order(struct relay_rig *r, const char *to,
 static inline uint64_t rig_deliver(struct relay_rig *r, const char *to,
 				   struct bytes payload)
 {
-	unsigned n = fake_seen(&r->fake, MSG_BRANCH_DONE);
+	for (int i = 0; i < PATIENCE_MS; i++) {
+		unsigned n = fake_seen(&r->fake, MSG_BRANCH_DONE);
 
-	rig_order(r, to, payload);
-	assert_true(fake_wait(&r->fake, MSG_BRANCH_DONE, n + 1));
+		rig_order(r, to, payload);
+		assert_true(fake_wait(&r->fake, MSG_BRANCH_DONE, n + 1));
+		/* A broker can confirm before the worker has returned. treatyd then
+		 * repeats the command, too. */
+		if (!strstr(r->fake.done_text, "for this branch still runs"))
+			break;
+		r->id--;
+		usleep(1000);
+	}
 	return r->fake.done_status;
 }
 

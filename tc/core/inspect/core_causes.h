@@ -33,13 +33,14 @@ enum cause_kind {
 	CAUSE_ORPHANED, /* of branches without a transaction: core_orphaned() */
 	CAUSE_FAILING_AGENTS, /* they report a problem; subject: the application */
 	CAUSE_HASHED_KEYS, /* of Seata clients that send them; subject: likewise */
+	CAUSE_DRAIN,       /* it has paused a database: core_drains() */
 	CAUSE_KINDS,
 };
 
 static inline bool cause_counts_transactions(enum cause_kind kind)
 {
 	return kind != CAUSE_ORPHANED && kind != CAUSE_FAILING_AGENTS &&
-	       kind != CAUSE_HASHED_KEYS;
+	       kind != CAUSE_HASHED_KEYS && kind != CAUSE_DRAIN;
 }
 
 /* One transaction under one cause. */

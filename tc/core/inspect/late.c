@@ -103,7 +103,8 @@ static bool waits_for_participant(const struct branch *b)
 
 	return at == PLACE_QUEUED || at == PLACE_FLIGHT || at == PLACE_DUE ||
 	       at == PLACE_HELD ||
-	       (at == PLACE_BLOCKED && b->delivery && b->delivery->line.stands);
+	       (at == PLACE_BLOCKED && b->delivery &&
+		b->delivery->line.stands && b->gtx->n_committing_xa == 0);
 }
 
 bool late_branch_waits(const struct core *c, const struct branch *b,

@@ -475,6 +475,7 @@ size_t core_orphaned(const struct core *c, uint64_t now_ms,
 			.gtx = e->gtx,
 			.branch = e->branch,
 			.captured = bytes_of(e->captured),
+			.reason = e->reason,
 			.resource = { e->resource, e->resource_len },
 			.since_wall_ms = e->since_wall_ms,
 		};

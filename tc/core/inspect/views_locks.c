@@ -32,19 +32,18 @@ struct lock_walk {
 	bool over;
 };
 
-/* A transaction's first branch in a database shows them. */
+/* The waiters without a listed row. A transaction's first branch in a database shows them. */
 static size_t count_database_waiters(const struct core *c,
 				     const struct branch *b)
 {
-	const size_t n = database_waits_count(c, b);
-
 	for (struct list *node = b->gtx->branches.next;
-	     n > 0 && branch_at(node) != b; node = node->next)
+	     c->n_database_waiters > 0 && branch_at(node) != b;
+	     node = node->next)
 		if (branch_at(node)->job.lane->resource ==
 			    b->job.lane->resource &&
 		    branch_locks(branch_at(node)))
 			return 0;
-	return n;
+	return database_waits_count(c, b, BYTES(""));
 }
 
 static void give_locks(struct lock_walk *walk, const struct branch *b)
@@ -54,6 +53,7 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 		.resource = b->job.lane->resource->name,
 		.gtx = g->party.number,
 		.branch = b->id,
+		.captured = branch_is_captured(b),
 		.status = gtx_shown(g),
 		.age_ms = gtx_age_ms(g, walk->now_ms),
 	};
@@ -62,12 +62,16 @@ static void give_locks(struct lock_walk *walk, const struct branch *b)
 
 	for (size_t i = 0; i < locks->n && !walk->over; i++) {
 		v.key = locks->keys[i];
-		v.shared = lock_set_shares(locks, i);
+		/* Captured rows are shared only here, because the database keeps writers apart. */
+		v.shared = !v.captured && lock_set_shares(locks, i);
 		crowd = b->locks ? lock_set_at(locks, i)->crowd : NULL;
 		v.n_waiters = crowd ? length(&crowd->queue) : 0;
-		/* Under capture, the first key stands for all rows in the database. */
-		if (i == 0 && branch_is_captured(b))
-			v.n_waiters += count_database_waiters(walk->core, b);
+		/* Under capture, the first key stands for the transaction's other rows. */
+		if (v.captured)
+			v.n_waiters +=
+				i == 0 ? count_database_waiters(walk->core, b)
+				       : database_waits_count(walk->core, b,
+							      v.key);
 		if (walk->filter->waited_for && v.n_waiters == 0)
 			continue;
 		walk->n++;
@@ -245,6 +249,7 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 				.user = w->fields[WAITER_USER],
 				.application = w->fields[WAITER_APPLICATION],
 				.table = w->fields[WAITER_TABLE],
+				.key = w->key,
 				.global = bytes_equal(w->fields[WAITER_GLOBAL],
 						      BYTES("t")),
 				.waited_ms = now_ms - w->since_ms,
@@ -253,6 +258,26 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 			if (!each(ctx, &v))
 				return;
 		}
+	}
+}
+
+void core_drains(const struct core *c, uint64_t now_ms,
+		 void (*each)(void *ctx, const struct drain_view *), void *ctx)
+{
+	LIST_EACH(node, &c->databases) {
+		const struct database_waits *d =
+			CONTAINER_OF(node, struct database_waits, node);
+		const struct database_drain *drain = &d->drain;
+		const struct drain_view v = {
+			.resource = d->resource,
+			.role = drain->fields[DRAIN_ROLE],
+			.process = drain->fields[DRAIN_PROCESS],
+			.pid = decimal_prefix(drain->fields[DRAIN_PID]),
+			.age_ms = drain->age_ms + (now_ms - drain->reported_ms),
+		};
+
+		if (now_ms < drain->expires_ms)
+			each(ctx, &v);
 	}
 }
 

@@ -2,6 +2,7 @@
 
 #include "base/lock_key.h"
 #include "tc/core/answer.h"
+#include "tc/core/database_waits.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
 
@@ -195,15 +196,49 @@ static int release(struct core *c, const struct request *rq, struct gtx *g,
 	return OK;
 }
 
+/* Whether the lock is in a database under capture, where a release here would change nothing. */
+static bool is_captured_lock(const struct core *c, const struct request *rq,
+			     const struct gtx *g)
+{
+	size_t at;
+
+	if (!g) {
+		for (size_t i = 0; i < c->orphaned.n; i++) {
+			const struct orphaned_entry *e =
+				&c->orphaned.entries[i];
+
+			if (e->expires_ms > c->now_ms && e->captured[0] &&
+			    bytes_equal(bytes_of(e->captured), rq->xid))
+				return true;
+		}
+		return false;
+	}
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		if (branch_is_captured(b) &&
+		    (rq->branch ? b->id == rq->branch
+				: find_key(b, rq->lock_keys[0], &at)))
+			return true;
+	}
+	return false;
+}
+
 int handle_release(struct core *c, const struct request *rq)
 {
+	static const char captured[] =
+		"under capture the lock is in the database, and stays until the transaction ends there: "
+		"follow \"treaty tx show\", or free all its rows with \"treaty at resolve DSN XID --keep\" or \"--undo\"";
+	struct gtx *g = gtx_of_xid(c, rq->xid);
 	struct branch *only;
-	struct gtx *g;
 	int rc;
 
 	if (rq->n_lock_keys != 1 || rq->lock_keys[0].len == 0)
 		return request_deny(c, rq, E_INVALID,
 				    "exactly one lock key is required");
+	if (is_captured_lock(c, rq, g))
+		return g ? operate_refuse(c, rq, g, E_STATE, captured)
+			 : request_deny(c, rq, E_STATE, captured);
 	rc = operate_find(c, rq, &g, &only);
 	return rc != OK || !g ? rc : release(c, rq, g, only);
 }

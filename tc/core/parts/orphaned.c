@@ -43,6 +43,8 @@ int orphaned_note(struct orphaned *o, const struct mem *mem,
 			continue;
 		if (expires_ms > e->expires_ms)
 			e->expires_ms = expires_ms;
+		if (report->reason) /* an older agent gives none */
+			e->reason = report->reason;
 		return OK;
 	}
 	if (o->n == ORPHANED_MAX)
@@ -50,6 +52,7 @@ int orphaned_note(struct orphaned *o, const struct mem *mem,
 	o->n++;
 	*e = (struct orphaned_entry){ .gtx = report->gtx,
 				      .branch = report->branch,
+				      .reason = report->reason,
 				      .since_wall_ms = report->wall_ms,
 				      .expires_ms = expires_ms,
 				      .resource_len = report->resource.len };

@@ -23,6 +23,7 @@ struct orphaned_entry {
 	uint64_t since_wall_ms; /* of the first report */
 	uint64_t expires_ms;
 	char captured[XID_LEN_MAX + 1]; /* see the report */
+	const char *reason;             /* likewise */
 	size_t resource_len;
 	uint8_t resource[ORPHANED_TEXT_MAX];
 };
@@ -37,6 +38,7 @@ struct orphaned_report {
 	uint64_t gtx, branch;
 	/* Captured rows: their xid, which may be another coordinator's. Empty for XA. */
 	struct bytes captured;
+	const char *reason;    /* a constant of base/wire/orphan.h, or NULL */
 	struct bytes resource; /* at most ORPHANED_TEXT_MAX */
 	uint64_t now_ms, wall_ms;
 	uint64_t valid_ms; /* the next report comes sooner */

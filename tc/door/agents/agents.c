@@ -205,6 +205,7 @@ static int make(struct agents **out, const struct mem *mem,
 	struct agents *d = mem_alloc(mem, sizeof *d);
 	struct stream_options options = {
 		.connections_max = config->connections_max,
+		.budget = port->budget,
 		.input_max = config->message_max + FRAMING_MAX,
 		.output_max = config->output_max,
 	};

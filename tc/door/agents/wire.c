@@ -216,6 +216,7 @@ struct msg msg_of_reply(const struct reply *r)
 		.key = r->key,
 		.holder_age_ms = r->holder_age_ms,
 		.holder_hung = r->holder_hung,
+		.has_sibling = r->has_sibling,
 		.text = r->text,
 		.detail = r->detail,
 		.name = r->name,

@@ -458,6 +458,18 @@ static bool is_compressed(const struct call *call)
 	       bytes_starts_nocase(coding, "deflate");
 }
 
+static bool lacks_receipt(const struct call *call)
+{
+	struct curl_header *header;
+
+	if (!allow_list_needs_receipt(call->caller->port->allow_list,
+				      &call->request.target))
+		return false;
+	return curl_easy_header(call->easy, "TX-Receipt", 0, CURLH_HEADER, -1,
+				&header) != CURLHE_OK ||
+	       strcmp(header->value, "participant") != 0;
+}
+
 static void read_answer(struct call *call, struct caller_answer *a)
 {
 	long http = 0;
@@ -470,6 +482,7 @@ static void read_answer(struct call *call, struct caller_answer *a)
 				     .body = buf_bytes(&call->body),
 				     .cut = call->cut,
 				     .compressed = is_compressed(call),
+				     .lacks_receipt = lacks_receipt(call),
 				     .resent = call->left > 1 };
 }
 

@@ -129,7 +129,8 @@ static void start_waiting(struct caller *c)
 				? "timed out in the call queue: this path gets "
 				  "one call at a time until it responds again"
 				: "timed out in the call queue: too many "
-				  "concurrent calls to this target, or in total");
+				  "concurrent calls to this target, or in total; "
+				  "raise calls_per_target_max or calls_max");
 	while ((call = caller_queue_next(c))) {
 		if (caller_call_start(call) == OK)
 			continue;

@@ -279,12 +279,14 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 {
 	bool call = done->type == COMMAND_CALL;
 	enum meaning m = meant(rq, answer, arena);
-	bool output = call && m == DONE && has_output(answer);
+	bool unproven = m == DONE && meaning_of(answer->http) == DONE &&
+			answer->lacks_receipt;
+	bool output = call && m == DONE && !unproven && has_output(answer);
 	bool broken = output && (answer->cut || !json_valid(answer->body));
 	bool ambiguous = call && m == REFUSED && answer->resent;
 	struct buf text;
 
-	if (broken || ambiguous)
+	if (broken || ambiguous || unproven)
 		m = UNKNOWN;
 	done->status = status_of(done->type, m);
 	done->output_cut = output && answer->cut;
@@ -305,6 +307,10 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 		buf_put_text(
 			&text,
 			", but an earlier copy of the request got no response");
+	if (unproven)
+		buf_put_text(
+			&text,
+			", but without a receipt, so the participant may not have run; look for a gateway, login check or exception handler in front of it, or remove the URL from receipt_targets");
 	done->error = buf_bytes(&text);
 	/* Refused for another reason than was said would be wrong. */
 	if (call && m == REFUSED && read_refusal(done, arena, answer) != OK) {

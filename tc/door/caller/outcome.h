@@ -24,6 +24,7 @@
  *    type, is the output if it is valid JSON. Other bodies are ignored.
  *  - The refusal of a CALL that libcurl resent is unknown, because the first copy
  *    may have done the work.
+ *  - A 2xx that lacks a required receipt is unknown.
  *  - A refused CALL may say {"error": NAME, "message": TEXT}.
  *
  * Pure.
@@ -34,13 +35,14 @@
 #include "tc/door/caller/request.h"
 
 struct caller_answer {
-	int http;          /* its status; 0: there is no whole answer */
-	struct bytes why;  /* then: a sentence's end, "it was not reached" */
-	struct bytes type; /* Content-Type */
-	struct bytes body; /* as much as was kept */
-	bool cut;          /* of more */
-	bool compressed;   /* with Brotli or deflate */
-	bool resent;       /* an earlier copy of the request got no response */
+	int http;           /* its status; 0: there is no whole answer */
+	struct bytes why;   /* then: a sentence's end, "it was not reached" */
+	struct bytes type;  /* Content-Type */
+	struct bytes body;  /* as much as was kept */
+	bool cut;           /* of more */
+	bool compressed;    /* with Brotli or deflate */
+	bool resent;        /* an earlier copy of the request got no response */
+	bool lacks_receipt; /* although receipt_targets requires one */
 };
 
 /*

@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "tc/door/http/later.h"
+#include "tc/door/http/server/capacity.h"
 #include "tc/door/http/server/listen.h"
 #include "tc/door/http/server/stream.h"
 
@@ -28,18 +29,32 @@
 
 #define HEADERS_MAX 16384 /* memory of one connection, by the library */
 
+#define CONNECTIONS_DEFAULT 10000
+#define QUEUED_DEFAULT      64
+
+/* After a restart all clients connect at once, and a dropped SYN costs a second.
+ * With TLS, though, the backlog must drain within the packages' connect timeout of
+ * 2 s. Otherwise every handshake is made for a client that has already given up. */
+#define BACKLOG_PLAIN 4096
+#define BACKLOG_TLS   128
+
 void http_config_default(struct http_config *config)
 {
 	*config = (struct http_config){
 		.address = HTTP_ADDRESS_DEFAULT,
 		.version = "unknown",
-		.connections_max = 256,
 		.streams_max = 64,
 		.body_max = 1 << 20,
 		.request_ms = 30000,
 		.reply_ms = 30000,
 	};
 	http_rate_default(&config->rate);
+}
+
+size_t http_connections_wanted(const struct http_config *config)
+{
+	return config->connections_max ? config->connections_max
+				       : CONNECTIONS_DEFAULT;
 }
 
 /* ---- what the loop calls ---- */
@@ -123,6 +138,7 @@ static bool door_process(void *self, uint64_t now_ms)
 	read_on(d);
 	give_up(&d->asked, now_ms);
 	close_late_conns(d);
+	capacity_evict(d);
 	http_streams_tend(d);
 	run_library(d);
 	d->library_due_ms = UINT64_MAX;
@@ -155,6 +171,8 @@ static uint64_t door_deadline(const void *self)
 
 	if (!list_empty(&d->steps))
 		return 0;
+	if (capacity_deadline(d) < due)
+		due = capacity_deadline(d);
 	if (d->streams_due_ms < due)
 		due = d->streams_due_ms;
 	return d->library_due_ms < due ? d->library_due_ms : due;
@@ -267,6 +285,7 @@ static struct door_stats door_stats(const void *self)
 	struct door_stats stats = d->stats;
 
 	stats.streams_now = d->api.streams_now;
+	stats.connections_max = capacity_limit(d);
 	return stats;
 }
 
@@ -285,7 +304,7 @@ static void door_close(void *self)
 	(void)MHD_run(d->daemon);
 	MHD_stop_daemon(d->daemon);
 	stop_listening(d);
-	REQUIRE(list_empty(&d->there) && list_empty(&d->asked) &&
+	REQUIRE(d->stats.connections_now == 0 && list_empty(&d->asked) &&
 		list_empty(&d->steps) && list_empty(&d->streams));
 	http_calls_fini(d);
 	server_tls_free(d->tls);
@@ -344,6 +363,7 @@ static struct MHD_Daemon *start_library(struct http_door *d,
 {
 	/* The library's own time-out only counts silence; ours is first. */
 	unsigned silence_s = (unsigned)(config->request_ms / 1000 + 5);
+	unsigned sockets = (unsigned)(capacity_limit(d) + capacity_spare(d));
 	unsigned flags =
 		MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG;
 
@@ -354,7 +374,7 @@ static struct MHD_Daemon *start_library(struct http_door *d,
 		MHD_OPTION_URI_LOG_CALLBACK, http_on_target, d,
 		MHD_OPTION_NOTIFY_COMPLETED, http_on_completed, d,
 		MHD_OPTION_NOTIFY_CONNECTION, http_on_connection, d,
-		MHD_OPTION_CONNECTION_LIMIT, config->connections_max,
+		MHD_OPTION_CONNECTION_LIMIT, sockets,
 		MHD_OPTION_CONNECTION_TIMEOUT, silence_s,
 		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HEADERS_MAX,
 		MHD_OPTION_STRICT_FOR_CLIENT, 1,
@@ -364,11 +384,25 @@ static struct MHD_Daemon *start_library(struct http_door *d,
 }
 
 /* Half of the connections are for who only wants to ask something. */
-static size_t streams_max(const struct http_config *config)
+static size_t streams_max(const struct http_door *d,
+			  const struct http_config *config)
 {
-	size_t half = config->connections_max / 2;
+	size_t half = capacity_limit(d) / 2;
 
 	return config->streams_max < half ? config->streams_max : half;
+}
+
+/* A row's holder needs a connection to go on. It may also need a thread: each
+ * queued request of the Python package's asyncio interface blocks one of 256.
+ * So the default does not follow the number of connections. */
+static uint32_t queued_max(const struct http_door *d,
+			   const struct http_config *config)
+{
+	uint32_t quarter = (uint32_t)(capacity_limit(d) / 4);
+
+	return config->connections_max || quarter < QUEUED_DEFAULT
+		       ? quarter
+		       : QUEUED_DEFAULT;
 }
 
 static struct http_door *door_new(const struct mem *mem,
@@ -384,6 +418,7 @@ static struct http_door *door_new(const struct mem *mem,
 	d->port = port;
 	d->request_ms = config->request_ms ? config->request_ms : 1;
 	d->reply_ms = config->reply_ms;
+	d->connections_max = http_connections_wanted(config);
 	d->listen_fd = -1;
 	d->behind_proxy = config->behind_proxy;
 	if (version.len > sizeof d->version - 1)
@@ -395,17 +430,16 @@ static struct http_door *door_new(const struct mem *mem,
 				    .body_max = config->body_max,
 				    .began_ms = http_now_ms(d),
 				    .names = bytes_of(config->names),
-				    .streams_max = streams_max(config) };
-	/* A row's holder needs a connection to end, also where TLS lets its address have only half. */
-	d->api.queued_max = config->connections_max / 4;
+				    .streams_max = streams_max(d, config) };
+	d->api.queued_max = queued_max(d, config);
 	d->api.agents_must_sign = config->agents_must_sign;
 	d->api.base_path = bytes_of(config->base_path);
 	d->api.oidc = config->oidc;
 	http_news_init(&d->news, mem);
 	d->streams_due_ms = UINT64_MAX;
-	d->one_max = (config->connections_max + 1) / 2;
 	list_init(&d->conns);
-	list_init(&d->there);
+	list_init(&d->evictable);
+	list_init(&d->strangers);
 	list_init(&d->asked);
 	list_init(&d->steps);
 	list_init(&d->streams);
@@ -470,9 +504,10 @@ int http_open(struct door *out, const struct mem *mem,
 	if (rc == OK && has_tls(config))
 		rc = server_tls_new(&d->tls, mem, &config->tls, error);
 	if (rc == OK)
-		rc = http_listen(config->address,
-				 d->tls || config->behind_proxy, &d->listen_fd,
-				 d->address, sizeof d->address, error);
+		rc = http_listen(
+			config->address, d->tls || config->behind_proxy,
+			d->tls ? BACKLOG_TLS : BACKLOG_PLAIN, &d->listen_fd,
+			d->address, sizeof d->address, error);
 	if (rc == OK)
 		rc = open_library(d, config, error);
 	if (rc != OK) {

@@ -25,6 +25,7 @@
  *  - A stream of events (http/stream.h) has no end of its own; who does not
  *    take what it says in time is cut off like anybody else.
  *  - Who asks too much is told 429 and when to come again (http/rate.h).
+ *  - At the limit on connections, idle ones give way (server/capacity.h).
  *  - A body has a Content-Length or is chunked, and never exceeds body_max.
  */
 
@@ -46,7 +47,7 @@ struct http_config {
 	struct server_tls_config tls;
 	struct http_rate_config rate; /* of one address */
 	const char *version;          /* of the program; in /api/v1/stats */
-	unsigned connections_max;
+	unsigned connections_max;     /* 0: the default */
 	unsigned streams_max; /* clients that listen; at most half of them */
 	size_t body_max;      /* bytes of a request's body */
 	uint64_t request_ms;  /* for a request to arrive, an answer to leave */
@@ -55,6 +56,8 @@ struct http_config {
 
 /* Sensible values for everything. */
 void http_config_default(struct http_config *config);
+/* .connections_max, or its default. */
+size_t http_connections_wanted(const struct http_config *config);
 
 /*
  * Listen, and fill in *out (see door.h). `port` and `mem` must outlive it; the

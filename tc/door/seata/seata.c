@@ -137,6 +137,7 @@ static int seata_new(struct seata **out, const struct mem *mem,
 	struct seata *d = mem_alloc(mem, sizeof *d);
 	const struct stream_options options = {
 		.connections_max = config->connections_max,
+		.budget = port->budget,
 		.input_max = config->frame_max,
 		.output_max = config->output_max,
 	};

@@ -233,6 +233,8 @@ int jws_verify(struct arena *arena, struct bytes token, struct bytes key_set,
 	input = (struct bytes){ token.data, parts[0].len + 1 + parts[1].len };
 	signature = decode_base64url(arena, parts[2]);
 	key_id = jose_text(arena, header, "kid");
+	if (!jose_is_object(key_set))
+		return E_DENIED;
 	keys = jose_member(arena, key_set, BYTES("keys"));
 	if (signature.len == 0 || keys.len == 0)
 		return E_DENIED;

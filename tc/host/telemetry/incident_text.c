@@ -44,6 +44,8 @@ static const struct cause_words {
 	[CAUSE_HASHED_KEYS] = { "hashed_lock_keys", NULL,
 				"sends lock keys that protect no row",
 				"send lock keys that protect no row", "" },
+	[CAUSE_DRAIN] = { "drain", NULL, "pauses global transactions",
+			  "pause global transactions", "in" },
 };
 
 /* An open incident without transactions is about to be resolved. */
@@ -135,6 +137,8 @@ static void put_incident_summary(struct buf *out,
 	put_grouped(out, n);
 	if (incident->kind == CAUSE_ORPHANED)
 		buf_printf(out, " branch%s", n == 1 ? "" : "es");
+	else if (incident->kind == CAUSE_DRAIN)
+		buf_put_text(out, " drain");
 	else if (!cause_counts_transactions(incident->kind))
 		buf_printf(out, " agent%s", n == 1 ? "" : "s");
 	else

@@ -1,9 +1,11 @@
 #include "tc/host/telemetry/incidents.h"
 
 #include "base/credential.h"
+#include "base/wire/orphan.h"
 #include "tc/host/telemetry/incident_row.h"
 #include "tc/host/telemetry/incident_text.h"
 
+#include <inttypes.h>
 #include <sodium.h>
 #include <stdlib.h>
 
@@ -232,6 +234,11 @@ static void count_orphan(void *ctx, struct orphaned_view orphan)
 				    CAUSE_ORPHANED, orphan.resource),
 		.kind = CAUSE_ORPHANED,
 		.resource = orphan.resource,
+		.error =
+			bytes_equal(bytes_of(orphan.reason),
+				    BYTES(ORPHAN_HALF_RESTORED))
+				? BYTES("a transaction is half-restored: it committed, but the database has only a part of it")
+				: BYTES(""),
 		.since_wall_ms = orphan.since_wall_ms,
 		.gtx = orphan.branch,
 	};
@@ -261,6 +268,38 @@ static bool count_failing_agent(void *ctx, const struct agent_view *agent)
 			  v.since_wall_ms + core_late_after_ms(core);
 	count_cause(all, &v);
 	return true;
+}
+
+static void count_drain(void *ctx, const struct drain_view *drain)
+{
+	struct incidents *all = ctx;
+	const struct core *core = all->port->core(all->port->ctx);
+	const uint64_t wall_ms = incidents_wall_ms(all);
+	struct cause_view v = {
+		.id = core_cause_id(core, CAUSE_DRAIN, drain->resource),
+		.kind = CAUSE_DRAIN,
+		.resource = drain->resource,
+		.since_wall_ms =
+			wall_ms > drain->age_ms ? wall_ms - drain->age_ms : 0,
+		.young = drain->age_ms <= core_late_after_ms(core),
+		.gtx = 1, /* it counts as one transaction would */
+	};
+	struct buf error;
+
+	buf_init(&error, all->mem);
+	buf_put_text(
+		&error,
+		"new global transactions fail until \"treaty at drain\" ends");
+	if (drain->role.len > 0)
+		buf_printf(&error,
+			   ": process %.*s, role %.*s, backend pid %" PRIu64,
+			   (int)drain->process.len,
+			   (const char *)drain->process.data,
+			   (int)drain->role.len, (const char *)drain->role.data,
+			   drain->pid);
+	v.error = buf_bytes(&error);
+	count_cause(all, &v);
+	buf_fini(&error);
 }
 
 /* ---- the end of a scan ---- */
@@ -431,6 +470,7 @@ static void finish_scan(struct incidents *all)
 	size_t n;
 
 	(void)core_orphaned(core, now_ms, count_orphan, all);
+	core_drains(core, now_ms, count_drain, all);
 	all->port->agents(all->port->ctx, count_failing_agent, all);
 	n = all->n_tracked;
 	all->n_tracked = 0;

@@ -441,7 +441,9 @@ static const struct {
 /* The last one is only there for those who use it. */
 static size_t doors_used(const struct metrics_facts *f)
 {
-	return ARRAY_LEN(doors) - (f->doors[DOOR_SEATA].accepted == 0);
+	const struct door_stats *seata = &f->doors[DOOR_SEATA];
+
+	return ARRAY_LEN(doors) - (seata->accepted + seata->refused == 0);
 }
 
 static void put_door(struct writer *w, const struct metrics_facts *f,
@@ -479,6 +481,14 @@ static void put_doors(struct writer *w, const struct metrics_facts *f)
 	     "Responses and messages sent, by listener.");
 	DOOR("treaty_door_malformed_total", malformed,
 	     "Malformed requests and messages, by listener.");
+	gauge(w, "treaty_http_connections_max",
+	      f->doors[DOOR_HTTP].connections_max,
+	      "The limit in force: http_connections_max, or less if open files are short.");
+	counter(w, "treaty_http_evicted_total", f->doors[DOOR_HTTP].evicted,
+		"Connections closed between two requests, to stay within http_connections_max.");
+	counter(w, "treaty_http_overloaded_total",
+		f->doors[DOOR_HTTP].overloaded,
+		"Requests refused at http_connections_max because no connection was idle.");
 	gauge(w, "treaty_http_streams", f->doors[DOOR_HTTP].streams_now,
 	      "Open event streams.");
 	counter(w, "treaty_http_limited_total", f->doors[DOOR_HTTP].limited,

@@ -155,6 +155,46 @@ static void test_committed_rows_count_as_locked_until_phase_two(void **state)
 	assert_int_equal(count_unwatched(d), 0);
 }
 
+static void note_age(void *age_ms, const struct drain_view *drain)
+{
+	*(uint64_t *)age_ms = drain->age_ms;
+}
+
+/* Sends this part of a report, and returns the drain's age a second later; 0 without a drain. */
+static uint64_t drain_age_after(struct desk *d, struct bytes part)
+{
+	const struct request rq = { .type = RQ_WAITERS,
+				    .peer = 1,
+				    .resource = BYTES("R"),
+				    .application_data = BYTES("\0\0\0\0"),
+				    .input = part,
+				    .timeout_ms = VALID_MS };
+	uint64_t age_ms = 0;
+
+	assert_int_equal(desk_reply(d, desk_ask(d, rq))->err, OK);
+	desk_pass(d, 1000);
+	core_drains(d->core, d->now_ms, note_age, &age_ms);
+	return age_ms;
+}
+
+static void test_a_drain_outlives_older_agents_reports_until_it_expires(
+	void **state)
+{
+	const struct bytes ageless = BYTES("a\0\0\0\0\0");
+	struct desk *d = *state;
+
+	assert_int_equal(drain_age_after(d, ageless), 1000);
+	assert_int_equal(drain_age_after(d, ageless), 2000);
+	assert_int_equal(drain_age_after(d, BYTES("")), 3000);
+	assert_int_equal(drain_age_after(d, BYTES("\0cut off")), 4000);
+	desk_pass(d, VALID_MS);
+	assert_int_equal(drain_age_after(d, BYTES("")), 0);
+	assert_int_equal(drain_age_after(d, BYTES("b\0"
+						  "500\0app\0\0\0")),
+			 1500);
+	assert_int_equal(drain_age_after(d, BYTES("\0\0\0\0\0")), 0);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -164,6 +204,7 @@ int main(void)
 		TEST(test_a_malformed_report_changes_nothing),
 		TEST(test_overtaken_and_reset_totals_count_no_wait_twice),
 		TEST(test_committed_rows_count_as_locked_until_phase_two),
+		TEST(test_a_drain_outlives_older_agents_reports_until_it_expires),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -157,6 +157,66 @@ static void test_an_operators_commit_is_refused(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_BEGIN);
 }
 
+static void report_call(uint64_t key, enum branch_status status)
+{
+	const struct request rq = { .type = RQ_WORK,
+				    .xid = xid,
+				    .client_key = key,
+				    .resource = BYTES("wallet PUT /pay"),
+				    .report = status,
+				    .sent_once = true,
+				    .needs_receipt = true };
+
+	assert_int_equal(desk_reply(d, desk_ask(d, rq))->err, OK);
+}
+
+static uint64_t present(uint64_t one, uint64_t other)
+{
+	struct buf keys;
+	uint64_t commit;
+
+	buf_init(&keys, &mem_heap);
+	buf_put_u64(&keys, one);
+	buf_put_u64(&keys, other);
+	commit = desk_ask(d, (struct request){ .type = RQ_COMMIT,
+					       .xid = xid,
+					       .receipts = buf_bytes(&keys) });
+	buf_fini(&keys);
+	return commit;
+}
+
+static void test_a_waiting_commit_keeps_its_receipts(void **state)
+{
+	uint64_t commit;
+
+	(void)state;
+	report_call(5, BRANCH_REGISTERED);
+	report_call(6, BRANCH_REGISTERED);
+	report_call(6, BRANCH_RDONLY);
+	commit = present(9, 5);
+	assert_null(desk_find_reply(d, commit));
+	assert_int_equal(report_work(1, BRANCH_PHASE_ONE_DONE), OK);
+	assert_int_equal(desk_reply(d, commit)->status, GTX_ASYNC_COMMITTING);
+}
+
+static void test_a_missing_receipt_rolls_back_after_a_restart(void **state)
+{
+	(void)state;
+	report_call(5, BRANCH_REGISTERED);
+	report_call(6, BRANCH_REGISTERED);
+	assert_int_equal(desk_crash(d), OK);
+	assert_rolled_back(present(5, 5),
+			   "a call to wallet PUT /pay left work");
+	assert_true(desk_said(d, "wallet PUT /pay"));
+}
+
+static void test_a_receipt_does_not_cover_a_failure(void **state)
+{
+	(void)state;
+	report_call(5, BRANCH_PHASE_ONE_FAILED);
+	assert_rolled_back(present(5, 6), "wallet PUT /pay lost work");
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -169,6 +229,9 @@ int main(void)
 		T(test_failed_work_rolls_back_at_once),
 		T(test_a_rollback_ends_the_wait),
 		T(test_an_operators_commit_is_refused),
+		T(test_a_waiting_commit_keeps_its_receipts),
+		T(test_a_missing_receipt_rolls_back_after_a_restart),
+		T(test_a_receipt_does_not_cover_a_failure),
 	};
 
 	return cmocka_run_group_tests_name("core work", tests, NULL, NULL);

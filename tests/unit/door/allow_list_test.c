@@ -556,6 +556,33 @@ static void test_without_memory_there_is_no_list(void **state)
 	}
 }
 
+static void test_receipt_targets_that_select_nothing_are_refused(void **state)
+{
+	static const char *const wrong[] = { "http://a/,http://b/",
+					     "http://a/, http://b/",
+					     "net:10.0.0.0/8" };
+
+	(void)state;
+	for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+		struct allow_list *list;
+		struct flaky f;
+		struct buf why;
+
+		flaky_init(&f, 1000);
+		buf_init(&why, &f.mem);
+		assert_int_equal(allow_list_new(&list, &f.mem,
+						BYTES("http://a http://b"),
+						&why),
+				 OK);
+		assert_int_equal(allow_list_require_receipts(
+					 list, bytes_of(wrong[i]), &why),
+				 E_INVALID);
+		allow_list_free(list);
+		buf_fini(&why);
+		assert_int_equal(f.live, 0);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -578,6 +605,8 @@ int main(void)
 		cmocka_unit_test(test_there_is_a_limit_of_entries),
 		cmocka_unit_test(test_each_url_of_a_participant_is_asked_about),
 		cmocka_unit_test(test_without_memory_there_is_no_list),
+		cmocka_unit_test(
+			test_receipt_targets_that_select_nothing_are_refused),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

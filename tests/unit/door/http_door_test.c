@@ -1,4 +1,5 @@
 #include "base/json.h"
+#include "tc/door/budget.h"
 #include "tests/fakes/http_line.h"
 
 #include <stdio.h>
@@ -500,25 +501,102 @@ static void test_a_header_that_never_ends_is_refused(void **state)
 	close(fd);
 }
 
-static void test_connections_have_a_limit_and_come_back(void **state)
+static bool is_closed(int fd)
 {
-	int fds[12];
-	size_t served = 0;
+	bool end;
+
+	(void)heard(fd, &end);
+	return end;
+}
+
+/* Eight connections, each with one request, in the order of the array. */
+static void fill_to_the_limit(int fds[8])
+{
+	for (size_t i = 0; i < 8; i++) {
+		fds[i] = dial();
+		(void)ask(fds[i], get_health);
+	}
+}
+
+static void close_all(const int *fds, size_t n)
+{
+	for (size_t i = 0; i < n; i++)
+		close(fds[i]);
+}
+
+static void test_the_longest_idle_connection_gives_way(void **state)
+{
+	int fds[9];
 
 	(void)state;
-	for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
-		fds[i] = dial();
-		if (begins(ask(fds[i], get_health), "HTTP/1.1 200 "))
-			served++;
-	}
-	assert_int_equal(served, 8);
-	assert_true(door.stats(door.self).connections_now <= 8);
+	fill_to_the_limit(fds);
+	say(fds[0], post_retry);
+	(void)ask(fds[1], get_health);
+	world.now_ms += 1000;
+	/* This request is still unread when the new connection is accepted. */
+	assert_true(send(fds[2], get_health, strlen(get_health), 0) > 0);
+	fds[8] = dial();
+	assert_true(begins(ask(fds[8], get_health), "HTTP/1.1 200 "));
+	assert_true(begins(heard(fds[2], NULL), "HTTP/1.1 200 "));
 	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
-		close(fds[i]);
+		assert_int_equal(is_closed(fds[i]), i == 3);
+	assert_int_equal(door.stats(door.self).evicted, 1);
+	close_all(fds, ARRAY_LEN(fds));
+}
+
+static void test_a_connection_in_use_ends_only_with_notice(void **state)
+{
+	const char *text;
+	int fds[9];
+
+	(void)state;
+	fill_to_the_limit(fds);
+	world.now_ms += 999;
+	fds[8] = dial();
+	text = ask(fds[8], get_health);
+	assert_true(begins(text, "HTTP/1.1 200 "));
+	assert_non_null(strstr(text, "Connection: close\r\n"));
+	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+		assert_int_equal(is_closed(fds[i]), i == 8);
+	close_all(fds, ARRAY_LEN(fds));
+}
+
+static void test_connections_that_never_ask_give_way(void **state)
+{
+	int fds[10];
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+		fds[i] = dial();
 	turn();
-	fds[0] = dial();
-	assert_true(begins(ask(fds[0], get_health), "HTTP/1.1 200 "));
-	close(fds[0]);
+	world.now_ms += 1000;
+	assert_int_equal(door.deadline(door.self), world.now_ms);
+	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+		assert_int_equal(is_closed(fds[i]), i < 2);
+	close_all(fds, ARRAY_LEN(fds));
+}
+
+static void test_the_hot_row_queue_grows_only_with_the_setting(void **state)
+{
+	static const unsigned sizes[][2] = { { 0, 64 },
+					     { 256, 64 },
+					     { 4096, 1024 } };
+	struct http_config config = small_config();
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(sizes); i++) {
+		int fd;
+
+		door.close(door.self);
+		config.connections_max = sizes[i][0];
+		open_door(&config);
+		fd = dial();
+		say(fd,
+		    "POST /api/v1/transactions/12/queue HTTP/1.1\r\n" HOST JSON
+		    "Content-Length: 22\r\n\r\n{\"rows\":[\"t/1@h:1:2\"]}");
+		assert_int_equal(world.request.queue.waiting_max, sizes[i][1]);
+		close(fd);
+	}
 }
 
 /* As the loop does it: only when there is something, or it is time. */
@@ -542,7 +620,7 @@ static void loop_until_quiet(void)
  * not any more. */
 static void test_a_full_door_takes_new_ones_as_soon_as_some_left(void **state)
 {
-	int fds[12], fd;
+	int fds[12 + HTTP_SPARE_CONNECTIONS], fd;
 	char text[100] = { 0 };
 
 	(void)state;
@@ -757,7 +835,10 @@ int main(void)
 		DOOR_TEST(test_an_oversized_body_is_refused_before_it_comes),
 		DOOR_TEST(test_garbage_is_answered_or_cut_off_and_harms_nobody),
 		DOOR_TEST(test_a_header_that_never_ends_is_refused),
-		DOOR_TEST(test_connections_have_a_limit_and_come_back),
+		DOOR_TEST(test_the_longest_idle_connection_gives_way),
+		DOOR_TEST(test_a_connection_in_use_ends_only_with_notice),
+		DOOR_TEST(test_connections_that_never_ask_give_way),
+		DOOR_TEST(test_the_hot_row_queue_grows_only_with_the_setting),
 		DOOR_TEST(test_a_full_door_takes_new_ones_as_soon_as_some_left),
 		DOOR_TEST(test_draining_takes_nobody_new_but_ends_what_it_has),
 		DOOR_TEST(test_closing_tells_who_waits_that_it_is_not_known),

@@ -153,6 +153,7 @@ static void test_what_is_around_a_value_is_no_part_of_it(void **state)
 	static const char *const lines[] = {
 		"data_dir = /srv/t/data\n",
 		"data_dir=/srv/t/data\r\n",
+		"# the shop\rdata_dir = /srv/t/data\r",
 		"data_dir = /srv/t/data  # on the fast disk\n",
 		"data_dir = /srv/t/data\t; on the fast disk\n",
 		"data_dir = \"/srv/t/data\"\n",

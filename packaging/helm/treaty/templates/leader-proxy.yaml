@@ -5,7 +5,8 @@ and many clients drop their token on a redirect. HAProxy finds the leader by /re
 */}}
 {{- define "treaty.haproxy" -}}
 global
-  maxconn 4096
+  # Above treatyd's default limit, because HAProxy would let further clients wait in silence.
+  maxconn 12000
 
 resolvers cluster
   parse-resolv-conf

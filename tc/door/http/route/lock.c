@@ -101,6 +101,8 @@ static void put_lock(struct page *page, const struct lock_view *lock)
 	json_number(j, "age_ms", lock->age_ms);
 	json_number(j, "waiters", lock->n_waiters);
 	json_bool(j, "shared", lock->shared);
+	if (lock->captured)
+		json_bool(j, "captured", true);
 	if (look_up(page, lock->gtx, &page->holder)) {
 		json_text(j, "name", page->holder.name);
 		json_text_or_null(j, "business_key", page->holder.business_key);
@@ -158,6 +160,8 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 			     .coordinator = port->coordinator,
 			     .question = &q,
 			     .port = port };
+	const size_t orphaned =
+		core_orphaned(page.core, port->now_ms(port->ctx), NULL, NULL);
 	struct json j;
 
 	(void)request;
@@ -172,6 +176,8 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 			 port->now_ms(port->ctx), each_lock, &page);
 	json_end(&j);
 	put_next(&page, call->arena);
+	if (orphaned > 0)
+		json_number(&j, "orphaned", orphaned);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }
@@ -238,6 +244,13 @@ static bool each_session(void *ctx, const struct database_wait_view *wait)
 	json_masked(j, "resource", wait->resource);
 	view_database(j, core_database(page->core, wait->resource));
 	json_text(j, "table", wait->table);
+	if (wait->key.len > 0) {
+		buf_clear(&page->text);
+		view_lock_key(&page->text, wait->key);
+		if (buf_error(&page->text) != OK)
+			j->out->error = E_NOMEM;
+		json_text(j, "key", buf_bytes(&page->text));
+	}
 	json_number(j, "waited_ms", wait->waited_ms);
 	json_end(j);
 	return true;

@@ -78,6 +78,30 @@ enum http_verdict http_ready(const struct http_api *api, struct http_call *call,
 	return http_health(api, call, answer, request);
 }
 
+struct drain_list {
+	struct json *j;
+	const struct core *core;
+	size_t n;
+};
+
+static void put_drain(void *ctx, const struct drain_view *v)
+{
+	struct drain_list *list = ctx;
+
+	if (list->n++ == 0)
+		json_array(list->j, "drains");
+	json_object(list->j, NULL);
+	json_masked(list->j, "resource", v->resource);
+	view_database(list->j, core_database(list->core, v->resource));
+	json_number(list->j, "age_ms", v->age_ms);
+	if (v->role.len > 0) {
+		json_text(list->j, "role", v->role);
+		json_number(list->j, "pid", v->pid);
+		json_text(list->j, "process", v->process);
+	}
+	json_end(list->j);
+}
+
 enum http_verdict http_stats(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
@@ -87,6 +111,7 @@ enum http_verdict http_stats(const struct http_api *api, struct http_call *call,
 	struct store_stats store = store_stats(port->store(port->ctx));
 	struct door_stats caller = port->door_stats(port->ctx, DOOR_CALLER);
 	struct json j = http_answer_json(answer, 200);
+	struct drain_list drains = { &j, port->core(port->ctx), 0 };
 
 	(void)call;
 	(void)request;
@@ -100,6 +125,9 @@ enum http_verdict http_stats(const struct http_api *api, struct http_call *call,
 	view_caller_stats(&j, "caller", &caller);
 	json_bool(&j, "held", core_hold(port->core(port->ctx)).on);
 	json_bool(&j, "group", port->group != NULL);
+	core_drains(drains.core, port->now_ms(port->ctx), put_drain, &drains);
+	if (drains.n > 0)
+		json_end(&j);
 	if (port->registry)
 		port->registry(port->ctx, &j);
 	json_end(&j);
@@ -165,6 +193,8 @@ static void put_orphaned(void *ctx, struct orphaned_view v)
 	}
 	json_text(list->j, "mode", v.captured.len ? BYTES("AT") : BYTES("XA"));
 	json_masked(list->j, "resource", v.resource);
+	if (v.reason)
+		json_text(list->j, "reason", bytes_of(v.reason));
 	json_number(list->j, "age_ms",
 		    wall_ms > v.since_wall_ms ? wall_ms - v.since_wall_ms : 0);
 	json_end(list->j);

@@ -1,5 +1,6 @@
 #include "tc/door/http/route/show.h"
 
+#include "base/credential.h"
 #include "tc/door/http/archive.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/route/agent.h"
@@ -129,6 +130,41 @@ static int show_finished(const struct http_api *api, struct http_call *call,
 		rc = OK;
 	}
 	return rc == OK ? parts.rc : rc;
+}
+
+struct own_orphans {
+	struct json *json;
+	const struct core *core;
+	struct bytes xid;
+	size_t n;
+};
+
+static void put_own_orphan(void *ctx, struct orphaned_view v)
+{
+	struct own_orphans *own = ctx;
+
+	if (!bytes_equal(v.captured, own->xid))
+		return;
+	if (own->n++ == 0)
+		json_array(own->json, "orphaned");
+	json_object(own->json, NULL);
+	json_masked(own->json, "resource", v.resource);
+	view_database(own->json, core_database(own->core, v.resource));
+	if (v.reason)
+		json_text(own->json, "reason", bytes_of(v.reason));
+	json_end(own->json);
+}
+
+/* The databases in which its captured rows are still locked, whatever its status says. */
+static void show_orphans(const struct door_port *port, struct bytes xid,
+			 struct json *j)
+{
+	struct own_orphans own = { j, port->core(port->ctx), xid, 0 };
+
+	(void)core_orphaned(own.core, port->now_ms(port->ctx), put_own_orphan,
+			    &own);
+	if (own.n > 0)
+		json_end(j);
 }
 
 /* ---- its course ---- */
@@ -263,8 +299,10 @@ enum http_verdict http_show_kind(const struct http_api *api,
 		say_unknown(api, call, answer, kind);
 		return HTTP_ANSWERED;
 	}
-	if (rc == OK)
+	if (rc == OK) {
+		show_orphans(api->port, call->xid, &j);
 		rc = show_history(api, call, &j, &course);
+	}
 	json_end(&j);
 	if (rc == E_NOMEM)
 		return http_no_memory(answer);

@@ -16,7 +16,7 @@
  *                                     "timeout_ms","ordered"}, Idempotency-Key
  *   POST …/{}/branches/{}/report     {"status","data"}
  *   POST …/{}/work                   {"key","status","resource"}
- *   POST …/{}/commit                 {"wait_ms","why"}
+ *   POST …/{}/commit                 {"wait_ms","why","receipts"}
  *   POST …/{}/rollback               {"wait_ms","why"}
  *
  * The last two are an operator's if they have a reason, a revision, or
@@ -140,6 +140,53 @@ enum http_verdict http_report(const struct http_api *api,
 
 /* ---- open work (tc/core/decide.h) ---- */
 
+#define CALL_KEY_PREFIX "tx-call."
+#define CALL_KEY_LEN    (sizeof CALL_KEY_PREFIX - 1 + 16)
+#define RECEIPTS_MAX    256
+
+/* The form of the key tells, because an older treatyd would refuse a new member. */
+static bool is_call_key(struct bytes key)
+{
+	return key.len == CALL_KEY_LEN &&
+	       memcmp(key.data, CALL_KEY_PREFIX, sizeof CALL_KEY_PREFIX - 1) ==
+		       0;
+}
+
+static uint64_t work_key(struct bytes key)
+{
+	return hash_bytes(1, key) | 1;
+}
+
+static bool read_receipts(struct http_call *call, struct http_answer *answer,
+			  struct bytes list, struct request *request)
+{
+	struct bytes none, value;
+	struct json_walk walk;
+	struct buf keys, key;
+
+	if (request->type != RQ_COMMIT)
+		return body_refuse(call, answer, NULL, "receipts",
+				   "omitted: only a commit presents them");
+	buf_init(&keys, &call->arena->as_mem);
+	json_walk_init(&walk, list);
+	while (json_walk(&walk, &none, &value)) {
+		buf_init(&key, &call->arena->as_mem);
+		if (json_type(value) == JSON_TEXT)
+			json_get_text(&key, value);
+		buf_put_u64(&keys, work_key(buf_bytes(&key)));
+		if (buf_error(&key) != OK || buf_error(&keys) != OK) {
+			(void)http_no_memory(answer);
+			return false;
+		}
+		if (!is_call_key(buf_bytes(&key)))
+			return body_refuse(
+				call, answer, NULL, "receipts",
+				"a list of the keys in TX-Receipt headers, such as \"tx-call.0123456789abcdef\"");
+	}
+	request->receipts = buf_bytes(&keys);
+	return true;
+}
+
 struct work_body {
 	struct bytes key, status, resource;
 };
@@ -169,7 +216,8 @@ enum http_verdict http_work(const struct http_api *api, struct http_call *call,
 	request->mode = MODE_AT;
 	request->sent_once = true;
 	request->resource = body.resource;
-	request->client_key = hash_bytes(1, body.key) | 1;
+	request->client_key = work_key(body.key);
+	request->needs_receipt = is_call_key(body.key);
 	for (size_t i = 0; i < ARRAY_LEN(statuses); i++) {
 		request->report = statuses[i].status;
 		if (bytes_equal(body.status, bytes_of(statuses[i].name)))
@@ -185,7 +233,7 @@ enum http_verdict http_work(const struct http_api *api, struct http_call *call,
 
 struct decision {
 	uint64_t wait_ms;
-	struct bytes why, reason, revision;
+	struct bytes why, reason, revision, receipts;
 };
 
 static const struct field decision_members[] = {
@@ -193,6 +241,7 @@ static const struct field decision_members[] = {
 	FIELD(struct decision, why, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct decision, reason, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct decision, revision, FIELD_TEXT, false, REVISION_MAX),
+	FIELD(struct decision, receipts, FIELD_LIST, false, RECEIPTS_MAX),
 };
 
 /* By force, whoever began it. */
@@ -232,7 +281,9 @@ static enum http_verdict decide(const struct http_api *api,
 	if (!http_about(api, call, answer, type, request) ||
 	    !order_query(call, answer, &dry_run) ||
 	    !body_read(call, answer, decision_members,
-		       ARRAY_LEN(decision_members), &d))
+		       ARRAY_LEN(decision_members), &d) ||
+	    (d.receipts.len > 0 &&
+	     !read_receipts(call, answer, d.receipts, request)))
 		return HTTP_ANSWERED;
 	if (dry_run || d.reason.len > 0 || d.revision.data)
 		return order_decision(call, answer, &d, request);

@@ -7,8 +7,6 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#define BACKLOG 128
-
 struct place {
 	int family;
 	struct in_addr v4;
@@ -78,7 +76,7 @@ static int bind_place(int fd, const struct place *p)
 	return bind(fd, (struct sockaddr *)&v6, sizeof v6);
 }
 
-static int open_socket(const struct place *p)
+static int open_socket(const struct place *p, int backlog)
 {
 	int fd = socket(p->family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC,
 			0);
@@ -87,7 +85,7 @@ static int open_socket(const struct place *p)
 	if (fd < 0)
 		return -1;
 	if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
-	    bind_place(fd, p) == 0 && listen(fd, BACKLOG) == 0)
+	    bind_place(fd, p) == 0 && listen(fd, backlog) == 0)
 		return fd;
 	on = errno;
 	(void)close(fd);
@@ -148,8 +146,8 @@ int http_listen_check(const char *address, struct buf *error)
 	return find_place(address, &place, error);
 }
 
-int http_listen(const char *address, bool open, int *fd, char *name,
-		size_t name_size, struct buf *error)
+int http_listen(const char *address, bool open, int backlog, int *fd,
+		char *name, size_t name_size, struct buf *error)
 {
 	struct place place = { .family = AF_INET };
 	int s, rc = find_place(address, &place, error);
@@ -164,7 +162,7 @@ int http_listen(const char *address, bool open, int *fd, char *name,
 			address);
 		return E_DENIED;
 	}
-	s = open_socket(&place);
+	s = open_socket(&place, backlog);
 	if (s < 0 || bound_port(s, place.family, &place.port) != OK ||
 	    put_name(&place, name, name_size) != OK) {
 		buf_printf(error,

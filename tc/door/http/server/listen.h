@@ -27,7 +27,7 @@ MUST_CHECK int http_listen_check(const char *address, struct buf *error);
  * E_DENIED    an address that other machines could reach
  * E_IO        in use, not allowed, …; *error says
  */
-MUST_CHECK int http_listen(const char *address, bool open, int *fd, char *name,
-			   size_t name_size, struct buf *error);
+MUST_CHECK int http_listen(const char *address, bool open, int backlog, int *fd,
+			   char *name, size_t name_size, struct buf *error);
 
 #endif

@@ -2,8 +2,10 @@
 
 #include "base/log.h"
 #include "base/utf8.h"
+#include "tc/door/budget.h"
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/later.h"
+#include "tc/door/http/server/capacity.h"
 #include "tc/door/http/server/headers.h"
 #include "tc/door/http/server/stream.h"
 
@@ -36,18 +38,49 @@ static void take_certs(struct http_door *d, struct conn *c,
 		c->certs = server_tls_begin(d->tls, info->tls_session);
 }
 
-/* Nobody may take all places just by holding them. */
+/* One address may hold half of the connections without credentials. Those with
+ * credentials do not count, because a load balancer has only one address. */
 static bool has_enough(const struct http_door *d,
 		       const struct http_client *client)
 {
-	size_t n = 0;
+	size_t n = 0, half = (capacity_limit(d) + 1) / 2;
 
-	LIST_EACH(node, &d->there) {
-		const struct conn *c = CONTAINER_OF(node, struct conn, there);
+	if (d->n_strangers < half)
+		return false;
+	LIST_EACH(node, &d->strangers) {
+		const struct conn *c =
+			CONTAINER_OF(node, struct conn, stranger);
 
 		n += strcmp(c->client.text, client->text) == 0;
 	}
-	return n >= d->one_max;
+	return n >= half;
+}
+
+/* False if it was none. */
+static bool remove_stranger(struct http_door *d, struct conn *c)
+{
+	if (list_empty(&c->stranger))
+		return false;
+	list_remove(&c->stranger);
+	d->n_strangers--;
+	return true;
+}
+
+static void note_rate_limited(struct http_door *d, struct bytes address,
+			      const char *setting)
+{
+	d->stats.limited++;
+	if (http_warning_is_due(d, &d->quiet_until_ms.limited))
+		LOG_WARN(
+			"an address exceeds its rate limit; raise the setting if many clients share it",
+			LOG_B("client", address), LOG_S("setting", setting));
+}
+
+static void set_connections_now(struct http_door *d, size_t n)
+{
+	d->stats.connections_now = n;
+	if (d->port->budget)
+		d->port->budget->http_now = n;
 }
 
 /* A handshake is dear; a plain connection costs nothing until it asks, and
@@ -60,17 +93,26 @@ enum MHD_Result http_on_knock(void *ctx, const struct sockaddr *address,
 	uint64_t wait_ms;
 
 	(void)len;
+	if (!capacity_accepts(d)) {
+		d->stats.refused++;
+		return MHD_NO;
+	}
 	if (!d->tls || d->behind_proxy)
 		return MHD_YES;
 	http_client_of(&client, address);
 	if (has_enough(d, &client)) {
 		d->stats.refused++;
+		if (http_warning_is_due(d, &d->quiet_until_ms.strangers))
+			LOG_WARN(
+				"an address holds half of http_connections_max without credentials; its further connections are refused",
+				LOG_S("client", client.text),
+				LOG_S("remedy", capacity_remedy(d)));
 		return MHD_NO;
 	}
 	if (http_rate_take(d->rate, RATE_STRANGER, bytes_of(client.text),
 			   http_now_ms(d), &wait_ms))
 		return MHD_YES;
-	d->stats.limited++;
+	note_rate_limited(d, bytes_of(client.text), "http_rate");
 	return MHD_NO;
 }
 
@@ -83,7 +125,7 @@ static void conn_open(struct http_door *d, struct MHD_Connection *connection,
 
 	*context = c;
 	d->stats.accepted++;
-	d->stats.connections_now++;
+	set_connections_now(d, d->stats.connections_now + 1);
 	if (!c) {
 		(void)shutdown(info->connect_fd, SHUT_RDWR);
 		return;
@@ -91,12 +133,17 @@ static void conn_open(struct http_door *d, struct MHD_Connection *connection,
 	list_init(&c->on);
 	c->fd = info->connect_fd;
 	know_client(c, connection);
-	list_init(&c->there);
-	list_append(&d->there, &c->there);
-	c->owed = d->tls && !d->behind_proxy;
+	list_init(&c->stranger);
+	list_init(&c->evictable);
+	if (d->tls && !d->behind_proxy) {
+		list_append(&d->strangers, &c->stranger);
+		d->n_strangers++;
+	}
 	if (d->tls)
 		take_certs(d, c, connection);
 	http_conn_expect(d, c);
+	capacity_mark_idle(d, c);
+	capacity_evict(d);
 }
 
 void http_on_connection(void *ctx, struct MHD_Connection *connection,
@@ -111,10 +158,12 @@ void http_on_connection(void *ctx, struct MHD_Connection *connection,
 		return;
 	}
 	d->stats.closed++;
-	d->stats.connections_now--;
+	set_connections_now(d, d->stats.connections_now - 1);
 	if (c) {
 		list_remove(&c->on);
-		list_remove(&c->there);
+		list_remove(&c->evictable);
+		(void)remove_stranger(d, c);
+		d->n_evicted -= c->evicted;
 		if (c->certs)
 			server_tls_end(d->tls, c->certs);
 	}
@@ -211,8 +260,10 @@ void *http_on_target(void *ctx, const char *uri,
 	call->door = d;
 	call->connection = connection;
 	call->conn = conn_of(connection);
-	if (call->conn)
+	if (call->conn) {
 		call->conn->idle = false;
+		list_remove(&call->conn->evictable);
+	}
 	call->http.arena = &call->arena;
 	call->http.target = arena_bytes(&call->arena, bytes_of(uri));
 	d->stats.messages_in++;
@@ -265,6 +316,7 @@ void http_on_completed(void *ctx, struct MHD_Connection *connection,
 		return;
 	if (call->conn) {
 		call->conn->idle = true;
+		capacity_mark_idle(d, call->conn);
 		http_conn_expect(d, call->conn);
 	}
 	call_free(call);
@@ -300,6 +352,9 @@ static enum MHD_Result send_answer(struct call *call)
 	if (!response)
 		return MHD_NO;
 	http_headers_add(response, a);
+	if (capacity_closes_after(call))
+		(void)MHD_add_response_header(
+			response, MHD_HTTP_HEADER_CONNECTION, "close");
 	queued = MHD_queue_response(call->connection, a->status, response);
 	MHD_destroy_response(response);
 	call->door->stats.messages_out++;
@@ -565,6 +620,10 @@ static enum MHD_Result serve(struct call *call)
 {
 	struct http_door *d = call->door;
 
+	if (capacity_refuses(call)) {
+		call->state = CALL_REFUSED;
+		return send_answer(call);
+	}
 	call->http.body = utf8_skip_mark(buf_bytes(&call->body));
 	d->busy++;
 	call->state = CALL_ASKED;
@@ -592,9 +651,8 @@ static bool too_much(const struct call *call)
 /* Who has said who it is has a right to the connection, too. */
 static void settle_handshake(struct http_door *d, struct conn *c)
 {
-	if (!c || !c->owed)
+	if (!c || !remove_stranger(d, c))
 		return;
-	c->owed = false;
 	http_rate_give_back(d->rate, RATE_STRANGER, bytes_of(c->client.text));
 }
 
@@ -603,6 +661,7 @@ static bool within_rate(struct call *call)
 {
 	struct http_door *d = call->door;
 	bool known = call->http.actor.kind != ACTOR_NOBODY;
+	const char *setting = known ? "http_rate_known" : "http_rate";
 	uint64_t wait_ms = 0;
 
 	if (known)
@@ -610,11 +669,11 @@ static bool within_rate(struct call *call)
 	if (http_rate_take(d->rate, known ? RATE_KNOWN : RATE_STRANGER,
 			   call->http.address, http_now_ms(d), &wait_ms))
 		return true;
-	d->stats.limited++;
+	note_rate_limited(d, call->http.address, setting);
 	http_problem(&call->answer, PROBLEM_TOO_MANY,
 		     "too many requests from %.*s; retry in %llu ms (%s)",
 		     SHORT(call->http.address), (unsigned long long)wait_ms,
-		     known ? "http_rate_known" : "http_rate");
+		     setting);
 	call->answer.retry_after_s = wait_ms / 1000 + 1;
 	return false;
 }

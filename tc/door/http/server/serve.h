@@ -23,13 +23,15 @@
 #include <microhttpd.h>
 
 struct conn {
-	struct list on; /* http_door.conns; unlinked while suspended */
-	struct list there;
+	struct list on;        /* http_door.conns; unlinked while suspended */
+	struct list stranger;  /* http_door.strangers */
+	struct list evictable; /* http_door.evictable */
+	uint64_t idle_since_ms;
 	int fd;
 	uint64_t due_ms;
 	struct http_client client;
 	struct server_certs *certs; /* of its handshake; or NULL */
-	bool owed;                  /* the handshake was a stranger's, so far */
+	bool evicted;               /* it ends, and counts against no limit */
 	bool idle;                  /* was answered, and has not asked again */
 };
 
@@ -94,8 +96,14 @@ struct http_door {
 	bool answers;            /* there are some that the library hasn't */
 	uint64_t ids;
 	struct list conns;
-	struct list there; /* all connections */
-	size_t one_max;    /* of them, of one address from outside */
+	size_t connections_max;
+	struct list evictable; /* without a request, the longest idle first */
+	size_t n_evicted;      /* that the library has not closed yet */
+	struct list strangers; /* by TLS, and without credentials so far */
+	size_t n_strangers;
+	struct {
+		uint64_t evicted, overloaded, strangers, limited;
+	} quiet_until_ms; /* for each warning */
 	struct list asked;
 	struct list steps;
 	uint64_t durable; /* door_kept()'s, when that was last looked at */
@@ -116,6 +124,16 @@ struct http_door {
 static inline uint64_t http_now_ms(const struct http_door *d)
 {
 	return d->port->now_ms(d->port->ctx);
+}
+
+/* True at most once in ten seconds. */
+static inline bool http_warning_is_due(const struct http_door *d,
+				       uint64_t *quiet_until_ms)
+{
+	if (http_now_ms(d) < *quiet_until_ms)
+		return false;
+	*quiet_until_ms = http_now_ms(d) + 10000;
+	return true;
 }
 
 /* No call is left. */

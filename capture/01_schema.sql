@@ -4,15 +4,21 @@
 -- Version 1 has only FORMAT there, and its script refuses any other text.
 DO $$
 DECLARE
+  admin oid := (SELECT p.proowner FROM pg_catalog.pg_proc p, pg_catalog.pg_namespace n
+                WHERE n.oid = p.pronamespace AND n.nspname = 'treaty_at' AND p.proname = 'state');
   installed int[];
 BEGIN
   IF pg_catalog.current_setting('server_version_num')::int < 140000 THEN
     RAISE 'capture needs PostgreSQL 14 or later; keep using the parser on this server';
   END IF;
+  IF NOT pg_catalog.pg_has_role(admin, 'USAGE') THEN
+    RAISE 'capture belongs to the role %, whose rights % lacks', admin::regrole, current_user
+      USING ERRCODE = 'insufficient_privilege';
+  END IF;
   IF pg_catalog.to_regprocedure('treaty_at.settings()') IS NOT NULL THEN
     installed := pg_catalog.string_to_array(treaty_at.settings() ->> 'format', '.');
-    IF installed > '{1,2}' THEN
-      RAISE 'the schema treaty_at has format %, and this script installs the older 1.2;'
+    IF installed > '{1,3}' THEN
+      RAISE 'the schema treaty_at has format %, and this script installs the older 1.3;'
         ' use a newer treaty',
         treaty_at.settings() ->> 'format' USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
@@ -74,9 +80,11 @@ BEGIN
   CREATE INDEX ON treaty_at.bypassed (xid);
 
   -- The transactions that were ended here by an operator, or undone after an unproven failover.
+  -- Its table lock also orders seals and phase two; see treaty_at.await_seal_lock().
   CREATE TABLE treaty_at.overruled (xid text COLLATE "C" PRIMARY KEY, kept boolean NOT NULL);
 
   -- Carries a check to the end of its transaction; see treaty_at.on_recheck().
+  -- treaty_at.subxact_id() also inserts a row, to learn its xmin.
   CREATE UNLOGGED TABLE treaty_at.recheck (rel regclass NOT NULL, locks bigint[] NOT NULL);
 
   -- What an agent has found out about this run of the server; see treaty_at.registration().
@@ -125,6 +133,42 @@ BEGIN
     pg_catalog.format('SELECT %L::pg_catalog.jsonb', pg_catalog.jsonb_build_object(
       'format', 1, 'id', pg_catalog.gen_random_uuid(), 'mode', 'off',
       'exclude', '[]'::jsonb, 'version_columns', '[]'::jsonb)));
+END $$;
+
+-- An install of 0.6.0 left its new objects to the role that ran it. If this role cannot replace
+-- them, it can still drop them from its schema, and the script creates them again. They store no
+-- image and no lock. If the admin cannot use them either, every write fails, so the triggers that
+-- 0.6.0 has added may go too, until update_triggers() runs.
+DO $$
+DECLARE
+  admin oid := (SELECT proowner FROM pg_catalog.pg_proc
+                WHERE oid = pg_catalog.to_regproc('treaty_at.state'));
+  stray record;
+BEGIN
+  -- The event triggers may not work before set_up(). In a global transaction, they must refuse.
+  IF coalesce(pg_catalog.current_setting('treaty.xid', true), '') = '' THEN
+    PERFORM pg_catalog.set_config('treaty.internal', 'true', true);
+  END IF;
+  FOR stray IN
+    SELECT * FROM (
+      SELECT 'FUNCTION ' || oid::regprocedure, proowner FROM pg_catalog.pg_proc
+      WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^(run_as_|settings$)'
+      UNION ALL
+      SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE ' ELSE 'TABLE ' END || oid::regclass, relowner
+      FROM pg_catalog.pg_class
+      WHERE relnamespace = 'treaty_at'::regnamespace AND (relkind = 'S' OR relname = 'renaming')
+    ) o (object, owner)
+    WHERE NOT pg_catalog.pg_has_role(owner, 'USAGE') ORDER BY object -- functions use the table's type
+  LOOP
+    EXECUTE 'DROP ' || stray.object || CASE
+      WHEN stray.object ~ '_insert(ed)?[(]'
+           AND NOT pg_catalog.pg_has_role(admin, stray.owner, 'USAGE')
+      THEN ' CASCADE' ELSE '' END;
+  END LOOP;
+EXCEPTION WHEN dependent_objects_still_exist THEN
+  RAISE 'a part of capture belongs to the role %, whose rights % lacks; run the install once as'
+    ' that role or a superuser', stray.owner::regrole, current_user
+    USING ERRCODE = 'object_not_in_prerequisite_state';
 END $$;
 
 -- Counts the rollbacks, outside any snapshot; see treaty_at.check_insert().

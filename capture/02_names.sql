@@ -36,6 +36,11 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7094 $$;
 CREATE OR REPLACE FUNCTION treaty_at.awaited_table_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7095 $$;
 
+-- Shared by each session that waits for a single lock. The second key is that lock's low (0) or
+-- high (1) half.
+CREATE OR REPLACE FUNCTION treaty_at.awaited_row_lock(half int) RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7097 + half $$;
+
 -- Held by a rename, and shared from a seal to the local commit. The second key is the table's oid.
 CREATE OR REPLACE FUNCTION treaty_at.rename_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7096 $$;
@@ -51,6 +56,17 @@ $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.branch_state() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(pg_catalog.current_setting('treaty.branch', true), '')
+$$;
+
+-- A boolean setting of the session that is on by default.
+CREATE OR REPLACE FUNCTION treaty_at.is_on(setting text) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting(setting, true), '')::boolean, true)
+$$;
+
+-- This hint is protocol, and must never be reworded: the client packages compare it, and then
+-- repeat a statement in autocommit.
+CREATE OR REPLACE FUNCTION treaty_at.retry_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT 'Repeating the local transaction can succeed.'
 $$;
 
 -- True under REPEATABLE READ and SERIALIZABLE, where a query misses the latest commits.

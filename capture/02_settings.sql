@@ -1,9 +1,15 @@
 -- The settings of the installation, and who may do what.
 
 -- Waits for another change of the settings, and makes it visible. It blocks no reader or writer.
+--
+-- COMMENT locks its object against itself, and this one changes nothing. A table's lock would wait
+-- for a migration's ANALYZE, and any role could take an advisory lock.
 CREATE OR REPLACE FUNCTION treaty_at.lock_settings() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  was_internal boolean := treaty_at.set_internal(true);
 BEGIN
-  LOCK TABLE treaty_at.server IN SHARE UPDATE EXCLUSIVE MODE;
+  PERFORM treaty_at.run_ddl('COMMENT ON FUNCTION treaty_at.lock_settings() IS NULL');
+  PERFORM treaty_at.set_internal(was_internal);
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.configure(changes jsonb) RETURNS void
@@ -22,7 +28,7 @@ CREATE OR REPLACE FUNCTION treaty_at.stored_format() RETURNS text LANGUAGE sql S
 $$;
 
 -- The version of these functions. Every agent of the stored format works with every version.
-CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 2';
+CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 3';
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
 -- 'stopping'. A switch that was interrupted ends by itself.

@@ -63,6 +63,31 @@ BEGIN
   INTO holder_rolls_back, blocks_holder, blocks_other;
 END $$;
 
+-- The error of a wait that has given up; `reasons` are those of reasons_to_give_way(). Agents read
+-- the holder from the detail. The client packages compare the hint, and queue for the row whose name
+-- is in the constraint field.
+CREATE OR REPLACE FUNCTION treaty_at.raise_conflict(
+  holder text, rel regclass, row_name text, why text, advice text, is_job boolean,
+  timed_out boolean, reasons record)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  code text := CASE WHEN timed_out THEN 'lock_not_available' ELSE 'serialization_failure' END;
+  missing_agent text := treaty_at.missing_agent();
+BEGIN
+  PERFORM treaty_at.count_one('treaty_at.conflicts');
+  IF NOT reasons.holder_rolls_back AND treaty_at.is_hung(holder) THEN
+    RAISE 'a row of % is locked by the global transaction %, which is hung; no retry can succeed'
+      ' until an operator resolves it (see "treaty tx show %")', rel, holder, holder
+      USING ERRCODE = code, DETAIL = 'Holder: ' || holder, HINT = 'The holder must end first.';
+  END IF;
+  RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%', rel, holder,
+    why, missing_agent || CASE WHEN is_job OR missing_agent = '' THEN advice ELSE '' END
+    USING ERRCODE = code, DETAIL = 'Holder: ' || holder, CONSTRAINT = coalesce(row_name, ''),
+      HINT = CASE WHEN reasons.holder_rolls_back OR reasons.blocks_holder OR reasons.blocks_other
+                  THEN treaty_at.retry_hint()
+                  ELSE 'The holder must end first.' END;
+END $$;
+
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of
@@ -101,8 +126,7 @@ DECLARE
   may_be_cycle boolean;
   timed_out boolean;
   why text;
-  code text;
-  advice text;
+  advice text := '';
 BEGIN
   -- Phase two deletes all of a holder's rows at once, so any one of them tells.
   WHILE (SELECT treaty_at.is_live(c.xmax) FROM treaty_at.change c WHERE c.xid = holder LIMIT 1) LOOP
@@ -111,6 +135,7 @@ BEGIN
       CONTINUE;
     END IF;
     IF NOT is_announced THEN
+      PERFORM treaty_at.announce_row(need);
       PERFORM treaty_at.announce_wait(holder, rel);
       is_announced := true;
     END IF;
@@ -147,33 +172,18 @@ BEGIN
     RETURN;
   END IF;
 
-  PERFORM treaty_at.count_one('treaty_at.conflicts');
-  code := CASE WHEN timed_out THEN 'lock_not_available' ELSE 'serialization_failure' END;
-  -- Agents read the holder from the detail. The client packages compare the hint, and queue for
-  -- the row whose name is in the constraint field.
-  IF NOT reasons.holder_rolls_back AND treaty_at.is_hung(holder) THEN
-    RAISE 'a row of % is locked by the global transaction %, which is hung; no retry can succeed'
-      ' until an operator resolves it (see "treaty tx show %")', rel, holder, holder
-      USING ERRCODE = code, DETAIL = 'Holder: ' || holder, HINT = 'The holder must end first.';
-  END IF;
-  advice := treaty_at.missing_agent();
-  IF advice = '' AND me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
+  IF me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
     advice := '; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection';
   ELSIF is_job AND clock_timestamp() > greatest(deadline, job_deadline) THEN
-    advice := advice || '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
+    advice := '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
   ELSIF is_job THEN
-    advice := advice || '; repeat the reads too, as a job in the package''s retry does';
+    advice := '; repeat the reads too, as a job in the package''s retry does';
   END IF;
   IF is_job AND clock_timestamp() > deadline THEN
     advice := advice || '; if this write comes from the holder''s own cancel handler or outside'
                         ' block, it can never have the row';
   END IF;
-  RAISE 'a row of % is locked by the global transaction %, %; roll back and try again%',
-    rel, holder, why, advice
-    USING ERRCODE = code, DETAIL = 'Holder: ' || holder, CONSTRAINT = coalesce(row_name, ''),
-      HINT = CASE WHEN reasons.holder_rolls_back OR reasons.blocks_holder OR reasons.blocks_other
-                  THEN 'Repeating the local transaction can succeed.'
-                  ELSE 'The holder must end first.' END;
+  PERFORM treaty_at.raise_conflict(holder, rel, row_name, why, advice, is_job, timed_out, reasons);
 EXCEPTION WHEN no_data_found THEN
   RETURN;
 END $$;

@@ -2,7 +2,7 @@
 --
 -- A waiter that fails takes its writes with it, and an agent may not see other roles' queries.
 -- So a waiter uses only what is outside transactions and visible to all. For as long as it waits,
--- it has awaited_holder_lock() and awaited_table_lock().
+-- it has awaited_holder_lock(), awaited_table_lock() and awaited_row_lock().
 --
 -- Three sequences also remember the waits that end between two polls:
 --   waits         counts the waits, once they have lasted 8 ms
@@ -50,6 +50,13 @@ BEGIN
   END IF;
 END $$;
 
+-- Call it before announce_wait(). If `need` is NULL, it takes no lock.
+CREATE OR REPLACE FUNCTION treaty_at.announce_row(need bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM pg_try_advisory_xact_lock_shared(treaty_at.awaited_row_lock(0), need::bit(32)::int);
+  PERFORM pg_try_advisory_xact_lock_shared(treaty_at.awaited_row_lock(1), (need >> 32)::int);
+END $$;
+
 -- The end of a waiter's error message if no agent seems to run, or ''. Each agent renews
 -- treaty_at.uncovered every five seconds.
 CREATE OR REPLACE FUNCTION treaty_at.missing_agent() RETURNS text LANGUAGE plpgsql AS $$
@@ -89,10 +96,11 @@ BEGIN
 END $$;
 
 -- The sessions that wait for a holder. Only the first waiter for a row is in await_row(); the
--- others wait for that one's row lock.
-CREATE OR REPLACE FUNCTION treaty_at.waiters()
+-- others wait for that one's row lock. The last three columns name the holder's row as
+-- close_branch() does, and are NULL if it is unknown.
+CREATE OR REPLACE FUNCTION treaty_at.row_waiters()
 RETURNS TABLE (holder text, local_xact text, pid int, user_name text, application text,
-               table_name text, is_global boolean)
+               table_name text, is_global boolean, row_schema text, row_table text, row_key text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
@@ -106,15 +114,31 @@ BEGIN
     SELECT l.pid, l.classid, l.objid FROM lock l WHERE l.locktype = 'advisory' AND l.objsubid = 2
   ), queued AS MATERIALIZED (
     SELECT l.pid, unnest(pg_blocking_pids(l.pid)) AS behind FROM lock l WHERE NOT l.granted
-  ), waiter (pid, xid, rel) AS (
-    SELECT h.pid, b.xid, t.objid FROM announced h
+  ), waiter (pid, xid, rel, need) AS (
+    SELECT h.pid, b.xid, t.objid, (high.objid::bigint << 32) | low.objid::bigint FROM announced h
+    LEFT JOIN announced low ON low.pid = h.pid AND low.classid = treaty_at.awaited_row_lock(0)
+    LEFT JOIN announced high ON high.pid = h.pid AND high.classid = treaty_at.awaited_row_lock(1)
     JOIN announced t ON t.pid = h.pid AND t.classid = treaty_at.awaited_table_lock()
     JOIN treaty_at.branch b ON hashtext(b.xid)::oid = h.objid
     WHERE h.classid = treaty_at.awaited_holder_lock()
-    UNION SELECT q.pid, w.xid, w.rel FROM waiter w JOIN queued q ON q.behind = w.pid
+    UNION SELECT q.pid, w.xid, w.rel, w.need FROM waiter w JOIN queued q ON q.behind = w.pid
   )
   SELECT DISTINCT ON (w.pid) w.xid COLLATE "default", l.virtualtransaction, w.pid,
          l.usename::text COLLATE "default", l.application_name, w.rel::regclass::text,
-         EXISTS (SELECT FROM announced g WHERE g.pid = w.pid AND g.classid = treaty_at.join_lock())
-  FROM waiter w JOIN lock l ON l.pid = w.pid ORDER BY w.pid, w.xid;
+         EXISTS (SELECT FROM announced g WHERE g.pid = w.pid AND g.classid = treaty_at.join_lock()),
+         held.names[1], held.names[2], held.key COLLATE "default"
+  FROM waiter w JOIN lock l ON l.pid = w.pid
+  LEFT JOIN LATERAL (
+    SELECT treaty_at.names_of(c.rel) AS names, coalesce(c.new_key, c.old_key) AS key
+    FROM treaty_at.change c WHERE c.lock = w.need AND c.xid = w.xid LIMIT 1) held ON true
+  ORDER BY w.pid, w.xid;
 END $$;
+
+-- For agents of 0.6.
+CREATE OR REPLACE FUNCTION treaty_at.waiters()
+RETURNS TABLE (holder text, local_xact text, pid int, user_name text, application text,
+               table_name text, is_global boolean)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  SELECT w.holder, w.local_xact, w.pid, w.user_name, w.application, w.table_name, w.is_global
+  FROM treaty_at.row_waiters() w
+$$;

@@ -81,6 +81,9 @@ BEGIN
     IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
       PERFORM treaty_at.check_pause(xid);
     END IF;
+    IF pg_catalog.current_setting('treaty.reads', true) <> '' THEN
+      ignored := treaty_at.reads_wait();
+    END IF;
     IF treaty_at.has_compat_0_6() THEN
       ignored := treaty_at.note_ended_renames();
     END IF;

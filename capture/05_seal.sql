@@ -19,6 +19,9 @@ BEGIN
     RAISE 'capture is being uninstalled, so the local transaction of % is rolled back; try again',
       me USING ERRCODE = 'serialization_failure';
   END IF;
+  IF current_setting('treaty.reads', true) <> '' THEN
+    PERFORM treaty_at.reads_wait(); -- it may have been set after the join
+  END IF;
   IF n_rows > rows_max THEN
     RAISE 'refused: the local transaction of % has changed % rows, and rows_max is %; split it,'
       ' or raise rows_max',

@@ -123,6 +123,9 @@ BEGIN
   IF me = '' AND current_setting('treaty.strict', true) NOT IN ('', 'off') THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;
+  IF treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT' THEN
+    recorded := treaty_at.keep_former(TG_RELID, {old_row});
+  END IF;
 $sql$;
   add_lock CONSTANT text := $sql$
     IF TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed} THEN

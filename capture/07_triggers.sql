@@ -215,15 +215,18 @@ END $$;
 -- Brings one table's triggers up to date, after guard_change(). Returns true if a name among its
 -- facts has come or gone, which may concern the other ends of its foreign keys. With `upgrading`,
 -- the caller knows of no DDL, so the trigger of an earlier version has the same locks and images.
--- It leaves a table alone if the admin lacks its owner's rights.
+-- It leaves a table alone if the admin lacks its owner's rights. It runs as the admin, who must
+-- own the functions, whoever runs the install.
 CREATE OR REPLACE FUNCTION treaty_at.update_triggers(rel regclass, upgrading boolean)
-RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET quote_all_identifiers = off SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres
 SET TimeZone = UTC SET extra_float_digits = 3 SET standard_conforming_strings = on
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   in_global CONSTANT text := $sql$ WHEN (pg_catalog.current_setting('treaty.xid', true) <> '')$sql$;
   is_partitioned boolean;
+  forces_security boolean;
+  owner regrole;
   treatment text;
   was_internal boolean;
   installed pg_proc;
@@ -232,7 +235,8 @@ DECLARE
   routine text;
   stale name;
 BEGIN
-  SELECT relkind = 'p' INTO is_partitioned FROM pg_class
+  SELECT relkind = 'p', relforcerowsecurity, relowner INTO is_partitioned, forces_security, owner
+  FROM pg_class
   WHERE oid = rel AND relkind IN ('r', 'p') AND pg_has_role(relowner, 'USAGE');
   IF NOT FOUND THEN
     RETURN false;
@@ -282,6 +286,14 @@ BEGIN
   IF treatment IN ('captured', 'partitioned') THEN
     PERFORM treaty_at.ensure_trigger(rel, 'treaty_inserted',
       'AFTER INSERT', 'STATEMENT' || in_global, 'treaty_at.on_inserted');
+    IF forces_security THEN
+      PERFORM treaty_at.ensure_trigger(rel, 'treaty_upserted',
+        'AFTER UPDATE', 'STATEMENT' || in_global, 'treaty_at.on_inserted');
+    END IF;
+  END IF;
+  -- Until the first rollback, holders_of_duplicates() would create this function at each call.
+  IF upgrading AND treatment = 'captured' AND NOT treaty_at.finds_all_duplicates(rel) THEN
+    PERFORM treaty_at.owner_function(owner);
   END IF;
   PERFORM treaty_at.set_internal(was_internal);
   RETURN treaty_at.has_extra('name', new, old) OR treaty_at.has_extra('name', old, new);

@@ -98,7 +98,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
   RAISE 'the global transaction % cannot write % yet, because %; roll back and try again',
     me, rel, why
-    USING ERRCODE = 'serialization_failure', HINT = 'Repeating the local transaction can succeed.';
+    USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
 END $$;
 
 -- The seal's check of one table that the branch has written.

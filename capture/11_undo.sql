@@ -90,6 +90,7 @@ DECLARE
 BEGIN
   IF is_untouched AND NOT counts_versions THEN
     IF treaty_at.revert_updates(me) THEN
+      PERFORM treaty_at.keep_undone(me);
       PERFORM treaty_at.release(me);
       PERFORM nextval('treaty_at.rollbacks');
       RETURN NULL;
@@ -123,6 +124,7 @@ BEGIN
   END IF;
 
   -- 3. Write them, and put back what was in the way.
+  PERFORM treaty_at.keep_undone(me);
   resume := treaty_at.lift_unvalidated(steps, as_replica) || resume;
   PERFORM treaty_at.defer_foreign_keys(as_replica);
   PERFORM treaty_at.restore(me, steps, as_replica);

@@ -12,6 +12,7 @@ BEGIN
   PERFORM treaty_at.require_phase_two();
   PERFORM treaty_at.list_uncovered();
   PERFORM treaty_at.end_renames();
+  PERFORM treaty_at.purge_former();
   -- Agents may reach the server by different addresses, so any label will do.
   PERFORM FROM treaty_at.this_server() s
   WHERE s.resource = new_resource AND s.refusal IS NOT DISTINCT FROM nullif(new_refusal, '');

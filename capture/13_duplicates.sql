@@ -94,10 +94,11 @@ BEGIN
     WHERE treaty_at.is_searchable(i) ORDER BY 1);
 END $$;
 
--- A query for `output` of each row `t` that conflicts in an index with the row of the select list
--- `candidate`. Each OFFSET keeps the planner from a plan that is good only while the table is
--- empty.
-CREATE OR REPLACE FUNCTION treaty_at.conflicts_sql(i pg_index, candidate text, output text)
+-- A query for `output` of each row `t` of `source` that conflicts in an index with the row of the
+-- select list `candidate`. Each OFFSET keeps the planner from a plan that is good only while the
+-- table is empty.
+CREATE OR REPLACE FUNCTION treaty_at.conflicts_in_sql(i pg_index, source text, candidate text,
+                                                      output text)
 RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
   comparison text := '({value} {operator} candidate.{name})';
@@ -133,22 +134,40 @@ BEGIN
       SELECT hit.*
       FROM (SELECT {keys} FROM (SELECT {candidate} OFFSET 0) t
             WHERE {predicate} OFFSET 0) candidate,
-      LATERAL (SELECT {output} FROM ONLY {table} t
+      LATERAL (SELECT {output} FROM {source} t
                WHERE {predicate} AND {conflicts} OFFSET 0) hit$sql$,
     'keys', array_to_string(keys, ', '),
     'candidate', candidate,
     'predicate', coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', 'true'),
     'output', output,
-    'table', i.indrelid::regclass::text,
+    'source', source,
     'conflicts', array_to_string(conditions, ' AND '));
 END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.conflicts_sql(i pg_index, candidate text, output text)
+RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN treaty_at.conflicts_in_sql(i, 'ONLY ' || i.indrelid::regclass, candidate, output);
+END $$;
+
+-- Whether a search has failed on the row's values, as daterange() does on reversed bounds. The
+-- server checks the table's constraints first, and may skip the row, so that error is not ours to
+-- raise. Casts and extensions also report a bad value with the four single codes.
+CREATE OR REPLACE FUNCTION treaty_at.is_bad_value(state text) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT state LIKE '22%' OR state IN ('0A000', '42601', '54000', 'XX000')
+$$;
 
 -- A query for the duplicates of a row. It returns NULL if there is none, or else for each one the
 -- other global transaction whose rollback could remove it, or NULL.
 --
 -- Such a transaction has the row's lock without an old image, because it has inserted the row or
 -- changed a unique column. In a table without a key, every UPDATE changes the row's lock, so any
--- holder counts. One snapshot shows rows and locks, so a duplicate without a holder is decided.
+-- holder is a suspect. has_new_key() then compares the columns of the index. One snapshot shows
+-- rows and locks, so a duplicate without a holder is decided.
+--
+-- A suspect also counts if it has freed the row's value in another index. That index may be the
+-- target of ON CONFLICT, and the duplicate would then be a violation only until the rollback.
 CREATE OR REPLACE FUNCTION treaty_at.duplicates_sql(rel regclass, candidate text) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -157,6 +176,8 @@ DECLARE
   generated text;
   completed text;
   searches text[];
+  freed text[];
+  has_freed text := '';
 BEGIN
   FOR i IN SELECT * FROM treaty_at.unique_indexes(rel) LOOP
     CONTINUE WHEN NOT treaty_at.is_searchable(i);
@@ -164,17 +185,27 @@ BEGIN
     FROM treaty_at.generated_columns(i);
     completed := CASE WHEN generated IS NULL THEN candidate
                       ELSE format('*, %s FROM (SELECT %s OFFSET 0) t', generated, candidate) END;
-    searches := searches || treaty_at.conflicts_sql(i, completed, row_lock);
+    searches := searches || treaty_at.conflicts_sql(
+      i, completed, format('%s, %L::int[]', row_lock, treaty_at.index_positions(i)));
+    freed := freed || format(
+      'CASE WHEN duplicate.positions <> %L THEN (SELECT %s FROM (SELECT %s OFFSET 0) t) END',
+      treaty_at.index_positions(i), treaty_at.index_lock_sql(i.indexrelid, 't'), completed);
   END LOOP;
   IF searches IS NULL THEN
     RETURN 'SELECT NULL::text[]';
+  ELSIF cardinality(freed) > 1 THEN
+    SELECT format(' OR treaty_at.has_freed(c.xid, ARRAY[%s])',
+                  string_agg(f, ', ' ORDER BY f COLLATE "C"))
+    INTO has_freed FROM unnest(freed) f;
   END IF;
   RETURN treaty_at.fill($sql$
     SELECT array_agg((
       SELECT c.xid FROM treaty_at.change c
       WHERE c.lock = duplicate.lock AND c.xid <> current_setting('treaty.xid')
-        AND (c.old_image IS NULL OR c.new_key IS NULL) LIMIT 1))
-    FROM ({searches}) duplicate (lock)$sql$,
+        AND (c.old_image IS NULL OR c.new_key IS NULL)
+        AND (treaty_at.has_new_key(c.xid, c.rel, c.lock, duplicate.positions){has_freed}) LIMIT 1))
+    FROM ({searches}) duplicate (lock, positions)$sql$,
+    'has_freed', has_freed,
     'searches', (SELECT string_agg(s, ' UNION ALL' ORDER BY s COLLATE "C")
                  FROM unnest(searches) s));
 END $$;
@@ -221,6 +252,7 @@ DECLARE
   note text[];
   skipped boolean := false;
   holders text[];
+  searched_all boolean := false;
   ignored text;
 BEGIN
   IF treaty_at.branch_state() = 'undoing' THEN
@@ -230,28 +262,69 @@ BEGIN
   IF current_setting(note_name, true) <> '' THEN
     skipped := treaty_at.check_insert(note_name);
   END IF;
-  -- 2. Wait until this row's visible duplicates are decided.
+  -- 2. Wait until this row's visible duplicates are decided, and perhaps the rows that it lacks.
+  IF treaty_at.keeps_former_rows() AND current_setting('treaty.reads', true) = 'wait' THEN
+    ignored := treaty_at.await_removed_keys(TG_RELID, {sought_keys});
+  END IF;
   WHILE treaty_at.admin_can_read(TG_RELID) LOOP
-    holders := ({duplicates});
+    searched_all := {searches_all};{search}
     EXIT WHEN holders IS NULL OR NOT treaty_at.await_duplicates(TG_RELID, holders);
   END LOOP;
   -- 3. Leave a note. The variables of check_insert() name its fields.
   note := ARRAY[TG_RELID, treaty_at.rows_written(TG_RELID), skipped::int,
                 treaty_at.rollback_count()]::text[];
   IF holders IS NULL THEN
-    note := note || ARRAY['new'{column_texts}];
+    note := note || ARRAY[CASE WHEN searched_all THEN 'new' ELSE {image} END{column_texts}];
   END IF;
   ignored := set_config(note_name, note::text, true);
   RETURN NEW;
 END $sql$;
   column_text CONSTANT text :=
     $sql$, CASE num_nulls(NEW.{name}) WHEN 0 THEN format('%s', NEW.{name}) END$sql$;
+  search CONSTANT text := $sql$
+    holders := ({duplicates});$sql$;
+  -- This costs a subtransaction, which plain columns do not need.
+  guarded_search CONSTANT text := $sql$
+    BEGIN
+      holders := ({duplicates});
+    EXCEPTION WHEN OTHERS THEN
+      IF NOT treaty_at.is_bad_value(SQLSTATE) THEN
+        RAISE;
+      END IF;
+      holders := NULL;
+      searched_all := false;
+    END;$sql$;
   columns name[] := treaty_at.searched_columns(rel);
+  searches_all boolean;
+  can_fail boolean;
 BEGIN
+  SELECT coalesce(bool_and(treaty_at.is_searchable(i)), true),
+         bool_or(i.indisexclusion OR num_nonnulls(i.indexprs, i.indpred) > 0
+                 OR EXISTS (SELECT FROM treaty_at.generated_columns(i)))
+  INTO searches_all, can_fail FROM treaty_at.unique_indexes(rel) i;
   RETURN treaty_at.fill(template,
-    'duplicates', treaty_at.duplicates_sql(rel, treaty_at.list_sql('NEW', columns)),
+    'searches_all', searches_all::text,
+    'sought_keys', treaty_at.sought_keys_sql(rel),
+    'search', treaty_at.fill(CASE WHEN can_fail THEN guarded_search ELSE search END,
+      'duplicates', treaty_at.duplicates_sql(rel, treaty_at.list_sql('NEW', columns))),
+    'image', format('treaty_at.image(%s)', treaty_at.row_sql(rel, 'NEW')),
     'column_texts', (SELECT string_agg(treaty_at.fill(column_text, 'name', quote_ident(c)), '')
                      FROM unnest(columns) c));
+END $$;
+
+-- The rows that other global transactions have written in a table, and whether a rollback since
+-- that count may have removed some. The array of changes comes as JSON: with the table's type in a
+-- signature, pg_restore --clean of an earlier version's dump could not drop the table.
+CREATE OR REPLACE FUNCTION treaty_at.others_rows(
+  target regclass, rollbacks_before bigint,
+  OUT changes jsonb, OUT has_rolled_back boolean)
+LANGUAGE plpgsql AS $$
+BEGIN
+  changes := to_jsonb(ARRAY(
+    SELECT jsonb_build_object('xid', c.xid, 'old_image', c.old_image, 'new_image', c.new_image)
+    FROM treaty_at.change c
+    WHERE c.rel = target AND c.xid <> treaty_at.current_xid() AND c.new_image IS NOT NULL));
+  has_rolled_back := treaty_at.rollback_count() <> rollbacks_before;
 END $$;
 
 -- Settles the row of a note, and returns whether the statement has skipped that or an earlier row.
@@ -264,11 +337,14 @@ DECLARE
   skipped_before boolean := note[3] = '1';
   rollbacks_before bigint;
   had_duplicate boolean;
+  image text; -- of the row, if the trigger could not search every index
   column_texts text[]; -- of searched_columns()
   me text;
   columns name[];
-  has_all_columns boolean;
+  searches boolean;
   holders text[];
+  changes jsonb;
+  has_rolled_back boolean;
 BEGIN
   -- A session can forge the note, and must learn nothing about another table.
   IF treaty_at.rows_written(target) = written_before + 1 OR treaty_at.note_name(target) <> name THEN
@@ -276,6 +352,7 @@ BEGIN
   END IF;
   rollbacks_before := note[4];
   had_duplicate := note[5] IS NULL;
+  image := nullif(note[5], 'new');
   column_texts := note[6:];
   me := treaty_at.current_xid();
   IF had_duplicate THEN
@@ -287,23 +364,40 @@ BEGIN
       RETURN true;
     END IF;
   END IF;
+  IF image IS NOT NULL THEN -- at once, because any rollback until then gives a conflict
+    SELECT * INTO changes, has_rolled_back FROM treaty_at.others_rows(target, rollbacks_before);
+  END IF;
 
   -- The duplicate is visible now. An index that has become valid since may need more columns.
   columns := treaty_at.searched_columns(target);
-  has_all_columns := cardinality(column_texts) = cardinality(columns);
-  WHILE has_all_columns AND treaty_at.admin_can_read(target) LOOP
-    EXECUTE treaty_at.duplicates_sql(target, treaty_at.parse_columns_sql(target, columns, '$1'))
-      INTO holders USING column_texts;
-    EXIT WHEN holders IS NULL;
+  searches := cardinality(column_texts) = cardinality(columns) AND treaty_at.admin_can_read(target);
+  WHILE searches LOOP
+    BEGIN
+      EXECUTE treaty_at.duplicates_sql(target, treaty_at.parse_columns_sql(target, columns, '$1'))
+        INTO holders USING column_texts;
+    EXCEPTION WHEN OTHERS THEN
+      IF NOT treaty_at.is_bad_value(SQLSTATE) THEN
+        RAISE;
+      END IF;
+      searches := false;
+    END;
+    EXIT WHEN holders IS NULL OR NOT searches;
     IF NOT treaty_at.await_duplicates(target, holders) THEN
       RETURN true;
     END IF;
   END LOOP;
-  -- Where the search can miss it, any transaction with a new row may be its holder.
-  IF NOT (has_all_columns AND treaty_at.finds_all_duplicates(target)) THEN
-    PERFORM treaty_at.await_duplicates(target, ARRAY(
-      SELECT DISTINCT c.xid FROM treaty_at.change c
-      WHERE c.rel = target AND c.xid <> me AND (c.old_image IS NULL OR c.new_key IS NULL)));
+
+  -- Where the search can miss it, an undecided duplicate is among the other transactions' images.
+  IF NOT (searches AND treaty_at.finds_all_duplicates(target)) THEN
+    IF changes IS NULL THEN
+      SELECT * INTO changes, has_rolled_back FROM treaty_at.others_rows(target, rollbacks_before);
+    END IF;
+    holders := treaty_at.holders_of_duplicates(target, image, changes);
+    IF holders = '{}'
+       AND NOT (has_rolled_back AND treaty_at.is_on('treaty.wait_for_unknown_duplicates')) THEN
+      RETURN true;
+    END IF;
+    PERFORM treaty_at.await_duplicates(target, holders);
   END IF;
   -- The duplicate is gone, or cannot be looked up. Only a rollback makes the skip wrong.
   IF treaty_at.rollback_count() <> rollbacks_before THEN
@@ -311,19 +405,23 @@ BEGIN
       ' roll back and try again', target::regclass,
       CASE WHEN treaty_at.finds_all_duplicates(target) THEN ''
            ELSE ' (capture cannot search this table; see "treaty at check")' END
-      USING ERRCODE = 'serialization_failure',
-        HINT = 'Repeating the local transaction can succeed.';
+      USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
   END IF;
   RETURN true;
 END $$;
 
 -- DO UPDATE locks a duplicate even if its WHERE then skips the row, so that is a locking read.
+--
+-- Row-level security hides such a lock from the admin, who must then wait for all holders. So these
+-- tables also call this function AFTER UPDATE. DO UPDATE fires that trigger first, and DO NOTHING
+-- never does.
 CREATE OR REPLACE FUNCTION treaty_at.on_inserted() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 SET row_security = off AS $$
 DECLARE
   note text := treaty_at.note_name(TG_RELID);
   skipped boolean;
+  waits_blindly boolean;
   ignored text;
 BEGIN
   IF coalesce(current_setting(note, true), '') = '' THEN
@@ -332,11 +430,15 @@ BEGIN
   skipped := treaty_at.check_insert(note);
   ignored := set_config(note, '', true);
   IF skipped AND pg_current_xact_id_if_assigned() IS NOT NULL THEN
+    waits_blindly := treaty_at.is_on('treaty.wait_for_unknown_duplicates') AND (
+      TG_OP = 'UPDATE' OR NOT EXISTS (
+        SELECT FROM pg_trigger WHERE tgrelid = TG_RELID AND tgname = 'treaty_upserted'));
     PERFORM treaty_at.wait_for_holder(h.holder, h.rel)
     FROM treaty_at.holders_in(
       TG_RELID::regclass || ARRAY(SELECT relid FROM pg_partition_tree(TG_RELID) WHERE level > 0),
       key_share => false) h
-    WHERE h.places IS NULL OR row_security_active(h.rel); -- not where the owner has given up UPDATE
+    -- Not where the owner has given up UPDATE.
+    WHERE h.places IS NULL OR waits_blindly AND row_security_active(h.rel);
   END IF;
   RETURN NULL;
 END $$;

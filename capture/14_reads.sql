@@ -76,7 +76,7 @@ BEGIN
       IF is_current IS NULL THEN
         RAISE 'an undecided row of % has changed since it was read; roll back and try again', rel
           USING ERRCODE = 'serialization_failure',
-            HINT = 'Repeating the local transaction can succeed.';
+            HINT = treaty_at.retry_hint();
       END IF;
     END IF;
     RETURN true;
@@ -124,11 +124,14 @@ END $$;
 
 -- The other global transactions with a row in these tables that this transaction has locked. If the
 -- admin cannot lock a table's rows, it returns all its holders, with the places of their rows.
+-- With `key_share`, a session may ask only for the rows that a holder has inserted or given a key.
 CREATE OR REPLACE FUNCTION treaty_at.holders_in(tables regclass[], key_share boolean)
 RETURNS TABLE (rel regclass, holder text, places tid[])
 LANGUAGE plpgsql AS $$
 DECLARE
   me text := treaty_at.current_xid();
+  only_new_keys boolean := key_share AND NOT treaty_at.is_on('treaty.wait_for_unchanged_keys');
+  key int[];
   routine regproc;
   oldest xid;
   suspects tid[];
@@ -136,6 +139,7 @@ BEGIN
   FOREACH rel IN ARRAY tables LOOP
     CONTINUE WHEN NOT EXISTS (SELECT FROM treaty_at.change c
                               WHERE c.rel = holders_in.rel AND c.xid <> me);
+    key := CASE WHEN only_new_keys THEN treaty_at.key_share_positions(rel) END;
     IF treaty_at.admin_can_read(rel) AND has_any_column_privilege(rel, 'UPDATE') THEN
       SELECT to_regproc(g.tgfoid::regproc || '_places'), c.relminmxid INTO routine, oldest
       FROM pg_trigger g JOIN pg_class c ON c.oid = g.tgrelid JOIN pg_proc p ON p.oid = g.tgfoid
@@ -145,10 +149,23 @@ BEGIN
       FOR holder, suspects IN
         EXECUTE format('SELECT * FROM %s($1, $2, $3)', routine) USING me, rel, oldest
       LOOP
+        IF only_new_keys THEN
+          EXECUTE format(
+            'SELECT array_agg(t.ctid) FROM ONLY %s t WHERE t.ctid = ANY ($1) AND (%s) = ANY ($2)',
+            rel, treaty_at.row_lock_sql(rel, 't'))
+          INTO suspects USING suspects, treaty_at.rows_with_new_key(holder, rel, key);
+        END IF;
         IF treaty_at.has_locked_any(rel, suspects, key_share) THEN
           RETURN NEXT; -- without places, because the lock is confirmed
         END IF;
       END LOOP;
+    ELSIF only_new_keys THEN
+      RETURN QUERY SELECT c.rel, c.xid COLLATE "default", array_agg(c.place)
+      FROM (SELECT DISTINCT c.xid FROM treaty_at.change c
+            WHERE c.rel = holders_in.rel AND c.xid <> me) h,
+           unnest(treaty_at.rows_with_new_key(h.xid, holders_in.rel, key)) n (lock)
+      JOIN treaty_at.change c USING (lock)
+      WHERE c.rel = holders_in.rel AND c.xid = h.xid AND c.place IS NOT NULL GROUP BY c.rel, c.xid;
     ELSE
       RETURN QUERY SELECT c.rel, c.xid COLLATE "default", array_agg(c.place) FROM treaty_at.change c
                    WHERE c.rel = holders_in.rel AND c.xid <> me AND c.place IS NOT NULL
@@ -193,11 +210,16 @@ BEGIN
     RETURN;
   END IF;
   BEGIN
-    FOR h IN SELECT * FROM treaty_at.locked_holders(key_share) LOOP
+    FOR h IN
+      SELECT *, key_share AS any_lock FROM treaty_at.locked_holders(key_share)
+      UNION ALL -- a statement with FOR KEY SHARE may have stronger clauses too
+      SELECT *, false FROM treaty_at.locked_holders(false)
+      WHERE key_share AND NOT treaty_at.is_on('treaty.wait_for_unchanged_keys')
+    LOOP
       IF h.places IS NOT NULL THEN
         CONTINUE WHEN NOT (pg_catalog.has_table_privilege(h.rel, 'SELECT')
                            AND pg_catalog.has_any_column_privilege(h.rel, 'UPDATE'));
-        CONTINUE WHEN NOT treaty_at.has_locked_any(h.rel, h.places, key_share);
+        CONTINUE WHEN NOT treaty_at.has_locked_any(h.rel, h.places, h.any_lock);
       END IF;
       holders := holders || h.holder;
       tables := tables || h.rel;

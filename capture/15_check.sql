@@ -9,7 +9,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, treaty_at.treatment(c.oid) t
   LEFT JOIN LATERAL (
     SELECT format('the admin %I lacks the rights of its owner', current_user),
-           format('GRANT %s TO %I, and run "treaty at install" again; or exclude the table',
+           format('GRANT %s TO %I, or REASSIGN OWNED BY %2$I TO a new admin,'
+                  ' and run "treaty at install" again; or exclude the table',
                   c.relowner::regrole, current_user)
     WHERE t IN ('captured', 'undo log') AND NOT pg_has_role(c.relowner, 'USAGE')
     UNION ALL
@@ -47,8 +48,8 @@ LANGUAGE sql STABLE AS $$
                       AND deptype = 'e')
   UNION ALL
   SELECT format('capture cannot search the index %s for duplicates,'
-                ' so an INSERT that skips a row of %s waits for unrelated transactions,'
-                ' and can get 40001',
+                ' so an INSERT that skips a row of %s compares all its undecided rows,'
+                ' and gets 40001 if any rollback ends meanwhile',
                 i.indexrelid::regclass, g.tgrelid::regclass),
          CASE WHEN NOT treaty_at.admin_can_read(g.tgrelid)
            THEN format('let the admin read the whole table, as by ALTER ROLE %I BYPASSRLS',
@@ -75,6 +76,39 @@ LANGUAGE sql STABLE AS $$
   WHERE g.tgname = 'treaty_capture_needs_0_5' AND i.indisunique
     AND (NOT i.indisvalid
          OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
+$$;
+
+-- The published tables on which the server refuses UPDATE and DELETE. An application that only
+-- inserts there never notices, but its rollback deletes.
+CREATE OR REPLACE FUNCTION treaty_at.publication_hazards() RETURNS TABLE (problem text, remedy text)
+LANGUAGE sql STABLE AS $$
+  WITH published AS (
+    SELECT DISTINCT p.oid, p.pubname, coalesce(part.relid, listed.relid::regclass) AS rel
+    FROM pg_catalog.pg_publication p, pg_get_publication_tables(p.pubname::text) listed
+    LEFT JOIN pg_partition_tree(listed.relid) part ON true -- a root stands for its partitions
+    WHERE p.pubdelete OR p.pubupdate
+  )
+  SELECT format('the table %s is in the publication %I, and %s,'
+                ' so a rollback of its rows can stall', rel, pubname, why.cause), why.remedy
+  FROM published JOIN pg_catalog.pg_class c ON c.oid = rel
+  LEFT JOIN pg_catalog.pg_index i ON i.indrelid = rel AND i.indimmediate AND i.indisvalid
+    AND CASE c.relreplident WHEN 'd' THEN i.indisprimary WHEN 'i' THEN i.indisreplident END
+  LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = published.oid AND r.prrelid = rel,
+  to_jsonb(r) entry, -- PostgreSQL 14 has neither filters nor column lists
+  LATERAL (
+    SELECT 'has no replica identity',
+           format('ALTER TABLE %s REPLICA IDENTITY FULL, or publish only its inserts', rel)
+    WHERE c.relreplident <> 'f' AND i.indexrelid IS NULL
+    UNION ALL
+    SELECT 'its replica identity does not fit the row filter or column list',
+           'filter only by columns of the replica identity, and publish all of those'
+    FROM pg_catalog.pg_attribute a WHERE a.attrelid = rel AND a.attnum > 0 AND NOT a.attisdropped
+      AND CASE WHEN c.relreplident = 'f' THEN entry ->> 'prattrs' IS NOT NULL
+               WHEN a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
+                 THEN NOT nullif(entry -> 'prattrs', 'null') @> to_jsonb(a.attnum)
+               ELSE entry ->> 'prqual' LIKE format('%%:varattno %s %%', a.attnum) END
+    LIMIT 1) why (cause, remedy)
+  WHERE treaty_at.is_captured(rel) ORDER BY 1
 $$;
 
 -- What can make a rollback hang although no row is dirty.
@@ -118,6 +152,38 @@ LANGUAGE sql STABLE AS $$
             AND NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user))
 $$;
 
+-- The captured tables of well-known job queues.
+--
+-- SKIP LOCKED does not skip an undecided job, so its worker waits, and fails if the job is rolled
+-- back.
+CREATE OR REPLACE FUNCTION treaty_at.job_queues() RETURNS TABLE (problem text, remedy text)
+LANGUAGE sql STABLE AS $$
+  SELECT format('%s belongs to the job queue %s, whose workers wait for a job that a global'
+                ' transaction inserts, and can exit if it rolls back',
+                min(c.oid::regclass::text), known.queue),
+         'enqueue by a transactional message; see docs/guides/queues.md'
+  FROM (VALUES ('Procrastinate', NULL, 'procrastinate_jobs'),
+               ('PgQueuer', NULL, 'pgqueuer'),
+               ('django-tasks', NULL, 'django_tasks_database_dbtaskresult'),
+               ('pg-boss', 'pgboss', 'job'),
+               ('graphile-worker', 'graphile_worker', '_private_jobs'),
+               ('graphile-worker', 'graphile_worker', 'jobs'),
+               ('River', NULL, 'river_job'),
+               ('JobRunr', NULL, 'jobrunr_jobs'),
+               ('Quartz', NULL, 'qrtz_triggers'),
+               ('Oban', NULL, 'oban_jobs'),
+               ('GoodJob', NULL, 'good_jobs'),
+               ('Solid Queue', NULL, 'solid_queue_jobs'),
+               ('Que', NULL, 'que_jobs'),
+               ('Delayed Job', NULL, 'delayed_jobs')) known (queue, schema_name, table_name)
+  JOIN pg_catalog.pg_class c ON c.relname = known.table_name
+  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    AND n.nspname = coalesce(known.schema_name, n.nspname)
+  WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
+    AND NOT treaty_at.is_listed('exclude', c.oid, '')
+  GROUP BY known.queue ORDER BY known.queue
+$$;
+
 -- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
 CREATE OR REPLACE FUNCTION treaty_at.problems()
 RETURNS TABLE (fatal boolean, problem text, remedy text)
@@ -132,10 +198,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
      OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass
                       AND tgenabled = 'A')
   UNION ALL
-  SELECT false, format('the role %I can write on a direct connection, but cannot run a proxy,'
-                       ' libtreaty''s phase two or pg_dump', treaty_at.caller()),
-         format('none, or for pg_dump: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I;'
-                ' for the others, grant DELETE too', treaty_at.caller())
+  SELECT false, format('the role %I can write on a direct connection, but cannot run'
+                       ' "treaty agent", a proxy, libtreaty''s phase two or pg_dump',
+                       treaty_at.caller()),
+         format('if it must, GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I,'
+                ' and DELETE too except for pg_dump', treaty_at.caller())
   WHERE NOT treaty_at.may_run_phase_two() AND treaty_at.has_agent()
   UNION ALL
   SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers,'
@@ -170,6 +237,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
                     n.nspname || '.*' || suffix))
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
+  UNION ALL SELECT false, * FROM treaty_at.publication_hazards()
   UNION ALL SELECT false, * FROM treaty_at.job_queues()
   UNION ALL SELECT false, * FROM treaty_at.pending_renames()
   UNION ALL

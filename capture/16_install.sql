@@ -56,6 +56,71 @@ LANGUAGE sql STABLE AS $$
   FROM pg_catalog.aclexplode(acl) WHERE grantee <> owner
 $$;
 
+-- Gives the schema's objects to the admin, because its member or a superuser may have created them.
+-- The admin is the role as which the oldest functions run. A run_as_ function has a table's owner.
+CREATE OR REPLACE FUNCTION treaty_at.give_to_admin() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  was_internal boolean := treaty_at.set_internal(true);
+  admin regrole := (SELECT proowner FROM pg_proc WHERE oid = 'treaty_at.state'::regproc);
+  object text;
+BEGIN
+  FOR object IN
+    SELECT name FROM (
+      SELECT 'FUNCTION ' || oid::regprocedure, proowner FROM pg_proc
+      WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as_'
+      UNION ALL
+      SELECT 'TABLE ' || oid::regclass, relowner FROM pg_class
+      WHERE relnamespace = 'treaty_at'::regnamespace AND relkind IN ('r', 'S')
+    ) o (name, owner) WHERE owner <> admin AND pg_has_role(owner, 'USAGE')
+  LOOP
+    EXECUTE format('ALTER %s OWNER TO %s', object, admin);
+  END LOOP;
+  PERFORM treaty_at.set_internal(was_internal);
+END $$;
+
+-- Fails the install before its commit, unless the admin may use every part of capture, and a new
+-- table's triggers accept a plain write and record a global one.
+CREATE OR REPLACE FUNCTION treaty_at.test_install() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+  missing text;
+  rel regclass;
+  routine text;
+BEGIN
+  SELECT format('EXECUTE ON FUNCTION %s', oid::regprocedure) INTO missing FROM pg_proc
+  WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as_'
+    AND NOT has_function_privilege(oid, 'EXECUTE')
+  UNION ALL
+  SELECT format('%s ON %s', privilege, oid::regclass)
+  FROM pg_class, unnest(CASE relkind WHEN 'r' THEN '{SELECT,INSERT,UPDATE,DELETE}'::text[]
+                                     WHEN 'S' THEN '{SELECT,UPDATE}' END) privilege
+  WHERE relnamespace = 'treaty_at'::regnamespace AND relname <> 'undo_log_identity'
+    AND NOT has_table_privilege(oid, privilege);
+  IF missing IS NOT NULL THEN
+    RAISE 'its admin lacks a right; run GRANT % TO %, and try again',
+      missing, quote_ident(current_user) USING ERRCODE = 'object_not_in_prerequisite_state';
+  END IF;
+
+  PERFORM treaty_at.state();
+  CREATE UNLOGGED TABLE treaty_at.trial (id int PRIMARY KEY, n int);
+  rel := to_regclass('treaty_at.trial');
+  routine := treaty_at.generate_functions(rel, upgrading => true);
+  PERFORM treaty_at.ensure_trigger(rel, 'capture', 'AFTER INSERT OR UPDATE', 'ROW',
+                                   to_regproc(routine));
+  PERFORM set_config('treaty.strict', 'off', true);
+  INSERT INTO treaty_at.trial VALUES (1, 1);
+  PERFORM set_config('treaty.xid', 'trial', true);
+  PERFORM set_config('treaty.branch', 'written', true); -- passes the pause of a drain
+  UPDATE treaty_at.trial SET n = 2;
+  IF NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.xid = 'trial' AND c.old_image = '(1,1)') THEN
+    RAISE 'a trial write has left no image; remove your own triggers and rules from treaty_at.change';
+  END IF;
+  RAISE no_data_found; -- undoes the trial
+EXCEPTION WHEN no_data_found THEN
+  RETURN;
+END $$;
+
 -- Creates what the schema's functions need around them, and sets their privileges.
 CREATE OR REPLACE FUNCTION treaty_at.set_up() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -63,6 +128,12 @@ DECLARE
   was_internal boolean := treaty_at.set_internal(true);
   item record;
 BEGIN
+  -- Up to version 2, this is the lock of lock_settings(), which other sessions still run.
+  IF treaty_at.settings() ->> 'format' IN ('1', '1.2') THEN
+    LOCK TABLE treaty_at.server IN SHARE UPDATE EXCLUSIVE MODE;
+  END IF;
+  PERFORM treaty_at.lock_settings();
+  PERFORM treaty_at.give_to_admin();
   -- Only at the first install.
   IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'treaty_at.recheck'::regclass) THEN
     CREATE CONSTRAINT TRIGGER recheck AFTER INSERT ON treaty_at.recheck
@@ -115,7 +186,12 @@ BEGIN
     -- Locking reads.
     treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,
     treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
-    treaty_at.may_be_locked, treaty_at.subxact_id,
+    treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.is_on, treaty_at.retry_hint,
+    -- Reads that wait. They show a caller only the images of tables that it may read whole.
+    treaty_at.before_read, treaty_at.after_read, treaty_at.reads_wait, treaty_at.await_fitting,
+    treaty_at.await_commit, treaty_at.tables_of, treaty_at.contested, treaty_at.probe_sql,
+    treaty_at.rival_images, treaty_at.former_images, treaty_at.former_rows_time,
+    treaty_at.has_old_snapshot,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems,
@@ -125,7 +201,7 @@ BEGIN
     treaty_at.release, treaty_at.release_many, treaty_at.undo, treaty_at.updates_of,
     treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images, treaty_at.in_full,
     treaty_at.publish, treaty_at.pause, treaty_at.drain_blockers,
-    treaty_at.wait_counts, treaty_at.waiters
+    treaty_at.wait_counts, treaty_at.waiters, treaty_at.row_waiters
   TO PUBLIC;
 
   FOR item IN
@@ -139,9 +215,13 @@ BEGIN
       EXECUTE format('CREATE EVENT TRIGGER %s ON %s EXECUTE FUNCTION treaty_at.%s()',
                      item.name, item.event, item.routine);
     END IF;
-    EXECUTE format('ALTER EVENT TRIGGER %s ENABLE ALWAYS', item.name);
+    -- Only a superuser can be given an event trigger, so this one may be another role's.
+    IF (SELECT evtenabled <> 'A' FROM pg_event_trigger WHERE evtname = item.name) THEN
+      EXECUTE format('ALTER EVENT TRIGGER %s ENABLE ALWAYS', item.name);
+    END IF;
   END LOOP;
   PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
+  PERFORM treaty_at.test_install();
   -- Last, because in an upgrade it blocks the global transactions' writes until the commit.
   IF to_regclass('treaty_at.change_rel_idx') IS NULL THEN
     CREATE INDEX change_rel_idx ON treaty_at.change (rel);
@@ -150,3 +230,4 @@ BEGIN
 END $$;
 
 SELECT treaty_at.set_up();
+SELECT treaty_at.set_internal(false); -- 01_schema.sql has set it

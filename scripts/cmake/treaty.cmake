@@ -111,10 +111,11 @@ function(treaty_long_first test)
   endif()
 endfunction()
 
-# Live tests and demos that `make test` leaves to `make test-slow`.
+# Live tests and demos that belong to the suite `long`.
 set(TREATY_SLOW
     demo/flash_sale_servers demo/group demo/keep
     live/django_and_go_docs live/quickstart_docs live/shop_docs
+    live/spring_boot_docs
     live/at_fault_test live/at_home_test live/at_keys_my_test live/at_lost_test
     live/cli_bench live/cli_terminal live/consume_kafka_test live/db_values_test
     live/fault_coordinator_test live/fault_database_test live/fault_kill_test

@@ -1,0 +1,124 @@
+-- Keeps the rows that a running statement may have seen, and that are gone when its probe looks.
+-- The two tables exist only after an install with --wait-reads.
+
+CREATE OR REPLACE FUNCTION treaty_at.keeps_former_rows() RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT coalesce(treaty_at.settings() ->> 'wait_reads' = 'true', false)
+$$;
+
+-- A former row stays at least this long after its writer's commit.
+CREATE OR REPLACE FUNCTION treaty_at.former_rows_time() RETURNS interval
+LANGUAGE sql IMMUTABLE AS $$ SELECT interval '1min' $$;
+
+-- An install calls this last, when every table has its current trigger.
+CREATE OR REPLACE FUNCTION treaty_at.set_wait_reads(wanted boolean) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  was_internal boolean := treaty_at.set_internal(true);
+  role text;
+BEGIN
+  SELECT coalesce(nullif(setrole, 0)::regrole::text, 'each role') INTO role FROM pg_db_role_setting
+  WHERE NOT wanted AND treaty_at.keeps_former_rows() AND 'treaty.reads=wait' = ANY (setconfig)
+    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()));
+  IF FOUND THEN
+    RAISE '% has treaty.reads = ''wait'', so its global transactions would fail; first reset that'
+      ' setting, and restart its services', role USING ERRCODE = 'object_in_use';
+  END IF;
+  PERFORM treaty_at.configure(jsonb_build_object('wait_reads', wanted));
+  IF wanted AND to_regclass('treaty_at.former') IS NULL THEN
+    -- With a holder, an image of a change that `writer` has undone. Without one, a row that
+    -- `writer` has updated or deleted; a NULL image then stands for any row of the table.
+    CREATE UNLOGGED TABLE treaty_at.former (
+      rel regclass NOT NULL, writer xid8 NOT NULL, holder text COLLATE "C", image text COLLATE "C");
+    CREATE INDEX ON treaty_at.former (rel, writer);
+    CREATE UNLOGGED TABLE treaty_at.next_purge (seen pg_snapshot NOT NULL, taken timestamptz NOT NULL);
+    FOR role IN SELECT treaty_at.grantees(relacl, relowner) FROM pg_class
+                WHERE oid = to_regclass('treaty_at.former') LOOP
+      EXECUTE 'REVOKE ALL ON treaty_at.former, treaty_at.next_purge FROM ' || role;
+    END LOOP;
+    -- Whoever could dump the images still can.
+    FOR role IN SELECT a.grantee::regrole FROM pg_class, aclexplode(relacl) a
+                WHERE oid = 'treaty_at.change'::regclass AND a.privilege_type = 'SELECT'
+                  AND a.grantee NOT IN (0, relowner) LOOP
+      EXECUTE 'GRANT SELECT ON treaty_at.former, treaty_at.next_purge TO ' || role;
+    END LOOP;
+    PERFORM treaty_at.give_to_admin();
+  END IF;
+  IF NOT wanted THEN
+    DROP INDEX IF EXISTS treaty_at.change_key_idx, treaty_at.change_old_key_idx;
+  ELSIF to_regclass('treaty_at.change_key_idx') IS NULL THEN
+    CREATE INDEX change_key_idx ON treaty_at.change (hashtext(coalesce(new_key, old_key)));
+    CREATE INDEX change_old_key_idx ON treaty_at.change (hashtext(old_key)) WHERE old_key <> new_key;
+  END IF;
+  PERFORM treaty_at.set_internal(was_internal);
+END $$;
+
+-- The row trigger calls this for each UPDATE and DELETE, also outside global transactions. A large
+-- row and a bulk write leave only a mark, which widens the joins that run at that moment.
+CREATE OR REPLACE FUNCTION treaty_at.keep_former(rel regclass, old_row record) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  rows_max CONSTANT int := 100;
+  bytes_max CONSTANT int := 8192;
+  kept int := coalesce(nullif(current_setting('treaty.former_rows', true), ''), '0');
+  marked oid[] := coalesce(nullif(current_setting('treaty.former_marks', true), ''), '{}');
+  image text;
+  ignored text;
+BEGIN
+  IF rel = ANY (marked) THEN
+    RETURN false;
+  ELSIF kept < rows_max AND pg_column_size(old_row) <= bytes_max THEN
+    image := treaty_at.image(old_row);
+    ignored := set_config('treaty.former_rows', (kept + 1)::text, true);
+  ELSE
+    ignored := set_config('treaty.former_marks', (marked || rel::oid)::text, true);
+  END IF;
+  INSERT INTO treaty_at.former VALUES (rel, pg_current_xact_id(), NULL, image);
+  RETURN true;
+END $$;
+
+-- A rollback calls this before it deletes its images.
+CREATE OR REPLACE FUNCTION treaty_at.keep_undone(me text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.keeps_former_rows() THEN
+    INSERT INTO treaty_at.former
+    SELECT c.rel, pg_current_xact_id(), me, i.image
+    FROM treaty_at.change c, LATERAL (VALUES (c.old_image), (c.new_image)) i (image)
+    WHERE c.xid = me AND i.image IS NOT NULL;
+  END IF;
+END $$;
+
+-- Agents call this every few seconds. A row's age counts from its writer's commit, which only a
+-- snapshot can date. A writer from the future is a restored dump's.
+CREATE OR REPLACE FUNCTION treaty_at.purge_former() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF to_regclass('treaty_at.next_purge') IS NULL
+     OR NOT pg_try_advisory_xact_lock(treaty_at.listing_lock(), 0) THEN
+    RETURN;
+  END IF;
+  PERFORM FROM treaty_at.next_purge WHERE taken > clock_timestamp() - treaty_at.former_rows_time();
+  IF NOT FOUND THEN
+    WITH due AS (DELETE FROM treaty_at.next_purge RETURNING seen)
+    DELETE FROM treaty_at.former f USING due
+    WHERE pg_visible_in_snapshot(f.writer, due.seen)
+            AND pg_snapshot_xmax(due.seen) <= pg_snapshot_xmax(pg_current_snapshot())
+       OR f.writer >= pg_snapshot_xmax(pg_current_snapshot());
+    INSERT INTO treaty_at.next_purge VALUES (pg_current_snapshot(), clock_timestamp());
+  END IF;
+END $$;
+
+-- A table's former rows whose writers the snapshot treaty.seen does not show, and our own.
+CREATE OR REPLACE FUNCTION treaty_at.former_since_seen(target regclass)
+RETURNS TABLE (holder text, image text) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  seen pg_snapshot := nullif(current_setting('treaty.seen', true), '');
+BEGIN
+  IF seen IS NOT NULL THEN
+    RETURN QUERY
+    SELECT f.holder COLLATE "default", f.image COLLATE "default" FROM (
+      SELECT * FROM treaty_at.former WHERE rel = target AND writer >= pg_snapshot_xmax(seen)
+      UNION ALL
+      SELECT own.* FROM (SELECT pg_snapshot_xip(seen)
+                         UNION ALL SELECT pg_current_xact_id_if_assigned()) running (id),
+        LATERAL (SELECT * FROM treaty_at.former WHERE rel = target AND writer = id OFFSET 0) own) f;
+  END IF;
+END $$;

@@ -1,0 +1,195 @@
+-- Turns a condition, as EXPLAIN VERBOSE prints it, into one that a probe can test on an image.
+--
+-- The result holds for every row for which the original holds. Only AND, OR and plain comparisons
+-- of columns and constants are understood. Anything else counts as true, which is written NULL.
+
+CREATE OR REPLACE FUNCTION treaty_at.name_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT '(?:[a-z_][a-z0-9_]*|(?:"[^"]*")+)'
+$$;
+
+-- 5, 'a'::text or '{1.5}'::numeric(9,2)[]. The clock counts, because it stands still in a transaction.
+CREATE OR REPLACE FUNCTION treaty_at.is_constant(operand text) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT operand ~ ('^(?:(?:[0-9.]+|(?:''[^'']*'')+)(?:::(?:' || treaty_at.name_pattern() || '[. ]?|'
+    || '[(][0-9,]+[)] ?)+(?:[[][]])?)?|true|false|now[(][)]|CURRENT_DATE|CURRENT_TIMESTAMP)$')
+$$;
+
+-- The operands and operators of one bracket, in turn: (a = ANY (b)) gives {a,=,ANY (b)}.
+-- The server brackets every operation, so a text with different operators stays whole.
+CREATE OR REPLACE FUNCTION treaty_at.split_bracket(condition text) RETURNS text[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+  token text;
+  depth int := 0;
+  parts text[] := '{}';
+  part text := '';
+BEGIN
+  IF condition NOT LIKE '(%)' THEN
+    RETURN ARRAY[condition];
+  END IF;
+  FOR token IN
+    SELECT (regexp_matches(substr(condition, 2, length(condition) - 2) COLLATE "C",
+      '''[^'']*''|"[^"]*"| (?:AND|OR|IS|=|<>|<=?|>=?|@>|<@|&&) |[^''"() ]+|.', 'g'))[1]
+  LOOP
+    depth := depth + CASE token WHEN '(' THEN 1 WHEN ')' THEN -1 ELSE 0 END;
+    IF depth < 0 THEN
+      RETURN ARRAY[condition];
+    ELSIF depth = 0 AND token LIKE ' _% ' THEN
+      IF btrim(token) <> parts[2] THEN
+        RETURN ARRAY[condition];
+      END IF;
+      parts := parts || ARRAY[part, btrim(token)];
+      part := '';
+    ELSE
+      part := part || token;
+    END IF;
+  END LOOP;
+  RETURN parts || part;
+END $$;
+
+-- The column that an operand is, perhaps with a cast, if an image has its value. `scans` maps the
+-- plan's aliases to their tables.
+CREATE OR REPLACE FUNCTION treaty_at.column_of(
+  operand text, scans jsonb, OUT alias text, OUT name name, OUT type regtype, OUT is_text boolean)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  bare text := operand;
+  names text[];
+BEGIN
+  IF operand ~ '^[(].*[)]::(?:text|bpchar|numeric|bigint|integer|double precision)$' THEN
+    bare := regexp_replace(substr(operand, 2), '[)]::[a-z ]+$', '');
+  END IF;
+  IF bare ~ ('^' || treaty_at.name_pattern() || '[.]' || treaty_at.name_pattern() || '$') THEN
+    names := parse_ident(bare);
+    SELECT names[1], a.attname,
+           CASE WHEN bare = operand OR a.atttypid = 'varchar'::regtype AND operand LIKE '%::text'
+                THEN a.atttypid END,
+           a.attcollation <> 0 OR operand LIKE '%::text' OR operand LIKE '%::bpchar'
+    INTO alias, name, type, is_text FROM pg_attribute a
+    WHERE a.attrelid = (scans -> names[1] ->> 'rel')::oid AND a.attname = names[2]::name
+      AND a.attnum > 0 AND a.attgenerated = '';
+  END IF;
+END $$;
+
+-- What a condition says about the rows of one scan:
+--   test  an expression of that scan's columns
+--   keys  for each column that must be one of some constants, a query of those
+--   ties  for each other scan, the equalities between its columns and this one's
+CREATE OR REPLACE FUNCTION treaty_at.read_condition(
+  condition text, alias text, scans jsonb, OUT test text, OUT keys jsonb, OUT ties jsonb)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  parts text[] := treaty_at.split_bracket(condition);
+  is_list boolean := parts[3] LIKE 'ANY (%)';
+  value text := CASE WHEN is_list THEN substr(parts[3], 6, length(parts[3]) - 6) ELSE parts[3] END;
+  loose text;
+  part record;
+  own record;
+  other record;
+BEGIN
+  keys := '{}';
+  ties := '[]';
+  IF parts[2] IN ('AND', 'OR') THEN
+    FOR n IN 1..cardinality(parts) BY 2 LOOP
+      part := treaty_at.read_condition(parts[n], alias, scans);
+      IF parts[2] = 'AND' THEN
+        keys := keys || part.keys;
+        ties := ties || part.ties;
+      ELSIF part.test IS NULL THEN
+        test := NULL;
+        RETURN;
+      END IF;
+      test := concat_ws(' ' || parts[2] || ' ', nullif(test, ''), part.test);
+    END LOOP;
+    test := '(' || nullif(test, '') || ')';
+    RETURN;
+  END IF;
+
+  IF cardinality(parts) = 1 OR parts[2:] IN ('{IS,"NULL"}', '{IS,NOT NULL}') THEN
+    own := treaty_at.column_of(regexp_replace(parts[1], '^NOT ', ''), scans);
+    test := CASE WHEN own.alias = alias THEN condition END;
+    RETURN;
+  ELSIF cardinality(parts) <> 3 OR parts[2] = 'IS' THEN
+    RETURN;
+  END IF;
+  own := treaty_at.column_of(parts[1], scans);
+  IF own.alias IS DISTINCT FROM alias AND NOT is_list THEN
+    own := treaty_at.column_of(value, scans);
+    value := parts[1];
+  END IF;
+  other := treaty_at.column_of(value, scans);
+  IF own.alias IS DISTINCT FROM alias OR other.alias IS NULL AND NOT treaty_at.is_constant(value) THEN
+    RETURN;
+  END IF;
+
+  -- A plan does not show a column's COLLATE clause. So only the equality of texts is understood,
+  -- which is the same in all collations but the nondeterministic ones.
+  IF own.is_text THEN
+    IF parts[2] <> '=' THEN
+      RETURN;
+    END IF;
+    SELECT string_agg(format(' OR %s COLLATE %s = %s', parts[1], oid::regcollation, parts[3]), '')
+    INTO loose FROM pg_collation WHERE treaty_at.is_user_object(oid) AND NOT collisdeterministic;
+    condition := concat('(', condition, loose, ')');
+  END IF;
+  IF other.alias <> alias THEN
+    IF parts[2] = '=' AND NOT is_list THEN
+      ties := jsonb_build_array(jsonb_build_object('alias', other.alias, 'test', condition));
+    END IF;
+    RETURN;
+  END IF;
+  test := condition;
+  -- Equal values of these types have the same text.
+  IF parts[2] = '=' AND loose IS NULL AND (
+       own.type = ANY ('{int2,int4,int8}'::regtype[])
+         AND value ~ '^[0-9]+$|''::(?:smallint|integer|bigint)(?:[[][]])?$'
+       OR own.type = ANY ('{text,varchar,uuid}'::regtype[]) AND value ~ '''::(?:text|uuid)(?:[[][]])?$')
+  THEN
+    keys := jsonb_build_object(own.name, format(
+      CASE WHEN is_list THEN 'SELECT pg_catalog.unnest(%s)' ELSE 'SELECT %s' END, value));
+  END IF;
+END $$;
+
+-- False if a constant or an image might be read back as another value, or if a comparison might
+-- run a function of the application's that is not a plain operator.
+CREATE OR REPLACE FUNCTION treaty_at.can_test_conditions() RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN current_setting('DateStyle') LIKE 'ISO%' AND current_setting('extra_float_digits')::int > 0
+    AND current_setting('IntervalStyle') <> 'sql_standard' AND current_setting('array_nulls') = 'on'
+    AND current_setting('standard_conforming_strings') = 'on'
+    AND NOT EXISTS (
+      SELECT FROM (
+        SELECT oprcode FROM pg_operator WHERE treaty_at.is_user_object(oid)
+          AND oprname::text IN ('=', '<>', '<', '<=', '>', '>=', '@>', '<@', '&&')
+        UNION ALL
+        SELECT castfunc FROM pg_cast WHERE treaty_at.is_user_object(oid)) code (routine)
+      WHERE (SELECT provolatile = 'v' OR NOT proisstrict FROM pg_proc WHERE oid = routine));
+END $$;
+
+-- Whether the caller may see a table's images, and can parse them without a surprise: money depends
+-- on the locale, and a type of the application's may contain it, or a domain with a volatile check.
+CREATE OR REPLACE FUNCTION treaty_at.can_test_images(rel regclass) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  IF NOT treaty_at.may_read_images(rel) THEN
+    RETURN false;
+  END IF;
+  PERFORM FROM pg_attribute WHERE attrelid = rel AND attnum > 0
+    AND (treaty_at.is_user_object(atttypid) OR atttypid = ANY ('{money,_money}'::regtype[]));
+  IF NOT FOUND THEN
+    RETURN true;
+  END IF;
+  RETURN NOT EXISTS (
+    WITH RECURSIVE used (type) AS (
+      SELECT reltype FROM pg_class WHERE oid = rel
+      UNION
+      SELECT unnest(ARRAY[t.typbasetype, t.typelem]
+        || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0)
+        || ARRAY(SELECT rngsubtype FROM pg_range WHERE t.oid IN (rngtypid, rngmultitypid)))
+      FROM used, LATERAL (SELECT * FROM pg_type WHERE oid = used.type OFFSET 0) t)
+    SELECT FROM used WHERE type = 'money'::regtype OR type <> 0 AND EXISTS (
+      SELECT FROM pg_constraint c, regexp_matches(c.conbin, 'funcid ([0-9]+)', 'g') m
+      WHERE c.contypid = used.type
+        AND (SELECT provolatile = 'v' FROM pg_proc WHERE oid = m[1]::oid) OFFSET 0));
+END $$;

@@ -1,0 +1,227 @@
+-- Makes a statement wait for the undecided changes that fit its conditions. The client sends:
+--
+--   EXPLAIN (VERBOSE, FORMAT JSON) the statement, with its parameters
+--   SELECT treaty_at.before_read(that plan)
+--   the statement
+--   SELECT treaty_at.after_read(), if before_read() has returned true
+--
+-- These settings last as long as the local transaction:
+--   treaty.probes   'on' if the client does that; it says so before it joins
+--   treaty.plans    the tables, plan and probe of each before_read() since the last after_read()
+--   treaty.seen     a snapshot from before the statement, and treaty.seen_at its time
+
+-- Whether this local transaction's statements wait. Fails if they should, and cannot.
+CREATE OR REPLACE FUNCTION treaty_at.reads_wait() RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  wanted text := coalesce(current_setting('treaty.reads', true), '');
+  obstacle text;
+BEGIN
+  IF wanted IN ('', 'undecided') OR treaty_at.current_xid() = '' THEN
+    RETURN false;
+  END IF;
+  obstacle := CASE
+    WHEN wanted <> 'wait' THEN 'which is unknown; set it to ''wait'' or ''undecided'''
+    WHEN NOT treaty_at.keeps_former_rows()
+      THEN 'which this database is not set up for; run "treaty at install --wait-reads"'
+    WHEN pg_is_in_recovery() THEN 'which a standby cannot do; read on the primary'
+    WHEN current_setting('treaty.probes', true) IS DISTINCT FROM 'on'
+      THEN 'but this client does not wait; use a package, libtreaty or treaty-proxy of 0.7.0 or'
+           ' later, and give the setting to the role before the client connects' END;
+  IF obstacle IS NOT NULL THEN
+    RAISE 'refused: a session of % has treaty.reads = %, %', treaty_at.current_xid(),
+      quote_literal(wanted), obstacle USING ERRCODE = 'feature_not_supported';
+  END IF;
+  RETURN true;
+END $$;
+
+-- The tables that a plan scans. Without a plan, all that the local transaction has touched.
+CREATE OR REPLACE FUNCTION treaty_at.tables_of(plan jsonb) RETURNS oid[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  nodes jsonb := jsonb_path_query_array(plan, 'strict $.** ? (exists (@."Relation Name"))');
+  tables oid[] := '{}';
+BEGIN
+  IF plan IS NULL THEN
+    RETURN ARRAY(SELECT DISTINCT l.relation FROM pg_lock_status() l
+                 WHERE l.pid = pg_backend_pid() AND treaty_at.is_user_object(l.relation));
+  END IF;
+  FOR n IN 0..jsonb_array_length(nodes) - 1 LOOP
+    tables := tables || treaty_at.scanned_table(nodes -> n);
+  END LOOP;
+  RETURN array_remove(tables, NULL);
+END $$;
+
+-- Those of these tables for which rival_images() may have a row.
+CREATE OR REPLACE FUNCTION treaty_at.contested(tables oid[]) RETURNS oid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+BEGIN
+  RETURN ARRAY(
+    SELECT t FROM unnest(tables) t
+    WHERE EXISTS (SELECT FROM treaty_at.change c
+                  WHERE c.rel = t AND c.xid <> treaty_at.current_xid() OFFSET 0)
+       OR EXISTS (SELECT FROM treaty_at.former_since_seen(t) f WHERE f.holder IS NOT NULL));
+END $$;
+
+-- Waits for a holder that a probe has found, and fails if the statement may see or have seen a
+-- change that is undone.
+CREATE OR REPLACE FUNCTION treaty_at.await_commit(holder text, rel regclass, need bigint)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  detail text;
+  hint text;
+  row_name text;
+BEGIN
+  PERFORM treaty_at.await_row(treaty_at.current_xid(), holder, rel, need);
+  IF treaty_at.has_old_snapshot()
+     OR holder IN (SELECT f.holder FROM treaty_at.former_since_seen(rel) f) THEN
+    RAISE 'a row of % was changed by the global transaction %, %; roll back and try again',
+      rel, holder, CASE WHEN treaty_at.has_old_snapshot()
+        THEN 'whose outcome this snapshot cannot see' ELSE 'which has rolled back' END
+      USING ERRCODE = 'serialization_failure', DETAIL = 'Holder: ' || holder,
+        HINT = treaty_at.retry_hint();
+  END IF;
+  RETURN true;
+EXCEPTION WHEN serialization_failure OR lock_not_available THEN
+  GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
+    row_name = CONSTRAINT_NAME;
+  RAISE '%; a read that may see undecided rows needs SET LOCAL treaty.reads = ''undecided''', SQLERRM
+    USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
+END $$;
+
+-- Probes for one entry of treaty.plans, and waits. Returns the entry, with the probe for next time.
+CREATE OR REPLACE FUNCTION treaty_at.await_fitting(entry jsonb) RETURNS jsonb
+LANGUAGE plpgsql SET jit = off AS $$
+DECLARE
+  by_holder CONSTANT text :=
+    'SELECT pg_catalog.array_agg(holder), pg_catalog.array_agg(rel), pg_catalog.array_agg(lock)'
+    ' FROM (SELECT DISTINCT ON (holder) * FROM (%s) fitting (holder, rel, lock)) h';
+  contested oid[] := treaty_at.contested(
+    coalesce((entry ->> 'tables')::oid[], treaty_at.tables_of(NULL)));
+  holders text[];
+  tables oid[];
+  locks bigint[];
+  ignored boolean;
+BEGIN
+  IF contested = '{}' THEN
+    RETURN entry;
+  END IF;
+  BEGIN
+    IF (entry ->> 'contested')::oid[] IS DISTINCT FROM contested THEN
+      entry := entry || pg_catalog.jsonb_build_object('contested', contested::text,
+        'probe', treaty_at.probe_sql(entry -> 'plan', contested));
+    END IF;
+    IF entry ->> 'probe' IS NOT NULL THEN
+      EXECUTE pg_catalog.format(by_holder, entry ->> 'probe') INTO holders, tables, locks;
+    END IF;
+  EXCEPTION
+    WHEN transaction_rollback THEN RAISE;
+    WHEN OTHERS THEN -- such as a cast that fails for an image
+      RAISE DEBUG 'the statement waits for whole tables, because its probe failed: %', SQLERRM;
+      entry := entry - 'probe';
+  END;
+  IF entry ->> 'probe' IS NULL THEN
+    EXECUTE pg_catalog.format(by_holder,
+      'SELECT holder, t, lock FROM pg_catalog.unnest($1) t, treaty_at.rival_images(t, NULL)')
+    INTO holders, tables, locks USING contested;
+  END IF;
+  FOR n IN 1..coalesce(pg_catalog.cardinality(holders), 0) LOOP
+    ignored := treaty_at.await_commit(holders[n], tables[n], locks[n]);
+  END LOOP;
+  RETURN entry;
+END $$;
+
+-- Waits for the present holders, so that the statement neither fails on their values nor needs a
+-- repeat. A batch calls it once for each statement. `plan` is NULL if the client cannot get one.
+CREATE OR REPLACE FUNCTION treaty_at.before_read(plan text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  earlier jsonb := coalesce(nullif(pg_catalog.current_setting('treaty.plans', true), ''), '[]');
+  parsed jsonb := plan;
+  entry jsonb := '{}';
+  tables oid[];
+  ignored text;
+BEGIN
+  IF NOT treaty_at.reads_wait() THEN
+    RETURN false;
+  END IF;
+  IF parsed IS NOT NULL THEN
+    tables := treaty_at.tables_of(parsed);
+    IF tables = '{}' THEN
+      RETURN false;
+    END IF;
+    -- A rule makes several plans, whose aliases overlap.
+    entry := treaty_at.await_fitting(pg_catalog.jsonb_build_object('tables', tables::text,
+      'plan', CASE WHEN pg_catalog.jsonb_array_length(parsed) = 1 THEN parsed END));
+    IF treaty_at.has_old_snapshot() THEN
+      RETURN false; -- the statement sees what the probe has seen
+    END IF;
+  END IF;
+  ignored := pg_catalog.set_config('treaty.plans', (earlier || entry)::text, true);
+  IF earlier <> '[]' THEN
+    RETURN true; -- an earlier statement of the batch may have run already
+  END IF;
+  ignored := pg_catalog.set_config('treaty.seen_at',
+    EXTRACT(epoch FROM pg_catalog.clock_timestamp())::text, true);
+  PERFORM pg_catalog.set_config('treaty.seen', pg_catalog.pg_current_snapshot()::text, true);
+  RETURN true;
+END $$;
+
+-- Waits for the holders that have come since. The application gets no row and no count before that.
+CREATE OR REPLACE FUNCTION treaty_at.after_read() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  entries jsonb := nullif(pg_catalog.current_setting('treaty.plans', true), '');
+  ignored jsonb;
+BEGIN
+  IF entries IS NULL THEN
+    RETURN;
+  END IF;
+  FOR n IN 0..pg_catalog.jsonb_array_length(entries) - 1 LOOP
+    ignored := treaty_at.await_fitting(entries -> n);
+  END LOOP;
+  IF treaty_at.reads_wait() AND pg_catalog.clock_timestamp() - treaty_at.former_rows_time()
+     > pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8) THEN
+    RAISE 'the statement has run for over %, so a change that it saw may be undone and forgotten;'
+      ' split it, or run it after SET LOCAL treaty.reads = ''undecided''',
+      treaty_at.former_rows_time() USING ERRCODE = 'serialization_failure';
+  END IF;
+  PERFORM pg_catalog.set_config('treaty.plans', '', true),
+          pg_catalog.set_config('treaty.seen', '', true);
+END $$;
+
+-- An INSERT has no scan, but its constraints look for its primary key and for those of its parents.
+-- This is an array of their literals, for the table's trigger.
+CREATE OR REPLACE FUNCTION treaty_at.sought_keys_sql(rel regclass) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN format('ARRAY[%s]::text[]', array_to_string(ARRAY(
+    SELECT DISTINCT format('treaty_at.image(ROW(%s))', treaty_at.list_sql('NEW', ARRAY(
+      SELECT a.attname FROM unnest(p.conkey) WITH ORDINALITY k (attnum, n)
+      JOIN pg_attribute a ON a.attrelid = rel
+       AND a.attnum = c.conkey[array_position(coalesce(c.confkey, c.conkey), k.attnum)]
+      ORDER BY k.n)))
+    FROM pg_constraint c
+    JOIN pg_constraint p ON p.contype = 'p' AND p.conrelid = coalesce(nullif(c.confrelid, 0), rel)
+    WHERE c.conrelid = rel AND (c.contype = 'p' OR c.confkey @> p.conkey) ORDER BY 1), ', '));
+END $$;
+
+-- Waits for the holders that have removed one of those keys, so that the INSERT does not fail for
+-- a row that comes back.
+CREATE OR REPLACE FUNCTION treaty_at.await_removed_keys(target regclass, keys text[]) RETURNS boolean
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+DECLARE
+  c record;
+BEGIN
+  FOR c IN SELECT xid, rel FROM unnest(keys) k, treaty_at.changes_of_key(k)
+           WHERE old_key = k AND new_key IS DISTINCT FROM k AND xid <> treaty_at.current_xid()
+  LOOP
+    IF c.rel = target OR coalesce(pg_partition_root(c.rel), c.rel)
+                         IN (SELECT confrelid FROM pg_constraint WHERE conrelid = target) THEN
+      PERFORM treaty_at.await_commit(c.xid, c.rel, NULL);
+    END IF;
+  END LOOP;
+  RETURN true;
+END $$;

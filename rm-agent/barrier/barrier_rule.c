@@ -129,8 +129,9 @@ struct inserted {
 };
 
 static int insert_both(struct asking *a, const struct treaty_barrier *b,
-		       const struct value **own, struct inserted *out)
+		       struct inserted *out)
 {
+	const struct value *own = row_of(a, b, b->op, b->op);
 	const char *origin = barrier_origin(b->op);
 	struct db_stmt stmts[2];
 	struct db_result done[2];
@@ -142,13 +143,14 @@ static int insert_both(struct asking *a, const struct treaty_barrier *b,
 			(struct db_stmt){ .sql = a->insert,
 					  .params = row_of(a, b, origin, b->op),
 					  .n_params = 6 };
-	*own = row_of(a, b, b->op, b->op);
 	stmts[n++] = (struct db_stmt){ .sql = a->insert,
-				       .params = *own,
+				       .params = own,
 				       .n_params = 6 };
-	if (!*own || !stmts[0].params)
+	if (!own || !stmts[0].params)
 		return agent_fail(E_NOMEM, "barrier: out of memory");
-	rc = db_exec_all(a->db, stmts, n, &a->arena, done, &n_done);
+	/* A first pipeline costs PostgreSQL's driver a look at the session. */
+	rc = origin ? db_exec_all(a->db, stmts, n, &a->arena, done, &n_done)
+		    : db_exec(a->db, stmts, &a->arena, done);
 	if (rc != OK)
 		return db_failed(a, rc, b->op, b->gid);
 	out->origin = origin && done[0].affected > 0;
@@ -162,18 +164,18 @@ static int insert_both(struct asking *a, const struct treaty_barrier *b,
  * first and bounds the gap; otherwise the fences of neighbouring xids would deadlock.
  */
 static int insert_own_first(struct asking *a, const struct treaty_barrier *b,
-			    const struct value **own, struct inserted *out)
+			    struct inserted *out)
 {
+	const struct value *own = row_of(a, b, b->op, b->op);
 	const struct value *fence = row_of(a, b, barrier_origin(b->op), b->op);
 	struct db_stmt insert = { .sql = a->insert, .n_params = 6 };
 	struct db_stmt find = { .sql = a->reason, .n_params = 4 };
 	struct db_result r;
 	int rc;
 
-	*own = row_of(a, b, b->op, b->op);
-	if (!*own || !fence)
+	if (!own || !fence)
 		return agent_fail(E_NOMEM, "barrier: out of memory");
-	insert.params = *own;
+	insert.params = own;
 	find.params = fence + 1;
 	rc = db_exec(a->db, &insert, &a->arena, &r);
 	out->own = rc == OK && r.affected > 0;
@@ -191,23 +193,15 @@ static int judge(struct asking *a, const struct treaty_barrier *b,
 		 enum treaty_barrier_verdict *verdict)
 {
 	struct inserted inserted = { 0 };
-	struct bytes reason = { 0 };
-	const struct value *own;
 	int rc = db_dialect(a->db) == DIALECT_MYSQL && barrier_origin(b->op)
-			 ? insert_own_first(a, b, &own, &inserted)
-			 : insert_both(a, b, &own, &inserted);
+			 ? insert_own_first(a, b, &inserted)
+			 : insert_both(a, b, &inserted);
 
-	if (rc == OK && !inserted.own)
-		rc = read_column(a, own, COLUMN_REASON, &reason);
 	if (rc != OK)
 		return rc;
 	if (!inserted.own)
-		*verdict = bytes_equal(reason, bytes_of(b->op))
-				   ? TREATY_BARRIER_DUPLICATE
-				   : TREATY_BARRIER_SUSPENDED;
-	else
-		*verdict = inserted.origin ? TREATY_BARRIER_EMPTY
-					   : TREATY_BARRIER_RUN;
+		return barrier_taken(a->db, b, b->op, verdict);
+	*verdict = inserted.origin ? TREATY_BARRIER_EMPTY : TREATY_BARRIER_RUN;
 	return OK;
 }
 
@@ -261,12 +255,38 @@ static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
 		 (mysql ? done[TRY].n_rows > 0 : done[TRY].affected == 0))
 		*verdict = TREATY_BARRIER_RUN;
 	else
-		return agent_fail(
-			E_NOTFOUND,
-			"barrier in %s: branch %s of %s has no successful try to confirm; "
-			"run the try and retry, or resolve the branch by hand",
-			a->table, b->branch_id, b->gid);
+		return barrier_fail_untried(b);
 	return OK;
+}
+
+int barrier_fail_untried(const struct treaty_barrier *b)
+{
+	return agent_fail(
+		E_NOTFOUND,
+		"barrier in %s: branch %s of %s has no successful try to confirm; "
+		"run the try and retry, or resolve the branch by hand",
+		table_of(b->table), b->branch_id, b->gid);
+}
+
+int barrier_taken(struct db *db, const struct treaty_barrier *b, const char *op,
+		  enum treaty_barrier_verdict *verdict)
+{
+	struct bytes reason = { 0 };
+	const struct value *row;
+	struct asking a;
+	int rc = asking_init(&a, db, b->table);
+
+	if (rc != OK)
+		return rc;
+	row = row_of(&a, b, op, b->op);
+	rc = row ? read_column(&a, row, COLUMN_REASON, &reason)
+		 : agent_fail(E_NOMEM, "barrier: out of memory");
+	if (rc == OK)
+		*verdict = bytes_equal(reason, bytes_of(b->op))
+				   ? TREATY_BARRIER_DUPLICATE
+				   : TREATY_BARRIER_SUSPENDED;
+	arena_fini(&a.arena);
+	return rc;
 }
 
 int barrier_need_transaction(struct db *db)

@@ -29,4 +29,11 @@ MUST_CHECK int barrier_purge(struct db *db, const char *table,
 			     uint64_t older_than_s, uint32_t rows_max,
 			     uint64_t *n);
 
+/* The verdict after an insert has found the row of `op` taken. E_CONFLICT: there is none. */
+MUST_CHECK int barrier_taken(struct db *db, const struct treaty_barrier *b,
+			     const char *op,
+			     enum treaty_barrier_verdict *verdict);
+/* Fails with E_NOTFOUND, for a confirm without a try. */
+int barrier_fail_untried(const struct treaty_barrier *b);
+
 #endif

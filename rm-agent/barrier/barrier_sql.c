@@ -127,6 +127,70 @@ void barrier_sql_insert(struct buf *out, enum dialect d, const char *table)
 	}
 }
 
+void barrier_sql_insert_claimed(struct buf *out, const char *table,
+				const struct barrier_rows *rows)
+{
+	buf_printf(
+		out,
+		"INSERT INTO %s (" COLUMNS TIMES ") SELECT $2, $3, $4, "
+		"coalesce(op, $6::text), $5, $6::text, now(), now() FROM (VALUES ",
+		table);
+	if (rows->before)
+		buf_printf(out, "('%s'), ", rows->before);
+	buf_printf(out,
+		   "(NULL::text)%s) ops (op) WHERE (SELECT " BARRIER_CLAIM_PG
+		   ") "
+		   "ON CONFLICT (" UNIQUE ") DO NOTHING RETURNING op::text",
+		   rows->tried ? ", ('try')" : "", table);
+}
+
+static bool is_literal(const char *text)
+{
+	return text[strspn(
+		       text,
+		       "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz.:_-[]")] ==
+	       '\0';
+}
+
+bool barrier_can_inline(const struct treaty_barrier *b)
+{
+	return is_literal(b->trans_type) && is_literal(b->gid) &&
+	       is_literal(b->branch_id) && is_literal(b->op);
+}
+
+static void put_row(struct buf *out, const struct treaty_barrier *b,
+		    const char *op)
+{
+	buf_printf(
+		out,
+		"('%s', '%s', '%s', '%s', '%02u', '%s', UTC_TIMESTAMP(), UTC_TIMESTAMP())",
+		b->trans_type, b->gid, b->branch_id, op,
+		b->number ? b->number : 1, b->op);
+}
+
+void barrier_sql_insert_inline(struct buf *out, const char *table,
+			       const struct treaty_barrier *b,
+			       const char *before)
+{
+	buf_printf(out, "INSERT %sINTO %s (" COLUMNS TIMES ") VALUES ",
+		   before ? "" : "IGNORE ", table);
+	if (before) {
+		put_row(out, b, before);
+		buf_put_text(out, ", ");
+	}
+	put_row(out, b, b->op);
+}
+
+void barrier_sql_find_try_inline(struct buf *out, const char *table,
+				 const struct treaty_barrier *b)
+{
+	buf_printf(
+		out,
+		"SELECT reason FROM %s WHERE gid = '%s' AND branch_id = '%s' AND op = 'try' AND barrier_id = '%02u'" MY_ALL_ROWS
+		" LOCK IN SHARE MODE",
+		table, b->gid, b->branch_id, b->number ? b->number : 1);
+}
+
 /* On MySQL a plain SELECT may show an old snapshot without the row that the
  * INSERT has just met; it holds the shared lock already. */
 void barrier_sql_reason(struct buf *out, enum dialect d, const char *table)

@@ -45,4 +45,31 @@ void barrier_sql_exists(struct buf *out, enum dialect d, const char *table);
 bool barrier_sql_create(struct buf *out, enum dialect d, const char *table,
 			unsigned i);
 
+/* ---- a call's statements, merged ---- */
+
+/* The rows that a call touches beside its own. */
+struct barrier_rows {
+	const char
+		*before; /* the op of the row that it inserts first, or NULL */
+	bool tried;      /* it then makes sure of the try's row */
+};
+
+/* Takes the advisory lock for the key $1. The format's argument is the table. */
+#define BARRIER_CLAIM_PG                                                       \
+	"pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('%s')::oid::bigint)) IS NOT FALSE"
+
+/* PostgreSQL: inserts the rows if it gets that lock, and returns the op of each new one.
+ * The parameters are the key, trans_type, gid, branch_id, barrier_id and op. */
+void barrier_sql_insert_claimed(struct buf *out, const char *table,
+				const struct barrier_rows *rows);
+
+/* MySQL: whether the values mean the same between quotes in every sql_mode and encoding. */
+bool barrier_can_inline(const struct treaty_barrier *b);
+/* With `before`, it inserts both rows or fails. Without, it ignores a duplicate. */
+void barrier_sql_insert_inline(struct buf *out, const char *table,
+			       const struct treaty_barrier *b,
+			       const char *before);
+void barrier_sql_find_try_inline(struct buf *out, const char *table,
+				 const struct treaty_barrier *b);
+
 #endif

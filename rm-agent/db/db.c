@@ -157,21 +157,44 @@ void db_expire_with(struct db *db, const _Atomic unsigned *epoch,
 	db->opened_epoch = value;
 }
 
-int db_open(struct db **out, const struct mem *mem, const char *dsn,
-	    struct db_error *error)
+static int open_dsn(struct db **out, const struct mem *mem, const char *dsn,
+		    bool for_app, struct db_error *error)
 {
 	if (alias_resolver && starts(dsn, DB_ALIAS_SCHEME))
 		return alias_resolver(alias_ctx, dsn + strlen(DB_ALIAS_SCHEME),
 				      out, mem, error);
 	if (starts(dsn, "postgresql://") || starts(dsn, "postgres://"))
-		return pg_open(out, mem, dsn, error);
+		return pg_open(out, mem, dsn, for_app, error);
 	if (starts(dsn, "mysql://") || starts(dsn, "mariadb://"))
-		return my_open(out, mem, dsn, error);
+		return my_open(out, mem, dsn, for_app, error);
 	if (starts(dsn, "sqlite:"))
 		return lite_open(out, mem, dsn + strlen("sqlite:"), error);
 	return error_set(
 		error, E_INVALID, DB_OTHER, "", 0,
 		"a DSN starts with postgresql://, mysql:// or sqlite:");
+}
+
+int db_open(struct db **out, const struct mem *mem, const char *dsn,
+	    struct db_error *error)
+{
+	return open_dsn(out, mem, dsn, false, error);
+}
+
+int db_open_for_app(struct db **out, const struct mem *mem, const char *dsn,
+		    struct db_error *error)
+{
+	return open_dsn(out, mem, dsn, true, error);
+}
+
+int db_changed_settings(struct db *db, struct arena *arena,
+			struct db_result *out)
+{
+	const struct db_stmt stmt = { .sql = bytes_of(
+					      db_dialect(db) == DIALECT_MYSQL
+						      ? my_changed_settings
+						      : pg_changed_settings) };
+
+	return db_exec(db, &stmt, arena, out);
 }
 
 void db_tables_changed(struct db *db)

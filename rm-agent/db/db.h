@@ -107,6 +107,17 @@ MUST_CHECK int db_of_sqlite(struct db **out, const struct mem *mem,
 MUST_CHECK int db_open(struct db **out, const struct mem *mem, const char *dsn,
 		       struct db_error *error);
 
+/* The same for the application's own SQL. The session keeps the settings of the server, the
+ * role and the DSN, except those that treaty/xa.h lists. */
+MUST_CHECK int db_open_for_app(struct db **out, const struct mem *mem,
+			       const char *dsn, struct db_error *error);
+
+struct db_result;
+/* The other settings that db_open() has changed: a row with the name, the session's
+ * value and the server's, for each. Codes as db_exec(). Not for SQLite. */
+MUST_CHECK int db_changed_settings(struct db *db, struct arena *arena,
+				   struct db_result *out);
+
 /* Closes what db_open() opened; of a borrowed connection only forgets (its
  * cached statements are closed if it is idle). NULL is fine. */
 void db_free(struct db *db);

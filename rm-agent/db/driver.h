@@ -98,10 +98,14 @@ MUST_CHECK int driver_result(struct db_result *r, struct arena *arena,
 
 /* Connect, see db_open(). `dsn` is what stands in db_open(). */
 MUST_CHECK int pg_open(struct db **out, const struct mem *mem, const char *dsn,
-		       struct db_error *error);
+		       bool for_app, struct db_error *error);
 MUST_CHECK int my_open(struct db **out, const struct mem *mem, const char *dsn,
-		       struct db_error *error);
+		       bool for_app, struct db_error *error);
 MUST_CHECK int lite_open(struct db **out, const struct mem *mem,
 			 const char *path, struct db_error *error);
+
+/* The queries of db_changed_settings(). */
+extern const char pg_changed_settings[];
+extern const char my_changed_settings[];
 
 #endif

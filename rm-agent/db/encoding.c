@@ -17,18 +17,20 @@ static const char *pg_lossy_condition(struct db *db)
 {
 	const char *server = pg_encoding(db, "server_encoding");
 	const char *client = pg_encoding(db, "client_encoding");
-	bool detour = strcmp(client, "UTF8") != 0 &&
-		      strcmp(client, "SQL_ASCII") != 0 &&
-		      strcmp(client, server) != 0;
+	bool converts_via_client_encoding = strcmp(client, "UTF8") != 0 &&
+					    strcmp(client, "SQL_ASCII") != 0 &&
+					    strcmp(client, server) != 0;
 
 	/* The driver converts the client's encoding to UTF-8, and such a server would
 	 * store that as it comes. */
 	if (strcmp(server, "SQL_ASCII") == 0)
-		return detour ? PG_TEXT " ~ '[^[:ascii:]]'" : "";
+		return converts_via_client_encoding ? PG_TEXT
+			       " ~ '[^[:ascii:]]'"
+						    : "";
 	/* Of the server encodings, only UTF8 and EUC_* are multibyte. The others map
 	 * one to one onto Unicode, but not always onto each other. */
 	if (strcmp(server, "UTF8") == 0 ||
-	    (!detour && strncmp(server, "EUC_", 4) != 0))
+	    (!converts_via_client_encoding && strncmp(server, "EUC_", 4) != 0))
 		return "";
 	return "pg_catalog.convert_from(pg_catalog.convert("
 	       "pg_catalog.convert_to(" PG_TEXT ", " PG_CLIENT "), " PG_CLIENT

@@ -176,6 +176,12 @@ int my_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 
 int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 		  struct arena *arena, struct db_result *results, size_t *done);
+/* Runs short ASCII texts, in one round trip if the transport can. Each runs even after an
+ * earlier one has failed. The error is the first one, unless the connection is lost.
+ * *done counts the texts before the first failure. */
+MUST_CHECK int my_query_all(struct db *db, const struct buf *texts, size_t n,
+			    struct arena *arena, struct db_result *results,
+			    size_t *done);
 int my_commit_after(struct db *db, const struct db_stmt *stmt,
 		    struct arena *arena, size_t *failed, bool *ran);
 

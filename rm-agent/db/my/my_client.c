@@ -7,16 +7,17 @@
 
 /* The transport of a MYSQL handle: MariaDB Connector/C or libmysqlclient. */
 
-/* Exact reads and writes, whatever is set server-wide: an instant is UTC, text
- * is UTF-8, a value that does not fit is an error, and what was stored before
- * (zero dates, an id of 0) is accepted; all rows are read. A row or table that
- * somebody holds must not hold a worker for long: the coordinator tries again. */
+/* A row or table that somebody holds must not hold a worker for long, and no server
+ * detects a deadlock that spans two databases. */
+static const char common_settings[] =
+	"SET SESSION autocommit = 1,"
+	" innodb_lock_wait_timeout = 2, lock_wait_timeout = 2";
+
+/* Exact reads and writes, whatever is set server-wide: an instant is UTC, a value that
+ * does not fit is an error, and what was stored before (zero dates, an id of 0) is
+ * accepted; all rows are read. */
 static const char *const settings[] = {
-	/* A server ignores the handshake's collation if it does not know it, as
-	 * older MariaDB servers do not know libmysqlclient's. */
-	"SET NAMES utf8mb4",
-	"SET SESSION time_zone = '+00:00', autocommit = 1,"
-	" innodb_lock_wait_timeout = 2, lock_wait_timeout = 2,"
+	"SET SESSION time_zone = '+00:00',"
 	" sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,"
 	"NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION',"
 	" sql_select_limit = 18446744073709551615,"
@@ -26,6 +27,27 @@ static const char *const settings[] = {
 	"/*!50708 , max_execution_time = 0 */",
 	"SET SESSION TRANSACTION READ WRITE",
 };
+
+#define IF_CHANGED(name)                                                       \
+	" SELECT '" name "', CAST(@@session." name                             \
+	" AS CHAR), CAST(@@global." name                                       \
+	" AS CHAR) FROM DUAL WHERE @@session." name " <> @@global." name " "
+
+/* clang-format off */
+const char my_changed_settings[] =
+	IF_CHANGED("time_zone")
+	"UNION ALL" IF_CHANGED("sql_mode")
+	"UNION ALL" IF_CHANGED("sql_select_limit")
+	"UNION ALL" IF_CHANGED("max_join_size")
+	"UNION ALL" IF_CHANGED("sql_big_selects")
+	"UNION ALL" IF_CHANGED("sql_safe_updates")
+	"UNION ALL" IF_CHANGED("sql_auto_is_null")
+	"UNION ALL" IF_CHANGED("completion_type")
+	"/*M!100101 UNION ALL" IF_CHANGED("max_statement_time")
+	"UNION ALL" IF_CHANGED("tx_read_only") "*/"
+	"/*!50720 UNION ALL" IF_CHANGED("max_execution_time")
+	"UNION ALL" IF_CHANGED("transaction_read_only") "*/";
+/* clang-format on */
 
 /* ---- rows of prepared statements ---- */
 
@@ -414,7 +436,7 @@ struct st_mysql *db_mysql(const struct db *db)
 		       : NULL;
 }
 
-static int connect_to(MYSQL *conn, const struct mysql_url *d,
+static int connect_to(MYSQL *conn, const struct mysql_url *d, bool for_app,
 		      struct db_error *error)
 {
 	unsigned int no = 0, connect_s = 10, silent_s = 60;
@@ -422,7 +444,8 @@ static int connect_to(MYSQL *conn, const struct mysql_url *d,
 	char why[120];
 
 	(void)mysql_options(conn, MYSQL_OPT_CONNECT_TIMEOUT, &connect_s);
-	(void)mysql_options(conn, MYSQL_OPT_READ_TIMEOUT, &silent_s);
+	if (!for_app) /* whose statements may take any time */
+		(void)mysql_options(conn, MYSQL_OPT_READ_TIMEOUT, &silent_s);
 	(void)mysql_options(conn, MYSQL_OPT_WRITE_TIMEOUT, &silent_s);
 	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
 	(void)mysql_options(conn, MYSQL_OPT_LOCAL_INFILE, &no);
@@ -435,21 +458,26 @@ static int connect_to(MYSQL *conn, const struct mysql_url *d,
 	}
 	if (!mysql_real_connect(conn, d->hosts[0].name, d->user, d->password,
 				d->database, d->hosts[0].port, d->socket,
-				CLIENT_FOUND_ROWS))
+				for_app ? 0 : CLIENT_FOUND_ROWS))
 		return my_connect_failed(conn, error);
 	/* The client library may connect without TLS and call that a success. */
 	if (d->wants_tls && !mysql_get_ssl_cipher(conn))
 		return error_set(
 			error, E_IO, DB_OTHER, "", 0,
 			"the server offers no TLS, which the DSN asks for");
-	for (size_t i = 0; i < ARRAY_LEN(settings); i++)
+	/* A server ignores the handshake's collation if it does not know it, as
+	 * older MariaDB servers do not know libmysqlclient's. */
+	if (mysql_query(conn, "SET NAMES utf8mb4") ||
+	    mysql_query(conn, common_settings))
+		return my_connect_failed(conn, error);
+	for (size_t i = 0; !for_app && i < ARRAY_LEN(settings); i++)
 		if (mysql_query(conn, settings[i]))
 			return my_connect_failed(conn, error);
 	return OK;
 }
 
 int my_open(struct db **out, const struct mem *mem, const char *dsn,
-	    struct db_error *error)
+	    bool for_app, struct db_error *error)
 {
 	struct arena arena;
 	struct mysql_url d;
@@ -465,7 +493,7 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 			"expected mysql://user:password@host:port/database?socket=/path&ssl_ca=/path");
 	}
 	conn = myclient_new();
-	rc = conn ? connect_to(conn, &d, error)
+	rc = conn ? connect_to(conn, &d, for_app, error)
 		  : error_set(error, E_NOMEM, DB_OTHER, "", 0, "out of memory");
 	arena_fini(&arena);
 	if (rc == OK)

@@ -3,7 +3,7 @@
 /*
  * Pipelines several statements in one round trip, if the transport supports it. Unlike
  * PostgreSQL, the server continues after a failed statement, so only reads are
- * pipelined. An INSERT and its COMMIT travel in one compound statement, which stops at
+ * pipelined, or texts whose caller expects that. An INSERT and its COMMIT travel in one compound statement, which stops at
  * the first error.
  */
 
@@ -147,6 +147,47 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 	else
 		return rc;
 	return one_by_one(m, stmts, n, arena, results, done);
+}
+
+/* ---- texts ---- */
+
+int my_query_all(struct db *db, const struct buf *texts, size_t n,
+		 struct arena *arena, struct db_result *results, size_t *done)
+{
+	struct my_db *m = my_of(db);
+	struct db_error why = db->error;
+	bool pipelined;
+	int rc = OK;
+
+	*done = 0;
+	for (size_t i = 0; i < n; i++)
+		if (buf_error(&texts[i]) != OK)
+			return driver_nomem(db);
+	pipelined = n > 1 && m->transport->pipeline(m, true);
+	for (size_t i = 0; pipelined && i < n; i++) {
+		rc = m->transport->send_text(m, buf_bytes(&texts[i]));
+		if (rc != OK) {
+			why = db->error;
+			n = i;
+		}
+	}
+	if (pipelined)
+		(void)m->transport->pipeline(m, false);
+	for (size_t i = 0; i < n; i++) {
+		const bool was_lost = m->lost;
+		const int got = pipelined ? m->transport->receive(
+						    m, NULL, arena, &results[i])
+					  : my_query(m, buf_bytes(&texts[i]),
+						     arena, &results[i]);
+
+		if (got != OK && (rc == OK || m->lost != was_lost)) {
+			rc = got;
+			why = db->error;
+		}
+		*done += rc == OK;
+	}
+	db->error = why;
+	return rc;
 }
 
 /* ---- a statement and COMMIT ---- */

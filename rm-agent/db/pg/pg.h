@@ -53,6 +53,7 @@ struct pg_db {
 	 * application prepared; who prepares it anew says false. */
 	bool took_unnamed;
 	struct buf error_fields; /* see pg_error_fields() */
+	bool batch_aborted; /* a type's lookup would fail, and replace the batch's error */
 };
 
 static inline struct pg_db *pg_of(struct db *db)

@@ -352,9 +352,13 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 		pg_run_quietly(p, "ROLLBACK TO SAVEPOINT treaty_kept");
 		pg_run_quietly(p, "RELEASE SAVEPOINT treaty_kept");
 	} else if (b.done > 0) {
-		int copied = collect(p, &b, steps, n, arena, results, done);
+		int copied;
 
-		rc = copied != OK ? copied : rc;
+		p->batch_aborted = rc != OK && pg_state(p) == DB_FAILED;
+		copied = collect(p, &b, steps, n, arena, results, done);
+		if (copied != OK && !(p->batch_aborted && copied == E_STATE))
+			rc = copied;
+		p->batch_aborted = false;
 	}
 	arena_fini(&replies);
 	return rc;

@@ -17,7 +17,7 @@ PGresult *pg_libpq_next(PGconn *conn);
 /* ---- pg_session.c: connections of our own ---- */
 
 /* Settings for exact reads and writes. Codes as db_exec(). */
-MUST_CHECK int pg_session_set_up(struct pg_db *p);
+MUST_CHECK int pg_session_set_up(struct pg_db *p, bool for_app);
 /* Begin a transaction that has them whichever session it gets. */
 MUST_CHECK int pg_session_begin(struct pg_db *p);
 /* Copies the columns and rows. False: out of memory. */

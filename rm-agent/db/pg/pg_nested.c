@@ -155,7 +155,7 @@ int pg_type_find(struct pg_db *p, uint32_t oid, const struct pg_type **out)
 	if (name)
 		memcpy(t.name, name, strlen(name));
 	else
-		rc = learn(p, oid, &t);
+		rc = p->batch_aborted ? E_STATE : learn(p, oid, &t);
 	return rc == OK ? remember(p, &t, out) : rc;
 }
 

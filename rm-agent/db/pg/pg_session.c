@@ -47,6 +47,19 @@ static const char settings[] =
 	" THEN pg_catalog.current_setting(s.name) = 'on' AND NOT %s"
 	" ELSE true END";
 
+/* No server detects a deadlock that spans two databases, so a lock wait needs a limit. */
+static const char app_settings[] =
+	"SELECT pg_catalog.set_config(s.name, s.value, false) FROM (VALUES"
+	" ('lock_timeout', '0', '2s'), ('synchronous_commit', 'off', 'on'))"
+	" s (name, unsafe, value)"
+	" WHERE pg_catalog.current_setting(s.name) = s.unsafe";
+
+const char pg_changed_settings[] =
+	"SELECT name, setting, reset_val FROM pg_catalog.pg_settings"
+	" WHERE source = 'session' AND setting <> reset_val"
+	" AND name NOT IN ('client_encoding', 'synchronous_commit')"
+	" AND (name, reset_val) <> ('lock_timeout', '0')";
+
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
@@ -102,7 +115,7 @@ static void ignore_notice(void *arg, const PGresult *result)
 	(void)result;
 }
 
-int pg_session_set_up(struct pg_db *p)
+int pg_session_set_up(struct pg_db *p, bool for_app)
 {
 	const uint64_t asked_ms = clock_ms();
 	int rc;
@@ -110,5 +123,8 @@ int pg_session_set_up(struct pg_db *p)
 	(void)PQsetNoticeReceiver(p->link, ignore_notice, NULL);
 	rc = pg_kept_look(p);
 	note_queue(p, asked_ms);
-	return rc == OK && !p->pooled ? exec_with_settings(p, "", false) : rc;
+	if (rc != OK || p->pooled)
+		return rc;
+	return for_app ? db_command(&p->db, app_settings)
+		       : exec_with_settings(p, "", false);
 }

@@ -430,6 +430,24 @@ static void several(struct db *db)
 	run(db, "DROP TABLE p");
 }
 
+static void test_postgresql_unknown_type_hides_no_later_error(void **state)
+{
+	const struct db_stmt stmts[] = { { .sql = BYTES("SELECT ARRAY[1, 2]") },
+					 { .sql = BYTES("SELECT 1 / 0") } };
+	struct db *db = sql_open(servers.postgresql);
+	struct db_result r[2];
+	size_t done;
+
+	(void)state;
+	assert_int_equal(db_begin(db), OK);
+	assert_int_equal(db_exec_all(db, stmts, 2, &sql_arena, r, &done),
+			 E_INVALID);
+	assert_string_equal(db_error(db)->sqlstate, "22012");
+	assert_int_equal(db_rollback(db), OK);
+	assert_string_equal(ask(db, "SELECT ARRAY[1, 2]"), "{1,2}");
+	db_free(db);
+}
+
 static void test_several_statements_stop_at_the_first_failure(void **state)
 {
 	const char *dsns[] = { servers.postgresql, servers.mariadb };
@@ -850,6 +868,8 @@ int main(void)
 		cmocka_unit_test(test_postgresql_in_use_is_left_alone),
 		cmocka_unit_test(
 			test_several_statements_stop_at_the_first_failure),
+		cmocka_unit_test(
+			test_postgresql_unknown_type_hides_no_later_error),
 		cmocka_unit_test(test_much_in_one_round_trip_does_not_jam),
 		cmocka_unit_test(test_mariadb_errors_have_their_class),
 		cmocka_unit_test(test_mariadb_names_a_deadlock),

@@ -87,10 +87,15 @@ MUST_CHECK int agent_count_branches(struct treaty *t, const char *xid,
 /* Has the coordinator list a transaction whose captured rows need an operator, for so long. A
  * failure is ignored, because the report is repeated. */
 void agent_report_orphan(struct treaty *t, const char *xid,
-			 struct bytes resource, uint64_t valid_ms);
+			 struct bytes resource, struct bytes reason,
+			 uint64_t valid_ms);
+struct msg;
 /* Sends a report of base/wire/waiters.h, and does not wait. An older coordinator gets none. */
-void agent_report_waiters(struct treaty *t, struct bytes resource,
-			  struct bytes report, uint64_t valid_ms);
+void agent_report_waiters(struct treaty *t, const struct msg *report);
+/* Sets the part of the agent's problem that `source` identifies; "" withdraws it. The source
+ * NULL is treaty_report_problem(). E_NOMEM, or the handle is closed. */
+MUST_CHECK int agent_set_problem(struct treaty *t, const void *source,
+				 const char *text);
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);
@@ -123,6 +128,8 @@ struct agent_conflict {
 	size_t key_len;               /* 0: not known, or longer than that */
 	uint64_t holder_age_ms;
 	bool holder_hung; /* it waits for an operator */
+	/* With OK: the transaction has an earlier, open XA branch on this resource. */
+	bool has_sibling;
 };
 
 struct agent_branch {

@@ -122,6 +122,7 @@ static int ask_locks(struct treaty *t, const struct msg *m, const char *what,
 			"begin: the coordinator answered with something that is not an xid");
 	if (rc == OK)
 		keep_conflict(conflict, &c.reply);
+	conflict->has_sibling = rc == OK && c.reply.has_sibling;
 	if (rc == OK && is_conflict(&c.reply))
 		rc = conflicting(&c.reply, tx ? tx->xid : "");
 	else if (rc == OK && c.reply.err != 0)

@@ -17,6 +17,12 @@ struct resource *resource_find(const struct runner *r, struct bytes id)
 	return NULL;
 }
 
+struct agent_problem {
+	struct agent_problem *next;
+	const void *source;
+	char text[];
+};
+
 static void resource_free(struct resource *s)
 {
 	if (s->handler.free)
@@ -34,6 +40,12 @@ void resources_free(struct runner *r)
 		resource_free(CONTAINER_OF(n, struct resource, node));
 	}
 	map_fini(&r->resources);
+	while (r->problems) {
+		struct agent_problem *next = r->problems->next;
+
+		mem_free(&mem_heap, r->problems);
+		r->problems = next;
+	}
 }
 
 /* Tell the coordinator all of them. Locked. */
@@ -152,19 +164,58 @@ void *agent_resource_find(struct treaty *t, struct bytes id)
 	return ctx;
 }
 
-int treaty_report_problem(struct treaty *t, const char *text)
+/* Locked. The program's own text comes first, because the hello cuts the end off. */
+static int replace_problem(struct treaty *t, const void *source,
+			   const char *text)
+{
+	struct agent_problem **first = &t->agent->runner.problems, **at = first;
+	struct agent_problem *p;
+	struct buf all;
+	int rc;
+
+	while (*at && (*at)->source != source)
+		at = &(*at)->next;
+	p = *at;
+	if (p)
+		*at = p->next;
+	mem_free(&mem_heap, p);
+	if (text[0]) {
+		p = mem_alloc(&mem_heap, sizeof *p + strlen(text) + 1);
+		if (!p)
+			return E_NOMEM;
+		at = source ? at : first;
+		p->next = *at;
+		p->source = source;
+		memcpy(p->text, text, strlen(text) + 1);
+		*at = p;
+	}
+	buf_init(&all, &mem_heap);
+	for (p = *first; p; p = p->next)
+		buf_printf(&all, "%s%s", p->text, p->next ? "; " : "");
+	rc = buf_error(&all);
+	if (rc == OK && session_set_problem(t->agent->session, buf_text(&all)))
+		rc = tell(t);
+	buf_fini(&all);
+	return rc;
+}
+
+int agent_set_problem(struct treaty *t, const void *source, const char *text)
 {
 	int rc = handle_enter(t);
 
 	if (rc != OK)
 		return rc;
 	handle_lock(t);
-	if (!t->agent->seata &&
-	    session_set_problem(t->agent->session, text ? text : ""))
-		rc = tell(t);
+	if (!t->agent->seata)
+		rc = replace_problem(t, source, text);
 	handle_unlock(t);
 	handle_leave(t);
 	return rc == OK ? OK
 			: agent_fail(rc, "the problem cannot be reported: %s",
 				     treaty_error_text(rc));
+}
+
+int treaty_report_problem(struct treaty *t, const char *text)
+{
+	return agent_set_problem(t, NULL, text ? text : "");
 }

@@ -48,6 +48,7 @@ struct runner {
 	struct list own;   /* those in which no code of the program runs */
 	struct map tasks;  /* all, by xid and branch */
 	struct map resources;
+	struct agent_problem *problems; /* of agent_set_problem() */
 	size_t n_running;
 	size_t n_later; /* tasks that are answered later, and not yet */
 	bool stop;

@@ -757,12 +757,14 @@ int agent_count_branches(struct treaty *t, const char *xid,
 }
 
 void agent_report_orphan(struct treaty *t, const char *xid,
-			 struct bytes resource, uint64_t valid_ms)
+			 struct bytes resource, struct bytes reason,
+			 uint64_t valid_ms)
 {
 	const struct msg m = { .type = MSG_STATUS,
 			       .xid = bytes_of(xid),
 			       .mode = MODE_AT,
 			       .resource = resource,
+			       .text = reason,
 			       .timeout_ms = valid_ms };
 	int status;
 
@@ -772,19 +774,13 @@ void agent_report_orphan(struct treaty *t, const char *xid,
 	handle_leave(t);
 }
 
-void agent_report_waiters(struct treaty *t, struct bytes resource,
-			  struct bytes report, uint64_t valid_ms)
+void agent_report_waiters(struct treaty *t, const struct msg *report)
 {
-	const struct msg m = { .type = MSG_WAITERS,
-			       .resource = resource,
-			       .application_data = report,
-			       .timeout_ms = valid_ms };
-
 	if (handle_enter(t) != OK)
 		return;
 	/* The next report replaces one that could not be sent soon. */
 	handle_lock(t);
-	(void)!call_later(t, &m, 1000, NULL);
+	(void)!call_later(t, report, 1000, NULL);
 	handle_unlock(t);
 	handle_leave(t);
 }

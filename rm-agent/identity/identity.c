@@ -54,6 +54,8 @@ struct identity {
 	uint64_t previous; /* the last instance that held the id */
 	uint64_t aliased;  /* the instance whose native id was dealt with */
 	uint64_t rival_ms; /* since when claims are refused; 0: they are not */
+	bool awaits_restore; /* .lineage only stands in for the rows of a dump */
+	_Atomic bool had_capture;
 	_Atomic uint64_t n_checks;
 
 	pthread_mutex_t lock; /* for the rest; a check writes under both */
@@ -219,18 +221,39 @@ static bool has_our_id(const struct identity *id, const struct lineage *l,
 	return in->id == id->previous || strcmp(in->native, stored_id(id)) == 0;
 }
 
+/* Loads the rows, and creates a missing table unless a restore may be about to. */
+static int load_lineage(struct identity *id, struct db *db,
+			const struct instance *in, struct lineage *l)
+{
+	/* A migration may have dropped the table since the last check. */
+	const bool creates = !id->previous ||
+			     (id->previous == in->id && id->lineage.table[0]);
+	enum lineage_capture capture = LINEAGE_CAPTURE_NONE;
+	int rc = lineage_load(l, db, in, id->o.name, LINEAGE_CREATE_NEVER);
+
+	if (rc == OK && (l->n == 0 || !id->had_capture))
+		rc = lineage_find_capture(db, &capture);
+	if (rc != OK)
+		return rc;
+	if (capture != LINEAGE_CAPTURE_NONE)
+		id->had_capture = true;
+	if (id->awaits_restore && l->n > 0)
+		id->lineage.n = 0;
+	id->awaits_restore = l->n == 0 && id->had_capture &&
+			     capture != LINEAGE_CAPTURE_WHOLE;
+	if (id->awaits_restore)
+		l->table[0] = '\0';
+	else if (!l->table[0] && id->o.may_create && creates)
+		rc = lineage_load(l, db, in, id->o.name,
+				  LINEAGE_CREATE_UNPUBLISHED);
+	return rc;
+}
+
 static int read_tenure(struct identity *id, struct db *db, struct sighting *s)
 {
 	struct lineage *l = mem_alloc(&mem_heap, sizeof *l);
 	const char *original = NULL;
-	/* A migration may have dropped the table since the last check. */
-	const bool creates = !id->previous ||
-			     (id->previous == s->in.id && id->lineage.table[0]);
-	int rc = l ? lineage_load(l, db, &s->in, id->o.name,
-				  id->o.may_create && creates
-					  ? LINEAGE_CREATE_UNPUBLISHED
-					  : LINEAGE_CREATE_NEVER)
-		   : E_NOMEM;
+	int rc = l ? load_lineage(id, db, &s->in, l) : E_NOMEM;
 
 	if (rc != OK) {
 		mem_free(&mem_heap, l);
@@ -270,11 +293,14 @@ static void log_copy(const struct identity *id, const struct sighting *s)
 		  LOG_S("original", s->other));
 }
 
+enum { CHECK_NEW_CONNECTION = 1, CHECK_URGENT = 2 };
+
 /* Under .checking. Only a new connection can show that the DSN has moved, so on an
  * old one another instance or a standby gives E_AGAIN. */
-static int check_on(struct identity *id, struct db *db, bool is_new,
-		    bool urgent)
+static int check_on(struct identity *id, struct db *db, unsigned flags)
 {
+	const bool is_new = flags & CHECK_NEW_CONNECTION,
+		   urgent = flags & CHECK_URGENT;
 	const struct sighting was = id->seen;
 	struct sighting s = { .reachable = true };
 	int rc = instance_locate(db, &s.in);
@@ -332,11 +358,13 @@ static struct sighting check_server(struct identity *id, struct db **kept)
 	pthread_mutex_lock(&id->checking);
 	if (n_checks == id->n_checks) {
 		id->n_checks++;
-		if (!db || check_on(id, db, false, false) != OK) {
+		if (!db || check_on(id, db, 0) != OK) {
 			db_free(db);
 			db = NULL;
 			if (logins_open(id->o.logins, &db, NULL) != OK ||
-			    check_on(id, db, true, !kept) != OK) {
+			    check_on(id, db,
+				     CHECK_NEW_CONNECTION |
+					     (kept ? 0 : CHECK_URGENT)) != OK) {
 				pthread_mutex_lock(&id->lock);
 				id->seen.reachable = false;
 				pthread_mutex_unlock(&id->lock);
@@ -444,7 +472,7 @@ static int read_first(struct identity *id, struct db *own)
 		if (rc == OK)
 			rc = instance_read(own, &id->seen.in);
 	} else {
-		rc = check_on(id, own, true, false);
+		rc = check_on(id, own, CHECK_NEW_CONNECTION);
 		stored = bytes_of(id->lineage.n ? id->lineage.rows[0].resource
 						: id->seen.in.native);
 	}
@@ -467,6 +495,7 @@ int identity_new(struct identity **out, const struct identity_options *o,
 	if (!id)
 		return agent_fail(E_NOMEM, "out of memory");
 	id->o = *o;
+	id->had_capture = o->had_capture;
 	id->dialect = db_dialect(own);
 	list_init(&id->link);
 	pthread_mutex_init(&id->checking, NULL);
@@ -479,7 +508,8 @@ int identity_new(struct identity **out, const struct identity_options *o,
 	}
 	if (id->seen.tenure == TENURE_COPY)
 		log_copy(id, &id->seen);
-	if (id->o.t && id->lineage.n > 0 && id->lineage.rows[0].unsaved)
+	if (id->o.t && id->lineage.n > 0 && id->lineage.rows[0].unsaved &&
+	    !id->awaits_restore)
 		LOG_WARN(
 			"the database's identity cannot be stored",
 			LOG_S("resource", id->id),
@@ -546,6 +576,11 @@ void identity_free(struct identity *id)
 const char *identity_resource_id(const struct identity *id)
 {
 	return id->id;
+}
+
+bool identity_had_capture(const struct identity *id)
+{
+	return id->had_capture;
 }
 
 void *identity_next(const struct identity *id)

@@ -23,6 +23,7 @@ struct identity_options {
 	struct logins *logins; /* of .dsn; only for identity_new() */
 	const char *name;      /* the configured resource name, or NULL */
 	bool may_create, no_thread;
+	bool had_capture; /* identity_had_capture() of the DSN's previous database */
 	void *resource;
 	/* Asks to serve `id` as well: the name that older agents use. */
 	void (*serve_alias)(void *resource, struct bytes id);
@@ -46,6 +47,8 @@ void identity_stop(struct identity *id);
 void identity_free(struct identity *id);
 
 const char *identity_resource_id(const struct identity *id);
+/* Whether capture was ever found at its DSN. A restore may then bring a missing table back. */
+bool identity_had_capture(const struct identity *id);
 /* The next resource in the chain, or NULL. */
 void *identity_next(const struct identity *id);
 

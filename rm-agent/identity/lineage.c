@@ -60,6 +60,31 @@ static int find_pg_table(struct lineage *l, struct db *db, struct arena *arena)
 	return rc;
 }
 
+int lineage_find_capture(struct db *db, enum lineage_capture *out)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT EXISTS (SELECT FROM pg_catalog.pg_event_trigger e, pg_catalog.pg_proc p"
+			" WHERE p.oid = e.evtfoid AND p.pronamespace = n.oid)"
+			" FROM pg_catalog.pg_namespace n WHERE n.nspname = 'treaty_at'")
+	};
+	struct db_result r = { 0 };
+	struct arena arena;
+	int rc = OK;
+
+	arena_init(&arena, &mem_heap, 0);
+	if (db_dialect(db) == DIALECT_POSTGRES)
+		rc = db_exec(db, &stmt, &arena, &r);
+	if (rc == OK && r.n_rows == 0)
+		*out = LINEAGE_CAPTURE_NONE;
+	else if (rc == OK)
+		*out = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"))
+			       ? LINEAGE_CAPTURE_WHOLE
+			       : LINEAGE_CAPTURE_PARTIAL;
+	arena_fini(&arena);
+	return rc;
+}
+
 static void parse_row(const struct value *v, struct lineage_row *row)
 {
 	uint64_t *const numbers[] = { &row->seq,         &row->instance,

@@ -52,6 +52,16 @@ enum lineage_create {
 	LINEAGE_CREATE_ALWAYS,
 };
 
+/* How much of capture a database has. A restore drops its event triggers first and creates them
+ * last, so it is PARTIAL in between, or NONE while the schema is gone. */
+enum lineage_capture {
+	LINEAGE_CAPTURE_NONE,
+	LINEAGE_CAPTURE_PARTIAL,
+	LINEAGE_CAPTURE_WHOLE,
+};
+
+MUST_CHECK int lineage_find_capture(struct db *db, enum lineage_capture *out);
+
 /* Reads the rows for `name`, a configured resource name or NULL. A table that is
  * missing or forbidden has none. */
 MUST_CHECK int lineage_load(struct lineage *l, struct db *db,

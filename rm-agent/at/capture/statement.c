@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/capture/branch.h"
+#include "rm-agent/at/capture/probe.h"
 #include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/session/wrapped.h"
@@ -92,6 +93,20 @@ static bool is_joined(struct treaty_at *at, struct treaty_tx *tx)
 	return c->is_current && c->serial == (tx ? at->link.serial(tx) : 0);
 }
 
+static bool may_probe(struct treaty_at *at)
+{
+	return at->local.capture.probes ||
+	       capture_state_of(at->resource, false).wait_reads;
+}
+
+#define JOIN                                                                                         \
+	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)," \
+	" pg_catalog.set_config('treaty.queue', $3, true)"
+/* Promises the probes if the session wants them, and tells whether it does. */
+#define PROBING_JOIN                                                           \
+	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN"              \
+	" pg_catalog.current_setting('treaty.reads', true) <> '' THEN 'on' ELSE 'off' END, true), " JOIN
+
 /* Appends the statement that joins `tx`, or leaves for none, unless the server has it so. */
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
@@ -117,9 +132,7 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	params[2] = (struct value){ VALUE_TEXT,
 				    bytes_of(at->queues ? "on" : "off") };
 	stmts[(*n)++] = (struct db_stmt){
-		.sql = BYTES(
-			"SELECT treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"
-			" pg_catalog.set_config('treaty.queue', $3, true)"),
+		.sql = BYTES("SELECT " JOIN),
 		.params = params,
 		.n_params = 3,
 		.keep = !local_is_open(at),
@@ -155,17 +168,32 @@ static int fail_own(struct treaty_at *at, int rc, const char *what)
 	return at_fail_db(at, rc, what);
 }
 
+/* Runs the statements in `a`, which are none or end with a join, and takes them out. */
+static int run_join(struct treaty_at *at, struct at_ahead *a)
+{
+	const size_t n = a->n;
+	struct db_result results[ARRAY_LEN(a->results)];
+	size_t done = 0;
+	int rc;
+
+	if (n == 0)
+		return OK;
+	a->n = 0;
+	a->stmts[n - 1].sql = BYTES(PROBING_JOIN);
+	rc = db_exec_all(at->db, a->stmts, n, &at->call_arena, results, &done);
+	if (rc != OK)
+		return fail_own(at, rc, "joining");
+	at->local.capture.probes =
+		bytes_equal(db_value(&results[n - 1], 0, 0).data, BYTES("on"));
+	return OK;
+}
+
 static int join_now(struct treaty_at *at, struct treaty_tx *tx)
 {
-	struct db_stmt join;
-	struct db_result none;
-	size_t n = 0;
-	int rc = add_join(at, tx, at_lock_wait_ms(at), &join, &n);
+	struct at_ahead a = { .n = 0 };
+	int rc = add_join(at, tx, at_lock_wait_ms(at), a.stmts, &a.n);
 
-	if (rc != OK || n == 0)
-		return rc;
-	rc = db_exec(at->db, &join, &at->call_arena, &none);
-	return rc == OK ? OK : fail_own(at, rc, "joining");
+	return rc == OK ? run_join(at, &a) : rc;
 }
 
 /* Tells the coordinator of an open local transaction that has written. */
@@ -239,6 +267,15 @@ static bool may_hide_more(const struct sql_statement *st)
 	return st->kind == SQL_UNKNOWN || st->kind == SQL_DDL;
 }
 
+/* The only statement, up to the text's end, which the parser may not have found. */
+static struct bytes whole_text(const struct sql_script *script)
+{
+	return bytes_from(
+		script->text,
+		(size_t)(sql_text(script, script->statements->span).data -
+			 script->text.data));
+}
+
 /* The global transaction that the guard's error names, or "". */
 static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 {
@@ -250,6 +287,24 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 
 	(void)snprintf(out, XID_LEN_MAX + 1, "%s",
 		       found ? found + sizeof detail - 1 : "");
+}
+
+/* Where reads may wait, the join in `a` goes first, because its result tells whether they do. */
+static int add_probes(struct treaty_at *at, struct at_run *run,
+		      struct bytes text, struct at_ahead *a)
+{
+	bool due = false;
+	int rc = may_probe(at) ? run_join(at, a) : OK;
+
+	if (rc != OK || !at->local.capture.probes || !probe_is_needed(text))
+		return rc;
+	rc = probe_before(at, run, text, &due);
+	if (rc != OK)
+		read_holder(at, at->error.holder);
+	if (due)
+		a->stmts[a->n + 1 + a->n_behind++] =
+			(struct db_stmt){ .sql = PROBE_AFTER };
+	return rc;
 }
 
 /* Runs the statement in one round trip with those of `a`. */
@@ -294,6 +349,8 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 		rc = copies ? capture_admit(at, script)
 			    : add_join(at, tx, at_lock_wait_ms(at), a.stmts,
 				       &a.n);
+	if (rc == OK && tx && !copies)
+		rc = add_probes(at, run, whole_text(script), &a);
 	if (rc != OK)
 		return rc;
 	if (begins_with(text, "DECLARE"))
@@ -318,8 +375,9 @@ static int run_in_transaction(struct treaty_at *at, struct at_run *run,
 }
 
 static int try_alone(struct treaty_at *at, struct at_run *run,
-		     const struct sql_statement *st, struct treaty_tx *tx)
+		     const struct sql_script *script, struct treaty_tx *tx)
 {
+	const struct sql_statement *st = script->statements;
 	const uint32_t wait_ms = at_lock_wait_ms(at) < AUTOCOMMIT_WAIT_MS
 					 ? at_lock_wait_ms(at)
 					 : AUTOCOMMIT_WAIT_MS;
@@ -331,6 +389,8 @@ static int try_alone(struct treaty_at *at, struct at_run *run,
 	rc = enter(at, tx);
 	if (rc == OK)
 		rc = add_join(at, tx, wait_ms, a.stmts, &a.n);
+	if (rc == OK)
+		rc = add_probes(at, run, whole_text(script), &a);
 	if (rc == OK) {
 		add_wait(at, locks_of(at, run->sql), &a.stmts[a.n + 1],
 			 &a.n_behind);
@@ -375,14 +435,14 @@ static int await_holder(struct treaty_at *at, struct at_wait *wait,
 }
 
 static int run_alone(struct treaty_at *at, struct at_run *run,
-		     const struct sql_statement *st, struct treaty_tx *tx)
+		     const struct sql_script *script, struct treaty_tx *tx)
 {
 	struct at_wait wait = { .at = at, .tx = tx, .began_ms = clock_ms() };
 	uint64_t back_off_ms = 4;
 	uint32_t retries = 0;
 
 	for (;;) {
-		int rc = try_alone(at, run, st, tx);
+		int rc = try_alone(at, run, script, tx);
 		const uint64_t used_ms = clock_ms() - wait.began_ms;
 		const bool locked = at->error.holder[0] != '\0';
 
@@ -432,7 +492,7 @@ int capture_run(struct treaty_at *at, struct at_run *run,
 				? "refused: this COPY cannot transfer data between other statements; send it alone"
 				: "refused: a COPY with the client needs an explicit local transaction; send BEGIN first");
 	rc = local_is_open(at) ? run_in_transaction(at, run, script, tx)
-			       : run_alone(at, run, st, tx);
+			       : run_alone(at, run, script, tx);
 	at->stats.statements += rc == OK;
 	return rc;
 }
@@ -447,8 +507,22 @@ static bool looks_like_a_read(const struct sql_statement *st)
 	return st->kind == SQL_READ;
 }
 
+static bool scans_tables(const struct sql_script *script)
+{
+	for (size_t i = 0; i < script->n_statements; i++)
+		if (probe_is_needed(
+			    sql_text(script, script->statements[i].span)))
+			return true;
+	return false;
+}
+
+bool capture_may_probe(struct treaty_at *at, const struct sql_script *script)
+{
+	return scans_tables(script) && may_probe(at);
+}
+
 /* Until the first write is announced, the engine asks after each likely one. It also holds
- * back the rows of a locking read. */
+ * back the rows of a read that locks or waits. */
 bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 		      bool at_once)
 {
@@ -472,6 +546,9 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 		reads &= looks_like_a_read(st);
 	}
 	passes = !locks && (reads || l->capture.wrote);
+	if (passes && tx &&
+	    (is_joined(at, tx) ? l->capture.probes : !at_once && may_probe(at)))
+		passes = !scans_tables(script);
 	return at_once ? passes && is_joined(at, tx)
 		       : copies || (passes && local_is_open(at));
 }
@@ -494,6 +571,8 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = enter(at, tx);
 	if (rc == OK)
 		rc = join_now(at, tx);
+	if (rc == OK && tx && l->capture.probes && scans_tables(script))
+		rc = probe_refuse_stream(at);
 	if (tx)
 		l->capture.copied = both_locks(l->capture.copied,
 					       glance_row_locks(script->text));
@@ -519,6 +598,8 @@ int capture_commit(struct treaty_at *at, struct at_run *run)
 	/* The server refuses to leave a global transaction in which rows were written. */
 	int rc = add_join(at, tx, at_lock_wait_ms(at), stmts, &n);
 
+	if (n > 0) /* a ROLLBACK TO may have taken the promise back */
+		stmts[0].sql = BYTES(PROBING_JOIN);
 	if (rc == OK && tx) {
 		add_wait(at, at->local.capture.copied, stmts, &n);
 		rc = capture_branch_seal(at, tx, &stmts[n]);

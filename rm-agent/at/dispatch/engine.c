@@ -371,7 +371,8 @@ static int dispatch_captured(struct treaty_at *at, struct at_run *run,
 	/* In a failed transaction, COMMIT AND CHAIN would roll back and report success. */
 	run->request.even_failed =
 		st->kind == SQL_TXN && st->txn.sort == SQL_TXN_ROLLBACK;
-	if (concerned && st->kind != SQL_SESSION && st->kind != SQL_EMPTY) {
+	if (concerned && st->kind != SQL_EMPTY &&
+	    (st->kind != SQL_SESSION || capture_may_probe(at, script))) {
 		rc = capture_run(at, run, script);
 	} else {
 		if (local_is_open(at) && !concerned &&

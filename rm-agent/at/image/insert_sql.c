@@ -352,7 +352,7 @@ static void end_cast(const struct insert *in, struct buf *out, size_t column)
 	}
 }
 
-static bool is_mysql_string(const struct table *t, size_t column)
+bool insert_is_mysql_string(const struct table *t, size_t column)
 {
 	return t->dialect == DIALECT_MYSQL &&
 	       (has_type(&t->columns[column], "varchar") ||
@@ -365,7 +365,7 @@ static bool is_number_for_text(const struct insert *in, size_t column,
 {
 	const struct value *v = param_of(in, e);
 
-	return is_mysql_string(in->target->table, column) &&
+	return insert_is_mysql_string(in->target->table, column) &&
 	       (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER);
 }
 
@@ -411,7 +411,7 @@ static bool begin_stored_text(const struct insert *in, size_t column,
 {
 	const struct target *t = in->target;
 
-	if (!is_mysql_string(t->table, column) || !t->loaded_unique ||
+	if (!insert_is_mysql_string(t->table, column) || !t->loaded_unique ||
 	    t->collations[column].len == 0 ||
 	    !memchr(t->collations[column].data, '_', t->collations[column].len))
 		return false;
@@ -736,18 +736,31 @@ static bool is_stored_exactly(const struct insert *in, size_t column,
 	for (size_t i = 0; i < text.len; i++)
 		if (text.data[i] >= 0x80)
 			return false;
-	return is_string && is_mysql_string(in->target->table, column);
+	return is_string && insert_is_mysql_string(in->target->table, column);
+}
+
+bool insert_exact_value(const struct insert *in, size_t row, size_t column,
+			struct value *out)
+{
+	const struct sql_expr *e;
+	const struct value *param;
+
+	if (in->n_rows == 0 ||
+	    insert_given(in, row, column, &e) != GIVEN_VALUE ||
+	    !is_stored_exactly(in, column, e))
+		return false;
+	param = param_of(in, e);
+	*out = (struct value){ VALUE_TEXT, param ? param->data : e->text };
+	return true;
 }
 
 bool insert_stores_key_exactly(const struct insert *in, size_t row,
 			       const struct unique *u)
 {
-	const struct sql_expr *e;
+	struct value v;
 
 	for (size_t i = 0; i < u->n; i++)
-		if (in->n_rows == 0 ||
-		    insert_given(in, row, u->columns[i], &e) != GIVEN_VALUE ||
-		    !is_stored_exactly(in, u->columns[i], e))
+		if (!insert_exact_value(in, row, u->columns[i], &v))
 			return false;
 	return u->n > 0;
 }
@@ -1042,7 +1055,7 @@ static bool fits_list(const struct insert *in, size_t row,
 	if (t->columns[c].class == VALUE_INT)
 		return (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER) &&
 		       !may_convert(in, &t->columns[c], e);
-	return is_mysql_string(t, c) &&
+	return insert_is_mysql_string(t, c) &&
 	       (v ? v->type == VALUE_TEXT
 		  : e->simple == SQL_STRING &&
 				sql_text(in->script, e->span).data[0] == '\'');
@@ -1148,6 +1161,45 @@ static int put_key_table(const struct insert *in,
 	return rc;
 }
 
+bool insert_omits_constant(const struct insert *in, size_t column)
+{
+	return in->places[column] == SIZE_MAX &&
+	       is_constant_default(in->target->defaults[column]);
+}
+
+int insert_put_key_values(const struct insert *in, const struct unique *u,
+			  const size_t *rows, size_t n, struct sql_binds *b,
+			  struct buf *out)
+{
+	const struct insert_lookup how = { .key = u };
+	const struct table *t = in->target->table;
+	const bool query = in->n_rows == 0;
+	int rc = query ? insert_put_with(in, "", b, out) : OK;
+
+	for (size_t at = 0; rc == OK && at < n * u->n; at++) {
+		const size_t i = at % u->n, c = u->columns[i];
+		const bool text = insert_is_mysql_string(t, c);
+
+		buf_put_text(out, at ? ", " : "SELECT ");
+		if (insert_omits_constant(in, c)) {
+			buf_put_char(out, '0');
+			continue;
+		}
+		if (t->columns[c].class == VALUE_TIMESTAMPTZ)
+			buf_put_text(out, "UNIX_TIMESTAMP");
+		buf_put_text(out, text ? "CAST(CONVERT(" : "(");
+		if (query && is_joined(in, c))
+			buf_printf(out, "treaty_k.column%zu", i + 1);
+		else
+			rc = put_part(in, &how, rows[at / u->n], i, b, out);
+		buf_put_text(out, text ? " USING utf8mb4) AS BINARY)" : ")");
+	}
+	if (rc != OK || !query)
+		return rc;
+	buf_put_text(out, " FROM ");
+	return put_key_table(in, &how, rows, n, b, out);
+}
+
 /* Compares the key with treaty_k if `joined`, else with the values of row 0. */
 static int put_key_equal(const struct insert *in,
 			 const struct insert_lookup *how, bool joined,
@@ -1194,13 +1246,15 @@ void insert_put_lookup_lock(const struct insert *in, bool locks,
 
 	/* The first lookup only locks the table's definition. InnoDB gives a duplicate a
 	 * shared lock, which two sessions could not both upgrade. */
-	if (in->reads_before_late) {
-		buf_put_text(out, locks ? " LIMIT 0 FOR UPDATE"
-					: MY_ALL_ROWS " LOCK IN SHARE MODE");
+	if (in->reads_before_late && locks) {
+		buf_put_text(out, " LIMIT 0 FOR UPDATE");
+	} else if (in->reads_before_late) {
+		buf_put_text(out, MY_ALL_ROWS " LOCK IN SHARE MODE");
 	} else if (!server_facts[t->dialect].locks_by_name) {
 		buf_put_text(out, server_facts[t->dialect].all_current);
 	} else if (locks) {
-		buf_put_text(out, " FOR UPDATE OF ");
+		/* FOR UPDATE would block the foreign key checks of the row's children. */
+		buf_put_text(out, " FOR NO KEY UPDATE OF ");
 		quote_name(out, t->dialect, t->name);
 	}
 }

@@ -90,6 +90,11 @@ bool insert_may_convert_key(const struct insert *in);
 /* MySQL: whether the server is certain to store this row's unique key as it is given. */
 bool insert_stores_key_exactly(const struct insert *in, size_t row,
 			       const struct unique *u);
+/* The same for one column. *out is its value, as text. */
+bool insert_exact_value(const struct insert *in, size_t row, size_t column,
+			struct value *out);
+/* Whether the column is MySQL's CHAR or VARCHAR. */
+bool insert_is_mysql_string(const struct table *t, size_t column);
 /* MySQL: a query that returns a row if the table lacks the value that `row`, or any row of
  * the statement's query, gives for this unique key, and a conversion may be the cause. */
 MUST_CHECK int insert_put_unmatched(const struct insert *in, size_t row,
@@ -143,6 +148,16 @@ MUST_CHECK int insert_put_lookup(const struct insert *in,
 				 const struct insert_lookup *how,
 				 const size_t *rows, size_t n,
 				 struct sql_binds *b, struct buf *out);
+
+/* MySQL: whether all rows get a default that only a query of the table can evaluate. */
+bool insert_omits_constant(const struct insert *in, size_t column);
+/* MySQL: append a query for the key's values: side by side for such a batch, or a row for each
+ * key of the statement's query. CHAR and VARCHAR come as the bytes of UTF-8, a TIMESTAMP as
+ * seconds since 1970, and an omitted constant as 0. As sql_copy(). */
+MUST_CHECK int insert_put_key_values(const struct insert *in,
+				     const struct unique *u, const size_t *rows,
+				     size_t n, struct sql_binds *b,
+				     struct buf *out);
 
 /* Append "WITH … treaty_s (c0, c1, …) AS (query lock) ", for INSERT … SELECT. */
 MUST_CHECK int insert_put_with(const struct insert *in, const char *lock,

@@ -200,7 +200,8 @@ static bool is_written(const struct work *w, const struct catalog_link *l,
 /* The values of the foreign key, in rows where it leads nowhere. A plain read of
  * MariaDB may be too old to show what they refer to; one that locks is not. */
 static void put_orphans(struct work *w, struct buf *sql,
-			const struct catalog_link *l, bool lock)
+			const struct catalog_link *l, bool lock,
+			const char *end)
 {
 	const struct table *t = w->target->table;
 	struct buf what, there, none;
@@ -227,7 +228,7 @@ static void put_orphans(struct work *w, struct buf *sql,
 	quote_table(sql, t->dialect, l->schema, l->name);
 	buf_printf(sql, " treaty_there WHERE %s%s)", buf_text(&there),
 		   lock ? " LOCK IN SHARE MODE" : "");
-	buf_put_text(sql, w->at->server->all_current);
+	buf_put_text(sql, end);
 	if (buf_error(&what) != OK || buf_error(&there) != OK ||
 	    buf_error(&none) != OK)
 		sql->error = E_NOMEM;
@@ -267,24 +268,44 @@ static bool is_ours(const struct work *w, const struct catalog_link *l,
 	return false;
 }
 
+/* Asks on a connection of phase two, which locks no parent and starts no snapshot here. The
+ * server has checked the references that this transaction wrote. */
+static bool committed_rows_have_parents(struct work *w,
+					const struct catalog_link *l)
+{
+	struct db_stmt stmt = { 0 };
+	struct db_error error;
+	struct db_result r;
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	put_orphans(w, &sql, l, false, " LIMIT 1");
+	stmt.sql = buf_bytes(&sql);
+	return buf_error(&sql) == OK && w->at->resource &&
+	       at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
+					  &error) == OK &&
+	       r.n_rows == 0;
+}
+
 static int refuse_orphans(struct work *w, const struct catalog_link *l)
 {
 	const struct table *t = w->target->table;
 	bool pg = t->dialect == DIALECT_POSTGRES;
 	/* A plain read would start the application's snapshot. */
-	bool lock = w->at->server->snapshot_reads && local_is_open(w->at) &&
-		    !w->at->read_committed;
+	bool lock = BACKEND(w->at, prefers_locks, w->at);
 	struct db_result r;
 	struct buf sql;
 	int rc;
 
+	if (lock && committed_rows_have_parents(w, l))
+		return OK;
 	buf_init(&sql, &w->arena->as_mem);
-	put_orphans(w, &sql, l, lock);
+	put_orphans(w, &sql, l, lock, w->at->server->all_current);
 	rc = exec_validation_query(w, &sql, &r);
 	if (rc == OK && r.n_rows > 0 && !lock &&
 	    w->at->server->snapshot_reads) {
 		buf_clear(&sql);
-		put_orphans(w, &sql, l, true);
+		put_orphans(w, &sql, l, true, w->at->server->all_current);
 		rc = exec_validation_query(w, &sql, &r);
 	}
 	/* MariaDB lets a user write rows that refer to what it may not read. */

@@ -38,6 +38,9 @@ struct work {
 	struct db_stmt join;     /* … with the home; may be empty */
 	const struct db_result *derived; /* of .before; see values.h */
 	bool checks_after; /* unproven_refuse_after() will see its rows */
+	/* Set by an attempt that lookup/peek.h may have misled. It fails with E_AGAIN, and the
+	 * caller takes it back and makes one more. */
+	bool locks_gaps;
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */
 	bool failed; /* … and failed by itself, so that it changed nothing */

@@ -27,7 +27,9 @@ static bool may_include_other_rows(const struct work *w,
 {
 	const struct sql_statement *st = w->st;
 
-	if (!w->at->read_committed || u->all_loose)
+	/* Outside a global transaction only the rows' keys are needed, new or not. */
+	if (u->all_loose ||
+	    !(w->at->read_committed || (u->peeked && w->tx != w->at->outside)))
 		return false;
 	/* A skipped row lowers the count, and only a query can make up for it. */
 	if (u->ignores)
@@ -37,7 +39,7 @@ static bool may_include_other_rows(const struct work *w,
 	       db_facts(w->at->db).found_rows;
 }
 
-static int check_new_rows(struct work *w)
+static int check_new_rows(struct work *w, const struct upserted *u)
 {
 	struct bytes name = w->target->table->name;
 	struct image fresh;
@@ -51,6 +53,8 @@ static int check_new_rows(struct work *w)
 	n = fresh.n_rows;
 	if (rc == OK && n > 0)
 		rc = inserted_drop_others(w, &fresh);
+	if (rc != OK && rc != E_NOMEM && u->peeked)
+		return E_AGAIN; /* gap locks need no second connection */
 	if (rc != OK || fresh.n_rows == n)
 		return rc;
 	return at_fail(
@@ -410,7 +414,10 @@ int upserted_verify(struct work *w, const struct upserted *u)
 		return OK;
 	rc = check_numbers(w, u);
 	if (rc == OK && may_include_other_rows(w, u))
-		rc = check_new_rows(w);
+		rc = check_new_rows(w, u);
+	/* Neither image would have another session's row whose key the statement has changed. */
+	if (rc == OK && u->peeked && u->moves_keys && !count_is_explained(w, u))
+		return E_AGAIN;
 	/* If the count is exact, the statement wrote no row beside those in the images. */
 	if (rc == OK && !u->exact)
 		rc = upserted_check_source(w, u);

@@ -24,7 +24,9 @@
 
 struct upserted {
 	const struct insert *in;
-	bool ignores;     /* the clause changes no existing row */
+	bool ignores; /* the clause changes no existing row */
+	bool peeked;  /* no gap was locked for the before image; see peek.h */
+	bool moves_keys; /* the clause may change the unique key by which a row is found */
 	bool all_loose;   /* no row gives a unique key */
 	bool exact;       /* the writes in the images add up to the count */
 	size_t changed;   /* the rows that differ between the images */

@@ -384,6 +384,7 @@ const struct backend mysql_backend = {
 	.before_run = snapshot_guard,
 	.before_evaluation = snapshot_note_evaluation,
 	.prefers_locks = snapshot_prefers_locks,
+	.may_lock_gaps = snapshot_may_lock_gaps,
 	.lifts_string = lifts_string,
 	.begun = note_begun,
 	.rolled_back = note_rolled_back,

@@ -114,6 +114,15 @@ static int read_isolation(struct work *w, bool *lower)
 	return at_db_code(w->at, rc, "reading the isolation level");
 }
 
+int snapshot_may_lock_gaps(struct work *w, bool *may)
+{
+	bool lower;
+	const int rc = read_isolation(w, &lower);
+
+	*may = !lower;
+	return rc;
+}
+
 /* MySQL's monitor lists a transaction only after its first exclusive lock. */
 static int enter_monitor(struct work *w)
 {

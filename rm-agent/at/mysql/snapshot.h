@@ -61,6 +61,8 @@ uint64_t snapshot_oldest_ms(const struct treaty_at *at);
 
 /* Whether a non-locking read should be avoided, even at the cost of a lock. */
 bool snapshot_prefers_locks(const struct treaty_at *at);
+/* *may is false if the transaction is known to run below REPEATABLE READ. */
+MUST_CHECK int snapshot_may_lock_gaps(struct work *w, bool *may);
 
 /* Call it directly before the statement runs. *text is as for at_run.run, and may be
  * replaced. E_CONFLICT, or E_AGAIN in autocommit, if a retry can succeed; E_UNSUPPORTED; or

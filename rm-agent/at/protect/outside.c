@@ -324,6 +324,7 @@ static int write_known_rows(const struct work *fresh)
 	struct at_wait wait = wait_from_now(at);
 	const bool once = selection_runs_once(fresh);
 	const bool last = once || keeps_row_locks(at);
+	bool locks_gaps = false;
 
 	for (uint32_t retries = 0;;) {
 		struct agent_conflict c = { 0 };
@@ -334,6 +335,7 @@ static int write_known_rows(const struct work *fresh)
 			rc = begin_attempt(&w);
 		if (rc != OK)
 			return rc;
+		w.locks_gaps = locks_gaps;
 		rc = try_known_rows(&w, &wait,
 				    last ? LAST_HOLDING_MS : HOLDING_MS, &c);
 		if (rc == OK)
@@ -355,7 +357,9 @@ static int write_known_rows(const struct work *fresh)
 			return end_conflict(&wait, rc);
 		if (is_beyond_engine(at, rc))
 			return write_unknown_rows(*fresh);
-		if (rc != E_AGAIN || retries++ >= at->opt.retries)
+		if (w.locks_gaps != locks_gaps)
+			locks_gaps = true;
+		else if (rc != E_AGAIN || retries++ >= at->opt.retries)
 			return rc;
 	}
 }

@@ -17,11 +17,13 @@
 
 static int write_any(struct work *w)
 {
+	const bool locked_gaps = w->locks_gaps;
+	int rc;
+
 	if (w->target->cat.temporary)
 		return work_run(w, BYTES(""), false);
 	if (id_counter_is_refill(&w->target->cat, w->st)) {
-		const int rc = work_check_target(w);
-
+		rc = work_check_target(w);
 		return rc == OK ? work_run(w, BYTES(""), false) : rc;
 	}
 	switch (w->st->kind) {
@@ -31,7 +33,10 @@ static int write_any(struct work *w)
 		return write_delete(w);
 	case SQL_INSERT:
 	case SQL_REPLACE:
-		return changed_limit_retries(w, write_insert(w));
+		rc = write_insert(w);
+		return w->locks_gaps == locked_gaps
+			       ? changed_limit_retries(w, rc)
+			       : rc;
 	default:
 		return at_fail(w->at, E_UNSUPPORTED,
 			       "refused: %s cannot be undone",
@@ -182,7 +187,14 @@ static int write_in_tx(struct work *w)
 	if (rc != OK)
 		return rc;
 	do {
+		const bool locked_gaps = w->locks_gaps;
+
 		rc = protect_try_write(w);
+		if (w->locks_gaps != locked_gaps &&
+		    db_rollback_to(at->db, "treaty_write") == OK) {
+			w->run->drop(w->run);
+			w->ran = false;
+		}
 	} while (rc == E_AGAIN && !w->ran);
 	if (rc != OK && w->ran && !w->failed)
 		rc = take_back(w, rc, confined, first_item);
@@ -400,6 +412,7 @@ static int write_alone(struct work *w)
 	const struct changes_mark mark = changes_mark(at);
 
 	for (;;) {
+		const bool locked_gaps = w->locks_gaps;
 		struct agent_conflict c = { 0 };
 		int rc;
 
@@ -419,6 +432,10 @@ static int write_alone(struct work *w)
 		/* Not that way, or an old description. */
 		if (rc == E_AGAIN && !w->ran)
 			continue;
+		if (w->locks_gaps != locked_gaps) {
+			w->run->drop(w->run);
+			continue;
+		}
 		rc = after_failure(w, rc, &tries, &c);
 		if (rc != OK) {
 			if (w->ran && !w->run->result.native)

@@ -24,21 +24,24 @@ static int publish_on(struct at_resource *r, struct db *db, struct arena *arena)
 	buf_init(&label, &arena->as_mem);
 	buf_init(&refusal, &arena->as_mem);
 	if (rc != OK)
-		return rc;
+		return resource_fail(db, rc, "identifying the server");
 	/* This may need a second connection, so no transaction may hold a pooler's last one. */
 	rc = identity_admit(r->identity, db, &refusal);
 	/* Any other refusal is about this connection or this agent. */
 	if (rc != OK && !(rc == E_DENIED && identity_is_copy(r->identity)))
-		return rc;
+		return agent_fail(rc, "%s", buf_text(&refusal));
 	rc = db_begin(db);
 	if (rc == OK)
 		rc = instance_read(db, &in);
-	if (rc != OK || in.id != admitted.id)
-		return rc == OK ? E_AGAIN : rc;
+	if (rc != OK)
+		return resource_fail(db, rc, "identifying the server");
+	if (in.id != admitted.id)
+		return agent_fail(E_AGAIN,
+				  "the connection has moved to another server");
 	(void)identity_stamp(r->identity, db, document);
 	db_client_put_database(&label, &client);
 	if (buf_error(&label) != OK || buf_error(&refusal) != OK)
-		return E_NOMEM;
+		return agent_fail(E_NOMEM, "out of memory");
 	params[0] = (struct value){ VALUE_TEXT, bytes_of(r->id) };
 	params[1] = (struct value){
 		VALUE_TEXT, { (const uint8_t *)stamp, strcspn(stamp, "\"") }
@@ -46,7 +49,9 @@ static int publish_on(struct at_resource *r, struct db *db, struct arena *arena)
 	params[2] = (struct value){ VALUE_TEXT, buf_bytes(&label) };
 	params[3] = (struct value){ VALUE_TEXT, bytes_of(buf_text(&refusal)) };
 	rc = db_exec(db, &stmt, arena, &none);
-	return rc == OK ? db_commit(db) : rc;
+	if (rc == OK)
+		rc = db_commit(db);
+	return rc == OK ? OK : resource_fail(db, rc, "publishing the identity");
 }
 
 int capture_publish(struct at_resource *r, bool again)
@@ -69,6 +74,8 @@ int capture_publish(struct at_resource *r, bool again)
 		rc = publish_on(r, db, &arena);
 		arena_fini(&arena);
 		resource_give(r, db);
+	} else {
+		(void)agent_fail(rc, "connecting: %s", error.message);
 	}
 	/* After a restart, the pool's connections fail one by one. */
 	r->capture_published = rc == E_CLOSED && db ? 0 : wanted;

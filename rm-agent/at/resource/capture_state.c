@@ -37,6 +37,8 @@ static void take_state(const struct db_result *r, struct capture_state *out)
 	(void)snprintf(out->id, sizeof out->id, "%.*s", (int)id.len, id.data);
 	(void)snprintf(out->format, sizeof out->format, "%.*s", SPAN(format));
 	out->version = (unsigned)decimal_prefix(db_value(r, 0, 4).data);
+	out->wait_reads = r->n_columns > 5 &&
+			  bytes_equal(db_value(r, 0, 5).data, BYTES("true"));
 	if (!bytes_equal(format, BYTES(CAPTURE_FORMAT)))
 		(void)snprintf(
 			out->refusal, sizeof out->refusal,
@@ -59,7 +61,7 @@ static const char *state_query(const struct db_result *found)
 		       "', 'on', '', 'treaty at install DSN --grant ' || current_user, 0";
 	if (!bytes_equal(db_value(found, 0, 1).data, BYTES("t")))
 		return "SELECT format, mode, id, missing_grant, 1 FROM treaty_at.state()";
-	return "SELECT format, mode, id, missing_grant, treaty_at.version() FROM treaty_at.state()";
+	return "SELECT format, mode, id, missing_grant, treaty_at.version(), treaty_at.settings() ->> 'wait_reads' FROM treaty_at.state()";
 }
 
 int capture_read_state(struct db *db, struct capture_state *out)
@@ -144,7 +146,9 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 	if (reads && capture_is_outdated(&state) &&
 	    !capture_is_outdated(&c->state))
 		LOG_WARN(
-			"capture's functions are outdated, so locking reads and skipped inserts do not wait; run \"treaty at install\" again",
+			state.version < CAPTURE_VERSION_READS_WAIT
+				? "capture's functions are outdated, so locking reads and skipped inserts do not wait; run \"treaty at install\" again"
+				: "capture's functions are outdated; run \"treaty at install\" again",
 			LOG_S("resource", r->id));
 	if (reads)
 		c->state = state;

@@ -16,7 +16,8 @@
 #define CAPTURE_POLL_MS 1000
 
 /* Versions of the database's functions: this release's, and the first with a feature. */
-#define CAPTURE_VERSION            2
+#define CAPTURE_VERSION            3
+#define CAPTURE_VERSION_DRAIN      2
 #define CAPTURE_VERSION_READS_WAIT 2
 #define CAPTURE_VERSION_WAITERS    2
 
@@ -32,6 +33,7 @@ struct capture_state {
 	char id[40]; /* of the installation */
 	char format[12];
 	unsigned version; /* of its functions; 0 if unknown */
+	bool wait_reads;  /* it was installed with --wait-reads */
 	/* Why this user must not write or run phase two; "" if it may. */
 	char refusal[320];
 };

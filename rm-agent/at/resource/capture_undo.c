@@ -2,6 +2,7 @@
 
 #include "base/decimal.h"
 #include "base/wire/capture.h"
+#include "base/wire/orphan.h"
 #include "rm-agent/at/resource/capture_steps.h"
 #include "undo/quote.h"
 
@@ -364,7 +365,7 @@ void capture_mark_hung(struct undoing *u)
 
 /* ---- locks without a live branch ---- */
 
-/* Returns OK or E_DIRTY, or the code of a failure. */
+/* Returns OK or E_DIRTY, or the code of a failure with treaty_last_error(). */
 static int undo_unasked(struct at_resource *r, struct db *db, const char *xid)
 {
 	struct buf error, detail;
@@ -381,28 +382,37 @@ static int undo_unasked(struct at_resource *r, struct db *db, const char *xid)
 	buf_init(&error, &u.arena.as_mem);
 	buf_init(&detail, &u.arena.as_mem);
 	rc = undoing_once(&u, capture_undo);
+	if (rc != OK)
+		(void)agent_fail(rc, "%s: %s", xid, buf_text(&error));
 	arena_fini(&u.arena);
 	return rc != OK && result.status == BRANCH_ROLLBACK_UNRETRYABLE
 		       ? E_DIRTY
 		       : rc;
 }
 
+/* Sets treaty_last_error(). E_AGAIN: the coordinator did not answer. */
 static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 			bool sealed, struct arena *arena)
 {
 	struct db_result left;
+	const char *reason = "";
 	bool incomplete = false;
 	int status = GTX_UNKNOWN;
 	int rc = r->link.status(r->link.ctx, xid, &status);
 
 	if (rc != OK && rc != E_NOTFOUND && rc != E_UNKNOWN && rc != E_INVALID)
-		return rc;
+		return E_AGAIN;
 	if (sealed &&
 	    (status == GTX_COMMITTED || status == GTX_COMMITTING ||
 	     status == GTX_ASYNC_COMMITTING || status == GTX_COMMIT_RETRYING)) {
 		rc = is_incomplete(r, db, xid, &incomplete);
-		if (rc != OK || !incomplete)
-			return rc == OK ? release_locks(db, xid) : rc;
+		if (rc == OK && !incomplete)
+			rc = release_locks(db, xid);
+		if (rc != OK)
+			return rc == E_AGAIN ? rc : resource_fail(db, rc, xid);
+		if (!incomplete)
+			return OK;
+		reason = ORPHAN_HALF_RESTORED;
 	}
 	/* An unfinished one is also incomplete while its last local transaction commits. */
 	if (rc == OK && !gtx_status_finished(status))
@@ -411,13 +421,14 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 		rc = undo_unasked(r, db, xid);
 		if (rc != E_DIRTY)
 			return rc;
+		reason = ORPHAN_NOT_UNDONE;
 	}
 	/* Its own phase two may have ended it since the holders were listed. */
 	rc = capture_query(
 		db, "SELECT 1 FROM treaty_at.change WHERE xid = $1 LIMIT 1",
 		xid, arena, &left);
 	if (rc != OK || left.n_rows == 0)
-		return rc;
+		return rc == OK ? OK : resource_fail(db, rc, xid);
 	if (r->capture_orphans++ % (60000 / CAPTURE_SWEEP_MS) == 0)
 		LOG_ERROR(
 			incomplete
@@ -427,6 +438,7 @@ static int sweep_holder(struct at_resource *r, struct db *db, const char *xid,
 			LOG_S("status", gtx_status_name(status)));
 	if (r->link.treatyd)
 		agent_report_orphan(r->link.treatyd, xid, bytes_of(r->id),
+				    bytes_of(reason),
 				    3 * (uint64_t)CAPTURE_SWEEP_MS);
 	return OK;
 }
@@ -437,35 +449,76 @@ int capture_sweep(struct at_resource *r)
 	struct db_result holders = { 0 };
 	struct db_error error;
 	struct arena arena;
+	char why[500] = "";
 	struct db *db;
 	int rc;
 
-	if (!capture_is_in_use(state.mode) || state.refusal[0] || r->link.seata)
+	if (!capture_is_in_use(state.mode) || r->link.seata)
 		return OK;
+	if (state.refusal[0])
+		return agent_fail(E_DENIED, "%s", state.refusal);
 	db = resource_take(r, &error, &rc);
 	if (!db)
-		return rc;
+		return agent_fail(rc, "connecting: %s", error.message);
 	arena_init(&arena, &mem_heap, 0);
 	/* A younger one most likely has its command on the way. */
 	rc = capture_query(
 		db,
 		"SELECT xid, sealed FROM treaty_at.holders() WHERE idle_ms > 2000",
 		NULL, &arena, &holders);
-	for (size_t i = 0; rc == OK && i < holders.n_rows; i++) {
+	if (rc != OK) {
+		(void)resource_fail(db, rc, "listing the holders");
+		holders.n_rows = 0;
+	}
+	for (size_t i = 0; i < holders.n_rows; i++) {
 		const char *xid =
 			arena_text(&arena, db_value(&holders, i, 0).data);
+		const bool sealed =
+			bytes_equal(db_value(&holders, i, 1).data, BYTES("t"));
+		const int failure =
+			xid ? sweep_holder(r, db, xid, sealed, &arena)
+			    : agent_fail(E_NOMEM, "out of memory");
 
-		rc = xid ? sweep_holder(
-				   r, db, xid,
-				   bytes_equal(db_value(&holders, i, 1).data,
-					       BYTES("t")),
-				   &arena)
-			 : E_NOMEM;
-		/* Its rows or its last commit are busy, which must not hold up the others. */
-		if (rc == E_TIMEOUT && db_error(db)->class == DB_LOCK_TIMEOUT)
-			rc = db_rollback(db);
+		if (failure == OK)
+			continue;
+		rc = failure;
+		(void)snprintf(why, sizeof why, "%s", treaty_last_error());
+		/* One holder's failure must not hide the others. */
+		if (rc == E_AGAIN || db_rollback(db) != OK)
+			break;
 	}
 	arena_fini(&arena);
 	resource_give(r, db);
+	return why[0] ? agent_fail(rc, "%s", why) : rc;
+}
+
+int capture_check_admin(struct at_resource *r)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT p.proowner::pg_catalog.regrole::text, c.relowner::pg_catalog.regrole::text, c.relname::text"
+			" FROM pg_catalog.pg_namespace n, pg_catalog.pg_proc p, pg_catalog.pg_trigger g, pg_catalog.pg_class c"
+			" WHERE n.nspname = 'treaty_at' AND p.pronamespace = n.oid AND p.proname = 'state'"
+			" AND g.tgname = 'treaty_capture_needs_0_5' AND c.oid = g.tgrelid"
+			" AND NOT pg_catalog.pg_has_role(p.proowner, c.relowner, 'USAGE') LIMIT 1")
+	};
+	struct db_result found;
+	struct db_error error;
+	struct arena arena;
+	int rc = OK;
+
+	arena_init(&arena, &mem_heap, 0);
+	/* The sweep reports a database that does not answer. */
+	if (capture_is_in_use(capture_known_mode(r)) &&
+	    at_resource_read_committed(r, &stmt, &arena, &found, &error) ==
+		    OK &&
+	    found.n_rows > 0)
+		rc = agent_fail(
+			E_DENIED,
+			"the admin %.*s lacks the rights of %.*s, so no write to %.*s can be rolled back; \"treaty at check\" has the remedy",
+			SPAN(db_value(&found, 0, 0).data),
+			SPAN(db_value(&found, 0, 1).data),
+			SPAN(db_value(&found, 0, 2).data));
+	arena_fini(&arena);
 	return rc;
 }

@@ -26,8 +26,11 @@ void capture_mark_hung(struct undoing *u);
 /*
  * Ends locks for which no command will come, as in a restored backup, or after an older agent
  * has answered the commit. It reports those whose outcome it cannot know or apply to the coordinator.
- * Codes as db_open() and db_exec().
+ * Codes as db_open() and db_exec(). Sets treaty_last_error().
  */
 MUST_CHECK int capture_sweep(struct at_resource *r);
+/* E_DENIED, with treaty_last_error(), if the admin has lost the rights of a captured table's
+ * owner. A change of roles fires no event trigger, so the database itself does not notice. */
+MUST_CHECK int capture_check_admin(struct at_resource *r);
 
 #endif

@@ -2,9 +2,9 @@
 
 #include "undo/quote.h"
 
-int at_resource_read_committed(struct at_resource *r,
-			       const struct db_stmt *stmt, struct arena *arena,
-			       struct db_result *out, struct db_error *error)
+static int read_at_level(struct at_resource *r, const char *set_level,
+			 const struct db_stmt *stmt, struct arena *arena,
+			 struct db_result *out, struct db_error *error)
 {
 	int rc = E_CLOSED;
 
@@ -14,18 +14,40 @@ int at_resource_read_committed(struct at_resource *r,
 
 		if (!db)
 			return rc;
-		/* MySQL's default may be READ UNCOMMITTED. */
 		if (db_dialect(db) == DIALECT_MYSQL)
-			rc = db_command(
-				db,
-				"SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+			rc = db_command(db, set_level);
 		if (rc == OK)
 			rc = db_exec(db, stmt, arena, out);
 		if (rc != OK)
 			*error = *db_error(db);
-		resource_give(r, db);
+		/* A query that did not run would leave its level to the next transaction. */
+		if (rc != OK && db_dialect(db) == DIALECT_MYSQL &&
+		    db_command(db, "ROLLBACK") != OK)
+			db_free(db);
+		else
+			resource_give(r, db);
 	}
 	return rc;
+}
+
+int at_resource_read_committed(struct at_resource *r,
+			       const struct db_stmt *stmt, struct arena *arena,
+			       struct db_result *out, struct db_error *error)
+{
+	/* MySQL's default may be READ UNCOMMITTED. */
+	return read_at_level(r,
+			     "SET TRANSACTION ISOLATION LEVEL READ COMMITTED",
+			     stmt, arena, out, error);
+}
+
+int at_resource_read_uncommitted(struct at_resource *r,
+				 const struct db_stmt *stmt,
+				 struct arena *arena, struct db_result *out,
+				 struct db_error *error)
+{
+	return read_at_level(r,
+			     "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
+			     stmt, arena, out, error);
 }
 
 struct shared_catalog *at_resource_catalog(struct at_resource *r)

@@ -5,6 +5,7 @@
 #include "rm-agent/at/resource/capture_publish.h"
 #include "rm-agent/at/resource/capture_undo.h"
 #include "rm-agent/at/text/server.h"
+#include "rm-agent/duty.h"
 
 #include <signal.h>
 #include <time.h>
@@ -77,7 +78,7 @@ static int delete_from(const struct undo_log *log, struct db *db,
 		rc = db_exec(db, &stmt, &arena, &result);
 	}
 	arena_fini(&arena);
-	return rc;
+	return rc == OK ? OK : resource_fail(db, rc, "deleting undo rows");
 }
 
 static int delete_rows(struct at_resource *r, struct db *db,
@@ -129,7 +130,7 @@ int at_resource_flush(struct at_resource *r)
 		return OK;
 	db = resource_take(r, &error, &rc);
 	if (!db)
-		return rc;
+		return agent_fail(rc, "connecting: %s", error.message);
 	pthread_mutex_lock(&r->flushing);
 	while (rc == OK && (n = batch(r)) > 0) {
 		rc = delete_rows(r, db, r->queue, n);
@@ -159,7 +160,8 @@ static int purge_defence(struct at_resource *r, struct db *db,
 	do {
 		rc = db_exec(db, &stmt, arena, &result);
 	} while (rc == OK && result.affected >= 1000);
-	return rc;
+	return rc == OK ? OK
+			: resource_fail(db, rc, "deleting rollback fences");
 }
 
 struct left_over {
@@ -217,7 +219,7 @@ static int purge_some(struct at_resource *r, struct db *db, struct arena *arena,
 	int rc = db_exec(db, &stmt, arena, &result);
 
 	if (rc != OK)
-		return rc;
+		return resource_fail(db, rc, "listing undo rows");
 	l->more = result.n_rows == l->skip + LEFT_OVER_MAX;
 	for (size_t i = l->skip; rc == OK && i < result.n_rows; i++) {
 		struct committed c;
@@ -260,7 +262,7 @@ int keeper_purge(struct at_resource *r)
 	struct db *db = resource_take(r, &error, &rc);
 
 	if (!db)
-		return rc;
+		return agent_fail(rc, "connecting: %s", error.message);
 	arena_init(&arena, &mem_heap, 0);
 	rc = purge_defence(r, db, &arena);
 	if (rc == OK)
@@ -287,6 +289,48 @@ int at_resource_sweep(struct at_resource *r, struct db *db, struct buf *stays)
 }
 
 /* ---- the thread ---- */
+
+enum keeper_duty {
+	DUTY_SERVER,
+	DUTY_FLUSH,
+	DUTY_PURGE,
+	DUTY_PUBLISH,
+	DUTY_SWEEP,
+	DUTY_ADMIN,
+	DUTY_WAITERS,
+	DUTY_TABLES,
+	DUTIES,
+};
+
+static const char *const duty_names[DUTIES] = {
+	[DUTY_SERVER] = "checking the server",
+	[DUTY_FLUSH] = "cleaning up after commits",
+	[DUTY_PURGE] = "purging the undo table",
+	[DUTY_PUBLISH] = "admitting direct connections",
+	[DUTY_SWEEP] = "the sweep for orphaned rows",
+	[DUTY_ADMIN] = "the check of capture's admin",
+	[DUTY_WAITERS] = "looking for waiters and drains",
+	[DUTY_TABLES] = "checking the undo table",
+};
+
+/* A standby has no duties, and a server that is down is one problem instead of several. It is
+ * none if the handle has further servers for the resource, as after a failover. */
+static void watch_reachability(struct at_resource *r, struct duty *duties)
+{
+	struct treaty *t = r->link.treatyd;
+	int rc = OK;
+
+	if (t && !identity_is_reachable(r->identity) &&
+	    !identity_next(r->identity) &&
+	    agent_resource_find(t, bytes_of(r->id)) == r)
+		rc = agent_fail(
+			E_IO,
+			"it is down, or refuses phase two's login or queries");
+	duty_note(&duties[DUTY_SERVER], rc);
+	if (identity_version(r->identity) == 0)
+		for (int i = DUTY_SERVER + 1; i < DUTIES; i++)
+			duty_note(&duties[i], OK);
+}
 
 static void nap(struct at_resource *r, uint64_t ms)
 {
@@ -318,7 +362,8 @@ static uint64_t purge_in_ms(int rc, bool *first)
 }
 
 /* Notices an install even while no statement runs, for the sake of phase two. */
-static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
+static void watch_capture(struct at_resource *r, struct duty *duties,
+			  uint64_t *swept_ms)
 {
 	/* A sweep can wait long for the coordinator. So after an outage it follows the
 	 * publication, without which direct connections cannot write. */
@@ -326,22 +371,17 @@ static void watch_capture(struct at_resource *r, uint64_t *swept_ms)
 			 identity_is_reachable(r->identity);
 	int rc = capture_publish(r, due);
 
-	if (rc != OK)
-		LOG_DEBUG("publishing the database's identity failed",
-			  LOG_S("resource", r->id),
-			  LOG_S("error", err_name(rc)));
 	if (!due)
 		return;
-	rc = capture_sweep(r);
+	duty_note(&duties[DUTY_PUBLISH], rc);
+	duty_note(&duties[DUTY_SWEEP], capture_sweep(r));
+	duty_note(&duties[DUTY_ADMIN], capture_check_admin(r));
 	*swept_ms = clock_ms();
-	if (rc != OK)
-		LOG_DEBUG("looking for locks without a branch failed",
-			  LOG_S("resource", r->id),
-			  LOG_S("error", err_name(rc)));
 }
 
 /* On SQLite even a read could make the application's commit fail, so only writes look. */
-static void watch_tables(struct at_resource *r, uint64_t *checked_ms)
+static void watch_tables(struct at_resource *r, struct duty *duty,
+			 uint64_t *checked_ms)
 {
 	struct db_error error;
 	struct db *db;
@@ -352,12 +392,12 @@ static void watch_tables(struct at_resource *r, uint64_t *checked_ms)
 		return;
 	db = resource_take(r, &error, &rc);
 	if (db) {
-		(void)!undo_table_restore(r, db,
-					  capture_state_of(r, false).mode !=
-							  CAPTURE_ON ||
-						  r->link.seata);
+		rc = undo_table_watch(r, db);
 		resource_give(r, db);
+	} else {
+		(void)agent_fail(rc, "connecting: %s", error.message);
 	}
+	duty_note(duty, rc);
 	*checked_ms = clock_ms();
 }
 
@@ -366,14 +406,24 @@ static void *keep(void *arg)
 	struct at_resource *r = arg;
 	uint64_t pause_ms = FLUSH_MS, since_purge_ms = PURGE_MS;
 	uint64_t swept_ms = clock_ms(), checked_ms = swept_ms;
+	uint64_t polled_ms = 0;
+	struct duty duties[DUTIES];
 	bool first = true;
 
+	for (int i = 0; i < DUTIES; i++)
+		duties[i] = (struct duty){ .t = r->link.treatyd,
+					   .resource = r->id,
+					   .what = duty_names[i] };
 	while (!stopping(r)) {
 		int rc = at_resource_flush(r);
 
+		duty_note(&duties[DUTY_FLUSH], rc);
+		if (r->only_capture)
+			duty_note(&duties[DUTY_PURGE], OK);
 		if (rc == OK && since_purge_ms >= PURGE_MS &&
 		    !r->only_capture) {
 			rc = keeper_purge(r);
+			duty_note(&duties[DUTY_PURGE], rc);
 			since_purge_ms = PURGE_MS - purge_in_ms(rc, &first);
 		}
 		if (rc == OK)
@@ -384,14 +434,19 @@ static void *keep(void *arg)
 			LOG_WARN("deleting undo rows failed, is tried again",
 				 LOG_S("resource", r->id),
 				 LOG_S("error", err_name(rc)));
-		watch_capture(r, &swept_ms);
-		if (capture_report_waiters(r) != OK)
-			LOG_DEBUG("looking for the database's waiters failed",
-				  LOG_S("resource", r->id));
-		watch_tables(r, &checked_ms);
+		watch_capture(r, duties, &swept_ms);
+		if (clock_ms() - polled_ms >= CAPTURE_POLL_MS) {
+			polled_ms = clock_ms();
+			duty_note(&duties[DUTY_WAITERS],
+				  capture_report_waiters(r));
+		}
+		watch_tables(r, &duties[DUTY_TABLES], &checked_ms);
+		watch_reachability(r, duties);
 		nap(r, pause_ms);
 		since_purge_ms += pause_ms;
 	}
+	for (int i = 0; i < DUTIES; i++)
+		duty_note(&duties[i], OK);
 	return NULL;
 }
 

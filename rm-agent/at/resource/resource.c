@@ -53,6 +53,31 @@ static struct db *idle(struct at_resource *r)
 	return db;
 }
 
+/* Under REPEATABLE READ, an undo would lock the gaps of the undo table, in which every other
+ * branch commits. The rollback fence needs only that table's primary key. A binary log of
+ * statements allows no write at a lower level. */
+static int avoid_gap_locks(struct db *db)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES("SHOW VARIABLES LIKE 'binlog_format'")
+	};
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	if (db_dialect(db) != DIALECT_MYSQL)
+		return OK;
+	arena_init(&arena, &mem_heap, 0);
+	rc = db_exec(db, &stmt, &arena, &r);
+	if (rc == OK && (r.n_rows == 0 || !bytes_equal(db_value(&r, 0, 1).data,
+						       BYTES("STATEMENT"))))
+		rc = db_command(
+			db,
+			"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+	arena_fini(&arena);
+	return rc;
+}
+
 struct db *resource_take_unchecked(struct at_resource *r,
 				   struct db_error *error, int *rc)
 {
@@ -65,6 +90,10 @@ struct db *resource_take_unchecked(struct at_resource *r,
 		return db;
 	*error = (struct db_error){ 0 };
 	*rc = instance_connect(&db, r->logins, error);
+	if (*rc == OK && (*rc = avoid_gap_locks(db)) != OK) {
+		*error = *db_error(db);
+		db_free(db);
+	}
 	return *rc == OK ? db : NULL;
 }
 
@@ -308,6 +337,7 @@ static int serve_renamed(void *resource)
 	int rc = at_options_copy(&options, &r->opt);
 
 	if (rc == OK) {
+		options.had_capture = identity_had_capture(r->identity);
 		mem_free(&mem_heap, options.dsn);
 		options.dsn = logins_dsn_dup(r->logins);
 		rc = options.dsn ? db_open(&db, &mem_heap, options.dsn, NULL)
@@ -331,6 +361,7 @@ static struct identity_options identity_options_of(const struct at_link *link,
 		.name = o->resource,
 		.may_create = o->create_undo_table,
 		.no_thread = o->no_thread,
+		.had_capture = o->had_capture,
 		.serve_alias = serve_alias,
 		.renamed = serve_renamed,
 	};

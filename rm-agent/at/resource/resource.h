@@ -38,6 +38,7 @@ struct at_options {
 	uint32_t undo_keep_days;
 	enum treaty_policy triggers;
 	enum treaty_policy unprotected;
+	bool had_capture; /* see identity_options */
 };
 
 /* `options` may be NULL. E_NOMEM. */
@@ -91,6 +92,12 @@ MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  struct arena *arena,
 					  struct db_result *out,
 					  struct db_error *error);
+/* MySQL: the same with the latest rows of all sessions. */
+MUST_CHECK int at_resource_read_uncommitted(struct at_resource *r,
+					    const struct db_stmt *stmt,
+					    struct arena *arena,
+					    struct db_result *out,
+					    struct db_error *error);
 
 /* Borrowed for as long as the resource is held. */
 struct shared_catalog *at_resource_catalog(struct at_resource *r);

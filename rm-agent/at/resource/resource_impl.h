@@ -107,6 +107,8 @@ MUST_CHECK int undo_table_create(struct at_resource *r, struct db *db,
 /* Notices tables that were dropped or replaced. Creates them again if they are `needed`. */
 MUST_CHECK int undo_table_restore(struct at_resource *r, struct db *db,
 				  bool needed);
+/* The same in the background, where no write needs them yet. */
+MUST_CHECK int undo_table_watch(struct at_resource *r, struct db *db);
 
 /* ---- generation.c ---- */
 

@@ -1,6 +1,7 @@
 #include "base/bytes.h"
 #include "rm-agent/at/resource/resource_impl.h"
 #include "rm-agent/db/pg/pg_grants.h"
+#include "rm-agent/identity/lineage.h"
 #include "undo/quote.h"
 
 #include <sodium.h>
@@ -13,7 +14,8 @@
  * because it may hold records.
  *
  * Migration tools drop tables that they do not know, so the agent keeps checking that its
- * own are there. Capture needs none of them, and then none is created.
+ * own are there. Capture needs none of them, and then none is created. Nor is one while capture
+ * is incomplete or gone, until a write needs it: a running restore would fail at its own CREATE.
  */
 
 #define DEFAULT_TABLE  "undo_log"
@@ -298,6 +300,16 @@ bool at_resource_denies_undo(struct at_resource *r, const char *user)
 	return denies;
 }
 
+static bool may_be_restoring(struct db *db, bool had_capture, bool is_missing)
+{
+	enum lineage_capture capture;
+
+	if (lineage_find_capture(db, &capture) != OK)
+		return had_capture;
+	return capture == LINEAGE_CAPTURE_PARTIAL ||
+	       (capture == LINEAGE_CAPTURE_NONE && had_capture && is_missing);
+}
+
 int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 {
 	enum undo_table_owner owner = OWNER_NONE;
@@ -309,6 +321,11 @@ int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 		return rc;
 	if (at_undo_sql_init(&r->sql, &r->log) != OK)
 		return agent_fail(E_NOMEM, "out of memory");
+	r->only_capture =
+		owner != OWNER_SEATA &&
+		may_be_restoring(own, r->opt.had_capture, owner == OWNER_NONE);
+	if (r->only_capture)
+		return OK;
 	if (r->link.seata || capture_read_state(own, &capture) != OK ||
 	    capture.refusal[0])
 		capture.mode = CAPTURE_ABSENT;
@@ -404,6 +421,28 @@ int undo_table_restore(struct at_resource *r, struct db *db, bool needed)
 	r->only_capture = r->tables_suspect = false;
 	set_problem(r, "");
 	return OK;
+}
+
+int undo_table_watch(struct at_resource *r, struct db *db)
+{
+	const enum capture_mode mode = capture_state_of(r, false).mode;
+	uint64_t generation = 0;
+
+	if (identity_had_capture(r->identity) || r->only_capture) {
+		const int rc = generation_read(r, db, "", &generation);
+
+		if (rc != OK)
+			return resource_fail(db, rc,
+					     "looking for the undo table");
+		/* The mode is cached, and so may predate the end of a restore. */
+		if ((!generation && mode == CAPTURE_ABSENT) ||
+		    may_be_restoring(db, true, !generation)) {
+			if (!generation)
+				r->only_capture = true;
+			return OK;
+		}
+	}
+	return undo_table_restore(r, db, r->link.seata || mode != CAPTURE_ON);
 }
 
 /* A failure keeps the old generation, which can only make a rollback wait for an operator. */

@@ -125,6 +125,8 @@ struct backend {
 		struct work *w); /* of the statement's views and functions */
 	/* Whether a read without locks should be avoided, even at the cost of a lock. */
 	bool (*prefers_locks)(const struct treaty_at *at);
+	/* Whether a locking read of a missing key may lock its gap. May run a query. */
+	int (*may_lock_gaps)(struct work *w, bool *may);
 	/* Whether a parameter compares with the column as this string does; see image/lift.h. */
 	bool (*lifts_string)(const struct column *c, struct bytes text);
 

@@ -229,7 +229,7 @@ static int fail_conflict(struct treaty_at *at, int code,
 		 at->link.current(at->link.ctx))
 		buf_put_text(
 			&e->text,
-			"; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection");
+			"; from TREATY_COMPAT=0.6 on, a block with several attempts queues for a hot row without holding a connection");
 	memcpy(e->holder, c->holder, sizeof e->holder);
 	e->shown.holder_age_ms = c->holder_age_ms;
 	return show(at, code);

@@ -39,7 +39,8 @@ struct capture_local {
 	bool has_joined; /* at any time since it began */
 	bool is_current; /* it is in the global transaction .serial, or with 0 in none */
 	uint64_t serial;
-	bool wrote;             /* false: not known to have written */
+	bool wrote; /* false: not known to have written */
+	bool probes; /* its join has found treaty.reads set; see capture/probe.h */
 	enum row_locks cursors; /* of those that it has declared */
 	enum row_locks copied;  /* of a COPY, whose wait is due at the commit */
 };

@@ -14,9 +14,11 @@
 #include "rm-agent/at/lookup/key_clock.h"
 #include "rm-agent/at/lookup/key_lookup.h"
 #include "rm-agent/at/lookup/keyless.h"
+#include "rm-agent/at/lookup/peek.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/lookup/upserted.h"
 #include "rm-agent/at/write/merge.h"
+#include "rm-agent/at/write/selection.h"
 #include "rm-agent/at/write/write.h"
 #include "sqlparse/traits.h"
 #include "undo/compensate.h"
@@ -29,7 +31,8 @@
  * call allow it; otherwise they are looked up (lookup/inserted.h).
  *
  * With a conflict clause the rows in the way are found by all unique keys
- * before, and locked. A row that comes in between is found out afterwards by
+ * before, and locked; on InnoDB without their gaps (lookup/peek.h).
+ * A row that comes in between is found out afterwards by
  * counting (DO NOTHING), by xmax (PostgreSQL, DO UPDATE) or by lookup/upserted.h.
  */
 
@@ -264,8 +267,7 @@ static bool reports_rows(const struct work *w)
 	       !(own_returning(w) && w->run->shape.split == AT_SPLIT_NO);
 }
 
-/* MySQL's INSERT IGNORE changes no row, so its before image can be read afterwards. Read
- * first, it would lock the gaps of the new keys, and two such statements would deadlock.
+/* MySQL's INSERT IGNORE changes no row, so its before image can be read afterwards.
  * inserted_drop_others() needs images of all the transaction's earlier writes. */
 static bool reads_before_late(const struct work *w)
 {
@@ -275,6 +277,25 @@ static bool reads_before_late(const struct work *w)
 	       w->st->on_conflict == SQL_CONFLICT_IGNORE &&
 	       w->st->n_upserts == 0 && w->st->source != SQL_FROM_SELECT &&
 	       w->tx && !l->wrote && !l->waived;
+}
+
+/* A peek needs a statement that can be verified without gap locks, and repeated. */
+static bool may_peek(const struct work *w, const struct insert *in)
+{
+	const struct sql_statement *st = w->st;
+	const struct target *t = w->target;
+
+	if (!w->at->server->gap_locks || !w->tx || w->locks_gaps ||
+	    t->cat.keyless || t->n_expression_keys > 0 ||
+	    selection_runs_once(w))
+		return false;
+	/* The server would not count a row that it deletes by a second key. */
+	if (st->kind == SQL_REPLACE && st->returning.len && t->n_uniques > 1)
+		return false;
+	/* A repeat must not read the LAST_INSERT_ID() of the first attempt's rows. */
+	return !(work_traits(w, st->span) & SQL_READS_VARIABLE) ||
+	       insert_auto_column(t->table) == t->table->n_columns ||
+	       (in->n_rows == 1 && st->kind != SQL_REPLACE);
 }
 
 static int read_conflicts(struct work *w, const struct insert *in, bool lock,
@@ -304,6 +325,50 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 			      : at_fail(w->at, rc, "out of memory");
 	}
 	return rc == OK ? expression_key_read(w, in, lock, img) : rc;
+}
+
+static int read_before_image(struct work *w, const struct insert *in,
+			     struct peek *peek, size_t *loose)
+{
+	const char *why;
+
+	if (peek->enabled && !in->reads_before_late &&
+	    insert_check_conflicts(in, loose, &why) == OK) {
+		const int rc = peek_read(w, in, peek, &w->before);
+
+		if (rc != OK || peek->enabled)
+			return rc;
+	}
+	return read_conflicts(w, in, true, &w->before, loose);
+}
+
+/* The after image, except for `loose` rows and maybe those of the before image. Where the
+ * statement's result tells the rows' primary keys, a second peek is saved. */
+static int read_after_image(struct work *w, const struct insert *in,
+			    struct peek *peek, size_t loose)
+{
+	const struct insert_lookup by_primary_key = { .one_key_suffices =
+							      true };
+	const struct target *t = w->target;
+	const bool all_new = w->before.n_rows == 0 && !w->st->returning.len &&
+			     in->n_rows > 0 && w->done.affected == in->n_rows;
+	int rc;
+
+	if (!peek->enabled || t->n_uniques == 1)
+		return read_conflicts(w, in, false, &w->after, &loose);
+	if (in->n_rows == 1 && w->st->n_upserts > 0 && w->done.affected == 2)
+		return OK;
+	if (all_new && insert_is_determined(in) && loose == 0) {
+		if (insert_row_is_determined(in, 0))
+			return key_lookup_read(w, in, by_primary_key,
+					       &w->after);
+		if (in->n_rows == 1 && w->done.insert_id)
+			return inserted_read(w, in, &w->after);
+	}
+	rc = peek_read(w, in, peek, &w->after);
+	if (rc != OK || w->after.n_rows > 0)
+		return rc;
+	return read_conflicts(w, in, false, &w->after, &loose);
 }
 
 struct row_changes {
@@ -696,7 +761,8 @@ static int find_ignored_rows(struct work *w, const struct insert *in)
 	return rc == OK ? image_read_move(w->at, &w->before, &fresh, NULL) : rc;
 }
 
-static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
+static int run_conflict_found(struct work *w, struct upserted *u,
+			      struct peek *peek, size_t loose)
 {
 	const struct insert *in = u->in;
 	int64_t last_rowid = 0;
@@ -709,11 +775,14 @@ static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
 	if (rc != OK)
 		return rc;
 	upserted_note_records(w, u);
-	rc = read_conflicts(w, in, false, &w->after, &loose);
+	rc = read_after_image(w, in, peek, loose);
 	if (rc == OK)
 		rc = add_rest(w, &w->after);
-	if (rc == OK && loose > 0)
+	if (rc == OK && loose > 0) {
 		rc = add_numbered(w, in, loose, last_rowid);
+		/* A repeat would pass, but only because this attempt has moved the counter. */
+		peek->may_mislead &= rc == OK;
+	}
 	return rc == OK && in->reads_before_late ? find_ignored_rows(w, in)
 						 : rc;
 }
@@ -805,11 +874,13 @@ static int no_fit(struct work *w, const struct upserted *u,
 
 		return rc == OK ? refuse_unforeseen(w) : rc;
 	}
-	return at_fail(w->at, E_AGAIN,
-		       "the statement changed %llu rows, which does not fit "
-		       "its images (%zu new, %zu changed, %zu gone)",
-		       (unsigned long long)w->done.affected, n->fresh,
-		       n->changed, n->gone);
+	return at_fail(
+		w->at, E_AGAIN,
+		"another session probably wrote a conflicting row of %.*s meanwhile: the server's count of %llu does not fit "
+		"its images (%zu new, %zu changed, %zu gone); run the transaction again",
+		SPAN(w->target->table->name),
+		(unsigned long long)w->done.affected, n->fresh, n->changed,
+		n->gone);
 }
 
 /* SQLite does not count what a REPLACE deletes, nor does MariaDB with RETURNING. A value that
@@ -874,7 +945,8 @@ static int fit_to_query(struct work *w, const struct insert *in)
 	return OK;
 }
 
-static int run_between_images(struct work *w, const struct insert *in)
+static int run_between_images(struct work *w, const struct insert *in,
+			      struct peek *peek)
 {
 	struct upserted u = { .in = in,
 			      .ignores =
@@ -887,7 +959,8 @@ static int run_between_images(struct work *w, const struct insert *in)
 	if (rc == OK)
 		rc = upserted_prepare(w, &u);
 	if (rc == OK)
-		rc = read_conflicts(w, in, true, &w->before, &loose);
+		rc = read_before_image(w, in, peek, &loose);
+	u.peeked = peek->enabled;
 	if (rc == OK)
 		rc = work_check_target(w);
 	if (rc == OK)
@@ -903,7 +976,7 @@ static int run_between_images(struct work *w, const struct insert *in)
 	if (rc != OK)
 		return rc;
 	rc = reports_rows(w) ? run_conflict_returning(w, in)
-			     : run_conflict_found(w, &u, loose);
+			     : run_conflict_found(w, &u, peek, loose);
 	if (rc != OK)
 		return rc;
 	before = image_pair(&w->after, &w->before, w->arena);
@@ -914,6 +987,7 @@ static int run_between_images(struct work *w, const struct insert *in)
 		return no_fit(w, &u, &n);
 	u.exact = w->done.affected == least_count(w, &n);
 	u.changed = n.changed;
+	u.moves_keys = moves_away(w);
 	u.update_may_look_new =
 		n.fresh > 0 &&
 		w->target->n_uniques + w->target->n_expression_keys > 1 &&
@@ -992,6 +1066,7 @@ static int record_conflict(struct work *w)
 static int insert_conflict(struct work *w, struct insert *in)
 {
 	struct db_result clock_values;
+	struct peek peek = { 0 };
 	int rc = refuse_upserts(w);
 
 	if (rc != OK)
@@ -1005,12 +1080,25 @@ static int insert_conflict(struct work *w, struct insert *in)
 			"the statement has a conflict clause, and its query may return different rows when it is run again");
 	in->meets_rows = true;
 	in->reads_before_late = reads_before_late(w);
+	if (may_peek(w, in))
+		rc = BACKEND(w->at, may_lock_gaps, w, &peek.enabled);
+	if (rc != OK)
+		return rc;
 	rc = key_clock_begin(w, in, &clock_values);
 	if (rc == OK)
 		rc = expression_key_prepare(w, in);
 	if (rc == OK)
-		rc = run_between_images(w, in);
+		rc = run_between_images(w, in, &peek);
 	rc = key_clock_end(w, in, &clock_values, rc);
+	/* Only gap locks tell another session's row from a statement that must be refused. */
+	if (peek.may_mislead && w->ran && !w->failed &&
+	    (rc == E_AGAIN || rc == E_UNSUPPORTED)) {
+		w->locks_gaps = true;
+		return at_fail(
+			w->at, E_AGAIN,
+			"another session may have inserted a conflicting row into %.*s meanwhile; run the transaction again",
+			SPAN(w->target->table->name));
+	}
 	if (rc != OK)
 		return rc;
 	rc = record_conflict(w);

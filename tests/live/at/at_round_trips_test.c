@@ -30,16 +30,9 @@ static int start_servers(void **state)
 	if (servers_start_in(&servers, servers_memory(),
 			     SERVERS_POSTGRESQL | SERVERS_MARIADB) != 0)
 		return -1;
-	for (int i = PG; i <= MY; i++) {
-		const char *dsn = world_dsn(i), *port = strrchr(dsn, ':') + 1;
-		char *rest;
-
-		relays[i].target_port = (int)strtol(port, &rest, 10);
-		distance_start(&relays[i]);
-		(void)snprintf(relayed_dsns[i], sizeof relayed_dsns[i],
-			       "%.*s%d%s", (int)(port - dsn), dsn,
-			       relays[i].port, rest);
-	}
+	for (int i = PG; i <= MY; i++)
+		distance_start_for(&relays[i], world_dsn(i), relayed_dsns[i],
+				   sizeof relayed_dsns[i]);
 	(void)state;
 	return 0;
 }

@@ -169,6 +169,105 @@ static void test_a_row_of_another_session_is_not_taken_for_new(void **state)
 	}
 }
 
+/* The other session's row comes after the peek. With found rows, leaving it unchanged counts
+ * as much as inserting it. */
+static void test_a_row_that_appears_after_the_peek_is_restored(void **state)
+{
+	static const struct {
+		const char *sql, *rows;
+	} cases[] = {
+		{ "INSERT INTO t VALUES (3, gate(), 'c')" UPDATE_N,
+		  "1|10\n2|20\n3|10\n" },
+		{ "INSERT INTO t VALUES (3, gate(), 'c') ON DUPLICATE KEY UPDATE n = n",
+		  "1|10\n2|20\n3|99\n" },
+		{ "INSERT INTO t VALUES (4, gate(), 'c') ON DUPLICATE KEY UPDATE n = 5, s = 'z'",
+		  "1|10\n2|20\n3|5\n" },
+		{ "INSERT INTO t VALUES (7, gate(), 'g'), (3, 99, 'c')" UPDATE_N,
+		  "1|10\n2|20\n3|99\n7|10\n" },
+		{ "INSERT IGNORE INTO t VALUES (7, gate(), 'g'), (4, 5, 'c')",
+		  "1|10\n2|20\n3|99\n7|10\n" },
+		{ "REPLACE INTO t VALUES (3, 89 + gate(), 'c')",
+		  "1|10\n2|20\n3|99\n" },
+		{ "REPLACE INTO t VALUES (4, gate(), 'c')",
+		  "1|10\n2|20\n4|10\n" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < 4 * ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx;
+		pthread_t other;
+
+		native_my_flags = i % 2 ? CLIENT_FOUND_ROWS : 0;
+		world_open_on(&w, 1, NULL);
+		native_my_flags = 0;
+		world_sql(
+			&w,
+			"ALTER TABLE t ADD UNIQUE (s);\nDO GET_LOCK('gate', 120);\n"
+			"CREATE FUNCTION IF NOT EXISTS gate() RETURNS int NO SQL RETURN " GATE);
+		assert_int_equal(treaty_at_trust_function(w.at, "gate"), OK);
+		tx = at_desk_begin(&w.desk);
+		if (i % 4 < 2)
+			run_statement("BEGIN");
+		assert_int_equal(pthread_create(&other, NULL,
+						insert_and_open_the_gate, NULL),
+				 0);
+		run_statement(cases[i / 4].sql);
+		assert_int_equal(pthread_join(other, NULL), 0);
+		run_statement("COMMIT");
+		assert_rows(cases[i / 4].rows);
+		roll_back(tx);
+		assert_rows("1|10\n2|20\n3|99\n");
+		world_close(&w);
+	}
+}
+
+static void test_an_upsert_locks_no_gap_with_any_usual_key(void **state)
+{
+	static const char *const keys[][3] = {
+		{ "bigint unsigned", "18446744073709551610", "5" },
+		{ "varchar(9) CHARSET utf8mb4", "'\xe4\xb8\xad'", "'a'" },
+		{ "char(9) CHARSET latin1", "'\xc3\xa9 '", "'a'" },
+		{ "binary(16)", "UNHEX('ff')", "x'01'" },
+		{ "decimal(5,2)", "6.504", "1" },
+		{ "date", "'2020-01-02'", "'2020-01-01'" },
+		{ "datetime(3)", "'2020-01-02 03:04:05.678'", "'2020-01-01'" },
+		{ "timestamp DEFAULT '2019-01-01'", "'2020-01-02 03:04:05'",
+		  "'2020-01-01'" },
+		{ "enum('a','b')", "'b'", "'a'" },
+	};
+	char sql[300];
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+		struct treaty_tx *tx;
+
+		world_open_on(&w, 1, NULL);
+		(void)snprintf(
+			sql, sizeof sql,
+			"SET innodb_lock_wait_timeout = 1;\nDROP TABLE t;\n"
+			"CREATE TABLE t (id %s PRIMARY KEY, n int)",
+			keys[i][0]);
+		world_sql(&w, sql);
+		run_statement("SET time_zone = '+05:30'");
+		tx = at_desk_begin(&w.desk);
+		run_statement("BEGIN");
+		(void)snprintf(
+			sql, sizeof sql,
+			"INSERT INTO t VALUES (%s, 1) ON DUPLICATE KEY UPDATE n = n + 1",
+			keys[i][1]);
+		run_statement(sql);
+		run_statement(sql);
+		(void)snprintf(sql, sizeof sql, "INSERT INTO t VALUES (%s, 10)",
+			       keys[i][2]);
+		world_sql(&w, sql);
+		run_statement("COMMIT");
+		assert_int_equal(world_sum(&w), 12);
+		roll_back(tx);
+		assert_int_equal(world_sum(&w), 10);
+		world_close(&w);
+	}
+}
+
 /* Row 4 deletes the other session's row by the unique column s. */
 static void test_replace_deletes_no_row_that_has_no_image(void **state)
 {
@@ -753,6 +852,10 @@ static void test_a_hexadecimal_key_is_not_generated(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_row_that_appears_after_the_peek_is_restored),
+		cmocka_unit_test(
+			test_an_upsert_locks_no_gap_with_any_usual_key),
 		cmocka_unit_test(test_the_source_is_newer_than_the_snapshot),
 		cmocka_unit_test(test_read_committed_copies_a_quiet_source),
 		cmocka_unit_test(

@@ -1,0 +1,95 @@
+#include "rm-agent/at/capture/probe.h"
+
+#include "base/bytes.h"
+#include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/session/wrapped.h"
+#include "rm-agent/at/text/glance.h"
+
+static bool has_plan(struct bytes text)
+{
+	static const char *const verbs[] = { "SELECT", "WITH",    "VALUES",
+					     "TABLE",  "UPDATE",  "DELETE",
+					     "MERGE",  "DECLARE", "EXECUTE",
+					     NULL };
+
+	text = glance_skip(DIALECT_POSTGRES, text);
+	return glance_starts(text, verbs) ||
+	       (bytes_starts_nocase(text, "INSERT") &&
+		(glance_contains(text, "SELECT") ||
+		 glance_contains(text, "TABLE")));
+}
+
+bool probe_is_needed(struct bytes text)
+{
+	text = glance_skip(DIALECT_POSTGRES, text);
+	return has_plan(text) || bytes_starts_nocase(text, "CREATE") ||
+	       (bytes_starts_nocase(text, "COPY") &&
+		glance_mentions(text, BYTES("TO")));
+}
+
+/* The shapes send a changed text by the extended protocol, which runs no second statement. */
+static int explain(struct treaty_at *at, struct at_run *run, struct bytes text,
+		   struct value *plan)
+{
+	struct at_done done = { 0 };
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &at->call_arena.as_mem);
+	buf_put_text(&sql, "EXPLAIN (VERBOSE, FORMAT JSON) ");
+	buf_put(&sql, text);
+	if (buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	run->keep = false;
+	rc = run->run(run, buf_bytes(&sql), true, &at->call_arena, &done);
+	if (rc != OK)
+		return at_fail_db(at, rc, "running the statement");
+	if (done.rows.n_rows == 1)
+		*plan = (struct value){ VALUE_TEXT,
+					db_value(&done.rows, 0, 0).data };
+	run->drop(run);
+	return OK;
+}
+
+static bool is_true(const struct db_result *r)
+{
+	return bytes_equal(db_value(r, 0, 0).data, BYTES("true"));
+}
+
+int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
+		 bool *due)
+{
+	struct value plan = { .type = VALUE_NULL };
+	const struct db_stmt wait = {
+		.sql = BYTES(
+			"SELECT treaty_at.before_read($1)::pg_catalog.text"),
+		.params = &plan,
+		.n_params = 1
+	};
+	struct db_result r;
+	int rc = has_plan(text) ? explain(at, run, text, &plan) : OK;
+
+	if (rc != OK)
+		return rc;
+	rc = db_exec(at->db, &wait, &at->call_arena, &r);
+	if (rc != OK)
+		return at_fail_db(at, rc, "waiting for undecided rows");
+	*due = is_true(&r);
+	return OK;
+}
+
+int probe_refuse_stream(struct treaty_at *at)
+{
+	struct db_result r;
+	int rc = capture_query(at->db,
+			       "SELECT treaty_at.reads_wait()::pg_catalog.text",
+			       NULL, &at->call_arena, &r);
+
+	if (rc != OK)
+		return at_fail_db(at, rc, "joining");
+	if (!is_true(&r))
+		return OK;
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: a text with COPY sends its rows before they could wait for undecided changes; use SELECT, or run it after SET LOCAL treaty.reads = 'undecided'");
+}

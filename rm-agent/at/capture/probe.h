@@ -1,0 +1,24 @@
+#ifndef RM_AGENT_AT_CAPTURE_PROBE_H
+#define RM_AGENT_AT_CAPTURE_PROBE_H
+
+/*
+ * The client's side of reads that wait; capture/14_waiting_reads/4_wait.sql has the steps.
+ * All codes are those of at_run_statement().
+ */
+
+#include "rm-agent/at/session/run.h"
+
+/* Follows a statement for which probe_before() has set *due. */
+#define PROBE_AFTER BYTES("SELECT treaty_at.after_read()::pg_catalog.text")
+
+/* Whether one statement may scan a table. It errs towards yes. */
+bool probe_is_needed(struct bytes text);
+
+/* Waits for the present holders of the statement's rows. The local transaction has joined. */
+MUST_CHECK int probe_before(struct treaty_at *at, struct at_run *run,
+			    struct bytes text, bool *due);
+
+/* Refuses a text whose rows go straight to the client, unless the session has opted out. */
+MUST_CHECK int probe_refuse_stream(struct treaty_at *at);
+
+#endif

@@ -1,14 +1,19 @@
+#include "base/conf/compat.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
-#include <mysql.h>
+#include <fcntl.h>
+#include <libpq-fe.h>
 
 /*
  * Phase one of a branch: start, end, rollback. Registered before its first
  * statement, so that the coordinator knows of everything that could ever be
  * prepared.
  */
+
+#define ROLLBACK_ONLY "the branch is rollback-only: "
 
 /* ---- small things ---- */
 
@@ -52,6 +57,18 @@ static struct treaty_tx *tx_of(struct treaty_xa *xa)
 	return tx && agent_tx_serial(tx) == xa->serial ? tx : NULL;
 }
 
+/* Fails with a statement's error. No server says whose lock a statement has waited for. */
+static int fail_statement(const struct treaty_xa *xa, int rc, const char *what,
+			  const char *why)
+{
+	if (!xa->has_sibling || (rc != E_TIMEOUT && rc != E_STATE))
+		return agent_fail(rc, "%s%s", what, why);
+	return agent_fail(
+		rc,
+		"%s%s; a lock timeout may be on the transaction's own lock, because %s has an earlier branch on this database: do both parts in one branch",
+		what, why, xa->gid.gtrid);
+}
+
 /* ---- waiting ---- */
 
 bool treaty_xa_pinned(struct treaty_xa *xa)
@@ -82,6 +99,18 @@ int treaty_xa_wait(struct treaty_xa *xa, uint32_t timeout_ms)
 }
 
 /* ---- start ---- */
+
+/* Its own transaction's phase two cannot come while the program waits for it. */
+static void unpin_detached(struct treaty_xa *xa, struct treaty_tx *tx)
+{
+	const char *xid = state_is(xa, XA_PINNED) ? treaty_xid(tx) : NULL;
+
+	pthread_mutex_lock(&xa->r->lock);
+	if (xid && xa->state == XA_PINNED && xa->detached &&
+	    strcmp(xa->gid.gtrid, xid) == 0)
+		(void)xa_move(xa, XA_IDLE);
+	pthread_mutex_unlock(&xa->r->lock);
+}
 
 static int ready(struct treaty_xa *xa)
 {
@@ -131,6 +160,7 @@ static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 {
 	struct agent_branch b = { .mode = MODE_XA,
 				  .resource = bytes_of(xa->r->id) };
+	struct agent_conflict found = { 0 };
 	char stamp[IDENTITY_STAMP_MAX];
 	struct buf data, sql;
 	int rc;
@@ -145,12 +175,50 @@ static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 	b.sql = buf_bytes(&sql);
 	b.application_data = buf_bytes(&data);
 	if (rc == OK)
-		rc = agent_register(tx, &b, branch, NULL);
+		rc = agent_register(tx, &b, branch, &found);
 	else
 		rc = agent_fail(rc, "out of memory");
 	buf_fini(&data);
 	buf_fini(&sql);
+	xa->has_sibling = found.has_sibling;
 	return rc;
+}
+
+/* To the server each branch is a transaction of its own, which cannot see a sibling's rows. */
+static int check_sibling(struct treaty_xa *xa, struct treaty_tx *tx,
+			 uint64_t branch)
+{
+	if (!xa->has_sibling || xa->disjoint)
+		return OK;
+	if (compat_from_env() < COMPAT_0_7) {
+		if (!atomic_exchange(&xa->r->warned_of_sibling, true))
+			LOG_WARN(
+				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). TREATY_COMPAT=0.7 refuses it",
+				LOG_S("xid", treaty_xid(tx)),
+				LOG_U("branch", branch),
+				LOG_S("resource", xa->r->id));
+		return OK;
+	}
+	agent_tx_open(tx);
+	agent_tx_ended(tx, true);
+	(void)!agent_report(tx, branch, BRANCH_PHASE_ONE_FAILED,
+			    (struct bytes){ 0 });
+	return agent_fail(
+		E_STATE,
+		"%s already has a branch on %s, whose rows a second one could not see, so it must roll back; do both parts in one branch, or call treaty_xa_set_disjoint() if they share no row",
+		treaty_xid(tx), xa->r->id);
+}
+
+/* For a rollback that finds the branch still open. Locked. */
+static void note_session(struct treaty_xa *xa)
+{
+	PGconn *pg = db_pg(xa->db);
+	MYSQL *my = db_mysql(xa->db);
+
+	xa->thread = pg ? (uint32_t)PQbackendPID(pg) : mysql_thread_id(my);
+	if (compat_from_env() >= COMPAT_0_7)
+		xa->socket = fcntl(pg ? PQsocket(pg) : myclient_socket(my),
+				   F_DUPFD_CLOEXEC, 0);
 }
 
 static void show_gid(struct treaty_xa *xa)
@@ -184,7 +252,8 @@ static int begin(struct treaty_xa *xa, struct treaty_tx *tx,
 	pthread_mutex_lock(&xa->r->lock);
 	xa->gid = *gid;
 	xa->serial = agent_tx_serial(tx);
-	xa->doomed = xa->struck = false;
+	xa->doomed = xa->struck = xa->detached = false;
+	note_session(xa);
 	xa->mark = (struct xa_mark){ .table = xa->r->table,
 				     .read_only = read_only };
 	(void)xa_move(xa, XA_ACTIVE);
@@ -209,8 +278,10 @@ static int start(struct treaty_xa *xa, bool read_only)
 					   "transaction (treaty_begin, "
 					   "treaty_join)");
 	rc = agent_tx_check(tx);
-	if (rc == OK)
+	if (rc == OK) {
+		unpin_detached(xa, tx);
 		rc = ready(xa);
+	}
 	if (rc == OK)
 		rc = admit_server(xa);
 	if (rc == OK)
@@ -223,6 +294,8 @@ static int start(struct treaty_xa *xa, bool read_only)
 				  "give the coordinator a shorter name",
 				  treaty_xid(tx));
 	rc = enlist(xa, tx, &branch);
+	if (rc == OK)
+		rc = check_sibling(xa, tx, branch);
 	if (rc != OK)
 		return rc;
 	rc = xa_gid_make(&gid, bytes_of(treaty_xid(tx)), branch, xa->session);
@@ -307,9 +380,12 @@ static int fit(struct treaty_xa *xa)
 					      "the branch was prepared; it is "
 					      "rolled back"));
 	case DB_FAILED:
-		return vote_no(xa, agent_fail(E_STATE,
-					      "a statement of the branch has "
-					      "failed; it is rolled back"));
+		return vote_no(
+			xa,
+			fail_statement(
+				xa, E_STATE,
+				"a statement of the branch has failed; it is rolled back",
+				""));
 	default:
 		return check_still_open(xa) == OK ? OK : vote_no(xa, E_STATE);
 	}
@@ -364,7 +440,10 @@ static int take_back(struct treaty_xa *xa, struct treaty_tx *tx, int rc)
 
 static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 {
-	int rc = xa->r->server->prepare(xa->db, &xa->gid);
+	const struct xa_server *s = xa->r->server;
+	int rc = s->mark_and_prepare
+			 ? s->mark_and_prepare(xa->db, &xa->gid, &xa->mark)
+			 : s->prepare(xa->db, &xa->gid);
 
 	if (rc == E_ROLLED_BACK)
 		return vote_no(xa, agent_fail(E_STATE,
@@ -378,7 +457,12 @@ static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 		return take_back(xa, tx, rc);
 	count(xa, &xa->r->stats.prepared);
 	agent_tx_ended(tx, false);
-	move(xa, xa->r->server->pinned ? XA_PINNED : XA_IDLE);
+	xa->detached = !db_is_mariadb(xa->db) && !xa_has_thread(&xa->gid) &&
+		       db_state(xa->db) == DB_IDLE;
+	/* An older program may use treaty_xa_wait() to wait for phase two. */
+	move(xa, !s->pinned || (xa->detached && compat_from_env() >= COMPAT_0_7)
+			 ? XA_IDLE
+			 : XA_PINNED);
 	return OK;
 }
 
@@ -469,16 +553,18 @@ static int begin_end(struct treaty_xa *xa, struct treaty_tx **tx)
 					  "the branch is rolled back",
 					  xa->gid.gtrid));
 	if (struck)
-		return vote_no(xa, agent_fail(E_ROLLED_BACK,
-					      "the global transaction %s was "
-					      "rolled back meanwhile",
-					      xa->gid.gtrid));
+		return vote_no(
+			xa,
+			agent_fail(
+				E_ROLLED_BACK,
+				"the global transaction %s was "
+				"rolled back meanwhile, as after its timeout",
+				xa->gid.gtrid));
 	if (server_error(xa))
 		xa->doomed = true;
 	if (xa->doomed)
-		return vote_no(xa, agent_fail(E_STATE,
-					      "the branch is rollback-only: %s",
-					      xa->why));
+		return vote_no(xa, fail_statement(xa, E_STATE, ROLLBACK_ONLY,
+						  xa->why));
 	return fit(xa);
 }
 
@@ -499,6 +585,8 @@ int treaty_xa_end(struct treaty_xa *xa)
 	bool wrote;
 	int rc = begin_end(xa, &tx);
 
+	if (rc == OK && xa->r->server->mark_and_prepare && !xa->mark.read_only)
+		return prepare(xa, tx);
 	if (rc == OK)
 		rc = mark(xa, &wrote);
 	if (rc != OK)
@@ -563,7 +651,7 @@ int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 	if (rc == OK)
 		return check_still_open(xa);
 	treaty_xa_doom(xa, db_error(xa->db)->message);
-	return xa_fail_db(xa->db, rc, "the branch is rollback-only");
+	return fail_statement(xa, rc, ROLLBACK_ONLY, db_error(xa->db)->message);
 }
 
 int treaty_xa_check(struct treaty_xa *xa)
@@ -576,7 +664,7 @@ int treaty_xa_check(struct treaty_xa *xa)
 		treaty_xa_doom(xa, "a statement has failed");
 	if (!xa->doomed)
 		return OK;
-	return agent_fail(E_STATE, "the branch is rollback-only: %s", xa->why);
+	return fail_statement(xa, E_STATE, ROLLBACK_ONLY, xa->why);
 }
 
 void treaty_xa_doom(struct treaty_xa *xa, const char *reason)

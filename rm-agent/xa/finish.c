@@ -128,14 +128,16 @@ static enum branch_status on_own(const struct finishing *f, struct db *db)
 {
 	const struct xa_server *s = f->r->server;
 	enum xa_answer answer = XA_ANSWER_NOTA;
+	const bool waits =
+		s->pinned && (db_is_mariadb(db) || xa_has_thread(f->gid));
 	bool gone = true;
 	int rc = OK;
 
-	if (s->pinned)
+	if (waits)
 		rc = wait_gone(f, db, &gone);
 	if (rc == OK && !gone)
 		return of_a_living(f, db);
-	if (rc == OK && s->pinned)
+	if (rc == OK && waits)
 		(void)poll(NULL, 0, GRACE_MS);
 	if (rc == OK)
 		rc = s->finish(db, f->gid, f->commit, &answer);
@@ -164,6 +166,36 @@ static enum branch_status on_successor(const struct finishing *f, struct db *db,
 	return judge(f, db, answer);
 }
 
+static bool is_same_server(const struct standing *standing)
+{
+	return standing->succession == SUCCESSION_PROVEN &&
+	       !standing->other_machine && !standing->other_timeline;
+}
+
+/* The usual commit of a branch without a session. False: elsewhere() must find out. */
+static bool committed_at_once(const struct finishing *f)
+{
+	struct standing standing;
+	struct db_error error;
+	struct db *db;
+	bool proven = false;
+	int rc;
+
+	if (!f->commit || f->attempt != 1 || f->r->server->pinned)
+		return false;
+	db = xa_take(f->r, &error, &rc);
+	if (!db)
+		return false;
+	if (!db_facts(db).pooled &&
+	    identity_judge(f->r->identity, db, f->mark.stamp, &standing) ==
+		    OK &&
+	    is_same_server(&standing))
+		(void)f->r->server->commit_unless_fenced(db, f->gid, &f->mark,
+							 &proven);
+	xa_give(f->r, db);
+	return proven;
+}
+
 static enum branch_status elsewhere(const struct finishing *f)
 {
 	struct standing standing;
@@ -185,8 +217,7 @@ static enum branch_status elsewhere(const struct finishing *f)
 		status = later_db(f, db, rc);
 	else if (standing.succession == SUCCESSION_NONE)
 		status = later_because(f, standing.why);
-	else if (standing.other_machine || standing.other_timeline ||
-		 standing.succession != SUCCESSION_PROVEN)
+	else if (!is_same_server(&standing))
 		status = on_successor(f, db, &standing);
 	else
 		status = on_own(f, db);
@@ -233,21 +264,24 @@ static enum branch_status on_session(const struct finishing *f,
 				     struct treaty_xa *xa)
 {
 	struct xa_resource *r = f->r;
-	enum xa_answer answer = XA_ANSWER_NOTA;
+	enum xa_answer answer = XA_ANSWER_DONE;
 	enum branch_status status;
-	bool lost;
-	int rc = db_check_writable(xa->db);
+	bool lost, proven = false;
+	const bool committed =
+		f->commit && r->server->commit_unless_fenced(xa->db, f->gid,
+							     &f->mark, &proven);
+	int rc = committed ? OK : db_check_writable(xa->db);
 
 	if (rc != OK && db_error(xa->db)->class == DB_READONLY)
 		return beside_session(f, xa);
-	if (rc == OK)
+	if (rc == OK && !committed)
 		rc = r->server->finish(xa->db, f->gid, f->commit, &answer);
 	if (rc != OK)
 		status = later_db(f, xa->db, rc);
 	else if (answer == XA_ANSWER_NOTA)
 		status = disowned(f);
 	else
-		status = judge(f, xa->db, answer);
+		status = proven ? BRANCH_COMMITTED : judge(f, xa->db, answer);
 	lost = rc == E_UNKNOWN || db_state(xa->db) == DB_GONE;
 	pthread_mutex_lock(&r->lock);
 	/* An error that leaves the branch prepared leaves it pinned. */
@@ -269,6 +303,20 @@ static struct treaty_xa *find_locked(struct xa_resource *r,
 	return NULL;
 }
 
+/* The program may have stalled. Closing its own socket can hit no other session, unlike a
+ * KILL by an id, which a pooler makes up. Locked. */
+static void release_locks(const struct treaty_xa *xa)
+{
+	const bool ended =
+		xa->socket >= 0 && shutdown(xa->socket, SHUT_RDWR) == 0;
+
+	LOG_WARN(
+		ended ? "ended a session whose XA branch was still open at the rollback"
+		      : "an XA branch is still open at the rollback, and keeps its locks until the program ends it; TREATY_COMPAT=0.7 ends such a session",
+		LOG_S("xid", xa->gid.gtrid), LOG_U("branch", xa->gid.branch),
+		LOG_S("resource", xa->r->id), LOG_U("session", xa->thread));
+}
+
 /* Locked; *out is the session to finish it on, in FINISHING. */
 static enum branch_status here(const struct finishing *f, struct treaty_xa *xa,
 			       struct treaty_xa **out)
@@ -285,6 +333,7 @@ static enum branch_status here(const struct finishing *f, struct treaty_xa *xa,
 						"branch (treaty_xa_end)");
 		/* It cannot be prepared any more, so it is as good as gone. */
 		xa->struck = true;
+		release_locks(xa);
 		return BRANCH_ROLLBACKED;
 	default:
 		return later_because(f, "the branch is just being prepared or "
@@ -313,7 +362,9 @@ enum branch_status xa_finish(struct xa_resource *r, const struct xa_gid *gid,
 	pthread_mutex_unlock(&r->lock);
 	if (xa && !session)
 		return status;
-	return session ? on_session(&f, session) : elsewhere(&f);
+	if (session)
+		return on_session(&f, session);
+	return committed_at_once(&f) ? BRANCH_COMMITTED : elsewhere(&f);
 }
 
 /* ---- the coordinator's command ---- */

@@ -1,8 +1,10 @@
 #include "rm-agent/db/my/my.h"
 
+#include "base/conf/writable.h"
 #include "base/log.h"
 #include "rm-agent/xa/server.h"
 
+#include <poll.h>
 #include <stdlib.h>
 
 /*
@@ -92,13 +94,66 @@ static int started(struct db *db, uint64_t *out)
 	return rc;
 }
 
+/* A pooler makes up the id in its handshake, and gives each transaction any of its sessions. */
+static int read_thread(struct db *db, bool *pooled, bool *detaches)
+{
+	const char *row[2];
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = xa_row(
+		db,
+		"SELECT CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */" MY_ALL_ROWS,
+		&arena, row, 2);
+	*pooled = rc != OK || (uint32_t)strtoull(row[0], NULL, 10) !=
+				      (uint32_t)mysql_thread_id(db_mysql(db));
+	*detaches = rc == OK && strcmp(row[1], "1") == 0;
+	arena_fini(&arena);
+	return rc;
+}
+
 static int session(struct db *db, uint64_t *out)
+{
+	uint64_t start = 0;
+	bool pooled, detaches;
+	int rc = read_thread(db, &pooled, &detaches);
+
+	if (rc == OK)
+		rc = started(db, &start);
+	*out = start << 32 |
+	       (pooled || detaches ? XA_NO_THREAD
+				   : (uint32_t)mysql_thread_id(db_mysql(db)));
+	return rc;
+}
+
+static int predates_start(struct db *db, const struct xa_gid *gid, bool *yes)
 {
 	uint64_t start = 0;
 	int rc = started(db, &start);
 
-	*out = start << 32 | (mysql_thread_id(db_mysql(db)) & 0xffffffffu);
+	*yes = start > (gid->session >> 32) + 1;
 	return rc;
+}
+
+static void put_insert(struct buf *sql, const struct xa_gid *gid,
+		       const struct xa_mark *m)
+{
+	buf_printf(sql, "INSERT INTO %s (gtrid, bqual) VALUES (", m->table);
+	xa_gid_put_hex(sql, gid->gtrid);
+	buf_put_char(sql, ',');
+	xa_gid_put_hex(sql, gid->bqual);
+	buf_put_char(sql, ')');
+}
+
+static void put_lookup(struct buf *sql, const struct xa_gid *gid,
+		       const struct xa_mark *m)
+{
+	buf_printf(sql, "SELECT 1 FROM %s WHERE gtrid = ", m->table);
+	xa_gid_put_hex(sql, gid->gtrid);
+	buf_put_text(sql, " AND bqual = ");
+	xa_gid_put_hex(sql, gid->bqual);
+	buf_put_text(sql, " LIMIT 1"); /* overrides sql_select_limit */
 }
 
 static int begin(struct db *db, const struct xa_gid *gid, bool read_only)
@@ -121,11 +176,7 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 	if (m->read_only)
 		return OK;
 	buf_init(&sql, &mem_heap);
-	buf_printf(&sql, "INSERT INTO %s (gtrid, bqual) VALUES (", m->table);
-	xa_gid_put_hex(&sql, gid->gtrid);
-	buf_put_char(&sql, ',');
-	xa_gid_put_hex(&sql, gid->bqual);
-	buf_put_char(&sql, ')');
+	put_insert(&sql, gid, m);
 	rc = buf_error(&sql);
 	if (rc == OK)
 		rc = run(db, buf_text(&sql));
@@ -218,6 +269,74 @@ static int finish(struct db *db, const struct xa_gid *gid, bool yes,
 	}
 }
 
+/* ---- merged round trips ---- */
+
+/* Not every pooler takes a pipeline. MySQL has no IF outside of routines. */
+static bool can_merge(struct db *db, const struct xa_gid *gid)
+{
+	return db_is_mariadb(db) && xa_has_thread(gid);
+}
+
+/* After a failed INSERT, the pipeline prepares the branch without its row. That branch has
+ * not voted, and undo() rolls it back. */
+static int mark_and_prepare(struct db *db, const struct xa_gid *gid,
+			    struct xa_mark *m)
+{
+	struct pollfd closed = { .fd = myclient_socket(db_mysql(db)),
+				 .events = POLLIN };
+	struct db_result results[3];
+	struct arena arena;
+	struct buf sql[3];
+	size_t done;
+	bool wrote;
+	int rc;
+
+	/* A session that is lost already has certainly not prepared. */
+	if (!can_merge(db, gid) || poll(&closed, 1, 0) != 0) {
+		rc = mark(db, gid, m, &wrote);
+		if (rc == OK)
+			return prepare(db, gid);
+		return rc == E_UNKNOWN ? E_CLOSED : rc;
+	}
+	arena_init(&arena, &mem_heap, 0);
+	for (size_t i = 0; i < ARRAY_LEN(sql); i++)
+		buf_init(&sql[i], &arena.as_mem);
+	put_insert(&sql[0], gid, m);
+	buf_put_text(&sql[1], "XA END ");
+	xa_gid_put_parts(&sql[1], gid);
+	buf_put_text(&sql[2], "XA PREPARE ");
+	xa_gid_put_parts(&sql[2], gid);
+	rc = my_query_all(db, sql, ARRAY_LEN(sql), &arena, results, &done);
+	arena_fini(&arena);
+	return rc != OK && db_error(db)->class == DB_LOST ? E_UNKNOWN : rc;
+}
+
+static bool commit_unless_fenced(struct db *db, const struct xa_gid *gid,
+				 const struct xa_mark *m, bool *proven)
+{
+	struct db_result results[2];
+	struct arena arena;
+	struct buf sql[2];
+	size_t done;
+
+	/* Without autocommit, the lookup would open a transaction. */
+	if (!can_merge(db, gid) || !db_autocommit(db))
+		return false;
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&sql[0], &arena.as_mem);
+	buf_init(&sql[1], &arena.as_mem);
+	buf_put_text(&sql[0], "IF (" WRITABLE_MY ") = 0 THEN XA COMMIT ");
+	xa_gid_put_parts(&sql[0], gid);
+	buf_put_text(&sql[0], "; ELSE SIGNAL SQLSTATE '45000'; END IF");
+	put_lookup(&sql[1], gid, m);
+	*proven = my_query_all(db, sql, ARRAY_LEN(sql), &arena, results,
+			       &done) == OK &&
+		  results[1].n_rows > 0;
+	my_of(db)->failed = false;
+	arena_fini(&arena);
+	return done > 0;
+}
+
 /* ---- looking ---- */
 
 static bool gid_of_row(struct xa_gid *out, MYSQL_ROW row,
@@ -283,11 +402,7 @@ static int row_is_there(struct db *db, const struct xa_gid *gid,
 	int rc;
 
 	buf_init(&sql, &mem_heap);
-	buf_printf(&sql, "SELECT 1 FROM %s WHERE gtrid = ", m->table);
-	xa_gid_put_hex(&sql, gid->gtrid);
-	buf_put_text(&sql, " AND bqual = ");
-	xa_gid_put_hex(&sql, gid->bqual);
-	buf_put_text(&sql, " LIMIT 1"); /* overrides sql_select_limit */
+	put_lookup(&sql, gid, m);
 	buf_put_text(&sql, tail);
 	rc = buf_error(&sql);
 	if (rc == OK && mysql_query(conn, buf_text(&sql)))
@@ -372,9 +487,13 @@ static int session_gone(struct db *db, uint64_t id, bool *gone)
 static int evict(struct db *db, uint64_t id)
 {
 	const int no_such_thread = 1094;
+	bool pooled, detaches;
 	struct buf sql;
-	int rc;
+	int rc = read_thread(db, &pooled, &detaches);
 
+	/* A pooler would take the id for one of its own. */
+	if (rc != OK || pooled || (uint32_t)id == XA_NO_THREAD)
+		return rc;
 	buf_init(&sql, &mem_heap);
 	buf_printf(&sql, "KILL %llu", (unsigned long long)(id & 0xffffffffu));
 	rc = buf_error(&sql);
@@ -424,6 +543,9 @@ const struct xa_server xa_my = {
 	.commit = commit,
 	.undo = undo,
 	.finish = finish,
+	.mark_and_prepare = mark_and_prepare,
+	.commit_unless_fenced = commit_unless_fenced,
+	.predates_start = predates_start,
 	.listed = listed,
 	.trace = trace,
 	.verify = true,

@@ -1,5 +1,6 @@
 #include "rm-agent/xa/server.h"
 
+#include "base/conf/writable.h"
 #include "rm-agent/db/pg/pg_libpq.h"
 
 #include <stdlib.h>
@@ -202,7 +203,40 @@ static int finish(struct db *db, const struct xa_gid *gid, bool yes,
 	return OK;
 }
 
-static int listed(struct db *db, const struct xa_gid *gid, bool *out)
+/* COMMIT PREPARED must be the first statement of its transaction, so the test has its own.
+ * On a fenced server that test fails, and the pipeline skips the rest. */
+static bool commit_unless_fenced(struct db *db, const struct xa_gid *gid,
+				 const struct xa_mark *m, bool *proven)
+{
+	struct db_stmt stmts[4] = {
+		{ .sql = BYTES("BEGIN"), .keep = true },
+		{ .sql = BYTES("SELECT 1 / (" WRITABLE_PG
+			       " = 0)::int AS writable"),
+		  .keep = true },
+		{ .sql = BYTES("COMMIT"), .keep = true },
+	};
+	struct db_result results[4];
+	struct arena arena;
+	struct buf sql;
+	size_t done = 0;
+
+	(void)m;
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&sql, &arena.as_mem);
+	buf_put_text(&sql, "COMMIT PREPARED '");
+	xa_gid_put_text(&sql, gid);
+	buf_put_char(&sql, '\'');
+	stmts[3].sql = buf_bytes(&sql);
+	*proven = buf_error(&sql) == OK &&
+		  db_exec_all(db, stmts, ARRAY_LEN(stmts), &arena, results,
+			      &done) == OK &&
+		  strcmp(results[3].tag, "COMMIT PREPARED") == 0;
+	arena_fini(&arena);
+	return *proven;
+}
+
+static int listed_if(struct db *db, const struct xa_gid *gid,
+		     const char *condition, bool *out)
 {
 	const char *n[1];
 	struct arena arena;
@@ -215,7 +249,7 @@ static int listed(struct db *db, const struct xa_gid *gid, bool *out)
 			   "pg_catalog.pg_prepared_xacts WHERE database = "
 			   "current_database() AND gid = '");
 	xa_gid_put_text(&sql, gid);
-	buf_put_char(&sql, '\'');
+	buf_printf(&sql, "' AND %s", condition);
 	rc = buf_error(&sql);
 	if (rc == OK)
 		rc = xa_row(db, buf_text(&sql), &arena, n, 1);
@@ -223,6 +257,18 @@ static int listed(struct db *db, const struct xa_gid *gid, bool *out)
 		*out = strcmp(n[0], "0") != 0;
 	arena_fini(&arena);
 	return rc;
+}
+
+static int listed(struct db *db, const struct xa_gid *gid, bool *out)
+{
+	return listed_if(db, gid, "true", out);
+}
+
+static int predates_start(struct db *db, const struct xa_gid *gid, bool *yes)
+{
+	return listed_if(db, gid,
+			 "prepared < pg_catalog.pg_postmaster_start_time()",
+			 yes);
 }
 
 static int trace(struct db *db, const struct xa_gid *gid,
@@ -343,6 +389,8 @@ const struct xa_server xa_pg = {
 	.commit = commit,
 	.undo = undo,
 	.finish = finish,
+	.commit_unless_fenced = commit_unless_fenced,
+	.predates_start = predates_start,
 	.listed = listed,
 	.trace = trace,
 	.session_gone = session_gone,

@@ -1,5 +1,7 @@
 #include "rm-agent/xa/resource.h"
 
+#include "base/conf/compat.h"
+
 #include <signal.h>
 
 /*
@@ -10,7 +12,8 @@
  * what has been there for a while; do what the coordinator says.
  */
 
-#define PURGE_MS (10 * 60 * 1000)
+#define PURGE_MS       (10 * 60 * 1000)
+#define PURGE_AGAIN_MS (30 * 1000)
 
 enum xa_duty xa_duty_of(int rc, int status)
 {
@@ -81,7 +84,7 @@ static void seen_forget(struct xa_resource *r)
 
 /* ---- one scan ---- */
 
-/* Its coordinator's store was restored or replaced: a person must decide. Said once. */
+/* Its coordinator's store or its database may have been restored: a person must decide. Said once. */
 static void leave_to_people(struct xa_resource *r, const struct xa_gid *gid)
 {
 	struct xa_seen *s = seen_find(r, gid);
@@ -97,7 +100,32 @@ static void leave_to_people(struct xa_resource *r, const struct xa_gid *gid)
 		  LOG_S("resource", r->id), LOG_S("why", treaty_last_error()));
 }
 
-static void settle(struct xa_resource *r, const struct xa_gid *gid)
+/* A restore from a backup brings back branches that have long been committed and
+ * forgotten. It cannot be told from another start of the server. */
+static int check_presumed_abort(struct xa_resource *r, const struct xa_gid *gid)
+{
+	struct db_error error;
+	bool older = false;
+	int rc;
+	struct db *db = xa_take(r, &error, &rc);
+
+	if (!db)
+		return agent_fail(rc, "recovery cannot connect: %s",
+				  error.message);
+	rc = r->server->predates_start(db, gid, &older);
+	if (rc != OK)
+		(void)xa_fail_db(db, rc, "asking for a prepared branch's age");
+	xa_give(r, db);
+	if (rc != OK || !older)
+		return rc;
+	return agent_fail(
+		E_UNKNOWN,
+		"the coordinator has forgotten %s, whose branch %llu was prepared before the database's last start; after a restore it may have been committed, so end it by hand like that transaction's other branches",
+		gid->gtrid, (unsigned long long)gid->branch);
+}
+
+/* False: it could not be asked about, or not be ended; treaty_last_error() says why. */
+static bool settle(struct xa_resource *r, const struct xa_gid *gid)
 {
 	const struct agent_prepared branch = {
 		.xid = gid->gtrid,
@@ -111,16 +139,26 @@ static void settle(struct xa_resource *r, const struct xa_gid *gid)
 	int verdict = GTX_UNKNOWN;
 	enum xa_duty duty;
 	struct buf why;
+	bool ended;
 	int rc = agent_verdict(r->t, &branch, &verdict);
 
 	if (rc == E_UNKNOWN)
 		leave_to_people(r, gid);
+	if (rc == E_NOTFOUND && compat_from_env() >= COMPAT_0_7) {
+		const int checked = check_presumed_abort(r, gid);
+
+		if (checked == E_UNKNOWN)
+			leave_to_people(r, gid);
+		if (checked != OK)
+			return false;
+	}
 	duty = xa_duty_of(rc, verdict);
 	if (duty == XA_LEAVE)
-		return;
+		return rc == OK || rc == E_UNKNOWN;
 	buf_init(&why, &mem_heap);
 	status = xa_finish(r, gid, &none, duty == XA_COMMIT, 0, &why);
-	if (status == BRANCH_COMMITTED || status == BRANCH_ROLLBACKED) {
+	ended = status == BRANCH_COMMITTED || status == BRANCH_ROLLBACKED;
+	if (ended) {
 		pthread_mutex_lock(&r->lock);
 		r->stats.recovered++;
 		pthread_mutex_unlock(&r->lock);
@@ -132,7 +170,10 @@ static void settle(struct xa_resource *r, const struct xa_gid *gid)
 					: gtx_status_name(verdict)),
 		 LOG_S("branch_status", branch_status_name((int)status)),
 		 LOG_S("why", buf_text(&why)));
+	if (!ended)
+		(void)agent_fail(E_AGAIN, "%s: %s", gid->gtrid, buf_text(&why));
 	buf_fini(&why);
+	return ended;
 }
 
 static bool stopping(struct xa_resource *r)
@@ -149,6 +190,7 @@ static void settle_all(struct xa_resource *r, const struct xa_gid *all,
 		       size_t n, struct bytes coordinator)
 {
 	uint64_t now = clock_ms(), oldest_ms = 0, listed = 0;
+	bool failed = false;
 
 	for (size_t i = 0; i < n && !stopping(r); i++) {
 		uint64_t age_ms;
@@ -158,9 +200,13 @@ static void settle_all(struct xa_resource *r, const struct xa_gid *all,
 		age_ms = now - seen_since(r, &all[i], now);
 		listed++;
 		oldest_ms = age_ms > oldest_ms ? age_ms : oldest_ms;
-		if (age_ms >= r->opt.recover_after_ms)
-			settle(r, &all[i]);
+		if (age_ms >= r->opt.recover_after_ms && !settle(r, &all[i])) {
+			duty_note(&r->settling, E_AGAIN);
+			failed = true;
+		}
 	}
+	if (!failed)
+		duty_note(&r->settling, OK);
 	seen_forget(r);
 	pthread_mutex_lock(&r->lock);
 	r->stats.listed = listed;
@@ -238,17 +284,38 @@ static void nap(struct xa_resource *r, uint64_t ms)
 	pthread_mutex_unlock(&r->lock);
 }
 
+/* A server that is down is no problem if the handle has another one for the resource. Nor is a
+ * standby, on which nothing can be written. */
+static bool is_on_duty(struct xa_resource *r)
+{
+	return identity_is_reachable(r->identity)
+		       ? identity_version(r->identity) != 0
+		       : !identity_next(r->identity) &&
+				 agent_resource_find(r->t, bytes_of(r->id)) ==
+					 r;
+}
+
 static void *recover(void *arg)
 {
 	struct xa_resource *r = arg;
+	struct duty scanning = { .t = r->t,
+				 .resource = r->id,
+				 .what = "looking for prepared branches" };
+	struct duty purging = { .t = r->t,
+				.resource = r->id,
+				.what = "deleting old outcomes" };
 	uint64_t next_purge_ms = 0;
 
 	while (!stopping(r)) {
 		int rc = xa_recover_scan(r);
 
+		duty_note(&scanning, rc != OK && is_on_duty(r) ? rc : OK);
 		if (rc == OK && clock_ms() >= next_purge_ms) {
 			rc = purge(r);
-			next_purge_ms = clock_ms() + PURGE_MS;
+			duty_note(&purging,
+				  rc != OK && is_on_duty(r) ? rc : OK);
+			next_purge_ms = clock_ms() +
+					(rc == OK ? PURGE_MS : PURGE_AGAIN_MS);
 		}
 		if (rc != OK && rc != E_AGAIN && !stopping(r))
 			LOG_WARN("recovery could not look, is tried again",
@@ -256,6 +323,8 @@ static void *recover(void *arg)
 				 LOG_S("error", treaty_last_error()));
 		nap(r, r->opt.recover_every_ms);
 	}
+	duty_note(&scanning, OK);
+	duty_note(&purging, OK);
 	return NULL;
 }
 
@@ -264,6 +333,11 @@ int xa_recover_start(struct xa_resource *r)
 	sigset_t every, old;
 	int rc;
 
+	pthread_mutex_lock(&r->scanning);
+	r->settling = (struct duty){ .t = r->t,
+				     .resource = r->id,
+				     .what = "ending a prepared branch" };
+	pthread_mutex_unlock(&r->scanning);
 	if (r->opt.no_thread)
 		return OK;
 	(void)sigfillset(&every);
@@ -283,4 +357,5 @@ void xa_recover_stop(struct xa_resource *r)
 	if (r->has_thread)
 		pthread_join(r->thread, NULL);
 	r->has_thread = false;
+	duty_note(&r->settling, OK);
 }

@@ -5,6 +5,7 @@
 #include <libpq-fe.h>
 #include <mysql.h>
 #include <time.h>
+#include <unistd.h>
 
 bool xa_wait_until(struct xa_resource *r, uint64_t until_ms)
 {
@@ -84,10 +85,18 @@ void xa_give(struct xa_resource *r, struct db *db)
 
 /* ---- the application's connections ---- */
 
+static void close_duplicate(struct treaty_xa *xa)
+{
+	if (xa->socket >= 0)
+		(void)close(xa->socket);
+	xa->socket = -1;
+}
+
 void xa_free(struct treaty_xa *xa)
 {
 	const bool is_pg = db_dialect(xa->db) == DIALECT_POSTGRES;
 
+	close_duplicate(xa);
 	db_free(xa->db);
 	if (xa->native && is_pg)
 		PQfinish(xa->native);
@@ -102,8 +111,11 @@ bool xa_move(struct treaty_xa *xa, enum xa_state state)
 
 	if (state == XA_PINNED && xa->state == XA_ENDING)
 		r->stats.pinned++;
-	if (state == XA_IDLE && xa->state == XA_FINISHING)
+	if (state == XA_IDLE &&
+	    (xa->state == XA_FINISHING || xa->state == XA_PINNED))
 		r->stats.pinned--;
+	if (state != XA_ACTIVE && state != XA_ENDING)
+		close_duplicate(xa);
 	xa->state = state;
 	pthread_cond_broadcast(&r->changed);
 	if (state != XA_IDLE || !xa->abandoned)

@@ -9,7 +9,7 @@
  *    ^                 |               |                   |
  *    '--rollback-------'--voted no-----'<--phase two-- FINISHING
  *
- * (PostgreSQL goes from ENDING to IDLE: a prepared branch has no session.)
+ * (A branch that the server detaches from its session goes from ENDING to IDLE.)
  *
  * Rules
  * -----
@@ -24,12 +24,14 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/agent.h"
+#include "rm-agent/duty.h"
 #include "rm-agent/identity/identity.h"
 #include "rm-agent/xa/server.h"
 
 #include <treaty/xa.h>
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #define XA_POOL_MAX 8    /* idle connections of phase two */
 #define XA_SEEN_MAX 1024 /* branches that recovery watches at once */
@@ -46,6 +48,14 @@ struct treaty_xa {
 	bool abandoned; /* the program let go of it while it was pinned */
 	bool doomed;    /* rollback-only, by the program or an error */
 	bool struck;    /* phase two has rolled it back already */
+	bool disjoint;  /* treaty_xa_set_disjoint() */
+	bool has_sibling; /* its transaction has an earlier branch on this database */
+	bool detached; /* PINNED only for programs that expect it */
+	/* A duplicate of the socket while a branch is open, or -1. The client library may
+	 * close its own at any time, and that number may then be another file's. */
+	int socket;
+	uint64_t
+		thread; /* the session's id by the client library, for the log */
 	char why[256];
 	uint64_t serial; /* of its transaction object, which may be gone */
 	struct xa_gid gid;
@@ -91,10 +101,12 @@ struct xa_resource {
 	struct db *pool[XA_POOL_MAX];
 	size_t n_pool;
 	struct treaty_xa_stats stats;
+	atomic_bool warned_of_settings, warned_of_sibling;
 
 	pthread_mutex_t scanning; /* guards .seen; one scan at a time */
 	struct xa_seen seen[XA_SEEN_MAX];
 	size_t n_seen;
+	struct duty settling; /* under .scanning */
 	bool has_thread;
 	pthread_t thread;
 };

@@ -28,6 +28,15 @@ struct xa_mark {
 	bool read_only;    /* the branch was started so */
 };
 
+/* MySQL: stands for the thread id of a session that nobody may wait for or end, because it
+ * is behind a pooler or detaches its branches. Older agents take it for one that is gone. */
+#define XA_NO_THREAD 0xffffffffu
+
+static inline bool xa_has_thread(const struct xa_gid *gid)
+{
+	return (uint32_t)gid->session != XA_NO_THREAD;
+}
+
 struct xa_server {
 	/* Id of the session: backend pid; start of the server and thread id. */
 	int (*session)(struct db *db, uint64_t *out);
@@ -42,6 +51,10 @@ struct xa_server {
 	/* On any code but OK and E_UNKNOWN the branch is rolled back, or is so
 	 * by undo(). */
 	int (*prepare)(struct db *db, const struct xa_gid *gid);
+	/* Both, for a branch that may write; codes as prepare(). NULL if mark() must
+	 * first tell whether there is anything to prepare. */
+	int (*mark_and_prepare)(struct db *db, const struct xa_gid *gid,
+				struct xa_mark *mark);
 	int (*commit)(struct db *db, const struct xa_gid *gid); /* one phase */
 	/* Roll back what is not prepared; fine if there is nothing. */
 	int (*undo)(struct db *db, const struct xa_gid *gid);
@@ -49,12 +62,20 @@ struct xa_server {
 	/* Phase two. OK and *answer; any other code: later again. */
 	int (*finish)(struct db *db, const struct xa_gid *gid, bool commit,
 		      enum xa_answer *answer);
+	/* The test for a fence, the commit and its proof in one round trip. False: the
+	 * server has not confirmed a commit. Without *proven, trace() must still tell. */
+	bool (*commit_unless_fenced)(struct db *db, const struct xa_gid *gid,
+				     const struct xa_mark *mark, bool *proven);
+	/* Whether the branch was prepared before the server's last start. */
+	int (*predates_start)(struct db *db, const struct xa_gid *gid,
+			      bool *yes);
 	int (*listed)(struct db *db, const struct xa_gid *gid, bool *listed);
 	int (*trace)(struct db *db, const struct xa_gid *gid,
 		     const struct xa_mark *mark, enum xa_trace *out);
 	/* Whether an OK of finish() must be checked by the trace. */
 	bool verify;
-	/* The preparing session must finish, or be gone first. */
+	/* The preparing session must finish, or be gone first, unless the server has
+	 * detached the branch. */
 	bool pinned;
 	/* Is that session certainly gone? */
 	int (*session_gone)(struct db *db, uint64_t session, bool *gone);

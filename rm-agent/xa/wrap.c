@@ -1,6 +1,7 @@
 #include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
+#include "base/conf/compat.h"
 #include "rm-agent/db/dsn.h"
 
 /*
@@ -22,6 +23,7 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 	list_init(&xa->link);
 	xa->db = db;
 	xa->native = native;
+	xa->socket = -1;
 	rc = xa_resource_get(t, db, &mine, &xa->r);
 	if (rc == OK && xa->r->server->session(db, &xa->session) != OK) {
 		rc = xa_fail_db(db, E_IO, "asking for the session");
@@ -124,10 +126,32 @@ int treaty_xa_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 	return no_sqlite();
 }
 
+static void warn_of_settings(struct treaty_xa *xa)
+{
+	struct db_result r;
+	struct arena arena;
+
+	/* Behind a pooler, the session has none of phase two's settings. */
+	if (db_facts(xa->db).pooled ||
+	    atomic_exchange(&xa->r->warned_of_settings, true))
+		return;
+	arena_init(&arena, &mem_heap, 0);
+	if (db_changed_settings(xa->db, &arena, &r) == OK)
+		for (size_t i = 0; i < r.n_rows; i++)
+			LOG_WARN(
+				"treaty_xa_connect() overrides a setting of the server; set TREATY_COMPAT=0.7 to keep it",
+				LOG_S("resource", xa->r->id),
+				LOG_B("setting", db_value(&r, i, 0).data),
+				LOG_B("value", db_value(&r, i, 1).data),
+				LOG_B("server_value", db_value(&r, i, 2).data));
+	arena_fini(&arena);
+}
+
 int treaty_xa_connect(struct treaty *t, const char *dsn,
 		      const struct treaty_xa_options *options,
 		      struct treaty_xa **out)
 {
+	const bool keeps_settings = compat_from_env() >= COMPAT_0_7;
 	struct db_error error = { 0 };
 	struct db *db;
 	int rc;
@@ -136,10 +160,20 @@ int treaty_xa_connect(struct treaty *t, const char *dsn,
 		return agent_fail(E_INVALID, "an argument is NULL");
 	if (strncmp(dsn, "sqlite:", 7) == 0)
 		return no_sqlite();
-	rc = db_open(&db, &mem_heap, dsn, &error);
+	rc = keeps_settings ? db_open_for_app(&db, &mem_heap, dsn, &error)
+			    : db_open(&db, &mem_heap, dsn, &error);
 	if (rc != OK)
 		return agent_fail(rc, "cannot connect: %s", error.message);
-	return wrap(t, db, NULL, options, dsn, out);
+	rc = wrap(t, db, NULL, options, dsn, out);
+	if (rc == OK && !keeps_settings)
+		warn_of_settings(*out);
+	return rc;
+}
+
+void treaty_xa_set_disjoint(struct treaty_xa *xa, bool disjoint)
+{
+	if (xa)
+		xa->disjoint = disjoint;
 }
 
 int treaty_xa_serve(struct treaty *t, const char *dsn,

@@ -22,11 +22,17 @@
  *    treaty_xa_close(). The program may use it natively whenever
  *    treaty_xa_pinned() is false, and never closes, resets or hands it to a
  *    pool that does.
- *  - MySQL and MariaDB finish a branch on the session that prepared it. From
+ *  - MariaDB finishes a branch on the session that prepared it. From
  *    treaty_xa_end() until phase two the connection is *pinned*: the program
  *    keeps its hands off. treaty_xa_start() waits for it; treaty_xa_wait()
  *    does, too; treaty_xa_close() needs not wait: phase two closes it then.
  *    PostgreSQL's connection is free again as soon as treaty_xa_end() returns.
+ *    So is MySQL's with TREATY_COMPAT=0.7, unless xa_detach_on_prepare is off;
+ *    with a lower value it is pinned, but not for its own transaction.
+ *  - One branch for each database in a transaction: a second one cannot see
+ *    the first one's rows. See treaty_xa_set_disjoint().
+ *  - With TREATY_COMPAT=0.7, a global rollback that finds a branch still open
+ *    closes its connection, to free its locks. Open another one then.
  *  - Any error of treaty_xa_end() means: this branch will not commit, roll the
  *    global transaction back. treaty_commit() is refused then, and also while
  *    a branch of this process has not been ended (TREATY_E_STATE).
@@ -101,10 +107,29 @@ TREATY_API int treaty_xa_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 				     struct treaty_xa **out);
 
 /* Connect and wrap: "postgresql://…", "mysql://…". Treaty opens and closes it;
- * treaty_xa_pg(), treaty_xa_mysql() give the native handle. */
+ * treaty_xa_pg(), treaty_xa_mysql() give the native handle.
+ *
+ * With TREATY_COMPAT=0.7 the session has the settings of the server, the role
+ * and the DSN, except for these:
+ *
+ *   UTF-8            client_encoding; SET NAMES utf8mb4
+ *   autocommit       is on
+ *   durable commits  synchronous_commit = off becomes on
+ *   a lock timeout   2 s: lock_timeout if it is 0; innodb_lock_wait_timeout
+ *                    and lock_wait_timeout
+ *   in a branch      client_connection_check_interval = 2 s
+ *
+ * Behind PostgreSQL's poolers only the encoding is set. Notices are dropped, and
+ * LOAD DATA LOCAL is off. With a lower value the session has phase two's
+ * settings, and the log names each one that differs from the server's. */
 TREATY_API int treaty_xa_connect(struct treaty *t, const char *dsn,
 				 const struct treaty_xa_options *options,
 				 struct treaty_xa **out);
+
+/* Declares that this connection's branches neither read nor write a row that
+ * another branch of their transaction changes. Without that, a second branch on
+ * one database is refused with TREATY_COMPAT=0.7, and otherwise logs a warning. */
+TREATY_API void treaty_xa_set_disjoint(struct treaty_xa *xa, bool disjoint);
 
 /* Only phase two and recovery for a database, e.g. right after a restart. */
 TREATY_API int treaty_xa_serve(struct treaty *t, const char *dsn,
@@ -123,7 +148,8 @@ TREATY_API void treaty_xa_close(struct treaty_xa *xa);
  * refuses writes, and treaty_xa_end() commits it at once (its locks go then).
  *
  * TREATY_E_STATE    no global transaction, a branch is open already, a local
- *                   transaction is open, or the coordinator takes no more
+ *                   transaction is open, or the coordinator takes no more; or it
+ *                   is a second branch on this database: roll back
  * TREATY_E_TIMEOUT  the connection is still pinned, or the coordinator was not
  *                   reached
  * TREATY_E_LIMIT    the xid is longer than 64 bytes: give the coordinator a

@@ -284,6 +284,60 @@ static void test_a_stop_does_not_wait_for_a_black_hole(void **state)
 	await_requests(f, 2); /* and goes on afterwards */
 }
 
+static void test_a_listed_target_must_send_a_receipt(void **state)
+{
+	static const char *const accepted[] = { "/receipt", "/s/201" };
+	struct fixture *f = *state;
+	const unsigned port = http_peer_port(f->peer);
+	char listed[160];
+
+	(void)snprintf(
+		listed, sizeof listed,
+		"--receipt-targets=http://127.0.0.1:%u/s/200 http://127.0.0.1:%u/receipt",
+		port, port);
+	assert_true(treatyd_start(&f->d, f->targets, listed, NULL));
+	for (size_t i = 0; i < ARRAY_LEN(accepted); i++) {
+		begin(f);
+		add(f, accepted[i], accepted[i]);
+		decide(f, "commit");
+		await_shown(f, "Committed");
+	}
+	for (int commit = 0; commit < 2; commit++) {
+		begin(f);
+		add(f, "/s/200", "/s/200");
+		decide(f, commit ? "commit" : "rollback");
+		await_shown(f, "without a receipt");
+		await_shown(f, commit ? "CommitRetrying" : "RollbackRetrying");
+	}
+}
+
+static void test_a_commit_presents_receipts(void **state)
+{
+	static const char commit[] = "POST /api/v1/transactions/%s/commit";
+	struct fixture *f = *state;
+
+	start(f);
+	for (int presents = 0; presents < 2; presents++) {
+		begin(f);
+		free(ask(
+			f, 200,
+			"{\"key\":\"tx-call.0123456789abcdef\",\"status\":\"open\",\"resource\":\"wallet PUT /pay\"}",
+			"POST /api/v1/transactions/%s/work", f->xid));
+		add(f, "/s/200", "/s/200");
+		treatyd_kill(&f->d);
+		start(f);
+		free(ask(f, 400, "{\"receipts\":[7]}", commit, f->xid));
+		free(ask(
+			f, presents ? 200 : 409,
+			presents
+				? "{\"receipts\":[\"tx-call.0123456789abcdef\"]}"
+				: "{\"receipts\":[\"tx-call.0000000000000000\"]}",
+			commit, f->xid));
+		await_shown(f, presents ? "Committed"
+					: "a call to wallet PUT /pay");
+	}
+}
+
 static void write_targets(const char *path, const char *targets)
 {
 	FILE *file = fopen(path, "we");
@@ -423,6 +477,8 @@ int main(void)
 		T(test_only_listed_urls_can_be_registered),
 		T(test_a_call_cut_by_kill_9_comes_again_with_its_key),
 		T(test_a_stop_does_not_wait_for_a_black_hole),
+		T(test_a_listed_target_must_send_a_receipt),
+		T(test_a_commit_presents_receipts),
 		T(test_sighup_takes_other_targets),
 		T(test_a_name_that_moves_inside_is_not_followed),
 		T(test_a_slow_resolver_holds_up_nobody),

@@ -660,6 +660,22 @@ static void until_http_says(const struct xa_world *w, const char *request,
 	}
 }
 
+static void test_a_recovery_that_keeps_failing_is_reported(void **state)
+{
+	struct xa_world *w = *state;
+
+	xa_sql(w, "ALTER VIEW pg_prepared_xacts RENAME TO hidden_xacts");
+	until_http_says(w, "GET /api/v1/agents",
+			"looking for prepared branches keeps failing");
+	assert_true(http_says(w, "GET /api/v1/agents", "does not exist"));
+	xa_sql(w, "ALTER VIEW hidden_xacts RENAME TO pg_prepared_xacts");
+	for (int ms = 0; http_says(w, "GET /api/v1/agents", "keeps failing");
+	     ms += 20) {
+		assert_true(ms < PATIENCE_MS);
+		live_nap(20);
+	}
+}
+
 /* Overwrites the files in place, so that device and inode stay, as with a snapshot. */
 static void copy_files(const struct xa_world *w, const char *from,
 		       const char *to)
@@ -997,6 +1013,7 @@ int main(void)
 		XA_OPEN(test_P15_an_orphan_backend_that_prepares_is_found),
 		XA_OPEN(test_P16_an_id_that_may_be_reassigned_proves_no_commit),
 		XA_OPEN(test_recovery_leaves_what_is_not_ours_or_not_decided),
+		XA_OPEN(test_a_recovery_that_keeps_failing_is_reported),
 		XA_OPEN(test_a_replaced_store_leaves_prepared_branches_to_people),
 		XA_OPEN(test_a_rolled_back_snapshot_leaves_a_prepared_branch_listed),
 		XA_PREPARED(

@@ -6,7 +6,7 @@ treaty_folder(tc_cli LIBS tc_store tc_core tc_auth treaty_agent treaty_undo trea
 target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/decompress.c)
 target_compile_definitions(tc_cli PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 # The files of capture/ in their order, as one byte array.
-file(GLOB scripts CONFIGURE_DEPENDS ${treaty_SOURCE_DIR}/capture/*.sql)
+file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${treaty_SOURCE_DIR}/capture/*.sql)
 set(bytes "")
 foreach(script IN LISTS scripts)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})

@@ -1,7 +1,20 @@
 #include "tc/cli/database.h"
 
+#include "base/conf/conf_line.h"
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
+
+/* Removes the blanks that an editor leaves around a file's only line. */
+static const char *trim_dsn(struct buf *dsn)
+{
+	const char *text = buf_text(dsn);
+	size_t n = 0;
+
+	while (*conf_skip_blanks(text + n))
+		n = (size_t)(conf_skip_blanks(text + n) - text) + 1;
+	dsn->len = n;
+	return conf_skip_blanks(buf_text(dsn));
+}
 
 int database_open(struct cli *c, const char *given, const char *what,
 		  struct db **out)
@@ -20,7 +33,9 @@ int database_open(struct cli *c, const char *given, const char *what,
 	while (dsn.len > 0 &&
 	       (dsn.data[dsn.len - 1] == '\n' || dsn.data[dsn.len - 1] == '\r'))
 		dsn.len--;
-	if (db_open(out, &mem_heap, buf_text(&dsn), &error) == OK)
+	if (db_open(out, &mem_heap,
+		    *given == '@' ? trim_dsn(&dsn) : buf_text(&dsn),
+		    &error) == OK)
 		return EXIT_OK;
 	complain("cannot open %s: %s", what, error.message);
 	return EXIT_FAILED;

@@ -257,6 +257,8 @@ static const struct {
 	  "Force-complete a transaction. Its remaining branches count as done "
 	  "without\n"
 	  "confirmation and its locks are released, so repair the data first.\n"
+	  "Rows under capture stay locked until an agent applies the decision, or until\n"
+	  "`treaty at resolve` ends them.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx delete",
@@ -496,6 +498,7 @@ static const struct {
 	  "Release a lock of a hung or paused transaction. Other transactions "
 	  "can then\n"
 	  "change the row. Write KEY as tx show or lock list prints it.\n"
+	  "A lock under capture is refused; `treaty at resolve` frees those.\n"
 	  "\n" ORDER_HELP },
 	{ "agent list",
 	  "usage: treaty agent list\n"
@@ -840,6 +843,9 @@ static const struct {
 	  "                      SCHEMA.NAME or SCHEMA.*\n"
 	  "  --version-columns LIST  counters that a rollback increments instead of\n"
 	  "                      restoring: TABLE.COLUMN or *.COLUMN\n"
+	  "  --wait-reads        let roles with treaty.reads = 'wait' wait for undecided\n"
+	  "                      rows; old rows are then kept for up to two minutes\n"
+	  "  --no-wait-reads     end that; without either option, the choice stays\n"
 	  "  --allow-publication  install although a publication is FOR ALL TABLES\n"
 	  "  --wait TIME         for a busy table or an undecided transaction (default:\n"
 	  "                      30s); then exit with 5\n"

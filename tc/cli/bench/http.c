@@ -367,7 +367,7 @@ static int http_poll(struct load *l, uint64_t wait_us)
 			rc = load_fail(
 				l, rc,
 				"lost a connection to treatyd (%s); it accepts "
-				"http_connections_max (default 256) "
+				"http_connections_max "
 				"connections, and this run needs %zu",
 				err_name(rc), h->n);
 		}

@@ -17,8 +17,8 @@
 #define DRAIN_MS                                                               \
 	2000 /* for so long at most, new global transactions cannot write */
 
-int admin_open(struct admin *a, struct cli *c, const char *dsn,
-	       const char *wait)
+int admin_connect(struct admin *a, struct cli *c, const char *dsn,
+		  const char *wait)
 {
 	int rc;
 
@@ -35,10 +35,27 @@ int admin_open(struct admin *a, struct cli *c, const char *dsn,
 			"capture needs PostgreSQL; on this database, AT mode uses the parser");
 		return EXIT_USAGE;
 	}
+	return EXIT_OK;
+}
+
+int admin_read_state(struct admin *a)
+{
 	if (capture_read_state(a->db, &a->state) == OK)
 		return EXIT_OK;
-	complain("looking for capture: %s", db_error(a->db)->message);
+	complain(
+		"looking for capture: %s%s", db_error(a->db)->message,
+		db_error(a->db)->class == DB_PERMISSION
+			? "; as the admin, run \"treaty at install\" to repair it"
+			: "");
 	return EXIT_FAILED;
+}
+
+int admin_open(struct admin *a, struct cli *c, const char *dsn,
+	       const char *wait)
+{
+	const int rc = admin_connect(a, c, dsn, wait);
+
+	return rc == EXIT_OK ? admin_read_state(a) : rc;
 }
 
 int admin_attempt(struct admin *a, const char *sql, unsigned lock_ms)

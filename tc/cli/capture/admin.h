@@ -19,6 +19,10 @@ struct admin {
 /* `wait` is the option's text. The caller frees .db, also after a failure. */
 MUST_CHECK int admin_open(struct admin *a, struct cli *c, const char *dsn,
 			  const char *wait);
+/* The two steps of admin_open(). */
+MUST_CHECK int admin_connect(struct admin *a, struct cli *c, const char *dsn,
+			     const char *wait);
+MUST_CHECK int admin_read_state(struct admin *a);
 
 /* Runs statements as one transaction, once. It does not complain; codes as db_exec(). */
 MUST_CHECK int admin_attempt(struct admin *a, const char *sql,

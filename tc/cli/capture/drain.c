@@ -1,6 +1,8 @@
 #include "tc/cli/commands.h"
 
 #include "base/os/clock.h"
+#include "base/wire/waiters.h"
+#include "rm-agent/at/resource/capture_drains.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/database.h"
 #include "tc/cli/options.h"
@@ -8,6 +10,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <signal.h>
 #include <sodium.h>
 #include <spawn.h>
@@ -36,12 +39,32 @@ enum {
 struct drain {
 	struct admin admin;
 	const char *dsn;
-	uint64_t id;
+	const char *name;    /* an SQL literal */
 	uint64_t renewed_ms; /* when the last successful renewal was sent */
 	bool lapsed;         /* a lease ran out before its renewal */
 	sigset_t signals;    /* blocked, and read by next_signal() */
 	sigset_t old_mask;
 };
+
+/* Codes as db_exec(). */
+static int name_drain(struct drain *d)
+{
+	struct arena *arena = &d->admin.cli->arena;
+	char host[HOST_NAME_MAX + 1] = "", own[sizeof host + 40];
+	struct db_result name;
+	uint64_t id;
+	int rc;
+
+	randombytes_buf(&id, sizeof id);
+	(void)gethostname(host, sizeof host - 1);
+	(void)snprintf(own, sizeof own, "%016" PRIx64 " %ld@%s", id,
+		       (long)getpid(), host);
+	rc = capture_query(d->admin.db, CAPTURE_DRAIN_NAME, own, arena, &name);
+	if (rc != OK)
+		return rc;
+	d->name = arena_text(arena, db_value(&name, 0, 0).data);
+	return d->name ? OK : E_NOMEM;
+}
 
 /* A `lease_ms` of 0 ends the pause. Codes as db_exec(). */
 static int set_lease(struct drain *d, unsigned lease_ms)
@@ -49,12 +72,11 @@ static int set_lease(struct drain *d, unsigned lease_ms)
 	struct admin *a = &d->admin;
 	const uint64_t sent_ms = clock_ms();
 	struct db *fresh;
-	char sql[100];
+	char sql[DRAIN_BYTES_MAX];
 	int rc;
 
-	(void)snprintf(sql, sizeof sql,
-		       "SELECT treaty_at.pause('%016" PRIx64 "', '%ums')",
-		       d->id, lease_ms);
+	(void)snprintf(sql, sizeof sql, "SELECT treaty_at.pause(%s, '%ums')",
+		       d->name, lease_ms);
 	rc = admin_attempt(a, sql, RENEW_MS);
 	if ((rc == E_CLOSED || rc == E_UNKNOWN) &&
 	    database_open(a->cli, d->dsn, "the database again", &fresh) ==
@@ -205,7 +227,8 @@ static int drain(struct drain *d, char **command)
 	const struct capture_state *state = &d->admin.state;
 	int status;
 
-	if (state->mode != CAPTURE_ON || capture_is_outdated(state)) {
+	if (state->mode != CAPTURE_ON ||
+	    (state->version > 0 && state->version < CAPTURE_VERSION_DRAIN)) {
 		complain(
 			"the command was not started, because %s; run \"treaty at install\" first",
 			state->mode != CAPTURE_ON
@@ -225,8 +248,7 @@ static int drain(struct drain *d, char **command)
 			(void)sigaddset(&d->signals, caught[i]);
 	}
 	(void)sigprocmask(SIG_BLOCK, &d->signals, &d->old_mask);
-	randombytes_buf(&d->id, sizeof d->id);
-	if (set_lease(d, LEASE_MS) != OK) {
+	if (name_drain(d) != OK || set_lease(d, LEASE_MS) != OK) {
 		complain("the command was not started: %s",
 			 db_error(d->admin.db)->message);
 		return EXIT_NOT_STARTED;
@@ -256,7 +278,7 @@ int command_at_drain(struct cli *c, int argc, char **argv)
 			  .words_min = 1,
 			  .words_max = 1,
 			  .anonymous = true };
-	struct drain d = { .id = 0 };
+	struct drain d = { .name = NULL };
 	uint64_t timeout_ms;
 	int rc;
 

@@ -46,7 +46,7 @@ static const char changed_promises[] =
 
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
-	bool allow_publication;
+	bool allow_publication, wait_reads, no_wait_reads;
 };
 
 /* ---- the script ---- */
@@ -107,6 +107,14 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	}
 }
 
+/* Without either option, an installation keeps its choice. */
+static const char *wait_reads_sql(const struct install_options *o)
+{
+	return o->wait_reads      ? "SELECT treaty_at.set_wait_reads(true);\n"
+	       : o->no_wait_reads ? "SELECT treaty_at.set_wait_reads(false);\n"
+				  : "";
+}
+
 static void print_script(struct cli *c, const struct install_options *o)
 {
 	buf_put_text(
@@ -126,6 +134,7 @@ static void print_script(struct cli *c, const struct install_options *o)
 		&c->out,
 		"SELECT pg_catalog.count(treaty_at.update_triggers(rel, upgrading => true)) FROM treaty_at.tables() rel;\n"
 		"SELECT treaty_at.switch('on');\n");
+	buf_put_text(&c->out, wait_reads_sql(o));
 }
 
 /* ---- install ---- */
@@ -188,6 +197,7 @@ static int grant_identity(struct admin *a, const char *const *roles)
 	    !l->table[0])
 		return EXIT_OK;
 	buf_init(&sql, &a->cli->arena.as_mem);
+	buf_put_text(&sql, "SELECT treaty_at.give_to_admin();\n");
 	for (; *roles; roles++) {
 		buf_printf(&sql, "GRANT SELECT, INSERT ON %s TO ", l->table);
 		quote_name(&sql, DIALECT_POSTGRES, bytes_of(*roles));
@@ -202,6 +212,8 @@ static int grant_identity(struct admin *a, const char *const *roles)
 
 static int install(struct admin *a, const struct install_options *o)
 {
+	/* A damaged installation cannot tell its state until the script has repaired it. */
+	const bool knows_state = capture_read_state(a->db, &a->state) == OK;
 	struct buf sql;
 	int rc;
 
@@ -212,6 +224,8 @@ static int install(struct admin *a, const struct install_options *o)
 		return EXIT_FAILED;
 	}
 	rc = admin_run(a, buf_text(&sql), "capture was not installed");
+	if (rc == EXIT_OK && !knows_state)
+		rc = admin_read_state(a);
 	if (rc == EXIT_OK && o->grant && *o->grant)
 		rc = grant_identity(a, o->grant);
 	if (rc == EXIT_OK)
@@ -219,6 +233,9 @@ static int install(struct admin *a, const struct install_options *o)
 			a,
 			"SELECT pg_catalog.format('SELECT treaty_at.update_triggers(%s, upgrading => true)', rel::pg_catalog.oid),"
 			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.tables() rel");
+	if (rc == EXIT_OK && *wait_reads_sql(o))
+		rc = admin_run(a, wait_reads_sql(o),
+			       "--wait-reads was not changed");
 	if (rc == EXIT_OK && !capture_is_in_use(a->state.mode)) {
 		admin_await_agents(a);
 		rc = admin_switch(a, true);
@@ -237,6 +254,8 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		{ "exclude", 0, &exclude, NULL },
 		{ "version-columns", 0, &versions, NULL },
 		{ "allow-publication", 0, NULL, &o.allow_publication },
+		{ "wait-reads", 0, NULL, &o.wait_reads },
+		{ "no-wait-reads", 0, NULL, &o.no_wait_reads },
 		{ "wait", 0, &wait, NULL },
 		{ "sql", 0, NULL, &print_sql },
 	};
@@ -258,6 +277,10 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		complain("out of memory");
 		return EXIT_FAILED;
 	}
+	if (o.wait_reads && o.no_wait_reads) {
+		complain("give either --wait-reads or --no-wait-reads");
+		return EXIT_USAGE;
+	}
 	if (print_sql) {
 		print_script(c, &o);
 		return EXIT_OK;
@@ -266,7 +289,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		complain("at install needs a DSN, or --sql");
 		return EXIT_USAGE;
 	}
-	rc = admin_open(&admin, c, a.words[0], wait);
+	rc = admin_connect(&admin, c, a.words[0], wait);
 	if (rc == EXIT_OK)
 		rc = install(&admin, &o);
 	db_free(admin.db);

@@ -1,6 +1,8 @@
 #include "tc/cli/capture/report.h"
 
 #include "base/decimal.h"
+#include "base/wire/waiters.h"
+#include "rm-agent/at/resource/capture_drains.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
@@ -11,8 +13,10 @@ enum { XID, ROWS, IDLE_MS };
 #define HOLDERS_SHOWN 20
 
 #define PROBLEMS "SELECT * FROM treaty_at.problems()"
-#define OUTDATED                                                                                                                   \
-	"SELECT false, 'the functions of capture are older than this program, so locking reads and skipped inserts may not wait'," \
+#define OUTDATED                                                                   \
+	"SELECT false, 'the functions of capture are older than this program'"     \
+	" || CASE WHEN pg_catalog.to_regproc('treaty_at.version') IS NULL"         \
+	" THEN ', so locking reads and skipped inserts may not wait' ELSE '' END," \
 	" 'run \"treaty at install\" again, which is safe under load'"
 
 /* The treatments that leave a table out on purpose. */
@@ -53,6 +57,8 @@ int capture_report_read(struct capture_report *out, struct db *db,
 	if (rc == OK)
 		rc = capture_query(db, "SELECT * FROM treaty_at.holders()",
 				   NULL, arena, &r.holders);
+	if (rc == OK && r.state.version >= CAPTURE_VERSION_DRAIN)
+		rc = capture_query(db, CAPTURE_DRAINS, NULL, arena, &r.drains);
 	if (rc == OK)
 		rc = capture_query(db, "SELECT 1 WHERE treaty_at.has_agent()",
 				   NULL, arena, &agents);
@@ -194,6 +200,27 @@ static void print_holders(struct cli *c, const struct db_result *holders)
 	table_print(&t);
 }
 
+static void print_drain(struct cli *c, const struct db_result *drains, size_t i)
+{
+	buf_put_text(&c->out,
+		     "  warning: a drain has paused new global transactions");
+	if (db_value(drains, i, DRAIN_ROLE).data.len > 0) {
+		buf_put_text(&c->out, " for ");
+		put_span(
+			&c->out,
+			decimal_prefix(db_value(drains, i, DRAIN_AGE_MS).data));
+		buf_put_text(&c->out, ": process ");
+		put_safe(&c->out, db_value(drains, i, DRAIN_PROCESS).data);
+		buf_put_text(&c->out, ", role ");
+		put_safe(&c->out, db_value(drains, i, DRAIN_ROLE).data);
+		buf_put_text(&c->out, ", backend pid ");
+		put_safe(&c->out, db_value(drains, i, DRAIN_PID).data);
+	}
+	buf_put_text(
+		&c->out,
+		"\n    fix: wait for the command of \"treaty at drain\", or end that process\n");
+}
+
 void capture_report_print(struct cli *c, const struct capture_report *r,
 			  const struct check_report *verdicts)
 {
@@ -235,8 +262,34 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 		print_problem(c, db_value(&r->problems, i, PROBLEM).data,
 			      db_value(&r->problems, i, REMEDY).data);
 	}
+	for (size_t i = 0; i < r->drains.n_rows; i++)
+		print_drain(c, &r->drains, i);
 	if (r->holders.n_rows > 0)
 		print_holders(c, &r->holders);
+}
+
+static void put_drains(struct json *j, const struct db_result *drains)
+{
+	json_array(j, "drains");
+	for (size_t i = 0; i < drains->n_rows; i++) {
+		json_object(j, NULL);
+		if (db_value(drains, i, DRAIN_ROLE).data.len > 0) {
+			json_number(
+				j, "age_ms",
+				decimal_prefix(db_value(drains, i, DRAIN_AGE_MS)
+						       .data));
+			json_text(j, "role",
+				  db_value(drains, i, DRAIN_ROLE).data);
+			json_number(
+				j, "pid",
+				decimal_prefix(
+					db_value(drains, i, DRAIN_PID).data));
+			json_text(j, "process",
+				  db_value(drains, i, DRAIN_PROCESS).data);
+		}
+		json_end(j);
+	}
+	json_end(j);
 }
 
 void capture_report_put_json(struct json *j, const struct capture_report *r)
@@ -256,6 +309,8 @@ void capture_report_put_json(struct json *j, const struct capture_report *r)
 		json_end(j);
 	}
 	json_end(j);
+	if (r->drains.n_rows > 0)
+		put_drains(j, &r->drains);
 	json_array(j, "undecided");
 	for (size_t i = 0; i < r->holders.n_rows; i++) {
 		json_object(j, NULL);

@@ -16,6 +16,7 @@ struct capture_report {
 	bool has_agent; /* so a role needs no grant for direct connections */
 	bool in_use;
 	struct db_result tables, problems, holders; /* empty unless .in_use */
+	struct db_result drains;                    /* likewise */
 };
 
 /* *out lives in the arena. Codes as db_exec(). */

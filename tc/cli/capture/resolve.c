@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "base/decimal.h"
+#include "base/wire/orphan.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
@@ -66,10 +67,10 @@ static int overrule(struct admin *a, const char *xid, struct resolution *how)
 
 static void print_changes(struct cli *c, const struct resolution *how)
 {
-	buf_printf(&c->out, "%" PRIu64 " %s %s, and the locks are released.\n",
-		   how->changes,
-		   how->changes == 1 ? "change is" : "changes are",
-		   how->keep ? "kept" : "undone");
+	buf_printf(
+		&c->out, "%" PRIu64 " %s %s, and their locks are released.\n",
+		how->changes, how->changes == 1 ? "change is" : "changes are",
+		how->keep ? "kept" : "undone");
 }
 
 static int resolve_one(struct admin *a, const char *xid, struct resolution *how)
@@ -89,11 +90,12 @@ static int resolve_one(struct admin *a, const char *xid, struct resolution *how)
 struct orphans {
 	const char **xids;
 	size_t n;
+	size_t halves; /* of them, the half-restored ones */
 	size_t others; /* holders that are no orphans */
 };
 
-static bool is_listed(const cJSON *listed, struct bytes xid,
-		      struct bytes resource)
+static const cJSON *find_listed(const cJSON *listed, struct bytes xid,
+				struct bytes resource)
 {
 	const cJSON *entry;
 
@@ -102,9 +104,9 @@ static bool is_listed(const cJSON *listed, struct bytes xid,
 		if (bytes_equal(json_string(entry, "mode"), BYTES("AT")) &&
 		    bytes_equal(json_string(entry, "xid"), xid) &&
 		    bytes_equal(json_string(entry, "resource"), resource))
-			return true;
+			return entry;
 	}
-	return false;
+	return NULL;
 }
 
 /* Finds the holders that agents have reported for this very database. In another database, the
@@ -141,13 +143,17 @@ static int find_orphans(struct admin *a, struct orphans *out)
 	for (size_t i = 0; rc == EXIT_OK && i < holders.n_rows; i++) {
 		const struct bytes xid = db_value(&holders, i, 0).data;
 		const char *text = arena_text(&c->arena, xid);
+		const cJSON *listed = find_listed(
+			json_member(answer.json, "orphaned_branches"), xid,
+			db_value(&holders, i, 1).data);
 
 		if (!text || !out->xids) {
 			complain("out of memory");
 			rc = EXIT_FAILED;
-		} else if (is_listed(json_member(answer.json,
-						 "orphaned_branches"),
-				     xid, db_value(&holders, i, 1).data)) {
+		} else if (listed) {
+			out->halves +=
+				bytes_equal(json_string(listed, "reason"),
+					    BYTES(ORPHAN_HALF_RESTORED));
 			out->xids[out->n++] = text;
 		} else {
 			out->others++;
@@ -171,6 +177,10 @@ static int resolve_orphans(struct admin *a, struct order *order,
 		put_safe(&c->out, bytes_of(orphans.xids[i]));
 		buf_put_char(&c->out, '\n');
 	}
+	if (how->keep && orphans.halves > 0)
+		complain(
+			"half-restored transactions among these: %zu; after --keep, you must write their missing parts by hand",
+			orphans.halves);
 	(void)snprintf(question, sizeof question,
 		       "%s the rows of %zu orphaned transactions?",
 		       how->keep ? "Keep" : "Undo", orphans.n);
@@ -195,7 +205,13 @@ static int resolve_orphans(struct admin *a, struct order *order,
 	}
 	buf_printf(&c->out, "Resolved %" PRIu64 " of %zu orphans. ",
 		   how->transactions, orphans.n);
-	print_changes(c, how);
+	if (how->transactions > 0)
+		print_changes(c, how);
+	else
+		buf_put_text(&c->out, "No lock was released.\n");
+	if (rc != EXIT_OK)
+		buf_put_text(&c->out,
+			     "The unresolved orphans keep their locks.\n");
 	if (orphans.others > 0)
 		buf_printf(
 			&c->out,

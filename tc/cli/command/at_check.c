@@ -309,8 +309,12 @@ static int check_database(struct cli *c, struct db *db,
 		print_json(c, &report, &summary, &capture);
 	} else if (capture.in_use) {
 		capture_report_print(c, &capture, &report);
-		buf_printf(&c->out, "\n%s for AT mode, with capture.\n",
-			   summary.ready ? "Ready" : "Not ready");
+		buf_printf(
+			&c->out, "\n%s for AT mode, with capture%s.\n",
+			summary.ready ? "Ready" : "Not ready",
+			capture.drains.n_rows > 0
+				? "; new global transactions fail until the drain ends"
+				: "");
 	} else {
 		print_text(c, &report, &summary, db_dialect(db));
 		if (capture.state.mode != CAPTURE_ABSENT)

@@ -1,6 +1,7 @@
 #include "tc/cli/command/monitor/incident.h"
 
 #include "base/command.h"
+#include "base/wire/orphan.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
@@ -215,19 +216,46 @@ bool print_unwatched(struct cli *c, const cJSON *answer)
 	return cJSON_GetArraySize(all) > 0;
 }
 
-static void print_blockers(struct cli *c, const cJSON *answer)
+struct orphan_words orphan_words_of(const cJSON *orphan)
 {
-	const uint64_t total = json_count(answer, "total");
+	const struct bytes reason = json_string(orphan, "reason");
+
+	if (bytes_equal(reason, BYTES(ORPHAN_HALF_RESTORED)))
+		return (struct orphan_words){
+			"half-restored",
+			"it committed, but this database has only some of its local transactions; undo them and correct its other databases, or keep them and write the missing part by hand"
+		};
+	if (bytes_equal(reason, BYTES(ORPHAN_NOT_UNDONE)))
+		return (struct orphan_words){
+			"not undone",
+			"it counts as rolled back, but its rows are dirty or cannot be restored"
+		};
+	return (struct orphan_words){
+		"outcome unknown",
+		"no agent can tell whether these rows belong to the outcome"
+	};
+}
+
+bool print_orphan_count(struct cli *c, const cJSON *answer)
+{
 	const uint64_t orphaned = json_count(answer, "orphaned");
-	const cJSON *blocker;
-	uint64_t n = 0;
 
 	if (orphaned > 0)
 		buf_printf(
 			&c->out,
 			"orphaned branches that hold locks: %llu; see treaty status and treaty lock waits\n",
 			(unsigned long long)orphaned);
-	if (!print_unwatched(c, answer) && total + orphaned == 0)
+	return orphaned > 0;
+}
+
+static void print_blockers(struct cli *c, const cJSON *answer)
+{
+	const uint64_t total = json_count(answer, "total");
+	const bool has_orphans = print_orphan_count(c, answer);
+	const cJSON *blocker;
+	uint64_t n = 0;
+
+	if (!print_unwatched(c, answer) && total == 0 && !has_orphans)
 		buf_put_text(&c->out, "no lock holder blocks others\n");
 	cJSON_ArrayForEach(blocker, json_member(answer, "blockers"))
 	{

@@ -15,4 +15,13 @@ void print_blocking_of(struct cli *c, const cJSON *tx);
 /* Prints the databases whose waiters are unknown. Returns whether there are any. */
 bool print_unwatched(struct cli *c, const cJSON *answer);
 
+struct orphan_words {
+	const char *name, *explanation;
+};
+
+/* Why an orphan's rows stay locked, by its member "reason". */
+struct orphan_words orphan_words_of(const cJSON *orphan);
+/* Mentions the answer's count "orphaned". Returns whether it is above 0. */
+bool print_orphan_count(struct cli *c, const cJSON *answer);
+
 #endif

@@ -85,6 +85,32 @@ static void print_registry(struct cli *c, const cJSON *registry)
 	buf_put_char(&c->out, '\n');
 }
 
+static void print_drains(struct cli *c, const cJSON *drains)
+{
+	const cJSON *drain;
+
+	cJSON_ArrayForEach(drain, drains)
+	{
+		paint(c, PAINT_YELLOW);
+		buf_put_text(&c->out,
+			     "a drain has paused new global transactions in ");
+		put_safe(&c->out, json_resource(c, drain));
+		buf_put_text(&c->out, " for ");
+		put_span(&c->out, json_count(drain, "age_ms"));
+		if (json_member(drain, "role")) {
+			buf_put_text(&c->out, ": process ");
+			put_safe(&c->out, json_string(drain, "process"));
+			buf_put_text(&c->out, ", role ");
+			put_safe(&c->out, json_string(drain, "role"));
+			buf_printf(
+				&c->out, ", backend pid %llu",
+				(unsigned long long)json_count(drain, "pid"));
+		}
+		paint(c, PAINT_PLAIN);
+		buf_put_char(&c->out, '\n');
+	}
+}
+
 static void print_status(struct cli *c, const cJSON *stats)
 {
 	buf_put_text(&c->out, "coordinator ");
@@ -104,6 +130,7 @@ static void print_status(struct cli *c, const cJSON *stats)
 		paint(c, PAINT_PLAIN);
 		buf_put_char(&c->out, '\n');
 	}
+	print_drains(c, json_member(stats, "drains"));
 	if (json_member(stats, "registry"))
 		print_registry(c, json_member(stats, "registry"));
 	print_incidents_of_server(c);
@@ -177,8 +204,8 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 
 static void print_orphaned(struct cli *c, const cJSON *branches)
 {
-	static const char *const heads[] = { "XID", "BRANCH", "RESOURCE",
-					     "LISTED FOR", "" };
+	static const char *const heads[] = { "XID",        "BRANCH", "RESOURCE",
+					     "LISTED FOR", "WHY",    "" };
 	int n = cJSON_GetArraySize(branches);
 	const cJSON *b;
 	struct table t;
@@ -186,10 +213,8 @@ static void print_orphaned(struct cli *c, const cJSON *branches)
 	if (n == 0)
 		return;
 	paint(c, PAINT_RED);
-	buf_printf(
-		&c->out,
-		"%d orphaned %s an operator: locks are held, and the outcome is unknown",
-		n, n == 1 ? "branch needs" : "branches need");
+	buf_printf(&c->out, "%d orphaned %s an operator: locks are held", n,
+		   n == 1 ? "branch needs" : "branches need");
 	paint(c, PAINT_PLAIN);
 	buf_put_text(&c->out, "\n\n");
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -199,6 +224,7 @@ static void print_orphaned(struct cli *c, const cJSON *branches)
 		table_cell(&t, json_string(b, "branch"));
 		table_cell(&t, json_string(b, "resource"));
 		table_span(&t, json_count(b, "age_ms"));
+		table_cell(&t, bytes_of(orphan_words_of(b).name));
 		table_cell(&t,
 			   bytes_equal(json_string(b, "mode"), BYTES("AT"))
 				   ? BYTES("captured rows: treaty at resolve")

@@ -20,7 +20,8 @@ static void print_locks(struct cli *c, const cJSON *answer)
 	struct table t;
 
 	if (cJSON_GetArraySize(locks) == 0 && json_is_null(answer, "next")) {
-		buf_put_text(&c->out, "no global locks\n");
+		if (!print_orphan_count(c, answer))
+			buf_put_text(&c->out, "no global locks\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -43,6 +44,7 @@ static void print_locks(struct cli *c, const cJSON *answer)
 	}
 	table_print(&t);
 	print_next(c, answer, "after");
+	(void)print_orphan_count(c, answer);
 }
 
 int command_lock_list(struct cli *c, int argc, char **argv)
@@ -105,10 +107,10 @@ static void print_edges(struct cli *c, const cJSON *edges)
 
 static void print_sessions(struct cli *c, const cJSON *sessions)
 {
-	static const char *const heads[] = { "PID",         "USER",
-					     "APPLICATION", "TRANSACTION",
-					     "BLOCKED BY",  "RESOURCE",
-					     "TABLE",       "WAITED" };
+	static const char *const heads[] = {
+		"PID",      "USER",  "APPLICATION", "TRANSACTION", "BLOCKED BY",
+		"RESOURCE", "TABLE", "WAITED",      "ROW"
+	};
 	const cJSON *s;
 	struct table t;
 
@@ -126,6 +128,7 @@ static void print_sessions(struct cli *c, const cJSON *sessions)
 			    json_string(s, "database"));
 		table_cell(&t, json_string(s, "table"));
 		table_span(&t, json_count(s, "waited_ms"));
+		table_cell(&t, json_string(s, "key"));
 	}
 	table_print(&t);
 }

@@ -1,6 +1,7 @@
 #include "tc/cli/command/operator/show.h"
 
 #include "base/status.h"
+#include "base/wire/capture.h"
 #include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/command/operator/branch.h"
 #include "tc/cli/command/operator/difference.h"
@@ -94,6 +95,7 @@ static void put_end(struct cli *c, const cJSON *tx)
 void print_head(struct cli *c, const cJSON *tx)
 {
 	bool hung = json_flag(tx, "hung"), at_terminal = c->width > 0;
+	const cJSON *orphan;
 
 	if (at_terminal) {
 		field(c, "business key", tx, "business_key");
@@ -111,6 +113,17 @@ void print_head(struct cli *c, const cJSON *tx)
 	else if (json_flag(tx, "finished"))
 		buf_put_text(&c->out, " (completed)");
 	put_end(c, tx);
+	cJSON_ArrayForEach(orphan, json_member(tx, "orphaned"))
+	{
+		paint(c, PAINT_RED);
+		buf_printf(&c->out, " (%s in ", orphan_words_of(orphan).name);
+		put_safe(&c->out,
+			 json_string(orphan, json_member(orphan, "database")
+						     ? "database"
+						     : "resource"));
+		buf_put_char(&c->out, ')');
+		paint(c, PAINT_PLAIN);
+	}
 	buf_put_char(&c->out, '\n');
 	if (!bytes_equal(json_string(tx, "kind"), BYTES("plain")))
 		field(c, "kind", tx, "kind");
@@ -556,6 +569,26 @@ static void advise_left_behind(struct cli *c, const cJSON *tx,
 	}
 }
 
+static void advise_orphans(struct cli *c, const cJSON *tx)
+{
+	const cJSON *orphan;
+
+	cJSON_ArrayForEach(orphan, json_member(tx, "orphaned"))
+	{
+		buf_put_text(&c->out, "\nrows are still locked in ");
+		put_safe(&c->out, json_resource(c, orphan));
+		buf_printf(
+			&c->out,
+			"\n  %s\n  compare the rows with the branches above, then end them:\n",
+			orphan_words_of(orphan).explanation);
+		put_command(c, "tx show", tx);
+		buf_put_text(&c->out,
+			     " --undo DSN\n    treaty at resolve DSN ");
+		put_safe(&c->out, json_string(tx, "xid"));
+		buf_put_text(&c->out, " --undo    # or --keep\n");
+	}
+}
+
 /* No retry can change what the database has decided by itself. */
 static bool advise_heuristic(struct cli *c, const cJSON *tx,
 			     const cJSON *branch)
@@ -623,9 +656,12 @@ static void print_advice(struct cli *c, const cJSON *tx,
 			 const struct undo_view *undo)
 {
 	bool dirty = false, heuristic = false, failed = false;
+	bool captured =
+		false; /* a bypassed row stays dirty even with its after image */
 	const cJSON *branch;
 
 	if (json_flag(tx, "finished")) {
+		advise_orphans(c, tx);
 		advise_left_behind(c, tx, undo);
 		return;
 	}
@@ -644,6 +680,10 @@ static void print_advice(struct cli *c, const cJSON *tx,
 			advise_dirty(c, tx, json_string(branch, "id"),
 				     first_way(json_member(branch, "detail")),
 				     WAYS, "");
+		captured |= has_difference(branch) &&
+			    bytes_has_prefix(
+				    json_string(branch, "application_data"),
+				    BYTES(CAPTURE_DATA_PREFIX));
 		dirty = advise_seata(c, tx, branch, undo) ||
 			has_difference(branch) || dirty;
 		failed = failed || (json_string(branch, "last_error").len > 0 &&
@@ -654,7 +694,9 @@ static void print_advice(struct cli *c, const cJSON *tx,
 		return;
 	buf_put_text(
 		&c->out,
-		dirty ? "  retry, once the rows match the after image again:\n"
+		captured
+			? "  retry, once you have restored the before image by hand:\n"
+		: dirty ? "  retry, once the rows match the after image again:\n"
 		: json_flag(tx, "stopped") ? "  resume it:\n"
 					   : "  retry now:\n");
 	put_command(c, json_flag(tx, "stopped") ? "tx resume" : "tx retry", tx);

@@ -164,13 +164,39 @@ async function seeWaitersUnderCapture(pages) {
 		await web.go(page, '/locks', 'tr.session');
 		await page.locator(`.blocker a[href$="${holder}"]`).waitFor();
 		const pid = await sql(direct, "SELECT pid FROM pg_stat_activity WHERE application_name = 'cron'");
-		assert.match(await text(page, 'tr.session'), new RegExp(`cron.*pid ${pid}.*forgotten.*public.accounts`, 's'));
+		assert.match(await text(page, 'tr.session'), new RegExp(`cron.*pid ${pid}.*forgotten.*public.accounts\\(1\\)`, 's'));
+		assert.equal((await text(page, 'tr:has(td.waits) td.mono.wrap')).trim(), 'public.accounts(1)');
 		assert.equal(await page.locator('.empty.good').count(), 0);
 		await show(page, `waiters-${lang}`);
 	}
 	await sql(direct, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'cron'");
 	await ended;
 	await world.api(`transactions/${holder}/rollback`, { wait_ms: 60000 });
+
+	const drain = run(cli, ['at', 'drain', direct.href, '--', 'cat']);
+	const dirty = await begin('dirty');
+	for (const [lang, page] of pages) {
+		await web.go(page, '/', '.drain');
+		assert.match(await text(page, '.drain'), new RegExp(` ${drain.child.pid}@`));
+		await show(page, `drain-${lang}`);
+	}
+	drain.child.stdin.end();
+	await drain;
+
+	await sql(proxied, `SET treaty_xid = '${dirty}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');
+	await sql(direct, 'SET treaty.bypass = on', 'UPDATE accounts SET balance = 5 WHERE id = 1');
+	await world.api(`transactions/${dirty}/rollback`, {});
+	await until('it hangs', async () => (await world.api(`transactions/${dirty}`)).hung);
+	const english = pages.get('en');
+	for (const [place, locks] of [['/locks', 'section:has(#held) tbody'], [`/transactions/${dirty}`, 'details:has(.keys-held)']]) {
+		await web.go(english, place, locks);
+		assert.equal(await english.locator(`${locks} button`, { hasText: 'Release' }).count(), 0);
+		assert.equal(await english.getByText('cannot be released here').count(), 1);
+	}
+	await world.api(`transactions/${dirty}/give-up`, { reason: 'test' });
+	await english.locator('.orphaned', { hasText: 'Not undone' }).waitFor();
+	await show(english, 'orphaned-en');
+	await run(cli, ['at', 'resolve', direct.href, dirty, '--keep']);
 
 	const committed = await begin('committed');
 	await sql(proxied, `SET treaty_xid = '${committed}'`, 'UPDATE accounts SET balance = 0 WHERE id = 1');

@@ -104,6 +104,7 @@ export interface TxDetail extends Tx {
 	branches: Branch[];
 	history: Line[];
 	unconfirmed?: Unconfirmed[] | null;
+	orphaned?: { resource: string; database?: string | null; reason?: OrphanReason }[];
 	run?: Run | null;
 }
 
@@ -192,6 +193,18 @@ export interface Subscriber {
 	participant: Participant | null;
 }
 
+/* A `treaty at drain`. One of 0.6 names no session. */
+export interface Drain {
+	resource: string;
+	database?: string | null;
+	age_ms: number;
+	role?: string;
+	pid?: number;
+	process?: string;
+}
+
+export type OrphanReason = 'half_restored' | 'not_undone';
+
 export interface Stats {
 	version: string;
 	coordinator: string;
@@ -201,6 +214,7 @@ export interface Stats {
 	store: Record<string, number>;
 	caller: Record<string, number>;
 	held?: boolean; /* on hold after a restore */
+	drains?: Drain[];
 	group?: boolean; /* its store is shared with others */
 }
 
@@ -240,6 +254,7 @@ export interface Unfinished {
 		xid: string;
 		branch: string;
 		mode?: string;
+		reason?: OrphanReason;
 		resource: string;
 		age_ms: number;
 	}[];
@@ -391,6 +406,7 @@ export interface WaitingSession {
 	resource: string;
 	database?: string | null;
 	table: string;
+	key?: string;
 	waited_ms: number;
 }
 
@@ -413,6 +429,7 @@ export interface Lock {
 	age_ms: number;
 	waiters: number;
 	shared: boolean;
+	captured?: boolean; /* the lock is in the database */
 }
 
 export interface Wait {

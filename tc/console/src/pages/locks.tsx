@@ -19,6 +19,8 @@ interface Locks {
 
 /* A place in the queue for hot rows belongs to no branch, and cannot be released. */
 const QUEUE_BRANCH = '0';
+/* Under capture, this key counts the waiters whose row is unknown. */
+const OWN_KEY = 'treaty_at.change(';
 
 type Query = Record<string, string>;
 
@@ -70,14 +72,15 @@ function Rows({ locks, busy, onRelease }: {
 						<Resource id={lock.resource} database={lock.database} />
 					</td>
 					<td class="mono wrap">
-						{lock.key} {lock.shared && <span class="tag">{t('lock.shared')}</span>}
+						{lock.captured && lock.key.startsWith(OWN_KEY) ? t('lock.other.rows') : lock.key}{' '}
+						{lock.shared && <span class="tag">{t('lock.shared')}</span>}
 					</td>
 					<td class="right">
 						<Span ms={lock.age_ms} />
 					</td>
 					<td class={`right ${lock.waiters > 0 ? 'waits' : ''}`}>{number(lock.waiters)}</td>
 					<td>
-						{lock.branch !== QUEUE_BRANCH && (lock.hung || /^Stop/.test(lock.status)) && (
+						{lock.branch !== QUEUE_BRANCH && !lock.captured && (lock.hung || /^Stop/.test(lock.status)) && (
 							<Act onClick={() => onRelease(lock)}>{t('release')}</Act>
 						)}
 					</td>
@@ -143,6 +146,7 @@ export function LockPage({ query }: { query: Query }) {
 							) : (
 								<Empty>{page.next ? t('none.here') : t('none')}</Empty>
 							)}
+							{page.locks.some((l) => l.captured && l.hung) && <p class="quiet">{t('lock.captured')}</p>}
 							<Pages place={['locks']} query={query} next={page.next} />
 						</>
 					)}

@@ -262,7 +262,7 @@ function Latencies() {
 	);
 }
 
-/* Prepared XA branches and captured rows whose outcome is unknown. Their xids have no page to link to. */
+/* Prepared XA branches and captured rows that need an operator. Only an xid with a reason is sure to have a page. */
 function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 	if (!list?.length) return null;
 	return (
@@ -271,13 +271,14 @@ function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 			<p>{t('orphaned.why')}</p>
 			<Table
 				label={t('orphaned.title')}
-				heads={[t('transaction'), t('branch'), t('resource'), right(t('orphaned.for'))]}
+				heads={[t('transaction'), t('branch'), t('resource'), t('status'), right(t('orphaned.for'))]}
 			>
 				{list.map((b) => (
 					<tr key={`${b.xid} ${b.branch} ${b.resource}`} class="hung">
-						<td class="mono">{b.xid}</td>
+						<td class="mono">{b.reason ? <Link to={urlOf(['transactions', b.xid])}>{b.xid}</Link> : b.xid}</td>
 						<td class="mono">{b.mode === 'AT' ? t('orphaned.captured') : b.branch}</td>
 						<td class="mono wrap">{b.resource}</td>
+						<td>{t(`orphaned.${b.reason ?? 'unknown'}`)}</td>
 						<td class="right">
 							<Span ms={b.age_ms} />
 						</td>
@@ -293,6 +294,12 @@ export function Overview() {
 	const unfinished = useLive<Unfinished>('unfinished', { on: ['overview'], quiet: 10_000 });
 	return (
 		<Page title={t('menu.overview')} aside={stats.data && <About stats={stats.data} />}>
+			{stats.data?.drains?.map(({ resource, database, age_ms, role, pid = 0, process = '' }) => (
+				<p key={resource} class="notice warn wrap drain">
+					{t('drain', { database: database ?? resource, age: duration(age_ms) })}{' '}
+					{role && t('drain.session', { role, pid: String(pid), process })}
+				</p>
+			))}
 			<IncidentList />
 			<Orphaned list={unfinished.data?.orphaned_branches} />
 			<RunningJobs />

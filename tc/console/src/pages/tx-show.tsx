@@ -27,6 +27,8 @@ import type { Source } from './tx-list';
 type OnAct = (chosen: Chosen) => void;
 
 function LockKeys({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
+	const captured = b.mode === 'AT' && !!b.application_data?.startsWith('{"capture":"');
+	const stuck = tx.hung || isStopped(tx) || b.stopped;
 	return (
 		<details>
 			<summary>{t('lock.keys', { n: b.lock_keys.length })}</summary>
@@ -34,7 +36,7 @@ function LockKeys({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
 				{b.lock_keys.map((key) => (
 					<li class="mono">
 						<Link to={urlOf(['locks'], { key })}>{key}</Link>{' '}
-						{(tx.hung || isStopped(tx) || b.stopped) && (
+						{stuck && !captured && (
 							<Act onClick={() => onAct({ what: 'release', branch: b, key })}>{t('release')}</Act>
 						)}
 					</li>
@@ -45,6 +47,7 @@ function LockKeys({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
 					</li>
 				))}
 			</ul>
+			{stuck && captured && <p class="quiet">{t('lock.captured')}</p>}
 		</details>
 	);
 }
@@ -210,6 +213,23 @@ function NotConfirmed({ tx }: { tx: TxDetail }) {
 	);
 }
 
+/* The databases in which its rows are still locked, although it has completed. */
+function OrphanedRows({ tx }: { tx: TxDetail }) {
+	return (
+		<>
+			{tx.orphaned?.map(({ resource, database, reason = 'unknown' as const }) => (
+				<div key={resource} class="notice bad wrap orphaned">
+					<p>
+						<strong>{t(`orphaned.${reason}`)}</strong> · {t('orphaned.locked', { database: database ?? resource })}
+					</p>
+					<p>{t(`orphaned.${reason}.explain`)}</p>
+					<code class="mono wrap">{`treaty at resolve DSN ${tx.xid} --undo|--keep`}</code>
+				</div>
+			))}
+		</>
+	);
+}
+
 function SeataRepair({ xid, branch }: { xid: string; branch: string }) {
 	const steps: [Key, string][] = [
 		['seata.compare', `treaty tx show ${xid} --undo DSN`],
@@ -275,7 +295,7 @@ function Notices({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 }
 
 export function TxShow({ source, xid }: { source: Source; xid: string }) {
-	// What has finished does not change any more.
+	// What has finished does not change any more, unless rows of it are left over.
 	const [done, setDone] = useState(false);
 	const live = useLive<TxDetail>(path([source, xid]), {
 		on: done ? [] : ['transaction', 'gone'], every: done ? 0 : 2000, quiet: 10_000,
@@ -283,7 +303,8 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 	const [chosen, setChosen] = useState<Chosen | undefined>();
 	const [given, setGiven] = useState<Step | undefined>();
 	const tx = live.data;
-	if (tx?.finished && !done) setDone(true);
+	const leftOver = !!tx?.orphaned || !!tx?.unconfirmed?.some((u) => u.mode === 'AT');
+	if (tx?.finished && !leftOver && !done) setDone(true);
 	const close = (changed: boolean) => {
 		setChosen(undefined);
 		setGiven(undefined);
@@ -307,6 +328,7 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 			{tx && (
 				<>
 					{!tx.finished && !!tx.lock_count && <OwnBlocking xid={tx.xid} />}
+					<OrphanedRows tx={tx} />
 					<Notices tx={tx} onAct={setChosen} />
 					<LockFailure tx={tx} />
 					{tx.run && !tx.finished && <Awaited run={tx.run} onGive={setGiven} />}

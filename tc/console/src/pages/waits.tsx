@@ -152,7 +152,7 @@ export function WaitingSessions({ sessions }: { sessions: WaitingSession[] }) {
 					<td class="wrap">
 						<Resource id={s.resource} database={s.database} />
 					</td>
-					<td class="mono wrap">{s.table}</td>
+					<td class="mono wrap">{s.key ?? s.table}</td>
 					<td class="right">
 						<Span ms={s.waited_ms} />
 					</td>

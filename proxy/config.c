@@ -135,6 +135,9 @@ static const struct proxy_setting settings[] = {
 	  "The agents' port. HTTP and the database servers get the next ones. 0: free ports." } },
 	{ "no", { "capture", NULL, SET_YES_NO, AT(capture), 0, 0, false,
 	  "Install capture in each PostgreSQL database that lacks it. It stays installed." } },
+	{ "no", { "wait_reads", NULL, SET_YES_NO, AT(wait_reads), 0, 0, false,
+	  "With capture: install it with --wait-reads, and set treaty.reads = 'wait' for\n"
+	  "the user in that database. Both stay." } },
 };
 /* clang-format on */
 _Static_assert(ARRAY_LEN(settings) <= 64, "one bit of config_source.seen each");

@@ -63,6 +63,7 @@ struct proxy_config {
 	const char *data_dir; /* these three: ACTION_DEV only */
 	uint64_t port;
 	bool capture;
+	bool wait_reads;
 };
 
 /* Whether the proxy wraps a command, behind listeners of its own choice. */

@@ -283,7 +283,8 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	return rc;
 }
 
-/* A session takes two descriptors. */
+/* A session takes two descriptors. An agent has none, but with many databases it
+ * needs more than the usual soft limit. */
 static void fit_descriptor_limit(struct proxy *p)
 {
 	uint64_t reserved = FDS_RESERVED + FDS_PER_DATABASE * p->n_databases;
@@ -294,7 +295,8 @@ static void fit_descriptor_limit(struct proxy *p)
 	limit.rlim_cur = limit.rlim_max;
 	if (setrlimit(RLIMIT_NOFILE, &limit) != 0)
 		(void)getrlimit(RLIMIT_NOFILE, &limit);
-	if (limit.rlim_cur >= reserved + 2 * p->connections_max)
+	if (p->n_listeners == 0 ||
+	    limit.rlim_cur >= reserved + 2 * p->connections_max)
 		return;
 	p->connections_max = limit.rlim_cur > reserved + 2
 				     ? (limit.rlim_cur - reserved) / 2
@@ -311,7 +313,7 @@ int proxy_listen(struct proxy *p, struct buf *why)
 	unsigned mode = (unsigned)strtoul(p->config->socket_mode, NULL, 8);
 	int rc = OK;
 
-	if (p->n_listeners > 0)
+	if (p->n_listeners > 0 || !proxy_config_wraps(p->config))
 		fit_descriptor_limit(p);
 	for (size_t i = 0; i < p->n_listeners && rc == OK; i++)
 		rc = listener_open(&p->listeners[i], mode, why);

@@ -122,6 +122,11 @@ static int find_undo_table(struct db *db, bool *found)
 	return rc;
 }
 
+static const char let_role_wait[] =
+	"DO $$ BEGIN IF pg_catalog.current_setting('treaty.reads', true) IS DISTINCT FROM 'wait' THEN"
+	" EXECUTE pg_catalog.format('ALTER ROLE SESSION_USER IN DATABASE %I SET treaty.reads = wait',"
+	" pg_catalog.current_database()); END IF; END $$";
+
 static int install_in(const struct dev_coordinator *c,
 		      const struct database_url *url, bool only_new,
 		      struct buf *why)
@@ -131,6 +136,8 @@ static int install_in(const struct dev_coordinator *c,
 	struct buf dsn, argument, output;
 	struct db_error error = { 0 };
 	struct db *db = NULL;
+	const char *argv[7] = { "at", "install" };
+	size_t argc = 2;
 	bool skip = false;
 	int rc = db_open(&db, &mem_heap, url->dsn, &error);
 
@@ -140,12 +147,16 @@ static int install_in(const struct dev_coordinator *c,
 		rc = find_undo_table(db, &skip);
 	skip |= only_new && capture_is_in_use(state.mode);
 	skip |= !c->config->capture && state.mode != CAPTURE_ON;
+	if (rc == OK && !skip && c->config->wait_reads)
+		rc = db_command(db, let_role_wait);
 	if (rc != OK)
-		buf_printf(why, "cannot look for capture in database %s: %s",
+		buf_printf(why, "cannot prepare capture in database %s: %s",
 			   url->name, (db ? db_error(db) : &error)->message);
 	db_free(db);
-	/* A repeated install changes the version columns, and nothing else. */
-	if (rc != OK || skip || (state.mode == CAPTURE_ON && !*versions))
+	/* A repeated install changes these two options, and nothing else. */
+	if (rc != OK || skip ||
+	    (state.mode == CAPTURE_ON && !*versions &&
+	     (state.wait_reads || !c->config->wait_reads)))
 		return rc;
 
 	/* In a file, because other users can read a command line. */
@@ -157,12 +168,14 @@ static int install_in(const struct dev_coordinator *c,
 	if (rc != OK)
 		return rc;
 	buf_printf(&argument, "@%s", dev_coordinator_file(c, DSN_FILE));
-	rc = dev_coordinator_call_libpq(
-		c,
-		(const char *[]){ "at", "install", buf_text(&argument),
-				  *versions ? "--version-columns" : NULL,
-				  versions, NULL },
-		&output);
+	argv[argc++] = buf_text(&argument);
+	if (c->config->wait_reads)
+		argv[argc++] = "--wait-reads";
+	if (*versions) {
+		argv[argc++] = "--version-columns";
+		argv[argc] = versions;
+	}
+	rc = dev_coordinator_call_libpq(c, argv, &output);
 	(void)unlinkat(c->lock, DSN_FILE, 0);
 	if (rc == OK)
 		LOG_WARN("installed capture; `treaty at uninstall` removes it",

@@ -331,6 +331,10 @@ static int start_session(struct dev_session *s, struct buf *why)
 	}
 	rc = dev_coordinator_start(c, p, why);
 	/* Before the agent, which would create its undo table. */
+	if (rc == OK && p->config->wait_reads && !p->config->capture) {
+		buf_put_text(why, "--wait-reads needs --capture");
+		rc = E_INVALID;
+	}
 	if (rc == OK && p->config->capture)
 		rc = dev_capture_install(p, c, true, why);
 	if (rc == OK && p->n_databases > 0)

@@ -1,12 +1,15 @@
 # Alerting rules for Treaty. docs/operate/monitoring.md explains the setup,
 # docs/reference/metrics.md the metrics, docs/operate/runbook.md the remedies.
 # The thresholds assume transactions that last seconds; raise them if yours
-# run longer.
+# run longer. Give each cluster its own job or namespace.
 groups:
   - name: treaty
     rules:
+      # A node of a cluster that still has a leader is left to TreatyNodeDown.
       - alert: TreatyDown
-        expr: up{job="treaty"} == 0
+        expr: >-
+          up{job="treaty"} == 0 unless on (job, instance)
+          (max_over_time(treaty_group_leader[1d]) and on (job, namespace) treaty_group_leader == 1)
         for: 1m
         labels: {severity: page}
         annotations:
@@ -14,6 +17,16 @@ groups:
           description: >-
             No transaction can start and phase two is paused; no data is lost.
             Check `systemctl status treatyd` and the log, then start it.
+
+      - alert: TreatyNodeDown
+        expr: up{job="treaty"} == 0 and on (job, namespace) treaty_group_leader == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: the cluster node {{ $labels.instance }} is down
+          description: >-
+            Another node leads, so transactions go on. Check this node's log,
+            then start it.
 
       - alert: TreatyOnHold
         expr: treaty_hold > 0
@@ -108,10 +121,10 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} XA or captured branches have an unknown outcome"
+          summary: "{{ $value }} XA or captured branches are orphaned"
           description: >-
             They hold their database locks until an operator commits or rolls
-            them back. `treaty status` lists them.
+            them back. `treaty status` lists them, and says why.
 
       - alert: TreatyAgentsSilent
         expr: treaty_agents_silent > 0 or treaty_http_participants_silent > 0
@@ -123,8 +136,12 @@ groups:
             Their commands time out. Check their logs and databases. treatyd
             sends them one command at a time until they respond.
 
+      # A standby has no agents, and a new leader should get those of the former one.
       - alert: TreatyNoAgents
-        expr: treaty_agents == 0 and max_over_time(treaty_agents[1h]) > 0
+        expr: >-
+          (treaty_agents == 0 and max_over_time(treaty_agents[1h]) > 0 unless treaty_group_leader)
+          or (treaty_agents == 0 and treaty_group_leader == 1
+          and on (job, namespace) max_over_time(treaty_agents[1h]) > 0)
         for: 2m
         labels: {severity: page}
         annotations:
@@ -223,8 +240,29 @@ groups:
             A limit in treaty.conf(5) is reached, or treatyd is out of memory.
             The log and the error responses name the limit.
 
+      - alert: TreatyHttpConnectionsAtLimit
+        expr: increase(treaty_http_evicted_total[5m]) > 0 or increase(treaty_http_overloaded_total[5m]) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: treatyd is at http_connections_max
+          description: >-
+            treatyd closes idle HTTP connections, and refuses requests while none
+            is idle. Raise http_connections_max, or the limit on open files if
+            the log names it.
+
+      - alert: TreatyAgentsRefused
+        expr: increase(treaty_door_refused_total{door=~"agents|seata"}[5m]) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: treatyd refuses agents' connections
+          description: >-
+            The log says why. At a limit, raise connections_max and peers_max,
+            or the limit on open files.
+
       - alert: TreatyGroupHasNoLeader
-        expr: sum by (job) (treaty_group_leader) == 0
+        expr: sum by (job, namespace) (treaty_group_leader) == 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -235,7 +273,7 @@ groups:
             cannot take over. Usually the store is unreachable.
 
       - alert: TreatyGroupIsAlone
-        expr: max by (job) (treaty_group_nodes) < 2
+        expr: max by (job, namespace) (treaty_group_nodes) < 2
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -245,7 +283,7 @@ groups:
             unresponsive nodes and when they were last seen.
 
       - alert: TreatyGroupWaitsForReplica
-        expr: max by (job) (treaty_group_replica_wait_seconds) > 0
+        expr: max by (job, namespace) (treaty_group_replica_wait_seconds) > 0
         for: 30s
         labels: {severity: page}
         annotations:
@@ -265,7 +303,7 @@ groups:
             synchronization on the node and on the database servers.
 
       - alert: TreatyGroupStoreNotReplicated
-        expr: max by (job) (treaty_group_replicated) == 0
+        expr: max by (job, namespace) (treaty_group_replicated) == 0
         for: 10m
         labels: {severity: ticket}
         annotations:

@@ -67,6 +67,10 @@ add_test(NAME tidy_package_names
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/package_names.py
                  ${treaty_SOURCE_DIR})
 set_tests_properties(tidy_package_names PROPERTIES LABELS tidy TIMEOUT 600)
+add_test(NAME tidy_alerts
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/alerts.py
+                 ${treaty_SOURCE_DIR})
+set_tests_properties(tidy_alerts PROPERTIES LABELS lint TIMEOUT 600)
 # New files only, so these take seconds; the console's packages have eslint.
 set(languages c go java python)
 if(TREATY_CONSOLE AND NOT TREATY_CONSOLE_DIST)

@@ -44,7 +44,7 @@ def program():
 
 SUFFIX = re.compile(r"_(bucket|sum|count)$")
 # What Prometheus itself adds.
-ADDED = {"instance", "job", "le"}
+ADDED = {"instance", "job", "namespace", "le"}
 
 
 def check_expression(where, text, metrics):

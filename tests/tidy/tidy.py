@@ -49,6 +49,7 @@ ARROW = {
     "tc/core/inspect": ["tc/core/inspect", *CORE],
     "tc/core/operate": CORE,
     **{f"tc/core/{name}": ["base/wire", *CORE] for name in ("queue.c", "database_waits.c", "database_waits.h")},
+    "tc/core/dispatch.c": ["base/wire/orphan.h", *CORE],
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
     # a back end sees the store's top level, which sees no back end
@@ -63,7 +64,7 @@ ARROW = {
     "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "base/net", "base/wire", "base"],
     "tc/console": ["tc/console", "base"],
-    "tc/host": ["tc/host", "base/net", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
+    "tc/host": ["tc/host", "base/net", "tc/door", "tc/store", "tc/auth", *CORE_API, "base/wire/orphan.h", "base"],
     # `treaty store` reads the file of a coordinator that does not run, and
     # asks the core and the book whether its rows fit, or copies it; `treaty bench` is a
     # program with agents, speaks as they do and signs with their keys; `treaty tx show`
@@ -77,6 +78,7 @@ ARROW = {
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "rm-agent/at/resource/capture_state.h", "rm-agent/at/resource/capture_steps.h", "capture",
+               "rm-agent/at/resource/capture_drains.h",
                "tc/door/seata/decompress.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol

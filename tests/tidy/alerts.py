@@ -1,0 +1,175 @@
+#!/usr/bin/env python3
+"""Runs the alert rules through `promtool test rules`.
+
+usage: alerts.py SOURCE_DIR
+
+Each scenario has a sample a minute, and names every alert that fires at any time in it.
+Its series are in promtool's notation. Every rule must fire in some scenario.
+"""
+
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import yaml
+
+RULES = Path(sys.argv[1], "packaging/prometheus/alerts.yml").resolve()
+MINUTES = 75
+RISING = f"0+60x{MINUTES}"
+
+
+def steps(*changes):
+    """A value, and then pairs of a minute and the value from then on. None is a failed scrape."""
+    starts, values = (0, *changes[1::2], MINUTES + 1), changes[::2]
+    return " ".join(
+        "stale" if value is None else str(value)
+        for value, start, end in zip(values, starts, starts[1:], strict=False)
+        for _ in range(start, end)
+    )
+
+
+def target(instance, series, labels='job="treaty"'):
+    result = {}
+    for selector, values in series.items():
+        name, _, own = selector.rstrip("}").partition("{")
+        result[f'{name}{{{labels},instance="{instance}",{own}}}'] = values
+    return result
+
+
+def histogram(name, fast, total):
+    return {f'{name}_bucket{{le="{le}"}}': values for le, values in (("0.01", fast), ("5", total), ("+Inf", total))}
+
+
+# For each alert, the metric that fires it: a gauge with its bad value, a counter or a histogram.
+GAUGES = {
+    "TreatyOnHold": ("treaty_hold", 1),
+    "TreatyTransactionHangs": ('treaty_transactions_hung{status="RollbackFailed"}', 1),
+    "TreatyTransactionStopped": ('treaty_transactions_hung{status="StopCommitOrCommitRetry"}', 1),
+    "TreatyDecisionNotCarriedOut": ("treaty_transaction_oldest_decided_seconds", 400),
+    "TreatyTransactionIsOld": ('treaty_transactions_older{seconds="3600"}', 1),
+    "TreatyResourceUnserved": ("treaty_resources_unserved", 1),
+    "TreatyOrphanedBranches": ("treaty_orphaned_branches", 1),
+    "TreatyAgentsSilent": ("treaty_agents_silent", 1),
+    "TreatyDeadLetters": ("treaty_dead_letters", 1),
+    "TreatyBacklogHigh": ("treaty_backlog_usage_ratio", 0.6),
+    "TreatyLockWaiters": ("treaty_lock_waiters", 200),
+}
+COUNTERS = {
+    "TreatyWebhookFailed": "treaty_webhook_failed_total",
+    "TreatySpansLost": "treaty_spans_lost_total",
+    "TreatyRefuses": 'treaty_replies_total{error="limit reached"}',
+    "TreatyHttpConnectionsAtLimit": "treaty_http_evicted_total",
+    "TreatyAgentsRefused": 'treaty_door_refused_total{door="agents"}',
+}
+HISTOGRAMS = {"TreatyStoreSyncSlow": "treaty_store_sync_seconds", "TreatyLoopStalls": "treaty_loop_turn_seconds"}
+IDLE = {"up": steps(1), "treaty_agents": steps(2)}
+IDLE |= {gauge: steps(0) for gauge, _ in GAUGES.values()} | dict.fromkeys(COUNTERS.values(), steps(7))
+for metric in HISTOGRAMS.values():
+    IDLE |= histogram(metric, steps(5), steps(9))
+
+# A node's treaty_group_leader and treaty_agents.
+LEADS, DESERTED, STANDBY, DOWN = (1, 2), (1, 0), (0, 0), (None, None)
+
+
+def node(instance, *roles, namespace="shop", **gauges):
+    """`roles` are as the arguments of steps()."""
+
+    def series(of_role):
+        return steps(*(item if isinstance(item, int) else of_role(item) for item in roles))
+
+    own = {
+        "up": series(lambda role: int(role != DOWN)),
+        "treaty_group_leader": series(lambda role: role[0]),
+        "treaty_agents": series(lambda role: role[1]),
+    }
+    for name, value in ({"nodes": 3, "replicated": 1, "replica_wait_seconds": 0} | gauges).items():
+        own["treaty_group_" + name] = series(lambda role, value=value: None if role == DOWN else value)
+    return target(instance, own, f'job="treaty",namespace="{namespace}"')
+
+
+def agent(instance, runs, connected=None):
+    database = '{server="db:5432",database="shop"}'
+    series = {
+        "treaty_proxy_database_served" + database: runs,
+        "treaty_proxy_database_reachable" + database: runs,
+        "treaty_proxy_coordinator_connected": connected or runs,
+    }
+    return target(instance, series, 'job="agents"')
+
+
+def alone(changes):
+    return target("solo", IDLE | changes)
+
+
+def incident(cause):
+    return alone({f'treaty_incident_transactions{{cause="{cause}",resource="shop"}}': steps(None, 5, 1)})
+
+
+SCENARIOS = [
+    ("an idle hour", alone({}) | agent("x", steps(1))),
+    ("an idle hour of a cluster", node("a", LEADS) | node("b", STANDBY)),
+    ("services that use only HTTP", alone({"treaty_agents": steps(0)}) | node("a", DESERTED)),
+    ("a leader move", node("a", LEADS, 5, STANDBY) | node("b", STANDBY, 5, DESERTED, 6, LEADS)),
+    (
+        "a rolling upgrade, in which each node is down for three minutes",
+        node("a", LEADS, 10, STANDBY, 12, DOWN, 15, STANDBY)
+        | node("b", STANDBY, 5, DOWN, 8, STANDBY, 11, LEADS)
+        | agent("old", steps(1, 20, None), steps(1, 10, 0, 11, 1, 20, None))
+        | agent("new", steps(None, 21, 1)),
+    ),
+    ("a restart resets the counters", alone(dict.fromkeys(COUNTERS.values(), steps(7, 5, None, 6, 0)))),
+    ("an operator's pause", incident("paused")),
+    ("a long drain", incident("drain"), "TreatyIncident"),
+    ("an agent's failing duty", incident("failing_agents"), "TreatyIncident"),
+    ("a single treatyd loses its agents", alone({"treaty_agents": steps(2, 5, 0)}), "TreatyNoAgents"),
+    ("the leader loses its agents", node("a", LEADS, 5, DESERTED) | node("b", STANDBY), "TreatyNoAgents"),
+    ("no agent follows a move", node("a", LEADS, 5, STANDBY) | node("b", STANDBY, 5, DESERTED), "TreatyNoAgents"),
+    ("a single treatyd stops", alone({"up": steps(1, 5, 0)}) | node("a", LEADS), "TreatyDown"),
+    ("a standby stays down", node("a", LEADS) | node("b", STANDBY, 5, DOWN), "TreatyNodeDown"),
+    ("a cluster stops beside another", node("a", LEADS, 5, DOWN) | node("b", LEADS, namespace="test"), "TreatyDown"),
+    (
+        "no node takes over",
+        node("a", LEADS, 5, STANDBY) | node("b", LEADS, namespace="test"),
+        "TreatyGroupHasNoLeader",
+    ),
+    ("one node is left", node("a", LEADS, nodes=1), "TreatyGroupIsAlone"),
+    ("the replica hangs", node("a", LEADS, replica_wait_seconds=5), "TreatyGroupWaitsForReplica"),
+    ("there is no replica", node("a", LEADS, replicated=0), "TreatyGroupStoreNotReplicated"),
+    ("a clock is wrong", node("a", LEADS, clock_skew_seconds=5), "TreatyGroupClockSkew"),
+    ("a database's only agent stops", agent("x", steps(1, 5, None)), "TreatyDatabaseWithoutAgent"),
+    ("every gauge is bad", alone({gauge: steps(0, 5, bad) for gauge, bad in GAUGES.values()}), *GAUGES),
+    ("every error counter rises", alone(dict.fromkeys(COUNTERS.values(), RISING)), *COUNTERS),
+    *((name, alone(histogram(name, steps(0), RISING)), alert) for alert, name in HISTOGRAMS.items()),
+]
+
+
+def unit_test(name, series, *alerts):
+    return {
+        "name": name,
+        "interval": "1m",
+        "input_series": [{"series": selector, "values": values} for selector, values in series.items()],
+        "promql_expr_test": [
+            {
+                # promtool reports a failure by its expression, so the comment names the scenario.
+                "expr": f'max by (alertname) (max_over_time(ALERTS{{alertstate="firing"}}[2h])) # {name}',
+                "eval_time": f"{16 if len(alerts) == 1 else MINUTES}m",  # enough for a single fault
+                "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts],
+            }
+        ],
+    }
+
+
+def main():
+    rules = {rule["alert"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
+    if untested := rules - {alert for scenario in SCENARIOS for alert in scenario[2:]}:
+        sys.exit(f"no scenario fires {sorted(untested)}")
+    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+        json.dump({"rule_files": [str(RULES)], "tests": [unit_test(*scenario) for scenario in SCENARIOS]}, file)
+        file.flush()
+        sys.exit(subprocess.run(["promtool", "test", "rules", file.name], check=False).returncode)
+
+
+if __name__ == "__main__":
+    main()

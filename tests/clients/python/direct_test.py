@@ -76,7 +76,7 @@ class Db:
     """One hooked connection, which is either in autocommit or used only inside transaction()."""
 
     name: str
-    execute: Callable[[str], Any]  # returns an object with fetchall() and rowcount
+    execute: Callable[..., Any]  # returns an object with fetchall() and rowcount
     many: Callable[[list[str]], Any]  # inserts these items
     server_rows: Callable[[str], Iterator[Any]]
     transaction: Callable[[], AbstractContextManager[Any]]
@@ -84,8 +84,8 @@ class Db:
 
 
 def on_cursors(name: str, cursor: Callable[[], Any], named: Callable[[], Any], begin: Callable[[], Any]) -> Db:
-    def execute(sql: str) -> Any:
-        (own := cursor()).execute(sql)
+    def execute(sql: str, *values: Any) -> Any:
+        (own := cursor()).execute(sql, *values)
         return own
 
     def server_rows(sql: str) -> Iterator[Any]:
@@ -229,6 +229,12 @@ class EveryHook(Case):
         with db.transaction(), treaty.transaction("test"):
             self.assertEqual(len(list(db.server_rows("SELECT generate_series(1, 250)"))), 250)
         self.assertEqual(self.items(), set())
+
+    @on_each_hook("explicit")
+    def test_a_server_side_cursor_can_be_the_first_statement_of_outside_code(self, db: Db) -> None:
+        with treaty.outside(), db.transaction():
+            self.assertEqual(len(list(db.server_rows(self.put("a")))), 1)
+        self.assertEqual(self.items(), {"a"})
 
     @on_each_hook("auto", "explicit")
     def test_after_its_block_a_read_works_and_a_hidden_write_is_refused(self, db: Db) -> None:
@@ -568,7 +574,9 @@ class Unbound(Case):
         def after_migrations(*arguments: Any, **options: Any) -> None:
             connections["direct"].cursor().execute(self.insert())
 
-        self.enterContext(mock.patch.object(treaty._coordinator.Coordinator, "opted_in", True))
+        self.enterContext(
+            mock.patch.object(treaty._coordinator.Coordinator, "opted_in", treaty._coordinator.Compat.V0_6)
+        )
         on_each_hook("auto", urls=(DIRECT, ENV["POSTGRESQL_PROXY_URL"]))(check)(self)
         self.setUp()
         self.addCleanup(connections.close_all)

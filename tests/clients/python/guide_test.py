@@ -13,22 +13,25 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import flask
 import httpx
 import psycopg
 import requests
+import sqlalchemy.orm
 import uvicorn
 from django.core.wsgi import get_wsgi_application
 from django.db import models
-from django.test import RequestFactory
+from django.test import RequestFactory, override_settings
 from django.urls import path
 from fastapi import FastAPI
-from steps import ENV, wsgi_server
+from steps import ENV, engine, wsgi_server
 from support import ROOT, SQL, URL, example, guides, outcome, until
 
 import treaty
 import treaty.asgi
 import treaty.django
 import treaty.requests
+import treaty.sqlalchemy
 import treaty.wsgi
 
 urlpatterns = []
@@ -74,19 +77,22 @@ class Guide(unittest.TestCase):
                 "tests.py",
                 "pools.py",
                 "api.py",
-                "tortoise_config.py",
                 "wallet.py",
                 "routes.py",
+                "django_step.py",
+                "sqlalchemy_step.py",
                 "order.py",
                 "job.py",
                 "repeated.py",
                 "hold.py",
+                "card.py",
                 "saga.py",
                 "send.py",
                 "outcomes.py",
                 "checkout.py",
                 "cart.py",
                 "version.py",
+                "tortoise_config.py",
             ],
         )
 
@@ -174,7 +180,7 @@ class Guide(unittest.TestCase):
 
     def test_outcomes(self):
         checkout = example("outcomes.py", {})["checkout"]
-        result, xid = checkout(lambda: None)
+        result, xid = checkout(treaty.current_xid)
         self.assertEqual((result, outcome(xid)), ("done", "Committed"))
         self.assertEqual(checkout(lambda: treaty.rollback(treaty.current_xid())), ("failed", None))
 
@@ -282,6 +288,69 @@ class Guide(unittest.TestCase):
         self.assertEqual(
             (caught.exception.code, outcome(caught.exception.xid), wallet()), ("NoMoney", "Rollbacked", (70, 0))
         )
+
+    def test_a_provider_keeps_no_money_reserved_after_any_failure(self) -> None:
+        payments: dict[str, str] = {}
+        faults: list[str] = []
+
+        def fail_at(point: str) -> None:
+            if point in faults:
+                faults.remove(point)
+                raise TimeoutError
+
+        def authorize(reference: str, amount: int) -> bool:
+            if "slow" in faults:
+                treaty.rollback(reference.partition("/")[0], wait=0.3)  # the cancel overtakes this try
+            if amount <= 100:
+                payments[reference] = "reserved"
+            fail_at("authorize")
+            return reference in payments
+
+        def release(reference: str) -> None:
+            fail_at("release")
+            if reference in payments:
+                payments[reference] = "released"
+
+        scope, _ = self.serve_wallet(serves=False)
+        provider = mock.Mock(authorize=authorize, release=release, capture=lambda key: payments.update({key: "paid"}))
+        self.serve(example("card.py", scope | {"provider": provider, "app": flask.Flask("card")})["app"])
+        for amount, points, expected in (
+            (30, [], ("Committed", "paid")),
+            (101, [], ("Rollbacked",)),
+            (30, ["block"], ("Rollbacked", "released")),
+            (30, ["authorize", "release"], ("Rollbacked", "released")),
+            (30, ["slow", "authorize"], ("Rollbacked", "released")),
+        ):
+            payments.clear()
+            faults[:] = points
+            with contextlib.suppress(treaty.Error, TimeoutError), treaty.transaction("buy") as tx:
+                treaty.tcc(URL + "/card", {"amount": amount})
+                fail_at("block")
+            self.assertEqual((outcome(tx.xid), *payments.values()), expected, points)
+
+    def test_a_step_with_each_orm_takes_refuses_and_compensates(self) -> None:
+        for db, driver, alias in ("postgresql", "psycopg", "default"), ("mysql", "pymysql", "mysql"):
+            hooked = treaty.sqlalchemy.install(engine(db.upper() + "_PROXY_URL", driver))
+            self.addCleanup(hooked.dispose)
+            mapped, registry = type("Stock", (), {}), sqlalchemy.orm.registry()
+            registry.map_imperatively(mapped, sqlalchemy.Table("stock", registry.metadata, autoload_with=hooked))
+            (barrier := treaty.django.Barrier(alias)).create_table()
+            SQL[db]("INSERT INTO stock VALUES ('pear', 1)")
+            self.addCleanup(SQL[db], "DELETE FROM stock WHERE id = 'pear'")
+            with (
+                mock.patch("treaty.django.Barrier", return_value=barrier),
+                override_settings(DATABASE_ROUTERS=[mock.Mock(**{"db_for_write.return_value": alias})]),
+            ):
+                for name, model in ("django_step.py", Stock), ("sqlalchemy_step.py", mapped):
+                    take = example(name, {"treaty": treaty, "Stock": model, "engine": hooked})["take"]
+                    for branch, op, *expected in (
+                        (1, "action", 200, "0"),
+                        (2, "action", 409, "0"),
+                        (1, "compensate", 200, "1"),
+                    ):
+                        query = f"trans_type=saga&gid={name}&branch_id={branch}&op={op}"
+                        status = take.handle("POST", query, b'{"item": "pear"}').status
+                        self.assertEqual([status, *SQL[db]("SELECT n FROM stock WHERE id = 'pear'")[0]], expected)
 
     def test_a_saga_pays_twice_or_refunds_the_deposit(self):
         scope, wallet = self.serve_wallet()

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import json
 from contextlib import suppress
 from functools import partial
 
@@ -13,6 +14,7 @@ import sqlalchemy
 import steps
 import uvicorn
 from fastapi import FastAPI
+from fastapi.responses import JSONResponse, StreamingResponse
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
 from steps import ENV, LONG, PEERS, connect_args, effect_sql, seconds
@@ -69,6 +71,10 @@ class Service(steps.Service):
     async def handle(self, db, call):
         await execute(db, effect_sql(call.xid, call.op, call.data["note"]))
         await self.work(db, call.data.get("work", ()))
+        if statement := call.data.get("sql", {}).get(call.op):
+            await execute(db, statement)
+        if "steps" in call.data:
+            return await self.run({"steps": call.data["steps"]})
         if "task" in call.data:
             self.tasks.append(asyncio.create_task(self.work(db, call.data["task"])))
             for _ in range(call.data["head_start"]):
@@ -81,6 +87,8 @@ class Service(steps.Service):
         try:
             await self.steps(steps.client_of(request, treaty.AsyncClient, treaty.aio), request["steps"], results)
         except Exception as error:
+            if request.get("throws"):
+                raise
             return {"results": results, "error": steps.describe(error)}
         finally:
             while self.tasks:
@@ -90,6 +98,9 @@ class Service(steps.Service):
     async def steps(self, client, todo, results):
         for step in todo:
             match step["do"]:
+                case "outside":
+                    with treaty.outside():
+                        await self.steps(client, step["steps"], results)
                 case "bind":
                     with treaty.bind(None):
                         await self.steps(client, step["steps"], results)
@@ -122,8 +133,8 @@ class Service(steps.Service):
                 case "sleep":
                     await asyncio.sleep(seconds(step, "wait_ms"))
                 case "call":
-                    response = await self.callers["httpx"].post(step["url"], json=step["body"])
-                    results.append(response.json())
+                    response = await self.callers["httpx"].request(**steps.request_of(step))
+                    results.append(steps.result_of(step, response))
                 case "sql":
                     await self.hooks[step["hook"]][1](step["statements"], step["local"])
                 case "tcc":
@@ -173,7 +184,7 @@ def application(service):
         treaty.asgi.Middleware,
         join=["/shop/pay"],
         once=fastapi_shop.once,
-        may_join=["/run", "/shop/reserve"],
+        may_join=["/run", "/stream/run", "/shop/reserve"],
         require=["/required"],
     )
     app.include_router(fastapi_shop.router)
@@ -183,15 +194,29 @@ def application(service):
 
     @app.get("/info")
     def info():
-        return service.info | {"shop": "postgresql", "shares_connections": True, "cancels": True}
+        return service.info | {
+            "shop": "postgresql",
+            "shares_connections": True,
+            "cancels": True,
+            "hooked_barriers": True,
+        }
 
     @app.post("/required")
     def required():
         return {"xid": treaty.current_xid()}
 
     @app.post("/run")
+    @app.post("/public/run")
     async def run(request: dict):
-        return await service.run(request)
+        return JSONResponse(await service.run(request), request.get("status", 200))
+
+    @app.post("/stream/run")
+    async def stream(request: dict):
+        async def chunks():
+            yield " "
+            yield json.dumps(await service.run(request))
+
+        return StreamingResponse(chunks(), media_type="application/json")
 
     return app
 
@@ -246,6 +271,12 @@ async def main():
         )
         for barrier in service.barriers.values():
             await barrier.create_table()
+        for db, barrier in {
+            "postgresql": treaty.psycopg.AsyncBarrier(proxied),
+            "mysql": treaty.sqlalchemy.AsyncBarrier(treaty.sqlalchemy.install(engine("MYSQL_PROXY_URL", "aiomysql"))),
+        }.items():
+            participant = service.endpoints[f"participant/{db}-hooked"] = treaty.Participant(barrier)
+            participant.on(*steps.OPS)(service.handle)
         await uvicorn.Server(
             uvicorn.Config(
                 application(service), host="127.0.0.1", port=int(ENV["PORT"]), lifespan="off", log_level="warning"

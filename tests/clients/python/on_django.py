@@ -12,7 +12,7 @@ import pymysql
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.db import connections, transaction
-from django.http import JsonResponse
+from django.http import HttpRequest, JsonResponse, StreamingHttpResponse
 from django.urls import include, path
 from steps import ENV, PEERS, Service, database, sqlalchemy_hook, wsgi_server
 
@@ -98,9 +98,22 @@ service = Service(
     execute,
 )
 service.callers["requests"].trust_env = False
+
+
+def run(request: HttpRequest) -> JsonResponse:
+    body = json.loads(request.body)
+    return JsonResponse(service.run(body), status=body.get("status", 200))
+
+
+def stream(request: HttpRequest) -> StreamingHttpResponse:
+    return StreamingHttpResponse(service.stream(json.loads(request.body)), content_type="application/json")
+
+
 urlpatterns = [
     path("info", lambda request: JsonResponse(service.info | {"shop": "mysql"})),
-    path("run", treaty.django.may_join(lambda request: JsonResponse(service.run(json.loads(request.body))))),
+    path("run", treaty.django.may_join(run)),
+    path("public/run", run),
+    path("stream/run", treaty.django.may_join(stream)),
     path("shop/", include("django_shop")),
     path("required", treaty.django.require_xid(lambda request: JsonResponse({"xid": treaty.current_xid()}))),
     *(path(name, treaty.django.view(endpoint)) for name, endpoint in service.endpoints.items()),

@@ -3,6 +3,7 @@
 import json
 import sqlite3
 from functools import partial
+from http import HTTPStatus
 
 import httpx
 from psycopg_pool import ConnectionPool
@@ -70,18 +71,28 @@ def app(environ, start_response):
     if path in service.endpoints:
         yield from treaty.wsgi.App(service.endpoints[path])(environ, start_response)
         return
-    body = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
-    answer = (
-        service.run(json.loads(body))
-        if path == "run"
-        else service.info
-        if path == "info"
-        else {"xid": treaty.current_xid()}
-    )
-    start_response("200 OK", [("Content-Type", "application/json")])
-    yield json.dumps(answer).encode()
+    request = json.loads(environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0)) or "{}")
+    headers, status = [("Content-Type", "application/json")], 200
+    if path == "stream/run":
+        start_response("200 OK", headers)
+        yield from service.stream(request)
+        return
+    if path in ("run", "public/run"):
+        answer, status = service.run(request), request.get("status", 200)
+    elif path in ("info", "required"):
+        answer = service.info if path == "info" else {"xid": treaty.current_xid()}
+    else:
+        treaty.withhold_receipt()
+        answer, status = {}, 404
+    body = json.dumps(answer).encode()
+    start_response(f"{status} {HTTPStatus(status).phrase}", [*headers, ("Content-Length", str(len(body)))])
+    yield body
 
 
 for barrier in service.barriers.values():
     barrier.create_table()
-wsgi_server(treaty.wsgi.Middleware(app, require=["/required"])).serve_forever()
+wsgi_server(
+    treaty.wsgi.Middleware(
+        app, may_join=["/run", "/stream/", "/participant/", "/saga/", "/check/"], require=["/required"]
+    )
+).serve_forever()

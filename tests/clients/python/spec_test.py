@@ -25,6 +25,9 @@ class Specification(unittest.TestCase):
             first, _, rest = line.partition(" ")
             if first == "python:":
                 cases[-1] = rest
+            elif first == "scans:":
+                expected, _, quoted = rest.partition(" | ")
+                self.assertEqual(classify(json.loads(quoted)).scans.name.lower(), expected, quoted)
             elif first not in ("", "#") and not first.endswith(":"):
                 cases.append(line)
         self.assertTrue(cases)
@@ -34,7 +37,7 @@ class Specification(unittest.TestCase):
             words = {
                 name if value is True else f"{name}={value.name.lower()}"
                 for name, value in text._asdict().items()
-                if value and name != "kind" and text.kind is not Kind.ESCAPE
+                if value and name not in ("kind", "scans") and text.kind is not Kind.ESCAPE
             }
             with self.subTest(line):  # Python learns of a chained transaction from the driver
                 self.assertEqual({text.kind.name.lower(), *words}, set(expected.split()) - {"backslashes", "chains"})

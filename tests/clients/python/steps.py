@@ -1,12 +1,15 @@
 """What the test services share, and the steps for the synchronous ones."""
 
 import contextvars
+import json
 import os
+import re
 import socketserver
 import threading
 import time
 import urllib.request
 import uuid
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -69,11 +72,23 @@ def seconds(step, name, default=None):
 
 
 def effect_sql(xid, op, note):
+    xid = re.sub(r"['\\%]", "_", xid)  # the drivers differ in their placeholders and escapes
     return f"INSERT INTO effects VALUES ('{xid}', '{op}', '{note}', '{treaty.current_xid() or ''}')"
 
 
 def post(url):
     OPENER.open(url, b"{}").close()
+
+
+def request_of(step: dict[str, Any]) -> dict[str, Any]:
+    method = step.get("method", "POST")
+    return {"method": method, "url": step["url"], "json": None if method == "GET" else step["body"], "timeout": 60}
+
+
+def result_of(step: dict[str, Any], response: Any) -> Any:
+    if step.get("checks") and response.status_code >= 400:
+        response.raise_for_status()
+    return response.json()
 
 
 def finish_call(call):
@@ -97,6 +112,7 @@ class Service:
             "variants": [name for name in barriers if "-" in name],
             "callers": list(callers),
             "unbound": True,
+            "receipts": True,
         }
         self.tasks = []
         self.endpoints = {}
@@ -115,6 +131,10 @@ class Service:
     def handle(self, db, call):
         self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
         self.work(db, call.data.get("work", ()))
+        if statement := call.data.get("sql", {}).get(call.op):
+            self.execute(db, statement)
+        if "steps" in call.data:
+            return self.run({"steps": call.data["steps"]})
         return finish_call(call)
 
     def run(self, request):
@@ -122,17 +142,26 @@ class Service:
         try:
             self.steps(client_of(request, treaty.Client, treaty), request["steps"], results)
         except Exception as error:
+            if request.get("throws"):
+                raise
             return {"results": results, "error": describe(error)}
         finally:
             while self.tasks:
                 self.tasks.pop().join()
         return {"results": results, "error": None}
 
+    def stream(self, request: dict[str, Any]) -> Iterator[bytes]:
+        yield b" "
+        yield json.dumps(self.run(request)).encode()
+
     def steps(self, client, steps, results):
         for step in steps:
             match step["do"]:
                 case "xid":
                     results.append(treaty.current_xid())
+                case "outside":
+                    with treaty.outside():
+                        self.steps(client, step["steps"], results)
                 case "bind":
                     with treaty.bind(None):
                         self.steps(client, step["steps"], results)
@@ -171,7 +200,7 @@ class Service:
                     time.sleep(seconds(step, "wait_ms"))
                 case "call":
                     caller = self.callers[step.get("caller", self.info["callers"][0])]
-                    results.append(caller.post(step["url"], json=step["body"], timeout=60).json())
+                    results.append(result_of(step, caller.request(**request_of(step))))
                 case "sql":
                     self.hooks[step["hook"]][1](step["statements"], step["local"])
                 case "tcc":

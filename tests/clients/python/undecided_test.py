@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import celery
@@ -185,6 +186,50 @@ class Undecided(unittest.TestCase):
                 send(paid.rpartition(":")[0] + ":999999999999", "forgotten").get(LIMIT_S, interval=0.01)
         self.assertEqual((outcome(paid), outcome(declined)), ("Committed", "Rollbacked"))
         self.assertEqual((ran[3:], started), (["paid", "next", "forgotten"], ran[1:]))
+
+    def test_a_waiting_task_survives_deduplication_its_serializer_and_a_failed_requeue(self) -> None:
+        app, xid, ran, sent = celery_app(), treaty.begin("paid"), [], set()
+        app.conf.accept_content = ["json", "pickle"]
+
+        class Unique(celery.Task):
+            def apply_async(self, args: Any, *rest: Any, **options: Any) -> Any:
+                if args[0] not in sent:
+                    sent.add(args[0])
+                    return super().apply_async(args, *rest, **options)
+
+        def note(value: object) -> None:
+            ran.append(value)
+
+        task = app.task(note, name="unique", base=Unique, shared=False)
+        with worker(app):
+            with self.assertNoLogs("treaty", "WARNING"):
+                self.send_on_commit(xid, partial(task.delay, "unique"))
+                self.send_on_commit(xid, partial(task.apply_async, [(1, 2)], serializer="pickle"))
+                task.delay("after their requeue").get(LIMIT_S, interval=0.01)
+            with self.assertLogs("treaty") as logs, mock.patch.object(app, "send_task", side_effect=OSError):
+                until("a requeue fails", lambda: logs.output)
+            self.assertEqual(len(ran), 1)
+            treaty.commit(xid)
+            until("both have run", lambda: len(ran) == 3)
+        self.assertCountEqual(ran[1:], ["unique", (1, 2)])
+
+    def test_an_eager_task_is_a_callback_like_any_other(self) -> None:
+        app, ran = celery_app(), []
+        app.conf.task_always_eager = True
+
+        @app.task(base=DjangoTask, name="shop.mail", shared=False)
+        def mail() -> None:
+            ran.append("mail")
+
+        with treaty.bind("orders:1:5"):
+            with mock.patch.object(Coordinator.default, "compat", Compat.V0_7):
+                self.assertRaisesRegex(treaty.Error, "shop.mail.*task_always_eager", mail.delay_on_commit)
+                self.assertRaisesRegex(treaty.Error, "shop.mail", transaction.on_commit, mail.si().delay)
+                self.assertEqual(ran, [])
+                with override_settings(TREATY_EARLY_ON_COMMIT=["shop.*"]):
+                    mail.delay_on_commit()
+            self.assertWarns(RuntimeWarning, mail.delay_on_commit)
+        self.assertEqual(ran, ["mail"] * 2)
 
     def test_a_views_delay_on_commit_reaches_the_broker_before_the_decision(self):
         app, xid = celery_app(), treaty.begin("paid")

@@ -8,6 +8,7 @@ import sys as _sys
 from typing import Unpack
 
 from ._barrier import AsyncBarrier, Barrier, DBAPIBarrier
+from ._calls.execution import withhold_receipt
 from ._client import AsyncClient, Client, Delivery, Message, Saga, Transaction
 from ._context import after_commit, after_rollback, bind, current_xid, outside, xid_headers
 from ._coordinator import Coordinator, Settings
@@ -80,6 +81,7 @@ __all__ = [
     "status",
     "tcc",
     "transaction",
+    "withhold_receipt",
     "xid_headers",
 ]
 

@@ -19,11 +19,12 @@ from contextlib import (
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum, auto
+from functools import cache
 from time import monotonic
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Generic, Literal, NamedTuple, TypeVar, cast
 
-from ._context import outside
-from ._errors import Error, Unknown, is_conflict, is_in_failed_transaction
+from ._context import BarrierWork, current_binding, outside
+from ._errors import Diagnosis, Error, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
 
 log = logging.getLogger("treaty")
@@ -57,10 +58,6 @@ _DIALECTS = {
     "mysql": ("bigint PRIMARY KEY AUTO_INCREMENT", "datetime DEFAULT NULL", "UTC_TIMESTAMP()"),
     "sqlite": ("integer PRIMARY KEY AUTOINCREMENT", "datetime DEFAULT CURRENT_TIMESTAMP", "datetime('now')"),
 }
-
-
-class Diagnosis(Error):
-    """A fault that the package has found. Its text has none of the user's data, so operators may see it."""
 
 
 def is_diagnosis(error: Exception) -> bool:
@@ -127,6 +124,7 @@ class Attempt:
     """One attempt at an operation."""
 
     row: Row
+    work: BarrierWork
     # The id of its barrier row, until the work has succeeded. A concurrent duplicate's row has another id.
     row_id: int = 0
     # Stores the result of work that has returned, but whose transaction was no longer usable.
@@ -136,6 +134,40 @@ class Attempt:
 def _own_rows(row: Row) -> list[Row]:
     """A confirm also takes the cancel's row, so that only one of the two can run."""
     return [row._replace(op="cancel"), row] if row.op == "confirm" else [row]
+
+
+def _claim_sql(table: str) -> str:
+    """PostgreSQL's condition that takes the lock of a work key, unless another transaction has it."""
+    seed = f"CAST(CAST(to_regclass('{table}') AS oid) AS bigint)"
+    return f"pg_try_advisory_xact_lock(hashtextextended(?, {seed})) IS NOT FALSE"
+
+
+@cache
+def _merged_sql(table: str, op: str, require_try: bool) -> str:
+    """PostgreSQL's claim and the rows of _insert_rows() as one statement; clients/README.md says why it has one INSERT.
+
+    It returns the own row's id, the op of a row that was taken, busy, empty or untried. `op` is no user's text.
+    """
+    ops, condition, cases = [op], "", ""
+    if op == "confirm":
+        ops = ["cancel", op] + ["try"] * require_try
+        condition = (
+            f" WHERE NOT EXISTS (SELECT FROM {table} WHERE ({_KEY}) = (claimed.gid, claimed.branch_id, 'cancel', '01'))"
+        )
+        cases = " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'"
+        cases += " WHEN (SELECT count(*) FROM added) = 3 THEN 'untried'"
+    elif op in _UNDOES:
+        ops, cases = [_UNDOES[op], op], " WHEN (SELECT count(*) FROM added) = 2 THEN 'empty'"
+    rows = ", ".join(f"('{each}')" for each in ops)
+    return (
+        "WITH claimed (trans_type, gid, branch_id) AS"
+        f" (SELECT CAST(? AS text), CAST(? AS text), CAST(? AS text) WHERE {_claim_sql(table)}),"
+        f" added AS (INSERT INTO {table} (trans_type, {_KEY}, reason, create_time, update_time)"
+        f" SELECT trans_type, gid, branch_id, op, '01', '{op}', now(), now() FROM claimed, (VALUES {rows}) v (op)"
+        f"{condition} ON CONFLICT ({_KEY}) DO NOTHING RETURNING id, op)"
+        f" SELECT CASE WHEN NOT EXISTS (TABLE claimed) THEN 'busy'{cases}"
+        f" ELSE COALESCE((SELECT CAST(id AS text) FROM added WHERE op = '{op}'), '{op}') END"
+    )
 
 
 def _partial_error(row: Row) -> Unknown:
@@ -381,10 +413,14 @@ class BaseBarrier(ABC, Generic[DB]):
     @asynccontextmanager
     async def _attempt(self, row: Row) -> AsyncIterator[tuple[DB, Attempt]]:
         """A local transaction for the user's work. Raises Unknown if the work fails but its row is committed."""
-        attempt = Attempt(row)
+        attempt, binding = Attempt(row, BarrierWork(row.gid)), current_binding()
         try:
             async with self._begin() as db:
-                yield db, attempt
+                binding.barrier = attempt.work
+                try:
+                    yield db, attempt
+                finally:
+                    binding.barrier = None  # an on_commit() callback is in no transaction
         except Exception as error:
             await self._store_late(attempt)
             if attempt.row_id and await self._mark_if_partial(attempt):
@@ -392,7 +428,10 @@ class BaseBarrier(ABC, Generic[DB]):
             raise
 
     async def _has_id(self, db: DB, row: Row, row_id: int) -> bool:
-        return bool(await self._text(db, f"SELECT op FROM {self.table} {_BY_KEY} AND id = {row_id}", row[1:]))
+        # A constant text stays compiled and prepared. The values are strings, which asyncpg does not convert.
+        number = "CAST(? AS UNSIGNED)" if self.dialect == "mysql" else "CAST(CAST(? AS text) AS bigint)"
+        sql = f"SELECT op FROM {self.table} {_BY_KEY} AND id = {number}"
+        return bool(await self._text(db, sql, (*row[1:], str(row_id))))
 
     async def _store_late(self, attempt: Attempt) -> None:
         """If the work has committed through its driver, the retry is a duplicate and needs the result."""
@@ -437,10 +476,7 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _claiming(self, db: DB, row: Row) -> AsyncIterator[None]:
         """Its body inserts barrier rows. Raises InProgress instead of waiting for another process's row."""
         if self.dialect == "postgresql" and not await self._text(
-            db,
-            "SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
-            f" CAST(CAST(to_regclass('{self.table}') AS oid) AS bigint))) IS NOT FALSE",
-            [work_key(row)],
+            db, "SELECT 1 WHERE " + _claim_sql(self.table), [work_key(row)]
         ):
             raise InProgress
         if self.dialect != "mysql":
@@ -457,7 +493,32 @@ class BaseBarrier(ABC, Generic[DB]):
             raise
         await self._query(db, _RESTORE_LOCK_WAIT, ())
 
+    async def _claim_and_enter(self, db: DB, attempt: Attempt, require_try: bool = False) -> Verdict:
+        """_enter() inside _claiming(). On PostgreSQL, one statement does both."""
+        row = attempt.row
+        # An application's own execute() may return rows only for a text that starts with SELECT.
+        if self.dialect != "postgresql" or not cast(Any, type(self)).execute.__module__.startswith("treaty."):
+            async with self._claiming(db, row):
+                return await self._enter(db, attempt, require_try)
+        sql = _merged_sql(self.table, row.op, require_try)
+        found = await self._text(db, sql, (*row[:3], work_key(row))) or ""
+        attempt.work.has_started = True
+        if found == "busy":
+            raise InProgress
+        if found.isdecimal():
+            attempt.row_id = int(found)
+            return Verdict.RUN
+        if found in ("empty", "untried"):
+            return Verdict.EMPTY if found == "empty" else Verdict.UNTRIED
+        # In a new statement, whose snapshot has a row that the insert has waited for.
+        return Verdict.DUPLICATE if await self._reason(db, row._replace(op=found)) == row.op else Verdict.SUSPENDED
+
     async def _enter(self, db: DB, attempt: Attempt, require_try: bool = False) -> Verdict:
+        verdict = await self._insert_rows(db, attempt, require_try)
+        attempt.work.has_started = True
+        return verdict
+
+    async def _insert_rows(self, db: DB, attempt: Attempt, require_try: bool) -> Verdict:
         row = attempt.row
         origin = _UNDOES.get(row.op)
         # On MySQL the own row bounds the gap that _fence() locks, which avoids deadlocks.

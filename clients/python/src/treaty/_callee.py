@@ -4,8 +4,10 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from ._calls.execution import issue_receipt
+from ._calls.wire import RECEIPT_HEADER
 from ._context import CONFLICT_HEADER, MISSING, ROW_HEADER, Binding, inherited_xid, request_binding
-from ._errors import InvalidXid
+from ._errors import InvalidXid, is_conflict
 from ._participant import error_response
 
 log = logging.getLogger("treaty")
@@ -28,8 +30,13 @@ def error_answer(status: int, error: str, message: str) -> Answer:
 
 
 def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """The headers of a response, which tell of the request's lock conflict if it is an error."""
-    if status < 400 or not binding.conflicted or not binding.xid:
+    """The headers of a response, with the request's receipt or its lock conflict."""
+    if binding.execution:
+        headers = [header for header in headers if header[0].lower() != RECEIPT_HEADER.lower()]
+        if receipt := issue_receipt(binding, status):
+            return [*headers, (RECEIPT_HEADER.lower(), receipt)]
+    reports_conflict = binding.has_open_conflict if binding.execution else status >= 400 and binding.conflicted
+    if not reports_conflict or not binding.xid:
         return headers
     marks = {CONFLICT_HEADER.lower(): binding.xid}
     if binding.conflict_row:
@@ -47,6 +54,18 @@ def refuse_success(binding: Binding, why: str) -> Answer:
     message = f"the request{f' of {binding.xid}' if binding.xid else ''} failed, because {why}"
     log.error("%s", message)
     return marked_answer(binding, error_answer(500, "Unfinished", message))
+
+
+def conflict_answer(binding: Binding, error: Exception) -> Answer:
+    """The response to an exception after a lock conflict, which the server's own 500 would not report."""
+    log.log(
+        logging.INFO if is_conflict(error) else logging.WARNING,
+        "a request of %s met a lock conflict, and ended with %r; its caller retries",
+        binding.xid,
+        error,
+    )
+    message = f"{binding.xid} met a lock conflict; roll back and try again"
+    return marked_answer(binding, error_answer(500, "Conflict", message))
 
 
 def declared_length(headers: Sequence[tuple[str, str]]) -> float:

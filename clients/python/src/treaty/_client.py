@@ -23,6 +23,8 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unp
 from urllib.parse import quote, urlencode
 
 from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
+from ._calls.execution import open_key
+from ._calls.wire import PARTICIPANT, RECEIPT_HEADER, without_secrets
 from ._context import (
     Binding,
     Block,
@@ -34,9 +36,10 @@ from ._context import (
     outside,
     xid_headers,
 )
-from ._coordinator import Compat, Coordinator, Settings
+from ._coordinator import Coordinator, Settings
 from ._dependency import in_dependency
 from ._errors import (
+    Conflict,
     Error,
     Refused,
     Rejected,
@@ -46,6 +49,7 @@ from ._errors import (
     is_conflict,
     rollback_hung,
 )
+from ._escape import check_beside_barrier, check_independent_call, check_unjoined
 from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run
 from ._queue import Queue, QueueFailed, QueueTimeout
 
@@ -56,6 +60,15 @@ T = TypeVar("T")
 ROLLBACK_WAIT = 3.0
 IN_FLIGHT_WAIT = 2.0
 UNDO_POLL = 0.25
+COMMIT_STATUSES = (
+    "Committing",
+    "AsyncCommitting",
+    "CommitRetrying",
+    "CommitRetryTimeout",
+    "StopCommitOrCommitRetry",
+    "CommitFailed",
+    "Committed",
+)
 _UNDONE = ("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY")  # a branch that has left no write
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
 _participants = Connections(ssl.create_default_context)
@@ -237,6 +250,11 @@ class AsyncClient:
         self, name: str, *, timeout: float | None = None, ordered: bool = False, business_key: str | None = None
     ) -> str:
         """Begins a transaction and returns its xid, without binding it."""
+        check_beside_barrier(current_binding(), "a global transaction")
+        check_unjoined(current_binding(), "a global transaction")
+        return await self._begin(name, timeout, ordered, business_key)
+
+    async def _begin(self, name: str, timeout: float | None, ordered: bool, business_key: str | None) -> str:
         answer = await self._create(
             f"begin of {name!r}",
             "transactions",
@@ -256,9 +274,27 @@ class AsyncClient:
         except Unavailable as error:  # an earlier call may have committed it
             raise Unknown(f"{error}; repeat the commit to learn the outcome", xid=xid) from error
 
+    async def _present_receipts(self, xid: str, body: Mapping[str, Any]) -> None:
+        """Sends the commit. A treatyd before 0.7.0 rejects its receipts, and needs each key closed."""
+        keys = block.keys if (block := blocks.get(xid)) else []
+        try:
+            await self._post("transactions", xid, "commit", {**body, "receipts": keys or None})
+        except Error as rejection:
+            if not keys or rejection.status != 400:
+                raise
+            with suppress(Error):  # a key that stays open makes the commit roll back
+                for key in keys:
+                    await self._post("transactions", xid, "work", {"key": key, "status": "committed"}, harmless=True)
+            try:
+                await self._post("transactions", xid, "commit", body)
+            except (Unavailable, Rejected) as error:
+                if isinstance(rejection, Unknown):  # a newer node may have applied the first request
+                    raise rejection from error
+                raise
+
     async def _commit(self, xid: str, wait: float) -> None:
         try:
-            await self._post("transactions", xid, "commit", {"wait_ms": _ms(wait)})
+            await self._present_receipts(xid, {"wait_ms": _ms(wait)})
         except Rejected as error:
             if error.code in ("transaction_not_found", "other_life"):
                 raise Unknown(
@@ -313,7 +349,10 @@ class AsyncClient:
                 async with self._join(outer, outer.xid):
                     yield Transaction(outer.xid, outer)
             return
-        xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
+        if new and not outer.barrier:
+            xid = await self._begin(name, timeout, ordered, business_key)
+        else:
+            xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
         outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
         binding = blocks[xid] = Binding(xid, outcome=outcome, pid=os.getpid(), coordinator=self._coordinator)
         if in_dependency():
@@ -372,6 +411,8 @@ class AsyncClient:
                 await self._io.sleep(0.005)
         finally:
             binding.ended = True
+        if not binding.failed:  # else a try has already rolled it back
+            binding.check_callee_conflict()
         if why := why or binding.unfinished() or ("a part of it failed" if binding.failed else ""):
             raise RolledBack(f"{binding.xid} is rolled back, because {why}", xid=binding.xid)
 
@@ -392,7 +433,7 @@ class AsyncClient:
         if attempts < 1:
             raise ValueError("attempts must be at least 1")
         joins = current_binding().xid and not options.get("new")
-        queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat >= Compat.V0_6)
+        queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat.queues_for_rows)
         failures = 0
         conflict: Exception | None = None
         while True:
@@ -411,7 +452,8 @@ class AsyncClient:
                 pass
             except Exception as error:
                 failures, conflict = failures + 1, error
-                conflicted = is_conflict(error) or block.conflicted and block.failed and block.compat >= Compat.V0_5
+                callee_conflict = block.conflicted and block.failed
+                conflicted = is_conflict(error) or (callee_conflict and block.compat.retries_callee_conflicts)
                 if (
                     joins
                     or failures >= attempts
@@ -448,7 +490,7 @@ class AsyncClient:
             if found.get("hung"):
                 return "is hung"
             if (
-                "Commit" in found["status"]
+                found["status"] in COMMIT_STATUSES
                 or found.get("ended") == "deleted"
                 or any(branch["given_up"] for branch in branches)
             ):
@@ -460,6 +502,7 @@ class AsyncClient:
             await self._io.sleep(UNDO_POLL)
 
     async def _register(self, binding: Binding, xid: str, branch: Mapping[str, Any]) -> str:
+        await open_key(binding, self._io)
         try:
             return str((await self._post("transactions", xid, "branches", branch, _new_key()))["branch"])
         except BaseException as error:
@@ -480,6 +523,7 @@ class AsyncClient:
         """Registers a TCC branch at a Participant's URL, calls try, and returns its JSON.
 
         If try fails, the transaction is rolled back, and this raises Refused or Unknown.
+        With compat 0.7 it raises Conflict if try met a lock conflict, and retry() repeats the block.
         """
         binding, xid = _require_transaction("tcc")
         with binding.in_flight("a try"):
@@ -509,7 +553,7 @@ class AsyncClient:
         timeout: float,
     ) -> Any:
         query = urlencode({"gid": xid, "trans_type": "tcc", "branch_id": branch, "op": "try"})
-        subject = f"try of {xid} at {url.partition('?')[0]}"
+        subject = f"try of {xid} at {without_secrets(url)}"
         try:
             try:
                 reply = await self._io.call(
@@ -524,13 +568,33 @@ class AsyncClient:
             except NoReply as error:
                 raise Unknown(f"{subject} got no response: {error}", xid=xid) from error
             answer = reply.json()
+            said = answer if isinstance(answer, dict) else {}
             if reply.status == 409:
-                said = answer if isinstance(answer, dict) else {}
                 raise Refused(
                     said.get("message") or subject + " was refused", xid=xid, code=said.get("error"), status=409
                 )
+            if reply.status >= 400 and said.get("conflict") is True:
+                why = f"{subject} returned {reply.status} after a lock conflict"
+                if not self._coordinator.compat.retries_try_conflicts:
+                    raise Unknown(
+                        f"{why}; with TREATY_COMPAT=0.7, retry repeats the block", xid=xid, status=reply.status
+                    )
+                binding.conflicted = binding.callee_conflicted = True
+                raise Conflict(f"{why}; run the transaction again", xid=xid, code="lock_conflict", status=reply.status)
             if not 200 <= reply.status < 300:
                 raise Unknown(f"{subject} returned {reply.status}", xid=xid, status=reply.status)
+            if (
+                self._coordinator.compat.asks_for_receipts
+                and reply.headers.get(RECEIPT_HEADER) != PARTICIPANT
+                and url not in self._coordinator.no_receipts
+            ):
+                raise Unknown(
+                    f"try of {xid}, POST {without_secrets(url)}, answered {reply.status} without a receipt: a gateway,"
+                    " a login check or an exception handler may have answered in the participant's place."
+                    " If that participant gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS",
+                    xid=xid,
+                    status=reply.status,
+                )
             return answer
         except BaseException as error:
             await self._fail(binding, xid, error)
@@ -549,6 +613,7 @@ class AsyncClient:
         wait: float = 0,
     ) -> Saga:
         """Starts a deployed machine by its name, or a definition."""
+        check_independent_call("start_saga()", self._coordinator.compat)
         answer = await self._create(
             "the start of a saga",
             "sagas",
@@ -606,6 +671,7 @@ class AsyncClient:
     ) -> None:
         if (xid is None) == (business_key is None):
             raise TypeError("identify the saga by either xid or business_key")
+        check_independent_call(verb + "_step()", self._coordinator.compat)
         if xid is not None:
             await self._post("sagas", xid, verb, body)
         else:
@@ -621,6 +687,7 @@ class AsyncClient:
 
         `remaining` drops the deliveries that are not due, even if others were made.
         """
+        check_independent_call("cancel_message()", self._coordinator.compat)
         await self._post("messages", xid, "cancel", {"why": why, "remaining": remaining or None})
 
     async def publish(
@@ -633,6 +700,7 @@ class AsyncClient:
         business_key: str | None = None,
     ) -> str:
         """Sends a message that is tied to no transaction, and returns its xid."""
+        check_independent_call("publish()", self._coordinator.compat)
         answer = await self._create(
             f"publishing {name!r}",
             "messages",
@@ -674,6 +742,7 @@ class AsyncClient:
         """
         if isinstance(barrier, AsyncBarrier) == isinstance(self._io, BlockingIO):
             raise TypeError("Client needs a Barrier, and AsyncClient an AsyncBarrier")
+        check_independent_call("message()", self._coordinator.compat)
         deliveries = list(deliveries)
         xid = (
             await self._create(

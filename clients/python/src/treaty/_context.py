@@ -4,18 +4,17 @@ import inspect
 import logging
 import os
 import re
-from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import cache, wraps
 from typing import Any, Generic, TypeVar, cast, overload
-from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
 from ._coordinator import Compat, Coordinator, process_compat
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Error, InvalidXid, conflict_row, is_conflict, is_refusal, row_token
+from ._errors import Conflict, Error, InvalidXid, conflict_row, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -40,6 +39,7 @@ _NEEDS_MIDDLEWARE = (
     "a block that spans the yield of a FastAPI dependency or stream needs"
     " treaty.asgi.Middleware; add that to the application"
 )
+_CALLEE_CONFLICT = "a called service met a lock conflict; run the transaction again"
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
 
 
@@ -83,6 +83,34 @@ class Outcome:
 
 
 @dataclass(eq=False)
+class Execution:
+    """One run of a handler whose caller has asked for a receipt. _calls/execution.py has its protocol."""
+
+    token: str
+    key: str
+    resource: str  # the service and the route
+    is_open: bool = False  # the coordinator has the key
+    is_streaming: bool = False  # the receipt has left before the handler's end
+    has_attempted: bool = False  # a write, a branch or a message
+    has_escaped: bool = False  # it has attempted work without joining
+    has_ended: bool = False
+    effects: set[object] = field(default_factory=set)  # the work that may have left something in the transaction
+    unreturned: set[object] = field(default_factory=set)  # the layers that have not seen the handler return
+
+    def withhold(self) -> None:
+        self.unreturned.add(self.key)
+
+
+@dataclass(eq=False)
+class BarrierWork:
+    """The work behind a barrier. A hook recognizes the barrier's connection by the statements before its start."""
+
+    gid: str
+    has_started: bool = False
+    connections: set[object] = field(default_factory=set)  # one for each hook on that connection
+
+
+@dataclass(eq=False)
 class Binding:
     """The part of one block or request in a global transaction, or in none.
 
@@ -101,6 +129,8 @@ class Binding:
     hung: bool = False
     undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
+    callee_conflicted: bool = False  # no later write overcomes that
+    dropped_conflict: bool = False  # the dropped work has met a conflict
     conflict_row: str | None = None  # of the last conflict that named one
     is_request: bool = False
     dropped: object = None  # identifies the last failure that Treaty caused, until the request writes again
@@ -109,22 +139,44 @@ class Binding:
     ended: bool = False
     inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
     resolve: "Callable[[], Binding] | None" = None  # picks a generator's binding or its consumer's
+    execution: Execution | None = None
+    barrier: BarrierWork | None = None
+    keys: list[str] = field(default_factory=list)  # from the receipts of its callees
     calls: dict[object, str] = field(default_factory=dict)
     streams: set[object] = field(default_factory=set)  # callees' responses that have not ended
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
     @property
-    def compat(self) -> Compat:
-        """The level of the block's client, or in a callee that of the default client."""
-        return (self.coordinator or Coordinator.default).compat
+    def client(self) -> Coordinator:
+        """That of the block, or in a callee the default one."""
+        return self.coordinator or Coordinator.default
 
     @property
-    def compat_0_3(self) -> bool:
-        return self.compat == Compat.V0_3
+    def compat(self) -> Compat:
+        return self.client.compat
+
+    @property
+    def must_not_write(self) -> bool:
+        """True if a strict role or proxy should refuse its writes, including those inside a function."""
+        return self.unbound or bool(self.execution and not self.xid and process_compat().refuses_unjoined_writes)
+
+    @property
+    def has_open_conflict(self) -> bool:
+        return self.callee_conflicted or self.dropped_conflict
+
+    def check_callee_conflict(self) -> None:
+        if self.callee_conflicted and self.compat.asks_for_receipts:
+            raise Conflict(f"{self.xid} cannot commit, because {_CALLEE_CONFLICT}", xid=self.xid, code="lock_conflict")
+
+    def lacks_result(self) -> str | None:
+        """The reason, apart from unfinished work, why an execution must have no receipt at any level."""
+        if self.execution and self.execution.has_escaped:
+            return "it has attempted a write on a route that does not join"
+        return _CALLEE_CONFLICT if self.callee_conflicted else _DROPPED if self.dropped else None
 
     def _depends_on(self, subject: str) -> bool:
         """False for a call in flight that a block waits for, but whose failure it ignores."""
-        return subject != WRITE or not self.compat_0_3
+        return subject != WRITE or self.compat.fails_on_late_writes
 
     def check_open(self, subject: str) -> None:
         if self.ended:
@@ -145,6 +197,7 @@ class Binding:
             self.conflicted = True
         if self.xid and self.is_request and (is_conflict(error) or is_refusal(error)):
             self.dropped = object()
+            self.dropped_conflict |= is_conflict(error)
 
     def watch(self, key: object, is_unfinished: Callable[[], bool], why: str) -> None:
         self._work[key] = is_unfinished, why
@@ -173,7 +226,7 @@ class Binding:
         with self.in_flight(WRITE):
             yield
         if self.dropped is repeats:
-            self.dropped = None
+            self.dropped, self.dropped_conflict = None, False
 
     def unfinished(self, final: bool = True, reports_success: bool = True) -> str | None:
         """The reason why the work is not complete, or None.
@@ -184,8 +237,12 @@ class Binding:
             return "the response of a call to a service was cut or has not ended; read it to its end"
         for subject in filter(self._depends_on, self.calls.copy().values()):
             return f"{subject} is still in flight; wait for it"
+        if self.execution and self.execution.is_streaming and (why := self.lacks_result()):
+            return why
+        if self.callee_conflicted and reports_success and self.compat.asks_for_receipts:
+            return _CALLEE_CONFLICT
         if self.dropped and reports_success:
-            if self.compat >= Compat.V0_6:
+            if self.compat.fails_dropped_work:
                 return _DROPPED
             _warn_of_dropped_work()
         return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()), None)
@@ -361,6 +418,18 @@ def outside() -> Block[None]:
     return Block(_outside)
 
 
+@contextmanager
+def _bind_xid(xid: str) -> Iterator[None]:
+    outer = _innermost(found) if (found := _binding.get(None)) else Binding(None)
+    if outer.execution and not outer.xid:  # its writes would have no key
+        outer.execution.has_escaped = True
+    owner = outer if outer.execution and outer.xid == xid else blocks.get(xid)
+    with enter(binding := owner or Binding(xid)):
+        yield
+    if not owner:
+        binding.check_callee_conflict()
+
+
 @overload
 def bind(xid: str | None) -> Block[None]: ...
 @overload
@@ -372,7 +441,7 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
     InvalidXid with compat 0.6, and otherwise means outside().
     """
     if xid is None:
-        if process_compat() >= Compat.V0_6:
+        if process_compat().refuses_missing_xid:
             raise InvalidXid(
                 "bind() got no xid, so the work would escape its caller's rollback; pass"
                 " the xid on, or use treaty.outside() for work in no global transaction"
@@ -382,7 +451,7 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
         known = checked(xid)
         if block := blocks.get(known):
             block.forked = False
-        return Block(lambda: enter(blocks.get(known) or Binding(known)))
+        return Block(lambda: _bind_xid(known))
     binding = current_binding()
 
     @contextmanager
@@ -420,64 +489,8 @@ def request_binding(xid: str | None, queue_header: str | None) -> Binding:
 
 def xid_headers() -> dict[str, str]:
     """The headers that pass the current xid on, for any HTTP client."""
-    xid = current_xid()
-    return dict.fromkeys(HEADERS, xid) if xid else {}
-
-
-def _origin(url: str) -> tuple[str, str | None, int]:
-    parts = urlsplit(url)
-    return parts.scheme, parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)
-
-
-class Origins:
-    """The services that receive the xid."""
-
-    def __init__(self, urls: Iterable[str]) -> None:
-        self._origins = set()
-        for url in [urls] if isinstance(urls, str) else urls:
-            parts = urlsplit(url)
-            if parts.scheme not in ("http", "https") or not parts.hostname or parts.path.strip("/"):
-                raise ValueError("an origin is a scheme, a host and a port, such as http://stock:8080")
-            self._origins.add(_origin(url))
-
-    @contextmanager
-    def call(self, method: str | None, url: str) -> Iterator[Callable[[Any], Binding | None]]:
-        """Makes the block wait for a call that may write.
-
-        Given the response, the yielded function returns the binding that must see the body's end.
-        """
-        binding = current_binding()
-        if not binding.xid or _origin(url) not in self._origins:
-            yield lambda response: None
-            return
-
-        def note_conflict(response: Any) -> None:
-            if response.status_code >= 400 and response.headers.get(CONFLICT_HEADER) == binding.xid:
-                binding.conflicted = True
-                binding.conflict_row = row_token(response.headers.get(ROW_HEADER)) or binding.conflict_row
-
-        if binding.ended or binding.compat_0_3 or method in ("GET", "HEAD", "OPTIONS"):
-            yield note_conflict
-            return
-
-        def responded(response: Any) -> Binding | None:
-            note_conflict(response)
-            status = response.status_code
-            if status >= 400 and binding.closing:
-                binding.watch(
-                    responded,
-                    lambda: True,
-                    f"a call to a service that the block did not wait for failed with status {status}",
-                )
-            return binding if 200 <= status < 300 and status != 204 else None
-
-        with binding.in_flight("a call to a service"):
-            yield responded
-
-    def set_headers(self, url: str, headers: MutableMapping[str, Any]) -> None:
-        for name in (*HEADERS, QUEUE_HEADER):  # a redirect copies those of the previous request
-            headers.pop(name, None)
-        if _origin(url) in self._origins:
-            headers.update(xid_headers())
-            if (binding := current_binding()).queues:
-                headers[QUEUE_HEADER] = binding.xid
+    binding = current_binding()
+    if binding.execution and binding.xid:  # the call may write, and asks for no receipt
+        binding.execution.has_attempted = True
+        binding.execution.effects.add(xid_headers)
+    return dict.fromkeys(HEADERS, binding.xid) if binding.xid else {}

@@ -12,6 +12,7 @@ from functools import cached_property, partial
 from typing import Any, ClassVar, TypedDict
 from urllib.parse import urlsplit
 
+from ._calls.wire import Targets, parse_targets
 from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
 from ._io import AsyncIO, Connections, NoReply, Reply, encode
 
@@ -21,13 +22,49 @@ BACKOFF_FIRST, BACKOFF_MAX = 0.05, 1.0
 _BEGIN_PATHS = ("transactions", "sagas", "messages")
 
 
-class Compat(IntEnum):
+class _Since:
+    """An attribute of Compat that is true from a level on."""
+
+    def __init__(self, level: int) -> None:
+        self._level = level
+
+    def __get__(self, compat: object, owner: type) -> bool:
+        return isinstance(compat, int) and compat >= self._level
+
+
+class _Behaviours:
+    """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
+
+    asks_for_receipts = _Since(7)
+    refuses_unjoined_writes = _Since(7)
+    refuses_independent_calls = _Since(7)
+    refuses_writes_beside_barrier = _Since(7)
+    refuses_unbound_calls = _Since(7)
+    retries_try_conflicts = _Since(7)
+    refuses_unbound_writes = _Since(6)
+    refuses_missing_xid = _Since(6)
+    queues_for_rows = _Since(6)
+    fails_dropped_work = _Since(6)
+    joins_traces = _Since(6)
+    refuses_early_on_commit = _Since(6)
+    holds_celery_tasks = _Since(6)
+    retries_callee_conflicts = _Since(5)
+    answers_repeats_at_once = _Since(5)
+    hangs_on_early_completion = _Since(5)
+    defers_on_commit = _Since(4)
+    fails_on_late_calls = _Since(4)
+    fails_on_late_writes = _Since(4)
+    compares_saga_starts = _Since(4)
+
+
+class Compat(_Behaviours, IntEnum):
     """The release whose behaviour a program gets, by TREATY_COMPAT or the option `compat`."""
 
     V0_3 = 3
     V0_4 = 4
     V0_5 = 5
     V0_6 = 6
+    V0_7 = 7
 
     def __str__(self) -> str:
         return f"0.{self.value}"
@@ -39,7 +76,7 @@ def parse_compat(option: str | None) -> Compat:
     for level in Compat:
         if value == str(level):
             return level
-    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5" or "0.6", not {value!r}')
+    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5", "0.6" or "0.7", not {value!r}')
 
 
 class Settings(TypedDict, total=False):
@@ -53,7 +90,8 @@ class Settings(TypedDict, total=False):
     key: str  # TREATY_KEY
     application: str
     retry_time: float  # seconds for which a request is repeated
-    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.6"
+    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.7"
+    no_receipts: str | Sequence[str]  # TREATY_NO_RECEIPTS: the services, routes and RPC methods that give none
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
@@ -88,7 +126,7 @@ def _traceparent() -> str | None:
 
 class Coordinator:
     default: ClassVar["Coordinator"]  # that of the module's functions
-    opted_in: ClassVar[bool] = False  # a client of this process has the option 0.6
+    opted_in: ClassVar[Compat | None] = None  # the highest option above 0.5 among the process's clients
 
     def __init__(self, settings: Settings) -> None:
         if unknown := settings.keys() - Settings.__annotations__.keys():
@@ -97,12 +135,19 @@ class Coordinator:
         self._connections = Connections(partial(_tls_context, settings))
         self._leader: str | None = None
         self.application = settings.get("application")
-        if settings.get("compat") == str(Compat.V0_6):
-            Coordinator.opted_in = True
+        _ = self.no_receipts  # a malformed entry fails at startup
+        for level in Compat:
+            if settings.get("compat") == str(level) and level > (Coordinator.opted_in or Compat.V0_5):
+                Coordinator.opted_in = level
 
     @cached_property
     def compat(self) -> Compat:
         return parse_compat(self._settings.get("compat"))
+
+    @property
+    def no_receipts(self) -> Targets:
+        given = self._settings.get("no_receipts", os.environ.get("TREATY_NO_RECEIPTS", ""))
+        return parse_targets(given if isinstance(given, str) else ",".join(given))
 
     @cached_property
     def _servers(self) -> list[str]:
@@ -138,7 +183,7 @@ class Coordinator:
             headers["Idempotency-Key"] = key
         if traceparent:
             headers["traceparent"] = traceparent
-        if self.compat < Compat.V0_5:
+        if not (self.compat.compares_saga_starts and self.compat.hangs_on_early_completion):
             headers["Treaty-Compat"] = str(self.compat)
         return self._connections.request(url, payload, headers, timeout, lean=True)
 
@@ -163,7 +208,7 @@ class Coordinator:
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
         # With asyncio, _send() runs in a thread that lacks the caller's context.
-        traceparent = _traceparent() if path in _BEGIN_PATHS and self.compat >= Compat.V0_6 else None
+        traceparent = _traceparent() if path in _BEGIN_PATHS and self.compat.joins_traces else None
         backoff, maybe_applied = BACKOFF_FIRST, False
         while True:
             queue = list(dict.fromkeys([self._leader or self._servers[0], *self._servers]))
@@ -214,9 +259,9 @@ class Coordinator:
 def process_compat() -> Compat:
     """The level of code that belongs to no client, such as a write without a context.
 
-    It is 0.6 once any option has asked for it, and otherwise that of the default client.
+    It is the highest level above 0.5 that an option has asked for, and otherwise that of the default client.
     """
-    return Compat.V0_6 if Coordinator.opted_in else Coordinator.default.compat
+    return Coordinator.opted_in or Coordinator.default.compat
 
 
 def _rejection(

@@ -17,10 +17,11 @@ from django.db.backends.signals import connection_created
 from ._context import Binding, current_binding, noting_errors, outside
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import conflict_row, sqlstate
-from ._io import run
-from ._direct.links import blocking_link
+from ._io import BlockingIO, run
+from ._direct.links import Query, blocking_link, query_of
 from ._hook import django_on_commit
 from ._hook.private import require_call
+from ._hook.proxied import ProxiedWrites
 from ._hook.statements import (
     FETCH_METHODS,
     LOST_WRITES,
@@ -33,7 +34,7 @@ from ._hook.statements import (
     set_xid_sql,
     text_of,
 )
-from ._hook.unbound import lacks_context, refuse_unbound_write
+from ._hook.unbound import lacks_context, refuse_stray_write
 
 log = logging.getLogger("treaty")
 
@@ -59,6 +60,11 @@ class _Local(LocalTransaction):
 
 def _local(connection: Any) -> _Local | None:
     return getattr(connection, "treaty_local", None)
+
+
+def _proxied(connection: Any) -> ProxiedWrites:
+    writes: ProxiedWrites = vars(connection).setdefault("treaty_proxied", ProxiedWrites())
+    return writes
 
 
 def _session(connection: Any) -> BlockingSession | None:
@@ -128,19 +134,23 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, con
     if session := _direct(connection, text):
         connection.validate_no_broken_transaction()
         cursor = context["cursor"].cursor
+        query = Query(cursor, sql, params if many else [params])
         repeatable = (not many or isinstance(params, Sequence)) and not getattr(cursor, "name", None)
         return _run_direct(
             connection,
             session,
-            partial(session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor),
+            partial(
+                session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor, query=query
+            ),
         )
-    refuse_unbound_write(text or str(sql))
+    refuse_stray_write(text or str(sql), connection)
     return _execute_proxied(execute, sql, params, many, context)
 
 
 def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
     connection = context["connection"]
     if ends_transaction(sql):
+        _proxied(connection).note(sql)
         return execute(sql, params, many, context)
     if many and connection.autocommit:  # the first row would use the xid up
         with transaction.atomic(connection.alias):
@@ -148,7 +158,11 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
     connection.validate_no_broken_transaction()
     binding, local, handling = current_binding(), _local(connection), sys.exception()
     writes = binding.xid and may_write(sql)
-    with binding.writing() if writes else nullcontext():
+    text, counted = text_of(sql, connection.connection), None if many else context.get("cursor")
+    with (
+        binding.writing() if writes else nullcontext(),
+        _proxied(connection).blocking(BlockingIO(), text, counted, lambda: not connection.autocommit),
+    ):
         if writes and not local and not connection.autocommit:
             local = _Local(binding, connection)
         try:
@@ -179,11 +193,12 @@ def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., A
         if name in FETCH_METHODS:
             return _run_direct(connection, session, partial(session.fetch, send, cursor))
         connection.validate_no_broken_transaction()
-        return _run_direct(connection, session, partial(session.call, name, text, send, name == "callproc", cursor))
+        call = partial(session.call, name, text, send, name == "callproc", cursor, query_of(cursor, name, args, kwargs))
+        return _run_direct(connection, session, call)
     if name in FETCH_METHODS:
         return send()
     # On PostgreSQL, callproc() is a SELECT.
-    refuse_unbound_write(METHOD_TEXTS.get(name, text) if connection.vendor == "postgresql" else "CALL")
+    refuse_stray_write(METHOD_TEXTS.get(name, text) if connection.vendor == "postgresql" else "CALL", connection)
     sql = query if name == "stream" else "" if connection.vendor == "postgresql" else "CALL"
     with keeping_xid(cursor) if name == "callproc" else nullcontext():
         return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
@@ -217,6 +232,7 @@ def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -
 
 
 def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> None:
+    _proxied(connection).note(verb)
     if not (session := _session(connection)):
         return end(connection)
     was_involved = session.core.is_involved
@@ -269,6 +285,11 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
     if local := _local(connection):
         local.error_in_atomic = False  # the application knows of the rollback
     set_rollback(connection, rollback)
+
+
+def _set_autocommit(set_autocommit: Callable[..., None], connection: Any, *args: Any, **kwargs: Any) -> None:
+    _proxied(connection).note("SET autocommit")
+    set_autocommit(connection, *args, **kwargs)
 
 
 def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
@@ -344,5 +365,6 @@ def install() -> None:
     _wrap("close", _close)
     _wrap("savepoint_rollback", _savepoint_rollback)
     _wrap("set_rollback", _set_rollback)
+    _wrap("set_autocommit", _set_autocommit)
     _wrap("on_commit", django_on_commit.register)
     _wrap("handle", _migrate, migrate.Command)

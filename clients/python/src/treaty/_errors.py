@@ -3,6 +3,28 @@
 import re
 from collections.abc import Iterator
 
+# Bad data, a violated constraint, a lock conflict, a bad statement, or a trigger's exception. MySQL has numbers.
+_REJECTED_STATES = ("0A", "22", "23", "40", "42", "44", "45", "P0")
+_REJECTED_ERRNOS = (
+    1048,
+    1054,
+    1062,
+    1064,
+    1146,
+    1205,
+    1213,
+    1264,
+    1364,
+    1366,
+    1406,
+    1451,
+    1452,
+    1644,
+    1690,
+    3819,
+    4025,
+)
+
 
 class Error(Exception):
     """The base class.
@@ -61,6 +83,10 @@ class InvalidXid(Error, ValueError):
     """A text is not an xid, or a request's headers have different xids."""
 
 
+class Diagnosis(Error):
+    """A fault that the package has found. Its text has none of the user's data, so operators may see it."""
+
+
 def refusal_name(refusal: Refused) -> str:
     """The refusal's code as text, because the coordinator ignores any other type."""
     code: object = refusal.code
@@ -111,6 +137,14 @@ def is_refusal(error: BaseException) -> bool:
     """True for the database error of a refused write or a failed registration. 29999 is the proxy's on MySQL."""
     return any(
         _sqlstate(cause) in ("0A000", "25000", "58000") or cause.args[:1] == (29999,) for cause in _causes(error)
+    )
+
+
+def is_server_error(error: BaseException) -> bool:
+    """True if the database has rejected the statement. A broken connection leaves its outcome unknown."""
+    state = str(sqlstate(error))
+    return (state.startswith(_REJECTED_STATES) and state != "40003") or any(
+        cause.args and cause.args[0] in _REJECTED_ERRNOS for cause in _causes(error)
     )
 
 

@@ -14,13 +14,14 @@ from typing import Any
 
 from ._barrier import AsyncBarrier, Barrier, Result, select_table
 from ._callee import Answer, error_answer, marked_answer
+from ._calls.execution import end_execution
+from ._calls.wire import RECEIPT_HEADER, parse_receipt
 from ._context import Binding, use
 from ._errors import is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
 
 log = logging.getLogger("treaty")
 
-SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 BODY_MAX = 1 << 20
 REPLAY_WAIT = 30.0
 CONFLICT_RETRIES = 5
@@ -110,6 +111,18 @@ class OnceCall:
         )
 
     async def claim(self) -> Answer | None:
+        answer, binding = await self._claim(), self._binding
+        if not answer or not (execution := binding.execution):
+            return answer
+        keys = parse_receipt({name.lower(): value for name, value in answer.headers}.get(RECEIPT_HEADER.lower()))
+        if keys is not None:  # the first execution's receipt, which gets this request's token
+            binding.keys += keys
+            execution.has_attempted = True
+            execution.unreturned.clear()
+        await end_execution(binding, self._io, failed=keys is None)
+        return marked_answer(binding, answer)
+
+    async def _claim(self) -> Answer | None:
         if not self._key:
             return error_answer(
                 400,
@@ -163,6 +176,7 @@ class OnceCall:
                 "TooLarge",
                 f"the response to this call of {self._xid} exceeds 1 MiB, so it cannot be stored for a retry",
             )
+        await end_execution(self._binding, self._io)
         answer = marked_answer(self._binding, answer)
         stored = encode(
             {"status": answer.status, "headers": answer.headers, "body": b64encode(answer.body).decode()}

@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar
 from urllib.parse import parse_qs
 
-from ._barrier import DB, AsyncBarrier, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis, work_key
-from ._context import outside
-from ._coordinator import Compat, process_compat
-from ._errors import Error, Refused, refusal_name
+from ._barrier import DB, AsyncBarrier, BaseBarrier, InProgress, Row, Verdict, is_diagnosis, work_key
+from ._calls.wire import PARTICIPANT, RECEIPT_HEADER
+from ._context import Binding, use
+from ._coordinator import process_compat
+from ._errors import Diagnosis, Error, Refused, is_conflict, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 
 log = logging.getLogger("treaty")
@@ -38,19 +39,28 @@ class Response(NamedTuple):
     status: int
     body: bytes  # JSON
 
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers to send with it: the content type, and the receipt of a success."""
+        return {"Content-Type": "application/json", **({RECEIPT_HEADER: PARTICIPANT} if self.status < 300 else {})}
 
-def error_response(status: int, error: str, message: str) -> Response:
-    return Response(status, encode({"error": error, "message": message}))
+
+def error_response(status: int, error: str, message: str, conflict: bool = False) -> Response:
+    """`conflict` tells the caller of a try that a new transaction can succeed."""
+    return Response(status, encode({"error": error, "message": message, **({"conflict": True} if conflict else {})}))
 
 
 def failure_response(row: Row, error: Exception) -> Response:
     """Operators see the response, so the text of the user's exception goes to the log alone."""
     if isinstance(error, InProgress):
-        return error_response(425, "InProgress", "an earlier call for this branch is still running")
+        return error_response(
+            425, "InProgress", "an earlier call for this branch is still running", conflict=row.op == "try"
+        )
     log.error("%s of %s, branch %s, failed", row.op, row.gid, row.branch_id, exc_info=error)
     if isinstance(error, Error) and is_diagnosis(error):
         return error_response(500, error.code or "Failed", str(error))
-    return error_response(500, "Failed", f"{row.op} failed with {type(error).__name__}; see the participant's log")
+    message = f"{row.op} failed with {type(error).__name__}; see the participant's log"
+    return error_response(500, "Failed", message, conflict=row.op == "try" and is_conflict(error))
 
 
 @dataclass(frozen=True)
@@ -105,7 +115,7 @@ class Endpoint(ABC, Generic[DB]):
         row = Row(*(given[name][0] for name in Row._fields))
         try:
             # The request has the header TX_XID, but AT mode must not undo this work too.
-            with outside():
+            with use(Binding(None)):
                 return await self._answer(row, body)
         except Refused as refusal:
             return error_response(409, refusal_name(refusal), str(refusal))
@@ -179,7 +189,7 @@ class Participant(Endpoint[DB]):
         if row.op not in _OPS or row.op not in self._handlers:
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
         # A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-        waits = process_compat() < Compat.V0_5 and row.op != "compensate"
+        waits = not process_compat().answers_repeats_at_once and row.op != "compensate"
         deadline = time.monotonic() + _REPEAT_WAIT_S
         while True:
             try:
@@ -194,8 +204,7 @@ class Participant(Endpoint[DB]):
         barrier, output = self._barrier, b"{}"
         has_results = await barrier._has_results()
         async with barrier._attempt(row) as (db, attempt):
-            async with barrier._claiming(db, row):
-                verdict = await barrier._enter(db, attempt, self._require_try or "try" in self._handlers)
+            verdict = await barrier._claim_and_enter(db, attempt, self._require_try or "try" in self._handlers)
             if verdict is Verdict.SUSPENDED:
                 ended = "confirmed" if row.op == "cancel" else "rolled back"
                 raise Refused(f"{row.op} of {row.gid} arrived after its branch was {ended}", code="Suspended")

@@ -14,7 +14,7 @@ from typing import TypeVar
 from urllib.parse import quote
 
 from ._context import Binding
-from ._coordinator import Compat, Coordinator
+from ._coordinator import Coordinator
 from ._errors import Error, conflict_row
 from ._io import AsyncIO, BlockingIO
 
@@ -63,7 +63,7 @@ class Queue:
     def note_conflict(self, block: Binding, error: BaseException) -> bool:
         """True if the next attempt queues for this conflict's row, and so needs no backoff."""
         row = conflict_row(error) or block.conflict_row
-        if row and self._previous and self._coordinator.compat < Compat.V0_6:
+        if row and self._previous and not self._coordinator.compat.queues_for_rows:
             _suggest_queue()
         self._previous = block.xid or self._previous
         if not (row and block.queues):

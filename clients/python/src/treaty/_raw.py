@@ -4,7 +4,7 @@ import asyncio
 import re
 import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import closing, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import partial, partialmethod
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -16,8 +16,9 @@ from ._context import current_binding, current_xid, noting_errors
 from ._direct.rows import is_server_side
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, iterate
 from ._errors import Error
-from ._io import AsyncIO, run
-from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link
+from ._io import AsyncIO, BlockingIO, run
+from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link, query_of
+from ._hook.proxied import ProxiedWrites
 from ._hook.statements import (
     FETCH_METHODS,
     UNTRACKED_METHODS,
@@ -29,7 +30,7 @@ from ._hook.statements import (
     set_xid_sql,
     text_of,
 )
-from ._hook.unbound import refuse_unbound_write
+from ._hook.unbound import refuse_stray_write
 
 T = TypeVar("T")
 
@@ -96,6 +97,13 @@ class ConnectionLock:
         self.epoch = 0  # counts commits, rollbacks and returns to the pool
         link = _link(dialect, dbapi) if dialect.name == "postgresql" else None
         self.session = link and BlockingSession(Session(link, _targets.setdefault(dialect, Target())))
+        self.proxied = ProxiedWrites()
+        self._io = _GreenletIO(dbapi) if dialect.is_async else BlockingIO()
+
+    def tracking(self, dialect: Dialect, sql: str, cursor: Any) -> AbstractContextManager[None]:
+        """Surrounds a statement through a proxy; see ProxiedWrites.statement()."""
+        in_transaction = bool(current_binding().execution) and not dialect.detect_autocommit_setting(self.dbapi)
+        return self.proxied.blocking(self._io, sql, cursor, lambda: in_transaction)
 
     def direct(self, sql: str) -> BlockingSession | None:
         """The session, if the connection leads to PostgreSQL without a proxy."""
@@ -249,6 +257,7 @@ class _Checkout:
 
     def end(self, verb: str) -> None:
         with self.lock.held(), noting_errors():
+            self.lock.proxied.note(verb)
             if self.local and verb == "commit":
                 self.local.before_commit()
             try:
@@ -282,11 +291,16 @@ class _Checkout:
                 )
                 with self.lock.statement():
                     return session.call(
-                        name, sql, partial(method, cursor, *args, **kwargs), repeatable, _Unhooked(cursor)
+                        name,
+                        sql,
+                        partial(method, cursor, *args, **kwargs),
+                        repeatable,
+                        _Unhooked(cursor),
+                        query_of(cursor, name, args, kwargs),
                     )
             if not self._manual:
                 is_call = name == "callproc" and self._dialect.name != "postgresql"
-                refuse_unbound_write("CALL" if is_call else METHOD_TEXTS.get(name, sql))
+                refuse_stray_write("CALL" if is_call else METHOD_TEXTS.get(name, sql), self.lock)
             if name in UNTRACKED_METHODS:
                 sql = ""
             if self.local and (end := _ENDS.match(sql)):
@@ -301,6 +315,7 @@ class _Checkout:
                     if self._manual or sets_xid or ends_transaction(sql)
                     else self._statement(sql, name == "executemany")
                 ),
+                self.lock.tracking(self._dialect, sql, cursor if name == "execute" else None),
                 keeping_xid(cursor) if name == "callproc" and not self._manual else nullcontext(),
             ):
                 result = method(cursor, *args, **kwargs)

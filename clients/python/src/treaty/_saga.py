@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NoReturn, overload
 
-from ._barrier import DB, BaseBarrier, Diagnosis, InProgress, Row, Verdict, is_diagnosis
-from ._errors import Error, Refused, refusal_name
+from ._barrier import DB, BaseBarrier, InProgress, Row, Verdict, is_diagnosis
+from ._errors import Diagnosis, Error, Refused, refusal_name
 from ._io import encode, run
 from ._participant import Endpoint, Response, error_response, failure_response, log
 
@@ -355,8 +355,7 @@ class _Pass:
             )
         try:
             async with barrier._attempt(row) as (db, attempt):
-                async with barrier._claiming(db, row):
-                    verdict = await barrier._enter(db, attempt)
+                verdict = await barrier._claim_and_enter(db, attempt)
                 if verdict is not Verdict.RUN:
                     return await self.stored(barrier, db)
                 self.time_left(plan)
@@ -391,8 +390,7 @@ class _Pass:
                     outcome = json.loads(await self.stored(barrier, db))
         with suppress(_Discard):
             async with barrier._attempt(self.row) as (db, attempt):
-                async with barrier._claiming(db, self.row):
-                    verdict = await barrier._enter(db, attempt)
+                verdict = await barrier._claim_and_enter(db, attempt)
                 if verdict is Verdict.DUPLICATE:
                     return
                 await self.call(plan, undo, db, outcome)

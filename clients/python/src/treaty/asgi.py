@@ -1,7 +1,6 @@
 """Middleware and participants for ASGI."""
 
 import asyncio
-import logging
 import sys
 import time
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
@@ -15,16 +14,19 @@ from ._callee import (
     HOLD_TIME,
     Answer,
     Routes,
+    conflict_answer,
     declared_length,
-    error_answer,
     marked,
     matches,
     refuse_success,
 )
-from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, log, use
-from ._errors import Error, InvalidXid, is_conflict
+from ._calls.execution import end_execution, start_execution
+from ._calls.frameworks import enter_starlette, is_handling_exception, watch_asgi, watch_starlette
+from ._calls.wire import CALL_HEADER, SAFE_METHODS
+from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
+from ._errors import Error, InvalidXid
 from ._io import AsyncIO
-from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
+from ._once import BODY_MAX, FAILED, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
 
 __all__ = ["App", "Middleware"]
@@ -40,14 +42,8 @@ _JOINED = "treaty.joined"  # in a scope: a list that gets the request's binding
 
 
 async def _respond(send: Send, response: Response) -> None:
-    await send(
-        {
-            "type": "http.response.start",
-            "status": response.status,
-            "headers": [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(response.body))],
-        }
-    )
-    await send({"type": "http.response.body", "body": response.body})
+    headers = [(name.lower(), value) for name, value in response.headers.items()]
+    await _answer(send, Answer(response.status, [*headers, ("content-length", str(len(response.body)))], response.body))
 
 
 def scope_xid(scope: Scope) -> str | None:
@@ -64,12 +60,15 @@ def _encoded(headers: list[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
 
 
-def _marking(send: Send, joined: list[Binding]) -> Send:
-    """Marks an error response after a lock conflict."""
+def _marking(send: Send, joined: list[Binding], is_outermost: bool = False) -> Send:
+    """Adds the request's receipt or its lock conflict to the response."""
 
     async def send_marked(event: Event) -> None:
-        if event["type"] == "http.response.start" and joined and joined[-1].conflicted:
-            event = {**event, "headers": _encoded(marked(joined[-1], event["status"], _headers(event)))}
+        if event["type"] == "http.response.start" and joined:
+            binding = joined[-1]
+            # A response that an outer middleware has made must get no receipt.
+            if (not is_outermost or binding.has_open_conflict) if binding.execution else binding.conflicted:
+                event = {**event, "headers": _encoded(marked(binding, event["status"], _headers(event)))}
         await send(event)
 
     return send_marked
@@ -83,7 +82,8 @@ def _mark_outermost(layer: Any) -> None:
     @wraps(inner)
     async def call(self: object, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and _JOINED not in scope:
-            send = _marking(send, scope.setdefault(_JOINED, []))
+            send = _marking(send, scope.setdefault(_JOINED, []), is_outermost=True)
+        enter_starlette(scope)
         await inner(self, scope, receive, send)
 
     layer.__call__ = call
@@ -110,18 +110,12 @@ async def _answer_conflict(binding: Binding, serve: Callable[[Send], Awaitable[N
     try:
         await serve(send_noting)
     except Exception as error:
-        if not binding.conflicted or status and not (status >= 400 and is_complete):
+        conflicted = binding.has_open_conflict if binding.execution else binding.conflicted
+        if not conflicted or status and not (status >= 400 and is_complete):
             raise
-        log.log(
-            logging.INFO if is_conflict(error) else logging.WARNING,
-            "a request of %s met a lock conflict, and ended with %r; its caller retries",
-            binding.xid,
-            error,
-        )
+        answer = conflict_answer(binding, error)
         if not status:
-            await _answer(
-                send, error_answer(500, "Conflict", f"{binding.xid} met a lock conflict; roll back and try again")
-            )
+            await _answer(send, answer)
 
 
 async def _read_body(receive: Receive) -> bytes | None:
@@ -151,6 +145,7 @@ class _HeldResponse:
         self._complete = self._started = self._passes = self._refused = False
         self._awaited: str | None = None  # why only the application's return can release it
         self._finished_at_response = False
+        self._at_entry = sys.exception()
         self._lock = asyncio.Lock()
         self._timer: asyncio.Task[None] | None = None
 
@@ -159,7 +154,9 @@ class _HeldResponse:
             if event["type"] == "http.response.start":
                 event["headers"] = list(event.get("headers", ()))
                 self._status, self._length = event["status"], declared_length(_headers(event))
-                self._passes = not self._binding.xid and not self._unfinished()
+                if (execution := self._binding.execution) and is_handling_exception(self._at_entry):
+                    execution.withhold()
+                self._passes = not self._binding.xid and not execution and not self._unfinished()
                 if self._status in (204, 304):
                     self._length = 0
             if self._refused:
@@ -197,7 +194,7 @@ class _HeldResponse:
             await asyncio.sleep(min(BACKGROUND_WAIT, self._hold))
             async with self._lock:
                 why = self._awaited or self._unfinished(final=self._complete)
-                if not why or self._status >= 400:
+                if not why or self._status >= 400 and not self._binding.execution:
                     await self._release()
                 elif time.monotonic() >= deadline:
                     await self._refuse(why)
@@ -209,11 +206,14 @@ class _HeldResponse:
         return held
 
     async def _release(self) -> None:
+        if self._complete or self._status >= 300:  # the caller counts such a status at once
+            await end_execution(self._binding, AsyncIO())
         self._started, self._passes = True, self._complete
         for event in self._take():
             await self._send(event)
 
     async def _refuse(self, why: str) -> None:
+        await end_execution(self._binding, AsyncIO(), failed=True)
         if self._status >= 400:
             return await self._release()
         self._take()
@@ -239,6 +239,7 @@ class _HeldResponse:
             async with self._lock:
                 if self._held:
                     await (self._refuse(why) if why else self._release())
+                await end_execution(self._binding, AsyncIO(), failed=True)  # unless the response has ended whole
         if self._refused and self._started:  # makes the server cut the stream
             raise Error("a streamed response ended before its work", xid=self._binding.xid)
 
@@ -268,6 +269,7 @@ class Middleware:
         self._routes = Routes(join, may_join, require)
         if errors := sys.modules.get("starlette.middleware.errors"):
             _mark_outermost(errors.ServerErrorMiddleware)
+        watch_starlette()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":  # stays unbound, like the queue workers that it starts
@@ -276,17 +278,20 @@ class Middleware:
             with use(Binding(inherited_xid())):
                 return await self._app(scope, receive, send)
         paths = (scope["path"], scope["path"].removeprefix(scope.get("root_path", "")))
+        headers = dict(_headers(scope))
         try:
-            binding = self._routes.binding(
-                paths, lambda: scope_xid(scope), dict(_headers(scope)).get(QUEUE_HEADER.lower())
-            )
+            binding = self._routes.binding(paths, lambda: scope_xid(scope), headers.get(QUEUE_HEADER.lower()))
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
-        if binding.xid:
+        if token := headers.get(CALL_HEADER.lower()):
+            start_execution(binding, token, scope["method"], scope["path"], headers.get("host"))
+        if binding.execution:
+            watch_asgi(scope, binding.execution)
+        if binding.xid or binding.execution:
             scope.get(_JOINED, []).append(binding)
             send = _marking(send, [binding])
         serve = partial(self._serve, paths, binding, scope, receive)
-        await (_answer_conflict(binding, serve, send) if binding.queues else serve(send))
+        await (_answer_conflict(binding, serve, send) if binding.queues or binding.execution else serve(send))
 
     async def _serve(self, paths: Sequence[str], binding: Binding, scope: Scope, receive: Receive, send: Send) -> None:
         if self._once and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:

@@ -4,8 +4,10 @@ from typing import Any
 
 import celery
 
+from ._calls.execution import open_key
 from ._context import Binding, checked, current_binding, current_xid, use
 from ._errors import Error
+from ._io import BlockingIO, run
 
 __all__ = ["JoinedTask"]
 
@@ -22,6 +24,7 @@ class JoinedTask(celery.Task):  # type: ignore[type-arg]
             raise Error(f"the task {self.name} joins a global transaction: send it in a block")
         options["headers"] = {**(options.get("headers") or {}), "treaty_xid": binding.xid}
         with binding.in_flight(f"the task {self.name}"):
+            run(open_key(binding, BlockingIO()))
             result = super().apply_async(*args, **options)
             binding.watch(
                 result.id,

@@ -8,11 +8,12 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction, sync_to_async
 from django.apps import AppConfig
+from django.core.handlers.base import BaseHandler
 from django.core.handlers.exception import response_for_exception
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -22,6 +23,8 @@ from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
 from ._callee import Answer, marked, refuse_success
+from ._calls.execution import end_execution, start_execution, withhold_receipt
+from ._calls.wire import RECEIPT_HEADER, SAFE_METHODS, parse_token
 from ._context import (
     MISSING,
     Binding,
@@ -34,7 +37,8 @@ from ._context import (
     use,
 )
 from ._errors import Error, InvalidXid
-from ._io import BlockingIO, run
+from ._hook.private import require_call
+from ._io import AsyncIO, BlockingIO, run
 from ._participant import Endpoint, Response, error_response
 from .asgi import scope_xid
 from .wsgi import BoundBody, environ_xid, read_limited
@@ -59,7 +63,7 @@ class Hook(AppConfig):
 
 
 def _http(response: Response) -> HttpResponse:
-    return HttpResponse(response.body, status=response.status, content_type="application/json")
+    return HttpResponse(response.body, status=response.status, headers=response.headers)
 
 
 def _answer(answer: Answer) -> HttpResponse:
@@ -79,12 +83,20 @@ class _Request:
     http: HttpRequest
     binding: Binding
 
+    @property
+    def token(self) -> str | None:
+        return parse_token(self.http.META.get("HTTP_TX_CALL"))
+
+    def rebind(self, xid: str | None) -> None:
+        http = self.http
+        if xid != self.binding.xid or self.token and not self.binding.execution:
+            self.binding = request_binding(xid, http.META.get("HTTP_TX_QUEUE"))
+            start_execution(self.binding, self.token, http.method or "", http.path, http.META.get("HTTP_HOST"))
+
     def join(self) -> None:
         # Under ASGI, Django leaves headers with an underscore out of META.
         scope = getattr(self.http, "scope", None)
-        xid = scope_xid(scope) if scope else environ_xid(self.http.META)
-        if xid != self.binding.xid:
-            self.binding = request_binding(xid, self.http.META.get("HTTP_TX_QUEUE"))
+        self.rebind(scope_xid(scope) if scope else environ_xid(self.http.META))
 
     @contextmanager
     def bound(self) -> Iterator[None]:
@@ -105,32 +117,104 @@ def _check_end_of_stream(binding: Binding) -> None:
 
 
 def _bound_chunks(chunks: Iterator[bytes], binding: Binding) -> Iterator[bytes]:
-    yield from BoundBody(chunks, binding)
-    _check_end_of_stream(binding)
+    failed = True
+    try:
+        yield from BoundBody(chunks, binding)
+        _check_end_of_stream(binding)
+        failed = False
+    finally:
+        run(end_execution(binding, BlockingIO(), failed))
 
 
 async def _bound_chunks_async(chunks: AsyncIterator[bytes], binding: Binding) -> AsyncIterator[bytes]:
-    current = binding
-    while True:
-        with use(current):
-            chunk = await anext(chunks, None)
-            current = current_binding()  # the body may yield inside a block of its own
-        if chunk is None:
-            break
-        yield chunk
-    _check_end_of_stream(binding)
+    current, failed = binding, True
+    try:
+        while True:
+            with use(current):
+                chunk = await anext(chunks, None)
+                current = current_binding()  # the body may yield inside a block of its own
+            if chunk is None:
+                break
+            yield chunk
+        _check_end_of_stream(binding)
+        failed = False
+    finally:
+        await end_execution(binding, AsyncIO(), failed)
 
 
-def _checked(response: Any, binding: Binding) -> Any:
-    streams = response.streaming and getattr(response, "file_to_stream", None) is None
-    if response.status_code < 400 and (why := binding.unfinished(final=not response.streaming)):
+async def _checked(response: Any, binding: Binding, io: AsyncIO) -> Any:
+    status = response.status_code
+    streams = response.streaming and (getattr(response, "file_to_stream", None) is None or binding.streams)
+    if status < 400 and (why := binding.unfinished(final=not response.streaming)):
+        await end_execution(binding, io, failed=True)
         return _answer(refuse_success(binding, why))
-    for name, value in marked(binding, response.status_code, []):
+    if binding.execution:
+        del response[RECEIPT_HEADER]
+        if getattr(response, "exception", False):  # REST framework's exception handler has made it
+            binding.execution.withhold()
+        if not streams or status >= 300:  # the caller counts such a status at once
+            await end_execution(binding, io)
+    for name, value in marked(binding, status, []):
         response[name] = value
-    if streams or response.streaming and binding.streams:
+    if streams:
         wrap = _bound_chunks_async if response.is_async else _bound_chunks
         response.streaming_content = wrap(response.streaming_content, binding)
     return response
+
+
+@contextmanager
+def _running_view(binding: Binding, layer: object) -> Iterator[None]:
+    """Withholds the receipt after an exception, unless an outer decorator runs the view again."""
+    unreturned = binding.execution.unreturned if binding.execution else set()
+    unreturned.discard(layer)
+    try:
+        with use(binding), noting_errors():
+            yield
+    except BaseException:
+        unreturned.add(layer)
+        raise
+
+
+def _joins(view: Any, method: str) -> bool:
+    """True if the view, or its class's handler for that method, has one of the decorators that join."""
+    view_class = getattr(view, "view_class", None) or getattr(view, "cls", None)
+    name = (getattr(view, "actions", None) or {}).get(method, method)  # of a ViewSet
+    return hasattr(view, "treaty_joins") or hasattr(getattr(view_class, name, None), "treaty_joins")
+
+
+@cache
+def _watch_views() -> None:
+    """Surrounds each view. process_view() and process_exception() would miss the answers of later middleware."""
+    require_call("Django", BaseHandler, "_get_response", "make_view_atomic")
+    make_view_atomic = BaseHandler.make_view_atomic
+
+    @wraps(make_view_atomic)
+    def make_watched(handler: BaseHandler, view: Any) -> Any:
+        atomic, request = make_view_atomic(handler, view), _request.get(None)
+        if not request or not request.token:
+            return atomic
+
+        @contextmanager
+        def watching() -> Iterator[None]:
+            binding = current_binding()
+            if binding is request.binding and not _joins(view, (request.http.method or "").lower()):
+                request.rebind(binding.xid)
+                binding = request.binding
+            try:
+                with _running_view(binding, BaseHandler):
+                    yield
+            except BaseException:  # the view may have joined, before the COMMIT of ATOMIC_REQUESTS failed
+                if request.binding.execution:
+                    request.binding.execution.withhold()
+                raise
+
+        async def watched_async(*args: Any, **kwargs: Any) -> Any:
+            with watching():
+                return await cast(Any, atomic)(*args, **kwargs)
+
+        return watched_async if iscoroutinefunction(atomic) else watching()(atomic)
+
+    BaseHandler.make_view_atomic = make_watched  # type: ignore[method-assign,assignment]
 
 
 @sync_and_async_middleware
@@ -139,16 +223,17 @@ def route_middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Ht
 
     The success of a view that has joined becomes 500 if its work is not committed locally.
     """
+    _watch_views()
 
     def handle(http: HttpRequest) -> Any:
         request = _Request(http, Binding(inherited_xid()))
         with request.bound():
-            return _checked(get_response(http), request.binding)
+            return run(_checked(get_response(http), request.binding, BlockingIO()))
 
     async def handle_async(http: HttpRequest) -> Any:
         request = _Request(http, Binding(inherited_xid()))
         with request.bound():
-            return _checked(await get_response(http), request.binding)
+            return await _checked(await get_response(http), request.binding, AsyncIO())
 
     return handle_async if iscoroutinefunction(get_response) else handle
 
@@ -156,16 +241,18 @@ def route_middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Ht
 @sync_and_async_middleware
 def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
     """As route_middleware, but every view may join. It is for services without public routes."""
-    return route_middleware(may_join(get_response))
+    return route_middleware(_joining(get_response, required=False, is_view=False))
 
 
-def _joining(function: View, required: bool) -> View:
+def _joining(function: View, required: bool, is_view: bool = True) -> View:
     def join() -> Binding | HttpResponse:
         binding, request = current_binding(), _request.get(None)
         try:
             if request and binding is request.binding:
                 request.join()
                 binding = request.binding
+            if binding.execution and not is_view:
+                binding.execution.unreturned.add(BaseHandler)  # until the request reaches its view
             if required and not binding.xid:
                 raise InvalidXid(
                     MISSING
@@ -180,15 +267,17 @@ def _joining(function: View, required: bool) -> View:
         if not isinstance(found := join(), Binding):
             return found
         # The dispatch() of an asynchronous class-based view returns a coroutine.
-        return Block(lambda: use(found))(Block(noting_errors)(function))(*args, **kwargs)
+        return Block(lambda: _running_view(found, join))(function)(*args, **kwargs)
 
     async def joined_async(*args: Any, **kwargs: Any) -> Any:
         if not isinstance(found := join(), Binding):
             return found
-        with use(found), noting_errors():
+        with _running_view(found, join):
             return await function(*args, **kwargs)
 
-    return cast(View, wraps(function)(joined_async if iscoroutinefunction(function) else joined))
+    wrapper: Any = wraps(function)(joined_async if iscoroutinefunction(function) else joined)
+    wrapper.treaty_joins = True
+    return cast(View, wrapper)
 
 
 def require_xid(function: View) -> View:
@@ -249,7 +338,7 @@ class Once(_once.Once):
 
         def call_once(*args: Any, **kwargs: Any) -> Any:
             request = next(arg for arg in (*args, *kwargs.values()) if hasattr(arg, "META"))  # a method has self first
-            if request.method in _once.SAFE_METHODS:
+            if request.method in SAFE_METHODS:
                 return run_view(*args, **kwargs)
             binding = current_binding()
             call = _once.OnceCall(
@@ -268,10 +357,11 @@ class Once(_once.Once):
                 response = _finalized(request, partial(run_view, *args, **kwargs))
                 if hasattr(response, "render"):
                     response = response.render()
-                response = _checked(response, binding)
+                response = run(_checked(response, binding, BlockingIO()))
                 body = read_limited(response)
             except Exception as error:
                 binding.note_error(error)
+                withhold_receipt()
                 response = response_for_exception(getattr(request, "_request", request), error)
                 body = response.content
             cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]

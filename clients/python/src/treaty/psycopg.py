@@ -23,13 +23,14 @@ from ._context import Binding, current_binding, log, noting_errors, use
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._direct.links import PsycopgLink, Status, decode
+from ._direct.links import PsycopgLink, Status, decode, query_of
 from ._direct import pipeline
 from ._direct.rows import replay_copy
 from ._direct.sql import NO_CONTROL, Kind, classify
 from ._hook.private import require, require_call, unsupported
+from ._hook.proxied import ProxiedWrites
 from ._hook.statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
-from ._hook.unbound import refuse_unbound_write
+from ._hook.unbound import refuse_stray_write
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -63,6 +64,7 @@ _SYNCS = {
     "BasePipeline._exit_gen",
     "BaseConnection._set_autocommit_gen",
 }
+_IN_TRANSACTION = (TransactionStatus.INTRANS, TransactionStatus.INERROR)
 
 
 def _check_psycopg() -> None:
@@ -117,6 +119,24 @@ class _Hook(psycopg.BaseConnection[Any]):
             link.io = AsyncIO()
         return Session(link, target_of(link))
 
+    @cached_property
+    def _proxied(self) -> ProxiedWrites:
+        return ProxiedWrites()
+
+    async def _send_proxied(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+        """Tells an execution of its writes. _start_query() can neither await nor see a statement's result."""
+        method = getattr(gen, "__name__", "")
+        if not current_binding().execution or method not in _STATEMENTS | _STREAMS:
+            return await self._send(gen, *args, **kwargs)
+        cursor, arguments = _owner(gen), gen.gi_frame.f_locals  # type: ignore[attr-defined]
+        async with self._proxied.statement(
+            self._treaty.link.io,
+            text_of(arguments.get("query", arguments.get("statement")), cursor),
+            cursor if method == "_execute_gen" and not self._pipeline else None,
+            lambda: not self.autocommit or self.pgconn.transaction_status in _IN_TRANSACTION,
+        ):
+            return await self._send(gen, *args, **kwargs)
+
     async def _dispatch(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         session, name = self._treaty, getattr(gen, "__qualname__", "")
         method = name.rpartition(".")[2]
@@ -143,8 +163,9 @@ class _Hook(psycopg.BaseConnection[Any]):
                     # After the COMMIT, a cursor has only stored rows.
                     if not session.is_direct or name in _FETCHES and session.link.status() is Status.IDLE:
                         return await self._send(gen)
+                    query = query_of(cursor, method, (), arguments)
                     if method in _STREAMS:
-                        manager = session.statement(sql)
+                        manager = session.statement(sql, query)
                         self._stream = manager, await manager.__aenter__()
                         return await self._continue_stream(gen)
                     # executemany() has a pipeline of its own, which takes no lock.
@@ -167,11 +188,12 @@ class _Hook(psycopg.BaseConnection[Any]):
                         method == "_declare_gen",
                         cursor._reset,
                         partial(self._send_between, start) if fits_pipeline else None,
+                        query,
                     )
                     return result
                 finally:
                     self._in_statement = False
-        return await self._send(gen, *args, **kwargs)
+        return await self._send_proxied(gen, *args, **kwargs)
 
     async def _send_between(
         self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str]
@@ -305,6 +327,7 @@ class _Hook(psycopg.BaseConnection[Any]):
             text = classify(text_of(command, self))  # closing a cursor is harmless
             if text.kind is not Kind.QUERY or text.changes_rows:
                 raise unsupported("psycopg", "it sends a command from an operation that the hook does not know")
+        self._proxied.note(text_of(command, self))
         self._note_result(command)
         return super()._exec_command(command, *args, **kwargs)
 
@@ -317,7 +340,8 @@ class _Hook(psycopg.BaseConnection[Any]):
         query = sys._getframe(1).f_locals.get("query")
         sql = None if query is None else text_of(query, self)
         copy = sys._getframe(2).f_locals.get("statement") if query is None else None
-        refuse_unbound_write(sql if copy is None else text_of(copy, self))
+        refuse_stray_write(sql if copy is None else text_of(copy, self), self._treaty)
+        self._proxied.note(sql or "")
         self._note_result(sql)
         if self.pgconn.transaction_status == TransactionStatus.INERROR:
             return
@@ -360,7 +384,7 @@ class Connection(psycopg.Connection[Row], _Hook):
     def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         with noting_errors():
             if self._treaty.is_direct is False:
-                return super().wait(gen, *args, **kwargs)
+                return run(self._send_proxied(gen, *args, **kwargs))
             return run(self._dispatch(gen, *args, **kwargs))
 
     def close(self) -> None:
@@ -378,7 +402,7 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
     async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         with noting_errors():
             if self._treaty.is_direct is False:
-                return await super().wait(gen, *args, **kwargs)
+                return await self._send_proxied(gen, *args, **kwargs)
             return await self._dispatch(gen, *args, **kwargs)
 
     async def close(self) -> None:

@@ -6,8 +6,10 @@ from typing import Any
 
 import requests
 
-from ._context import Origins
-from ._stream import Stream
+from ._calls.origins import Origins
+from ._calls.outgoing import Outgoing
+from ._calls.stream import Stream
+from ._io import BlockingIO, run
 
 __all__ = ["Session"]
 
@@ -41,6 +43,27 @@ def _watch(raw: Any, stream: Stream) -> Iterator[bytes]:
     return rest()
 
 
+class _Hop:
+    """The response hook of one request. Unlike send(), it sees a redirect before that is followed."""
+
+    def __init__(self, origins: Origins, outgoing: Outgoing | None, follows_redirects: bool) -> None:
+        self._origins, self._outgoing, self._follows_redirects = origins, outgoing, follows_redirects
+        self._checked: requests.Response | None = None
+
+    def __call__(self, response: requests.Response, **options: Any) -> None:
+        if self._outgoing and response is not self._checked:
+            self._checked = response
+            try:
+                run(self._origins.check_response(self._outgoing, BlockingIO(), response, self._follows_redirects))
+            except BaseException:
+                response.close()
+                raise
+
+    def hold_keys(self) -> None:
+        if self._outgoing:
+            run(self._outgoing.hold_keys(BlockingIO()))
+
+
 class Session(requests.Session):
     """A session that sends the caller's xid to those origins only."""
 
@@ -49,18 +72,29 @@ class Session(requests.Session):
         self._origins = Origins(origins)
 
     def send(self, request: requests.PreparedRequest, **kwargs: Any) -> requests.Response:
-        self._origins.set_headers(request.url or "", request.headers)
         with self._origins.call(request.method, request.url or "") as responded:
-            response = super().send(request, **kwargs)
-            binding, raw = responded(response), response.raw
+            outgoing = run(self._origins.start_hop(BlockingIO(), request.method, request.url or "", request.headers))
+            hooks = request.hooks.get("response", [])
+            others = [hook for hook in hooks if not isinstance(hook, _Hop)]
+            # A later hop has the first one's hook, and the first one's send() follows its redirect.
+            hop = _Hop(self._origins, outgoing, kwargs.get("allow_redirects", True) or len(others) < len(hooks))
+            # The application's hooks may raise for an error status, or replace the response after a 401.
+            request.hooks = {**request.hooks, "response": [hop, *others, hop]}
+            try:
+                response = super().send(request, **kwargs)
+            finally:
+                request.hooks["response"] = hooks
+            is_work, raw = bool(responded(response)), response.raw
             # After a redirect, an inner send() has seen this response.
             if (
-                binding
+                outgoing
+                and (outgoing.keys or is_work and not response.history)
                 and kwargs.get("stream", self.stream)
-                and not response.history
                 and getattr(raw, "length_remaining", 0) != 0
                 and not raw.isclosed()
             ):
-                stream = Stream(binding)
+                stream = Stream(outgoing.binding, hop.hold_keys, is_work)
                 vars(response)["close"] = partial(stream.close, _watch(raw, stream), response.close)
+            else:
+                hop.hold_keys()
         return response

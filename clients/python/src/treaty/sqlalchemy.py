@@ -2,15 +2,16 @@
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakValueDictionary
 
-from sqlalchemy import Connection, Engine, event, text
+from sqlalchemy import Connection, Engine, TextClause, event, text
 from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
 from ._context import current_binding
+from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
 from ._hook.private import require
@@ -21,7 +22,7 @@ from ._hook.statements import (
     ends_transaction,
     may_write,
 )
-from ._hook.unbound import refuse_unbound_write
+from ._hook.unbound import refuse_stray_write
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -96,12 +97,15 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
             getattr(dialect, method)(cursor, statement, *rest)
 
     if session := lock.direct(statement):
+        query = query_of(cursor, method, (statement, *rest[:-1]), {})
         with lock.statement():
-            session.execute(statement, send, repeatable=not context._is_server_side, declares=context._is_server_side)
+            session.execute(
+                statement, send, repeatable=not context._is_server_side, declares=context._is_server_side, query=query
+            )
         if context._is_server_side and context.cursor is cursor:
             context.cursor = _ServerCursor(cursor, lock)
         return True
-    refuse_unbound_write(statement)
+    refuse_stray_write(statement, lock)
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
@@ -111,7 +115,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
     # In autocommit, the first row would use the xid up. asyncpg's executemany() is one transaction already.
     needs_begin = method == "do_executemany" and dialect.driver != "asyncpg" and _in_autocommit(connection)
-    with lock.statement():
+    with lock.statement(), lock.tracking(dialect, statement, None if method == "do_executemany" else cursor):
         if needs_xid:
             lock.set_xid(dialect)
         with _raw.one_transaction(dialect, dbapi) if needs_begin else nullcontext():
@@ -151,11 +155,17 @@ def _before_commit(connection: Connection) -> None:
         local.before_commit()
 
 
+@lru_cache(256)
+def _statement(sql: str) -> TextClause:
+    """Reusing the object spares SQLAlchemy the parsing and the cache key."""
+    return text(sql.replace("?", ":v{}").format(*range(sql.count("?"))))
+
+
 def _execute(db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result:
     if _in_autocommit(db):
         raise ValueError("a barrier needs local transactions, but its engine is in AUTOCOMMIT")
     named = {f"v{i}": value for i, value in enumerate(values)}
-    result = db.execute(text(sql.replace("?", ":{}").format(*named)), named)
+    result = db.execute(_statement(sql), named)
     if result.returns_rows:
         return _barrier.Result(result.rowcount, result.first())
     return _barrier.Result(result.rowcount, None, result.lastrowid if db.dialect.name in ("mysql", "mariadb") else None)

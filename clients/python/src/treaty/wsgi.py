@@ -1,5 +1,6 @@
 """Middleware and participants for WSGI."""
 
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -14,16 +15,20 @@ from ._callee import (
     HOLD_TIME,
     Answer,
     Routes,
+    conflict_answer,
     declared_length,
     error_answer,
     marked,
     matches,
     refuse_success,
 )
+from ._calls.execution import end_execution, start_execution
+from ._calls.frameworks import EXECUTION, is_handling_exception, watch_flask
+from ._calls.wire import SAFE_METHODS
 from ._context import Binding, current_binding, incoming_xid, use
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
-from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
+from ._once import BODY_MAX, FAILED, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
 
 __all__ = ["App", "Middleware"]
@@ -32,7 +37,7 @@ __all__ = ["App", "Middleware"]
 def _respond(start_response: StartResponse, response: Response) -> list[bytes]:
     start_response(
         f"{response.status} {HTTPStatus(response.status).phrase}",
-        [("Content-Type", "application/json"), ("Content-Length", str(len(response.body)))],
+        [*response.headers.items(), ("Content-Length", str(len(response.body)))],
     )
     return [response.body]
 
@@ -86,12 +91,31 @@ class _HeldResponse:
         self._status, self._started = "", False
         self._headers: list[tuple[str, str]] = []
         self._held: list[bytes] = []
-        with use(binding):
-            self._body = BoundBody(app(environ, self._start), binding)
-        if self._status and not self._unfinished():
+        self._at_entry = sys.exception()
+        try:
+            with use(binding):
+                body = app(environ, self._start)
+        except Exception as error:
+            body = _answer(self._start, self._answer_exception(error))
+        self._body, self._is_list = BoundBody(body, binding), isinstance(body, list | tuple)
+        if self._status and not binding.execution and not self._unfinished():
             self._send_start()
 
+    def _end(self, failed: bool) -> None:
+        run(end_execution(self._binding, BlockingIO(), failed))
+
+    def _answer_exception(self, error: Exception) -> Answer:
+        """Raises the error again, unless the caller must learn of a lock conflict."""
+        binding = self._binding
+        binding.note_error(error)
+        self._end(failed=True)
+        if self._started or not (binding.execution and binding.has_open_conflict):
+            raise error
+        return conflict_answer(binding, error)
+
     def _start(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], object]:
+        if self._binding.execution and (exc_info or is_handling_exception(self._at_entry)):
+            self._binding.execution.withhold()
         if self._started:
             self._start_response(status, marked(self._binding, int(status[:3]), headers), exc_info)
         self._status, self._headers = status, headers
@@ -113,20 +137,33 @@ class _HeldResponse:
         return data
 
     def __iter__(self) -> Iterator[bytes]:
+        try:
+            yield from self._chunks()
+        except Exception as error:
+            yield from _answer(self._start_response, self._answer_exception(error))
+
+    def _chunks(self) -> Iterator[bytes]:
         deadline, size, why = time.monotonic() + self._hold, 0, None
+        execution = self._binding.execution
         for chunk in self._body:
             self._held.append(chunk)
             size += len(chunk)
             if size >= declared_length(self._headers):
                 continue  # the client would take the response for complete
+            # The caller counts these statuses at once, so they cannot be an execution's stream.
+            if execution and (self._is_list or self._status >= "300" or self._status.startswith("204")):
+                if size <= HOLD_BYTES_MAX and time.monotonic() <= deadline:
+                    continue
+                self._end(failed=not self._is_list)
             if self._started or not (why := self._unfinished(final=False)):
                 yield self._release()
             elif size > HOLD_BYTES_MAX or time.monotonic() > deadline:
                 break
         else:
-            if self._unfinished():
-                self.close()
+            if self._unfinished() or execution and self._binding.unfinished(reports_success=False):
+                self._body.close()
             why = self._unfinished()
+        self._end(failed=bool(why))
         if not why:
             yield self._release()
             return
@@ -136,7 +173,10 @@ class _HeldResponse:
         yield from _answer(self._start_response, answer)
 
     def close(self) -> None:
-        self._body.close()
+        try:
+            self._body.close()
+        finally:
+            self._end(failed=True)  # unless the response has ended whole
 
 
 def read_limited(chunks: Iterable[bytes]) -> bytes:
@@ -172,6 +212,7 @@ class Middleware:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
         self._routes = Routes(join, may_join, require)
+        watch_flask()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         paths = [environ.get("PATH_INFO", "")]
@@ -179,9 +220,12 @@ class Middleware:
             binding = self._routes.binding(paths, lambda: environ_xid(environ), environ.get("HTTP_TX_QUEUE"))
         except InvalidXid as error:
             return _respond(start_response, error_response(400, "InvalidXid", str(error)))
+        if token := environ.get("HTTP_TX_CALL"):
+            start_execution(binding, token, environ["REQUEST_METHOD"], paths[0], environ.get("HTTP_HOST"))
+            environ[EXECUTION] = binding.execution
         if self._once and matches(paths, self._routes.join) and environ["REQUEST_METHOD"] not in SAFE_METHODS:
             return _answer(start_response, self._call_once(self._once, binding, environ))
-        if binding.xid:
+        if binding.xid or binding.execution:
             return _HeldResponse(self._app, environ, start_response, binding, self._hold)
         with use(binding):
             body = self._app(environ, start_response)

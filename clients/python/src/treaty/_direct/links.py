@@ -1,14 +1,15 @@
 """How the hook sends its own SQL on each PostgreSQL driver, and reads the driver's state.
 
-All of it uses the simple query protocol, so it leaves no prepared statement in the session.
+All of it but a read's probe uses the simple query protocol, so it leaves no prepared statement in the session.
 """
 
+import json
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from enum import Enum, auto
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
@@ -27,6 +28,27 @@ class Status(Enum):
 
 # By libpq's PGTransactionStatusType.
 _STATUSES = (Status.IDLE, Status.OPEN, Status.OPEN, Status.FAILED, Status.GONE)
+
+
+_EXPLAIN = "EXPLAIN (VERBOSE, FORMAT JSON) "
+_JSON_OID = 114
+
+
+class Query(NamedTuple):
+    """A statement as the application has given it to the driver, for EXPLAIN."""
+
+    cursor: Any
+    text: Any
+    rows: Any  # the parameters of each execution
+
+
+def query_of(cursor: Any, method: str, args: Sequence[Any], keywords: Mapping[str, Any]) -> Query | None:
+    """From a call of a cursor's method, whose arguments each driver names differently."""
+    names = "query", "operation", "params", "vars", "parameters", "params_seq", "vars_list", "seq_of_parameters"
+    text, values, *_ = *args, *(keywords[name] for name in names if name in keywords), None, None
+    if "executemany" in method:
+        return Query(cursor, text, values)
+    return None if "copy" in method or method == "callproc" else Query(cursor, text, [values])
 
 
 class Link(ABC):
@@ -70,6 +92,10 @@ class Link(ABC):
     @abstractmethod
     async def begin(self, sql: str, wraps: bool) -> None:
         """Runs the commands after the hook's BEGIN if it `wraps`, else after any that the driver owes."""
+
+    @abstractmethod
+    async def before_read(self, query: Query, values: Any) -> bool:
+        """Passes the statement's plan to capture's function of that name. The application's cursor stays as it is."""
 
     async def rollback(self) -> None:
         await self.command("ROLLBACK")
@@ -142,11 +168,14 @@ class PsycopgLink(Link):
         self._pgconn.finish()
 
     def _query(self, sql: str) -> Generator[Any, Any, bytes | None]:
+        return self._exchange(self._pgconn.send_query, sql.encode())
+
+    def _exchange(self, send: Callable[..., None], *args: Any) -> Generator[Any, Any, bytes | None]:
         pgconn, in_pipeline = self._pgconn, self._connection._pipeline
         self._connection._check_connection_ok()
         if in_pipeline:  # it has been flushed
             pgconn.exit_pipeline_mode()
-        pgconn.send_query(sql.encode())
+        send(*args)
         result = (yield from self._execute(pgconn))[-1]
         if in_pipeline and not self._connection.closed:
             pgconn.enter_pipeline_mode()
@@ -164,6 +193,16 @@ class PsycopgLink(Link):
         if self.status() is Status.IDLE:
             sql = f"{'BEGIN' if wraps else self._connection._get_tx_start_command().decode()}; {sql}"
         await self.command(sql)
+
+    async def before_read(self, query: Query, values: Any) -> bool:
+        cursor = getattr(query.cursor, "_cursor", query.cursor)  # inside SQLAlchemy's adapter for asyncio
+        send = self._pgconn.send_query_params
+        require("psycopg", cursor, "_query_cls")  # it knows the cursor's placeholders, and on which side it binds
+        bound = cursor._query_cls(import_module("psycopg.adapt").Transformer(cursor))
+        bound.convert(query.text, values)
+        params = (bound.params, bound.types, bound.formats) if bound.types else (None,)  # or they are in the text
+        plan = await self._wait(self._exchange(send, _EXPLAIN.encode() + bound.query, *params))
+        return bool(await self._wait(self._exchange(send, b"SELECT treaty_at.before_read($1)", [plan])) == b"t")
 
     async def flush(self) -> None:
         if self._connection._pipeline and not self._connection.closed:
@@ -218,6 +257,14 @@ class Psycopg2Link(Link):
     async def begin(self, sql: str, wraps: bool) -> None:
         self._query("BEGIN; " + sql if wraps else sql)
 
+    async def before_read(self, query: Query, values: Any) -> bool:
+        extensions = self._extensions
+        with closing(self._connection.cursor(cursor_factory=extensions.cursor)) as cursor:
+            extensions.register_type(extensions.new_type((_JSON_OID,), "PLAN", lambda text, _: text), cursor)
+            cursor.execute(_EXPLAIN.encode() + cursor.mogrify(query.text, values))
+            cursor.execute("SELECT WHERE treaty_at.before_read(%s)", cursor.fetchone())
+            return bool(cursor.rowcount)
+
     async def rollback(self) -> None:
         if self.driver_has_begun():
             self._connection.rollback()
@@ -225,12 +272,16 @@ class Psycopg2Link(Link):
             self._query("ROLLBACK")
 
     async def ask_aside(self, query: Coroutine[Any, Any, T]) -> T:
-        had_begun = self.driver_has_begun()
+        connection, autocommit = self._connection, self._connection.autocommit
+        if connection.closed or self.driver_has_begun():
+            return await query
+        connection.autocommit = True  # a rollback would invalidate the named cursor that is about to run
         try:
             return await query
         finally:
-            if not had_begun and not self._connection.closed:
-                self._connection.rollback()
+            if not connection.closed:
+                connection.rollback()  # the driver has begun only inside "with connection"
+                connection.autocommit = autocommit
 
 
 class AsyncpgLink(Link):
@@ -307,6 +358,16 @@ class AsyncpgLink(Link):
         if not wraps and self.status() is Status.IDLE:
             self._run(lambda _: self._adapter._start_transaction())
         await self.command("BEGIN; " + sql if wraps else sql)
+
+    async def before_read(self, query: Query, values: Any) -> bool:
+        """Through the adapter's cursor, which names its prepared statements as the engine's pooler needs."""
+        with closing(self._adapter.cursor()) as cursor:
+            cursor.execute(_EXPLAIN + query.text, values)
+            plan = cursor.fetchone()[0]
+            if not isinstance(plan, str):  # SQLAlchemy's codec has parsed it; all conditions are inside strings
+                plan = json.dumps(plan, default=float)
+            cursor.execute("SELECT 1 WHERE treaty_at.before_read($1)", (plan,))
+            return cursor.fetchone() is not None
 
     async def rollback(self) -> None:
         if self.driver_has_begun():

@@ -18,9 +18,13 @@ def discard_rows(cursor: Any) -> None:
     with suppress(Exception):
         while cursor.fetchone() is not None:
             pass
-    if not is_server_side(cursor):  # a statement that fails leaves no result to scroll back in
+    is_held = getattr(cursor, "withhold", False)
+    if is_held or not is_server_side(cursor):  # a statement that fails leaves no result to scroll back in
         with suppress(Exception):
             cursor.execute("SELECT")
+    if is_held:  # the rollback drops it, so a later CLOSE would fail and hide the conflict
+        with suppress(Exception):
+            cursor.close()
 
 
 def replay_copy(copy: Any, chunks: Iterable[Any]) -> None:

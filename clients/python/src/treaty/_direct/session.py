@@ -7,7 +7,8 @@ Invariant: a sealed local transaction is committed only after its registration h
 Otherwise it is rolled back, or its connection is closed.
 
 After a locking statement, and before the application sees its result, the local transaction
-waits for the global transactions that hold the locked rows.
+waits for the global transactions that hold the locked rows. With treaty.reads, each statement
+that scans a table also waits for the undecided changes that fit its plan.
 """
 
 import logging
@@ -21,16 +22,15 @@ from enum import Enum, auto
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from .. import aio
+from .._calls.execution import open_key
 from .._context import WRITE, Binding, current_binding
-from .._coordinator import Coordinator
 from .._errors import Conflict, Error, can_repeat, conflict_row, sqlstate
 from .._io import BlockingContext, run
-from .links import Link, Status
+from .links import Link, Query, Status
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
-from .sql import NO_CONTROL, Kind, Lock, Text, classify
+from .sql import NO_CONTROL, Kind, Lock, Scans, Text, classify
 from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
-from .._hook.unbound import refuse_unbound_write
+from .._hook.unbound import refuse_stray_write
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
@@ -39,6 +39,7 @@ Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 
 REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
 STRICT_REUSE_TIME = 1.0
+PLANS_MAX = 100  # a larger batch waits for its whole tables
 NEITHER = (
     'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent",'
     " or connect through treaty-proxy"
@@ -52,7 +53,7 @@ _OLD_FUNCTIONS = (
     ' undecided rows; run "treaty at install" again'
 )
 # For the cursor methods whose first argument is no SQL.
-METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY"}
+METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY", "copy_to": "COPY t TO STDOUT"}
 _NO_WORK: AbstractContextManager[None] = nullcontext()
 
 
@@ -63,6 +64,8 @@ class Target:
     is_direct: bool | None = None
     is_strict: bool = False
     strict_until: float = 0.0  # new connections may reuse is_strict until then
+    probes: bool = False
+    probes_until: float = 0.0  # as strict_until
     can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
     can_pipeline: bool | None = None  # capture has seal_wrapped()
 
@@ -82,6 +85,14 @@ class _Mark(Enum):
     UNKNOWN = auto()
 
 
+class _Membership(Enum):
+    """Whether the server has a local transaction's xid; clients/README.md specifies the states."""
+
+    NONE = auto()
+    JOINED = auto()
+    MUST_REJOIN = auto()  # a ROLLBACK TO or an interruption has made that unknown
+
+
 @dataclass(eq=False)
 class _Local:
     """An open local transaction that the hook has touched."""
@@ -90,12 +101,12 @@ class _Local:
     is_open: bool = True
     binding: Binding | None = None  # of the last statement that had an xid
     xid: str = ""  # of the last join that succeeded
-    # What the database has now. None if a ROLLBACK TO or an interruption has made that unknown.
-    joined: str | None = ""
+    membership: _Membership = _Membership.NONE
     outside_mark: _Mark = _Mark.UNSET
     writes: int = 0
     is_sealed: bool = False  # by the pipeline of its only statement
     registration: str | None = None  # the result of that seal
+    is_registered: bool = False
     cursor_lock: Lock = Lock.NONE  # of the cursors that it has declared
     watchers: list[Binding] = field(default_factory=list)
     work_key: str | None = None  # the coordinator may have it as open work
@@ -108,25 +119,15 @@ class Stream:
     holds_rows = False  # the application must get no row until the statement's context has ended
 
 
-def _coordinator(binding: Binding) -> Coordinator:
-    return binding.coordinator or aio._coordinator
-
-
 def _is_callee(binding: Binding) -> bool:
     return binding.pid != os.getpid()
-
-
-def _queue_sql(binding: Binding) -> str:
-    return ", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else ""
-
-
-def _join_sql(xid: str, binding: Binding) -> str:
-    return f"SELECT treaty_at.join('{xid}', seal => true){_queue_sql(binding)}"
 
 
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
     """After the end of its block, a call runs, and is refused only if it has written."""
     if binding.xid and (text.writes or text.may_write and not binding.ended):
+        if binding.execution and text.writes:
+            binding.execution.has_attempted = True
         return binding.writing() if text.writes else binding.in_flight(WRITE)
     return _NO_WORK
 
@@ -138,6 +139,7 @@ class Session:
         self.link, self._target, self._is_short_lived = link, target, is_short_lived
         self.is_direct = target.is_direct
         self._is_strict: bool | None = None
+        self._probes: bool | None = None
         self._local: _Local | None = None
 
     # Detection
@@ -193,6 +195,34 @@ class Session:
             target.strict_until = time.monotonic() + STRICT_REUSE_TIME
         return is_strict
 
+    async def probes(self) -> bool:
+        """True if the connection has treaty.reads. After a stale False, the server refuses the join."""
+        target, link = self._target, self.link
+        if self._probes is None and self._is_short_lived and time.monotonic() < target.probes_until:
+            self._probes = target.probes
+        if self._probes is None:
+            # A join follows, so the driver may begin.
+            probes = await link.test("pg_catalog.current_setting('treaty.reads', true) <> ''")
+            if probes and await link.test("pg_catalog.to_regproc('treaty_at.before_read') IS NULL"):
+                raise link.error(
+                    "0A000", 'refused: treaty.reads needs "treaty at install --wait-reads" of 0.7.0 or later'
+                )
+            self._probes = target.probes = probes
+            target.probes_until = time.monotonic() + STRICT_REUSE_TIME
+        return self._probes
+
+    def _forget_probes(self) -> None:
+        if not self._probes:
+            self._probes, self._target.probes_until = None, 0
+
+    def _join_sql(self, xid: str, binding: Binding, in_pipeline: bool = False) -> str:
+        return (
+            "SELECT "
+            + ("pg_catalog.set_config('treaty.probes', 'on', true), " if self._probes else "")
+            + (f"treaty_at.enter('{xid}')" if in_pipeline else f"treaty_at.join('{xid}', seal => true)")
+            + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else "")
+        )
+
     # Statements
 
     @property
@@ -210,13 +240,15 @@ class Session:
         link = self.link
         if link.has_own_hook:
             return None
-        if binding.unbound:
-            refuse_unbound_write(sql)
+        if not binding.xid:
+            refuse_stray_write(sql, self)
+        if "treaty.reads" in sql and classify(sql).kind is Kind.PASSIVE:  # the application's own SET
+            self._forget_probes()
         if binding.xid or self._local:
             await link.flush()
             await self.settle()
         is_involved = binding.xid or self._local
-        if not is_involved and (binding.unbound or self._is_strict is False):
+        if not is_involved and (binding.must_not_write or self._is_strict is False):
             return None
         text = classify(sql, "\\" in sql and link.setting("standard_conforming_strings") == "off")
         if not is_involved:
@@ -240,12 +272,13 @@ class Session:
         declares: bool = False,
         discard: Callable[[], None] | None = None,
         pipeline: Pipeline | None = None,
+        query: Query | None = None,
     ) -> T:
         """Runs a statement of the application. If it is `repeatable`, `send` may be called again.
 
         `declares` says that the driver makes it a server-side cursor. `discard` empties the
         driver's cursor if the wait for locked rows fails. `pipeline` can replace a `send` that
-        has a single statement and returns None.
+        has a single statement and returns None. Without `query`, a read waits for its whole tables.
         """
         binding = statement_binding()
         if not (text := await self._inspect(binding, sql)):
@@ -259,7 +292,7 @@ class Session:
                 try:
                     if pipeline and await self._run_pipelined(binding, text, pipeline):
                         return cast(T, None)
-                    async with self._step(binding, text, discard):
+                    async with self._step(binding, text, discard, query):
                         return await send()
                 except Exception as error:
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
@@ -282,10 +315,12 @@ class Session:
         xid = binding.xid
         if not (xid and text.writes and not text.lock and self._needs_wrapper(text) and await self._can_pipeline()):
             return False
-        local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, joined=xid)
+        if await self.probes() and text.scans:
+            return False
+        local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, membership=_Membership.JOINED)
         try:
             local.registration = await pipeline(
-                ("BEGIN", f"SELECT treaty_at.enter('{xid}'){_queue_sql(binding)}"),
+                ("BEGIN", self._join_sql(xid, binding, in_pipeline=True)),
                 ("SET CONSTRAINTS ALL IMMEDIATE", f"SELECT treaty_at.seal_wrapped('{xid}')"),
             )
             local.is_sealed = True
@@ -294,6 +329,8 @@ class Session:
         except BaseException as error:
             if self._local:
                 await self._abort(error)
+            if sqlstate(error) == "0A000":
+                self._forget_probes()
             if not local.is_sealed and sqlstate(error) in ("3F000", "42883"):  # capture may be gone, or older now
                 self._target.can_pipeline = None
                 if not await self._can_pipeline():
@@ -302,7 +339,7 @@ class Session:
         return True
 
     @asynccontextmanager
-    async def statement(self, sql: str) -> AsyncIterator[Stream]:
+    async def statement(self, sql: str, query: Query | None = None) -> AsyncIterator[Stream]:
         """As execute(), for a statement that streams its rows while the context is open."""
         binding, stream, succeeded = statement_binding(), Stream(), False
         if not (text := await self._inspect(binding, sql)):
@@ -310,7 +347,7 @@ class Session:
             return
         with _in_flight(binding, text):
             try:
-                async with self._step(binding, text) as stream.holds_rows:
+                async with self._step(binding, text, query=query) as stream.holds_rows:
                     yield stream
                     succeeded = True
             except BaseException:
@@ -322,9 +359,9 @@ class Session:
 
     @asynccontextmanager
     async def _step(
-        self, binding: Binding, text: Text, discard: Callable[[], None] | None = None
+        self, binding: Binding, text: Text, discard: Callable[[], None] | None = None, query: Query | None = None
     ) -> AsyncIterator[bool]:
-        """Surrounds one attempt at a statement. Yields whether a wait for locked rows will follow."""
+        """Surrounds one attempt at a statement. Yields whether a wait for undecided rows will follow."""
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
         if (
@@ -343,7 +380,7 @@ class Session:
                     await link.flush()
                 return
             if self._local and kind in (Kind.ROLLBACK_TO, Kind.ESCAPE):
-                self._local.joined = None if self._local.binding else ""
+                self._local.membership = _Membership.MUST_REJOIN if self._local.binding else _Membership.NONE
                 if self._local.outside_mark is _Mark.SET:  # ROLLBACK TO may revert SET LOCAL
                     self._local.outside_mark = _Mark.UNKNOWN
             joins = (
@@ -356,15 +393,18 @@ class Session:
                 await self._enter(binding, text, wraps)
             lock = await self._lock_to_wait_for(text) if joins and binding.xid else Lock.NONE
             try:
-                yield bool(lock)
+                waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
+                if joins and binding.xid and self._probes and text.scans and await self._before_read(text, query):
+                    waits.append("after_read()")
+                yield bool(waits)
             except Exception as error:
                 await link.note_failure(error)
                 if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
                     self._is_strict, self._target.strict_until = None, 0
                 raise
             await link.note_success(kind)
-            if lock:
-                await self._wait_for_locked_rows(lock, discard)
+            if waits:
+                await self._wait_for_rows(waits, discard)
             if wraps:
                 async with self._committing():
                     await link.command("COMMIT")
@@ -386,31 +426,35 @@ class Session:
         if local.refusal:
             raise local.refusal
         xid, commands = binding.xid or "", []
+        if xid and not self._probes and await self.probes():
+            local.membership = _Membership.MUST_REJOIN  # an earlier join has not set treaty.probes
         mark = local.outside_mark
         if not xid and (text.changes_rows or mark is not _Mark.UNSET):
-            needs_mark = not binding.unbound and (mark is not _Mark.UNSET or await self._role_is_strict())
+            needs_mark = not binding.must_not_write and (mark is not _Mark.UNSET or await self._role_is_strict())
             mark = _Mark.SET if needs_mark else _Mark.UNSET
             if mark is not local.outside_mark:
                 commands.append(f"SET LOCAL treaty.strict = {'off' if needs_mark else 'on'}")
-        if local.joined != xid:
-            commands.append(_join_sql(xid, binding))
-            local.joined = None
+        if local.membership is _Membership.MUST_REJOIN or local.xid != xid:
+            commands.append(self._join_sql(xid, binding))
+            local.membership = _Membership.MUST_REJOIN
         if xid and not local.binding:
             local.binding = binding
         if commands or wraps:
             try:
                 await self.link.begin("; ".join(commands), wraps)
             except Exception as error:
+                if sqlstate(error) == "0A000":
+                    self._forget_probes()
                 if sqlstate(error) not in ("3F000", "42883"):
                     raise
                 self.is_direct = self._target.is_direct = None
                 await self._abort(error)
                 raise self.link.error("42704", NEITHER) from error
-        local.joined, local.outside_mark = xid, mark
         if local.xid != xid and (local.watchers or local.work_key):  # the join proves that no write is left
             await self._end("rolled_back")
-            local = self._local = _Local(local.is_wrapper, binding=local.binding, joined=xid, outside_mark=mark)
-        local.xid = xid
+            local = self._local = _Local(local.is_wrapper, binding=local.binding)
+        local.xid, local.outside_mark = xid, mark
+        local.membership = _Membership.JOINED if xid else _Membership.NONE
         if xid:
             local.binding = binding
             if text.writes and not local.is_wrapper:
@@ -432,11 +476,15 @@ class Session:
             return lock if found else Lock.NONE
         return lock
 
-    async def _wait_for_locked_rows(self, lock: Lock, discard: Callable[[], None] | None) -> None:
+    async def _before_read(self, text: Text, query: Query | None) -> bool:
+        """True if after_read() must follow the statement."""
+        if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
+            return any([await self.link.before_read(query, values) for values in query.rows])
+        return await self.link.test("treaty_at.before_read(NULL)")
+
+    async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None) -> None:
         try:
-            await self.link.command(
-                f"SELECT treaty_at.wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"
-            )
+            await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
         except BaseException as error:
             if sqlstate(error) in ("3F000", "42883"):
                 self._target.can_wait = None
@@ -464,7 +512,10 @@ class Session:
         self._watch(local, binding)
         try:
             binding.check_open("a write")
-            if _is_callee(binding) and not local.work_key:
+            if binding.execution:
+                with self._as_driver_error():
+                    await open_key(binding, self.link.io, local)
+            elif _is_callee(binding) and not local.work_key:
                 local.work_key = uuid.uuid4().hex
                 await self._post(
                     binding, "work", {"key": local.work_key, "status": "open", "resource": self.link.database()}
@@ -512,13 +563,16 @@ class Session:
             try:
                 if local.refusal:
                     raise local.refusal
-                if local.joined != local.xid:
-                    await link.command(_join_sql(local.xid, local.binding))
+                if local.membership is _Membership.MUST_REJOIN:
+                    await link.command(self._join_sql(local.xid, local.binding))
                 body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
                 if body:
                     for binding in {local.binding, *local.watchers}:
                         flights.enter_context(binding.in_flight(WRITE))
+                        with self._as_driver_error():
+                            await open_key(binding, self.link.io, local)
                     await self._post(local.binding, "branches", body.encode(), uuid.uuid4().hex)
+                    local.is_registered = True
             except BaseException as error:
                 await self._abort(error)
                 raise
@@ -571,6 +625,10 @@ class Session:
         if not local or not local.binding:
             return
         for binding in {local.binding, *local.watchers}:
+            if binding.execution and local.failure:
+                local.work_key = local.work_key or uuid.uuid4().hex
+            elif binding.execution and not (local.is_registered and status == "committed"):
+                binding.execution.effects.discard(local)
             if local.failure:
                 binding.watch(object(), lambda: True, local.failure)
             elif local.writes and status != "committed" and binding.closing:
@@ -581,7 +639,7 @@ class Session:
 
     async def _report(self, binding: Binding, local: _Local, status: str) -> None:
         try:
-            await _coordinator(binding).request(
+            await binding.client.request(
                 self.link.io,
                 f"reporting the end of a local transaction of {local.xid}",
                 f"transactions/{_path(local.xid)}/work",
@@ -598,10 +656,15 @@ class Session:
         """Harmless, because the local transaction does not commit after a failure. Raises the driver's error."""
         xid = binding.xid or ""
         action = f"registering a branch of {xid}" if key else f"announcing a local transaction of {xid}"
-        try:
-            await _coordinator(binding).request(
+        with self._as_driver_error():
+            await binding.client.request(
                 self.link.io, action, f"transactions/{_path(xid)}/{verb}", body, xid=xid, key=key, harmless=True
             )
+
+    @contextmanager
+    def _as_driver_error(self) -> Iterator[None]:
+        try:
+            yield
         except Error as error:
             state = "40001" if isinstance(error, Conflict) else "25000" if error.status in (404, 409, 410) else "58000"
             raise self.link.error(state, str(error)) from error
@@ -624,7 +687,13 @@ class BlockingSession:
         return bool(self.core.is_direct)
 
     def execute(
-        self, sql: str, send: Callable[[], T], repeatable: bool = False, cursor: Any = None, declares: bool = False
+        self,
+        sql: str,
+        send: Callable[[], T],
+        repeatable: bool = False,
+        cursor: Any = None,
+        declares: bool = False,
+        query: Query | None = None,
     ) -> T:
         """`cursor` is the driver's, if the application has it. Its methods must not lead back to the hook."""
         return run(
@@ -634,6 +703,7 @@ class BlockingSession:
                 repeatable,
                 declares or is_server_side(cursor),
                 None if cursor is None else partial(discard_rows, cursor),
+                query=query,
             )
         )
 
@@ -646,14 +716,19 @@ class BlockingSession:
         """A server-side cursor runs its query as it is read. After a COMMIT, it has only stored rows."""
         return send() if self.core.link.status() is Status.IDLE else self.execute("FETCH", send, cursor=cursor)
 
-    def call(self, name: str, sql: str, send: "partial[Any]", repeatable: bool, cursor: Any) -> Any:
+    def call(
+        self, name: str, sql: str, send: "partial[Any]", repeatable: bool, cursor: Any, query: Query | None
+    ) -> Any:
         """Runs a cursor's method. psycopg's copy() and stream() send nothing until their result is used."""
         sql = METHOD_TEXTS.get(name, sql)
         if name == "copy":
             return self._copy(sql, send())
-        if name == "copy_expert" and current_binding().xid and classify(sql).lock:
-            return spool_copy(send, partial(self.execute, sql))
-        return self._stream(sql, send()) if name == "stream" else self.execute(sql, send, repeatable, cursor)
+        if name == "stream":
+            return self._stream(sql, send(), query)
+        if name in ("copy_expert", "copy_to") and current_binding().xid:
+            if (text := classify(sql)).lock or text.scans and run(self.core.probes()):
+                return spool_copy(send, partial(self.execute, sql))
+        return self.execute(sql, send, repeatable, cursor, query=query)
 
     @contextmanager
     def _copy(self, sql: str, manager: AbstractContextManager[Any]) -> Iterator[Any]:
@@ -664,8 +739,8 @@ class BlockingSession:
             replay_copy(copy, list(copy))
         yield copy
 
-    def _stream(self, sql: str, rows: Iterator[T]) -> Iterator[T]:
-        with BlockingContext(self.core.statement(sql)) as stream:
+    def _stream(self, sql: str, rows: Iterator[T], query: Query | None) -> Iterator[T]:
+        with BlockingContext(self.core.statement(sql, query)) as stream:
             held = list(rows) if stream.holds_rows else []
             try:
                 yield from rows

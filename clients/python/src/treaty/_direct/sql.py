@@ -27,6 +27,14 @@ class Lock(IntEnum):
     KEY_SHARE = 2  # a foreign key's check takes this lock too, so the wait ignores it unless told
 
 
+class Scans(IntEnum):
+    """How a session with treaty.reads learns which rows a text reads."""
+
+    NONE = 0
+    PLAN = 1
+    TABLES = 2  # EXPLAIN cannot take the text
+
+
 class Text(NamedTuple):
     kind: Kind
     writes: bool = False  # by INSERT, UPDATE, DELETE or MERGE
@@ -36,6 +44,7 @@ class Text(NamedTuple):
     cursor_lock: Lock = Lock.NONE  # of the cursors that it declares, which lock rows as they are read
     fetches: bool = False
     states_write: bool = False  # its keywords say that it writes, also as MySQL's SQL
+    scans: Scans = Scans.NONE
 
 
 NO_CONTROL = (Kind.PASSIVE, Kind.QUERY)
@@ -54,6 +63,8 @@ _KINDS = {
 _WRITES = frozenset("INSERT UPDATE DELETE MERGE WITH".split())
 _RUNS = frozenset("CALL DO EXECUTE COPY FETCH MOVE TRUNCATE".split())
 _READS = frozenset("SELECT WITH VALUES TABLE DECLARE EXPLAIN".split())
+_SCANS = frozenset("SELECT WITH VALUES TABLE UPDATE DELETE MERGE DECLARE EXECUTE".split())
+_SUBQUERY = re.compile(r"(?<![\w$])(?:SELECT|TABLE)(?![\w$])", re.IGNORECASE)
 _CACHED_LENGTH_MAX = 2000
 
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
@@ -118,6 +129,8 @@ def _classify_statement(sql: str, source: str) -> Text:
     runs = writes or first in _RUNS or first == "EXPLAIN" and second in ("ANALYZE", "ANALYSE")
     clauses = _LOCKING_CLAUSE.findall(source if first == "DO" else sql)
     lock = Lock.KEY_SHARE if any(clauses) else Lock.ROWS if clauses or first == "EXECUTE" else Lock.NONE
+    has_plan = first in _SCANS or first == "INSERT" and _SUBQUERY.search(sql)
+    scans_tables = first == "CREATE" or first == "COPY" and not states_write
     return Text(
         kind,
         writes,
@@ -127,13 +140,15 @@ def _classify_statement(sql: str, source: str) -> Text:
         cursor_lock=lock if first == "DECLARE" else Lock.NONE,
         fetches=first in ("FETCH", "MOVE"),
         states_write=states_write,
+        scans=Scans.PLAN if has_plan else Scans.TABLES if scans_tables else Scans.NONE,
     )
 
 
 def _classify(sql: str, backslash_escapes: bool) -> Text:
-    texts = [_classify_statement(part, sql) for part in _split(sql, backslash_escapes) if part.strip()]
-    if len(texts) == 1:
-        return texts[0]
+    parts = list(_split(sql, backslash_escapes))
+    texts = [_classify_statement(part, sql) for part in parts if part.strip()]
+    if len(texts) == 1:  # EXPLAIN cannot precede an empty statement
+        return texts[0]._replace(scans=Scans.TABLES) if texts[0].scans and not parts[0].strip() else texts[0]
     if any(text.kind not in NO_CONTROL for text in texts):
         return Text(Kind.ESCAPE, states_write=any(text.states_write for text in texts))
     return Text(
@@ -145,6 +160,7 @@ def _classify(sql: str, backslash_escapes: bool) -> Text:
         max((text.cursor_lock for text in texts), default=Lock.NONE),
         any(text.fetches for text in texts),
         any(text.states_write for text in texts),
+        Scans.TABLES if any(text.scans for text in texts) else Scans.NONE,
     )
 
 

@@ -5,6 +5,7 @@ coordinator. So the task waits in the broker, and a restart of the callee cannot
 """
 
 import logging
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -14,12 +15,16 @@ from typing import Any
 
 from celery import Task, signals
 from celery.canvas import Signature
-from celery.exceptions import Ignore, Reject
+from celery.exceptions import Ignore
+from kombu.serialization import registry  # type: ignore[attr-defined]
 
 from .. import commit, rollback, status
+from .._client import COMMIT_STATUSES
+from ..celery import JoinedTask
 
 log = logging.getLogger("treaty")
 HEADER = "treaty_after"
+_SERIALIZER = "treaty_serializer"
 POLL_INTERVAL = 1.0
 
 _awaited_xid: ContextVar[str | None] = ContextVar("treaty_awaited_xid", default=None)
@@ -29,6 +34,11 @@ def only_sends_task(function: object) -> bool:
     """True for the method that delay_on_commit() registers, and its like. A lambda may do anything else too."""
     is_method = isinstance(getattr(function, "__self__", None), (Task, Signature))
     return is_method and getattr(function, "__name__", "") in ("delay", "apply_async")
+
+
+def runs_eagerly(method: Any) -> bool:
+    """True if that method would run its task at once, and so before the decision. A JoinedTask is meant to."""
+    return bool(method.__self__.app.conf.task_always_eager) and not isinstance(method.__self__, JoinedTask)
 
 
 @contextmanager
@@ -52,7 +62,7 @@ def _may_run(name: str, xid: str) -> bool | None:
     try:
         found = status(xid)
         # A read can show a decision before its fsync, but the response to its repeat cannot.
-        if "Commit" in found:
+        if found in COMMIT_STATUSES:
             if found != "Committed":
                 commit(xid)
             return True
@@ -73,16 +83,36 @@ def _may_run(name: str, xid: str) -> bool | None:
     return True
 
 
+def _note_serializer(request: Any, **signal: Any) -> None:
+    """A running task's own request does not tell how its arguments were encoded."""
+    if HEADER in request.request_dict:
+        request.request_dict[_SERIALIZER] = registry.type_to_name.get(request.content_type)
+
+
+def _requeue(task: Any) -> bool:
+    """Sends the message again. retry() would use up the task's own attempts."""
+    try:
+        again = task.signature_from_request(countdown=POLL_INTERVAL)
+        options = {**again.options, "serializer": task.request.get(_SERIALIZER) or task.serializer}
+        # The task's own apply_async() may take this message for a duplicate, and drop it.
+        Task.apply_async(task, again.args, again.kwargs, **options)
+    except Exception as error:
+        log.warning(
+            "the task %s[%s] waits in its worker, because its requeue failed: %r", task.name, task.request.id, error
+        )
+        return False
+    return True
+
+
 def _before_start(task: Any, own_handler: Any, /, *args: Any, **kwargs: Any) -> None:
     request = task.request
     if xid := (request.headers or {}).get(HEADER):
         may_run = _may_run(task.name, xid)
-        if may_run is None:
-            try:  # retry() would use up the task's own attempts
-                task.signature_from_request(countdown=POLL_INTERVAL).apply_async()
-            except Exception as error:
-                raise Reject(error, requeue=True) from error
+        if may_run is None and _requeue(task):
             raise Ignore
+        while may_run is None:  # the message is acknowledged, so a Reject would lose it
+            time.sleep(POLL_INTERVAL)
+            may_run = _may_run(task.name, xid)
         if not may_run:
             log.info("the task %s[%s] is dropped, because %s is rolled back", task.name, request.id, xid)
             task.backend.mark_as_revoked(request.id, f"{xid} is rolled back", request, not task.ignore_result)
@@ -98,4 +128,5 @@ def _hook_tasks(sender: Any, **signal: Any) -> None:
 
 
 signals.before_task_publish.connect(_add_header)
+signals.task_received.connect(_note_serializer)
 signals.worker_init.connect(_hook_tasks)

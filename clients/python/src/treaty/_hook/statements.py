@@ -22,7 +22,7 @@ _ONLY_READS = re.compile(
 _MYSQL_DEADLOCK = 1213
 _MYSQL_DRIVERS = {"pymysql": "PyMySQL", "MySQLdb": "mysqlclient"}  # by module
 # Cursor methods that need the xid but store nothing under one: the proxy refuses COPY FROM there.
-UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
+UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from", "copy_to")
 FETCH_METHODS = ("fetchone", "fetchmany", "fetchall", "scroll")
 STILL_OPEN = "one of its local transactions is still open; commit that before the block or the request ends"
 LOST_WRITES = (
@@ -46,7 +46,7 @@ def statement_binding() -> Binding:
 def set_xid_sql() -> str:
     binding = statement_binding()
     return f"SET treaty_xid_once = '{binding.xid or ''}'" + (
-        " /* unbound */" if binding.unbound else " /* queue */" if binding.queues else ""
+        " /* unbound */" if binding.must_not_write else " /* queue */" if binding.queues else ""
     )
 
 

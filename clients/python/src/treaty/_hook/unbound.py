@@ -1,26 +1,40 @@
-"""With the compat level 0.6, the hooks refuse a write from code that has no context."""
+"""Refuses a write that belongs to no transaction: from unbound code, a route that does not join, or beside a barrier."""
 
 import re
 
 from .._context import current_binding
-from .._coordinator import Compat, process_compat
+from .._coordinator import process_compat
 from .._direct.sql import classify
 from .._errors import Error
+from .._escape import check_beside_barrier, check_unjoined
 
 _MYSQL_COMMENTS = re.compile(r"(?:\s|#[^\n]*+)*+")
 
 
 def lacks_context() -> bool:
-    return current_binding().unbound and process_compat() >= Compat.V0_6
+    return current_binding().unbound and process_compat().refuses_unbound_writes
 
 
-def refuse_unbound_write(sql: str | None) -> None:
-    """Goes by keywords, so a read costs no round trip. A strict role or proxy also stops a write inside a function."""
-    if not sql or not lacks_context():
+def refuse_stray_write(sql: str | None, connection: object) -> None:
+    """Goes by keywords, so a read costs no round trip. A strict role or proxy also stops a write inside a function.
+
+    `connection` is any object that the hook keeps for the statement's connection.
+    """
+    binding = current_binding()
+    if work := binding.barrier:
+        if not work.has_started:
+            work.connections.add(connection)
+        if connection in work.connections:
+            return
+    if not sql or binding.xid or not (work or binding.execution or lacks_context()):
         return
     sql = _MYSQL_COMMENTS.sub("", sql, count=1)
     # Whether a backslash escapes depends on the server, and a string must not pass for a write.
-    if classify(sql).states_write and classify(sql, True).states_write:
+    if not (classify(sql).states_write and classify(sql, True).states_write):
+        return
+    check_beside_barrier(binding, "a write on another connection")
+    check_unjoined(binding, "a write")
+    if binding.unbound:
         raise Error(
             "refused: this code writes, but is neither in a global transaction nor deliberately outside; pass the"
             " transaction on with treaty.bind(), or use treaty.outside() (for a whole process, TREATY_OUTSIDE=yes)"

@@ -5,7 +5,7 @@ import inspect
 import re
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import asynccontextmanager
 from contextvars import copy_context
 from typing import Any
 
@@ -13,8 +13,11 @@ import grpc
 import grpc.aio
 
 from .._callee import HOLD_TIME, marked
+from .._calls.execution import end_execution, start_execution
+from .._calls.wire import CALL_HEADER
 from .._context import Binding, current_binding, incoming_xid, inherited_xid, log, request_binding, use
 from .._errors import InvalidXid
+from .._io import AsyncIO, BlockingContext, BlockingIO
 from ._shared import KINDS, QUEUE_KEY, XID_KEYS, iterate_in
 
 _POLL_TIME = 0.005
@@ -23,12 +26,13 @@ _WARNINGS_MAX = 100
 
 @grpc.ServicerContext.register
 class _JoinedContext:
-    """A handler's context, which adds a conflict's marks to an error. With asyncio, abort() sends its status at once."""
+    """A handler's context, which adds the receipt or a conflict's marks. With asyncio, abort() sends its status at once."""
 
     def __init__(self, inner: Any, binding: Binding) -> None:
         self._inner, self._binding = inner, binding
         self._trailers: Any = ()
         self.has_failed = False
+        self.deferred_abort: tuple[grpc.StatusCode, str] | None = None
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._inner, name)
@@ -44,18 +48,25 @@ class _JoinedContext:
     def abort(self, code: grpc.StatusCode, details: str = "", trailing_metadata: Any = ()) -> Any:
         if trailing_metadata:
             self.set_trailing_metadata(trailing_metadata)
-        self.mark_failure()
+        self.has_failed = True
+        if self._binding.execution:  # the handler must first roll back, so that the key can be withdrawn
+            self._inner.set_code(code)
+            self._inner.set_details(details)
+            self.deferred_abort = self.deferred_abort or (code, details)
+            raise grpc.aio.AbortError(details)
+        self.mark()
         return self._inner.abort(code, details)
 
     def abort_with_status(self, status: grpc.Status) -> Any:
         return self.abort(status.code, status.details, status.trailing_metadata)
 
-    def mark_failure(self) -> None:
-        self.has_failed = True
-        if self._binding.conflicted:
+    def mark(self) -> None:
+        if self._binding.execution or self.has_failed and self._binding.conflicted:
             # The context of a blocking handler on an asyncio server has no getters.
             trailers = getattr(self._inner, "trailing_metadata", lambda: self._trailers)()
-            self.set_trailing_metadata(tuple(marked(self._binding, 500, list(trailers or ()))))
+            self.set_trailing_metadata(
+                tuple(marked(self._binding, 500 if self.has_failed else 200, list(trailers or ())))
+            )
 
 
 class _Incoming:
@@ -65,21 +76,23 @@ class _Incoming:
         self._handler, self._binding, self._hold = handler, binding, hold
         self._why_unfinished: str | None = None
 
-    @contextmanager
-    def _serving(self, context: Any) -> Iterator[Any]:
-        if not self._binding.xid:
+    @asynccontextmanager
+    async def _serving(self, context: Any, io: AsyncIO) -> AsyncIterator[Any]:
+        if not self._binding.xid and not self._binding.execution:
             yield context
             return
         joined = _JoinedContext(context, self._binding)
         try:
             yield joined
-        except Exception as error:
+        except BaseException as error:
             self._binding.note_error(error)
             joined.has_failed = True
             raise
         finally:
-            if joined.has_failed:
-                joined.mark_failure()
+            await end_execution(self._binding, io)
+            joined.mark()
+            if joined.deferred_abort and inspect.isawaitable(sent := context.abort(*joined.deferred_abort)):
+                await sent
 
     def _pauses(self, context: Any) -> Iterator[float]:
         """Holds a success as a block holds its commit: for work in flight, but not for an idle local transaction."""
@@ -110,7 +123,7 @@ class _Incoming:
             await context.abort(grpc.StatusCode.INTERNAL, self._why_unfinished)
 
     def function(self, request: Any, context: Any) -> Any:
-        with self._serving(context) as context, use(self._binding):
+        with BlockingContext(self._serving(context, BlockingIO())) as context, use(self._binding):
             response = self._handler(request, context)
             self._settle(context)
             return response
@@ -118,7 +131,7 @@ class _Incoming:
     def generator(self, request: Any, context: Any) -> Iterator[Any]:
         with use(self._binding):
             bound = copy_context()
-        with self._serving(context) as context:
+        with BlockingContext(self._serving(context, BlockingIO())) as context:
             for response in iterate_in(bound, bound.run(self._handler, request, context)):
                 if response is None:  # gRPC would end the stream with OK
                     break
@@ -126,14 +139,15 @@ class _Incoming:
             self._settle(context)
 
     async def coroutine(self, request: Any, context: Any) -> Any:
-        with self._serving(context) as context, use(self._binding):
-            response = await self._handler(request, context)
+        async with self._serving(context, AsyncIO()) as context:
+            with use(self._binding):
+                response = await self._handler(request, context)
             await self._settle_async(context)
             return response
 
     async def async_generator(self, request: Any, context: Any) -> AsyncIterator[Any]:
         binding, end = self._binding, object()
-        with self._serving(context) as context:
+        async with self._serving(context, AsyncIO()) as context:
             responses = self._handler(request, context)
             try:
                 while True:
@@ -186,6 +200,8 @@ class _Methods:
             binding, inner = Binding(None), _refusal(inner, str(error))
         if not binding.xid and getattr(inner, "experimental_non_blocking", False):
             return handler  # such as the health service's Watch, which would otherwise occupy a thread
+        token = dict(tuple(details.invocation_metadata or ())).get(CALL_HEADER.lower())
+        start_execution(binding, token, "", details.method)
         call = _Incoming(inner, binding, self._hold)
         wrapper = (
             call.coroutine

@@ -5,20 +5,22 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from ._context import Binding
+from .._context import Binding
 
 DRAIN_TIME = 2.0
 
 
 class Stream:
-    def __init__(self, binding: Binding) -> None:
-        self._binding = binding
-        binding.streams.add(self)
+    def __init__(self, binding: Binding, on_end: Callable[[], None] = lambda: None, is_work: bool = True) -> None:
+        self._binding, self._on_end = binding, on_end
+        if is_work:
+            binding.streams.add(self)
 
     def is_awaited(self) -> bool:
         return self in self._binding.streams and not self._binding.ended
 
     def end(self) -> None:
+        self._on_end()
         self._binding.streams.discard(self)
 
     def chunks(self, source: Iterator[bytes]) -> Iterator[bytes]:

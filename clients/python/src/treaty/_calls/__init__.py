@@ -1,0 +1,1 @@
+"""Calls between services, and their receipts. clients/README.md has the rules."""

@@ -1,0 +1,84 @@
+"""Tells an execution whether its handler has returned, below a framework's middleware and exception handlers."""
+
+import sys
+from collections.abc import MutableMapping
+from functools import cache, wraps
+from typing import Any
+
+from .._context import Execution
+
+EXECUTION = "treaty.execution"  # in a WSGI environment or an ASGI scope
+_UNROUTED = "treaty.unrouted"  # in a scope: the Starlette application whose middleware has the request
+
+
+def watch_flask() -> None:
+    if flask := sys.modules.get("flask"):
+        flask.request_started.connect(_on_flask_request)
+
+
+def _on_flask_request(app: Any, **signal: Any) -> None:
+    """No signal reports an exception that has a handler, or a before_request function that answers."""
+    request = sys.modules["flask"].request
+    if not (execution := request.environ.get(EXECUTION)):
+        return
+    execution.unreturned.add(id(app))
+    if "treaty" in app.extensions:
+        return
+    inner = app.dispatch_request
+
+    @wraps(inner)
+    def dispatch_request(*args: Any, **kwargs: Any) -> Any:
+        result = inner(*args, **kwargs)
+        if current := request.environ.get(EXECUTION):
+            current.unreturned.discard(id(app))
+        return result
+
+    app.dispatch_request = app.extensions["treaty"] = dispatch_request
+
+
+def watch_starlette() -> None:
+    if "starlette.applications" in sys.modules:
+        _watch_router(sys.modules["starlette.middleware.exceptions"].ExceptionMiddleware)
+
+
+def enter_starlette(scope: MutableMapping[str, Any]) -> None:
+    """The request has reached an application's outermost layer, before or after Treaty's middleware."""
+    if "app" in scope:
+        scope[_UNROUTED] = id(scope["app"])
+        if execution := scope.get(EXECUTION):
+            execution.unreturned.add(scope[_UNROUTED])
+
+
+def watch_asgi(scope: MutableMapping[str, Any], execution: Execution) -> None:
+    scope[EXECUTION] = execution
+    if _UNROUTED in scope:
+        execution.unreturned.add(scope[_UNROUTED])
+
+
+def is_handling_exception(at_entry: BaseException | None) -> bool:
+    """Starlette and Litestar send an exception handler's response from their `except` clause.
+
+    `at_entry` is the exception that a caller in the same process was already handling.
+    """
+    return (error := sys.exception()) is not None and error is not at_entry
+
+
+@cache
+def _watch_router(layer: Any) -> None:
+    """`layer` lies below all of an application's middleware."""
+    inner = layer.__call__
+
+    @wraps(inner)
+    async def call(self: object, scope: MutableMapping[str, Any], receive: Any, send: Any) -> None:
+        app, execution, at_entry = scope.pop(_UNROUTED, None), scope.get(EXECUTION), sys.exception()
+
+        async def send_noting(event: MutableMapping[str, Any]) -> None:
+            if execution and event["type"] == "http.response.start":
+                execution.unreturned.discard(app)
+                if is_handling_exception(at_entry):
+                    execution.withhold()
+            await send(event)
+
+        await inner(self, scope, receive, send_noting if execution else send)
+
+    layer.__call__ = call

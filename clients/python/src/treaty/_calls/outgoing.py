@@ -1,0 +1,98 @@
+"""The caller's side of one request, over any transport: its token, its receipt, and the callee's conflict."""
+
+import os
+import threading
+from collections.abc import Mapping
+
+from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding
+from .._coordinator import process_compat
+from .._errors import Conflict, Error, RolledBack, row_token
+from .._escape import check_unbound_call
+from .._io import AsyncIO
+from .execution import open_key, post_work, report_failure
+from .wire import CALL_HEADER, KEYS_MAX, RECEIPT_HEADER, new_token, parse_receipt
+
+OWN_HEADERS = (*HEADERS, QUEUE_HEADER, CALL_HEADER)
+
+_keys_lock = threading.Lock()  # never held across I/O, so it is safe with asyncio and gevent
+
+
+class Outgoing:
+    """A transport calls start(), then check() with the response, and hold_keys() once that has ended whole.
+
+    `name` is the subject of errors. `target` is for TREATY_NO_RECEIPTS, and None for a call that is not the
+    application's, such as a health check.
+    """
+
+    def __init__(self, name: str, target: str | None, may_write: bool) -> None:
+        self.binding = binding = current_binding()
+        self._name, self._may_write = name, may_write and target is not None
+        self.keys: list[str] = []
+        # An execution that has not joined asks too, so that its callees cannot write either.
+        asks = binding.compat.asks_for_receipts if binding.xid else binding.execution
+        self.token = new_token(may_write) if asks and target and target not in binding.client.no_receipts else None
+
+    async def start(self, io: AsyncIO) -> dict[str, str]:
+        """Returns the request's headers."""
+        binding = self.binding
+        if self._may_write:
+            check_unbound_call(binding, self._name)
+            if not self.token:
+                await open_key(binding, io)
+            elif binding.xid:
+                binding.check_open(self._name)
+        headers = dict.fromkeys(HEADERS + (QUEUE_HEADER,) * binding.queues, binding.xid) if binding.xid else {}
+        return headers | {CALL_HEADER: self.token} if self.token else headers
+
+    def note_conflict(self, headers: Mapping[str, str]) -> bool:
+        binding = self.binding
+        if not binding.xid or headers.get(CONFLICT_HEADER.lower()) != binding.xid:
+            return False
+        binding.conflicted = binding.callee_conflicted = True
+        binding.conflict_row = row_token(headers.get(ROW_HEADER.lower())) or binding.conflict_row
+        return True
+
+    async def check(self, io: AsyncIO, headers: Mapping[str, str], success: str | None, cause: str = "") -> None:
+        """Raises for a success without its receipt. `success` is the status of one, and None for any other."""
+        binding, xid = self.binding, self.binding.xid
+        conflicted = (not success or binding.compat.asks_for_receipts) and self.note_conflict(headers)
+        if not self.token:
+            return
+        keys = parse_receipt(headers.get(RECEIPT_HEADER.lower()), self.token)
+        self.keys = keys or []
+        if keys is not None or not success or not self._may_write:
+            return
+        if conflicted:
+            raise Conflict(
+                f"{self._name} met a lock conflict; run the transaction again", xid=xid, code="lock_conflict"
+            )
+        cause = cause or "a gateway, a login check or an exception handler may have answered in the handler's place"
+        why = (
+            f"{self._name} answered {success} without a receipt: {cause}."
+            " If that service gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS"
+        )
+        if not xid:
+            assert binding.execution
+            binding.execution.has_escaped = True
+            if process_compat().asks_for_receipts:
+                raise Error(why)
+            return
+        binding.watch(self, lambda: True, why)
+        if binding.pid != os.getpid():
+            await report_failure(binding, io, self._name)
+        raise RolledBack(f"{xid} cannot commit, because {why}", xid=xid)
+
+    async def hold_keys(self, io: AsyncIO) -> None:
+        """Keeps the keys for the commit or the scope's own receipt, and closes those that it cannot pass on."""
+        binding, execution = self.binding, self.binding.execution
+        received, self.keys = self.keys, []
+        if not received or binding.ended or not binding.xid:  # a late key stays open, and so fails the commit
+            return
+        with _keys_lock:
+            keys = [key for key in received if key not in binding.keys]  # Once replays a key
+            passes_on = not execution.is_streaming if execution else binding.pid == os.getpid()
+            room = KEYS_MAX - 1 - len(binding.keys) if passes_on else 0
+            binding.keys += keys[:room]
+        for key in keys[room:]:
+            await open_key(binding, io)  # it stands for the closed ones, if this execution's response is lost
+            await post_work(binding, io, f"closing the work of {self._name}", {"key": key, "status": "committed"})

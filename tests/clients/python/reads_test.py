@@ -1,0 +1,83 @@
+"""With treaty.reads = 'wait', every path of every hook probes. It needs a process of its own, as direct_test.py does."""
+
+import io
+import os
+from contextlib import closing
+from functools import partial
+from typing import Any
+from unittest.mock import patch
+
+os.environ["POSTGRESQL_DIRECT_URL"] = os.environ["POSTGRESQL_WAITING_URL"]
+os.environ["POSTGRESQL_ADMIN_URL"] = os.environ["POSTGRESQL_WAITING_URL"].replace("//shop@", "//treaty@")
+
+import direct_test  # noqa: E402
+from direct_test import C_DRIVERS, DIRECT, Db, on_each_hook  # noqa: E402
+from support import outcome  # noqa: E402
+
+import treaty  # noqa: E402
+
+ODD = "it's \\ 100% é"
+
+
+class PlainReads(direct_test.LockingReads):
+    """The cases of locking reads, without the lock."""
+
+    def setUp(self) -> None:
+        if hasattr(self, "holder"):  # COPY waits for its whole table
+            self.tearDown()
+        super().setUp()
+        self.sql = self.sql.removesuffix(" FOR UPDATE")
+
+    def tearDown(self) -> None:
+        treaty.rollback(self.holder)
+        outcome(self.holder)
+
+    def conflicts(self, work: Any) -> bool:
+        try:
+            with treaty.transaction("reader"):
+                work()
+        except Exception as error:
+            self.assertTrue(treaty.is_conflict(error) and self.holder in str(error), repr(error))
+            return True
+        return False
+
+    def test_parameters_and_batches_narrow_the_wait(self) -> None:
+        def check(case: Any, db: Db) -> None:
+            where = "WHERE id IN ($1, $2) AND n < 500" if "asyncpg" in db.name else "WHERE id IN (%s, %s) AND n < 500"
+            read, write = "SELECT n FROM items " + where, "UPDATE items SET n = n " + where
+            free, hidden = (self.p + "7", ODD), (self.p + "150", ODD)
+            self.assertFalse(self.conflicts(lambda: db.execute(read, free)))
+            self.assertTrue(self.conflicts(lambda: db.execute(read, hidden)))
+            self.assertFalse(self.conflicts(lambda: db.cursor().executemany(write, [free, free])))
+            self.assertTrue(self.conflicts(lambda: db.cursor().executemany(write, [free, hidden])))
+            self.assertTrue(self.conflicts(lambda: db.cursor().executemany(write, iter([hidden]))))
+            if C_DRIVERS:
+                file = io.StringIO()
+                self.assertEqual((self.conflicts(lambda: db.cursor().copy_to(file, "items")), file.tell()), (True, 0))
+
+        on_each_hook("auto")(check)(self)
+
+    def test_closing_djangos_held_cursor_keeps_the_conflict(self) -> None:
+        def declare() -> None:  # as QuerySet.iterator() in autocommit
+            with closing(direct_test.connections["direct"].chunked_cursor()) as cursor:
+                cursor.execute(self.sql)
+
+        # Without a plan, only the wait after the DECLARE finds the holder, as it finds one that comes late.
+        with patch("treaty._direct.session.PLANS_MAX", 0):
+            self.assertTrue(self.conflicts(declare))
+
+    if not C_DRIVERS:
+
+        def test_psycopgs_cursors_pipeline_and_encoding(self) -> None:
+            import psycopg
+
+            def read(cursor_class: Any, marks: str, row: str) -> None:
+                query = psycopg.sql.SQL(f"SELECT n FROM items WHERE id IN ({marks})")
+                self.assertEqual(cursor_class(db).execute(query, [self.p + row, ODD]).fetchall(), [{"n": int(row)}])
+
+            options = {"autocommit": True, "client_encoding": "latin1", "row_factory": psycopg.rows.dict_row}
+            with treaty.psycopg.Connection.connect(DIRECT, **options) as db:
+                for way in (psycopg.Cursor, "%b, %t"), (psycopg.ClientCursor, "%s, %s"), (psycopg.RawCursor, "$1, $2"):
+                    for row, waits in ("7", False), ("150", True):
+                        self.assertEqual(self.conflicts(partial(read, *way, row)), waits)
+                        self.assertEqual(self.conflicts(db.pipeline()(partial(read, *way, row))), waits)

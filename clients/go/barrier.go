@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // Database gives a [Barrier] local transactions of type T. The packages
@@ -122,7 +124,7 @@ func (b *Barrier[T]) Purge(ctx context.Context, age time.Duration) (deleted int6
 // local is an open local transaction.
 type local[T any] struct {
 	db  Database[T]
-	sql barrierSQL
+	sql *barrierSQL
 	tx  T
 
 	pending *pendingRow[T]
@@ -147,15 +149,17 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 		if a.store != nil && b.storeLate(ctx, a) {
 			return
 		}
-		if a.rowID != "" && b.markIfPartial(ctx, a) {
+		if a.checkPartial && a.rowID != "" && b.markIfPartial(ctx, a) {
 			err = fmt.Errorf("%w (cause: %v)", partialError(a.call), err)
 		}
 	}()
 	defer b.db.Rollback(ctx, tx)
-	if err := work(ctx, local[T]{b.db, statements, tx, &a, b.results}); err != nil {
+	// Statements in tx keep the scope of its Begin, so only other connections see this one.
+	behind := scope.With(ctx, &scope.Scope{BehindBarrier: true})
+	if err := work(behind, local[T]{b.db, statements, tx, &a, b.results}); err != nil {
 		return err
 	}
-	a.rowID = ""
+	a.checkPartial = false
 	return b.db.Commit(ctx, tx)
 }
 
@@ -167,7 +171,7 @@ func (l local[T]) insert(ctx context.Context, c *Call, op, reason string) (bool,
 		return false, fmt.Errorf("treaty: inserting the barrier row of %s: %w", c.XID, err)
 	}
 	if inserted && op == c.Op && reason == op {
-		*l.pending = pendingRow[T]{call: c, rowID: id}
+		*l.pending = pendingRow[T]{call: c, rowID: id, checkPartial: true}
 	}
 	return inserted, nil
 }
@@ -190,14 +194,14 @@ func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
 func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
 	ownID := l.pending.rowID
 	if c.Op != "msg" { // a sender has no retry that could find its work done
-		l.pending.rowID = ""
+		l.pending.checkPartial = false
 	}
 	hasID := ownID != "" && ownID != "0"
 	if hasID {
 		id, err := l.db.QueryString(ctx, l.tx, l.sql.id, c.XID, c.BranchID, c.Op)
 		var pg interface{ SQLState() string }
 		if errors.As(err, &pg) && pg.SQLState() == "25P02" { // in_failed_sql_transaction: the work has failed after all
-			l.pending.rowID = ownID
+			l.pending.checkPartial = true
 		}
 		if err != nil {
 			return fmt.Errorf("treaty: reading the barrier row of %s: %w (did the work ignore an SQL error?)", c.XID, err)
@@ -277,6 +281,9 @@ func (l local[T]) claim(ctx context.Context, c *Call, insert func() error) error
 
 // enterAlone is enter for a call that its caller repeats after errInProgress.
 func (l local[T]) enterAlone(ctx context.Context, c *Call) (v verdict, err error) {
+	if l.sql.enter != nil {
+		return l.enterAtOnce(ctx, c)
+	}
 	err = l.claim(ctx, c, func() (err error) {
 		v, err = l.enter(ctx, c)
 		return err
@@ -285,6 +292,40 @@ func (l local[T]) enterAlone(ctx context.Context, c *Call) (v verdict, err error
 		return 0, err
 	}
 	return v, nil
+}
+
+// enterAtOnce is claim and enter in one round trip.
+func (l local[T]) enterAtOnce(ctx context.Context, c *Call) (verdict, error) {
+	query := l.sql.enter[c.Op]
+	if c.Op == "confirm" && c.requireTry {
+		query = l.sql.enter[triedConfirm]
+	}
+	result, err := l.db.QueryString(ctx, l.tx, query, workKey(c), c.transType, c.XID, c.BranchID, c.Op)
+	if err != nil {
+		return 0, fmt.Errorf("treaty: inserting the barrier row of %s: %w", c.XID, err)
+	}
+	switch result {
+	case "busy":
+		return 0, errInProgress
+	case "untried":
+		return verdictUntried, nil
+	case "empty":
+		return verdictEmpty, nil
+	case c.Op, "cancel":
+		return l.verdictOfTaken(ctx, c, result) // the insert's own snapshot may lack that row
+	}
+	*l.pending = pendingRow[T]{call: c, rowID: result, checkPartial: true}
+	return verdictRun, nil
+}
+
+// verdictOfTaken judges a call that could not insert its row for op.
+func (l local[T]) verdictOfTaken(ctx context.Context, c *Call, op string) (verdict, error) {
+	if reason, err := l.reason(ctx, &Call{XID: c.XID, BranchID: c.BranchID, Op: op}); err != nil {
+		return 0, err
+	} else if reason == c.Op {
+		return verdictDuplicate, nil
+	}
+	return verdictSuspended, nil
 }
 
 // enter is the algorithm of docs/reference/barrier.md.
@@ -303,12 +344,7 @@ func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
 		} else if first {
 			continue
 		}
-		if reason, err := l.reason(ctx, row); err != nil {
-			return 0, err
-		} else if reason == c.Op {
-			return verdictDuplicate, nil
-		}
-		return verdictSuspended, nil
+		return l.verdictOfTaken(ctx, c, row.Op)
 	}
 	// On MySQL the own row bounds the gap that fence locks, which avoids deadlocks.
 	if origin != "" && fenceLast {

@@ -11,6 +11,8 @@ import (
 type pendingRow[T any] struct {
 	call  *Call
 	rowID string
+	// checkPartial is set while a failure may mean that the work has committed only a part.
+	checkPartial bool
 	// store is set if the work has returned a result, but its transaction was no longer usable.
 	store func(context.Context, local[T]) error
 }
@@ -36,12 +38,11 @@ func (l local[T]) insertRow(ctx context.Context, args ...any) (inserted bool, id
 
 // confirmAndStore is confirmIntact for work with a result. It has not succeeded until that is stored.
 func (l local[T]) confirmAndStore(ctx context.Context, c *Call, store func(context.Context, local[T]) error) error {
-	ownID := l.pending.rowID
 	err := l.confirmIntact(ctx, c)
-	if err != nil && l.pending.rowID == "" {
+	if err != nil && (!l.pending.checkPartial || l.pending.rowID == "") {
 		l.pending.store = store
 	}
-	l.pending.rowID = ownID
+	l.pending.checkPartial = true
 	if err != nil {
 		return err
 	}

@@ -5,12 +5,17 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http/httptrace"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
 )
+
+const resourceMax = 200 // bytes
 
 // hookClient sends the requests of a database hook that has no proxy to send them.
 type hookClient struct{ *Client }
@@ -36,6 +41,20 @@ func (c hookClient) Register(ctx context.Context, xid, body string) error {
 
 func (c hookClient) OpenWork(ctx context.Context, xid, key string) error {
 	return c.do(ctx, workRequest(xid, key, "open"), nil)
+}
+
+func (c hookClient) ReportKey(ctx context.Context, xid, key, status, route string) error {
+	service := c.application
+	if service == "" && len(os.Args) > 0 {
+		service = filepath.Base(os.Args[0])
+	}
+	resource := service + " " + route
+	if len(resource) > resourceMax {
+		resource = strings.ToValidUTF8(resource[:resourceMax], "")
+	}
+	r := workRequest(xid, key, status)
+	r.op, r.body.(object)["resource"] = "report of a call", resource
+	return c.do(ctx, r, nil)
 }
 
 // EndWork waits for the response, except after a commit. That response may wait for the

@@ -41,9 +41,9 @@ type Config struct {
 	// ErrorLog receives failures that no call returns, such as a failed
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
-	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5" or
-	// "0.6", which new programs should set. The default is TREATY_COMPAT, or
-	// else "0.5". "0.6" also applies to the process's code that belongs to no
+	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5", "0.6" or
+	// "0.7", which new programs should set. The default is TREATY_COMPAT, or
+	// else "0.5". A higher value also applies to the process's code that belongs to no
 	// client, such as the database hooks and [WithXID].
 	Compat string
 	// Traceparent returns the W3C traceparent of the context's span, or "". A
@@ -56,6 +56,11 @@ type Config struct {
 	//		return carrier.Get("traceparent")
 	//	}
 	Traceparent func(context.Context) string
+	// NoReceipts lists the callees that Compat 0.7 trusts without a receipt, such as older
+	// services: "http://stock:8080", "http://stock:8080/take", "shop.Stock" or "shop.Stock/Take".
+	// The default is TREATY_NO_RECEIPTS, a list with commas. The option also applies to the
+	// process's calls outside a block, such as those of a handler.
+	NoReceipts []string
 }
 
 // Client talks to a coordinator or a cluster. It is safe for concurrent use and
@@ -70,6 +75,7 @@ type Client struct {
 	participants http.RoundTripper
 	errorLog     *log.Logger
 	compat       scope.Compat
+	noReceipts   scope.Targets
 	traceparent  func(context.Context) string
 }
 
@@ -85,6 +91,9 @@ func New(config Config) (*Client, error) {
 	}
 	var err error
 	if c.compat, err = scope.SelectCompat(config.Compat); err != nil {
+		return nil, err
+	}
+	if c.noReceipts, err = scope.SelectTargets(config.NoReceipts); err != nil {
 		return nil, err
 	}
 	servers := config.Servers

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // Dialect selects the SQL of a [Barrier].
@@ -25,6 +26,8 @@ type barrierSQL struct {
 	reason string // gid, branch_id, op
 	count  string // MySQL: gid, branch_id, op
 	purge  string // a format: the age in seconds, the most rows
+
+	enter map[string]string // PostgreSQL: see enterSQL
 
 	// MySQL has no lock like claim's, and a second is its shortest wait.
 	shortenLockWait, restoreLockWait string
@@ -52,7 +55,26 @@ const (
 
 var tablePattern = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
-func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
+type tableKey struct {
+	dialect Dialect
+	table   string
+}
+
+var builtSQL sync.Map // tableKey to *barrierSQL
+
+func (d Dialect) barrierSQL(table string) (*barrierSQL, error) {
+	if found, ok := builtSQL.Load(tableKey{d, table}); ok {
+		return found.(*barrierSQL), nil
+	}
+	statements, err := d.buildSQL(table)
+	if err != nil {
+		return nil, err
+	}
+	builtSQL.Store(tableKey{d, table}, &statements)
+	return &statements, nil
+}
+
+func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 	if table == "" {
 		table = "barrier"
 	}
@@ -64,7 +86,8 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  id %s,\n  %s,\n  create_time %s,\n  update_time %[4]s,\n  %s\n)",
 			table, id, barrierColumns, timeType, keys)
 	}
-	into := "INTO " + table + " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time) VALUES "
+	target := table + " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time)"
+	into := "INTO " + target + " VALUES "
 	from := " FROM " + table + " WHERE barrier_id = '01' AND "
 	reason := "SELECT reason" + from
 	purge := "DELETE FROM " + table + " WHERE "
@@ -74,9 +97,11 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 	case PostgreSQL:
 		key := "gid = $1 AND branch_id = $2 AND op = $3"
 		insert := "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict
+		lock := "pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('" + table + "')::oid::bigint))"
 		return barrierSQL{
 			table: table,
-			claim: "SELECT CASE WHEN NOT pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('" + table + "')::oid::bigint)) THEN 'busy' ELSE '' END",
+			claim: "SELECT CASE WHEN NOT " + lock + " THEN 'busy' ELSE '' END",
+			enter: enterSQL(table, target, lock),
 			create: []string{
 				create("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "UNIQUE "+barrierKey),
 				fmt.Sprintf(timeIndex, name, table),
@@ -127,6 +152,32 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		}, nil
 	}
 	return barrierSQL{}, fmt.Errorf("treaty: unknown dialect %d; use PostgreSQL, MySQL or SQLite", d)
+}
+
+// triedConfirm is the key in enterSQL's result for a confirm that requires a try.
+const triedConfirm = "confirm after try"
+
+// enterSQL returns, for each operation, one statement that does the work of claim and enter. It takes a work
+// key, trans_type, gid, branch_id and op. It returns "busy", "untried", "empty", the op of an own row that
+// was already taken, or else the id of the call's row. clients/README.md says why it has one INSERT.
+func enterSQL(table, target, lock string) map[string]string {
+	statement := func(condition, verdicts string, ops ...string) string {
+		return "WITH claimed AS (SELECT WHERE " + lock + " IS NOT FALSE), added AS (INSERT INTO " + target +
+			" SELECT $2::text, $3::text, $4::text, op, '01', $5::text, now(), now() FROM claimed, (VALUES ('" + strings.Join(ops, "'), ('") + "')) v (op)" +
+			condition + onConflict + " RETURNING id, op) SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'" + verdicts +
+			" ELSE COALESCE((SELECT id::text FROM added WHERE op = $5::text), $5::text) END"
+	}
+	cancelIsFree := " WHERE NOT EXISTS (SELECT FROM " + table + " WHERE " + barrierKey + " = ($3::text, $4::text, 'cancel', '01'))"
+	const cancelTaken = " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'"
+	statements := map[string]string{
+		"confirm":    statement(cancelIsFree, cancelTaken, "cancel", "confirm"),
+		triedConfirm: statement(cancelIsFree, cancelTaken+" WHEN (SELECT count(*) FROM added) = 3 THEN 'untried'", "cancel", "confirm", "try"),
+	}
+	for undo, origin := range undoes {
+		statements[origin] = statement("", "", origin)
+		statements[undo] = statement("", " WHEN (SELECT count(*) FROM added) = 2 THEN 'empty'", origin, undo)
+	}
+	return statements
 }
 
 // existsSQL returns "yes" if the table is where CREATE TABLE would put it.

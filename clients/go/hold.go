@@ -3,6 +3,7 @@ package treaty
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
+	"treaty.invalid/treaty/internal/writer"
 )
 
 const (
@@ -20,11 +22,15 @@ const (
 // heldResponse keeps a successful response from the caller until the handler
 // has returned and the request's writes are committed. A handler that flushes,
 // exceeds holdMax or outlasts the limit needs only the second condition.
+//
+// For a caller that asks for a receipt it holds any status, because the
+// receipt and the withdrawal of the key depend on how the handler ends.
 type heldResponse struct {
-	inner  http.ResponseWriter
-	scope  *scope.Scope
-	limit  time.Duration
-	header http.Header // the handler's own, since the timer may write to inner
+	inner   http.ResponseWriter
+	scope   *scope.Scope
+	request *http.Request
+	limit   time.Duration
+	header  http.Header // the handler's own, since the timer may write to inner
 
 	mutex    sync.Mutex
 	status   int
@@ -34,43 +40,66 @@ type heldResponse struct {
 	released bool
 	sent     bool  // inner has its status
 	failure  error // the caller got this error instead of the response
+	receipt  string
 }
 
 func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *scope.Scope, limit time.Duration) {
-	h := &heldResponse{inner: w, scope: s, limit: limit, header: w.Header().Clone()}
+	h := &heldResponse{inner: w, scope: s, request: r, limit: limit, header: w.Header().Clone()}
+	finished := false
 	defer func() { // a panic discards the held response
 		h.mutex.Lock()
 		defer h.mutex.Unlock()
 		if h.released = true; h.timer != nil {
 			h.timer.Stop()
 		}
+		if s.EndExecution(limit); !finished && h.receipt != "" {
+			s.Revoke(r.Context()) // a recovery middleware further out may end the body whole
+		}
 		if !h.sent {
-			markConflict(w.Header(), s) // for the error response of outer code, such as a recovery middleware
+			h.mark(w.Header(), true) // for the response of outer code, such as a recovery middleware
 		}
 	}()
 	next.ServeHTTP(h, r)
 
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	if h.status == 0 {
-		// The status is left to outer code, such as chi's Timeout or Echo's error handler.
-		if err := s.Settle(limit); err != nil {
-			h.status = http.StatusInternalServerError
-			h.release(err)
-		}
-	} else if h.status < 400 && h.failure == nil {
-		if err := s.Settle(limit); !h.released {
-			h.release(err)
-		} else if err != nil {
-			logf(nil, "treaty: aborting a streamed response in %s: %v", s.XID, err)
-			panic(http.ErrAbortHandler)
-		}
+	var err error
+	if h.status < 400 && h.failure == nil {
+		err = s.Settle(limit)
+		s.EndExecution(0)
+	} else {
+		s.EndExecution(limit)
 	}
-	if h.failure == nil {
+	switch {
+	case h.status == 0 && err == nil:
+		// The status is left to outer code, such as chi's Timeout or Echo's error handler.
+		h.receipt = s.Receipt(http.StatusOK, h.header.Get(receiptHeader))
+	case h.status == 0:
+		h.status = http.StatusInternalServerError
+		h.release(err)
+	case !h.released:
+		h.receipt = s.Receipt(h.status, h.snapshot.Get(receiptHeader))
+		h.release(err)
+	case err == nil && h.receipt != "" && (s.XID != "" || mayWrite(r.Method)) && s.Receipt(h.status, h.snapshot.Get(receiptHeader)) == "":
+		err = errors.New("the handler has failed after its receipt was sent")
+		fallthrough
+	case err != nil:
+		logf(nil, "treaty: aborting a streamed response in %s: %v", s.XID, err)
+		panic(http.ErrAbortHandler)
+	}
+	if finished = true; h.failure == nil {
 		replaceHeader(w.Header(), h.header) // for trailers
-		if h.status >= 400 {
-			markConflict(w.Header(), s) // gin sends the header only now
-		}
+		h.mark(w.Header(), h.status >= 400) // gin sends the header only now
+	}
+}
+
+// mark adds the headers for the caller's package.
+func (h *heldResponse) mark(header http.Header, isError bool) {
+	markConflict(header, h.scope, isError)
+	if h.receipt != "" {
+		header.Set(receiptHeader, h.receipt)
+	} else if h.scope.Execution != nil {
+		header.Del(receiptHeader)
 	}
 }
 
@@ -85,37 +114,62 @@ func replaceHeader(to, from http.Header) {
 
 // start sets the status, unless it is set.
 func (h *heldResponse) start(status int) {
+	asked := h.scope.Execution != nil
+	if asked && isRecovering() {
+		h.scope.Withhold()
+	}
 	if h.status != 0 {
 		return
 	}
 	h.status, h.snapshot = status, h.header.Clone()
-	if h.released || status >= 400 || status == http.StatusSwitchingProtocols {
+	if h.released || status >= 400 && !asked || status == http.StatusSwitchingProtocols {
+		h.receipt = "" // after the handler's return, an error handler responds
 		h.release(nil)
 		return
 	}
-	h.scope.Close()
+	if status < 400 {
+		h.scope.NoteAnswer(routeOf(h.request))
+		h.scope.Close()
+	}
 	h.timer = time.AfterFunc(h.limit, func() {
 		h.mutex.Lock()
 		defer h.mutex.Unlock()
 		if !h.released {
-			h.release(h.scope.SettleLocal(0))
+			h.stream(h.scope.SettleLocal(0))
 			h.flushInner()
 		}
 	})
+}
+
+// canCut reports whether the caller waits for the end of the body, and so would notice a failure after the header.
+func (h *heldResponse) canCut() bool {
+	return h.status/100 == 2 && h.status != http.StatusNoContent && h.request.Method != http.MethodHead
+}
+
+// stream is release while the handler still runs.
+func (h *heldResponse) stream(failure error) {
+	if h.status >= 400 {
+		failure = nil
+	} else if failure == nil && h.canCut() {
+		h.receipt = h.scope.Receipt(h.status, h.snapshot.Get(receiptHeader))
+	}
+	if h.receipt != "" {
+		h.snapshot.Del("Content-Length") // the body must not end before the handler
+	}
+	h.release(failure)
 }
 
 // release sends the response so far, or else the failure.
 func (h *heldResponse) release(failure error) {
 	h.released, h.sent, h.failure = true, true, failure
 	if failure != nil {
-		markConflict(h.inner.Header(), h.scope)
+		h.receipt = ""
+		h.mark(h.inner.Header(), true)
 		answerUnfinished(h.inner, h.scope.XID, failure)
 		return
 	}
 	replaceHeader(h.inner.Header(), h.snapshot)
-	if h.status >= 400 {
-		markConflict(h.inner.Header(), h.scope)
-	}
+	h.mark(h.inner.Header(), h.status >= 400)
 	h.inner.WriteHeader(h.status)
 	if len(h.body) > 0 {
 		_, _ = h.inner.Write(h.body) // the next Write reports a lost connection
@@ -124,18 +178,9 @@ func (h *heldResponse) release(failure error) {
 }
 
 func (h *heldResponse) flushInner() {
-	if flusher, ok := unwrapTo[http.Flusher](h.inner); ok {
+	if flusher, ok := writer.UnwrapTo[http.Flusher](h.inner); ok {
 		flusher.Flush()
 	}
-}
-
-// unwrapTo finds an optional interface of w, as http.ResponseController does.
-func unwrapTo[T any](w http.ResponseWriter) (T, bool) {
-	found, ok := w.(T)
-	if wrapper, wraps := w.(interface{ Unwrap() http.ResponseWriter }); wraps && !ok {
-		return unwrapTo[T](wrapper.Unwrap())
-	}
-	return found, ok
 }
 
 func (h *heldResponse) Header() http.Header         { return h.header }
@@ -165,7 +210,7 @@ func (h *heldResponse) Write(p []byte) (int, error) {
 		if err != nil {
 			err = fmt.Errorf("%w, and the response exceeds the %d bytes that can be held", err, holdMax)
 		}
-		h.release(err)
+		h.stream(err)
 	}
 	if h.failure != nil {
 		return 0, h.failure
@@ -178,8 +223,8 @@ func (h *heldResponse) Flush() {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	h.start(http.StatusOK)
-	if !h.released && h.scope.SettleLocal(0) == nil {
-		h.release(nil)
+	if !h.released && (h.scope.Execution == nil || h.canCut()) && h.scope.SettleLocal(0) == nil {
+		h.stream(nil)
 	}
 	if h.released {
 		h.flushInner()
@@ -189,7 +234,7 @@ func (h *heldResponse) Flush() {
 func (h *heldResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	hijacker, ok := unwrapTo[http.Hijacker](h.inner)
+	hijacker, ok := writer.UnwrapTo[http.Hijacker](h.inner)
 	if !ok {
 		return nil, nil, http.ErrNotSupported
 	}
@@ -205,7 +250,7 @@ func (h *heldResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 
 // CloseNotify is deprecated in net/http, but gin's Stream requires it.
 func (h *heldResponse) CloseNotify() <-chan bool {
-	if notifier, ok := unwrapTo[http.CloseNotifier](h.inner); ok {
+	if notifier, ok := writer.UnwrapTo[http.CloseNotifier](h.inner); ok {
 		return notifier.CloseNotify()
 	}
 	return nil

@@ -83,7 +83,11 @@ func (c *Client) messageRequest(m Message, submit bool) request {
 
 // Publish sends a message that is tied to no transaction, and returns its xid.
 // After [ErrUnknown], publish it again with the error's Key as its IdempotencyKey.
+// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) Publish(ctx context.Context, m Message) (xid string, err error) {
+	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "publishing a message"); err != nil {
+		return "", err
+	}
 	var state State
 	if err := c.do(ctx, c.messageRequest(m, true), &state); err != nil {
 		return "", err
@@ -104,7 +108,11 @@ type CancelOptions struct {
 
 // CancelMessage cancels a delayed message, and returns [ErrRejected] if it is too
 // late. It is safe to repeat.
+// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) CancelMessage(ctx context.Context, xid string, options CancelOptions) error {
+	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "cancelling a message"); err != nil {
+		return err
+	}
 	body := object{"why": optional(options.Why)}
 	if options.Remaining {
 		body["remaining"] = true
@@ -151,6 +159,7 @@ func (m *PreparedMessage) request(op string) request {
 // Send runs work in a local transaction, and has the message delivered if, and
 // only if, that transaction commits. Both are independent of any global
 // transaction in ctx.
+// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
 //
 // A nil result means committed. [ErrUnknown] means that COMMIT failed; the
 // check-back then delivers or drops the message to match the database. It can also
@@ -159,6 +168,9 @@ func (m *PreparedMessage) request(op string) request {
 func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(ctx context.Context, tx T, m *PreparedMessage) error) error {
 	if m.Check == "" || m.IdempotencyKey != "" {
 		return &Error{Kind: ErrRejected, Op: "message", Detail: "a message with a local transaction needs Check, and takes no IdempotencyKey"}
+	}
+	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "sending a message with a local transaction"); err != nil {
+		return err
 	}
 	var state State
 	prepare := c.messageRequest(m, false)

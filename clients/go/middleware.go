@@ -3,13 +3,13 @@ package treaty
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
+	"treaty.invalid/treaty/internal/writer"
 )
 
 // C services and Seata use the first name. The second survives proxies and
@@ -31,8 +31,8 @@ func conflictMarks(xid, row string) [][2]string {
 }
 
 // markConflict adds those headers if the request has met a conflict.
-func markConflict(header http.Header, s *scope.Scope) {
-	if s.Conflicted.Load() {
+func markConflict(header http.Header, s *scope.Scope, isError bool) {
+	if s.ReportsConflict(isError) {
 		for _, mark := range conflictMarks(s.XID, s.Row()) {
 			header.Set(mark[0], mark[1])
 		}
@@ -42,10 +42,29 @@ func markConflict(header http.Header, s *scope.Scope) {
 // Public binds each request to no global transaction, and ignores its xid
 // headers. Wrap the whole server in it, and the routes that join their
 // caller's transaction in [RequireXID].
+//
+// With [Config.Compat] 0.7, a request from a global transaction cannot write on
+// such a route, except in [Outside].
 func Public(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(scope.With(r.Context(), &scope.Scope{Kind: scope.Request})))
+		serveIn(&scope.Scope{Kind: scope.Request, Execution: executionOf(r)}, next, w, r, holdTime)
 	})
+}
+
+// serveIn runs next in a request's new scope.
+func serveIn(s *scope.Scope, next http.Handler, w http.ResponseWriter, r *http.Request, hold time.Duration) {
+	if outer := scope.Of(r.Context()); outer.Serves(s.Execution) {
+		outer.Delegate()
+	}
+	r = r.WithContext(scope.With(r.Context(), s))
+	switch {
+	case s.XID != "" || s.Execution != nil:
+		serveHeld(next, w, r, s, hold)
+	case s.Has(scope.WatchesPublicResponses):
+		next.ServeHTTP(&writer.Watched{ResponseWriter: w, OnSuccess: func() { s.NoteAnswer(routeOf(r)) }}, r)
+	default:
+		next.ServeHTTP(w, r)
+	}
 }
 
 // Middleware puts each request's context into the global transaction that its
@@ -57,6 +76,9 @@ func Public(next http.Handler) http.Handler {
 // the request's writes are committed, and answers 500 if they are not. A
 // response that the handler flushes is streamed as soon as no write is uncommitted.
 // An error response after a lock conflict is marked for the caller's [Client.Retry].
+//
+// If the caller asks for a receipt, it also holds an error response, and reports the request's
+// work to the coordinator that TREATY_SERVER names. See [WithholdReceipt].
 func Middleware(next http.Handler) http.Handler { return MiddlewareWith(next, MiddlewareOptions{}) }
 
 // MiddlewareOptions configures [MiddlewareWith].
@@ -69,12 +91,15 @@ type MiddlewareOptions struct {
 	Compat string
 }
 
-// MiddlewareWith is [Middleware] with options. Like Middleware, it panics if Compat or TREATY_COMPAT is invalid.
+// MiddlewareWith is [Middleware] with options. Like Middleware, it panics if Compat, TREATY_COMPAT or TREATY_NO_RECEIPTS is invalid.
 func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 	if options.Hold == 0 {
 		options.Hold = holdTime
 	}
 	compat, err := scope.SelectCompat(options.Compat)
+	if err == nil {
+		_, err = scope.SelectTargets(nil)
+	}
 	if err != nil {
 		panic(err)
 	}
@@ -92,17 +117,15 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 				}
 			}
 		}
-		switch s := scope.Of(r.Context()); {
+		switch s, execution := scope.Of(r.Context()), executionOf(r); {
 		case xid == "" && options.Required:
 			http.Error(w, "this route needs a global transaction, but the request has no TX_XID or TX-XID header", http.StatusBadRequest)
-		case xid == "":
-			Public(next).ServeHTTP(w, r)
-		case xid == s.XID && s.Kind != scope.Explicit: // an outer middleware or block waits for the work
-			next.ServeHTTP(w, r)
+		case xid != "" && xid == s.XID && s.Kind != scope.Explicit && (execution == nil || s.Serves(execution)):
+			next.ServeHTTP(w, r) // an outer middleware or block waits for the work
 		default:
-			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat: compat}
-			s.Queues.Store(r.Header.Get(queueHeader) == xid)
-			serveHeld(next, w, r.WithContext(scope.With(r.Context(), s)), s, options.Hold)
+			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat: compat, HasOption: options.Compat != "", Execution: execution}
+			s.Queues.Store(xid != "" && r.Header.Get(queueHeader) == xid)
+			serveIn(s, next, w, r, options.Hold)
 		}
 	})
 }
@@ -116,6 +139,9 @@ func RequireXID(next http.Handler) http.Handler {
 
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.
 // A block waits for the whole response to such a request, unless it is a GET, HEAD or OPTIONS.
+//
+// With [Config.Compat] 0.7, a request with any other method fails if its success comes without a
+// receipt, and is refused if its context is neither in a global transaction nor outside.
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
@@ -127,47 +153,84 @@ type Transport struct {
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	xid := XID(r.Context())
-	listed, err := t.lists(r.URL)
-	if err == nil && listed && xid != "" {
-		err = checkXID(xid)
-		r = r.Clone(r.Context())
-		for _, name := range xidHeaders {
-			r.Header.Set(name, xid)
-		}
-		if scope.Of(r.Context()).Queues.Load() {
-			r.Header.Set(queueHeader, xid)
-		}
-	}
+	sent, call, err := t.prepare(r)
 	if err != nil {
 		if r.Body != nil {
 			r.Body.Close()
 		}
 		return nil, err
-	}
-	if !listed || xid == "" {
+	} else if call == nil {
 		return t.base().RoundTrip(r)
 	}
 	s := scope.Of(r.Context())
 	var work *scope.Work
-	if s.Compat != scope.Compat03 && r.Method != "" && r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+	if (s.Compat.Has(scope.FailsOnLateCalls) || s.Execution != nil) && mayWrite(r.Method) && s.XID != "" {
 		// Start fails after the block has ended. The callee can then register no write.
 		work, _ = s.Start("a call to a service is still in flight")
 	}
-	response, err := t.base().RoundTrip(r)
-	failure := err
-	if response != nil && response.StatusCode >= 400 {
-		failure = fmt.Errorf("a call to a service got status %d", response.StatusCode)
-		if response.Header.Get(conflictHeader) == xid {
-			s.NoteRow(response.Header.Get(rowHeader))
-			s.Conflicted.Store(true)
+	response, err := t.base().RoundTrip(sent)
+	if err != nil || response == nil {
+		work.Finish(err)
+		return response, err
+	}
+	status := response.StatusCode
+	marks := scope.Response{
+		Conflict:  response.Header.Get(conflictHeader) == s.XID,
+		Row:       response.Header.Get(rowHeader),
+		Succeeded: status >= 200 && status < 400 && !isResent(r, response),
+		Failed:    status >= 400,
+	}
+	if status < 500 {
+		marks.Receipts = response.Header.Values(receiptHeader)
+	}
+	keys, err := call.Check(marks)
+	if err == nil && (len(keys) > 0 || work != nil && s.Kind != scope.Explicit) {
+		err = watchBody(s, response, mayWrite(r.Method), func() error { return call.Hold(keys) })
+	}
+	if err != nil {
+		if work.Finish(err); response.Body != nil {
+			response.Body.Close()
+		}
+		return nil, err
+	}
+	if marks.Failed {
+		err = fmt.Errorf("a call to a service got status %d", status)
+	}
+	work.Finish(err)
+	return response, nil
+}
+
+// prepare returns the request to send, and its call. That is nil if the scope has no interest in the response.
+func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error) {
+	listed, err := t.lists(r.URL)
+	if err != nil || !listed && !followsCall(r) {
+		return nil, nil, err
+	}
+	s, call := scope.Of(r.Context()), scope.ExemptCall(r.Context())
+	if s.XID != "" {
+		err = checkXID(s.XID)
+	}
+	if target := scope.TargetOf(r.URL); err == nil && r.Context().Value(tryKey{}) == nil {
+		call, err = scope.StartCall(r.Context(), r.Method+" "+target, target, mayWrite(r.Method))
+	}
+	if err != nil || s.XID == "" && s.Execution == nil {
+		return nil, nil, err
+	} else if !listed {
+		return r, call, nil // it gets no token, so its success cannot pass for the callee's
+	}
+	r = r.Clone(r.Context())
+	if r.Header.Del(callHeader); call.Token != "" {
+		r.Header.Set(callHeader, call.Token)
+	}
+	if s.XID != "" {
+		for _, name := range xidHeaders {
+			r.Header.Set(name, s.XID)
+		}
+		if s.Queues.Load() {
+			r.Header.Set(queueHeader, s.XID)
 		}
 	}
-	if work != nil && failure == nil && response != nil && s.Kind != scope.Explicit {
-		watchBody(s, response)
-	}
-	work.Finish(failure)
-	return response, err
+	return r, call, nil
 }
 
 // CloseIdleConnections lets [http.Client.CloseIdleConnections] reach Base.
@@ -191,7 +254,7 @@ func (t *Transport) lists(target *url.URL) (listed bool, err error) {
 		if !ok {
 			return false, fmt.Errorf("treaty: Transport.Origins[%d] is not of the form http[s]://host[:port]", i)
 		}
-		listed = listed || origin == originOf(target)
+		listed = listed || origin == scope.OriginOf(target)
 	}
 	return listed, nil
 }
@@ -199,22 +262,8 @@ func (t *Transport) lists(target *url.URL) (listed bool, err error) {
 // parseOrigin normalizes a URL that has only a scheme, a host and a port.
 func parseOrigin(text string) (origin string, ok bool) {
 	u, err := url.Parse(strings.TrimSpace(text))
-	if err != nil || !isHTTP(u) || u.User != nil || u.RequestURI() != "/" {
+	if err != nil || !scope.IsHTTP(u) || u.User != nil || u.RequestURI() != "/" {
 		return "", false
 	}
-	return originOf(u), true
-}
-
-func isHTTP(u *url.URL) bool {
-	return (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
-}
-
-func originOf(u *url.URL) string {
-	port := u.Port()
-	if port == "" && u.Scheme == "https" {
-		port = "443"
-	} else if port == "" {
-		port = "80"
-	}
-	return u.Scheme + "://" + net.JoinHostPort(strings.ToLower(u.Hostname()), port)
+	return scope.OriginOf(u), true
 }

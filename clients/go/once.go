@@ -91,8 +91,8 @@ func (o *Once) Purge(ctx context.Context, age time.Duration) (deleted int64, err
 }
 
 // Handler runs next at most once for an xid, a path and an Idempotency-Key
-// header, and replays its response, whatever the status, to each repeat. It
-// belongs inside [RequireXID] and inside your authentication.
+// header, and replays its response, whatever the status, to each repeat, with
+// the first receipt. It belongs inside [RequireXID] and inside your authentication.
 //
 // It answers 400 without an xid or a key, 413 to a body over 1 MiB, 422 if the
 // key was used for a different request, and 503 if the first call's result is
@@ -120,7 +120,18 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		if o.dialect != MySQL {
 			insert += " ON CONFLICT (id) DO NOTHING"
 		}
+		outer := scope.Of(r.Context())
+		newScope := func() *scope.Scope {
+			s := &scope.Scope{XID: xid, Kind: scope.Request, Compat: outer.Compat, HasOption: outer.HasOption}
+			s.Queues.Store(outer.Queues.Load())
+			return s
+		}
 		ctx := uncancelled{r.Context()}
+		if outer.Execution != nil {
+			// These rows open no key, or a replay whose response is lost would roll the transaction back.
+			ctx.Context = scope.With(r.Context(), newScope())
+			outer.Delegate()
+		}
 		store := func(response storedResponse) error {
 			text, _ := json.Marshal(response)
 			_, err := o.exec(ctx, "UPDATE treaty_calls SET response = ? WHERE id = ?", string(text), id)
@@ -132,8 +143,10 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		if err == nil && inserted == 0 || scope.MySQLNumber(err) == mysqlDuplicateKey {
 			response, err = o.replay(r.Context(), id, request)
 		} else if err == nil {
-			outer, s := scope.Of(ctx), &scope.Scope{XID: xid, Kind: scope.Request, Compat: scope.Of(ctx).Compat}
-			s.Queues.Store(outer.Queues.Load())
+			s := newScope()
+			if outer.Execution != nil {
+				s.Execution = executionOf(r)
+			}
 			r = r.WithContext(scope.With(ctx, s))
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			response = recordResponse(next, recorder, r, s)
@@ -144,12 +157,17 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 			err = store(response)
 		}
 		if err != nil {
+			outer.NoteError(err)
 			logf(nil, "treaty: the call %q in %s has no result in treaty_calls: %v", key, xid, err)
 			answerError(w, http.StatusServiceUnavailable, "Unknown", "the result of this call in "+xid+" is unknown; roll back, and see the service's log")
 			return
 		}
 		for _, header := range response.Headers {
-			w.Header().Add(header[0], header[1])
+			if token, keys := scope.ParseReceipt(header[1]); token == "" || !strings.EqualFold(header[0], receiptHeader) {
+				w.Header().Add(header[0], header[1])
+			} else if outer.Execution != nil {
+				w.Header().Set(receiptHeader, scope.FormatReceipt(outer.Execution.Token, keys))
+			}
 		}
 		if recorder.implicit {
 			recorder.outer, recorder.store = w, store
@@ -216,7 +234,7 @@ func recordResponse(next http.Handler, w *responseRecorder, r *http.Request, s *
 		if cause := recover(); cause != nil {
 			logf(nil, "treaty: panic in a call in %s: %v\n%s", s.XID, cause, debug.Stack())
 			response = errorResponse(http.StatusInternalServerError, "Failed", "the call failed; roll back, and see the service's log")
-			if s.Conflicted.Load() {
+			if s.ReportsConflict(true) {
 				response.Headers = append(response.Headers, conflictMarks(s.XID, s.Row())...)
 			}
 		}
@@ -234,7 +252,8 @@ func (w *responseRecorder) Header() http.Header { return w.header }
 
 func (w *responseRecorder) WriteHeader(status int) {
 	if w.outer != nil {
-		if status >= 400 {
+		if status >= 400 || w.outer.Header().Get(receiptHeader) != "" {
+			w.outer.Header().Del(receiptHeader)
 			failed := errorResponse(status, "Failed", "the first call failed; roll back")
 			if xid := w.header.Get(conflictHeader); xid != "" {
 				failed.Headers = append(failed.Headers, conflictMarks(xid, w.header.Get(rowHeader))...)

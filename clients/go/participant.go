@@ -37,7 +37,8 @@ func (c *Call) Decode(v any) error {
 // Operation does a participant's work in tx, which it must neither commit nor
 // roll back. The result, which may be nil, becomes the JSON response. Any error
 // rolls tx back: a [Refusal] is final, and other errors are answered with 500,
-// which the coordinator retries. ctx is in no global transaction.
+// which the coordinator retries. ctx is in no global transaction. With [Config.Compat]
+// 0.7, a write on another hooked connection, a block, a saga or a message needs [Outside].
 type Operation[T any] func(ctx context.Context, tx T, call *Call) (result any, err error)
 
 // Participant holds a participant's operations. TCC needs Try, Confirm and
@@ -129,7 +130,7 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			return
 		}
 		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-		waits, deadline := level < scope.Compat05 && call.Op != "compensate", time.Now().Add(repeatWait)
+		waits, deadline := !level.Has(scope.AnswersRepeatsAtOnce) && call.Op != "compensate", time.Now().Add(repeatWait)
 		response, err := apply(r.Context(), call)
 		for waits && errors.Is(err, errInProgress) && time.Now().Before(deadline) && sleep(r.Context(), repeatPoll) {
 			response, err = apply(r.Context(), call)
@@ -283,8 +284,14 @@ func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err er
 	}
 	if isUnstarted && status == http.StatusInternalServerError {
 		body, _ = json.Marshal(object{"error": refusal.Name, "message": refusal.Message, "started": false})
+	} else if c.Op == "try" && (status == http.StatusTooEarly || status == http.StatusInternalServerError && IsConflict(err)) {
+		// The member tells the caller that a new transaction can succeed.
+		body, _ = json.Marshal(object{"error": refusal.Name, "message": refusal.Message, "conflict": true})
 	} else if err != nil {
 		body, _ = json.Marshal(refusal) // two strings always encode
+	}
+	if err == nil {
+		w.Header().Set(receiptHeader, participantReceipt)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

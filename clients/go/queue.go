@@ -33,7 +33,7 @@ func (q *queue) noteConflict(block *scope.Scope, err error) bool {
 		return false
 	}
 	block.NoteError(err)
-	if block.Row() != "" && q.previous != "" && q.client.compat < scope.Compat06 {
+	if block.Row() != "" && q.previous != "" && !q.client.compat.Has(scope.QueuesForRows) {
 		suggestQueue.Do(func() {
 			logf(q.client.errorLog, "treaty: retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection")
 		})

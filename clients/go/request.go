@@ -180,7 +180,7 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
-	if c.compat < scope.Compat05 {
+	if !c.compat.Has(scope.ComparesSagaStarts) || !c.compat.Has(scope.HangsOnEarlyCompletion) {
 		header.Set("Treaty-Compat", c.compat.String())
 	}
 	if c.traceparent != nil && (r.path == "transactions" || r.path == "sagas" || r.path == "messages") {
@@ -238,13 +238,13 @@ func decodeAnswer(body []byte, out any) error {
 // redirect returns the origin of the leader that a standby names, or "".
 func (a attempt) redirect(from string) string {
 	to, err := url.Parse(a.header.Get("Location"))
-	if a.status != http.StatusTemporaryRedirect || err != nil || !isHTTP(to) {
+	if a.status != http.StatusTemporaryRedirect || err != nil || !scope.IsHTTP(to) {
 		return ""
 	}
 	if strings.HasPrefix(from, "https:") && to.Scheme != "https" {
 		return "" // the token would travel in clear text
 	}
-	return originOf(to)
+	return scope.OriginOf(to)
 }
 
 func (e *Error) record(a attempt) {

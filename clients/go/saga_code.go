@@ -67,7 +67,7 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 		if level, err := scope.ProcessCompat(); err != nil {
 			b.respond(w, call, nil, notStarted{err})
 			return
-		} else if level >= scope.Compat05 {
+		} else if level.Has(scope.DetachesStepContext) {
 			f.ctx = uncancelled{f.ctx} // a step may outlast its call: the coordinator hangs up, and asks again
 		}
 		if f.request.GiveUp == nil { // giving up overtakes an attempt that hangs

@@ -18,6 +18,7 @@ const readAheadMax = 16 << 20
 type watchedBody struct {
 	inner io.ReadCloser
 	done  chan struct{}
+	atEOF func() error // runs before the application sees the last bytes
 
 	changed *sync.Cond // guards the fields below
 	buffer  bytes.Buffer
@@ -25,31 +26,44 @@ type watchedBody struct {
 	closed  bool
 }
 
-// watchBody makes s wait for the end of the response.
-func watchBody(s *scope.Scope, response *http.Response) {
+// watchBody makes s wait for the end of the response, and calls atEOF if that is whole.
+// The response to a read may be cut or abandoned.
+func watchBody(s *scope.Scope, response *http.Response, mayWrite bool, atEOF func() error) error {
 	if response.StatusCode/100 != 2 || response.Body == nil || response.Body == http.NoBody {
-		return
+		return atEOF()
 	}
-	work, err := s.StartStream("the response of a call to a service has not ended")
+	start := s.StartRead
+	if mayWrite {
+		start = s.StartStream
+	}
+	work, err := start("the response of a call to a service has not ended")
 	if err != nil {
-		return
+		return nil
 	}
-	b := &watchedBody{inner: response.Body, done: make(chan struct{}), changed: sync.NewCond(new(sync.Mutex))}
+	b := &watchedBody{inner: response.Body, done: make(chan struct{}), atEOF: atEOF, changed: sync.NewCond(new(sync.Mutex))}
 	response.Body = b
 	go func() {
 		defer close(b.done)
 		defer work.Finish(nil)
-		if err := b.readAhead(); err != io.EOF {
+		if err := b.readAhead(); err != io.EOF && mayWrite {
 			s.Lose(fmt.Errorf("the response of a call to a service was cut: %v", err))
 		}
 	}()
+	if s.Kind == scope.Explicit && response.ContentLength >= 0 && response.ContentLength < readAheadMax {
+		<-b.done // nothing waits for this scope's work
+	}
+	return nil
 }
 
 func (b *watchedBody) readAhead() (err error) {
 	chunk := make([]byte, 8<<10)
 	for err == nil {
 		var n int
-		n, err = b.inner.Read(chunk)
+		if n, err = b.inner.Read(chunk); err == io.EOF {
+			if failure := b.atEOF(); failure != nil {
+				err = failure
+			}
+		}
 		b.changed.L.Lock()
 		if b.err = err; !b.closed {
 			b.buffer.Write(chunk[:n])

@@ -39,7 +39,9 @@ type Lock struct {
 // later calls confirm or cancel.
 //
 // The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
-// try failed otherwise. Either rolls the global transaction back.
+// try failed otherwise. With [Config.Compat] 0.7, it is [ErrConflict] if the try met
+// a lock conflict, and [Client.Retry] repeats the block; a success without a participant's
+// receipt is then unknown. Each rolls the global transaction back.
 func (c *Client) TCC(ctx context.Context, branch TCC, result any) (err error) {
 	work, err := scope.Of(ctx).Start("a try is still in flight")
 	if err != nil {
@@ -47,7 +49,7 @@ func (c *Client) TCC(ctx context.Context, branch TCC, result any) (err error) {
 	}
 	defer func() { work.Finish(err) }()
 	target, err := url.Parse(branch.URL)
-	if err != nil || !isHTTP(target) {
+	if err != nil || !scope.IsHTTP(target) {
 		return &Error{Kind: ErrRejected, Op: "try", XID: XID(ctx), Detail: "the participant's URL is not an http or https URL"}
 	}
 	data, err := json.Marshal(branch.Data)
@@ -105,15 +107,27 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 	if branch.Timeout == 0 {
 		branch.Timeout = 30 * time.Second
 	}
-	a := exchange(ctx, c.participants, http.MethodPost, target.String(), header, data, branch.Timeout)
+	a := exchange(context.WithValue(ctx, tryKey{}, true), c.participants, http.MethodPost, target.String(), header, data, branch.Timeout)
 	if a.status/100 == 2 {
+		name := scope.TargetOf(target)
+		if c.compat.Has(scope.AsksForReceipts) && a.header.Get(receiptHeader) != participantReceipt && !c.noReceipts.Has(name) {
+			return nil, &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Detail: scope.MissingReceipt("POST " + name)}
+		}
 		return a.body, nil
 	}
 	failure := &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Err: a.err}
+	var members object
 	if a.status == http.StatusConflict {
 		var refusal Refusal
 		_ = json.Unmarshal(a.body, &refusal) // a refusal needs no body
 		failure.Kind, failure.Code, failure.Detail = ErrRefused, refusal.Name, refusal.Message
+	} else if a.status >= 400 && json.Unmarshal(a.body, &members) == nil && members["conflict"] == true {
+		failure.Detail = "the try met a lock conflict; with TREATY_COMPAT=0.7, retry repeats the block"
+		if c.compat.Has(scope.RetriesTryConflicts) {
+			failure.Kind, failure.Code, failure.Detail = ErrConflict, "lock_conflict", "run the transaction again"
+			scope.Of(ctx).NoteError(failure)
+			scope.Of(ctx).Conflicted.Store(true)
+		}
 	}
 	return nil, failure
 }
@@ -129,12 +143,18 @@ func (c *Client) register(ctx context.Context, wait time.Duration, branch object
 		return "", err
 	}
 	defer func() { work.Finish(err) }()
+	effect, err := scope.Of(ctx).StartEffect(ctx, hookClient{c})
+	if err != nil {
+		return "", err
+	}
 	var answer struct{ Branch string }
 	err = c.do(ctx, request{op: "new branch", path: "transactions/{xid}/branches", xid: xid,
 		key: keyOrRandom(""), wait: wait, body: branch}, &answer)
 	if errors.Is(err, ErrUnknown) {
 		// The branch may exist, and a commit would confirm a try that never ran.
 		c.abandon(ctx, "the registration of a branch has an unknown outcome")
+	} else if err != nil {
+		effect.Undo()
 	}
 	return answer.Branch, err
 }

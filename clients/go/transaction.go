@@ -72,6 +72,9 @@ type TxOptions struct {
 // succeed. Later writes with its context fail with [ErrEnded]. If a rollback
 // needs an operator, the error also matches [ErrRollbackHung].
 //
+// With [Config.Compat] 0.7, it also rolls back unless it has the receipt of each call
+// that has left work, and returns [ErrConflict] if body has ignored a callee's conflict.
+//
 // If ctx is in a global transaction already, body joins it: the block commits
 // nothing, and a failure rolls the whole transaction back.
 func (c *Client) Transaction(ctx context.Context, name string, body func(ctx context.Context) error) error {
@@ -90,21 +93,21 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 			return err
 		}
 		defer func() { work.Finish(err) }()
-		err = c.runBlock(scope.With(ctx, outer), false, options, body)
+		err = c.runBlock(scope.With(ctx, outer), nil, options, body)
 		return err
 	}
 	xid, err := c.Begin(ctx, name, options)
 	if err != nil {
 		return err
 	}
-	endBlock := outer.BeginBlock()
-	defer endBlock()
-	return c.runBlock(scope.With(ctx, &scope.Scope{XID: xid, Kind: scope.Block, Compat: c.compat}), true, options, body)
+	block := &scope.Scope{XID: xid, Kind: scope.Block, Compat: c.compat, NoReceipts: c.noReceipts}
+	return c.runBlock(scope.With(ctx, block), outer.BeginBlock(), options, body)
 }
 
-// runBlock runs body in the transaction of ctx. Only the block that began it commits.
-func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, body func(ctx context.Context) error) (err error) {
-	s := scope.Of(ctx)
+// runBlock runs body in the transaction of ctx. Only the block that began it commits,
+// and has an endBlock, which runs between the decision and the callbacks.
+func (c *Client) runBlock(ctx context.Context, endBlock func(), options TxOptions, body func(ctx context.Context) error) (err error) {
+	s, began := scope.Of(ctx), endBlock != nil
 	xid := s.XID
 
 	// A deferred rollback also covers runtime.Goexit, and leaves a panic its stack.
@@ -116,6 +119,9 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 		}
 		if why != "" && c.abandon(ctx, why).Hung && !errors.Is(err, ErrRollbackHung) {
 			err = &hungError{xid, "the rollback is hung", err}
+		}
+		if began {
+			endBlock()
 		}
 		for _, callback := range callbacks {
 			if callback.OnCommit && why == "" && err == nil || !callback.OnCommit && why != "" {
@@ -137,7 +143,10 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 		return err
 	}
 	if began && !s.Failed.Load() {
-		if unfinished := s.Settle(settleTime); unfinished != nil {
+		if unfinished := s.Settle(settleTime); unfinished == scope.ErrCalleeConflict {
+			why = unfinished.Error()
+			return &Error{Kind: ErrConflict, Op: "commit", XID: xid, Code: "lock_conflict", Detail: why + ", and its error was ignored; run the transaction again"}
+		} else if unfinished != nil {
 			why = "the block's work was unfinished"
 			failure := &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: unfinished.Error() + "; finish all work inside the block"}
 			if IsConflict(unfinished) { // any other cause, such as an ErrUnknown, would blur the outcome
@@ -154,7 +163,7 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 	if !began {
 		return nil
 	}
-	err = c.commit(ctx, xid, options.CommitWait)
+	err = c.commit(ctx, xid, options.CommitWait, s.Keys())
 	// After ErrRolledBack, the rollback request finds out whether phase two is hung.
 	if errors.Is(err, ErrRolledBack) || errors.Is(err, ErrRejected) || errors.Is(err, ErrUnavailable) && ctx.Err() != nil {
 		why = "the commit was rejected or cancelled"
@@ -239,7 +248,7 @@ func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.C
 
 // RetryWith is [Client.Retry] with options.
 func (c *Client) RetryWith(ctx context.Context, name string, options RetryOptions, body func(ctx context.Context) error) error {
-	attempts, turns := options.Attempts, queue{client: c, on: c.compat >= scope.Compat06}
+	attempts, turns := options.Attempts, queue{client: c, on: c.compat.Has(scope.QueuesForRows)}
 	if XID(ctx) != "" && !options.New {
 		attempts = 1
 	} else if attempts == 0 {
@@ -278,7 +287,8 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 // mayRetry reports whether another attempt may follow one that ended with err, once that is undone.
 // Otherwise it returns Retry's result. block is nil if the attempt's transaction did not begin.
 func (c *Client) mayRetry(ctx context.Context, block *scope.Scope, err error, attempts int) (again bool, final error) {
-	conflicted := IsConflict(err) || err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load() && c.compat >= scope.Compat05
+	calleeConflict := err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load()
+	conflicted := IsConflict(err) || calleeConflict && c.compat.Has(scope.RetriesCalleeConflicts)
 	if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
 		return false, err
 	}
@@ -343,6 +353,11 @@ func (c *Client) awaitUndo(ctx context.Context, xid string) string {
 // Begin begins a global transaction and returns its xid, for [WithXID].
 // Prefer [Client.Transaction], which always ends the transaction.
 func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid string, err error) {
+	if s := scope.Of(ctx); !options.New || s.BehindBarrier {
+		if err := s.RefuseLocalWork(c.compat, "a transaction"); err != nil {
+			return "", err
+		}
+	}
 	var state State
 	// An orphan that a lost attempt began is empty, and times out.
 	err = c.do(ctx, request{op: "begin", path: "transactions", key: keyOrRandom(""), harmless: true, body: object{
@@ -359,21 +374,36 @@ func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid
 // It is safe to repeat, and a repeat reports the outcome of the first call.
 // Repeat it promptly after [ErrCommitUnknown], because the coordinator forgets outcomes.
 func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) error {
-	err := c.commit(ctx, xid, wait)
+	err := c.commit(ctx, xid, wait, nil)
 	if e := (*Error)(nil); errors.As(err, &e) && e.Kind == ErrUnavailable {
 		e.Kind = ErrUnknown // an earlier call may have committed it
 	}
 	return err
 }
 
-func (c *Client) commit(ctx context.Context, xid string, wait time.Duration) error {
-	err := c.do(ctx, request{op: "commit", path: "transactions/{xid}/commit", xid: xid, wait: wait,
-		body: object{"wait_ms": milliseconds(wait)}}, nil)
+// commit presents the keys of the block's receipts.
+func (c *Client) commit(ctx context.Context, xid string, wait time.Duration, keys []string) error {
+	body := object{"wait_ms": milliseconds(wait)}
+	if len(keys) > 0 {
+		body["receipts"] = keys
+	}
+	err := c.do(ctx, request{op: "commit", path: "transactions/{xid}/commit", xid: xid, wait: wait, body: body}, nil)
 	var e *Error
 	if !errors.As(err, &e) {
 		return err
 	}
 	switch {
+	case e.HTTPStatus == http.StatusBadRequest && len(keys) > 0: // treatyd 0.6.0 or older
+		for _, key := range keys {
+			if c.do(ctx, workRequest(xid, key, "committed"), nil) != nil {
+				break // the commit tells the outcome, and rolls back if the key is still open
+			}
+		}
+		err = c.commit(ctx, xid, wait, nil)
+		if last := (*Error)(nil); e.Kind == ErrUnknown && errors.As(err, &last) && last.Kind != ErrRolledBack {
+			last.Kind = ErrUnknown // an earlier attempt may have reached a newer node
+		}
+		return err
 	case e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusGone:
 		e.Kind = ErrUnknown // the record of a committed transaction expires, too
 	case e.Code == "wrong_state" && e.Status == "Begin":

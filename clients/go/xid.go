@@ -22,7 +22,7 @@ func XID(ctx context.Context) string {
 // otherwise it means [Outside].
 func WithXID(ctx context.Context, xid string) context.Context {
 	if xid == "" {
-		if level, err := scope.ProcessCompat(); err == nil && level < scope.Compat06 {
+		if level, err := scope.ProcessCompat(); err == nil && !level.Has(scope.RefusesMissingXID) {
 			return Outside(ctx)
 		}
 		xid = scope.MissingXID

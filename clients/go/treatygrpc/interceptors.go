@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ const (
 	queueKey    = "tx-queue"
 	conflictKey = "tx-conflict"
 	rowKey      = "tx-conflict-row"
+	callKey     = "tx-call"
+	receiptKey  = "tx-receipt"
 )
 
 const (
@@ -34,11 +37,15 @@ const (
 	warningsMax = 100
 )
 
+// infrastructure matches the methods that are not the application's, and never write.
+var infrastructure = regexp.MustCompile(`^/grpc\.(?:health|reflection|channelz)\.`)
+
 // DialOptions returns the given options and the interceptors that send the xid
 // of each call's context. Use it only for your own services.
 //
 // A block waits for each call's status, and rolls back unless each of its
-// streams has been read to its end, with the status OK.
+// streams has been read to its end, with the status OK. With TREATY_COMPAT=0.7, OK
+// without a receipt is an error, and a call whose context is unbound is refused.
 func DialOptions(others ...grpc.DialOption) []grpc.DialOption {
 	return append(slices.Clip(others), grpc.WithChainUnaryInterceptor(callUnary), grpc.WithChainStreamInterceptor(callStream))
 }
@@ -49,18 +56,20 @@ type outgoing struct {
 	method   string
 	isStream bool
 	work     *scope.Work
+	receipt  *scope.Call
 	finished sync.Once
+	failure  error // replaces the status OK
 }
 
 func startCall(ctx context.Context, method string, isStream bool) (context.Context, *outgoing, error) {
 	s := scope.Of(ctx)
-	call := &outgoing{scope: s, method: method, isStream: isStream}
+	call := &outgoing{scope: s, method: method, isStream: isStream, receipt: scope.ExemptCall(ctx)}
 	md, ok := metadata.FromOutgoingContext(ctx) // a copy
 	if !ok {
 		md = metadata.MD{}
 	}
 	// Metadata that is forwarded from another call may name another transaction.
-	for _, key := range []string{xidKey, seataKey, queueKey} {
+	for _, key := range []string{xidKey, seataKey, queueKey, callKey} {
 		md.Delete(key)
 	}
 	if s.XID != "" {
@@ -72,6 +81,16 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 		if s.Queues.Load() {
 			md.Set(queueKey, s.XID)
 		}
+	}
+	if !infrastructure.MatchString(method) {
+		var err error
+		if call.receipt, err = scope.StartCall(ctx, method, method, true); err != nil {
+			return nil, nil, err
+		} else if call.receipt.Token != "" {
+			md.Set(callKey, call.receipt.Token)
+		}
+	}
+	if s.XID != "" {
 		// Both fail after the block has ended. The callee can then register no write.
 		if isStream {
 			call.work, _ = s.StartStream("the stream " + method + " has not been read to its end")
@@ -82,22 +101,29 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 	return metadata.NewOutgoingContext(ctx, md), call, nil
 }
 
-func (c *outgoing) finish(err error, trailer metadata.MD) {
-	if c.work == nil {
-		return
-	}
+// finish takes the call's status, and returns the application's.
+func (c *outgoing) finish(err error, trailer metadata.MD) error {
 	c.finished.Do(func() {
-		if err != nil && slices.Contains(trailer.Get(conflictKey), c.scope.XID) {
-			for _, row := range trailer.Get(rowKey) {
-				c.scope.NoteRow(row)
-			}
-			c.scope.Conflicted.Store(true)
+		marks := scope.Response{Conflict: slices.Contains(trailer.Get(conflictKey), c.scope.XID), Succeeded: err == nil, Failed: err != nil}
+		for _, row := range trailer.Get(rowKey) {
+			marks.Row = row
 		}
-		if err != nil && c.isStream {
+		if err == nil {
+			marks.Receipts = trailer.Get(receiptKey)
+		}
+		var keys []string
+		if keys, c.failure = c.receipt.Check(marks); c.failure == nil {
+			c.failure = c.receipt.Hold(keys)
+		}
+		if err != nil && c.isStream && c.work != nil {
 			c.scope.Lose(fmt.Errorf("the stream %s ended with %v", c.method, status.Code(err)))
 		}
 		c.work.Finish(err)
 	})
+	if err != nil {
+		return err
+	}
+	return c.failure
 }
 
 func callUnary(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
@@ -107,8 +133,7 @@ func callUnary(ctx context.Context, method string, request, reply any, conn *grp
 	}
 	var trailer metadata.MD
 	err = invoke(ctx, method, request, reply, conn, append(slices.Clip(options), grpc.Trailer(&trailer))...)
-	call.finish(err, trailer)
-	return err
+	return call.finish(err, trailer)
 }
 
 func callStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -118,8 +143,7 @@ func callStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientCon
 	}
 	stream, err := open(ctx, desc, conn, method, options...)
 	if err != nil {
-		call.finish(err, nil)
-		return nil, err
+		return nil, call.finish(err, nil)
 	}
 	return &clientStream{stream, call, desc.ServerStreams}, nil
 }
@@ -133,16 +157,19 @@ type clientStream struct {
 func (s *clientStream) RecvMsg(message any) error {
 	err := s.ClientStream.RecvMsg(message)
 	if err == io.EOF || err == nil && !s.manyReplies { // gRPC returns a single reply only after its status
-		s.call.finish(nil, nil)
+		if failure := s.call.finish(nil, s.Trailer()); failure != nil {
+			return failure
+		}
 	} else if err != nil {
-		s.call.finish(err, s.Trailer())
+		return s.call.finish(err, s.Trailer())
 	}
 	return err
 }
 
 // Config lists the methods that run in their caller's global transaction. A name
 // is "/package.Service/Method", or "/package.Service/" for all of its methods.
-// All other methods ignore the xid, and run outside.
+// All other methods ignore the xid, and run outside. With TREATY_COMPAT=0.7 they
+// cannot write for a caller that is in a transaction, except in treaty.Outside.
 type Config struct {
 	// Join lists the methods that answer FailedPrecondition to a call without an xid.
 	Join []string
@@ -157,7 +184,7 @@ type Config struct {
 var methodPattern = regexp.MustCompile(`^/[^/*]+/[^/*]*$`)
 
 // ServerOptions returns the given options and, after their interceptors, those
-// that bind each handler's context. It panics if config or TREATY_COMPAT is invalid.
+// that bind each handler's context. It panics if config, TREATY_COMPAT or TREATY_NO_RECEIPTS is invalid.
 //
 // The status OK is held until the call's writes are committed, and becomes
 // Internal if they are not. An error after a lock conflict is marked for the caller's Retry.
@@ -168,6 +195,9 @@ func ServerOptions(config Config, others ...grpc.ServerOption) []grpc.ServerOpti
 		}
 	}
 	compat, err := scope.SelectCompat(config.Compat)
+	if err == nil {
+		_, err = scope.SelectTargets(nil)
+	}
 	if err != nil {
 		panic(err)
 	}
@@ -191,8 +221,9 @@ func lists(names []string, method string) bool {
 }
 
 func (c *callee) scopeOf(ctx context.Context, method string) (*scope.Scope, error) {
-	s := &scope.Scope{Kind: scope.Request, Compat: c.compat}
+	s := &scope.Scope{Kind: scope.Request, Compat: c.compat, HasOption: c.Compat != ""}
 	md, _ := metadata.FromIncomingContext(ctx)
+	s.Execution = scope.NewExecution(md.Get(callKey), method, true)
 	values, required := slices.Concat(md.Get(xidKey), md.Get(seataKey)), lists(c.Join, method)
 	switch {
 	case len(values) == 0 && required:
@@ -201,7 +232,9 @@ func (c *callee) scopeOf(ctx context.Context, method string) (*scope.Scope, erro
 	case len(values) == 0:
 		return s, nil
 	case !required && !lists(c.MayJoin, method):
-		c.warnOnce(method)
+		if s.Execution == nil { // otherwise its writes are noticed
+			c.warnOnce(method)
+		}
 		return s, nil
 	}
 	for _, xid := range strings.Split(strings.Join(values, ","), ",") {
@@ -228,12 +261,15 @@ func (c *callee) serve(ctx context.Context, method string, handle func(context.C
 	s, err := c.scopeOf(ctx, method)
 	if err != nil {
 		return err
-	} else if s.XID == "" {
+	} else if s.XID == "" && s.Execution == nil {
 		return handle(scope.With(ctx, s))
 	}
 	succeeded := false
 	defer func() { // also after a panic, for the status of a recovery interceptor
-		if !succeeded && s.Conflicted.Load() {
+		s.EndExecution(c.Hold)
+		if receipt := s.Receipt(http.StatusOK, ""); succeeded && receipt != "" {
+			_ = grpc.SetTrailer(ctx, metadata.Pairs(receiptKey, receipt))
+		} else if s.ReportsConflict(!succeeded) {
 			marks := metadata.Pairs(conflictKey, s.XID)
 			if row := s.Row(); row != "" {
 				marks.Set(rowKey, row)
@@ -245,7 +281,8 @@ func (c *callee) serve(ctx context.Context, method string, handle func(context.C
 		s.NoteError(err)
 		return err
 	}
-	if err := s.Settle(c.Hold); err != nil {
+	err = s.Settle(c.Hold)
+	if s.EndExecution(0); err != nil {
 		// The cause stays in the log, because an SQL error may hold private data.
 		log.Printf("treaty: failing %s in %s: %v; commit before responding", method, s.XID, err)
 		return status.Errorf(codes.Internal, "the call's work in %s is still open or has failed; roll back, and see the service's log", s.XID)

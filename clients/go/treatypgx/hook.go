@@ -70,19 +70,19 @@ func NewOnce(pool *pgxpool.Pool) *treaty.Once {
 type hook struct{ target *scope.Target }
 
 func (h hook) TraceQueryStart(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
-	return h.connection(c).start(ctx, single, data.SQL)
+	return h.connection(c).start(ctx, single, [][]any{data.Args}, data.SQL)
 }
 
 func (h hook) TraceBatchStart(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
-	queries := make([]string, len(data.Batch.QueuedQueries))
+	queries, args := make([]string, data.Batch.Len()), make([][]any, data.Batch.Len())
 	for i, query := range data.Batch.QueuedQueries {
-		queries[i] = query.SQL
+		queries[i], args[i] = query.SQL, query.Arguments
 	}
-	return h.connection(c).start(ctx, batch, queries...)
+	return h.connection(c).start(ctx, batch, args, queries...)
 }
 
 func (h hook) TraceCopyFromStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceCopyFromStartData) context.Context {
-	return h.connection(c).start(ctx, copyFrom, "COPY FROM STDIN")
+	return h.connection(c).start(ctx, copyFrom, nil, "COPY FROM STDIN")
 }
 
 func (hook) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryEndData) {
@@ -125,6 +125,7 @@ type (
 
 // connection is the hook's state for one connection, and sends its statements between pgx's.
 type connection struct {
+	conn     *pgx.Conn
 	pg       *pgconn.PgConn
 	wire     *wire
 	session  scope.Session
@@ -154,14 +155,14 @@ func (h hook) connection(c *pgx.Conn) *connection {
 	pg := c.PgConn()
 	found, ok := pg.CustomData()[dataKey].(*connection)
 	if !ok {
-		found = &connection{pg: pg, wire: takeWire(pg), direct: scope.NewDirect(h.target), prepared: map[string]string{}}
+		found = &connection{conn: c, pg: pg, wire: takeWire(pg), direct: scope.NewDirect(h.target), prepared: map[string]string{}}
 		pg.CustomData()[dataKey] = found
 	}
 	return found
 }
 
 // start ties a call to the global transaction of ctx.
-func (c *connection) start(ctx context.Context, kind callKind, queries ...string) context.Context {
+func (c *connection) start(ctx context.Context, kind callKind, args [][]any, queries ...string) context.Context {
 	if ctx.Value(scope.HandledKey{}) != nil {
 		return ctx
 	}
@@ -179,16 +180,49 @@ func (c *connection) start(ctx context.Context, kind callKind, queries ...string
 	} else if c.wire == nil {
 		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
 	}
-	statement, err := c.direct.Start(ctx, c, c.texts(queries)...)
+	statement, err := c.direct.Start(ctx, explainer{c, args}, c.texts(queries)...)
 	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Kind == scope.TextCommit && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
-		c.wire.refusal.Store(pgErr)
+		c.wire.refuse(pgErr, scope.Idle)
+	} else if kind == single && statement != nil && statement.Probes && errors.As(err, &pgErr) && c.Status() != scope.Closed {
+		// After a failed EXPLAIN, pgx's next request may only deallocate it, and must not take the refusal.
+		_, _ = c.conn.Exec(unhooked(ctx), ";")
+		c.wire.refuse(pgErr, c.Status())
 	} else if err != nil {
 		return refuse(ctx, err)
 	} else if statement.Watched {
 		c.wire.watch.Store(&watch{statement: statement, copies: kind == copyFrom})
 	}
 	return context.WithValue(ctx, callKey{}, &call{connection: c, statement: statement, kind: kind})
+}
+
+// explainer is a connection with the arguments of each query of a call.
+type explainer struct {
+	*connection
+	args [][]any
+}
+
+func (e explainer) Explain(ctx context.Context, index int, sql string) (plan string, err error) {
+	args := e.args[index]
+	if len(args) == 0 { // pgx may not prepare the statement either
+		return e.Query(ctx, sql)
+	} else if slices.ContainsFunc(args, func(arg any) bool { return !scope.Reusable(arg) }) {
+		return "", nil
+	}
+	rows, err := e.conn.Query(unhooked(ctx), sql, args...)
+	if err != nil {
+		return "", err
+	}
+	if rows.Next() {
+		plan = string(rows.RawValues()[0]) // json has the same bytes in both formats
+	}
+	rows.Close()
+	return plan, rows.Err()
+}
+
+// unhooked returns the context for one of the hook's own calls of pgx.
+func unhooked(ctx context.Context) context.Context {
+	return context.WithValue(context.WithValue(ctx, scope.HandledKey{}, true), callKey{}, nil)
 }
 
 // texts replaces the names of prepared statements with their SQL.

@@ -30,7 +30,7 @@ const (
 // It passes all bytes on, except during a watched statement. Then it holds the response back
 // until the server's ReadyForQuery, and finishes the statement with queries of its own. If that
 // fails, pgx gets an ErrorResponse, as it does from a deferred constraint in autocommit.
-// The response to a statement that waits for locked rows is held whatever its size.
+// The response to a statement that waits for undecided rows is held whatever its size.
 type wire struct {
 	in     *bufio.Reader
 	socket io.Writer
@@ -84,10 +84,16 @@ func takeWire(pg *pgconn.PgConn) *wire {
 	return w
 }
 
+// refuse answers pgx's next request with an error, on a connection that has that status.
+func (w *wire) refuse(err *pgconn.PgError, status scope.Status) {
+	w.status = status
+	w.refusal.Store(err)
+}
+
 func (w *wire) Write(p []byte) (int, error) {
 	if refusal := w.refusal.Swap(nil); refusal != nil {
 		w.deliver(errorResponse(refusal))
-		w.deliver(&pgproto3.ReadyForQuery{TxStatus: byte(scope.Idle)})
+		w.deliver(&pgproto3.ReadyForQuery{TxStatus: byte(w.status)})
 		return len(p), nil
 	}
 	if s := w.watch.Load(); s != nil && !s.copies {

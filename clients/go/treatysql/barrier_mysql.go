@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"regexp"
+	"strings"
 	"sync"
 	"time"
 
@@ -60,6 +62,37 @@ func (d *mysqlDatabase) end(tx *sql.Tx, finish func() error) error {
 		}
 	}
 	return err
+}
+
+// Insert and QueryString get only a call's identifiers. A result goes through Exec, and is always bound.
+func (d *mysqlDatabase) Insert(ctx context.Context, tx *sql.Tx, query string, args ...any) (rows, id int64, err error) {
+	query, args = inlineIdentifiers(query, args)
+	return d.database.Insert(ctx, tx, query, args...)
+}
+
+func (d *mysqlDatabase) QueryString(ctx context.Context, tx *sql.Tx, query string, args ...any) (string, error) {
+	query, args = inlineIdentifiers(query, args)
+	return d.database.QueryString(ctx, tx, query, args...)
+}
+
+// identifier needs no escape in any SQL mode or character set.
+var identifier = regexp.MustCompile(`^[0-9A-Za-z.:_-]+$`)
+
+// inlineIdentifiers saves the round trip in which the driver would prepare one of the
+// barrier's statements. It changes nothing unless every argument is an identifier.
+func inlineIdentifiers(query string, args []any) (string, []any) {
+	var inlined strings.Builder
+	rest := query
+	for _, arg := range args {
+		text, _ := arg.(string)
+		before, after, found := strings.Cut(rest, "?")
+		if !found || !identifier.MatchString(text) {
+			return query, args
+		}
+		inlined.WriteString(before + "'" + text + "'")
+		rest = after
+	}
+	return inlined.String() + rest, nil
 }
 
 func restoreAutocommit(conn *sql.Conn) error {

@@ -13,8 +13,8 @@ import (
 // transaction to the next, so it does not matter who used the connection last.
 //
 // Where the driver lacks an optional interface, conn does what database/sql
-// would do. Through a proxy, rows and results are the driver's own. Without one,
-// direct.go takes over.
+// would do. Through a proxy, rows and results are the driver's own, except for the rows of
+// a write for which a caller awaits a receipt. Without one, direct.go takes over.
 type conn struct {
 	inner   driver.Conn
 	session scope.Session
@@ -45,9 +45,9 @@ func wrapConn(inner driver.Conn, target *scope.Target) driver.Conn {
 func (c *conn) unwrap() driver.Conn { return c.inner }
 
 // joined runs a statement in the global transaction of ctx.
-func joined[R any](ctx context.Context, c *conn, query string, run func(context.Context) (R, error)) (result R, err error) {
+func joined[R any](ctx context.Context, c *conn, query string, args []driver.NamedValue, run func(context.Context) (R, error)) (result R, err error) {
 	if c.isDirect() {
-		return runDirect(ctx, c, query, run)
+		return runDirect(ctx, c, query, args, run)
 	}
 	verb := scope.VerbOf(query)
 	err = c.session.Before(ctx, verb, c.tx != nil, []string{query}, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
@@ -58,16 +58,21 @@ func joined[R any](ctx context.Context, c *conn, query string, run func(context.
 		if err = c.direct.Detect(ctx, ownConn{conn: c}, err); err != nil {
 			return result, err
 		}
-		return runDirect(ctx, c, query, run)
+		return runDirect(ctx, c, query, args, run)
 	}
 	c.proxied = true
 	if result, err = run(ctx); err == driver.ErrSkip {
+		c.session.Skipped()
 		return result, err // the write stays in flight while database/sql prepares it
 	}
 	changed := true
 	if counted, ok := any(result).(driver.Result); ok && err == nil && verb == scope.Write {
 		rows, unknown := counted.RowsAffected()
 		changed = rows != 0 || unknown != nil
+	} else if returned, ok := any(&result).(*driver.Rows); ok && err == nil && c.session.CountsRows() {
+		ahead := &rows{inner: *returned}
+		*returned, err = ahead, ahead.readAhead()
+		changed = len(ahead.ahead) > 0 || len(ahead.names) == 0 || ahead.inner != nil
 	}
 	c.begun = verb == scope.Begin && err == nil || c.begun && verb != scope.Commit && verb != scope.Rollback
 	c.session.After(changed, c.begun, err)
@@ -85,7 +90,7 @@ func (c *conn) execPrepared(ctx context.Context, query string) error {
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	return joined(ctx, c, query, func(ctx context.Context) (driver.Result, error) { return c.exec(ctx, query, args) })
+	return joined(ctx, c, query, args, func(ctx context.Context) (driver.Result, error) { return c.exec(ctx, query, args) })
 }
 
 func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
@@ -103,7 +108,7 @@ func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	return joined(ctx, c, query, func(ctx context.Context) (driver.Rows, error) { return c.query(ctx, query, args) })
+	return joined(ctx, c, query, args, func(ctx context.Context) (driver.Rows, error) { return c.query(ctx, query, args) })
 }
 
 func (c *conn) query(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
@@ -161,7 +166,7 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if !takesOptions && options != (driver.TxOptions{}) {
 		return nil, errors.New("treaty: the driver supports neither isolation levels nor read-only transactions")
 	}
-	t, err := joined(ctx, c, "BEGIN", func(ctx context.Context) (driver.Tx, error) {
+	t, err := joined(ctx, c, "BEGIN", nil, func(ctx context.Context) (driver.Tx, error) {
 		if takesOptions {
 			return inner.BeginTx(ctx, options)
 		}
@@ -244,7 +249,7 @@ func (s convertingStmt) ColumnConverter(i int) driver.ValueConverter {
 }
 
 func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	return joined(ctx, s.conn, s.text, func(ctx context.Context) (driver.Result, error) { return s.exec(ctx, args) })
+	return joined(ctx, s.conn, s.text, args, func(ctx context.Context) (driver.Result, error) { return s.exec(ctx, args) })
 }
 
 func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
@@ -259,7 +264,7 @@ func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Resul
 }
 
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	return joined(ctx, s.conn, s.text, func(ctx context.Context) (driver.Rows, error) { return s.query(ctx, args) })
+	return joined(ctx, s.conn, s.text, args, func(ctx context.Context) (driver.Rows, error) { return s.query(ctx, args) })
 }
 
 func (s *stmt) query(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {

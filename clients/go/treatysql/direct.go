@@ -31,14 +31,14 @@ func handled(ctx context.Context) context.Context {
 }
 
 // runDirect is joined without a proxy.
-func runDirect[R any](ctx context.Context, c *conn, query string, run func(context.Context) (R, error)) (result R, err error) {
+func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.NamedValue, run func(context.Context) (R, error)) (result R, err error) {
 	if c.broken {
 		return result, driver.ErrBadConn
 	}
 	if c.tx != nil {
 		ctx = c.direct.Continue(ctx, c.tx.ctx)
 	}
-	own := ownConn{conn: c}
+	own := ownConn{conn: c, args: args}
 	st, err := c.direct.Start(ctx, own, query)
 	if err != nil {
 		return result, err
@@ -66,7 +66,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, run func(conte
 }
 
 func (t *tx) endDirect(query string, run func() error) error {
-	own := ownConn{t.conn, t.inner}
+	own := ownConn{conn: t.conn, open: t.inner}
 	st, err := t.conn.direct.Start(t.ctx, own, query)
 	if err == nil {
 		_, err = st.Finish(ownConn{conn: t.conn}, false, false, run())
@@ -89,7 +89,8 @@ func (c *conn) discard() {
 // ownConn sends the hook's own statements.
 type ownConn struct {
 	*conn
-	open driver.Tx // if the driver must learn of a rollback
+	open driver.Tx           // if the driver must learn of a rollback
+	args []driver.NamedValue // of the application's statement
 }
 
 func (ownConn) Status() scope.Status { return scope.Unknown }
@@ -104,7 +105,23 @@ func (c ownConn) Exec(ctx context.Context, query string) error {
 }
 
 func (c ownConn) Query(ctx context.Context, query string) (string, error) {
-	result, err := c.query(handled(ctx), query, unpreparedMode(c.inner))
+	return c.queryValue(ctx, query, unpreparedMode(c.inner))
+}
+
+func (c ownConn) Explain(ctx context.Context, _ int, query string) (string, error) {
+	for _, arg := range c.args {
+		if !scope.Reusable(arg.Value) {
+			return "", nil
+		}
+	}
+	if len(c.args) == 0 { // the driver may not prepare the statement either
+		return c.Query(ctx, query)
+	}
+	return c.queryValue(ctx, query, c.args)
+}
+
+func (c ownConn) queryValue(ctx context.Context, query string, args []driver.NamedValue) (string, error) {
+	result, err := c.query(handled(ctx), query, args)
 	if err != nil {
 		return "", err
 	}

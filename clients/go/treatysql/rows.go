@@ -11,11 +11,11 @@ import (
 // rows is the result of a statement that can still fail after its last row, when it is sealed,
 // registered and committed. A result that fits into scope.ReadAheadMax has been through all
 // that before the application sees a row. A larger one goes through it at its end.
-// A statement that waits for locked rows is always read to its end first, with all its result sets.
+// A statement that waits for undecided rows is always read to its end first, with all its result sets.
 type rows struct {
 	inner     driver.Rows // nil once it is closed
 	conn      ownConn
-	statement *scope.Statement
+	statement *scope.Statement // nil through a proxy, where the hook only counts the rows
 
 	resultSet
 	later []resultSet // that were read ahead
@@ -62,13 +62,15 @@ func (r *rows) describe() {
 	}
 }
 
+func (r *rows) waits() bool { return r.statement != nil && r.statement.Waits }
+
 // readAhead closes inner if it reaches the end or fails.
 func (r *rows) readAhead() error {
 	var sets []resultSet
 	for {
 		r.readSetAhead()
 		sets = append(sets, r.resultSet)
-		if !r.statement.Waits || r.inner == nil {
+		if !r.waits() || r.inner == nil {
 			break
 		}
 		if err := r.inner.(driver.RowsNextResultSet).NextResultSet(); err != nil {
@@ -84,7 +86,7 @@ func (r *rows) readAhead() error {
 func (r *rows) readSetAhead() {
 	const valueSize = 16
 	r.describe()
-	for size := 0; size < scope.ReadAheadMax || r.statement.Waits; size += valueSize * (1 + len(r.names)) {
+	for size := 0; size < scope.ReadAheadMax || r.waits(); size += valueSize * (1 + len(r.names)) {
 		row := make([]driver.Value, len(r.names))
 		if r.read(row) != nil {
 			return
@@ -123,6 +125,9 @@ func (r *rows) closeInner(cause error) {
 
 // finish ends a statement of which the application may have seen rows.
 func (r *rows) finish() {
+	if r.statement == nil {
+		return
+	}
 	failed := r.err != nil
 	if _, r.err = r.statement.Finish(r.conn, true, false, r.err); r.err != nil && !failed {
 		r.statement.Lose(r.err)

@@ -3,11 +3,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"net/url"
@@ -47,14 +49,27 @@ func reply(w http.ResponseWriter, v any) {
 }
 
 func post(ctx context.Context, client *http.Client, target string, body any) (result any, err error) {
-	request := must(http.NewRequestWithContext(ctx, "POST", target, bytes.NewReader(must(json.Marshal(body)))))
+	return callStep(ctx, client, step{URL: target, Body: body})
+}
+
+func callStep(ctx context.Context, client *http.Client, s step) (result any, err error) {
+	var body []byte
+	if s.Method != "GET" {
+		body = must(json.Marshal(s.Body))
+	}
+	request := must(http.NewRequestWithContext(ctx, cmp.Or(s.Method, "POST"), s.URL, bytes.NewReader(body)))
 	request.Header.Set("Content-Type", "application/json")
 	response, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
-	err = json.NewDecoder(response.Body).Decode(&result)
+	if body, err = io.ReadAll(response.Body); err != nil {
+		return nil, err
+	} else if s.Checks && response.StatusCode >= 400 {
+		return nil, errors.New("the callee answered " + response.Status)
+	}
+	err = json.Unmarshal(body, &result)
 	return result, err
 }
 
@@ -74,24 +89,33 @@ func runScript(ctx context.Context, tx any, lines []string) {
 	for _, line := range lines {
 		if strings.HasPrefix(line, "http") {
 			post(ctx, http.DefaultClient, line, object{})
-		} else if native, ok := tx.(pgx.Tx); ok {
-			native.Exec(ctx, line)
 		} else {
-			tx.(*sql.Tx).Exec(line)
+			execIn(ctx, tx, line)
 		}
 	}
 }
 
+func execIn(ctx context.Context, tx any, statement string) (err error) {
+	if native, ok := tx.(pgx.Tx); ok {
+		_, err = native.Exec(ctx, statement)
+	} else {
+		_, err = tx.(*sql.Tx).Exec(statement)
+	}
+	return err
+}
+
 // serveBarrier adds the routes and the sender of one database.
 func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect func(context.Context, T, ...any) error) {
-	if err := barrier.CreateTable(context.Background()); err != nil {
-		log.Fatal(err)
+	if !strings.HasSuffix(name, "-hooked") { // the proxies start later
+		must(0, barrier.CreateTable(context.Background()))
 	}
 	operation := func(ctx context.Context, tx T, call *treaty.Call) (any, error) {
 		var data struct {
 			Note, Call   string
 			Refuse, Fail []string
 			Work         []string
+			SQL          map[string]string
+			Steps        []step
 			Result       json.RawMessage
 		}
 		err := call.Decode(&data)
@@ -101,6 +125,9 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		if err == nil {
 			runScript(ctx, tx, data.Work)
 		}
+		if statement := data.SQL[call.Op]; err == nil && statement != "" {
+			err = execIn(ctx, tx, statement)
+		}
 		if err == nil && data.Call != "" {
 			_, err = post(ctx, http.DefaultClient, data.Call, object{})
 		}
@@ -108,6 +135,10 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 			err = treaty.Refuse("NoMoney", "too little")
 		} else if slices.Contains(data.Fail, call.Op) {
 			err = errors.New("secret")
+		}
+		if data.Steps != nil {
+			answer, _ := runSteps(ctx, treaty.Config{}, data.Steps)
+			return answer, err
 		}
 		if data.Result != nil {
 			return data.Result, err
@@ -137,30 +168,36 @@ func openSQLite() *sql.DB {
 func main() {
 	const insert = "INSERT INTO effects (gid, op, note, bound) VALUES "
 	pool := must(pgxpool.New(context.Background(), os.Getenv("POSTGRESQL_URL")))
-	serveBarrier("postgresql", treatypgx.NewBarrier(pool), func(ctx context.Context, tx pgx.Tx, args ...any) error {
+	insertByPgx := func(ctx context.Context, tx pgx.Tx, args ...any) error {
 		_, err := tx.Exec(ctx, insert+"($1, $2, $3, $4)", args...)
 		return err
-	})
+	}
+	serveBarrier("postgresql", treatypgx.NewBarrier(pool), insertByPgx)
+	serveBarrier("postgresql-hooked", treatypgx.NewBarrier(openPool()), insertByPgx)
 	insertEffect := func(ctx context.Context, tx *sql.Tx, args ...any) error {
 		_, err := tx.ExecContext(ctx, insert+"(?, ?, ?, ?)", args...)
 		return err
 	}
 	serveBarrier("mysql", treatysql.NewBarrier(must(sql.Open("mysql", mysqlDSN("MYSQL_URL"))), treaty.MySQL), insertEffect)
+	serveBarrier("mysql-hooked", treatysql.NewBarrier(must(treatysql.Open("mysql", mysqlDSN("MYSQL_PROXY_URL"))), treaty.MySQL), insertEffect)
 	serveBarrier("sqlite", treatysql.NewBarrier(openSQLite(), treaty.SQLite), insertEffect)
 
-	hooks, databases := openHooks(), map[string]string{}
-	for name, h := range hooks {
+	databases := map[string]string{}
+	for name, h := range serviceHooks() {
 		databases[name] = h.database
 	}
-	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "unbound": true, "cancels": true}
+	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "receipts": true, "unbound": true, "cancels": true, "hooked_barriers": true}
 	handle("/info", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { reply(w, info) }))
 	if slices.Contains(os.Args, "gin") {
 		info["shop"] = "mysql"
-		log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), ginService(hooks)))
+		log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), ginService()))
 	}
 	http.Handle("/required", treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		reply(w, object{"xid": treaty.XID(r.Context())})
 	})))
-	http.HandleFunc("/run", func(w http.ResponseWriter, r *http.Request) { serveRun(r.Context(), w, r, hooks) })
+	run := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveRun(r.Context(), w, r) })
+	http.Handle("/run", run)
+	http.Handle("/stream/run", run)
+	http.Handle("/public/run", treaty.Public(run))
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), treaty.Middleware(http.DefaultServeMux)))
 }

@@ -37,12 +37,14 @@ type purchase struct {
 	Decline            bool
 }
 
-func ginService(hooks map[string]hook) http.Handler {
+func ginService() http.Handler {
 	client, db := must(treaty.New(treaty.Config{})), openSQL("mysql")
 	db.SetMaxOpenConns(40)
 	db.SetMaxIdleConns(40)
 
-	router.POST("/run", func(c *gin.Context) { serveRun(c, c.Writer, c.Request, hooks) })
+	for _, path := range []string{"/run", "/stream/run", "/public/run"} {
+		router.POST(path, func(c *gin.Context) { serveRun(c, c.Writer, c.Request) })
+	}
 	router.POST("/required", func(c *gin.Context) { c.JSON(http.StatusOK, gin.H{"xid": treaty.XID(c)}) })
 	router.POST("/shop/buy", shopRoute(http.StatusConflict, func(c *gin.Context, p purchase) error {
 		return client.RetryWith(c, "buy", treaty.RetryOptions{Attempts: 50}, func(ctx context.Context) error { return buy(ctx, db, p) })
@@ -76,6 +78,7 @@ func ginService(hooks map[string]hook) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", router)
 	mux.Handle("/run", treaty.Middleware(router))
+	mux.Handle("/stream/run", treaty.Middleware(router))
 	mux.Handle("/required", treaty.RequireXID(router))
 	mux.Handle("/shop/pay", treaty.RequireXID(treatysql.NewOnce(db, treaty.MySQL).Handler(router)))
 	mux.Handle("/shop/reserve", treaty.RequireXID(router))

@@ -21,6 +21,8 @@ type step struct {
 	Work                                             []string
 	Remaining                                        bool
 
+	Method         string
+	Checks         bool
 	New            bool
 	Attempts       int
 	CancelMS       time.Duration `json:"cancel_ms"`
@@ -41,20 +43,22 @@ type step struct {
 
 var (
 	errApplication = errors.New("the application failed")
+	serviceHooks   = sync.OnceValue(openHooks)
 	caller         = &http.Client{Transport: &treaty.Transport{Origins: strings.Split(os.Getenv("PEERS"), ",")}}
 )
 
 type run struct {
 	client  *treaty.Client
-	hooks   map[string]hook
 	tasks   sync.WaitGroup
 	mutex   sync.Mutex
 	results []any
 }
 
-func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks map[string]hook) {
+func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		Steps  []step
+		Status int
+		Throws bool
 		Client struct {
 			Servers []string
 			Token   string
@@ -65,17 +69,35 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks
 	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
 		panic(err)
 	}
-	options := request.Client
-	client, err := treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond})
-	if err != nil {
-		reply(w, object{"results": []any{}, "error": describe(err)})
-		return
+	w.Header().Set("Content-Type", "application/json")
+	options, streams := request.Client, r.URL.Path == "/stream/run"
+	if streams {
+		fmt.Fprint(w, " ")
+		w.(http.Flusher).Flush()
 	}
-	defer client.Close()
-	run := &run{client: client, hooks: hooks, results: []any{}}
-	err = run.steps(ctx, request.Steps)
-	run.tasks.Wait()
-	reply(w, object{"results": run.results, "error": describe(err)})
+	config := treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond}
+	answer, err := runSteps(ctx, config, request.Steps)
+	switch {
+	case err != nil && request.Throws && streams:
+		panic(http.ErrAbortHandler)
+	case err != nil && request.Throws:
+		w.WriteHeader(http.StatusInternalServerError)
+	case request.Status != 0:
+		w.WriteHeader(request.Status)
+	}
+	reply(w, answer)
+}
+
+// runSteps returns the body of a response, and the error that it describes.
+func runSteps(ctx context.Context, config treaty.Config, steps []step) (object, error) {
+	client, err := treaty.New(config)
+	run := &run{client: client, results: []any{}}
+	if err == nil {
+		defer client.Close()
+		err = run.steps(ctx, steps)
+		run.tasks.Wait()
+	}
+	return object{"results": run.results, "error": describe(err)}, err
 }
 
 func (r *run) steps(ctx context.Context, steps []step) error {
@@ -130,6 +152,8 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "catch":
 		_ = r.steps(ctx, s.Steps)
 		return nil
+	case "outside":
+		return r.steps(treaty.Outside(ctx), s.Steps)
 	case "unbound":
 		return r.steps(context.Background(), s.Steps)
 	case "task":
@@ -143,9 +167,9 @@ func (r *run) step(ctx context.Context, s step) error {
 		time.Sleep(s.WaitMS * time.Millisecond)
 		return nil
 	case "call":
-		return r.push(post(ctx, caller, s.URL, s.Body))
+		return r.push(callStep(ctx, caller, s))
 	case "sql":
-		return r.hooks[s.Hook].run(ctx, s.Local, s.Statements)
+		return serviceHooks()[s.Hook].run(ctx, s.Local, s.Statements)
 	case "tcc":
 		var result any
 		err := r.client.TCC(ctx, treaty.TCC{URL: s.URL, Data: s.Data, Locks: s.LockKeys}, &result)

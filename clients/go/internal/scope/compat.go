@@ -14,15 +14,53 @@ const (
 	Compat04
 	Compat05
 	Compat06
+	Compat07
 )
 
-var compatLevels = map[string]Compat{"": Compat05, "0.3": Compat03, "0.4": Compat04, "0.5": Compat05, "0.6": Compat06}
+// Behaviour is a row of the table in docs/operate/upgrade.md. Its value is the first level that has it.
+type Behaviour Compat
+
+const (
+	AsksForReceipts            = Behaviour(Compat07)
+	RefusesUnjoinedWrites      = Behaviour(Compat07)
+	RefusesIndependentCalls    = Behaviour(Compat07)
+	RefusesWritesBesideBarrier = Behaviour(Compat07)
+	RefusesUnboundCalls        = Behaviour(Compat07)
+	WatchesPublicResponses     = Behaviour(Compat07)
+	RetriesTryConflicts        = Behaviour(Compat07)
+	RefusesUnboundWrites       = Behaviour(Compat06)
+	RefusesMissingXID          = Behaviour(Compat06)
+	QueuesForRows              = Behaviour(Compat06)
+	FailsDroppedWork           = Behaviour(Compat06)
+	RetriesCalleeConflicts     = Behaviour(Compat05)
+	AnswersRepeatsAtOnce       = Behaviour(Compat05)
+	DetachesStepContext        = Behaviour(Compat05)
+	HangsOnEarlyCompletion     = Behaviour(Compat05)
+	FailsOnLateCalls           = Behaviour(Compat04)
+	FailsOnLateWrites          = Behaviour(Compat04)
+	ComparesSagaStarts         = Behaviour(Compat04)
+)
+
+// Has reports whether the level has the behaviour.
+func (c Compat) Has(b Behaviour) bool { return c >= Compat(b) }
+
+// Has is Compat.Has for the behaviours from 0.7 on. For those, a scope follows
+// ProcessCompat unless it is a block, or its middleware has the option.
+func (s *Scope) Has(b Behaviour) bool {
+	if s.Kind == Block || s.HasOption {
+		return s.Compat.Has(b)
+	}
+	level, _ := ProcessCompat() // clients, middlewares and hooks report an invalid value
+	return level.Has(b)
+}
+
+var compatLevels = map[string]Compat{"": Compat05, "0.3": Compat03, "0.4": Compat04, "0.5": Compat05, "0.6": Compat06, "0.7": Compat07}
 
 // String returns the value of TREATY_COMPAT for the level.
 func (c Compat) String() string { return fmt.Sprint("0.", 5+int(c)) }
 
-// optedIn records that a client or a middleware of this process has the option 0.6.
-var optedIn atomic.Bool
+// optedIn is the highest option among the clients and middlewares of this process, and at least 0.5.
+var optedIn atomic.Int32
 
 // SelectCompat returns the level of a client or a middleware, whose option overrides TREATY_COMPAT.
 func SelectCompat(option string) (Compat, error) {
@@ -32,20 +70,20 @@ func SelectCompat(option string) (Compat, error) {
 	}
 	level, ok := compatLevels[value]
 	if !ok {
-		return Compat05, fmt.Errorf("treaty: Compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5 or 0.6, not %q", value)
+		return Compat05, fmt.Errorf("treaty: Compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6 or 0.7, not %q", value)
 	}
-	if option != "" && level == Compat06 {
-		optedIn.Store(true)
+	for old := optedIn.Load(); option != "" && Compat(old) < level; old = optedIn.Load() {
+		optedIn.CompareAndSwap(old, int32(level))
 	}
 	return level, nil
 }
 
 // ProcessCompat returns the level of code that belongs to no client, such as a
-// write with an unbound context: 0.6 once any option has asked for it, and
-// otherwise that of TREATY_COMPAT.
+// write with an unbound context: the highest level above 0.5 that an option has
+// asked for, and otherwise that of TREATY_COMPAT.
 func ProcessCompat() (Compat, error) {
-	if optedIn.Load() {
-		return Compat06, nil
+	if level := Compat(optedIn.Load()); level > Compat05 {
+		return level, nil
 	}
 	return SelectCompat("")
 }

@@ -38,6 +38,8 @@ type Coordinator interface {
 	OpenWork(ctx context.Context, xid, key string) error
 	// EndWork reports its end, and only logs a failure.
 	EndWork(xid, key, status string)
+	// ReportKey sets the status of an execution's key, and waits for the response. Errors show the route.
+	ReportKey(ctx context.Context, xid, key, status, route string) error
 }
 
 // DefaultCoordinator returns the client that the environment configures. Package treaty sets it.
@@ -48,6 +50,19 @@ type coordinatorKey struct{}
 // WithCoordinator returns a context whose branches register through c.
 func WithCoordinator(ctx context.Context, c Coordinator) context.Context {
 	return context.WithValue(ctx, coordinatorKey{}, c)
+}
+
+// coordinatorOf returns nil for the default one.
+func coordinatorOf(ctx context.Context) Coordinator {
+	c, _ := ctx.Value(coordinatorKey{}).(Coordinator)
+	return c
+}
+
+func orDefault(c Coordinator) (Coordinator, error) {
+	if c != nil {
+		return c, nil
+	}
+	return DefaultCoordinator()
 }
 
 // HandledKey marks the context of a statement that treatysql has tied to its scope.
@@ -94,6 +109,7 @@ type Direct struct {
 	target  *Target
 	status  Status // as far as the statements tell
 	strict  string // treaty.strict: "on", "off", or "" until it is needed
+	probes  string // likewise, whether treaty.reads has a value
 	local   local
 	current *Statement
 }
@@ -106,10 +122,11 @@ type local struct {
 	rejoin       bool        // a ROLLBACK TO may have undone that
 	mark         string      // the last SET LOCAL treaty.strict, or "?" after a ROLLBACK TO
 	wroteOutside bool
-	cursorLock   Lock   // of the cursors that it has declared
-	open         *Work  // once it has written, or is about to register
-	key          string // of its open work at the coordinator
-	refusal      error  // it has written, and must not commit
+	cursorLock   Lock    // of the cursors that it has declared
+	open         *Work   // once it has written, or is about to register
+	key          string  // of its open work at the coordinator
+	effect       *Effect // in an execution, which needs no such key
+	refusal      error   // it has written, and must not commit
 }
 
 // NewDirect returns the state of a connection that is not in a transaction.
@@ -153,13 +170,19 @@ type Statement struct {
 	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped.
 	// The hook must then call it before the application learns of a success.
 	Watched bool
-	// Waits is true if Finish waits for the holders of the rows that the statement has locked.
+	// Waits is true if Finish waits for the holders of the rows that the statement has locked or read.
 	// The application must get no row unless that succeeds. It implies Watched.
 	Waits bool
+	// Probes is true once the session has begun to plan the statement. An error of Start is then the statement's own.
+	Probes bool
 
 	direct          *Direct
 	ctx             context.Context
 	scope           *Scope
+	queries         []string
+	plans           []string // as literals; nil waits for whole tables
+	probesAgain     bool     // Finish calls after_read()
+	awaitsLocks     bool     // Finish calls wait_for_locked_rows()
 	inFlight        *Work
 	mayBeFirstWrite bool // in the application's own local transaction
 	backoff         time.Duration
@@ -170,7 +193,7 @@ type Statement struct {
 // the hook runs them and calls Finish. If it fails for a COMMIT, it has rolled back,
 // unless the result is nil because the previous statement has not ended.
 func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Statement, error) {
-	st := &Statement{Text: Describe(false, queries...), direct: d, ctx: ctx}
+	st := &Statement{Text: Describe(false, queries...), direct: d, ctx: ctx, queries: queries}
 	if d.current != nil && (d.current.Watched || d.current.scope.XID != "") {
 		// It would go on outside the local transaction that was prepared for it.
 		return nil, errors.New("treaty: the connection's previous statement has not ended")
@@ -207,7 +230,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		if err := st.refuseEscape(conn, queries); err != nil {
 			return err
 		}
-	} else if err := s.refuseUnboundWrite(queries); err != nil {
+	} else if err := s.refuseWrite(queries); err != nil {
 		return err
 	}
 	switch {
@@ -245,6 +268,9 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 				err = st.wrap(conn)
 			}
 			if err == nil {
+				err = st.probeWrapped(conn)
+			}
+			if err == nil {
 				err = st.planWait(conn)
 			}
 		case outside && st.ChangesRows:
@@ -278,10 +304,13 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		l.adopt(ctx, s)
 		st.Watched, st.mayBeFirstWrite = st.MayWrite, st.MayWrite
 	}
+	if err := st.probe(conn); err != nil {
+		return err
+	}
 	return st.planWait(conn)
 }
 
-// planWait decides whether the statement Waits. Calling a function that capture lacks would abort the transaction.
+// planWait decides whether the statement waits for locked rows. Calling a function that capture lacks would abort the transaction.
 func (st *Statement) planWait(conn Conn) error {
 	l, target := &st.direct.local, st.direct.target
 	if l.cursorLock.raise(st.CursorLock); st.Fetches {
@@ -301,18 +330,23 @@ func (st *Statement) planWait(conn Conn) error {
 		}
 		target.canWait.Store(true)
 	}
-	st.Watched, st.Waits = true, true
+	st.Watched, st.Waits, st.awaitsLocks = true, true, true
 	return nil
 }
 
-func (st *Statement) waitForLockedRows(conn Conn) error {
-	err := conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
+func (st *Statement) waitForHolders(conn Conn) (err error) {
+	if st.awaitsLocks {
+		err = conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
+	}
+	if err == nil && st.probesAgain {
+		err = conn.Exec(st.ctx, "SELECT treaty_at.after_read()")
+	}
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		st.direct.target.canWait.Store(false)
 		st.direct.target.warned.Store(false)
 	} else if err != nil && state == "" {
 		// The server may not have failed the transaction, although the statement has failed for the application.
-		st.direct.local.refusal = fmt.Errorf("treaty: the wait for locked rows was interrupted, so the local transaction cannot commit: %v", err)
+		st.direct.local.refusal = fmt.Errorf("treaty: the wait for undecided rows was interrupted, so the local transaction cannot commit: %v", err)
 	}
 	return err
 }
@@ -326,20 +360,13 @@ func (l *local) adopt(ctx context.Context, s *Scope) {
 	l.scope = s
 }
 
-func (l *local) client() (Coordinator, error) {
-	if l.coordinator != nil {
-		return l.coordinator, nil
-	}
-	return DefaultCoordinator()
-}
-
 func (st *Statement) refuseEscape(conn Conn, queries []string) error {
 	for _, query := range queries {
 		if !strings.Contains(query, `\`) {
 			continue
 		}
 		// Where a string ends depends on a setting, which rarely matters.
-		if other := Describe(true, queries...); other.Kind != st.Kind {
+		if other := Describe(true, queries...); other.Kind != st.Kind || st.Scans == NoScan && other.Scans != NoScan {
 			conforming, err := conn.Query(st.ctx, "SHOW standard_conforming_strings")
 			if err != nil {
 				return err
@@ -422,6 +449,11 @@ func (st *Statement) wrap(conn Conn) error {
 }
 
 func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) error {
+	if err := d.learnReads(ctx, conn, s); err != nil {
+		return err
+	} else if d.probes == "on" {
+		begin += "SET LOCAL treaty.probes = on; "
+	}
 	sql := begin + "SELECT treaty_at.join('" + s.XID + "', seal => true)"
 	if s.Queues.Load() {
 		sql += ", pg_catalog.set_config('treaty.queue', 'on', true)"
@@ -432,6 +464,8 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 		return fmt.Errorf(noCapture, err)
 	} else if err == nil {
 		d.local.joined, d.local.rejoin = true, false
+	} else if state == "0A000" {
+		d.probes = "" // treaty.reads may be new
 	}
 	return err
 }
@@ -452,15 +486,23 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 		// The COMMIT will roll back, and each driver has its own way to say so.
 		l.refusal = errors.New("a local COMMIT stored nothing, because an SQL error before it was ignored")
 		return nil
-	} else if err != nil || body == "" {
+	} else if err != nil {
 		return err
+	} else if body == "" {
+		l.effect.Undo()
+		return nil
 	}
 	if l.open == nil {
 		if l.open, err = l.scope.Start("a local COMMIT is still in flight"); err != nil {
 			return err
 		}
 	}
-	client, err := l.client()
+	if l.effect == nil {
+		if l.effect, err = l.scope.StartEffect(ctx, l.coordinator); err != nil {
+			return err
+		}
+	}
+	client, err := orDefault(l.coordinator)
 	if err == nil {
 		err = client.Register(ctx, l.scope.XID, body)
 	}
@@ -477,16 +519,20 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		return false, err
 	}
 	if err == nil && st.Waits {
-		err = st.waitForLockedRows(conn)
+		err = st.waitForHolders(conn)
 	}
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {
 			if err = st.wrap(conn); err == nil {
-				return true, nil
+				err = st.probeWrapped(conn)
 			}
-			conn.Rollback()
-			d.end(err, true)
+			if err == nil {
+				return true, nil
+			} else if st.Wrapped {
+				conn.Rollback()
+				d.end(err, true)
+			}
 		}
 	} else {
 		err = st.record(conn, changed, err)
@@ -519,6 +565,7 @@ func (st *Statement) commit(conn Conn, err error) error {
 		conn.Rollback()
 		// The cause is not wrapped, because database/sql would repeat the statement after a driver.ErrBadConn.
 		if err = fmt.Errorf("treaty: the outcome of the statement's local COMMIT is unknown: %v", err); l.open != nil {
+			l.effect = nil // end must not undo it
 			st.Lose(err)
 		}
 	}
@@ -607,7 +654,9 @@ func (st *Statement) noteWrite(conn Conn, changed bool) (err error) {
 			return err
 		}
 	}
-	if l.open, err = l.scope.Start("a local transaction that has written is still open"); err == nil && l.scope.Kind != Block {
+	if l.open, err = l.scope.Start("a local transaction that has written is still open"); err == nil && l.scope.Execution != nil {
+		l.effect, err = l.scope.StartEffect(st.ctx, l.coordinator)
+	} else if err == nil && l.scope.Kind != Block {
 		err = l.announce(st.ctx)
 		l.scope.drop(err)
 	}
@@ -618,7 +667,7 @@ func (st *Statement) noteWrite(conn Conn, changed bool) (err error) {
 }
 
 func (l *local) announce(ctx context.Context) error {
-	client, err := l.client()
+	client, err := orDefault(l.coordinator)
 	if err != nil {
 		return err
 	}
@@ -640,6 +689,8 @@ func (d *Direct) end(err error, withdrawn bool) {
 	switch {
 	case err != nil && !withdrawn && l.open != nil:
 		l.fail(err)
+	case l.effect != nil && err != nil:
+		l.effect.Undo()
 	case l.key != "" && err != nil:
 		l.coordinator.EndWork(l.scope.XID, l.key, "rolled_back")
 	case l.key != "":

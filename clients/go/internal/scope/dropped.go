@@ -27,11 +27,12 @@ func (s *Scope) drop(err error) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	s.dropped = fmt.Errorf("%s: %w", droppedText, err)
+	s.droppedConflict = s.droppedConflict || IsConflict(err)
 }
 
 // checkDropped fails a request that has not written since such a failure. The caller holds the mutex.
 func (s *Scope) checkDropped() error {
-	if s.dropped == nil || s.Compat >= Compat06 {
+	if s.dropped == nil || s.Compat.Has(FailsDroppedWork) {
 		return s.dropped
 	}
 	droppedWarning.Do(func() {

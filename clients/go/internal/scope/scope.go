@@ -61,6 +61,14 @@ type Scope struct {
 	// Compat is the level of the block's client or of the middleware. With 0.3,
 	// calls and single writes that the code did not wait for cannot fail the scope.
 	Compat Compat
+	// HasOption is true if the middleware's option has set Compat.
+	HasOption bool
+	// NoReceipts is the list of a block's client.
+	NoReceipts Targets
+	// Execution is nil unless the scope's request asks for a receipt.
+	Execution *Execution
+	// BehindBarrier marks the context of a barrier's work. The barrier's own local transaction has another scope.
+	BehindBarrier bool
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
@@ -73,14 +81,17 @@ type Scope struct {
 
 	row atomic.Value // see Row
 
-	mutex         sync.Mutex
-	blocks        map[string]int // running blocks begun from this scope, by goroutine ("" for any)
-	pending       map[*Work]struct{}
-	progress      chan struct{} // closed and replaced whenever work finishes
-	lost          error
-	dropped       error // see drop
-	closed, ended bool
-	callbacks     []Callback
+	mutex           sync.Mutex
+	blocks          map[string]int // running blocks begun from this scope, by goroutine ("" for any)
+	pending         map[*Work]struct{}
+	progress        chan struct{} // closed and replaced whenever work finishes
+	lost            error
+	dropped         error // see drop
+	droppedConflict bool  // a lock conflict is among the dropped work
+	calleeConflict  bool
+	keys            []string // of the callees' receipts
+	closed, ended   bool
+	callbacks       []Callback
 }
 
 // Callback runs after a commit, or else after a rollback.
@@ -166,18 +177,26 @@ func (s *Scope) Start(state string) (*Work, error) { return s.start(&Work{scope:
 func (s *Scope) StartWrite(state string) (*Work, error) {
 	s.mutex.Lock()
 	repeats := s.dropped
+	if s.Execution != nil {
+		s.Execution.attempted = true
+	}
 	s.mutex.Unlock()
-	return s.start(&Work{scope: s, state: state, optional: s.Compat == Compat03, repeats: repeats})
+	return s.start(&Work{scope: s, state: state, optional: !s.Compat.Has(FailsOnLateWrites), repeats: repeats})
 }
 
 // startPossibleWrite is StartWrite for a statement that may only read, and so repeats no work.
 func (s *Scope) startPossibleWrite(state string) (*Work, error) {
-	return s.start(&Work{scope: s, state: state, optional: s.Compat == Compat03})
+	return s.start(&Work{scope: s, state: state, optional: !s.Compat.Has(FailsOnLateWrites)})
 }
 
 // StartStream is Start for the body of a callee's response.
 func (s *Scope) StartStream(state string) (*Work, error) {
 	return s.start(&Work{scope: s, state: state, stream: true})
+}
+
+// StartRead is StartStream for a response that the application may abandon.
+func (s *Scope) StartRead(state string) (*Work, error) {
+	return s.start(&Work{scope: s, state: state, stream: true, optional: true})
 }
 
 func (s *Scope) start(w *Work) (*Work, error) {
@@ -194,6 +213,10 @@ func (s *Scope) start(w *Work) (*Work, error) {
 }
 
 func (s *Scope) errEnded() error {
+	if s.Execution != nil {
+		return fmt.Errorf("%w: %s has responded, so it can add no more work to %s; wait for the work inside the handler, or run it with treaty.Outside(ctx)",
+			ErrEnded, s.Execution.route, s.XID)
+	}
 	return fmt.Errorf("%w, so %s takes no more work; wait for the work inside the block, or run it with treaty.Outside(ctx)", ErrEnded, s.XID)
 }
 
@@ -209,8 +232,11 @@ func (w *Work) Finish(err error) {
 	if err != nil && !w.optional && s.closed && s.lost == nil {
 		s.lost = fmt.Errorf("work that was still in flight has failed: %w", err)
 	}
+	if err != nil && w.optional && s.closed && s.Execution != nil {
+		s.Execution.withheld = true
+	}
 	if err == nil && s.dropped == w.repeats {
-		s.dropped = nil
+		s.dropped, s.droppedConflict = nil, false
 	}
 	delete(s.pending, w)
 	close(s.progress)
@@ -259,6 +285,21 @@ func (s *Scope) SettleLocal(limit time.Duration) error { return s.settle(limit, 
 func (s *Scope) settle(limit time.Duration, streams bool) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
+	s.await(limit, streams)
+	s.ended = s.ended || s.Kind == Block
+	if s.calleeConflict && s.Has(AsksForReceipts) {
+		return ErrCalleeConflict
+	} else if s.lost != nil {
+		return s.lost
+	}
+	if err := s.checkDropped(); err != nil {
+		return err
+	}
+	return s.unfinished(streams, false)
+}
+
+// await closes the scope, and waits for its work. The caller holds the mutex.
+func (s *Scope) await(limit time.Duration, streams bool) {
 	s.closed = true
 	for deadline := time.Now().Add(limit); s.unfinished(streams, true) != nil && s.lost == nil && time.Now().Before(deadline); {
 		progress, timer := s.progress, time.NewTimer(time.Until(deadline))
@@ -270,14 +311,6 @@ func (s *Scope) settle(limit time.Duration, streams bool) error {
 		timer.Stop()
 		s.mutex.Lock()
 	}
-	s.ended = s.Kind == Block
-	if s.lost != nil {
-		return s.lost
-	}
-	if err := s.checkDropped(); err != nil {
-		return err
-	}
-	return s.unfinished(streams, false)
 }
 
 func (s *Scope) unfinished(streams, optional bool) error {

@@ -61,6 +61,7 @@ type Session struct {
 	statement *Work // the write in flight
 	open      *Work // the local transaction, once it has written
 	aborted   bool  // the server has rolled that transaction back
+	effects   proxiedEffects
 }
 
 // Before sends the xid of ctx to the proxy. In an open transaction, a context
@@ -75,7 +76,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, que
 	}
 	set, err := s.SetStatement()
 	if err == nil {
-		err = s.refuseUnboundWrite(queries)
+		err = s.refuseWrite(queries)
 	}
 	if err != nil {
 		return err
@@ -86,9 +87,14 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, que
 			return err
 		}
 	}
+	if err := c.effects.before(ctx, s, verb, queries); err != nil {
+		statement.Finish(err)
+		return err
+	}
 	// The SET of a scope without an xid changes while one of its blocks runs.
 	if !inTransaction || set != c.set && (s != c.scope || verb == Write) {
 		if err := send(set); err != nil {
+			c.Skipped()
 			statement.Finish(err)
 			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy, or to PostgreSQL with capture): %w", set, err)
 		}
@@ -114,6 +120,7 @@ func (s *Scope) continuedBy(next *Scope) *Scope {
 
 // After records a statement's result. changed is false if it certainly changed no row.
 func (c *Session) After(changed, inTransaction bool, err error) {
+	c.effects.after(changed, inTransaction, err)
 	c.scope.NoteError(err)
 	if c.statement != nil && c.open == nil && inTransaction && changed && err == nil {
 		// Start fails only if the block has rolled back meanwhile.
@@ -128,6 +135,12 @@ func (c *Session) After(changed, inTransaction bool, err error) {
 	c.verb = Other
 }
 
+// CountsRows reports whether After needs to know if a statement that returns rows has returned any.
+func (c *Session) CountsRows() bool { return c.effects.statement != nil && c.effects.counted }
+
+// Skipped records that the driver has not sent the statement.
+func (c *Session) Skipped() { c.effects.statement.Undo() }
+
 // Abandon records that the statement in flight, if any, will not run.
 func (c *Session) Abandon(err error) {
 	c.statement.Finish(err)
@@ -139,6 +152,7 @@ func (c *Session) Aborted() { c.aborted = true }
 
 // End records the end of the local transaction, with the result of the statement that ended it.
 func (c *Session) End(verb Verb, err error) {
+	c.effects.end(verb, err)
 	c.scope.NoteError(err)
 	if c.open != nil && err == nil {
 		if verb == Rollback {

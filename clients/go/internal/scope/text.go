@@ -36,6 +36,15 @@ func (l *Lock) raise(other Lock) {
 	}
 }
 
+// Scan says how a session finds the rows that a text reads.
+type Scan int
+
+const (
+	NoScan      Scan = iota
+	ScansPlan        // EXPLAIN accepts the text
+	ScansTables      // it does not, or would run a second statement
+)
+
 const gap = `(?:\s|--.*|/\*(?s:.*?)\*/)+`
 
 // lockingClause finds the clauses in the body of a DO, which is a string to the lexer.
@@ -52,6 +61,7 @@ type Text struct {
 	// StatesWrite is true if the keywords of one say that it writes, also as MySQL's SQL.
 	StatesWrite bool
 
+	Scans      Scan
 	Lock       Lock
 	CursorLock Lock // of the cursors that it declares, which lock rows as they are read
 	Fetches    bool // one is FETCH or MOVE
@@ -60,12 +70,18 @@ type Text struct {
 // Describe classifies the SQL of a call or a batch. backslashes is true if standard_conforming_strings is off.
 func Describe(backslashes bool, queries ...string) Text {
 	t, statements := Text{}, 0
+	startsEmpty := false
 	for _, query := range queries {
 		for l := (lexer{rest: query, backslashes: backslashes}); l.rest != ""; {
 			if t.add(&l) {
 				statements++
+			} else if statements == 0 {
+				startsEmpty = true
 			}
 		}
+	}
+	if t.Scans != NoScan && (statements > 1 || startsEmpty) {
+		t.Scans = ScansTables
 	}
 	if statements > 1 && t.Kind > TextQuery {
 		t.Kind = TextEscape
@@ -93,7 +109,7 @@ func (t *Text) add(l *lexer) bool {
 	var head [3]string
 	var words int
 	var previous string
-	var parenthesis, writes, chains, stdin, to bool
+	var parenthesis, writes, chains, stdin, to, selects bool
 	var lock Lock
 	source, sinceFor := l.rest, -1 // sinceFor counts the words NO and KEY after a FOR
 	for token := l.next(); token != "" && token != ";"; previous, token = token, l.next() {
@@ -119,6 +135,7 @@ func (t *Text) add(l *lexer) bool {
 		}
 		chains = oneOf(token, "CHAIN") && oneOf(previous, "AND")
 		stdin = stdin || oneOf(token, "STDIN") && oneOf(previous, "FROM")
+		selects = selects || oneOf(token, "SELECT", "TABLE")
 		to = to || oneOf(token, "TO")
 		if words < len(head) {
 			head[words] = token
@@ -138,6 +155,11 @@ func (t *Text) add(l *lexer) bool {
 		t.CursorLock.raise(lock)
 	case oneOf(first, "FETCH", "MOVE"):
 		t.Fetches = true
+	}
+	if oneOf(head[0], "CREATE") || oneOf(head[0], "COPY") && to {
+		t.Scans = ScansTables
+	} else if oneOf(head[0], "SELECT", "WITH", "VALUES", "TABLE", "UPDATE", "DELETE", "MERGE", "DECLARE", "EXECUTE") || oneOf(head[0], "INSERT") && selects {
+		t.Scans = ScansPlan
 	}
 	t.Lock.raise(lock)
 	t.StatesWrite = t.StatesWrite || writes || oneOf(head[0], "REPLACE", "CALL", "TRUNCATE") || oneOf(head[0], "COPY") && !to ||

@@ -41,6 +41,8 @@ func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
 	for _, line := range strings.Split(string(file), "\n") {
 		if first, rest, _ := strings.Cut(line, " "); first == "go:" {
 			cases[len(cases)-1] = rest
+		} else if first == "scans:" {
+			cases = append(cases, line)
 		} else if first != "" && first != "#" && !strings.HasSuffix(first, ":") {
 			cases = append(cases, line)
 		}
@@ -55,7 +57,11 @@ func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
 			t.Fatal(line, err)
 		}
 		backslashes := strings.Contains(expected, "backslashes")
-		if got := wordsOf(Describe(backslashes, query), backslashes); got != sorted(strings.Fields(expected)) {
+		got := wordsOf(Describe(backslashes, query), backslashes)
+		if strings.HasPrefix(line, "scans:") {
+			got = sorted([]string{"scans:", []string{NoScan: "none", ScansPlan: "plan", ScansTables: "tables"}[Describe(false, query).Scans]})
+		}
+		if got != sorted(strings.Fields(expected)) {
 			t.Errorf("%s: got %s", line, got)
 		}
 	}

@@ -12,23 +12,35 @@ var (
 	mysqlComments = regexp.MustCompile(`^(?:\s|#.*)*`)
 )
 
-// refuseUnboundWrite applies the compat level 0.6 to statements that run in s. It goes by keywords, so
-// a read costs no round trip. A strict role or proxy also stops a write inside a function.
-func (s *Scope) refuseUnboundWrite(queries []string) error {
-	if s.XID != "" || s.Kind != Unbound && !s.hasBlocks() {
+// refuseWrite applies the compat levels from 0.6 on to statements that run in s without an xid. It goes by
+// keywords, so a read costs no round trip. A strict role or proxy also stops an unbound write inside a function.
+func (s *Scope) refuseWrite(queries []string) error {
+	if s.XID != "" {
 		return nil
 	}
-	if level, err := ProcessCompat(); err != nil || level < Compat06 {
-		return err
-	}
-	for _, query := range queries {
-		query = query[len(mysqlComments.FindString(query)):]
-		// Whether a backslash escapes depends on the server, and a string must not pass for a write.
-		if Describe(false, query).StatesWrite && Describe(true, query).StatesWrite && (s.Kind == Unbound || s.insideBlock()) {
+	if s.Kind == Unbound || s.hasBlocks() {
+		level, err := ProcessCompat()
+		if err != nil {
+			return err
+		} else if level.Has(RefusesUnboundWrites) && statesWrite(queries) && (s.Kind == Unbound || s.insideBlock()) {
 			return errUnboundWrite
 		}
 	}
+	if (s.BehindBarrier || s.Execution != nil) && statesWrite(queries) {
+		return s.RefuseLocalWork(Compat05, "a write")
+	}
 	return nil
+}
+
+func statesWrite(queries []string) bool {
+	for _, query := range queries {
+		query = query[len(mysqlComments.FindString(query)):]
+		// Whether a backslash escapes depends on the server, and a string must not pass for a write.
+		if Describe(false, query).StatesWrite && Describe(true, query).StatesWrite {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Scope) hasBlocks() bool {

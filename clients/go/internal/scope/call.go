@@ -1,0 +1,176 @@
+package scope
+
+import (
+	"context"
+	"fmt"
+)
+
+const (
+	heldKeysMax      = 31 // a receipt also has the execution's own key
+	presentedKeysMax = 256
+)
+
+// ErrCalleeConflict is the result of Settle after a conflict that the scope's code has swallowed.
+var ErrCalleeConflict = fmt.Errorf("a callee has met a %w", ErrConflict)
+
+// Call is the caller's side of a receipt, for one request to a listed service.
+type Call struct {
+	Token string // "" if it asks for none
+
+	scope       *Scope
+	coordinator Coordinator // nil for the default one
+	name        string
+	mayWrite    bool
+}
+
+// StartCall fails if the call must not be sent. name is for errors, and target for Targets.Has.
+func StartCall(ctx context.Context, name, target string, mayWrite bool) (*Call, error) {
+	s := Of(ctx)
+	c := &Call{scope: s, coordinator: coordinatorOf(ctx), name: name, mayWrite: mayWrite}
+	if mayWrite {
+		if err := s.refuseUnboundCall(name); err != nil {
+			return nil, err
+		}
+	}
+	asks := s.Execution != nil // a route that does not join passes its ban on writes on
+	if s.XID != "" {
+		asks = s.Has(AsksForReceipts)
+	}
+	if asks {
+		exempt, err := s.noReceipts()
+		if err != nil {
+			return nil, err
+		}
+		asks = !exempt.Has(target)
+	}
+	var err error
+	switch {
+	case asks && mayWrite:
+		c.Token = randomID("w")
+		s.changeExecution(func(*Execution) {
+			if s.ended && s.XID != "" {
+				err = s.errEnded()
+			}
+		})
+	case asks:
+		c.Token = randomID("r")
+	case mayWrite:
+		_, err = s.StartEffect(ctx, c.coordinator)
+	}
+	return c, err
+}
+
+// ExemptCall is StartCall for a call that is not the application's, such as a try or a health check.
+func ExemptCall(ctx context.Context) *Call { return &Call{scope: Of(ctx)} }
+
+// Response is what a transport has read from a callee's headers or trailers.
+type Response struct {
+	Receipts  []string
+	Conflict  bool // it names the scope's xid
+	Row       string
+	Succeeded bool // the application would take it for a success
+	Failed    bool
+}
+
+// Check returns the keys to Hold once the response has ended whole, or the error that replaces the response.
+func (c *Call) Check(r Response) ([]string, error) {
+	s := c.scope
+	conflict := r.Conflict && s.XID != "" && (r.Failed || c.Token != "")
+	if conflict {
+		s.NoteRow(r.Row)
+		s.Conflicted.Store(true)
+		s.mutex.Lock()
+		s.calleeConflict = true
+		s.mutex.Unlock()
+	}
+	if c.Token == "" {
+		return nil, nil
+	}
+	for _, receipt := range r.Receipts {
+		if token, keys := ParseReceipt(receipt); token == c.Token {
+			return keys, nil
+		}
+	}
+	if !c.mayWrite || !r.Succeeded {
+		return nil, nil
+	} else if conflict {
+		return nil, fmt.Errorf("treaty: %s in %s: %w; run the transaction again", c.name, s.XID, ErrCalleeConflict)
+	}
+	err := fmt.Errorf("treaty: %s", MissingReceipt(c.name))
+	if s.XID == "" {
+		if s.Withhold(); !s.Has(AsksForReceipts) {
+			return nil, nil
+		}
+		return nil, err
+	}
+	if s.Lose(err); s.Kind != Block {
+		// The block may be in a process that swallows this scope's failure.
+		if failure := c.report("failed", randomID(keyPrefix)); failure != nil {
+			err = fmt.Errorf("%w (%v)", err, failure)
+		}
+	}
+	return nil, err
+}
+
+// MissingReceipt returns the text for a success that proves nothing.
+func MissingReceipt(call string) string {
+	return call + " reported success without a receipt, so its handler may not have run to its end, or has written on a route that does not join;" +
+		" look for a login check, gateway or error handler that answers in its place, or list a service that gives no receipts in TREATY_NO_RECEIPTS"
+}
+
+// Hold keeps the keys for the scope's commit or receipt, and closes those that it cannot pass on.
+func (c *Call) Hold(keys []string) error {
+	s, room := c.scope, 0
+	if len(keys) == 0 || s.XID == "" {
+		return nil
+	}
+	s.mutex.Lock()
+	if s.Kind == Block {
+		room = presentedKeysMax
+	} else if s.Execution != nil && !s.Execution.streaming {
+		room = heldKeysMax
+	}
+	var rest []string
+next:
+	for _, key := range keys {
+		for _, held := range s.keys {
+			if key == held { // Once has replayed it
+				continue next
+			}
+		}
+		if len(s.keys) < room {
+			s.keys = append(s.keys, key)
+		} else {
+			rest = append(rest, key)
+		}
+	}
+	s.mutex.Unlock()
+	if len(rest) == 0 {
+		return nil
+	}
+	_, err := s.StartEffect(context.Background(), c.coordinator) // its own key now stands for them
+	if err == nil {
+		err = c.report("committed", rest...)
+	}
+	if err != nil {
+		err = fmt.Errorf("treaty: presenting the receipt of %s: %w", c.name, err)
+		s.Lose(err)
+	}
+	return err
+}
+
+// report ignores the call's context, which often ends with its response.
+func (c *Call) report(status string, keys ...string) error {
+	coordinator, err := orDefault(c.coordinator)
+	for i := 0; i < len(keys) && err == nil; i++ {
+		err = coordinator.ReportKey(context.Background(), c.scope.XID, keys[i], status, "calling "+c.name)
+	}
+	return err
+}
+
+// Keys returns the keys that the scope holds.
+func (s *Scope) Keys() []string {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	return s.keys
+}

@@ -1,0 +1,81 @@
+package scope
+
+import (
+	"errors"
+	"log"
+	"sync"
+)
+
+// rule covers one kind of work that would not share the fate of the transaction around it.
+type rule struct {
+	behaviour Behaviour
+	warning   sync.Once
+}
+
+var (
+	unjoinedWork      = rule{behaviour: RefusesUnjoinedWrites}
+	independentCalls  = rule{behaviour: RefusesIndependentCalls}
+	workBesideBarrier = rule{behaviour: RefusesWritesBesideBarrier}
+	unboundCalls      = rule{behaviour: RefusesUnboundCalls}
+
+	earlyAnswerWarning sync.Once
+)
+
+// apply refuses the work if the scope or its client has the behaviour, and otherwise warns once.
+func (r *rule) apply(s *Scope, client Compat, work, reason string) error {
+	if s.Has(r.behaviour) || client.Has(r.behaviour) {
+		return errors.New("treaty: " + work + " is refused, because " + reason)
+	}
+	r.warning.Do(func() { log.Printf("treaty: TREATY_COMPAT=0.7 would refuse %s, because %s", work, reason) })
+	return nil
+}
+
+// RefuseLocalWork applies the rules for a write or a block in a scope without an xid.
+func (s *Scope) RefuseLocalWork(client Compat, work string) error {
+	if s.BehindBarrier {
+		return workBesideBarrier.apply(s, client, work+" beside the barrier's transaction",
+			"it would stay if that rolls back, and run again with each retry; write through the barrier's tx, or use treaty.Outside(ctx)")
+	} else if s.XID != "" || s.Execution == nil {
+		return nil
+	}
+	s.changeExecution(func(e *Execution) { e.attempted = true })
+	return unjoinedWork.apply(s, client, work, s.Execution.route+" was called in a global transaction, but does not join it;"+
+		" let the route join, as with treaty.RequireXID, or use treaty.Outside(ctx) for work that no rollback undoes")
+}
+
+// RefuseIndependentCall applies the rules for a call that takes effect whatever the outcome of the work around it.
+func (s *Scope) RefuseIndependentCall(client Compat, call string) error {
+	var around, remedy string
+	switch {
+	case s.Kind == Block || s.insideBlock():
+		around, remedy = "its block", "use Client.Send or treaty.AfterCommit, or else treaty.Outside(ctx)"
+	case s.XID != "":
+		around, remedy = "the caller's transaction", "use Client.Send to a consumer that makes the call with treaty.Outside, or else treaty.Outside(ctx) here"
+	case s.BehindBarrier:
+		around, remedy = "the barrier's transaction", "use treaty.Outside(ctx), with a business key or idempotency key from the call's XID and BranchID"
+	default:
+		return s.RefuseLocalWork(client, call)
+	}
+	if s.XID != "" {
+		call += " in " + s.XID
+	}
+	return independentCalls.apply(s, client, call, "it would take effect even if "+around+" rolls back, and again with each retry; "+remedy)
+}
+
+func (s *Scope) refuseUnboundCall(name string) error {
+	if s.XID != "" || s.Kind != Unbound && !s.insideBlock() {
+		return nil
+	}
+	return unboundCalls.apply(s, Compat05, "the call "+name, "its context is neither in a global transaction nor deliberately outside;"+
+		" pass the block's context on, or use treaty.Outside (for a whole process, TREATY_OUTSIDE=yes)")
+}
+
+// NoteAnswer warns once if a handler reports success while one of its blocks is undecided.
+func (s *Scope) NoteAnswer(route string) {
+	if s.hasBlocks() {
+		earlyAnswerWarning.Do(func() {
+			log.Printf("treaty: %s answers before its transaction is decided, so its client can get a success for work that rolls back;"+
+				" respond after Transaction or Retry has returned", route)
+		})
+	}
+}

@@ -6,12 +6,16 @@ export interface Statements {
 	create: string[];
 	/** Takes a lock on its argument until the transaction ends. Returns no row if another has it. */
 	claim?: string;
+	/**
+	 * Returns one statement for all inserts of a call, which takes trans_type, gid, branch_id and op. With `claims` it also
+	 * does the work of `claim`, whose argument comes last. `fenced` is the other operation whose row the call takes.
+	 * The result is `busy`, `cancel` or `own` for a row that was taken, or else the own row's id, with ` fenced` if that other row was free.
+	 */
+	enter?(isConfirm: boolean, fenced: string | undefined, claims: boolean): string;
 	/** MySQL has no lock like `claim`'s, and a second is its shortest wait. */
 	lockWait?: { shorten: string; restore: string };
 	insert: string;
 	selectReason: string;
-	/** `selectReason` waits for a transaction that is inserting the row. */
-	selectWaits?: true;
 	/** Takes no lock. */
 	selectId: string;
 	delete: string;
@@ -39,9 +43,26 @@ export function postgresqlStatements(table: string): Statements {
 	const byKey = "WHERE gid = $1 AND branch_id = $2 AND op = $3 AND barrier_id = '01'";
 	const index = (on: string) =>
 		`CREATE INDEX IF NOT EXISTS ${on.replace(/.*\./, '')}_create_time ON ${on} (create_time)`;
+	const lock = (key: string) =>
+		`pg_try_advisory_xact_lock(hashtextextended(${key}, to_regclass('${table}')::oid::bigint)) IS NOT FALSE`;
 	return {
 		selectTable: `SELECT 1 WHERE to_regclass(${table.includes('.') ? "'" : "quote_ident(current_schema()) || '."}${table}') IS NOT NULL`,
-		claim: `SELECT 1 WHERE pg_try_advisory_xact_lock(hashtextextended($1, to_regclass('${table}')::oid::bigint)) IS NOT FALSE`,
+		claim: `SELECT 1 WHERE ${lock('$1')}`,
+		enter(isConfirm, fenced, claims) {
+			// clients/README.md says why it has one INSERT.
+			const fence = fenced ? [`'${fenced}'`] : [];
+			const ops = isConfirm ? ["'cancel'", '$4::text', ...fence] : [...fence, '$4::text'];
+			const cancelIsFree = `WHERE NOT EXISTS (SELECT FROM ${table} WHERE (${KEY}) = ($2::text, $3::text, 'cancel', '01'))`;
+			const ownId = '(SELECT id::text FROM added WHERE op = $4::text)';
+			return `WITH claimed AS (SELECT${claims ? ` WHERE ${lock('$5')}` : ''}),
+				added AS (INSERT INTO ${table} ${COLUMNS} SELECT $1::text, $2::text, $3::text, op, '01', $4::text, now(), now()
+					FROM claimed, (VALUES (${ops.join('), (')})) v (op) ${isConfirm ? cancelIsFree : ''}
+					ON CONFLICT (${KEY}) DO NOTHING RETURNING id, op)
+				SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'
+				${isConfirm ? "WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'" : ''}
+				${fenced ? `WHEN (SELECT count(*) FROM added) = ${ops.length} THEN ${ownId} || ' fenced'` : ''}
+				ELSE COALESCE(${ownId}, 'own') END`;
+		},
 		create: [
 			`CREATE TABLE IF NOT EXISTS ${table} (id bigserial PRIMARY KEY, ${TEXT_COLUMNS},
 			create_time timestamptz(0) DEFAULT now(), update_time timestamptz(0) DEFAULT now(), UNIQUE (${KEY}))`,
@@ -88,7 +109,6 @@ export function mysqlStatements(table: string): Statements {
 		insert: `INSERT IGNORE INTO ${table} ${COLUMNS} VALUES (?, ?, ?, ?, '01', ?, UTC_TIMESTAMP(), UTC_TIMESTAMP())`,
 		// A plain SELECT may use a snapshot that lacks the row.
 		selectReason: `SELECT reason FROM ${table} ${byKey} LOCK IN SHARE MODE`,
-		selectWaits: true,
 		selectId: `SELECT id FROM ${table} ${byKey}`,
 		delete: `DELETE FROM ${table} ${byKey}`,
 		createResults: [

@@ -1,6 +1,6 @@
 // The barrier of docs/reference/barrier.md, on node-pg and mysql2 pools.
 import { mysqlStatements, postgresqlStatements, type Statements } from './barrier-sql.js';
-import { outside } from './context.js';
+import { outside, withScope } from './context.js';
 import { isConflict, RefusedError, shareAcrossCopies, UnknownOutcomeError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
 import { guardWork } from './work-guard.js';
@@ -28,6 +28,8 @@ export interface RunOptions {
 export type BarrierResult<T> =
 	{ verdict: 'run'; result: T } | { verdict: 'duplicate' | 'empty' | 'suspended'; result?: T };
 
+type Verdict = BarrierResult<unknown>['verdict'];
+
 interface PgConnection {
 	query(config: {
 		text: string;
@@ -48,6 +50,8 @@ interface Mysql2Connection {
 /** A connection taken from a pool, with the differences between the drivers removed. */
 interface Session<Connection> {
 	connection: Connection;
+	/** The object that a hook sees, if `connection` wraps it. */
+	core?: unknown;
 	query(sql: string, values?: string[]): Promise<{ count: number; value: unknown }>;
 	/** Lasts until the release. After a deadlock, MySQL would commit each further statement. */
 	suspendAutocommit?: () => void;
@@ -170,32 +174,43 @@ export class BarrierTransaction<Connection> {
 		return inserted;
 	}
 
-	async enter(requireTry = false): Promise<BarrierResult<unknown>['verdict']> {
+	/** Is `enter()`, but throws InProgressError instead of waiting for the same call in another process. */
+	enterAlone(requireTry = false): Promise<Verdict> {
+		return this.sql.enter ? this.enter(requireTry, true) : this.claim(() => this.enter(requireTry));
+	}
+
+	async enter(requireTry = false, claims = false): Promise<Verdict> {
 		const { gid, op } = this.key;
-		const origin = UNDOES.get(op);
-		// On MySQL the own row bounds the gap that #fence() locks, which avoids deadlocks.
-		const fenceLast = this.sql.selectWaits;
-		let fenced = origin !== undefined && !fenceLast && (await this.#fence(origin));
-		for (const own of ownRows(op)) {
-			if (await this.insert(own)) continue;
-			if ((await this.reason(own)) === op) return 'duplicate';
+		const { taken, fenced } = await this.#insertRows(op === 'confirm' && requireTry ? 'try' : UNDOES.get(op), claims);
+		if (taken !== undefined) {
+			if ((await this.reason(taken)) === op) return 'duplicate';
 			this.rollbackOnly = true;
 			return 'suspended';
 		}
-		if (origin !== undefined && fenceLast) fenced = await this.#fence(origin);
-		const untried = op === 'confirm' && requireTry && (await this.#fence('try'));
-		if (!untried) return fenced ? 'empty' : 'run';
+		if (!fenced) return 'run';
+		if (op !== 'confirm') return 'empty';
 		const message = 'the branch has no successful try to confirm; run the try and retry, or resolve the branch by hand';
 		throw new RefusedError('no_try', message, { xid: gid });
 	}
 
-	/** Takes the row of `op`, and returns whether it was free. Waits for an `op` in flight. */
-	async #fence(op: string): Promise<boolean> {
-		const { gid, branchId } = this.key;
-		// On MySQL an ignored insert blocks all other inserts until the commit.
-		if (this.sql.selectWaits && (await this.session.query(this.sql.selectReason, [gid, branchId, op])).count > 0)
-			return false;
-		return this.insert(op);
+	/** Inserts the call's rows and that of `origin`, and waits for any in flight. Returns an own row that was taken, or whether that of `origin` was free. */
+	async #insertRows(origin: string | undefined, claims: boolean): Promise<{ taken?: string; fenced?: boolean }> {
+		const { transType, gid, branchId, op } = this.key;
+		if (this.sql.enter && (claims || origin !== undefined || op === 'confirm')) {
+			const values = [transType, gid, branchId, op, ...(claims ? [workKey(this.key)] : [])];
+			const { value } = await this.session.query(this.sql.enter(op === 'confirm', origin, claims), values);
+			const [result, fenced] = String(value).split(' ');
+			if (result === 'busy') throw new InProgressError();
+			if (result === 'own' || result === 'cancel') return { taken: result === 'own' ? op : result };
+			this.#rowId = result;
+			return { fenced: fenced !== undefined };
+		}
+		// On MySQL the own row bounds the gap that the fence locks, which avoids deadlocks.
+		for (const own of ownRows(op)) if (!(await this.insert(own))) return { taken: own };
+		// There, an ignored insert would block all other inserts until the commit.
+		if (origin === undefined || (await this.session.query(this.sql.selectReason, [gid, branchId, origin])).count > 0)
+			return {};
+		return { fenced: await this.insert(origin) };
 	}
 
 	/**
@@ -326,6 +341,7 @@ export class Barrier<Connection> {
 			let suspended: Promise<boolean> | undefined;
 			return {
 				connection,
+				core: Reflect.get(connection, 'connection'),
 				async query(sql, values = []) {
 					const [result] = await connection.query({ sql, values, rowsAsArray: true, nestTables: false });
 					if (Array.isArray(result)) return { count: result.length, value: (result as unknown[][])[0]?.[0] };
@@ -449,7 +465,13 @@ export class Barrier<Connection> {
 			await session.query('BEGIN');
 			// After an error the result table may be gone, so the retry looks for it again.
 			const tx = new BarrierTransaction(session, this.#sql, key, () => (this.#resultsReady = false));
-			const result = await work(tx).catch(async (error: unknown) => {
+			const place = {
+				kind: 'barrier' as const,
+				gid: key.gid,
+				connection: session.core ?? session.connection,
+				ended: false,
+			};
+			const result = await withScope(place, () => work(tx)).catch(async (error: unknown) => {
 				tx.rollbackOnly = true;
 				throw (await tx.markIfPartial()) ? partialError(key, error) : error;
 			});
@@ -464,6 +486,8 @@ export class Barrier<Connection> {
 					cause,
 				});
 			});
+			// Only a commit frees the work's remaining tasks. After a failure, their writes would outlast its rollback.
+			place.ended = true;
 			return result;
 		});
 	}

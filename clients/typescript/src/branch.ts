@@ -1,4 +1,4 @@
-// What a hook without a proxy tells the coordinator: AT branches, and a callee's open work.
+// What code without a client tells the coordinator: a hook's AT branches, open work, and the keys of receipts.
 import { randomUUID } from 'node:crypto';
 import { RolledBackError, UnavailableError, warn } from './errors.js';
 import { Transport } from './transport.js';
@@ -22,12 +22,22 @@ export function lendTransport(xid: string, transport: Transport): () => void {
 	};
 }
 
+export async function waitAtMost(ms: number, work: Promise<unknown>): Promise<void> {
+	let timer: NodeJS.Timeout | undefined;
+	await Promise.race([work, new Promise((resolve) => (timer = setTimeout(resolve, ms)))]).finally(() =>
+		clearTimeout(timer),
+	);
+}
+
 /** One global transaction at its coordinator, through the client of the innermost running block, or else the environment's. */
 export class Coordinator {
 	readonly #lent: Transport | undefined;
 
-	constructor(readonly xid: string) {
-		this.#lent = clients.get(xid)?.at(-1);
+	constructor(
+		readonly xid: string,
+		transport?: Transport,
+	) {
+		this.#lent = transport ?? clients.get(xid)?.at(-1);
 	}
 
 	/** `body` is the result of treaty_at.seal(). No failure is an unknown outcome, because the local transaction then rolls back. */
@@ -38,24 +48,31 @@ export class Coordinator {
 	/** Announces open work. The coordinator does not commit until `end()` has reported it. */
 	openWork(resource: string | undefined): OpenWork {
 		const key = randomUUID();
-		const report = (status: string) => this.#post('report of a local transaction', 'work', { key, status, resource });
-		const announced = report('open');
-		return {
-			announced,
-			async end(status) {
-				// An announcement without a response may have arrived.
-				const mayBeOpen = announced.then(
-					() => true,
-					(error: unknown) => error instanceof UnavailableError,
-				);
-				const reported = mayBeOpen
-					.then((isOpen) => isOpen && report(status))
-					.catch((error: unknown) => error instanceof RolledBackError || warn(error));
-				let timer: NodeJS.Timeout | undefined;
-				await Promise.race([reported, new Promise((resolve) => (timer = setTimeout(resolve, REPORT_WAIT_MS)))]);
-				clearTimeout(timer);
-			},
-		};
+		const announced = this.reportWork(key, 'open', resource);
+		// An announcement without a response may have arrived.
+		const mayBeOpen = announced.then(
+			() => true,
+			(error: unknown) => error instanceof UnavailableError,
+		);
+		return { announced, end: (status) => this.endWork(key, status, resource, mayBeOpen) };
+	}
+
+	reportWork(key: string, status: 'open' | WorkEnd, resource?: string): Promise<unknown> {
+		const what = key.startsWith('tx-call.') ? 'a call' : 'a local transaction';
+		return this.#post(`report of ${what}`, 'work', { key, status, resource });
+	}
+
+	/** Never fails, and waits only briefly. */
+	async endWork(key: string, status: WorkEnd, resource?: string, isNeeded = Promise.resolve(true)): Promise<void> {
+		const reported = isNeeded
+			.then((needed) => needed && this.reportWork(key, status, resource))
+			.catch((error: unknown) => error instanceof RolledBackError || warn(error));
+		await waitAtMost(REPORT_WAIT_MS, reported);
+	}
+
+	/** Tells the coordinator that a caller has the receipts with these keys. */
+	async closeKeys(keys: Iterable<string>): Promise<void> {
+		for (const key of keys) await this.reportWork(key, 'committed');
 	}
 
 	async #post(what: string, route: string, body: object | string, idempotencyKey?: string): Promise<unknown> {

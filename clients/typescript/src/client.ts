@@ -3,13 +3,24 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
-import { lendTransport } from './branch.js';
-import { COMPAT } from './compat.js';
+import { Coordinator, lendTransport } from './branch.js';
+import { type CompatLevel, has } from './compat.js';
 import { noteError, Queue, QueueError } from './conflict.js';
-import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withScope } from './context.js';
+import {
+	checkXid,
+	currentPlace,
+	currentScope,
+	currentXid,
+	openBlocks,
+	outside,
+	tracked,
+	withScope,
+} from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
-import { hungErrors, isConflict, rollbackHung, warn } from './errors.js';
+import { ConflictError, hungErrors, isConflict, rollbackHung, warn } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
+import { checkIndependentCall, placeRefusal } from './receipts/escape.js';
+import { givesReceipts, listNoReceipts, MISSING_ADVICE, PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
 import { type ApiRequest, Transport } from './transport.js';
 import type * as api from './types.js';
@@ -69,6 +80,7 @@ export class Treaty {
 	constructor(options: api.TreatyOptions = {}) {
 		this.#transport = new Transport(options);
 		this.#application = options.application;
+		listNoReceipts(options.noReceipts);
 	}
 
 	/**
@@ -101,6 +113,9 @@ export class Treaty {
 			).finally(takeBack);
 		}
 
+		const place = independent ? undefined : currentPlace();
+		const refusal = place && placeRefusal(place, `the block ${JSON.stringify(name)}`, this.#transport.compat);
+		if (refusal) throw refusal;
 		const xid = await this.begin(name, begin);
 		const block = new Scope(xid, 'block', this.#transport.compat);
 		openBlocks.set(xid, block);
@@ -111,6 +126,12 @@ export class Treaty {
 			// run() awaits inside the scope, because query builders such as Knex's start only when they are awaited.
 			const result = await withScope(block, () => run(xid));
 			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
+			if (unfinished && block.calleeConflicted && has(block.compat, 'asksForReceipts'))
+				throw new ConflictError(`${xid} is rolled back, because ${unfinished.message}; run it again, as retry() does`, {
+					xid,
+					code: 'lock_conflict',
+				});
+			if (unfinished instanceof RolledBackError) throw unfinished;
 			if (unfinished)
 				throw new RolledBackError(
 					`${xid} is rolled back, because ${unfinished.message}; finish all work inside the block`,
@@ -131,7 +152,7 @@ export class Treaty {
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
 			throw await this.#abandon(
 				xid,
-				new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, {
+				new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer: ${error.message}`, {
 					xid,
 					cause: error,
 				}),
@@ -164,7 +185,7 @@ export class Treaty {
 		{ attempts = 10, ...options }: api.RetryOptions = {},
 	): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
-		const queue = new Queue(this.#transport, this.#transport.compat >= COMPAT['0.6']);
+		const queue = new Queue(this.#transport, has(this.#transport.compat, 'queuesForRows'));
 		let failures = 0;
 		let conflict: unknown;
 		for (;;) {
@@ -186,7 +207,8 @@ export class Treaty {
 					continue;
 				}
 				conflict = error;
-				const conflicted = isConflict(error) || (block?.conflicted && block.failed && block.compat >= COMPAT['0.5']);
+				const conflicted =
+					isConflict(error) || (block?.conflicted && block.failed && has(block.compat, 'retriesCalleeConflicts'));
 				if (
 					!(begins && ++failures < attempts && conflicted) ||
 					error instanceof UnknownOutcomeError ||
@@ -251,9 +273,23 @@ export class Treaty {
 
 	async #commit(xid: string, { waitMs, signal }: api.WaitOptions): Promise<api.TransactionState> {
 		const request = { action: `commit of ${xid}`, path: `${pathOf('transactions', xid)}/commit`, xid, waitMs, signal };
+		const block = openBlocks.get(xid);
+		// The block of an older copy of the package has no keys.
+		const receipts = block?.keys?.size ? [...block.keys] : undefined;
 		try {
-			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs } });
+			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs, receipts } });
 		} catch (error) {
+			// treatyd 0.6.0 rejects the member `receipts`, so nothing is decided yet.
+			if (block && receipts && error instanceof RejectedError && error.httpStatus === 400) {
+				await new Coordinator(xid, this.#transport).closeKeys(receipts).catch((cause: unknown) => {
+					block.failed = true;
+					throw new RolledBackError(`${xid} is rolled back, because its receipts were not recorded: ${String(cause)}`, {
+						xid,
+					});
+				});
+				block.keys.clear();
+				return this.#commit(xid, { waitMs, signal });
+			}
 			if (!(error instanceof RejectedError && error.transactionStatus === 'Begin')) throw error;
 			// A running saga gets the same response, and must be left to run.
 			const state: { status: string; kind?: string } | undefined = await this.status(xid, { signal }).catch(
@@ -295,19 +331,21 @@ export class Treaty {
 	/**
 	 * Registers a TCC branch of the caller's transaction at `url`, calls its try, and returns try's JSON result.
 	 * Any failure rolls the transaction back, so that it cannot commit if the caller catches the error.
+	 * With compat 0.7, a try that meets a lock conflict throws ConflictError, and `retry()` repeats the block.
 	 */
 	async tcc(url: string, data?: unknown, options: api.TccOptions = {}): Promise<unknown> {
 		const xid = requireXid('tcc');
 		// The coordinator would commit in spite of a failed try, or of a branch that never got one.
 		const attempt = async () => {
 			const branch = await this.#register(xid, 'change', { mode: 'TCC', confirm: url, cancel: url, data, ...options });
-			return callTry(url, xid, branch, data, options);
+			return callTry(url, xid, branch, data, options, this.#transport.compat);
 		};
 		return tracked('a try is still in flight', () => this.#rollbackOnError(xid, attempt));
 	}
 
 	/** Starts a saga. A saga that was compensated is a result, not an error: check `run.status`. */
 	async startSaga(start: api.SagaStart): Promise<api.SagaState & { existed: boolean }> {
+		checkIndependentCall(this.#transport.compat, 'startSaga()');
 		return this.#create({ action: 'start of a saga', path: 'sagas', effect: 'change' }, start);
 	}
 
@@ -337,6 +375,7 @@ export class Treaty {
 		answer: object,
 		{ signal, reason }: api.AnswerOptions,
 	): Promise<unknown> {
+		checkIndependentCall(this.#transport.compat, `${verb}Step()`);
 		const { xid, ...address } = { xid: undefined, ...step };
 		const path = `${xid === undefined ? 'sagas' : pathOf('sagas', xid)}/${verb}`;
 		const body = { ...snakeCase(address), ...answer, reason };
@@ -352,6 +391,7 @@ export class Treaty {
 
 	/** Cancels a delayed message. Throws RejectedError if it is too late. It is safe to repeat. */
 	async cancelMessage(xid: string, { signal, why, remaining }: api.CancelOptions = {}): Promise<void> {
+		checkIndependentCall(this.#transport.compat, 'cancelMessage()');
 		const body = { why, ...(remaining && { remaining }) };
 		await this.#transport.request({
 			action: `cancel of ${xid}`,
@@ -365,6 +405,7 @@ export class Treaty {
 
 	/** Sends a message that is tied to no transaction, and returns its xid. */
 	async publish(name: string, deliveries: readonly api.Delivery[], options: api.PublishOptions = {}): Promise<string> {
+		checkIndependentCall(this.#transport.compat, 'publish()');
 		const message = { name, submit: true, deliveries: deliveries.map(snakeCase), ...options };
 		const action = `sending of message ${JSON.stringify(name)}`;
 		const { xid, status } = await this.#create({ action, path: 'messages', effect: 'change' }, message);
@@ -400,6 +441,7 @@ export class Treaty {
 		message: api.LocalMessage,
 		work: (connection: Connection, message: api.PreparedMessage) => T | PromiseLike<T>,
 	): Promise<T> {
+		checkIndependentCall(this.#transport.compat, 'sendOnCommit()');
 		const { deliveries = [], ...options } = message;
 		const { xid } = await this.#create(
 			{ action: `preparation of message ${JSON.stringify(message.name)}`, path: 'messages', effect: 'none' },
@@ -486,6 +528,8 @@ export class Treaty {
 		branch: api.TccOptions & Record<string, unknown>,
 	): Promise<string> {
 		const { signal, ...members } = branch;
+		const scope = currentScope();
+		if (scope?.xid === xid) await scope.execution?.claim(this.#transport).opened;
 		const registered = await this.#transport.request<api.TransactionState & { branch: string }>({
 			action: `registration of a branch in ${xid}`,
 			path: `${pathOf('transactions', xid)}/branches`,
@@ -507,6 +551,7 @@ async function callTry(
 	branch: string,
 	data: unknown,
 	options: api.TccOptions,
+	compat: CompatLevel,
 ): Promise<unknown> {
 	const query = new URLSearchParams({ gid: xid, trans_type: 'tcc', branch_id: branch, op: 'try' });
 	const unknown = (why: string, details: object) =>
@@ -550,7 +595,26 @@ async function callTry(
 			httpStatus: 409,
 		});
 	}
+	if (response.status >= 400 && parseObject(text)?.['conflict'] === true) {
+		const httpStatus = response.status;
+		if (!has(compat, 'retriesTryConflicts'))
+			throw unknown(`HTTP ${httpStatus} after a lock conflict; with TREATY_COMPAT=0.7, retry repeats the block`, {
+				httpStatus,
+			});
+		const scope = currentScope();
+		if (scope) scope.conflicted = scope.calleeConflicted = true;
+		const message = `try of ${xid} at ${new URL(url).origin} met a lock conflict; run the transaction again`;
+		throw new ConflictError(message, { xid, code: 'lock_conflict', httpStatus });
+	}
 	if (!response.ok) throw unknown(`HTTP ${response.status}`, { httpStatus: response.status });
+	if (has(compat, 'asksForReceipts') && response.headers.get(RECEIPT_HEADER) !== PARTICIPANT_RECEIPT) {
+		const { origin, pathname } = new URL(url);
+		if (givesReceipts(origin + pathname))
+			throw unknown(`POST ${origin}${pathname} succeeded without a receipt: ${MISSING_ADVICE}`, {
+				code: 'no_receipt',
+				httpStatus: response.status,
+			});
+	}
 	try {
 		return parseJson(text);
 	} catch {

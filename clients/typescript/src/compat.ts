@@ -1,11 +1,43 @@
 // TREATY_COMPAT and the option `compat`, which select the release whose behaviour a program gets.
 
-export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6 } as const;
+export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7 } as const;
 export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 
-// Set once a client or a middleware has the option 0.6. It is global, so that two installed copies agree.
-const OPTED_IN = Symbol.for('treaty.compat06');
-const shared = globalThis as { [OPTED_IN]?: true };
+/** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
+const SINCE = {
+	asksForReceipts: COMPAT['0.7'],
+	refusesUnjoinedWrites: COMPAT['0.7'],
+	refusesIndependentCalls: COMPAT['0.7'],
+	refusesWritesBesideBarrier: COMPAT['0.7'],
+	refusesUnboundCalls: COMPAT['0.7'],
+	retriesTryConflicts: COMPAT['0.7'],
+	refusesUnboundWrites: COMPAT['0.6'],
+	refusesMissingXid: COMPAT['0.6'],
+	queuesForRows: COMPAT['0.6'],
+	failsDroppedWork: COMPAT['0.6'],
+	joinsTraces: COMPAT['0.6'],
+	refusesBatches: COMPAT['0.6'],
+	retriesCalleeConflicts: COMPAT['0.5'],
+	answersRepeatsAtOnce: COMPAT['0.5'],
+	hangsOnEarlyCompletion: COMPAT['0.5'],
+	failsOnLateCalls: COMPAT['0.4'],
+	failsOnLateWrites: COMPAT['0.4'],
+	comparesSagaStarts: COMPAT['0.4'],
+};
+
+export type Behaviour = keyof typeof SINCE;
+
+export function has(level: CompatLevel, behaviour: Behaviour): boolean {
+	return level >= SINCE[behaviour];
+}
+
+// An option above 0.5 sets a flag for each level up to its own. The flags are global, so that two installed copies
+// agree, even if one of them does not know the higher levels.
+const OPT_INS = Object.values(COMPAT)
+	.filter((level) => level > COMPAT['0.5'])
+	.map((level) => ({ level, flag: Symbol.for(`treaty.compat0${level}`) }))
+	.reverse();
+const shared = globalThis as Record<symbol, true | undefined>;
 
 /** Returns the level of a client or a middleware. The option overrides the environment; with neither, it is 0.5 in every release. */
 export function selectCompat(option: string | undefined): CompatLevel {
@@ -15,11 +47,18 @@ export function selectCompat(option: string | undefined): CompatLevel {
 		throw new TypeError(
 			`compat (TREATY_COMPAT) must be ${Object.keys(COMPAT).join(' or ')}, not ${JSON.stringify(value)}`,
 		);
-	if (option === '0.6') shared[OPTED_IN] = true;
+	for (const optIn of OPT_INS) if (option && optIn.level <= level) shared[optIn.flag] = true;
 	return level;
 }
 
-/** Returns the level of code that belongs to no client: 0.6 once any option has asked for it, and otherwise that of TREATY_COMPAT. */
+/** Returns the level of code that belongs to no client: the highest above 0.5 that an option has asked for, and otherwise that of TREATY_COMPAT. */
 export function processCompat(): CompatLevel {
-	return shared[OPTED_IN] ? COMPAT['0.6'] : selectCompat(undefined);
+	return OPT_INS.find(({ flag }) => shared[flag])?.level ?? selectCompat(undefined);
+}
+
+/** Returns the getter of a middleware's level. Without an option, it follows any client that asks for receipts, even a later one. */
+export function middlewareCompat(option: string | undefined): () => CompatLevel {
+	const own = selectCompat(option);
+	if (option) return () => own;
+	return () => OPT_INS.find(({ level, flag }) => shared[flag] && has(level, 'asksForReceipts'))?.level ?? own;
 }

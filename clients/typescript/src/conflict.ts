@@ -3,13 +3,13 @@
 // Frameworks turn a handler's error into a response before any middleware sees it. So the hooks note the conflict in
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COMPAT } from './compat.js';
+import { has } from './compat.js';
 import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
 import type { Scope } from './scope.js';
 import type { Transport } from './transport.js';
 
 /** Its value is the xid that met the conflict. */
-const CONFLICT_HEADER = 'TX-Conflict';
+export const CONFLICT_HEADER = 'TX-Conflict';
 /** Beside it, with the row for which `retry()` can queue. */
 const ROW_HEADER = 'TX-Conflict-Row';
 /** On a request, with the xid of a scope that queues. */
@@ -36,14 +36,15 @@ export function noteResponse(
 	scope: Scope | undefined,
 	{ status, headers }: { status: number; headers: Pick<Headers, 'get'> },
 ): void {
-	if (!scope || status < 400 || headers.get(CONFLICT_HEADER) !== scope.xid) return;
+	if (!scope || headers.get(CONFLICT_HEADER) !== scope.xid) return;
+	if (status < 400 && !scope.execution && !has(scope.compat, 'asksForReceipts')) return;
 	scope.conflictRow = rowToken(headers.get(ROW_HEADER)) ?? scope.conflictRow;
-	scope.conflicted = true;
+	scope.conflicted = scope.calleeConflicted = true;
 }
 
 /** The headers to set on the request's response. */
 export function conflictHeaders(scope: Scope, status: number): [string, string][] {
-	if (!scope.conflicted || status < 400) return [];
+	if (scope.execution ? !scope.hasConflict : !scope.conflicted || status < 400) return [];
 	const mark: [string, string] = [CONFLICT_HEADER, scope.xid];
 	return scope.conflictRow === undefined ? [mark] : [mark, [ROW_HEADER, scope.conflictRow]];
 }
@@ -78,7 +79,7 @@ export class Queue {
 		if (
 			row !== undefined &&
 			this.#previous !== undefined &&
-			this.transport.compat < COMPAT['0.6'] &&
+			!has(this.transport.compat, 'queuesForRows') &&
 			!Queue.#isSuggested
 		) {
 			Queue.#isSuggested = true;

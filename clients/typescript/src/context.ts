@@ -1,8 +1,10 @@
 // The xid of the running code, kept in an AsyncLocalStorage.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
-import type { IncomingMessage } from 'node:http';
-import { COMPAT, processCompat } from './compat.js';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { has, processCompat } from './compat.js';
+import { warnOnce } from './errors.js';
+import type { Unjoined } from './receipts/execution.js';
 import type { Scope } from './scope.js';
 import { watchUpload } from './upload.js';
 
@@ -14,6 +16,12 @@ const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | unde
 // The scope has a store of its own, because another copy may know only the first.
 const SCOPES = Symbol.for('treaty.scope');
 const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??=
+	new AsyncLocalStorage());
+
+/** Code that has no xid, although a transaction depends on it. Unlike in `outside()`, its work must not escape. */
+export type Place = Unjoined | { kind: 'barrier'; gid: string; connection: unknown; ended: boolean };
+const PLACES = Symbol.for('treaty.place');
+const places = ((globalThis as { [PLACES]?: AsyncLocalStorage<Place | undefined> })[PLACES] ??=
 	new AsyncLocalStorage());
 
 const BLOCKS = Symbol.for('treaty.blocks');
@@ -40,15 +48,15 @@ export function currentXid(): string | undefined {
 
 /** Runs `work` and everything that it starts in the given transaction. `undefined` is an error with compat 0.6, and otherwise means `outside()`. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
-	if (!xid && processCompat() >= COMPAT['0.6'])
+	if (!xid && has(processCompat(), 'refusesMissingXid'))
 		throw new TypeError(
 			"withXid() got no xid, so the work would escape its caller's rollback; pass the xid on, or use outside() for work in no global transaction",
 		);
 	return runIn(xid, work);
 }
 
-function runIn<T>(xid: string | undefined, work: () => T): T {
-	return store.run(xid === undefined ? null : checkXid(xid), () => bindLazy(work()));
+function runIn<T>(xid: string | undefined, work: () => T, place?: Place): T {
+	return places.run(place, () => store.run(xid === undefined ? null : checkXid(xid), () => bindLazy(work())));
 }
 
 /** Ties a query builder, such as Knex's or Prisma's, to the caller's xid. It starts only when other code awaits it. */
@@ -87,16 +95,44 @@ export function currentScope(): Scope | undefined {
 	return scope && scope.xid === xid ? scope : openBlocks.get(xid ?? '');
 }
 
-export function withScope<T>(scope: Scope | undefined, work: () => T): T {
-	return scopes.run(scope, () => runIn(scope?.xid, work));
+export function currentPlace(): Place | undefined {
+	const place = store.getStore() === null ? places.getStore() : undefined;
+	return place?.kind === 'barrier' && place.ended ? undefined : place;
+}
+
+export function currentUnjoined(): Unjoined | undefined {
+	const place = currentPlace();
+	return place?.kind === 'unjoined' ? place : undefined;
+}
+
+export function withScope<T>(scope: Scope | Place | undefined, work: () => T): T {
+	if (scope && 'xid' in scope) return scopes.run(scope, () => runIn(scope.xid, work));
+	return scopes.run(undefined, () => runIn(undefined, work, scope));
+}
+
+/** Warns if a handler ends its response inside a block, whose outcome that response cannot know. */
+export function checkAnswer(scope = currentScope()): void {
+	if (scope?.kind === 'block' && openBlocks.has(scope.xid))
+		warnOnce(
+			'early answer',
+			`a handler has answered inside the block of ${scope.xid}, which may still commit or roll back; answer after transaction() or retry() has returned`,
+		);
 }
 
 /** Runs the rest of a request in the scope, or outside. */
 export function enterRequest(
-	scope: Scope | undefined,
-	emitters: [request: IncomingMessage, response: EventEmitter],
+	scope: Scope | Unjoined | undefined,
+	emitters: [request: IncomingMessage, response: ServerResponse],
 	next: () => void,
 ): void {
+	if (!requests.has(emitters[0])) {
+		const end = Reflect.get(emitters[1], 'end');
+		Reflect.set(
+			emitters[1],
+			'end',
+			(...args: unknown[]): unknown => (checkAnswer(), Reflect.apply(end, emitters[1], args)),
+		);
+	}
 	watchUpload(emitters[0]);
 	bindListenersOfBlocks(emitters[0]);
 	withScope(scope, () => {
@@ -180,9 +216,10 @@ export function bind<F extends (...args: never[]) => unknown>(callback: F): F {
  */
 export function bindCallback<T>(callback: T): T {
 	if (typeof callback !== 'function') return callback;
-	const [xid, scope] = [store.getStore(), currentScope()];
+	const [xid, scope, place] = [store.getStore(), currentScope(), places.getStore()];
 	return function (this: unknown, ...args: unknown[]): unknown {
-		return scopes.run(scope, () => store.run(xid, (): unknown => Reflect.apply(callback, this, args)));
+		const call = (): unknown => Reflect.apply(callback, this, args);
+		return scopes.run(scope, () => places.run(place, () => store.run(xid, call)));
 	} as T;
 }
 

@@ -7,7 +7,7 @@
 // - Any statement may write, so one in autocommit gets a local transaction of its own, and its result is withheld
 //   until that has committed.
 // - After a locking statement it waits for the global transactions that hold the locked rows. The application gets no
-//   row before that.
+//   row before that. If the join finds treaty.reads, so it does for each statement whose plan scans an undecided row.
 // - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
 //   session, which PgBouncer may replace.
 // - A scope learns of a result before the application does.
@@ -16,8 +16,8 @@ import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
 import { conflictRow, isConflict, warn } from './errors.js';
-import { mismatchError, startStatement, startWrite, unboundRefusal, type Verb, verbOf } from './hook.js';
-import { classify, Lock, type Text } from './pg-text.js';
+import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
+import { classify, Lock, scansOf, type Text } from './pg-text.js';
 import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
@@ -39,6 +39,10 @@ export interface Call {
 	 * With `wait`, it holds all rows back, except those after which it has run that statement itself.
 	 */
 	send(wait?: string): Promise<string | undefined>;
+	/** Sends `prefix` and its text `sql` with its parameters, unseen by the application, and returns the first value as text. */
+	explain(prefix: string, sql: string): Promise<string | null>;
+	/** The application gets its rows at once, in spite of `wait`. */
+	readonly leaksRows?: boolean;
 	/** The wait has succeeded. A driver whose callbacks can fail the statement runs them now, and not in `deliver()`. */
 	releaseRows?(): Promise<void>;
 	/** The application has seen nothing of it, so it can be sent again. */
@@ -58,6 +62,12 @@ export interface Target {
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
 const MARK_OUTSIDE = 'SET LOCAL treaty.strict = off';
+const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
+/** It comes before the join in the same statement, so it costs no round trip, and holds behind PgBouncer. */
+const START_PROBES =
+	"CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'" +
+	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing'" +
+	" ELSE pg_catalog.set_config('treaty.probes', 'on', true) END";
 const UNWRITTEN = 'nothing written';
 const REPEATABLE_HINT = 'Repeating the local transaction can succeed.';
 const REPEAT_MS = { first: 5, max: 200, total: 10_000 };
@@ -109,9 +119,13 @@ export class Issued {
 	readonly #finishRepeat: Finish | undefined;
 
 	/** `sql` is undefined if the driver does not show it. */
-	constructor(readonly sql: string | undefined) {
+	constructor(
+		readonly sql: string | undefined,
+		connection?: object,
+	) {
 		this.writes = this.xid !== undefined && this.text.writes;
-		this.refusal = this.writes ? this.scope?.refusal() : unboundRefusal(sql);
+		this.refusal = this.writes ? this.scope?.refusal() : escapeRefusal(sql, connection);
+		if (this.writes && this.scope?.execution) this.scope.execution.hasWorked = true;
 		this.#finishRepeat = this.writes ? this.scope?.startRepeat() : undefined;
 		if (this.scope) this.#work = startStatement(this.writes || this.text.mayWrite ? 'write' : 'other');
 	}
@@ -154,6 +168,8 @@ interface Local {
 /** Runs the statements of one connection, one at a time. */
 export class DirectSession {
 	#local: Local | undefined;
+	/** The last join has found a value of treaty.reads. */
+	#probes = false;
 
 	/** `onUninstalled` runs when capture turns out to be gone. Sessions of one pool may share `role`. */
 	constructor(
@@ -244,7 +260,7 @@ export class DirectSession {
 			let step: 'statement' | 'seal' | 'commit' = 'statement';
 			try {
 				await this.#join(xid, issued, 'BEGIN; ');
-				const wait = await this.#waitFor(issued.text.lock);
+				const wait = await this.#waitFor(issued, call, issued.text.lock);
 				const tag = await call.send(wait);
 				step = 'seal';
 				if (tag !== undefined && wait) await this.#wait(wait, call);
@@ -290,7 +306,7 @@ export class DirectSession {
 		if (!local.joined) await this.#join(xid, issued);
 		local.joined = true;
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
-		const wait = await this.#waitFor(text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock);
+		const wait = await this.#waitFor(issued, call, text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock);
 		const tag = await call.send(wait);
 		if (tag !== undefined && wait) await this.#wait(wait, call);
 		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
@@ -306,8 +322,37 @@ export class DirectSession {
 		}
 	}
 
-	/** Returns the statement that waits for locked rows, unless capture lacks its function, whose call would abort the transaction. */
-	async #waitFor(lock: number): Promise<string | undefined> {
+	/** Returns the statement that must succeed before the application gets any row. */
+	async #waitFor({ sql = '' }: Issued, call: Call, lock: number): Promise<string | undefined> {
+		const waits = [await this.#lockWait(lock), this.#probes && (await this.#probe(sql, call))].filter(Boolean);
+		return waits.length > 0 ? `SELECT ${waits.join(', ')}` : undefined;
+	}
+
+	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */
+	async #probe(sql: string, call: Call): Promise<string | undefined> {
+		const scans = scansOf(sql);
+		if (scans === 'none') return undefined;
+		let plan: string | null = null;
+		try {
+			if (scans === 'plan' && !call.leaksRows) plan = await call.explain(EXPLAIN, sql);
+		} catch (error) {
+			// The application takes the error for its statement's.
+			const { position } = Object(error) as { position?: unknown };
+			if (typeof position === 'string')
+				Object.assign(error as Error, { position: String(Number(position) - EXPLAIN.length) });
+			throw error;
+		}
+		const literal = plan === null ? 'NULL' : `E'${plan.replace(/['\\]/g, '$&$&')}'`;
+		if ((await this.wire.query(`SELECT treaty_at.before_read(${literal})`)) === 'f') return undefined;
+		if (call.leaksRows)
+			throw unsupported(
+				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
+			);
+		return 'treaty_at.after_read()';
+	}
+
+	/** Returns the call that waits for locked rows, unless capture lacks its function, whose call would abort the transaction. */
+	async #lockWait(lock: number): Promise<string | undefined> {
 		if (lock === Lock.NONE) return undefined;
 		if (!this.target.canWait) {
 			const found =
@@ -321,7 +366,7 @@ export class DirectSession {
 			this.target.canWait = found;
 			if (!found) return undefined;
 		}
-		return `SELECT treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
+		return `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
 	}
 
 	async #wait(wait: string, call: Call): Promise<void> {
@@ -337,7 +382,8 @@ export class DirectSession {
 		if (this.#local !== local) throw new Error('the connection was lost');
 		local.written = {
 			finish: scope?.start('a local transaction that has written is still open'),
-			work: scope?.kind === 'block' ? undefined : coordinator?.openWork(this.wire.database),
+			// An execution opens its key at the seal, and refuses the seal once it has responded.
+			work: scope?.kind === 'block' || scope?.execution ? undefined : coordinator?.openWork(this.wire.database),
 		};
 		await local.written.work?.announced;
 	}
@@ -363,7 +409,14 @@ export class DirectSession {
 	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
 		try {
-			await this.wire.query(`${before}SELECT treaty_at.join('${xid}', seal => true)${queue}`);
+			const probes = await this.wire.query(
+				`${before}SELECT ${START_PROBES}, treaty_at.join('${xid}', seal => true)${queue}`,
+			);
+			if (probes === 'missing')
+				throw unsupported(
+					`a session of ${xid} has treaty.reads, but capture in the database ${this.wire.database} cannot make reads wait; run "treaty at install --wait-reads"`,
+				);
+			this.#probes = probes !== 'off';
 		} catch (error) {
 			if (!isMissing(error)) throw error;
 			this.onUninstalled();
@@ -389,9 +442,12 @@ export class DirectSession {
 		const refusal = scope?.refusal();
 		if (refusal) throw refusal;
 		issued.countAsWrite(scope);
+		const claim = scope?.execution?.claim();
 		try {
+			await claim?.opened;
 			await (coordinator ?? new Coordinator(xid)).register(body);
 		} catch (error) {
+			claim?.release();
 			scope?.drop(error);
 			throw error;
 		}

@@ -146,3 +146,10 @@ export function rollbackHung(error: unknown): boolean {
 export function warn(error: unknown): undefined {
 	process.emitWarning(error instanceof Error ? error.message : String(error), 'TreatyWarning');
 }
+
+const warnedKinds = new Set<string>();
+
+export function warnOnce(kind: string, message: string): undefined {
+	if (!warnedKinds.has(kind)) warn(message);
+	warnedKinds.add(kind);
+}

@@ -3,6 +3,9 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { conflictHeaders } from './conflict.js';
 import { warn } from './errors.js';
+import type { Unjoined } from './receipts/execution.js';
+import { watchRequest } from './receipts/frameworks.js';
+import { RECEIPT_HEADER } from './receipts/wire.js';
 import type { Scope } from './scope.js';
 
 export const HOLD_MS = 10_000;
@@ -32,6 +35,7 @@ export function middleware(
 ): Middleware {
 	return (request, response, next) => {
 		requireNode(response, instead);
+		watchRequest(request, response);
 		handle(
 			'rawHeaders' in request ? request : request.raw,
 			'writeHead' in response ? response : response.raw,
@@ -98,9 +102,67 @@ function headerPairs(headers: OutgoingHttpHeaders | unknown[]): [string, string]
 	);
 }
 
+/** Applies the status text and the headers among the arguments of writeHead(). */
+function applyHead(response: ServerResponse, args: unknown[]): void {
+	for (const arg of args) {
+		if (typeof arg === 'string') response.statusMessage = arg;
+		else if (typeof arg === 'object' && arg) setHeaders(response, headerPairs(arg as OutgoingHttpHeaders));
+	}
+}
+
+/** Adds the receipt of a route that does not join, and cuts a stream whose receipt turns out to be wrong. */
+export function giveEmptyReceipt(response: ServerResponse, unjoined: Unjoined): void {
+	const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => unknown;
+	const end = response.end.bind(response) as (...args: unknown[]) => unknown;
+	let receipt: string | undefined;
+	Reflect.set(response, 'writeHead', (status: number, ...rest: unknown[]) => {
+		if (unjoined.superseded) return writeHead(status, ...rest);
+		applyHead(response, rest);
+		receipt = unjoined.receipt(status);
+		if (receipt) response.setHeader(RECEIPT_HEADER, receipt);
+		else response.removeHeader(RECEIPT_HEADER);
+		return writeHead(status);
+	});
+	Reflect.set(response, 'end', (...args: unknown[]) =>
+		receipt && !response.writableEnded && unjoined.hasFailed ? response.destroy() : end(...args),
+	);
+}
+
+/** What a callee may send. */
+export interface Verdict {
+	/** Why a success must become an error, or a stream must be cut. */
+	failure: Error | undefined;
+	/** An execution's receipt, or its conflict. */
+	headers: [string, string][];
+}
+
+/** Waits for a request's work before the start or the end of its response. A complete or failed response ends its execution. */
+export async function conclude(
+	scope: Scope,
+	status: number,
+	limitMs: number,
+	isComplete = () => true,
+): Promise<Verdict> {
+	const { execution } = scope;
+	const unfinished = status < 400 || execution?.holds(status) ? await scope.settle(limitMs, isComplete) : undefined;
+	if (!execution) return { failure: unfinished, headers: [] };
+	const receipt = unfinished ? undefined : execution.receipt(status, isComplete());
+	let failure = status < 400 ? unfinished : undefined;
+	if (execution.isStreaming && !receipt) failure = unfinished ?? new Error('its handler or its work has failed');
+	if (failure) await execution.abort();
+	else if (isComplete() || status >= 500) await execution.end();
+	return { failure, headers: receipt ? [[RECEIPT_HEADER, receipt]] : conflictHeaders(scope, status) };
+}
+
+/** Replaces the application's headers with the verdict's. It may have copied a receipt from its own callee. */
+export function withVerdict(headers: [string, string][], verdict: Verdict): [string, string][] {
+	const replaced = [RECEIPT_HEADER, ...verdict.headers.map(([name]) => name.toLowerCase())];
+	return [...headers.filter(([name]) => !replaced.includes(name.toLowerCase())), ...verdict.headers];
+}
+
 /**
- * Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller
- * gets a 500, or a cut stream. With `store`, the whole response is held, and `store` returns the one to send.
+ * Delays the start and the end of a response below 400, or of an execution's, until the scope has settled. If it does not,
+ * the caller gets a 500, or a cut stream. With `store`, the whole response is held, and `store` returns the one to send.
  */
 export function holdResponse(
 	response: ServerResponse,
@@ -122,9 +184,20 @@ export function holdResponse(
 		Object.defineProperty(response, name, { value: true, configurable: true });
 
 	async function release(): Promise<void> {
-		const failure = head.status < 400 ? await scope.settle(limitMs, () => ended) : undefined;
+		const verdict = await conclude(scope, head.status, limitMs, () => ended);
+		const { failure } = verdict;
 		let replacement = failure && unfinishedResponse(scope, failure);
 		if (failure && streamed) return void response.destroy();
+		if (scope.execution && !streamed) {
+			head.headers = withVerdict(head.headers, verdict);
+			response.removeHeader(RECEIPT_HEADER);
+			if (scope.execution.isStreaming) {
+				if (head.status < 400) response.once('close', () => void scope.execution?.abort());
+				// With a length, the caller would not wait for the end.
+				head.headers = head.headers.filter(([name]) => name !== 'content-length');
+				response.removeHeader('content-length');
+			}
+		}
 		if (store) {
 			if (size > HOLD_MAX_BYTES) replacement ??= TOO_LARGE;
 			replacement = await store(replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') });
@@ -161,15 +234,12 @@ export function holdResponse(
 		const startsHold = state === 'new' || state === 'streaming';
 		if (state === 'new') {
 			const status = method === 'writeHead' ? Number(args[0]) : response.statusCode;
-			if (status >= 400 && !store) {
+			if (status >= 400 && !store && !scope.execution) {
 				state = 'released';
 				if (!response.headersSent) setHeaders(response, conflictHeaders(scope, status));
 				return inner[method](...args);
 			}
-			for (const arg of method === 'writeHead' ? args : []) {
-				if (typeof arg === 'string') response.statusMessage = arg;
-				else if (typeof arg === 'object' && arg) setHeaders(response, headerPairs(arg as OutgoingHttpHeaders));
-			}
+			if (method === 'writeHead') applyHead(response, args);
 			head = { status: (response.statusCode = status), headers: headerPairs(response.getHeaders()) };
 			scope.closed = true;
 			pretend('headersSent');

@@ -32,7 +32,7 @@ interface Command extends EventEmitter {
 
 interface Connection {
 	constructor: { createQuery(options: object, values: undefined, callback: Callback, config: object): Command };
-	stream?: EventEmitter;
+	stream?: EventEmitter & { writable?: boolean };
 	addCommand(command: Command): Command;
 }
 
@@ -93,13 +93,13 @@ function hookConnection(connection: Connection): void {
 	if (!markHooked(connection)) return;
 	const addCommand = connection.addCommand.bind(connection);
 	const guard = transactionGuard();
-	const tracker = new WorkTracker();
+	const tracker = new WorkTracker(connection);
 	let inTransaction = false;
 	connection.stream?.on('close', () => tracker.rolledBack());
 
-	/** Reports the command to the tracker, and returns the tracker's refusal. */
+	/** Reports the command to the tracker. */
 	const track = (command: Command) => {
-		const { refusal, done } = tracker.issue(command.sql ?? command.statement?.query);
+		const { refusal, opened, done } = tracker.issue(command.sql ?? command.statement?.query);
 		const fail: Callback = (error) => error && done({ error, inTransaction });
 		const { onResult } = command;
 		if (onResult) command.onResult = (...args) => (fail(args[0]), onResult.apply(command, args));
@@ -116,17 +116,11 @@ function hookConnection(connection: Connection): void {
 			if (Object.hasOwn(command, 'start')) fail(new Error('a statement could not be prepared'));
 			else done({ inTransaction, changed: changed ?? true });
 		});
-		return refusal;
+		return { refusal, opened };
 	};
 
-	bindCallbacksOf(connection, 'connect');
-	connection.addCommand = (command) => {
-		// A command with parameters runs a statement.
-		if ('values' in command) requireMembers('mysql2', command, 'sql');
-		command.onResult &&= bindCallback(command.onResult);
-		bindEmitter(command);
-		const refusal = 'sql' in command ? track(command) : undefined;
-		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
+	/** Gives the driver the command, after the SET `sql`. */
+	const submit = (command: Command, sql: string | undefined, refusal: Error | undefined) => {
 		if (sql !== undefined) {
 			// mysql2 pipelines nothing behind a SET. It reports an error, and emits a result, before it sends the next
 			// command; but it passes a result to the callback only afterwards.
@@ -142,6 +136,28 @@ function hookConnection(connection: Connection): void {
 			addCommand(set);
 		}
 		return addCommand(command);
+	};
+
+	// The last command that waits for its execution's key, or behind such a command.
+	let waiting: Promise<void> | undefined;
+	bindCallbacksOf(connection, 'connect');
+	connection.addCommand = (command) => {
+		// A command with parameters runs a statement.
+		if ('values' in command) requireMembers('mysql2', command, 'sql');
+		command.onResult &&= bindCallback(command.onResult);
+		bindEmitter(command);
+		const { refusal, opened } = 'sql' in command ? track(command) : {};
+		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
+		if (!opened && !waiting) return submit(command, sql, refusal);
+		const turn = Promise.all([opened?.catch((error: Error) => error), waiting]).then(([failure]) => {
+			if (waiting === turn) waiting = undefined;
+			if (connection.stream?.writable !== false) return void submit(command, sql, refusal ?? failure ?? undefined);
+			// An exception in the application's callback must not break the chain.
+			if (command.onResult || 'sql' in command)
+				process.nextTick(cancel, command, new Error('the connection was closed before the statement was sent'));
+		});
+		waiting = turn;
+		return command;
 	};
 }
 

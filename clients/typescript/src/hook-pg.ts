@@ -59,7 +59,7 @@ function hookClient(client: Client): void {
 	// have succeeded. Later callers wait here until then, which keeps them from coming between the two.
 	let previous = Promise.resolve();
 	const guard = transactionGuard();
-	const tracker = new WorkTracker();
+	const tracker = new WorkTracker(client);
 	client.connection?.on('end', () => tracker.rolledBack());
 	let isChecked = false;
 	const namedTexts = new Map<string, string>();
@@ -76,8 +76,8 @@ function hookClient(client: Client): void {
 	function trackForProxy(
 		query: Submittable,
 		isAbandoned: () => boolean,
-	): { refusal: Error | undefined; send(set: string | undefined): void } {
-		const { refusal, done } = tracker.issue(query.text, textOf(query));
+	): { refusal: Error | undefined; send(set: string | undefined): Promise<void> } {
+		const { refusal, opened, done } = tracker.issue(query.text, textOf(query));
 		watchResult(query, (error, tag) =>
 			done({
 				error,
@@ -86,9 +86,10 @@ function hookClient(client: Client): void {
 				rolledBack: tag === 'ROLLBACK',
 			}),
 		);
-		const send = (set: string | undefined) => {
+		const send = async (set: string | undefined) => {
 			const mismatch = refusal ?? (set === undefined ? undefined : guard(set, wire.inTransaction));
 			if (mismatch) throw mismatch;
+			if (opened) await opened;
 			if (!isAbandoned()) return void wire.submit(query);
 			done({ inTransaction: wire.inTransaction, changed: false });
 			process.nextTick(endAbandoned, query);
@@ -130,7 +131,7 @@ function hookClient(client: Client): void {
 
 	/** Returns the turn of a query whose peer is not known to be a proxy. */
 	function issue(query: Submittable, set: string | undefined, isAbandoned: () => boolean): () => Promise<void> {
-		const issued = new Issued(textOf(query));
+		const issued = new Issued(textOf(query), client);
 		const forProxy = bindCallback(() => trackForProxy(query, isAbandoned));
 		// As in node-pg's own queue, the timeout also limits the wait for earlier queries.
 		const timeoutMs = query.query_timeout || client.connectionParameters?.query_timeout;
@@ -153,7 +154,7 @@ function hookClient(client: Client): void {
 				if (isDirect && !passes) await wire.ready();
 				clearTimeout(timer);
 				if (expired) return;
-				if (!isDirect) return forProxy().send(set);
+				if (!isDirect) return await forProxy().send(set);
 				if (passes) return isAbandoned() ? process.nextTick(endAbandoned, query) : void wire.submit(query);
 				const call = new PgCall(wire, query, isAbandoned);
 				await session.run(issued, call);
@@ -179,7 +180,7 @@ function hookClient(client: Client): void {
 			const { refusal, send } = trackForProxy(query, isAbandoned);
 			turn = async () => {
 				if (!refusal) await sendSet(set, query);
-				send(set);
+				await send(set);
 			};
 		} else {
 			turn = issue(query, set, isAbandoned);

@@ -319,10 +319,11 @@ class Lease {
 			const { wire, session } = await this.connected;
 			call.wire = wire;
 			if (await this.#findsCapture(wire, set)) return session.run((issued ??= inCaller(() => new Issued(text))), call);
-			const { refusal, done } = inCaller(() => this.#tracker.issue(text));
+			const { refusal, opened, done } = inCaller(() => this.#tracker.issue(text));
 			try {
 				const mismatch = refusal ?? (set === undefined ? undefined : this.#guard(set, wire.inTransaction));
 				if (mismatch) throw mismatch;
+				if (opened) await opened;
 				const tag = await call.send();
 				done({
 					inTransaction: wire.inTransaction,

@@ -6,10 +6,12 @@
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 // - A block or a callee's response waits for each write, and for each local transaction that has written.
 import { readFileSync } from 'node:fs';
-import { COMPAT, processCompat } from './compat.js';
+import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
-import { bindCallback, currentScope, currentXid, isUnbound } from './context.js';
+import { bindCallback, currentPlace, currentScope, currentXid, isUnbound } from './context.js';
 import { classify } from './pg-text.js';
+import { placeRefusal } from './receipts/escape.js';
+import { LocalClaims, mayWriteUnseen, type Outcome, withoutLead } from './receipts/proxied.js';
 import type { Finish, Scope } from './scope.js';
 
 const ENDS_TRANSACTION =
@@ -45,14 +47,18 @@ export function mismatchError(xid = 'no global transaction', atBegin = 'no globa
 }
 
 /**
- * With the compat level 0.6, returns the refusal of a write from a caller that has no context. It goes by keywords, so
- * a read costs no round trip. A strict role or proxy also stops a write inside a function.
+ * Returns the refusal of a write without an xid: from a caller that has no context, on a route that does not join, or
+ * beside a barrier's connection. It goes by keywords, so a read costs no round trip. For a caller without a context, a
+ * strict role or proxy also stops a write inside a function.
  */
-export function unboundRefusal(sql: unknown): Error | undefined {
-	if (typeof sql !== 'string' || !isUnbound() || processCompat() < COMPAT['0.6']) return undefined;
+export function escapeRefusal(sql: unknown, connection: object | undefined): Error | undefined {
+	const place = currentPlace();
+	if (typeof sql !== 'string' || (place?.kind === 'barrier' && place.connection === connection)) return undefined;
+	if (!place && !(isUnbound() && has(processCompat(), 'refusesUnboundWrites'))) return undefined;
 	const text = sql.replace(/^(?:\s|#.*)*/, '');
 	// Whether a backslash escapes depends on the server, and a string must not pass for a write.
 	if (!classify(text).statesWrite || (text.includes('\\') && !classify(text, true).statesWrite)) return undefined;
+	if (place) return placeRefusal(place, 'this write');
 	const message =
 		'refused: this code writes, but is neither in a global transaction nor deliberately outside; ' +
 		'pass the transaction on with bind(), or use outside() (for a whole process, TREATY_OUTSIDE=yes)';
@@ -62,7 +68,7 @@ export function unboundRefusal(sql: unknown): Error | undefined {
 export type Verb = 'write' | 'commit' | 'rollback' | 'other';
 
 export function startWrite(scope: Scope | undefined): Finish | undefined {
-	return scope?.start(scope.compat03 ? undefined : 'a write is still in flight');
+	return scope?.start(has(scope.compat, 'failsOnLateWrites') ? 'a write is still in flight' : undefined);
 }
 
 /** Adds a statement to the caller's work. A block also waits for a read or a BEGIN, because a write often follows. */
@@ -75,43 +81,49 @@ export function startStatement(verb: Verb): Finish | undefined {
 /** Classifies a statement by its keywords. The proxy, which parses SQL, covers the writes that this misses. */
 export function verbOf(sql: unknown): Verb {
 	if (typeof sql !== 'string') return 'other';
-	const text = sql.replace(/^(?:[\s(]|(?:--|#).*|\/\*[^]*?\*\/)*/, '');
+	const text = withoutLead(sql);
 	if (/^(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\b/i.test(text)) return 'write';
 	if (/^WITH\b|;/i.test(text) && /[();]\s*(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\s/i.test(text)) return 'write';
 	if (/^(?:COMMIT|END)\b/i.test(text)) return 'commit';
 	return /^(?:ROLLBACK|ABORT)\b(?!\s+(?:\w+\s+)?TO\b)/i.test(text) ? 'rollback' : 'other';
 }
 
-interface Outcome {
-	error?: (Error & { errno?: number }) | null | undefined;
-	inTransaction: boolean;
-	/** False if the statement certainly changed no row. */
-	changed?: boolean;
-	/** The server reported a rollback. */
-	rolledBack?: boolean;
+export interface Tracked {
+	/** With this error the statement must not be sent. */
+	refusal: Error | undefined;
+	/** The statement must not be sent until this has resolved. */
+	opened: Promise<void> | undefined;
+	/** Only the first call counts. */
+	done: (outcome: Outcome) => void;
 }
 
 /** Reports the writes and local transactions of one connection to their scopes. */
 export class WorkTracker {
 	#open: { scope: Scope; finish: Finish; deadlocked: boolean } | undefined;
+	readonly #claims = new LocalClaims();
 
-	/** Call it in the caller's context. With a `refusal`, the statement must not be sent. Only the first `done()` counts. */
-	issue(sql: unknown, text = sql): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
+	constructor(private readonly connection?: object) {}
+
+	/** Call it in the caller's context. */
+	issue(sql: unknown, text = sql): Tracked {
 		const verb = verbOf(sql);
 		const caller = currentScope();
 		const scope = verb === 'write' ? caller : undefined;
-		const finish = startStatement(verb);
+		const claim = caller?.execution && (scope || mayWriteUnseen(text)) ? caller.execution.claim() : undefined;
+		const finish = startStatement(claim ? 'write' : verb);
 		const finishRepeat = scope?.startRepeat();
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
 			isDone = true;
+			this.#claims.note(text, verb, claim, { error, inTransaction, changed, rolledBack });
 			noteError(caller, error);
 			finishRepeat?.(error);
-			if (scope && inTransaction && changed && !error)
+			const writer = claim ? caller : scope;
+			if (writer && inTransaction && changed && !error)
 				this.#open ??= {
-					scope,
-					finish: scope.start('a local transaction that has written is still open'),
+					scope: writer,
+					finish: writer.start('a local transaction that has written is still open'),
 					deadlocked: false,
 				};
 			finish?.(error);
@@ -123,7 +135,7 @@ export class WorkTracker {
 			if (verb === 'rollback') this.rolledBack();
 			else if (verb === 'commit' || (!inTransaction && !this.#open.deadlocked)) this.#end(error);
 		};
-		return { refusal: scope?.refusal() ?? unboundRefusal(text), done };
+		return { refusal: scope?.refusal() ?? escapeRefusal(text, this.connection), opened: claim?.opened, done };
 	}
 
 	/** Records a rollback, or the loss of the connection. */

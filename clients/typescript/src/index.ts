@@ -23,6 +23,7 @@ export { Once } from './once.js';
 export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
 export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propagation.js';
+export { hookNest, withholdReceipt } from './receipts/frameworks.js';
 export { defineSaga } from './saga.js';
 export type { ActionCall, SagaFunction, SagaRun, StepCall, StepOptions, UndoCall, WaitStepOptions } from './saga.js';
 export type * from './types.js';

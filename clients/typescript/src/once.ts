@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import { mysqlStatements, postgresqlStatements } from './barrier-sql.js';
-import { conflictHeaders } from './conflict.js';
+import { conflictHeaders, noteError, noteResponse } from './conflict.js';
 import { currentScope, currentXid, enterRequest, outside, withScope } from './context.js';
 import { warn } from './errors.js';
 import {
@@ -15,6 +15,8 @@ import {
 	type StoredResponse,
 } from './hold.js';
 import { stringifyJson } from './json.js';
+import type { AskedRequest } from './receipts/execution.js';
+import { RECEIPT_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
 import { isUpload, uploadDigest } from './upload.js';
 
@@ -152,7 +154,10 @@ export class Once {
 	): Promise<FirstCall | StoredResponse> {
 		const [path = '', ...query] = target.split('?');
 		const id = digest(xid, path, key);
+		const outer = currentScope();
+		const execution = outer?.execution;
 		const unknown = (error: Error) => {
+			if (execution) noteError(outer, error);
 			warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
 			return errorResponse(
 				503,
@@ -160,16 +165,29 @@ export class Once {
 				`the result of this call in ${xid} is unknown; roll back, and see the service's log`,
 			);
 		};
-		const scope = new Scope(xid, 'request', currentScope()?.compat);
-		scope.queues = currentScope()?.queues ?? false;
+		const inner = (asked?: AskedRequest) =>
+			Object.assign(new Scope(xid, 'request', outer?.compat, asked), { queues: outer?.queues ?? false });
+		// The handler is an execution of its own, whose stored receipt each call passes on. The table's rows open no key.
+		const scope = inner(execution?.request);
+		const replay = (stored: StoredResponse) => {
+			const get = (wanted: string) =>
+				stored.headers.find(([name]) => name.toLowerCase() === wanted.toLowerCase())?.[1] ?? null;
+			execution?.replay(get(RECEIPT_HEADER));
+			if (execution) noteResponse(outer, { status: stored.status, headers: { get } });
+			return stored;
+		};
 		const store = (response: StoredResponse) => {
 			// A repeated call gets the mark too.
-			const complete = { ...response, headers: [...response.headers, ...conflictHeaders(scope, response.status)] };
+			const marks = conflictHeaders(scope, response.status);
+			const others = response.headers.filter(([name]) => !marks.some(([mark]) => mark === name));
+			const complete = { ...response, headers: [...others, ...marks] };
 			const update = () =>
 				this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id]);
-			return withScope(scope, update).then(() => complete, unknown);
+			return withScope(execution ? inner() : scope, update).then(() => replay(complete), unknown);
 		};
-		return (await this.#claim(id, xid, digest(method, query.join('?'), content)).catch(unknown)) ?? { scope, store };
+		const claim = () => this.#claim(id, xid, digest(method, query.join('?'), content));
+		const stored = await (execution ? withScope(inner(), claim) : claim()).catch(unknown);
+		return stored ? replay(stored) : { scope, store };
 	}
 
 	/** Records the first call. For a repeat, it waits for the first call's response and returns it. */

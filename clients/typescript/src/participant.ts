@@ -10,10 +10,11 @@ import {
 	isValidKey,
 	workKey,
 } from './barrier.js';
-import { COMPAT, processCompat } from './compat.js';
-import { RefusedError } from './errors.js';
+import { has, processCompat } from './compat.js';
+import { isConflict, RefusedError } from './errors.js';
 import { requireNode } from './hold.js';
 import { parseJson, stringifyJson } from './json.js';
+import { PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
 
 /** `action` is a saga's step or a message's delivery. */
 export type Operation = 'try' | 'confirm' | 'cancel' | 'action' | 'compensate';
@@ -62,8 +63,12 @@ export class CallError extends Error {
 /** Wraps the failure of a call that has not started its saga's step, and so is no attempt. */
 export class NotStarted extends Error {}
 
+export function headersFor(status: number): Record<string, string> {
+	return { 'content-type': 'application/json', ...(status === 200 && { [RECEIPT_HEADER]: PARTICIPANT_RECEIPT }) };
+}
+
 export function respond(response: ServerResponse, status: number, json: string): void {
-	response.writeHead(status, { 'content-type': 'application/json' }).end(json);
+	response.writeHead(status, headersFor(status)).end(json);
 }
 
 export function errorType(error: unknown): string {
@@ -109,17 +114,26 @@ export function serve(
 					return answer(409, stringifyJson({ error: error.code, message: error.message }));
 				if (error instanceof CallError)
 					return answer(error.status, stringifyJson({ error: error.code, message: error.message, started }));
+				// The member tells the caller of a try that a new transaction can succeed.
+				const mark = queryOf(request).get('op') === 'try' && { conflict: true };
 				if (error instanceof InProgressError)
 					return answer(
 						425,
-						stringifyJson({ error: 'in_progress', message: 'an earlier call for this branch is still running' }),
+						stringifyJson({
+							error: 'in_progress',
+							message: 'an earlier call for this branch is still running',
+							...mark,
+						}),
 					);
 				// Operators see the body, so the text of the user's error stays in this service's log.
 				const code = diagnosisCode(error);
 				const message = code
 					? (error as Error).message
 					: `the call failed with ${errorType(error)}; see the participant's log`;
-				answer(500, stringifyJson({ error: code ?? 'internal', message, started }));
+				answer(
+					500,
+					stringifyJson({ error: code ?? 'internal', message, started, ...(!code && isConflict(error) && mark) }),
+				);
 				(options.onError ?? console.error)(error);
 			},
 		);
@@ -134,9 +148,13 @@ export function serve(
 	return Object.assign(handler, { [ENDPOINT]: endpoint });
 }
 
+function queryOf(request: AnyRequest): URLSearchParams {
+	return new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
+}
+
 export function parseKey(request: AnyRequest, method: string): BarrierKey {
 	if (request.method !== method) throw new CallError(`the method must be ${method}`, 405);
-	const query = new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
+	const query = queryOf(request);
 	const only = (name: string) => (query.getAll(name).length === 1 && query.get(name)) || '';
 	const key = { transType: only('trans_type'), gid: only('gid'), branchId: only('branch_id'), op: only('op') };
 	if (!isValidKey(key))
@@ -220,7 +238,7 @@ export function participant<Connection, Data = unknown>(
 			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
 			const call = async (work: typeof handler) =>
 				stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
-			switch (await tx.claim(() => tx.enter(options.requireTry || handlers.try !== undefined))) {
+			switch (await tx.enterAlone(options.requireTry || handlers.try !== undefined)) {
 				case 'suspended':
 					throw new RefusedError(
 						'suspended',
@@ -251,7 +269,7 @@ export function participant<Connection, Data = unknown>(
 		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
 		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-		const waits = processCompat() < COMPAT['0.5'] && key.op !== 'compensate';
+		const waits = !has(processCompat(), 'answersRepeatsAtOnce') && key.op !== 'compensate';
 		for (const deadline = performance.now() + REPEAT_WAIT_MS; ; await setTimeout(REPEAT_POLL_MS)) {
 			try {
 				// web.participant() gives its handlers the other type.

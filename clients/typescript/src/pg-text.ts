@@ -43,6 +43,8 @@ interface Statement {
 	/** It has a data-modifying statement next to a parenthesis, as in a WITH. */
 	hasInnerWrite: boolean;
 	hasTo: boolean;
+	/** It has the word SELECT or TABLE. */
+	selects: boolean;
 	lock: number;
 }
 
@@ -61,6 +63,7 @@ const WRITES = /^(?:INSERT|UPDATE|DELETE|MERGE) /;
 const RUNS = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH|MOVE|EXPLAIN ANALY[SZ]E) /;
 const STATED_WRITE = /^(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD DATA) /;
 const READS = /^(?:SELECT|WITH|VALUES|TABLE|DECLARE|EXPLAIN) /;
+const SCANS = /^(?:SELECT|WITH|VALUES|TABLE|UPDATE|DELETE|MERGE|DECLARE|EXECUTE) /;
 const KINDS: [RegExp, Kind][] = [
 	[/^(?:COMMIT|ROLLBACK) PREPARED /, 'query'],
 	[/^(?:BEGIN|START) /, 'begin'],
@@ -107,6 +110,7 @@ function addWord(statement: Statement, word: string, sql: string): void {
 	if (statement.head === '') statement.lock = word === 'DO' ? lockOf(sql) : word === 'EXECUTE' ? Lock.ROWS : Lock.NONE;
 	if (statement.head.length < HEAD_MAX) statement.head += `${word} `;
 	statement.hasTo ||= word === 'TO';
+	statement.selects ||= word === 'SELECT' || word === 'TABLE';
 	if (word === 'FOR') {
 		statement.clause = word;
 	} else if (statement.clause) {
@@ -123,6 +127,7 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 		clause: '',
 		hasInnerWrite: false,
 		hasTo: false,
+		selects: false,
 		lock: Lock.NONE,
 	});
 	let last = empty();
@@ -144,12 +149,22 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 			TOKEN.lastIndex = end < 0 ? sql.length : end + token.length;
 		} else addWord(last, token.toUpperCase(), sql);
 	}
-	return statements.filter(({ head }) => head !== '');
+	return statements;
+}
+
+/** Says how a session finds the rows that a text reads. */
+export function scansOf(sql: string): 'plan' | 'tables' | 'none' {
+	const hasPlan = ({ head, selects }: Statement) => SCANS.test(head) || (head.startsWith('INSERT ') && selects);
+	// Whether a backslash escapes depends on the session, and EXPLAIN would run a second statement.
+	const readings = [split(sql, false), ...(sql.includes('\\') ? [split(sql, true)] : [])];
+	if (readings.every(([first, ...rest]) => hasPlan(first!) && rest.every(({ head }) => head === ''))) return 'plan';
+	const copies = ({ head, hasTo }: Statement) => head.startsWith('CREATE ') || (head.startsWith('COPY ') && hasTo);
+	return readings.flat().some((one) => hasPlan(one) || copies(one)) ? 'tables' : 'none';
 }
 
 /** `backslashEscapes` reads plain strings as a session with `standard_conforming_strings = off` does. */
 export function classify(sql: string, backslashEscapes = false): Text {
-	const statements = split(sql, backslashEscapes);
+	const statements = split(sql, backslashEscapes).filter(({ head }) => head !== '');
 	const first = statements[0]?.head ?? '';
 	let kind = KINDS.find(([pattern]) => pattern.test(first))?.[1] ?? 'query';
 	if (statements.length > 1 && statements.some(({ head }) => CONTROL.test(head))) kind = 'escape';

@@ -10,6 +10,9 @@ export type Callback = (error?: Error | null, result?: unknown) => void;
 export interface Submittable extends Partial<Pick<EventEmitter, 'emit' | 'listenerCount'>> {
 	text?: string;
 	name?: string;
+	values?: unknown;
+	/** A Query's type parsers, or the types of its parameters. */
+	types?: unknown;
 	rows?: number;
 	callback?: Callback | undefined;
 	query_timeout?: number | undefined;
@@ -44,7 +47,7 @@ type Rows = { rows: (string | null)[][] };
 
 const STATUSES: Record<string, Wire['status']> = { T: 'open', E: 'failed' };
 /** The application's type parsers must not touch the hook's values. */
-const AS_TEXT = { getTypeParser: () => (value: string) => value };
+const AS_TEXT = { getTypeParser: () => String };
 
 export class PgWire implements Wire {
 	/** The timeout of the application's statement, which also limits each of the hook's. */
@@ -97,10 +100,15 @@ export class PgWire implements Wire {
 		while (this.status === 'busy') await new Promise<void>((resolve) => this.#waiting.push(resolve));
 	}
 
-	async query(text: string): Promise<string | null> {
+	async query(text: string, { values, types }: Pick<Submittable, 'values' | 'types'> = {}): Promise<string | null> {
 		try {
-			const results = (await this.submit({ text, rowMode: 'array', types: AS_TEXT, query_timeout: this.timeoutMs })) as
-				Rows | Rows[];
+			const results = (await this.submit({
+				text,
+				values,
+				rowMode: 'array',
+				types: Array.isArray(types) ? Object.assign(types.slice(), AS_TEXT) : AS_TEXT,
+				query_timeout: this.timeoutMs,
+			})) as Rows | Rows[];
 			this.checkDriver();
 			return [results].flat().at(-1)?.rows[0]?.[0] ?? null;
 		} catch (error) {
@@ -162,6 +170,14 @@ export class PgCall implements Call {
 
 	get repeatable(): boolean {
 		return this.#isPlain && !this.#rowsSeen;
+	}
+
+	get leaksRows(): boolean {
+		return !this.#cursor && !('_rowMode' in this.query) && !(this.query instanceof Readable);
+	}
+
+	explain(prefix: string, sql: string): Promise<string | null> {
+		return this.wire.query(prefix + sql, this.#cursor ?? this.query);
 	}
 
 	/** A Query that sends all of its messages at once. */

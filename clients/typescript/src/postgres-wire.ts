@@ -123,10 +123,23 @@ export class PostgresWire implements Wire {
 		return this.track(text.startsWith('BEGIN;') ? 'BEGIN' : text, () => this.#value(text));
 	}
 
-	async #value(text: string): Promise<string | null> {
-		const query = this.create({}, text).raw();
+	/** Sends a copy of the query with the prefix, and returns its first value as text. */
+	explain(prefix: string, query: Query): Promise<string | null> {
+		const [first, ...rest] = query.strings;
+		const copy = this.create({ ...query.options, prepare: false });
+		for (const name of ['args', 'tagged']) Reflect.set(copy, name, Reflect.get(query, name));
+		copy.strings = [prefix + first, ...rest];
+		// Version 4 has already fixed the text and the values.
+		const built = Reflect.get(query, 'built') as { text: string } | undefined;
+		if (built) Reflect.set(copy, 'built', { ...built, text: prefix + built.text, dynamic: true });
+		return this.track(prefix, () => this.#value(copy));
+	}
+
+	async #value(source: string | Query): Promise<string | null> {
+		const query = (typeof source === 'string' ? this.create({}, source) : source).raw();
 		Reflect.set(query, 'untransformed', true);
-		const value = ((await this.execute(query)) as unknown[][])[0]?.[0];
+		// Several statements may have a result each, and only the last has rows.
+		const value = ((await this.execute(query)) as unknown[]).flat(2)[0];
 		return value instanceof Uint8Array ? Buffer.from(value).toString() : null;
 	}
 
@@ -242,6 +255,13 @@ export class PostgresCall implements Call {
 			query.cancelled = true;
 			return Promise.resolve(this.#attempt?.cancel());
 		};
+	}
+
+	explain(prefix: string, sql: string): Promise<string | null> {
+		// describe() has no values, and `sql` stands in for its text.
+		return Reflect.get(this.query, 'onlyDescribe')
+			? this.wire.query(prefix + sql)
+			: this.wire.explain(prefix, this.query);
 	}
 
 	/** No statement can run between a cursor's pages, so with `wait` it is read to its end. */

@@ -1,10 +1,13 @@
 // Carries the xid from one service to the next in HTTP headers.
-import { COMPAT, type CompatLevel, processCompat, selectCompat } from './compat.js';
+import type { ServerResponse } from 'node:http';
+import { waitAtMost } from './branch.js';
+import { has, type CompatLevel, middlewareCompat, processCompat } from './compat.js';
 import { noteResponse, QUEUE_HEADER } from './conflict.js';
-import { currentScope, currentXid, enterRequest, isXid } from './context.js';
-import { RejectedError, warn } from './errors.js';
+import { currentScope, currentUnjoined, currentXid, enterRequest, isUnbound, isXid } from './context.js';
+import { RejectedError, warn, warnOnce } from './errors.js';
 import {
 	errorResponse,
+	giveEmptyReceipt,
 	HOLD_MS,
 	holdResponse,
 	type Middleware,
@@ -12,6 +15,10 @@ import {
 	sendStored,
 	type StoredResponse,
 } from './hold.js';
+import { ServiceCall } from './receipts/call.js';
+import { type AskedRequest, Unjoined } from './receipts/execution.js';
+import { watchRequest } from './receipts/frameworks.js';
+import { CALL_HEADER, changesMethod, listNoReceipts } from './receipts/wire.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
 import type { Compat } from './types.js';
@@ -20,6 +27,8 @@ import type { Compat } from './types.js';
 const XID_HEADERS = ['TX_XID', 'TX-XID'];
 const CREDENTIAL_HEADERS = ['authorization', 'cookie', 'host', 'proxy-authorization'];
 const BODY_HEADERS = ['content-encoding', 'content-language', 'content-length', 'content-location', 'content-type'];
+/** How long a call under `withXid()` waits for its response to end, and for its keys to be closed. */
+const BINDING_WAIT_MS = 10_000;
 
 export const NO_XID = errorResponse(400, 'bad_request', 'this route needs an xid in TX_XID or TX-XID');
 
@@ -73,7 +82,6 @@ const BATCH_REMEDIES = {
 	tRPC: 'use splitLink() to send a call through httpLink()',
 	GraphQL: 'send each operation by itself (in Apollo, with ApolloLink.split() and HttpLink)',
 };
-const warnedBatchKinds = new Set<string>();
 
 /** Returns why a request must not run under the xid, if it is a batch. Below compat 0.6, it only warns. */
 export function batchRefusal(xid: string, level: CompatLevel, url: string, body?: unknown): string | undefined {
@@ -81,18 +89,28 @@ export function batchRefusal(xid: string, level: CompatLevel, url: string, body?
 	if (!kind) return undefined;
 	const message = `a batched ${kind} request has the xid ${xid}, but its calls may belong to other transactions; ${BATCH_REMEDIES[kind]} whenever currentXid() is set`;
 	// A refusal is logged too, because tRPC's client does not show the body of a foreign response.
-	if (!warnedBatchKinds.has(kind)) warn(message);
-	warnedBatchKinds.add(kind);
-	return level >= COMPAT['0.6'] ? `refused: ${message}` : undefined;
+	warnOnce(kind, message);
+	return has(level, 'refusesBatches') ? `refused: ${message}` : undefined;
 }
 
 /** The scope of each response that is held, since a request may pass `xidMiddleware()` twice. */
 const heldResponses = new WeakMap<object, Scope>();
+const unjoinedResponses = new WeakMap<object, Unjoined>();
+
+/** Returns the scope of a request that has joined, or else its execution if it asks for a receipt. */
+function contextOf(response: ServerResponse, asked: AskedRequest | undefined, level: () => CompatLevel) {
+	const known = heldResponses.get(response) ?? unjoinedResponses.get(response);
+	if (known || !asked) return known;
+	const unjoined = new Unjoined(asked, level());
+	unjoinedResponses.set(response, unjoined);
+	giveEmptyReceipt(response, unjoined);
+	return unjoined;
+}
 
 /** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
 export function publicMiddleware(): Middleware {
 	return middleware('web.publicRoute()', (request, response, next) =>
-		enterRequest(heldResponses.get(response), [request, response], next),
+		enterRequest(contextOf(response, watchRequest(request), processCompat), [request, response], next),
 	);
 }
 
@@ -109,41 +127,74 @@ export function xidMiddleware({
 	holdMs = HOLD_MS,
 	compat,
 }: { required?: boolean; holdMs?: number; compat?: Compat } = {}): Middleware {
-	const level = selectCompat(compat);
+	const level = middlewareCompat(compat);
 	return middleware('web.join()', (request, response, next) => {
 		const xid = readXid((name) => request.headers[name]) ?? (required ? NO_XID : undefined);
 		if (typeof xid === 'object') return sendStored(response, xid);
 		if (xid !== undefined && !heldResponses.has(response)) {
 			// Express removes a router's own path from `url`. `body` is set only behind a body parser.
 			const { originalUrl, body } = request as { originalUrl?: string; body?: unknown };
-			const refusal = batchRefusal(xid, level, originalUrl ?? request.url ?? '', body);
+			const refusal = batchRefusal(xid, level(), originalUrl ?? request.url ?? '', body);
 			if (refusal) return sendStored(response, errorResponse(400, 'bad_request', refusal));
-			const scope = new Scope(xid, 'request', level);
+			const unjoined = unjoinedResponses.get(response) ?? currentUnjoined();
+			if (unjoined && unjoined.request === watchRequest(request)) unjoined.superseded = true;
+			const scope = new Scope(xid, 'request', level(), watchRequest(request));
 			scope.queues = request.headers[QUEUE_HEADER] === xid;
 			heldResponses.set(response, scope);
 			holdResponse(response, scope, holdMs);
 		}
-		enterRequest(heldResponses.get(response), [request, response], next);
+		enterRequest(contextOf(response, watchRequest(request), level), [request, response], next);
 	});
 }
 
-/** Returns the headers that pass the caller's xid on, for any HTTP client. Send them only to your own services. */
+/** Returns the headers that pass the caller's xid on, for any HTTP client. Send them only to your own services. They ask for no receipt. */
 export function xidHeaders(): Record<string, string> {
 	const xid = currentXid();
+	const scope = currentScope();
+	if (scope?.execution) {
+		// The call may write unseen, so the execution needs its own key.
+		const finish = scope.start('the key of a receipt is not open yet');
+		const { opened } = scope.execution.claim();
+		void opened.catch((error: Error) => (scope.lost ??= error)).then(() => finish());
+	}
 	return xid === undefined ? {} : Object.fromEntries(XID_HEADERS.map((name) => [name, xid]));
 }
 
-/** Makes the caller's block or response wait for a call that may write. */
-async function trackCall(call: Promise<Response>): Promise<Response> {
-	const scope = currentScope();
-	if (!scope || scope.ended || scope.compat03) return call;
-	const finish = scope.start('a call to a service is still in flight');
+/** Sends a call to a listed service, takes its receipt, and makes its scope wait for it if it may write. */
+async function trackCall(call: ServiceCall, send: () => Promise<Response>): Promise<Response> {
+	if (call.refusal) throw call.refusal;
+	const scope = call.scope?.ended ? undefined : call.scope;
+	const isWork = call.writes && scope !== undefined && (has(scope.compat, 'failsOnLateCalls') || !!scope.execution);
+	const finish = isWork ? scope.start('a call to a service is still in flight') : undefined;
 	try {
-		const response = watchBody(scope, await call);
-		finish(response.status >= 400 && new Error(`a call to a service got status ${response.status}`));
-		return response;
+		if (call.opened) await call.opened;
+		const response = await send();
+		noteResponse(call.scope, response);
+		const keys = await call
+			.check(response.ok || changesMethod(response.status), response.headers)
+			.catch((error: unknown) => {
+				if (response.body instanceof ReadableStream) response.body.cancel().catch(() => undefined);
+				throw error;
+			});
+		if (!isWork && keys.length === 0) return response;
+
+		const finishBody = scope?.startStream(isWork);
+		let watched = response;
+		const ended = new Promise<void>((resolve) => {
+			watched = watchBody(response, async (isWhole) => {
+				if (isWhole) await call.accept(keys).catch(warn);
+				else if (isWork) scope.lost ??= new Error('the response of a call to a service was cut');
+				finishBody?.();
+				resolve();
+			});
+		});
+		// No scope makes the commit wait, and the application need not read the body.
+		if (!call.scope) await waitAtMost(BINDING_WAIT_MS, ended);
+		else if (!response.ok) await ended;
+		finish?.(response.status >= 400 && new Error(`a call to a service got status ${response.status}`));
+		return watched;
 	} catch (error) {
-		finish(error);
+		finish?.(error);
 		throw error;
 	}
 }
@@ -152,40 +203,49 @@ async function trackCall(call: Promise<Response>): Promise<Response> {
 export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): typeof fetch {
 	const allowed = new Set(origins.map((origin) => new URL(origin).origin));
 	if (allowed.has('null')) throw new TypeError('each origin must start with http:// or https://');
+	listNoReceipts();
 	return async (input, init = {}) => {
 		const send = baseFetch ?? fetch;
 		const xid = currentXid();
-		if (xid === undefined) return send(input, init);
-
 		const original = typeof input === 'object' && 'url' in input ? input : undefined;
+		let method = init.method ?? original?.method ?? 'GET';
+		if (xid === undefined) {
+			// `baseFetch` may take relative URLs.
+			const text = original?.url ?? (input as string | URL).toString();
+			const target = (isUnbound() || currentUnjoined()) && /^https?:/i.test(text) && new URL(text);
+			if (!target || !allowed.has(target.origin)) return send(input, init);
+			if (isUnbound())
+				return trackCall(new ServiceCall(method, target.origin + target.pathname), () => send(input, init));
+		}
+
 		const headers = new Headers(init.headers ?? original?.headers);
 		const redirect = init.redirect ?? original?.redirect ?? 'follow';
 		const signal = init.signal ?? original?.signal;
 		let url = new URL(original?.url ?? (input as string | URL));
-		let method = init.method ?? original?.method ?? 'GET';
 		let body = init.body ?? (original?.body ? await original.arrayBuffer() : null);
 		const refusal =
-			allowed.has(url.origin) && batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
+			xid !== undefined &&
+			allowed.has(url.origin) &&
+			batchRefusal(xid, currentScope()?.compat ?? processCompat(), url.href, body);
 		if (refusal) throw new RejectedError(refusal, { xid });
 		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
 		for (let hops = 0; hops <= 20; hops++) {
-			for (const name of XID_HEADERS) {
-				if (allowed.has(url.origin)) headers.set(name, xid);
-				else headers.delete(name);
-			}
-			if (allowed.has(url.origin) && currentScope()?.queues) headers.set(QUEUE_HEADER, xid);
-			else headers.delete(QUEUE_HEADER);
-			const call = send(url, {
-				...init,
-				method,
-				headers,
-				body,
-				...(signal && { signal }),
-				redirect: redirect === 'follow' ? 'manual' : redirect,
-			});
-			const mayWrite = allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method);
-			const response = await (mayWrite ? trackCall(call) : call);
-			if (allowed.has(url.origin)) noteResponse(currentScope(), response);
+			const call = allowed.has(url.origin) ? new ServiceCall(method, url.origin + url.pathname) : undefined;
+			const set = (name: string, value: string | undefined) =>
+				value ? headers.set(name, value) : headers.delete(name);
+			for (const name of XID_HEADERS) set(name, call?.xid);
+			set(QUEUE_HEADER, call?.scope?.queues ? xid : undefined);
+			set(CALL_HEADER, call?.token);
+			const sendHop = () =>
+				send(url, {
+					...init,
+					method,
+					headers,
+					body,
+					...(signal && { signal }),
+					redirect: redirect === 'follow' ? 'manual' : redirect,
+				});
+			const response = await (call ? trackCall(call, sendHop) : sendHop());
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
 				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });
@@ -193,6 +253,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 			await response.body?.cancel();
 			const target = new URL(location, url);
 			if (!/^https?:$/.test(target.protocol)) throw new TypeError(`${url.origin} redirects to a URL that is not HTTP`);
+			// Another origin, such as a login service, is not asked for a receipt.
+			if (!allowed.has(target.origin)) await call?.check(true, response.headers);
 			if (target.origin !== url.origin) CREDENTIAL_HEADERS.forEach((name) => headers.delete(name));
 			if (response.status === 303 ? !/^HEAD$/i.test(method) : response.status < 303 && /^POST$/i.test(method)) {
 				method = 'GET';

@@ -407,7 +407,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 		let running: Promise<unknown> | undefined;
 		try {
 			return await barrier.transact(this.key, async (tx) => {
-				if ((await tx.claim(() => tx.enter())) !== 'run') return storedOutcome(tx, this.#outcomeOp);
+				if ((await tx.enterAlone()) !== 'run') return storedOutcome(tx, this.#outcomeOp);
 				if (this.#ended) throw new Error('the call has been answered as not started');
 				const ms = timeLeft();
 				this.attempted = true;
@@ -454,7 +454,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 			});
 		}
 		await barrier.transact(this.key, async (tx) => {
-			if ((await tx.claim(() => tx.enter())) === 'duplicate') return;
+			if ((await tx.enterAlone()) === 'duplicate') return;
 			await undo(tx.connection, result);
 			// If the action's writes were rolled back, only outside effects are undone.
 			if (result === undefined) tx.rollbackOnly = true;

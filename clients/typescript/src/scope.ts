@@ -1,7 +1,8 @@
 // The unfinished work of a block, or of a request that joined a transaction.
 import { setImmediate } from 'node:timers/promises';
-import { COMPAT, type CompatLevel } from './compat.js';
+import { COMPAT, has, type CompatLevel } from './compat.js';
 import { isConflict, RejectedError, warn } from './errors.js';
+import { type AskedRequest, Execution } from './receipts/execution.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
 export type Finish = (error?: unknown) => void;
@@ -18,6 +19,8 @@ export class Scope {
 	failed = false;
 	/** The request or a callee has met a lock conflict; see conflict.ts. */
 	conflicted = false;
+	/** A callee has reported a conflict, which no later write overcomes. */
+	calleeConflicted = false;
 	/** The row of the last conflict that named one. */
 	conflictRow: string | undefined;
 	/** `retry()` will queue for a held row, so a statement waits only briefly. */
@@ -25,14 +28,19 @@ export class Scope {
 	/** The rollback is known to be complete. */
 	undone = false;
 	closed = false;
-	/** The block has ended, and takes no more work. */
+	/** The block or execution has ended, and takes no more work. */
 	ended = false;
 	/** A failure that the application's report does not cover. */
 	lost: Error | undefined;
+	/** The keys from its callees' receipts. */
+	readonly keys = new Set<string>();
+	/** Set if the request asks for a receipt. */
+	readonly execution: Execution | undefined;
 	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
 	readonly #pending = new Map<Finish, string | undefined>();
 	readonly #streams = new WeakSet<Finish>();
 	#dropped: Error | undefined;
+	#droppedByConflict = false;
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -40,16 +48,27 @@ export class Scope {
 		readonly kind: 'block' | 'request',
 		/** The level of the block's client, or of the middleware. */
 		readonly compat: CompatLevel = COMPAT['0.5'],
-	) {}
-
-	/** Calls and single writes that the code did not await cannot fail the scope. */
-	get compat03(): boolean {
-		return this.compat === COMPAT['0.3'];
+		asked?: AskedRequest,
+	) {
+		this.execution = asked && new Execution(this, asked);
 	}
 
-	/** The error for new work, once the block has ended. */
+	get hasDropped(): boolean {
+		return this.#dropped !== undefined;
+	}
+
+	/** Tells whether it has met a lock conflict, and has not overcome it. */
+	get hasConflict(): boolean {
+		return this.calleeConflicted || (this.hasDropped && this.#droppedByConflict);
+	}
+
+	/** The error for new work, once the scope has ended. */
 	refusal(): Error | undefined {
 		if (!this.ended) return undefined;
+		if (this.execution) {
+			const message = `${this.execution.request.route} has already responded in ${this.xid}; await the work before responding, or use outside()`;
+			return new RejectedError(message, { xid: this.xid, code: 'block_ended' });
+		}
 		const advice = 'await the work inside the block, bind() a callback for a shared queue, or use outside()';
 		return new RejectedError(`the block of ${this.xid} has ended; ${advice}`, { xid: this.xid, code: 'block_ended' });
 	}
@@ -71,8 +90,9 @@ export class Scope {
 
 	/** Records a request's failure that Treaty has caused, and that a framework may swallow. */
 	drop(error: unknown): void {
-		if (this.kind === 'request')
-			this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
+		if (this.kind !== 'request') return;
+		this.#droppedByConflict = (this.hasDropped && this.#droppedByConflict) || isConflict(error);
+		this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
 	}
 
 	/** Call it at the start of a write, whose success counts as the repeat of the work dropped until then. */
@@ -85,16 +105,16 @@ export class Scope {
 	}
 
 	#checkDropped(): Error | undefined {
-		if (!this.#dropped || this.compat >= COMPAT['0.6']) return this.#dropped;
+		if (!this.#dropped || has(this.compat, 'failsDroppedWork')) return this.#dropped;
 		if (!hasWarnedOfDropped)
 			warn(`a joined request reports no error, although ${DROPPED}; set TREATY_COMPAT=0.6, so that it fails`);
 		hasWarnedOfDropped = true;
 		return undefined;
 	}
 
-	/** Adds the body of a callee's response as work. */
-	startStream(): Finish {
-		const finish = this.start('the response of a call to a service has not ended');
+	/** Adds the body of a callee's response as work. That of a read is only waited for. */
+	startStream(writes = true): Finish {
+		const finish = this.start(writes ? 'the response of a call to a service has not ended' : undefined);
 		this.#streams.add(finish);
 		return finish;
 	}
@@ -119,7 +139,8 @@ export class Scope {
 			});
 			clearTimeout(timer);
 		}
-		this.ended = this.kind === 'block';
+		this.ended ||= this.kind === 'block';
+		if (this.calleeConflicted && has(this.compat, 'asksForReceipts')) return new Error('a callee met a lock conflict');
 		const state = pending().find(Boolean);
 		return this.lost ?? this.#checkDropped() ?? (state === undefined ? undefined : new Error(state));
 	}

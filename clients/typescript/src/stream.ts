@@ -1,27 +1,29 @@
 // Reads a callee's response ahead of the application. The callee may write until the body ends, and cuts it on failure.
 import { finished, Readable } from 'node:stream';
-import type { Scope } from './scope.js';
 
 const READ_AHEAD_BYTES = 16 << 20;
 const DRAIN_MS = 2000;
 
-/** Makes the scope wait for the end of a successful response, and returns the response to use instead. */
-export function watchBody(scope: Scope, response: Response): Response {
+/**
+ * Returns the response to use instead. `onEnd` runs once, when the body of a success has ended or is cut, and at once
+ * for any other response. The application sees the end only after it.
+ */
+export function watchBody(response: Response, onEnd: (isWhole: boolean) => Promise<void>): Response {
+	let ending: Promise<void> | undefined;
+	const end = (isWhole: boolean) => (ending ??= onEnd(isWhole));
+	const cut = () => void end(false);
 	const source: unknown = response.body;
-	if (!response.ok || response.bodyUsed || !(source instanceof ReadableStream || source instanceof Readable))
+	if (!response.ok || response.bodyUsed || !(source instanceof ReadableStream || source instanceof Readable)) {
+		void end(true);
 		return response;
-	const finish = scope.startStream();
-	const cut = () => {
-		scope.lost ??= new Error('the response of a call to a service was cut');
-		finish();
-	};
+	}
 	if (source instanceof Readable) {
 		// node-fetch pipes the body into this stream.
-		finished(source, { readable: !('writable' in source) }, (error) => (error ? cut() : finish()));
+		finished(source, { readable: !('writable' in source) }, (error) => void end(!error));
 		return response;
 	}
 	const reader = (source as ReadableStream<Uint8Array>).getReader();
-	reader.closed.then(() => finish(), cut);
+	reader.closed.then(() => end(true), cut);
 	const body = new ReadableStream(
 		{
 			type: 'bytes',
@@ -30,6 +32,7 @@ export function watchBody(scope: Scope, response: Response): Response {
 				while (chunk.value?.length === 0) chunk = await reader.read();
 				// A byte stream takes the chunk's memory over, so it gets a copy.
 				if (chunk.value) return controller.enqueue(new Uint8Array(chunk.value));
+				await end(true);
 				controller.close();
 				(controller.byobRequest as { respond(bytes: number): void } | null | undefined)?.respond(0);
 			},

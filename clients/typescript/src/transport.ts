@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COMPAT, type CompatLevel, selectCompat } from './compat.js';
+import { has, type CompatLevel, selectCompat } from './compat.js';
 import {
 	ConflictError,
 	type ErrorDetails,
@@ -215,8 +215,9 @@ export class Transport {
 		}
 		if (payload !== undefined) headers['content-type'] = 'application/json';
 		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
-		if (this.compat < COMPAT['0.5']) headers['treaty-compat'] = `0.${this.compat}`;
-		if (this.compat >= COMPAT['0.6'] && BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
+		if (!has(this.compat, 'comparesSagaStarts') || !has(this.compat, 'hangsOnEarlyCompletion'))
+			headers['treaty-compat'] = `0.${this.compat}`;
+		if (has(this.compat, 'joinsTraces') && BEGIN_PATHS.includes(request.path)) Object.assign(headers, traceHeaders());
 		const secure = origin.startsWith('https:');
 		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
 			method: payload === undefined ? 'GET' : 'POST',

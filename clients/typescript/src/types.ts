@@ -2,7 +2,7 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
-export type Compat = '0.3' | '0.4' | '0.5' | '0.6';
+export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7';
 
 export type TreatyOptions = Optional<{
 	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
@@ -19,10 +19,15 @@ export type TreatyOptions = Optional<{
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
 	/**
-	 * The release whose behaviour applies; new programs should set `0.6`. Default: TREATY_COMPAT, or else `0.5`.
-	 * `0.6` also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
+	 * The release whose behaviour applies; new programs should set `0.7`. Default: TREATY_COMPAT, or else `0.5`.
+	 * A higher value also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
 	 */
 	compat: Compat;
+	/**
+	 * The targets that give no receipts: origins with an optional path prefix, RPC services, or `service/method`.
+	 * They apply to the whole process, together with those in TREATY_NO_RECEIPTS.
+	 */
+	noReceipts: string | readonly string[];
 }>;
 
 export type CallOptions = Optional<{ signal: AbortSignal }>;

@@ -6,13 +6,25 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
-import { selectCompat } from './compat.js';
+import { middlewareCompat, processCompat } from './compat.js';
 import { conflictHeaders, noteError, QUEUE_HEADER } from './conflict.js';
-import { currentScope, currentXid, withScope } from './context.js';
-import { errorResponse, HOLD_MAX_BYTES, HOLD_MS, type StoredResponse, TOO_LARGE, unfinishedResponse } from './hold.js';
+import { currentScope, currentUnjoined, currentXid, withScope } from './context.js';
+import {
+	conclude,
+	errorResponse,
+	HOLD_MAX_BYTES,
+	HOLD_MS,
+	type StoredResponse,
+	TOO_LARGE,
+	unfinishedResponse,
+	withVerdict,
+} from './hold.js';
 import { NO_KEY, type Once } from './once.js';
 import * as node from './participant.js';
 import { batchRefusal, NO_XID, readXid } from './propagation.js';
+import { AskedRequest, Unjoined } from './receipts/execution.js';
+import { reachedHonoHandler } from './receipts/frameworks.js';
+import { CALL_HEADER, RECEIPT_HEADER } from './receipts/wire.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
 import type { Compat } from './types.js';
@@ -59,6 +71,18 @@ const requestOf = (source: Source) => ('req' in source ? source.req.raw : source
 /** The scope of each request that has joined, since it may pass more middleware. */
 const joined = new WeakMap<Source, Scope>();
 const watched = new WeakSet<Context>();
+
+/** Returns the request's state if it asks for a receipt, which an outer middleware then no longer gives. */
+function takeAsked(source: Source): AskedRequest | undefined {
+	const { headers, method, url } = requestOf(source);
+	if (!headers.has(CALL_HEADER)) return undefined;
+	const { host, pathname } = new URL(url);
+	const asked = AskedRequest.parse(headers.get(CALL_HEADER), host, method, pathname);
+	if (asked && 'req' in source) asked.reached = () => reachedHonoHandler(source.req);
+	const outer = currentUnjoined();
+	if (outer && outer.request.token === asked?.token) outer.superseded = true;
+	return asked;
+}
 
 /** Hono catches a handler's error before `next()` returns, so a block around `next()` would commit. */
 function failBlocksOnError(context: Context): void {
@@ -140,6 +164,7 @@ async function respondIn(
 		const caught = 'req' in source ? source.error : undefined;
 		if (caught === undefined || caught === earlier) return response;
 		noteError(scope, caught);
+		if (scope.execution) scope.execution.request.failed = true;
 		if (response.status >= 400) return response;
 		discard(response);
 	} catch (error) {
@@ -156,26 +181,48 @@ async function respondIn(
 	);
 }
 
-/** Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller gets a 500, or a cut stream. */
-async function hold(scope: Scope, response: Response, limitMs: number): Promise<Response> {
-	if (response.status >= 400) return response;
-	const failure = await scope.settle(limitMs, () => !response.body);
-	if (failure) {
-		discard(response);
-		return toResponse(unfinishedResponse(scope, failure));
+/** Reads what a body has ready within one turn of the event loop. Only that tells a complete body from a stream. */
+async function readAhead<Chunk extends { done: boolean; value?: Uint8Array | undefined }>(read: () => Promise<Chunk>) {
+	const reads: Promise<Chunk>[] = [];
+	const turn = setImmediate();
+	// A complete body of any size is one chunk, so the first chunk does not count.
+	for (let size = 0; size <= HOLD_MAX_BYTES;) {
+		reads.push(read());
+		const chunk = await Promise.race([reads.at(-1), turn]).catch(() => undefined);
+		if (!chunk || chunk.done) return { reads, isComplete: chunk !== undefined };
+		if (reads.length > 1) size += chunk.value?.length || 1;
 	}
-	if (!response.body) return response;
-	const reader = (response.body as ReadableStream<Uint8Array>).getReader();
+	return { reads, isComplete: false };
+}
+
+/**
+ * Delays the start and the end of a response below 400, or of an execution's, until the scope has settled. If it does
+ * not, the caller gets a 500, or a cut stream.
+ */
+async function hold(scope: Scope, response: Response, limitMs: number): Promise<Response> {
+	const { status, statusText } = response;
+	if (status >= 400 && !scope.execution) return response;
+	const reader = (response.body as ReadableStream<Uint8Array> | null)?.getReader();
+	// A stream may run its code only when it is read.
+	const read = () => withScope(scope, () => reader!.read());
+	const { reads, isComplete } = reader && scope.execution ? await readAhead(read) : { reads: [], isComplete: !reader };
+	const verdict = await conclude(scope, status, limitMs, () => isComplete);
+	if (verdict.failure) {
+		reader?.cancel().catch(() => undefined);
+		return toResponse(unfinishedResponse(scope, verdict.failure));
+	}
+	const headers = new Headers(scope.execution ? withVerdict([...response.headers], verdict) : response.headers);
+	if (!reader) return scope.execution ? new Response(null, { status, statusText, headers }) : response;
 	const body = new ReadableStream<Uint8Array>({
 		async pull(controller) {
-			// A stream may run its code only when it is read.
-			const chunk = await withScope(scope, () => reader.read()).catch(async (error: unknown) => {
+			const chunk = await (reads.shift() ?? read()).catch(async (error: unknown) => {
+				await scope.execution?.abort();
 				// Hono's server for Node takes a stream that fails at once for a complete one.
 				await setImmediate();
 				throw error;
 			});
 			if (!chunk.done) return controller.enqueue(chunk.value);
-			const late = await scope.settle(limitMs);
+			const late = isComplete ? undefined : (await conclude(scope, status, limitMs)).failure;
 			if (!late) return controller.close();
 			unfinishedResponse(scope, late);
 			controller.error(new Error(`the response in ${scope.xid} is cut, because its work is still open or has failed`));
@@ -183,17 +230,37 @@ async function hold(scope: Scope, response: Response, limitMs: number): Promise<
 		cancel: (reason) => withScope(scope, () => reader.cancel(reason)),
 	});
 	// With a length, the caller would not wait for the end.
-	const headers = new Headers(response.headers);
 	headers.delete('content-length');
-	return new Response(body, { status: response.status, statusText: response.statusText, headers });
+	return new Response(body, { status, statusText, headers });
 }
 
 /** Runs the handler in the scope that the request has, if any. An outer `join()` or the framework checks the result. */
 const passOn = (source: Source, next: Next) => withScope(joined.get(source), next) as Promise<Response>;
 
+/** Adds the receipt of a route that does not join, and cuts a stream whose receipt turns out to be wrong. */
+async function respondUnjoined(source: Source, next: Next): Promise<Response> {
+	const asked = joined.has(source) ? undefined : takeAsked(source);
+	if (!asked) return passOn(source, next);
+	const unjoined = new Unjoined(asked, processCompat());
+	const response = (await withScope(unjoined, next)) as Response;
+	if (unjoined.superseded || joined.has(source) || !response?.status) return response;
+	asked.failed ||= 'req' in source && source.error !== undefined;
+	const { status, statusText } = response;
+	const [receipt, headers] = [unjoined.receipt(status), new Headers(response.headers)];
+	if (receipt) headers.set(RECEIPT_HEADER, receipt);
+	else headers.delete(RECEIPT_HEADER);
+	const flush = async () => {
+		if (!receipt || !unjoined.hasFailed) return;
+		await setImmediate();
+		throw new Error(`the response of ${asked.route} is cut, because its handler or its work has failed`);
+	};
+	const body = withScope(unjoined, () => response.body?.pipeThrough(new TransformStream({ flush })));
+	return new Response(body, { status, statusText, headers });
+}
+
 /** Binds a request to no transaction, and ignores its xid headers. In Hono, use it for the whole application. */
 export function publicRoute(): Middleware {
-	return middleware('web.publicRoute()', passOn);
+	return middleware('web.publicRoute()', respondUnjoined);
 }
 
 /**
@@ -201,14 +268,14 @@ export function publicRoute(): Middleware {
  * It holds the response and marks a lock conflict as `xidMiddleware()` does.
  */
 export function join(options: JoinOptions = {}): Middleware {
-	const level = selectCompat(options.compat);
+	const level = middlewareCompat(options.compat);
 	return middleware('web.join()', async (source, next) => {
 		if (joined.has(source)) return passOn(source, next);
 		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
 		if (typeof xid === 'object') return toResponse(xid);
-		const refusal = batchRefusal(xid, level, requestOf(source).url);
+		const refusal = batchRefusal(xid, level(), requestOf(source).url);
 		if (refusal) return toResponse(errorResponse(400, 'bad_request', refusal));
-		const scope = new Scope(xid, 'request', level);
+		const scope = new Scope(xid, 'request', level(), takeAsked(source));
 		scope.queues = requestOf(source).headers.get(QUEUE_HEADER) === xid;
 		joined.set(source, scope);
 		return marked(scope, await hold(scope, await respondIn(scope, source, next, options), options.holdMs ?? HOLD_MS));
@@ -250,8 +317,10 @@ export function once(calls: Once, options: RouteOptions = {}): Middleware {
 		joined.set(source, scope);
 		// An error of the body's stream is an error of the handler.
 		const buffered = async () => toResponse(await toStored(await responseOf(next)));
-		const complete = await toStored(await respondIn(scope, source, buffered, options));
-		const failure = complete.status < 400 ? await scope.settle(HOLD_MS) : undefined;
+		const complete = { ...(await toStored(await respondIn(scope, source, buffered, options))) };
+		const verdict = await conclude(scope, complete.status, HOLD_MS);
+		const { failure } = verdict;
+		if (scope.execution) complete.headers = withVerdict(complete.headers, verdict);
 		return marked(scope, toResponse(await store(failure ? unfinishedResponse(scope, failure) : complete)));
 	});
 }
@@ -268,9 +337,7 @@ function serve(handler: node.RequestHandler): Handler {
 				body: await source.req.arrayBuffer(),
 			});
 		return new Promise<Response>((resolve) => {
-			endpoint(request, (status, json) =>
-				resolve(new Response(json, { status, headers: { 'content-type': 'application/json' } })),
-			);
+			endpoint(request, (status, json) => resolve(new Response(json, { status, headers: node.headersFor(status) })));
 		});
 	};
 }

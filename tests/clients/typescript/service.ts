@@ -1,5 +1,7 @@
 // The test service of ../README.md, on the installed package and Express, or with the argument `fastify` or `hono` on that framework.
 import type { RequestListener } from 'node:http';
+import { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { serve } from '@hono/node-server';
 import axios from 'axios';
@@ -13,6 +15,7 @@ import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { Barrier, bind, type BarrierKey, checkBack, type Compat, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, web, withXid, xidFetch, xidMiddleware } from 'treaty';
+import { hookMysql2, hookPg, outside } from 'treaty';
 import { orderSaga } from './order-saga.js';
 import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
@@ -27,6 +30,8 @@ interface Step {
 	xid: string;
 	url: string;
 	caller?: string;
+	method?: string;
+	checks?: boolean;
 	body: unknown;
 	data: unknown;
 	hook: string;
@@ -51,11 +56,13 @@ interface Step {
 
 interface Order {
 	result?: unknown;
+	steps?: Step[];
 	note?: string;
 	refuse?: string[];
 	fail?: string[];
 	call?: string;
 	work?: string[];
+	sql?: Record<string, string>;
 	task?: string[];
 	head_start?: number;
 }
@@ -79,6 +86,10 @@ const barriers: Record<string, Barrier<Queryable>> = {
 	postgresql: Barrier.postgresql(new pg.Pool({ connectionString: env('POSTGRESQL_URL') })),
 	mysql: Barrier.mysql(mysql.createPool(env('MYSQL_URL'))),
 };
+const hookedBarriers: typeof barriers = {
+	postgresql: Barrier.postgresql(hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') }))),
+	mysql: Barrier.mysql(hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL')))),
+};
 
 function recordEffect(db: string, connection: Queryable, gid: string, op: string, note = '') {
 	const values = db === 'mysql' ? '?, ?, ?, ?' : '$1, $2, $3, $4';
@@ -90,12 +101,18 @@ function recordEffect(db: string, connection: Queryable, gid: string, op: string
 	]);
 }
 
-async function post(send: typeof fetch, url: string, body: unknown): Promise<unknown> {
+async function post(
+	send: typeof fetch,
+	url: string,
+	body: unknown,
+	{ method = 'POST', checks = false } = {},
+): Promise<unknown> {
 	const response = await send(url, {
-		method: 'POST',
+		method,
 		headers: { 'content-type': 'application/json' },
-		body: JSON.stringify(body),
+		body: method === 'GET' ? null : JSON.stringify(body),
 	});
+	if (checks && response.status >= 400) throw new Error(`status ${response.status}: ${await response.text()}`);
 	return response.json();
 }
 
@@ -144,13 +161,20 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return tasks.push(runStep(treaty, { ...step, do: 'catch' }, results));
 		case 'unbound':
 			return unbound(() => runSteps(treaty, step.steps, results));
+		case 'outside':
+			return outside(() => runSteps(treaty, step.steps, results));
 		case 'sleep':
 			return sleep(step.wait_ms);
 		case 'call':
 			return results.push(
 				step.caller === 'axios'
-					? (await peerAxios.post(step.url, step.body)).data
-					: await post(peerFetch, step.url, step.body),
+					? (
+							await peerAxios(step.url, {
+								method: step.method ?? 'POST',
+								data: step.method === 'GET' ? null : step.body,
+							})
+						).data
+					: await post(peerFetch, step.url, step.body, step),
 			);
 		case 'sql':
 			return (await (hooks[step.hook] ??= openers[step.hook]())).run(step.statements, step.local);
@@ -223,19 +247,32 @@ function info() {
 		shares_connections: true,
 		unbound: true,
 		cancels: true,
+		receipts: true,
+		hooked_barriers: !onHono,
 	};
 }
 
 async function run(body: unknown) {
-	const { client, steps } = body as {
+	const { client, steps, throws } = body as {
+		throws?: boolean;
 		client?: { servers?: string[]; token?: string; retry_ms?: number; compat?: Compat };
 		steps: Step[];
 	};
 	const options = { servers: client?.servers, token: client?.token, retryMs: client?.retry_ms, compat: client?.compat };
 	const results: unknown[] = [];
-	const error = await (async () => runSteps(new Treaty(options), steps, results))().then(() => null, describe);
+	const error = await (async () => runSteps(new Treaty(options), steps, results))().then(
+		() => null,
+		throws ? undefined : describe,
+	);
 	while (tasks.length) await tasks.pop();
 	return { results, error };
+}
+
+const statusOf = (body: unknown) => (body as { status?: number }).status ?? 200;
+
+async function* runStreamed(body: unknown) {
+	yield Buffer.from(' ');
+	yield Buffer.from(JSON.stringify(await run(body)));
 }
 
 /** The routes that read their own bodies. */
@@ -245,11 +282,13 @@ for (const [db, barrier] of Object.entries(barriers)) {
 	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: BarrierKey) => {
 		await recordEffect(db, connection, gid, op, order?.note);
 		await runScript(connection, order?.work);
+		if (order?.sql?.[op]) await connection.query(order.sql[op], []);
 		void runScript(connection, order?.task);
 		for (let i = 0; i < (order?.head_start ?? 0); i++) await setImmediate();
 		if (order?.call) await post(fetch, order.call, {});
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');
+		if (order?.steps) return run({ steps: order.steps });
 		return order?.result ?? { did: op };
 	};
 	await barrier.createTable();
@@ -257,6 +296,7 @@ for (const [db, barrier] of Object.entries(barriers)) {
 	const saga = orderSaga<Queryable>((...effect) => recordEffect(db, ...effect));
 	endpoints
 		.set(`/participant/${db}`, participant(barrier, handlers))
+		.set(`/participant/${db}-hooked`, participant(hookedBarriers[db], handlers))
 		.set(`/saga/${db}`, saga.handler(barrier))
 		.set(`/check/${db}`, checkBack(barrier));
 	webEndpoints
@@ -277,7 +317,14 @@ if (onHono) {
 	for (const [path, handler] of webEndpoints) app.all(path, handler);
 	app.get('/info', (c) => c.json(info()));
 	app.post('/required', join, (c) => c.json({ xid: currentXid() }));
-	app.post('/run', mayJoin, async (c) => Response.json(await run(await c.req.json())));
+	const runRoute = async (c: Context) =>
+		Response.json(await run(await c.req.json()), { status: statusOf(await c.req.json()) });
+	app.post('/run', mayJoin, runRoute).post('/public/run', runRoute);
+	app.post(
+		'/stream/run',
+		join,
+		async (c) => new Response(Readable.toWeb(Readable.from(runStreamed(await c.req.json())))),
+	);
 	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
 	app.post('/shop/order', shop(order)).post('/shop/reserve', join, shop(reserve));
 	app.post('/shop/pay/reserve', join, web.once(once), shop(reserve));
@@ -293,7 +340,9 @@ if (onHono) {
 	const app = Fastify().addHook('onRequest', publicMiddleware());
 	app.get('/info', info);
 	app.post('/required', { onRequest: xidMiddleware({ required: true }) }, () => ({ xid: currentXid() }));
-	app.post('/run', { onRequest: xidMiddleware() }, (request) => run(request.body));
+	const runRoute: RouteHandler = async ({ body }, reply) => reply.code(statusOf(body)).send(await run(body));
+	app.post('/run', { onRequest: xidMiddleware() }, runRoute).post('/public/run', runRoute);
+	app.post('/stream/run', { onRequest: xidMiddleware() }, ({ body }) => Readable.from(runStreamed(body)));
 	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
 	app.post('/shop/order', shop(order)).post('/shop/reserve', { onRequest: xidMiddleware() }, shop(reserve));
 	app.post('/shop/pay/reserve', { onRequest: xidMiddleware(), preHandler: once.middleware() }, shop(reserve));
@@ -314,8 +363,13 @@ if (onHono) {
 	app.post('/required', xidMiddleware({ required: true }), (_request, response) =>
 		response.json({ xid: currentXid() }),
 	);
-	app.post('/run', xidMiddleware(), express.json(), async (request, response) =>
-		response.json(await run(request.body)),
+	const runRoute: express.Handler = async ({ body }, response) => {
+		const answer = await run(body);
+		response.status(statusOf(body)).json(answer);
+	};
+	app.post('/run', xidMiddleware(), express.json(), runRoute).post('/public/run', express.json(), runRoute);
+	app.post('/stream/run', xidMiddleware(), express.json(), ({ body }, response) =>
+		pipeline(runStreamed(body), response),
 	);
 	app.use(express.json()).post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
 	app.post('/shop/order', shop(order)).post('/shop/reserve', xidMiddleware(), shop(reserve));

@@ -12,7 +12,8 @@ import { Treaty } from 'treaty';
 
 await test('classify agrees with the shared cases', () => {
 	const load = createRequire(import.meta.url);
-	const { classify } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as {
+	const { classify, scansOf } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as {
+		scansOf: (sql: string) => string;
 		classify: (sql: string, backslashes: boolean) => { kind: string };
 	};
 	const cases: string[] = [];
@@ -20,7 +21,9 @@ await test('classify agrees with the shared cases', () => {
 		if (line.startsWith('typescript: ')) cases[cases.length - 1] = line.replace('typescript: ', '');
 		else if (/^\w+ /.test(line)) cases.push(line);
 	}
-	assert.ok(cases.length > 0);
+	const scans = [...readFileSync(process.argv[2], 'utf8').matchAll(/^scans: (\w+) \| (.*)/gm)];
+	assert.ok(cases.length > 0 && scans.length > 0);
+	for (const [line, expected, quoted] of scans) assert.equal(scansOf(JSON.parse(quoted) as string), expected, line);
 	for (const line of cases) {
 		const [, expected, quoted] = /^(.*?) \| (.*)/.exec(line)!;
 		const { kind, ...properties } = classify(JSON.parse(quoted) as string, expected.includes('backslashes'));

@@ -1,12 +1,15 @@
 // Interceptors that pass the xid through @grpc/grpc-js. They are the entry point `treaty/grpc`, so that the rest of
 // the package loads without that library.
 import * as grpc from '@grpc/grpc-js';
-import { selectCompat } from '../compat.js';
+import { middlewareCompat } from '../compat.js';
 import { conflictHeaders, noteResponse, QUEUE_HEADER } from '../conflict.js';
-import { bindCallback, currentScope, currentXid, withScope } from '../context.js';
+import { bindCallback, checkAnswer, currentScope, currentXid, withScope } from '../context.js';
 import { warn } from '../errors.js';
-import { HOLD_MS } from '../hold.js';
+import { conclude, HOLD_MS } from '../hold.js';
 import { readXid } from '../propagation.js';
+import { ServiceCall } from '../receipts/call.js';
+import { AskedRequest, Unjoined } from '../receipts/execution.js';
+import { CALL_HEADER, listNoReceipts, RECEIPT_HEADER } from '../receipts/wire.js';
 import { Scope } from '../scope.js';
 import type { Compat } from '../types.js';
 
@@ -15,8 +18,10 @@ if (!Reflect.get(grpc, 'ServerInterceptingCall')) throw new Error('treaty/grpc n
 
 const XID_KEYS = ['tx_xid', 'tx-xid'];
 const WARNINGS_MAX = 100;
-/** The rules for conflicts go by HTTP statuses. This one stands for every status but OK. */
-const HTTP_FAILURE = 500;
+/** The rules for conflicts and receipts go by HTTP statuses. */
+const httpStatus = (code: grpc.status) => (code === grpc.status.OK ? 200 : 500);
+/** These are not the application's calls, and write nothing. */
+const BUILT_IN_SERVICE = /^\/grpc\.(?:health|reflection|channelz)\./;
 
 type ServerCall = grpc.ServerInterceptingCallInterface;
 type ServerStatus = Parameters<ServerCall['sendStatus']>[0];
@@ -31,39 +36,63 @@ class OutgoingCall extends grpc.InterceptingCall {
 	constructor(
 		next: ReturnType<grpc.NextCall>,
 		private readonly method: grpc.InterceptorOptions['method_definition'],
+		private readonly call: ServiceCall | undefined,
 	) {
-		super(next);
+		// The call starts at once, so that its deadline applies, but its requests wait for the execution's key.
+		const whenOpen = (send: () => void) =>
+			void call?.opened?.then(send, (error: Error) =>
+				next.cancelWithStatus(grpc.status.FAILED_PRECONDITION, error.message),
+			);
+		super(next, call?.opened && { sendMessage: (message, send) => whenOpen(() => send(message)), halfClose: whenOpen });
 	}
 
 	override start(given: grpc.Metadata, listener?: Partial<grpc.InterceptingListener>): void {
+		const { call } = this;
+		if (call?.refusal) {
+			const [code, details] = [grpc.status.FAILED_PRECONDITION, call.refusal.message];
+			this.cancelWithStatus(code, details);
+			const status = { code, details, metadata: new grpc.Metadata() };
+			return process.nextTick(this.#asCaller, () => listener?.onReceiveStatus?.(status));
+		}
 		// The application may share its metadata between calls, or forward that of another transaction.
 		const metadata = given.clone();
 		for (const key of [...XID_KEYS, QUEUE_HEADER]) {
 			if (this.#xid !== undefined && (key !== QUEUE_HEADER || this.#scope?.queues)) metadata.set(key, this.#xid);
 			else metadata.remove(key);
 		}
+		if (call?.token) metadata.set(CALL_HEADER, call.token);
+		else metadata.remove(CALL_HEADER);
 		const { path, requestStream, responseStream } = this.method;
 		const isStream = requestStream || responseStream;
 		// After the block's end there is no work, and the callee can register no write.
 		const scope = this.#scope?.ended ? undefined : this.#scope;
 		const finish = isStream ? scope?.startStream() : scope?.start(`a call to ${path} is still in flight`);
+		const end = (status: grpc.StatusObject) => {
+			let failure: Error | undefined;
+			if (scope && status.code !== grpc.status.OK) {
+				failure = new Error(`${isStream ? 'the stream' : 'a call to'} ${path} ended with ${grpc.status[status.code]}`);
+				if (isStream) scope.lost ??= failure;
+			}
+			finish?.(failure);
+			this.#asCaller(() => listener?.onReceiveStatus?.(status));
+		};
 		super.start(metadata, {
 			onReceiveMetadata: (headers) => this.#asCaller(() => listener?.onReceiveMetadata?.(headers)),
 			onReceiveMessage: (message) => this.#asCaller(() => listener?.onReceiveMessage?.(message)),
 			onReceiveStatus: (status) => {
-				let failure: Error | undefined;
-				if (scope && status.code !== grpc.status.OK) {
-					noteResponse(scope, {
-						status: HTTP_FAILURE,
-						headers: { get: (key) => status.metadata.get(key)[0]?.toString() ?? null },
-					});
-					failure = new Error(
-						`${isStream ? 'the stream' : 'a call to'} ${path} ended with ${grpc.status[status.code]}`,
-					);
-					if (isStream) scope.lost ??= failure;
-				}
-				finish?.(failure);
-				this.#asCaller(() => listener?.onReceiveStatus?.(status));
+				const headers = { get: (key: string) => status.metadata.get(key)[0]?.toString() ?? null };
+				noteResponse(scope, { status: httpStatus(status.code), headers });
+				if (!call?.token) return end(status);
+				const isOk = status.code === grpc.status.OK;
+				void call
+					.check(isOk, headers)
+					.then((keys) => call.accept(isOk ? keys : []))
+					.then(
+						() => status,
+						(error: Error) => ({ ...status, code: grpc.status.ABORTED, details: error.message }),
+					)
+					// An exception in the application's callback stays an uncaught one.
+					.then((checked) => process.nextTick(end, checked));
 			},
 		});
 	}
@@ -84,19 +113,26 @@ class OutgoingCall extends grpc.InterceptingCall {
  * A block waits for each call's status, and rolls back unless each of its streams has ended with OK.
  */
 export function clientInterceptor(): grpc.Interceptor {
-	return (options, nextCall) => new OutgoingCall(nextCall(options), options.method_definition);
+	listNoReceipts();
+	return (options, nextCall) => {
+		const { path } = options.method_definition;
+		const call = BUILT_IN_SERVICE.test(path) ? undefined : new ServiceCall('RPC', path);
+		return new OutgoingCall(nextCall(options), options.method_definition, call);
+	};
 }
 
 class IncomingCall extends grpc.ServerInterceptingCall {
-	#scope: Scope | undefined;
+	#scope: Scope | Unjoined | undefined;
+	/** The scope in which the handler sent its last message. grpc-js sends the status from another context. */
+	#sender: Scope | undefined;
 	#isHeld = false;
 	#hasFailed = false;
 
 	constructor(
 		next: ServerCall,
 		private readonly method: { path: string; responseStream: boolean },
-		/** Returns the call's scope, if it joins, or the reason to refuse it. */
-		private readonly admit: (metadata: grpc.Metadata) => Scope | string | undefined,
+		/** Returns the call's scope or execution, if it has one, or the reason to refuse it. */
+		private readonly admit: (metadata: grpc.Metadata) => Scope | Unjoined | string | undefined,
 		private readonly holdMs: number,
 	) {
 		super(next);
@@ -118,21 +154,26 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 
 	override sendMessage(message: unknown, callback: () => void): void {
 		// A single reply reports success.
-		if (this.#scope && !this.method.responseStream) this.#scope.closed = true;
+		if (this.#scope?.kind === 'request' && !this.method.responseStream) this.#scope.closed = true;
+		this.#sender = currentScope();
 		super.sendMessage(message, () => withScope(this.#scope, callback));
 	}
 
 	override sendStatus(status: ServerStatus): void {
 		const scope = this.#scope;
+		checkAnswer(this.#sender ?? currentScope());
 		if (!scope) return super.sendStatus(status);
+		if (scope.kind === 'unjoined') {
+			const receipt = scope.receipt(httpStatus(status.code));
+			return this.#send(status, receipt ? [[RECEIPT_HEADER, receipt]] : []);
+		}
 		if (status.code !== grpc.status.OK) return this.#fail(scope, status);
 		if (this.#isHeld) return;
 		this.#isHeld = true;
-		scope
-			.settle(this.holdMs)
-			.then((failure) => {
+		conclude(scope, httpStatus(status.code), this.holdMs)
+			.then(({ failure, headers }) => {
 				if (this.#hasFailed) return;
-				if (!failure) return super.sendStatus(status);
+				if (!failure) return this.#send(status, headers);
 				// The cause stays in the log, because an SQL error may hold private data.
 				warn(`failing ${this.method.path} in ${scope.xid}: ${failure.message}; commit before responding`);
 				const details = `the call's work in ${scope.xid} is still open or has failed; roll back, and see the service's log`;
@@ -143,8 +184,16 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 
 	#fail(scope: Scope, status: ServerStatus): void {
 		this.#hasFailed = true;
+		const send = () => this.#send(status, conflictHeaders(scope, httpStatus(status.code)));
+		if (!scope.execution || scope.ended) send();
+		else conclude(scope, httpStatus(status.code), this.holdMs).then(send).catch(warn);
+	}
+
+	#send(status: ServerStatus, trailers: [string, string][]): void {
 		const metadata = status.metadata?.clone() ?? new grpc.Metadata();
-		for (const [key, value] of conflictHeaders(scope, HTTP_FAILURE)) metadata.set(key, value);
+		// The application may forward the trailers of its own callee.
+		metadata.remove(RECEIPT_HEADER);
+		for (const [key, value] of trailers) metadata.set(key, value);
 		super.sendStatus({ ...status, metadata });
 	}
 }
@@ -176,27 +225,29 @@ export function serverInterceptor({
 		if (!/^\/[^/*]+\/[^/*]*$/.test(name))
 			throw new TypeError(`${JSON.stringify(name)} is not of the form /package.Service/Method or /package.Service/`);
 	}
-	const level = selectCompat(compat);
+	const level = middlewareCompat(compat);
 	const warned = new Set<string>();
 
-	function admit(path: string, metadata: grpc.Metadata): Scope | string | undefined {
+	function admit(path: string, metadata: grpc.Metadata): Scope | Unjoined | string | undefined {
+		const asked = AskedRequest.parse(metadata.get(CALL_HEADER).join(), '', 'RPC', path);
+		const unjoined = asked && new Unjoined(asked, level());
 		const isIn = (names: readonly string[]) => names.includes(path) || names.includes(path.replace(/[^/]*$/, ''));
 		const xid = readXid((key) => metadata.get(key).map(String));
 		if (xid === undefined) {
 			const advice = "the caller must be in one, and use Treaty's client interceptor";
 			return isIn(join)
 				? `${path} needs a global transaction, but the call has no tx-xid metadata; ${advice}`
-				: undefined;
+				: unjoined;
 		}
 		if (!isIn(join) && !isIn(mayJoin)) {
-			if (!warned.has(path) && warned.size < WARNINGS_MAX) {
+			if (!asked && !warned.has(path) && warned.size < WARNINGS_MAX) {
 				warned.add(path);
 				warn(`${path} got an xid, but is not listed to join, so a rollback will not undo its writes`);
 			}
-			return undefined;
+			return unjoined;
 		}
 		if (typeof xid !== 'string') return 'the metadata tx-xid and tx_xid must name one xid, as host:port:number';
-		const scope = new Scope(xid, 'request', level);
+		const scope = new Scope(xid, 'request', level(), asked);
 		scope.queues = metadata.get(QUEUE_HEADER).includes(xid);
 		return scope;
 	}

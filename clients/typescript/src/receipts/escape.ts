@@ -1,0 +1,49 @@
+// Refuses work that would not share the fate of the transaction around it. clients/README.md has the table.
+import { type Behaviour, type CompatLevel, has, processCompat } from '../compat.js';
+import { currentPlace, currentScope, currentXid, isUnbound, type Place } from '../context.js';
+import { RejectedError, warnOnce } from '../errors.js';
+
+/** Returns the refusal, or below the behaviour's level warns once. */
+function refuse(level: CompatLevel, behaviour: Behaviour, work: string, why: string): Error | undefined {
+	if (has(level, behaviour))
+		return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
+	return warnOnce(behaviour, `TREATY_COMPAT=0.7 refuses ${work}, because ${why}`);
+}
+
+/** Returns the refusal of a write or a block on a route that does not join, or beside a barrier's transaction. */
+export function placeRefusal(place: Place, work: string, level = processCompat()): Error | undefined {
+	if (place.kind === 'barrier') {
+		const why = `it would not roll back with the barrier's transaction for ${place.gid}; use the barrier's connection, or outside()`;
+		return refuse(level, 'refusesWritesBesideBarrier', work, why);
+	}
+	place.escaped = true;
+	const why = `${place.request.route} does not join its caller's transaction; make the route join and pass the xid on, or use outside()`;
+	return refuse(place.compat, 'refusesUnjoinedWrites', work, why);
+}
+
+/** Throws if the client's method, which takes effect whatever the outcome, is called inside a transaction. */
+export function checkIndependentCall(level: CompatLevel, method: string): void {
+	const place = currentPlace();
+	const around = place?.kind === 'barrier' ? `the barrier's transaction for ${place.gid}` : currentXid();
+	let refusal: Error | undefined;
+	if (place?.kind === 'unjoined') {
+		refusal = placeRefusal(place, method);
+	} else if (around !== undefined) {
+		let remedy = 'send() a message to a consumer that makes this call in outside(), or use outside() here';
+		if (currentScope()?.kind === 'block') remedy = 'use send(), afterCommit() or outside()';
+		if (place)
+			remedy = "call it in outside(), with an idempotency key or a business key from the call's gid and branch";
+		const why = `it takes effect even if ${around} rolls back or is repeated; ${remedy}`;
+		refusal = refuse(level, 'refusesIndependentCalls', method, why);
+	}
+	if (refusal) throw refusal;
+}
+
+/** Returns the refusal of a call that may write, if its caller has no context. */
+export function unboundCallRefusal(call: string): Error | undefined {
+	if (!isUnbound()) return undefined;
+	const why =
+		'this code is neither in a global transaction nor deliberately outside; ' +
+		'pass the context on with bind(), or use outside() (for a whole process, TREATY_OUTSIDE=yes)';
+	return refuse(processCompat(), 'refusesUnboundCalls', `the call ${call}`, why);
+}

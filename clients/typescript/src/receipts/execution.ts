@@ -1,0 +1,157 @@
+// The callee's side of receipts. "Receipts" in clients/README.md has the rules.
+import { Coordinator } from '../branch.js';
+import type { CompatLevel } from '../compat.js';
+import { TreatyError, UnavailableError } from '../errors.js';
+import type { Scope } from '../scope.js';
+import type { Transport } from '../transport.js';
+import { changesMethod, mayWrite, newKey, parseReceipt, parseToken, RESOURCE_MAX_CHARS } from './wire.js';
+
+/** A request that asks for a receipt, and what its framework has shown of its handler. */
+export class AskedRequest {
+	/** An error has left the handler, or the code before it. */
+	failed = false;
+	/** Tells whether the response comes from a handler, and not from a middleware in front of it. */
+	reached = () => true;
+
+	private constructor(
+		readonly token: string,
+		/** For errors, such as `wallet:8080 POST /pay`. */
+		readonly route: string,
+	) {}
+
+	/** Returns undefined unless the header is a token. */
+	static parse(header: unknown, host: string, method: string, target: string): AskedRequest | undefined {
+		const token = parseToken(header);
+		if (!token) return undefined;
+		const route = `${host} ${method} ${target.replace(/\?.*/, '')}`.trim();
+		const request = new AskedRequest(token, route.replace(/[^ -~]/g, '?').slice(0, RESOURCE_MAX_CHARS));
+		// A redirect has changed the method.
+		request.failed = token.startsWith('w') && !mayWrite(method);
+		return request;
+	}
+
+	/** A middleware or a redirect counts as the handler's result only after work, since a login check looks the same. */
+	isHandled(status: number, hasWorked: boolean): boolean {
+		return !this.failed && status < 500 && (hasWorked || (this.reached() && !changesMethod(status)));
+	}
+}
+
+/** An execution on a route that does not join, or without an xid. */
+export class Unjoined {
+	readonly kind = 'unjoined';
+	/** It has attempted work that no rollback would undo. */
+	escaped = false;
+	/** An inner middleware gives the receipt. */
+	superseded = false;
+
+	constructor(
+		readonly request: AskedRequest,
+		readonly compat: CompatLevel,
+	) {}
+
+	get hasFailed(): boolean {
+		return this.escaped || this.request.failed;
+	}
+
+	receipt(status: number): string | undefined {
+		return !this.escaped && this.request.isHandled(status, false) ? this.request.token : undefined;
+	}
+}
+
+/** Work that keeps an execution's key open. */
+export interface Claim {
+	/** The work must not commit until this has resolved. */
+	opened: Promise<void>;
+	/** Says that the work has certainly left nothing. */
+	release(): void;
+}
+
+/** An execution that has joined. */
+export class Execution {
+	/** It has attempted a write. */
+	hasWorked = false;
+	/** Its receipt has left with the head of a stream. */
+	isStreaming = false;
+	readonly #key = newKey();
+	readonly #claims = new Set<Claim>();
+	#opening: Promise<void> | undefined;
+	/** Set while the key may be open. */
+	#coordinator: Coordinator | undefined;
+
+	constructor(
+		private readonly scope: Scope,
+		readonly request: AskedRequest,
+	) {}
+
+	/** Opens the key, unless it is open. */
+	claim(transport?: Transport): Claim {
+		const refusal = this.scope.refusal();
+		const opened = refusal ? Promise.reject(refusal) : (this.#opening ??= this.#open(transport));
+		const claim: Claim = { opened, release: () => void this.#claims.delete(claim) };
+		this.#claims.add(claim);
+		this.hasWorked = true;
+		opened.catch((error: unknown) => {
+			// A later write tries again.
+			if (this.#opening === opened) this.#opening = undefined;
+			this.scope.drop(error);
+			claim.release();
+		});
+		return claim;
+	}
+
+	async #open(transport: Transport | undefined): Promise<void> {
+		const coordinator = new Coordinator(this.scope.xid, transport);
+		try {
+			await coordinator.reportWork(this.#key, 'open', this.request.route);
+			this.#coordinator = coordinator;
+		} catch (error) {
+			// A request without a response may have arrived.
+			if (error instanceof UnavailableError) this.#coordinator = coordinator;
+			if (error instanceof Error && !(error instanceof TreatyError && error.transactionStatus)) {
+				const message = `${error.message}; ${this.request.route} needs the coordinator to give a receipt, so set TREATY_SERVER and TREATY_TOKEN here, or list this service in its caller's TREATY_NO_RECEIPTS`;
+				Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
+			}
+			throw error;
+		}
+	}
+
+	/** Tells whether a response must wait for the scope's work. A server error waits only to withdraw the key. */
+	holds(status: number): boolean {
+		return status < 500 || this.#claims.size > 0;
+	}
+
+	/** Takes over the receipt that `Once` has stored for the first call. */
+	replay(header: string | null): void {
+		const receipt = parseReceipt(header);
+		for (const key of receipt?.keys ?? []) this.scope.keys.add(key);
+		this.request.failed ||= !receipt;
+		this.hasWorked = true;
+	}
+
+	/** Returns the header's value for a scope that has settled without a failure. */
+	receipt(status: number, isComplete: boolean): string | undefined {
+		const { scope, request } = this;
+		if (scope.hasDropped || scope.hasConflict) return undefined;
+		if (!request.isHandled(status, this.hasWorked || scope.keys.size > 0)) return undefined;
+		this.isStreaming ||= !isComplete;
+		return [request.token, ...(this.isStreaming || this.#claims.size > 0 ? [this.#key] : []), ...scope.keys].join(' ');
+	}
+
+	/** Ends a stream that has failed. A gateway with HTTP/1.0 hides the cut from the caller, so the coordinator hears of it too. */
+	async abort(): Promise<void> {
+		const { scope, request } = this;
+		const matters = request.token.startsWith('w') || this.#claims.size > 0 || scope.keys.size > 0;
+		if (scope.ended || !this.isStreaming || !matters) return this.end();
+		scope.ended = true;
+		await (this.#coordinator ?? new Coordinator(scope.xid)).endWork(this.#key, 'failed', request.route);
+	}
+
+	/** Refuses further work, and withdraws the key if nothing is left. It never fails. */
+	async end(): Promise<void> {
+		if (this.scope.ended) return;
+		this.scope.ended = true;
+		if (this.#claims.size > 0) return;
+		await this.#opening?.catch(() => undefined);
+		await this.#coordinator?.endWork(this.#key, 'rolled_back', this.request.route);
+	}
+}

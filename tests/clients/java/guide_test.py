@@ -22,6 +22,7 @@ PORT = os.environ["PORT"]
 HEAD = "package bank;\n" + "".join(
     f"import {name}.*;\n"
     for name in (
+        "jakarta.persistence",
         "treaty",
         "treaty.spring",
         *(
@@ -42,6 +43,13 @@ HEAD = "package bank;\n" + "".join(
     )
 )
 MAIN = "@SpringBootApplication public class Bank { public static void main(String[] a) { SpringApplication.run(Bank.class, a); } }\n"
+# On MariaDB, this dialect makes Hibernate take ids from a counter table, as on MySQL.
+DIALECT = """package bank;
+import org.hibernate.dialect.sequence.*;
+public class NoSequences extends org.hibernate.dialect.MariaDBDialect {
+    public SequenceSupport getSequenceSupport() { return NoSequenceSupport.INSTANCE; }
+}
+"""
 
 
 def blocks(language: str) -> str:
@@ -61,6 +69,7 @@ def build(project: Path, scheme: str) -> None:
     (project / "pom.xml").write_text(pom, encoding="utf-8")
     (project / "src/main/java/bank").mkdir(parents=True)
     (project / "src/main/java/bank/Bank.java").write_text(HEAD + MAIN + blocks("java"), encoding="utf-8")
+    (project / "src/main/java/bank/NoSequences.java").write_text(DIALECT, encoding="utf-8")
     subprocess.run(["mvn", "-q", "-B", "package"], cwd=project, check=True)
 
 
@@ -69,10 +78,18 @@ def check(project: Path, url: str, admin_url: str) -> None:
     build(project, parts.scheme)
     sql("CREATE TABLE account (id varchar(9) PRIMARY KEY, balance int)")
     sql("INSERT INTO account VALUES ('ann', 100), ('bob', 0)")
+    sql("CREATE TABLE entry (id bigint PRIMARY KEY, account varchar(9), amount int)")
     properties = blocks("properties")
+    if "MariaDB" in sql("SELECT version()")[0][0]:  # Hibernate does not recognize it behind MySQL's driver
+        properties += "spring.jpa.database-platform: bank.NoSequences\n"
     if parts.scheme == "postgresql":
-        sql(f"ALTER TABLE account OWNER TO {parts.username}")
+        sql("CREATE SEQUENCE entry_seq INCREMENT 50")
+        for name in "account", "entry", "entry_seq":
+            sql(f"ALTER TABLE {name} OWNER TO {parts.username}")
         properties = re.sub("jdbc:mysql.*", "jdbc:postgresql://127.0.0.1:6306/bank", properties)
+    else:  # Hibernate updates it beside the barrier's connection
+        sql("CREATE TABLE entry_seq (next_val bigint)")
+        sql("INSERT INTO entry_seq VALUES (1)")
     for example, real in (
         ("http://127.0.0.1:7091", os.environ["TREATY_SERVER"]),
         ("/etc/bank/token", os.environ["TREATY_TOKEN_FILE"]),
@@ -116,6 +133,7 @@ def check(project: Path, url: str, admin_url: str) -> None:
         same([post("pay", {"account": "ann", "amount": amount}) for amount in (20, 51)], [200, 500])
         same([post("give?from=ann", {"account": "bob", "amount": amount}) for amount in (51, 5)], [500, 200])
         until("the gift arrives", lambda: balances() == [45, 35])
+        same([int(amount) for (amount,) in sql("SELECT amount FROM entry ORDER BY id")], [-20, -5, 5])
     except BaseException:
         print(bank.tail())
         raise

@@ -27,6 +27,7 @@ from world import LONG, ROOT, Process, World, fetch, free_port, until  # noqa: E
 
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
+TRY = "gid=127.0.0.1:1:1&trans_type=tcc&branch_id=1&op=try"
 SAFEGUARDS = ("inside-retries", "join-circuit-breakers", "refuse-deferred", "roll-back-handled")
 
 
@@ -77,12 +78,14 @@ def build_bank(project: Path) -> str:
         check=True,
     )
     shutil.copy(project / "application.properties", classes)
+    with open(classes / "META-INF/dubbo/org.apache.dubbo.rpc.Filter", "a", encoding="ascii") as filters:
+        filters.write("codes=bank.Dubbo$Codes\n")
     return path
 
 
 class Bank:
     def __init__(self, world: World, class_path: str, options: list[str]) -> None:
-        self.db, self.port = Direct(world), free_port()
+        self.db, self.port, self.options = Direct(world), world.service_port, options
         self.db.admin(
             "SET ROLE shop; CREATE TABLE account (id text PRIMARY KEY, balance int); RESET ROLE;"
             "INSERT INTO account VALUES ('a', 100), ('b', 100); ALTER ROLE shop RESET treaty.strict"
@@ -103,7 +106,7 @@ class Bank:
                 f"--treaty.token-file={world.folder}/token",
                 *options,
             ],
-            f"{world.folder}/bank-{self.port}.log",
+            f"{world.folder}/bank-{self.db.name}.log",
         ).start()
         until("the bank has started", lambda: self.logged("Started Bank") or not self.process.runs(), 240)
         assert self.process.runs(), self.process.log_text()
@@ -142,7 +145,9 @@ def breakers_and_bulkheads_keep_the_xid(bank: Bank) -> None:
 def a_conflict_passes_breakers_and_fallbacks(bank: Bank) -> None:
     for how in "feign", "caught", "annotated", "retry", "pooled", "future":
         bank.expect(f"hot/{how}?conflicts=1", 200, MOVED, "paid, 0 fallbacks, 0 failures")
-        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "row is held")
+        # With receipts, the cause of a swallowed conflict is the call, not Feign's exception.
+        names_call = how == "caught" and "--treaty.compat=0.7" in bank.options
+        bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if names_call else "row is held")
     for how in "feign", "annotated", "future":
         bank.expect(f"hot/{how}?conflicts=0&down=true", 200, DEBITED, "paid, 1 fallbacks, 1 failures")
 
@@ -237,9 +242,9 @@ def log_lines_have_the_xid(bank: Bank) -> None:
 def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
     bank.expect("dubbo-start", 200, UNTOUCHED)
     for route in "dubbo/dubbo/", "dubbo/tri/", "dubbo/injvm/":
-        for how in "plain", "relay", "early", "unawaited", "conflict":
+        for how in "plain", "relay", "early", "unawaited", "conflict", "local":
             bank.expect(route + how, 200, MOVED)
-        for how in "plain", "relay":
+        for how in "plain", "relay", "local":
             bank.expect(route + how + "?fails=true", 500, UNTOUCHED, "declined")
         for how in "no-xid", "relay-outside":
             bank.expect(route + how, 500, UNTOUCHED, "the call has no xid")
@@ -252,6 +257,69 @@ def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
         bank.expect(f"dubbo/{protocol}/one-way", 500, UNTOUCHED, "is one-way")
         bank.expect(f"dubbo/{protocol}/slow", 500, UNTOUCHED, "got no answer")
     assert len(bank.logged("slow has run")) <= 2, "failover has repeated a call"
+
+
+def each_kind_of_handler_gives_a_receipt(bank: Bank) -> None:
+    for client in "rest", "feign", "web":
+        for route in "stream", "see-other", "moved", "conflict", "decline,credit":
+            bank.expect(f"checkout/{client}/{route}", 200, MOVED)
+    for route in "rest/later", "rest/sized", "rest/large", "get/credit":
+        bank.expect("checkout/" + route, 200, MOVED)
+    for route in "page", "login-listed":
+        bank.expect("checkout/rest/" + route, 200, DEBITED)
+
+
+def an_answer_in_the_handlers_place_has_no_receipt(bank: Bank) -> None:
+    routes = [f"{client}/login-{how}" for client in ("rest", "feign", "web") for how in ("throws", "redirects")]
+    for route in "login-writes", "login-forwards", "missing", "throws", "hidden-write", "forward", "own-block":
+        routes.append("rest/" + route)
+    for route in routes:
+        bank.expect("checkout/" + route, 500, UNTOUCHED, "without a receipt")
+
+
+def a_participants_call_fails_in_an_exception_handler(bank: Bank) -> None:
+    for route in "login-throws", "missing", "participant":
+        bank.expect(f"wallet-{route}?{TRY}", 500, UNTOUCHED)
+    bank.expect("wallet-missing?op=try", 200, UNTOUCHED)
+
+
+def a_local_transaction_refuses_independent_calls(bank: Bank) -> None:
+    for how in "publish", "send":
+        bank.expect("local/" + how, 500, UNTOUCHED, "message().send() around the work")
+    for how in "outside", "after-commit":
+        bank.expect("local/" + how, 200, MOVED)
+
+
+def a_synchronization_waits_for_the_global_commit(bank: Bank) -> None:
+    bank.expect("synchronization", 200, DEBITED, "[rolled back, shipped, committed]")
+    bank.expect("transfer?to=synchronization-own", 500, UNTOUCHED, "Shipment.afterCommit is refused")
+    bank.expect("transfer?to=synchronization-listed", 200, MOVED)
+    assert bank.logged("the listed one has run")
+
+
+def escaping_work_only_warns_below_0_7(bank: Bank) -> None:
+    bank.expect("synchronization", 200, DEBITED, "[shipped early, committed, shipped early, committed]")
+    bank.expect("local/publish", 200, MOVED)
+    bank.expect("wallet-missing?" + TRY, 200, UNTOUCHED)
+    until("the warning that follows the response", lambda: bank.logged("WARN.*a participant's call"))
+    for hazard in "Shipment.afterCommit", "publish", "a participant's call":
+        same(len(bank.logged("WARN.*TREATY_COMPAT=0.7.*" + hazard)), 1)
+    bank.expect("early-response", 200, UNTOUCHED)
+    assert bank.logged("WARN.*earlyResponse has sent its response")
+
+
+def dubbo_passes_receipts(bank: Bank) -> None:
+    bank.expect("dubbo-start", 200, UNTOUCHED)
+    for route in "dubbo/dubbo/", "dubbo/tri/", "dubbo/injvm/":
+        for how in "relay", "unawaited", "local", "conflict", "coded-conflict":
+            bank.expect(route + how, 200, MOVED)
+        for how in "quote", "declined":
+            bank.expect(route + how, 200, DEBITED)
+        bank.expect(route + "half-done", 500, UNTOUCHED, "Provider.credit")
+        bank.expect(route + "coded-error", 500, UNTOUCHED, "without a receipt")
+        bank.expect(route + "unjoined", 500, UNTOUCHED, "does not join")
+        bank.expect(route + "chained", 500, UNTOUCHED, "lost its transaction's context")
+    bank.expect("dubbo/tri/quotes", 200, DEBITED, "10")
 
 
 def health_follows_the_coordinator(bank: Bank) -> None:
@@ -295,6 +363,18 @@ def main(build: str, *words: str) -> int:
     ]
     runs = [
         (
+            ["--treaty.compat=0.7", f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"],
+            [
+                *guarded * LONG,
+                each_kind_of_handler_gives_a_receipt,
+                an_answer_in_the_handlers_place_has_no_receipt,
+                a_participants_call_fails_in_an_exception_handler,
+                a_local_transaction_refuses_independent_calls,
+                a_synchronization_waits_for_the_global_commit,
+                dubbo_passes_receipts,
+            ],
+        ),
+        (
             [
                 "--treaty.compat=0.6",
                 "--management.health.treaty.enabled=true",
@@ -304,6 +384,7 @@ def main(build: str, *words: str) -> int:
             [
                 *guarded,
                 a_callee_refuses_a_listener_unless_it_is_listed,
+                escaping_work_only_warns_below_0_7,
                 dubbo_follows_the_rules_of_http,
                 health_follows_the_coordinator,
             ],

@@ -1,5 +1,6 @@
 package bank;
 
+import jakarta.servlet.http.HttpServletRequest;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.quartz.Job;
@@ -58,8 +59,9 @@ public class Bank {
     @RestControllerAdvice
     static class Errors {
         @ExceptionHandler
-        ResponseEntity<String> show(Exception error) {
-            return ResponseEntity.internalServerError().body(error + " / " + error.getCause());
+        ResponseEntity<String> show(Exception error, HttpServletRequest request) {
+            return ResponseEntity.status(request.getRequestURI().startsWith("/wallet-") ? 200 : 500)
+                    .body(error + " / " + error.getCause());
         }
     }
 }

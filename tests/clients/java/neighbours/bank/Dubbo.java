@@ -6,6 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.dubbo.common.stream.StreamObserver;
 import org.apache.dubbo.config.ApplicationConfig;
 import org.apache.dubbo.config.MethodConfig;
 import org.apache.dubbo.config.ProtocolConfig;
@@ -13,10 +14,15 @@ import org.apache.dubbo.config.ReferenceConfig;
 import org.apache.dubbo.config.RegistryConfig;
 import org.apache.dubbo.config.ServiceConfig;
 import org.apache.dubbo.config.bootstrap.DubboBootstrap;
+import org.apache.dubbo.rpc.Filter;
+import org.apache.dubbo.rpc.Invocation;
+import org.apache.dubbo.rpc.Invoker;
+import org.apache.dubbo.rpc.Result;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.core.env.Environment;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
@@ -30,6 +36,7 @@ public class Dubbo {
     private final Map<String, Credits> references = new ConcurrentHashMap<>();
     private final AtomicInteger calls = new AtomicInteger();
     @Autowired JdbcTemplate db;
+    @Autowired TransactionTemplate local;
     @Autowired Treaty treaty;
     @Autowired Environment environment;
 
@@ -45,6 +52,22 @@ public class Dubbo {
         String optional();
 
         void unjoined();
+
+        CompletableFuture<String> quote();
+
+        void quotes(String item, StreamObserver<String> prices);
+    }
+
+    /** An application's filter, which answers some exceptions with a result. */
+    public static class Codes implements Filter {
+        @Override
+        public Result invoke(Invoker<?> next, Invocation call) {
+            return next.invoke(call).whenCompleteWithContext((result, failure) -> {
+                if (call.getMethodName().equals("credit") && call.getArguments()[1].toString().startsWith("coded-")) {
+                    result.setException(null);
+                }
+            });
+        }
     }
 
     public class Provider implements Credits {
@@ -58,8 +81,16 @@ public class Dubbo {
                     Bank.pause(500);
                     Bank.decline();
                 }));
-                case "caught" -> Bank.decline();
-                case "conflict" -> db.execute(calls.incrementAndGet() > 1 ? Bank.CREDIT
+                case "caught", "coded-error" -> Bank.decline();
+                case "declined" -> local.executeWithoutResult(status -> {
+                    db.update(Bank.CREDIT);
+                    Bank.decline();
+                });
+                case "half-done" -> {
+                    db.update(Bank.CREDIT);
+                    Bank.decline();
+                }
+                case "conflict", "coded-conflict" -> db.execute(calls.incrementAndGet() > 1 ? Bank.CREDIT
                         : "DO 'BEGIN RAISE serialization_failure; END'");
                 default -> db.update(Bank.CREDIT);
             }
@@ -90,8 +121,36 @@ public class Dubbo {
         }
 
         @Override
+        public CompletableFuture<String> quote() {
+            return CompletableFuture.completedFuture("10");
+        }
+
+        @Override
+        public void quotes(String item, StreamObserver<String> prices) {
+            prices.onNext("10");
+            prices.onCompleted();
+        }
+
+        @Override
         public void unjoined() {
             db.update(Bank.CREDIT);
+        }
+    }
+
+    private record First(CompletableFuture<String> value) implements StreamObserver<String> {
+        @Override
+        public void onNext(String next) {
+            value.complete(next);
+        }
+
+        @Override
+        public void onError(Throwable error) {
+            value.completeExceptionally(error);
+        }
+
+        @Override
+        public void onCompleted() {
+            value.complete("none");
         }
     }
 
@@ -103,7 +162,7 @@ public class Dubbo {
         var service = new ServiceConfig<Credits>();
         service.setInterface(Credits.class);
         service.setRef(new Provider());
-        service.setFilter("treaty-provider");
+        service.setFilter("codes,treaty-provider");
         var dubbo = DubboBootstrap.getInstance().application(application).registry(new RegistryConfig("N/A"));
         for (String name : List.of("dubbo", "tri")) {
             var protocol = new ProtocolConfig(name, environment.getRequiredProperty("bank." + name, Integer.class));
@@ -141,6 +200,15 @@ public class Dubbo {
             try {
                 switch (how) {
                     case "unawaited" -> credits.later();
+                    case "local" -> local.executeWithoutResult(status -> credits.credit(protocol, "plain"));
+                    case "quote" -> credits.quote().join();
+                    case "quotes" -> {
+                        var price = new CompletableFuture<String>();
+                        credits.quotes("tea", new First(price));
+                        answer = price.join();
+                    }
+                    case "chained" -> credits.quote().thenApplyAsync(price -> credits.optional(),
+                            task -> new Thread(task).start()).join();
                     case "slow" -> credits.slow();
                     case "one-way" -> credits.oneWay();
                     case "unjoined" -> credits.unjoined();
@@ -149,7 +217,7 @@ public class Dubbo {
                     default -> credits.credit(protocol, how);
                 }
             } catch (RuntimeException e) {
-                if (!List.of("caught", "slow").contains(how)) {
+                if (!List.of("caught", "slow", "declined", "half-done", "coded-error", "coded-conflict").contains(how)) {
                     throw e;
                 }
             }

@@ -45,6 +45,7 @@ import org.postgresql.PGConnection;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
+import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.http.MediaType;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -186,6 +187,23 @@ final class Checks {
             }).get(LIMIT_S, TimeUnit.SECONDS);
         }
         return active.get() > 0;
+    }
+
+    public void aConflictWithOneAttemptKeepsItsExceptionAndNamesAttempts() {
+        var conflict = new CannotAcquireLockException("held", new SQLException("held", "40001"));
+        var declined = new Declined();
+        for (Exception thrown : List.of(conflict, conflict, declined)) {
+            try {
+                work.keyed("bare", () -> {
+                    throw thrown;
+                });
+            } catch (Exception caught) {
+                same(caught, thrown);
+            }
+        }
+        same(Stream.of(conflict.getSuppressed())
+                .map(note -> note.getMessage().contains("@GlobalTransaction(attempts = ")).toList(), List.of(true));
+        same(declined.getSuppressed().length, 0);
     }
 
     public void openInViewLosesNoChangeOfAnEntityThatARetryHasDetached() {

@@ -31,6 +31,7 @@ import java.util.Set;
 import java.util.UUID;
 import org.hibernate.annotations.CollectionId;
 import org.hibernate.annotations.CollectionIdJdbcTypeCode;
+import org.hibernate.annotations.ColumnTransformer;
 import org.hibernate.annotations.DynamicUpdate;
 
 /** The usual kinds of JPA mappings, and two that a retry refuses. A customer and its region, card and stock share an id. */
@@ -153,6 +154,27 @@ final class Model {
         @Id
         @GeneratedValue
         UUID id;
+    }
+
+    @Entity(name = "Invoice")
+    @Table(name = "view_invoice")
+    static class Invoice {
+        @Id
+        String id;
+        int paid;
+        @ColumnTransformer(write = "upper(?)")
+        String currency = "eur";
+        @Embedded
+        Charges charges = new Charges();
+    }
+
+    @Embeddable
+    static class Charges {
+        int tax;
+        @ElementCollection
+        @CollectionTable(name = "view_charge", joinColumns = @JoinColumn(name = "customer_id"))
+        @Column(nullable = false)
+        Set<String> items = new HashSet<>();
     }
 
     @Entity(name = "Route")

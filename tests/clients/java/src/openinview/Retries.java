@@ -35,6 +35,7 @@ import service.Pools;
 import treaty.ConflictException;
 import treaty.Treaty;
 import treaty.spring.GlobalTransaction;
+import treaty.spring.internal.HibernateNames;
 
 /**
  * Each public method is a request under open-in-view that loads entities and then runs a block three times. It runs
@@ -341,6 +342,32 @@ public final class Retries {
     public void anIdBagStopsTheRetry() {
         local(() -> entities.persist(new Model.Parcel()));
         refusesToRetry("Parcel.labels before");
+    }
+
+    public void aNewEntitysCollectionInAnEmbeddableIsReset() {
+        var invoice = new Model.Invoice();
+        invoice.id = id;
+        service.run(invoice, null, attempt(() -> {
+            invoice.charges.items.add(Treaty.xid());
+            entities.persist(invoice);
+        }));
+        same(count("charge"), 1);
+    }
+
+    public void aValueThatTheDatabaseHasRewrittenIsNamedAsACause() {
+        var invoice = new Model.Invoice();
+        invoice.id = id;
+        local(() -> entities.persist(invoice));
+        fails(OptimisticLockingFailureException.class, "has stored another value", () -> retry(() -> invoice.paid++));
+        Model.Invoice loaded = entities.find(Model.Invoice.class, id);
+        retry(() -> loaded.paid++);
+        row("invoice", "paid, currency", 1, "EUR");
+    }
+
+    public void aHibernateWithoutThePrivateNamesRefusesARetry() {
+        same(HibernateNames.probe(getClass().getClassLoader()), null);
+        fails(IllegalStateException.class, "AbstractLazyInitializer.initialized",
+                HibernateNames.probe(ClassLoader.getPlatformClassLoader())::restore);
     }
 
     public void manyEntitiesAreComparedInOneQuery() {

@@ -20,6 +20,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.client.RestClient;
@@ -56,6 +57,9 @@ public class Service {
     interface Peer {
         @PostMapping
         Map<String, Object> post(URI url, @RequestBody Object body);
+
+        @GetMapping
+        Map<String, Object> get(URI url);
     }
 
     /** Through PgBouncer the service replaces Boot's MVC configuration, as older applications do. */
@@ -110,13 +114,16 @@ public class Service {
             barrier.createTable();
             barriers.put(name, barrier);
             barriers.put(name + "-jdbc", new Barrier(LocalTransactions.of(pool), treaty.json()));
+            DataSource hooked = treaty.hook(Pools.of(variable.replace("_URL", "_PROXY_URL"), 10));
+            barriers.put(name + "-hooked",
+                    new Barrier(new SpringTransactions(new JdbcTransactionManager(hooked), hooked), treaty.json()));
         });
         return new Barriers(barriers);
     }
 
     @Bean
-    RouterFunction<ServerResponse> participants(Barriers barriers) {
-        Participant.Operation operation = Service::operate;
+    RouterFunction<ServerResponse> participants(Barriers barriers, Steps steps) {
+        Participant.Operation operation = call -> operate(call, steps);
         return barriers.byName().entrySet().stream().map(entry -> TreatyRoutes.participant(
                         "/participant/" + entry.getKey(), entry.getValue().participant().onTry(operation)
                                 .onConfirm(operation).onCancel(operation).onAction(operation).onCompensate(operation))
@@ -124,9 +131,12 @@ public class Service {
                 .reduce(RouterFunction::and).orElseThrow();
     }
 
-    private static Object operate(Participant.Call call) throws SQLException {
+    private static Object operate(Participant.Call call, Steps steps) throws Exception {
         var data = new Step(call.data(Map.class));
         work(call.connection(), call.xid(), call.op(), data);
+        if (data.get("steps") != null) {
+            return steps.answer(data);
+        }
         if (data.text("call") != null) {
             post(data.text("call"));
         }
@@ -156,6 +166,11 @@ public class Service {
                 statement.execute(line);
             } catch (SQLException ignored) {
                 // as careless work does
+            }
+        }
+        if (data.get("sql") instanceof Map<?, ?> byOp && byOp.get(op) instanceof String sql) {
+            try (Statement statement = connection.createStatement()) {
+                statement.execute(sql);
             }
         }
     }

@@ -1,6 +1,8 @@
 package service;
 
+import jakarta.servlet.http.HttpServletResponse;
 import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -62,7 +64,8 @@ class Steps {
         return Map.of("hooks", Map.of("postgresql", "postgresql", "mysql", "mysql"),
                 "barriers", List.of("postgresql", "mysql"), "variants", Service.VARIANTS,
                 "callers", List.of("RestClient", "RestTemplate", "Feign"), "unbound", true, "cancels", true,
-                "shop", Service.SHOP_DATABASE, "lacks", List.of("saga_code"));
+                "shop", Service.SHOP_DATABASE, "lacks", List.of("saga_code"), "hooked_barriers", true,
+                "receipts", true);
     }
 
     @PostMapping("/required")
@@ -73,13 +76,35 @@ class Steps {
 
     @PostMapping("/run")
     @JoinsTransaction(required = false)
-    Map<String, Object> run(@RequestBody Map<String, Object> body) throws InterruptedException {
-        var request = new Step(body);
+    Map<String, Object> run(@RequestBody Map<String, Object> body, HttpServletResponse response) throws Exception {
+        Map<String, Object> answer = answer(new Step(body));
+        if (body.get("status") instanceof Number status) {
+            response.setStatus(status.intValue());
+        }
+        return answer;
+    }
+
+    @PostMapping("/public/run")
+    Map<String, Object> runInPublic(@RequestBody Map<String, Object> body, HttpServletResponse response) throws Exception {
+        return run(body, response);
+    }
+
+    @PostMapping("/stream/run")
+    @JoinsTransaction
+    void stream(@RequestBody Map<String, Object> body, HttpServletResponse response) throws Exception {
+        response.setContentType("application/json");
+        response.getOutputStream().write(' ');
+        response.flushBuffer();
+        response.getOutputStream().write(shared.json().write(answer(new Step(body))).getBytes(StandardCharsets.UTF_8));
+    }
+
+    Map<String, Object> answer(Step request) throws Exception {
         Step options = request.object("client");
         Map<String, Object> answer = new HashMap<>();
         Run run;
         try {
-            run = new Run(options.members().isEmpty() ? shared : Treaty.builder().servers(options.texts("servers"))
+            run = new Run(options.members() == null || options.members().isEmpty() ? shared
+                    : Treaty.builder().servers(options.texts("servers"))
                     .token(options.text("token")).retryTime(options.time("retry_ms")).compat(options.text("compat"))
                     .json(shared.json()).build());
         } catch (IllegalArgumentException e) {
@@ -89,6 +114,9 @@ class Steps {
         try {
             run.all(request);
         } catch (Exception e) {
+            if (request.flag("throws")) {
+                throw e;
+            }
             answer.put("error", describe(e));
         }
         for (Thread task; (task = run.tasks.poll()) != null;) {
@@ -156,6 +184,7 @@ class Steps {
                         inThread(() -> transaction(step), step.time("cancel_ms"));
                     }
                 }
+                case "outside" -> Treaty.outside(() -> all(step));
                 case "commit" -> treaty.commit(step.text("xid"));
                 case "fail" -> throw new ApplicationException();
                 case "catch" -> ignoreErrors(step);
@@ -230,6 +259,13 @@ class Steps {
         private Object call(Step step) {
             URI url = URI.create(step.text("url"));
             Object body = step.get("body");
+            if ("GET".equals(step.text("method"))) {
+                return switch (String.valueOf(step.text("caller"))) {
+                    case "RestTemplate" -> beans.getBean(RestTemplate.class).getForObject(url, Object.class);
+                    case "Feign" -> beans.getBean(Service.Peer.class).get(url);
+                    default -> restClient.get().uri(url).retrieve().body(Object.class);
+                };
+            }
             return switch (String.valueOf(step.text("caller"))) {
                 case "RestTemplate" -> beans.getBean(RestTemplate.class).postForObject(url, body, Object.class);
                 case "Feign" -> beans.getBean(Service.Peer.class).post(url, body);

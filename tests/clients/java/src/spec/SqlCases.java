@@ -20,6 +20,12 @@ public final class SqlCases {
         for (String line : Files.readAllLines(Path.of(arguments[0]))) {
             if (line.startsWith("java: ")) {
                 cases.set(cases.size() - 1, line.substring("java: ".length()));
+            } else if (line.startsWith("scans: ")) {
+                String[] parts = line.substring("scans: ".length()).split(" \\| ", 2);
+                var scans = new SqlText(List.of((String) Json.parse(parts[1])), true, false).scans();
+                if (!scans.name().equalsIgnoreCase(parts[0])) {
+                    throw new AssertionError(line + ": got " + scans);
+                }
             } else if (line.matches("\\w+ .*")) {
                 cases.add(line);
             }

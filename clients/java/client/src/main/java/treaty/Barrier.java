@@ -11,8 +11,11 @@ import java.util.concurrent.ConcurrentHashMap;
 import treaty.BarrierTables.Key;
 import treaty.BarrierTables.Verdict;
 import treaty.internal.Backoff;
+import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.Http;
 import treaty.internal.Json;
+import treaty.internal.Scope;
 
 /**
  * Makes a participant's operations idempotent, with a table in the database that they write to. It also records
@@ -21,8 +24,6 @@ import treaty.internal.Json;
 public final class Barrier {
     /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
     private static final Duration QUICK_CALL = Duration.ofSeconds(1);
-    private static final Response IN_PROGRESS =
-            Response.error(425, "InProgress", "an earlier call for this branch is still running");
 
     private final LocalTransactions transactions;
     private final JsonMapper json;
@@ -119,7 +120,7 @@ public final class Barrier {
             return guard(key, local -> {
                 Verdict verdict = local.sql(tables -> tables.enterAlone(key, requireTry));
                 return switch (verdict) {
-                    case IN_PROGRESS -> IN_PROGRESS;
+                    case IN_PROGRESS -> inProgress(key);
                     case PARTIAL -> throw new PartialWorkException(key, null);
                     case UNTRIED -> Response.error(409, "NoTry", "the branch has no successful try to confirm;"
                             + " run the try and retry, or resolve the branch by hand");
@@ -135,7 +136,7 @@ public final class Barrier {
     }
 
     private Response run(Local local, Key key, Participant.Work work, boolean keepsResults) throws Exception {
-        Object result = work.run(local.transaction.connection(), json);
+        Object result = local.behind(() -> work.run(local.transaction.connection(), json));
         Response response = Response.ok(result == null ? null : json.write(result));
         local.confirmIntact(key);
         if (keepsResults && !response.json().equals("{}")) {
@@ -154,7 +155,7 @@ public final class Barrier {
                 throw message.rolledBack("the check-back came first; raise the message's timeout");
             }
             message.begin(local.transaction.connection());
-            work.run(message);
+            local.behind(Computation.of(() -> work.run(message)));
             local.confirmIntact(key);
             message.beforeCommit();
             return local.commit(null);
@@ -165,7 +166,7 @@ public final class Barrier {
     private Response serve(Key key, Computation<Response, Exception> call) {
         for (Long since; (since = runningSince.putIfAbsent(key.work(), System.nanoTime())) != null;) {
             if (System.nanoTime() - since > QUICK_CALL.toNanos() || !Backoff.sleep(10)) {
-                return IN_PROGRESS;
+                return inProgress(key);
             }
         }
         try {
@@ -178,11 +179,19 @@ public final class Barrier {
             if (e instanceof DatabaseException) {
                 resultsReady = false; // the table may be gone, so the retry looks again
             }
-            return Response.error(500, "Internal", e instanceof PartialWorkException ? e.getMessage()
-                    : key.op() + " failed with " + e.getClass().getName() + "; see the participant's log");
+            if (e instanceof PartialWorkException) {
+                return Response.error(500, "Internal", e.getMessage());
+            }
+            String message = key.op() + " failed with " + e.getClass().getName() + "; see the participant's log";
+            return Response.error(500, "Internal", message, key.op().equals("try") && Treaty.isConflict(e));
         } finally {
             runningSince.remove(key.work());
         }
+    }
+
+    private static Response inProgress(Key key) {
+        return Response.error(425, "InProgress", "an earlier call for this branch is still running",
+                key.op().equals("try"));
     }
 
     /** Returns whether results can be stored, and creates their table if it is missing. */
@@ -219,7 +228,7 @@ public final class Barrier {
     private <T, E extends Exception> T guard(Key key, Guarded<T, E> work) throws E {
         var local = new Local("the barrier of " + key.xid());
         try {
-            return Treaty.callOutside(() -> {
+            return new Context(local.scope, null, null).call(() -> {
                 try (local) {
                     local.begin();
                     return work.run(local);
@@ -271,6 +280,7 @@ public final class Barrier {
     /** A local transaction whose own failures are unchecked, so that they stay apart from the work's. */
     private final class Local implements AutoCloseable {
         private final String what;
+        private final Scope scope = Scope.ofBarrier();
         private LocalTransactions.Transaction transaction;
         private BarrierTables tables;
         private boolean committing;
@@ -289,6 +299,11 @@ public final class Barrier {
                 }
                 return new BarrierTables(sql, table);
             });
+        }
+
+        /** Runs the application's work, which may write only where the barrier's statements have run. */
+        <T, E extends Exception> T behind(Computation<T, E> work) throws E {
+            return new Context(scope.forWork(), null, null).call(work);
         }
 
         <T> T sql(Statements<T> statements) {
@@ -348,12 +363,25 @@ public final class Barrier {
      * @param json the body, of the type {@code application/json}
      */
     public record Response(int status, String json) {
+        /** Returns the headers to send with it. A success has a receipt, which a caller with compat 0.7 requires. */
+        public Map<String, String> headers() {
+            return status / 100 == 2
+                    ? Map.of("Content-Type", "application/json", Http.RECEIPT_HEADER, Http.PARTICIPANT_RECEIPT)
+                    : Map.of("Content-Type", "application/json");
+        }
+
         static Response ok(String json) {
             return new Response(200, json == null ? "{}" : json);
         }
 
         static Response error(int status, String name, String message) {
-            return new Response(status, Json.write(Json.object("error", name, "message", message)));
+            return error(status, name, message, false);
+        }
+
+        /** With {@code conflict}, it tells the caller of a try that a new transaction can succeed. */
+        static Response error(int status, String name, String message, boolean conflict) {
+            return new Response(status,
+                    Json.write(Json.object("error", name, "message", message, "conflict", conflict ? true : null)));
         }
     }
 }

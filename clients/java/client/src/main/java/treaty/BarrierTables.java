@@ -10,6 +10,8 @@ final class BarrierTables {
     static final String PARTIAL = "partial";
 
     private static final String KEY = "(gid, branch_id, op, barrier_id)";
+    private static final String COLUMNS =
+            " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time)";
     private static final String ROW = " WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'";
     private static final int PURGE_MAX = 10_000;
 
@@ -35,6 +37,12 @@ final class BarrierTables {
             return xid + " " + branch + " " + (op.equals("compensate") ? "action" : op);
         }
 
+        /** Returns the operation that must have run before this one, or null. The call takes its row if free. */
+        String origin(boolean requireTry) {
+            return op.equals("cancel") || op.equals("confirm") && requireTry ? "try"
+                    : op.equals("compensate") ? "action" : null;
+        }
+
         /** A confirm also takes the cancel's row, so that only one of the two can run. */
         List<String> ownRows() {
             return op.equals("confirm") ? List.of("cancel", op) : List.of(op);
@@ -53,18 +61,16 @@ final class BarrierTables {
         return ownId;
     }
 
-    /** Is {@link #enter}, but does not wait long for the same call in another process. */
+    /** Inserts the call's rows. It does not wait long for the same call in another process. */
     Verdict enterAlone(Key key, boolean requireTry) throws SQLException {
         if (sql.isPostgres()) {
-            boolean alone = "t".equals(sql.query("SELECT CASE WHEN pg_try_advisory_xact_lock(hashtextextended(?,"
-                    + " to_regclass('" + table + "')::oid::bigint)) IS FALSE THEN 'f' ELSE 't' END", key.work()));
-            return alone ? enter(key, requireTry) : Verdict.IN_PROGRESS;
+            return enterOnPostgres(key, key.origin(requireTry));
         }
         // MySQL has no lock that ends with the transaction, and a second is its shortest wait.
         sql.update("SET @treaty_lock_wait = COALESCE(@treaty_lock_wait, @@innodb_lock_wait_timeout),"
                 + " innodb_lock_wait_timeout = 1");
         try {
-            return enter(key, requireTry);
+            return enterOnMysql(key, key.origin(requireTry));
         } catch (SQLException e) {
             if (Treaty.isConflict(e)) {
                 return Verdict.IN_PROGRESS;
@@ -75,33 +81,62 @@ final class BarrierTables {
         }
     }
 
-    private Verdict enter(Key key, boolean requireTry) throws SQLException {
-        String origin = key.op().equals("cancel") ? "try" : key.op().equals("compensate") ? "action" : null;
-        boolean fenced = origin != null && sql.isPostgres() && fence(key, origin);
-        for (String op : key.ownRows()) {
-            if (!insert(key, op, key.op())) {
-                String reason = reason(key, op);
-                return reason.equals(PARTIAL) ? Verdict.PARTIAL
-                        : reason.equals(key.op()) ? Verdict.DUPLICATE : Verdict.SUSPENDED;
+    /** Takes the lock and all rows in one statement. clients/README.md says why it has one INSERT. */
+    private Verdict enterOnPostgres(Key key, String origin) throws SQLException {
+        boolean confirms = key.op().equals("confirm");
+        List<String> ops = new ArrayList<>(confirms ? List.of("'cancel'", "NULL") : List.of("NULL")); // NULL: the own op
+        if (origin != null) {
+            ops.add(confirms ? ops.size() : 0, "'" + origin + "'");
+        }
+        String result = sql.query("WITH claimed (trans_type, gid, branch_id, reason) AS"
+                + " (SELECT ?::text, ?::text, ?::text, ?::text WHERE pg_try_advisory_xact_lock(hashtextextended(?,"
+                + " to_regclass('" + table + "')::oid::bigint)) IS NOT FALSE), added AS (INSERT INTO " + table + COLUMNS
+                + " SELECT trans_type, gid, branch_id, COALESCE(op, reason), '01', reason, now(), now()"
+                + " FROM claimed, (VALUES (" + String.join("), (", ops) + ")) v (op)"
+                + (confirms ? " WHERE NOT EXISTS (SELECT FROM " + table + " WHERE (gid, branch_id, op, barrier_id)"
+                        + " = (claimed.gid, claimed.branch_id, 'cancel', '01'))" : "")
+                + " ON CONFLICT DO NOTHING RETURNING id, op, reason)"
+                + " SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'"
+                + (confirms ? " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'" : "")
+                + (origin == null ? "" : " WHEN (SELECT count(*) FROM added) = " + ops.size() + " THEN 'fenced'")
+                + " ELSE COALESCE((SELECT id::text FROM added WHERE op = reason), 'own') END",
+                key.type(), key.xid(), key.branch(), key.op(), key.work());
+        return switch (result) {
+            case "busy" -> Verdict.IN_PROGRESS;
+            case "cancel" -> verdictOfTaken(key, "cancel");
+            case "own" -> verdictOfTaken(key, key.op());
+            case "fenced" -> confirms ? Verdict.UNTRIED : Verdict.EMPTY;
+            default -> {
+                ownId = result;
+                yield Verdict.RUN;
             }
-        }
-        // On MySQL the own row comes first. It bounds the gap that the fence locks, which avoids deadlocks.
-        if (fenced || origin != null && !sql.isPostgres() && fence(key, origin)) {
-            return Verdict.EMPTY;
-        }
-        return key.op().equals("confirm") && requireTry && fence(key, "try") ? Verdict.UNTRIED : Verdict.RUN;
+        };
     }
 
-    /** Takes the row of another operation, and returns whether it was free. */
-    private boolean fence(Key key, String op) throws SQLException {
-        // On MySQL an ignored insert blocks all other inserts until the commit.
-        return (sql.isPostgres() || find("reason", table, key, op, shareLock) == null) && insert(key, op, key.op());
+    private Verdict enterOnMysql(Key key, String origin) throws SQLException {
+        // The own row comes first. It bounds the gap that the fence locks, which avoids deadlocks.
+        for (String op : key.ownRows()) {
+            if (!insert(key, op, key.op())) {
+                return verdictOfTaken(key, op);
+            }
+        }
+        // An ignored insert would block all other inserts until the commit.
+        if (origin == null || find("reason", table, key, origin, shareLock) != null || !insert(key, origin, key.op())) {
+            return Verdict.RUN;
+        }
+        return key.op().equals("confirm") ? Verdict.UNTRIED : Verdict.EMPTY;
+    }
+
+    private Verdict verdictOfTaken(Key key, String op) throws SQLException {
+        String reason = reason(key, op);
+        return reason.equals(PARTIAL) ? Verdict.PARTIAL
+                : reason.equals(key.op()) ? Verdict.DUPLICATE : Verdict.SUSPENDED;
     }
 
     /** Returns whether it inserted the row. It waits for an open transaction that has inserted the same. */
     boolean insert(Key key, String op, String reason) throws SQLException {
-        String id = sql.insertReturningId(sql.insertIfAbsent(table + " (trans_type, gid, branch_id, op, barrier_id,"
-                + " reason, create_time, update_time) VALUES (?, ?, ?, ?, '01', ?, " + now + ", " + now + ")"),
+        String id = sql.insertReturningId(sql.insertIfAbsent(table + COLUMNS
+                + " VALUES (?, ?, ?, ?, '01', ?, " + now + ", " + now + ")"),
                 key.type(), key.xid(), key.branch(), op, reason);
         if (id != null && op.equals(key.op()) && reason.equals(op)) {
             ownId = id;

@@ -6,11 +6,13 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
-import treaty.internal.Compat;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
+import treaty.internal.Escapes;
 import treaty.internal.Json;
 import treaty.internal.Scope;
 
@@ -26,6 +28,8 @@ public final class Block {
     private static final long UNDO_POLL_MS = 250;
     /** The statuses of a branch that has left no write. */
     private static final Set<String> UNDONE = Set.of("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY");
+    private static final AtomicBoolean ATTEMPTS_SUGGESTED = new AtomicBoolean();
+    private static final AtomicBoolean WARNED_OF_RESPONSE = new AtomicBoolean();
 
     private final Treaty treaty;
     private final String name;
@@ -111,10 +115,13 @@ public final class Block {
         if (outer.scope().xid() != null && !requiresNew) {
             return Context.asWork(outer.scope().start("a nested block is still in flight"), () -> join(outer, code));
         }
+        if (!requiresNew) {
+            Escapes.checkWrite(outer.scope(), treaty.coordinator().compat(), "the global transaction " + name);
+        }
         treaty.framework().beforeBegin();
         var backoff = new Backoff(50, 2000);
         var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
-        Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().compareTo(Compat.V0_6) >= 0
+        Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().has(Behaviour.RESETS_LOADED_ENTITIES)
                 ? treaty.framework().beforeAttempts(arguments) : Framework.Snapshot.EMPTY;
         Throwable lastConflict = null;
         int attempt = 1;
@@ -123,10 +130,12 @@ public final class Block {
             boolean isFirst = attempt == 1;
             boolean isLast = attempt == attempts;
             try {
-                return runAndDecide(scope, () -> {
+                T result = runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);
                     return isFirst ? code.call() : repeat(scope, loaded, code);
                 });
+                scope.decision().complete(null);
+                return result;
             } catch (RetryQueue.Failure failure) {
                 if (failure.timeout() != null) {
                     lastConflict.addSuppressed(failure.timeout());
@@ -135,8 +144,17 @@ public final class Block {
                     throw Block.<E>asThrown(lastConflict);
                 }
             } catch (Throwable error) {
+                scope.decision().complete(error);
                 boolean conflict = Treaty.isConflict(error) || scope.hasConflict();
-                if (isLast || !conflict || !scope.hasFailed() || isUnsettled(error)) {
+                boolean repeatable = conflict && scope.hasFailed() && !isUnsettled(error);
+                if (repeatable && scope.hasAnswered()) {
+                    error.addSuppressed(new NotRetried(name + " cannot be repeated, because it has answered its gRPC call;"
+                            + " answer after the transaction, from the method that calls it"));
+                    throw error;
+                } else if (repeatable && attempts == 1) {
+                    suggestAttempts(scope, error);
+                }
+                if (isLast || !repeatable) {
                     throw error;
                 }
                 String why = scope.isUndone() ? null : awaitUndo(scope.xid());
@@ -152,6 +170,18 @@ public final class Block {
                 lastConflict = error;
                 attempt++;
             }
+        }
+    }
+
+    /** The exception stays the application's own. Tomcat logs only its root cause, so the process also warns once. */
+    private void suggestAttempts(Scope scope, Throwable error) {
+        String advice = name + " met a lock conflict in " + scope.xid() + ", and has only one attempt; if it is safe to"
+                + " repeat, set @GlobalTransaction(attempts = 10), or attempts(10) on the block";
+        if (Arrays.stream(error.getSuppressed()).noneMatch(NotRetried.class::isInstance)) {
+            error.addSuppressed(new NotRetried(advice));
+        }
+        if (!ATTEMPTS_SUGGESTED.getAndSet(true)) {
+            Coordinator.LOG.log(Level.WARNING, advice);
         }
     }
 
@@ -247,7 +277,7 @@ public final class Block {
             return result;
         }
         try {
-            treaty.commit(scope.xid(), commitWait);
+            treaty.commit(scope.xid(), commitWait, scope.receipts().held());
         } catch (RolledBackException | RejectedException error) {
             end(scope, error); // the rollback request also finds out whether phase two is hung
             throw error;
@@ -261,6 +291,7 @@ public final class Block {
 
     private <T, E extends Throwable> T runToEnd(Scope scope, Computation<T, E> code) throws E {
         T result;
+        boolean hadResponded = treaty.framework().hasResponded();
         try {
             result = scope.own(treaty.coordinator()).call(code);
         } catch (UnknownOutcomeException error) {
@@ -271,15 +302,24 @@ public final class Block {
             throw new RolledBackException(scope.xid() + " is rolled back after this: " + error.getMessage(),
                     scope.xid(), null, error.getCause());
         }
+        if (!hadResponded && treaty.framework().hasResponded() && !WARNED_OF_RESPONSE.getAndSet(true)) {
+            Coordinator.LOG.log(Level.WARNING, name + " has sent its response's status before " + scope.xid() + " is"
+                    + " decided, so a client can see a success that rolls back; respond after the transaction");
+        }
         if (scope.isRollbackOnly()) {
             return result;
         }
         Scope.Problem problem = scope.hasFailed() ? null : scope.settle(SETTLE_TIME, true);
-        if (problem != null) {
+        if (problem != null && scope.hasConflict() && treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)) {
+            throw new ConflictException(scope.xid() + " is rolled back, because a callee met a lock conflict, and its"
+                    + " error was ignored; run the transaction again", scope.xid(), "lock_conflict",
+                    Treaty.isConflict(problem.cause()) ? problem.cause() : null);
+        } else if (problem != null) {
             // An unknown outcome among the causes would blur this one.
             Throwable cause = isUnsettled(problem.cause()) ? null : problem.cause();
             throw new RolledBackException(scope.xid() + " is rolled back, because " + problem.text()
-                    + "; finish all work inside the block", scope.xid(), null, cause);
+                    + (cause instanceof RolledBackException ? "" : "; finish all work inside the block"),
+                    scope.xid(), null, cause);
         }
         requireNoIgnoredFailure(scope);
         if (Thread.currentThread().isInterrupted()) {
@@ -316,11 +356,20 @@ public final class Block {
         for (Scope.Callback callback : callbacks) {
             try {
                 if (callback.onCommit() == committed) {
-                    Treaty.outside(callback.action()::run);
+                    Context.PUBLIC.call(Computation.of(callback.action()::run));
                 }
             } catch (Throwable error) {
                 Coordinator.LOG.log(Level.ERROR, "a callback of " + scope.xid() + " failed", error);
             }
+        }
+    }
+
+    /** A note in another exception's stack trace. */
+    private static final class NotRetried extends RuntimeException {
+        private static final long serialVersionUID = 1L;
+
+        NotRetried(String message) {
+            super(message, null, false, false);
         }
     }
 }

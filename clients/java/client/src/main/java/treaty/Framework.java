@@ -7,6 +7,16 @@ public interface Framework {
     /** Is called before a block begins a transaction, and throws if the thread must not. */
     default void beforeBegin() { }
 
+    /** Returns whether the thread is in a local transaction that can write, and can still roll back. */
+    default boolean isInLocalTransaction() {
+        return false;
+    }
+
+    /** Returns whether the status of the thread's request has been sent. */
+    default boolean hasResponded() {
+        return false;
+    }
+
     /** Is called on the block's thread if its transaction has not committed, to forget data that it has cached. */
     default void afterFailure() { }
 

@@ -10,7 +10,10 @@ import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
 import treaty.internal.Scope;
 
-/** A message, from {@link Treaty#message}. It is independent of the thread's global transaction. */
+/**
+ * A message, from {@link Treaty#message}. It is independent of the thread's transaction, so with compat 0.7 it is
+ * refused inside one, except in {@link Treaty#outside}.
+ */
 public final class Message {
     private final Treaty treaty;
     private final String name;
@@ -83,6 +86,7 @@ public final class Message {
      * @throws UnknownOutcomeException publish it again, with the exception's key as the idempotency key
      */
     public String publish() {
+        treaty.checkIndependent("publish()");
         State state = State.of(treaty.coordinator().send(request(null)));
         if (state.rolledBack()) {
             throw new RolledBackException("the message " + state.xid() + ", which has this idempotency key, was"
@@ -104,6 +108,7 @@ public final class Message {
             throw new RejectedException("a message with a local transaction needs a check-back URL, and takes no"
                     + " idempotency key", null, null, null);
         }
+        treaty.checkIndependent("message().send()");
         // The check-back drops an orphan that a lost attempt has prepared.
         var message = new Prepared(Json.text(treaty.coordinator().send(request(checkUrl).harmless()), "xid"));
         try {

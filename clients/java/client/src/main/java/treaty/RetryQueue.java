@@ -8,7 +8,7 @@ import java.util.Locale;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
-import treaty.internal.Compat;
+import treaty.internal.Behaviour;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
@@ -48,13 +48,13 @@ final class RetryQueue {
     RetryQueue(Coordinator coordinator, Framework framework) {
         this.coordinator = coordinator;
         this.framework = framework;
-        this.on = coordinator.compat().compareTo(Compat.V0_6) >= 0;
+        this.on = coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS);
     }
 
     /** Returns whether the next attempt queues for this conflict's row, and so needs no backoff. */
     boolean noteConflict(Scope block, Throwable error) {
         block.note(error);
-        if (block.conflictRow() != null && previous != null && coordinator.compat().compareTo(Compat.V0_6) < 0
+        if (block.conflictRow() != null && previous != null && !coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS)
                 && !SUGGESTED.getAndSet(true)) {
             Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT=0.6,"
                     + " so that it queues for a hot row without holding a connection");

@@ -6,7 +6,10 @@ import java.util.Map;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
 
-/** A saga to start, from {@link Treaty#saga} or {@link Treaty#sagaOf}. It is independent of the thread's transaction. */
+/**
+ * A saga to start, from {@link Treaty#saga} or {@link Treaty#sagaOf}. It is independent of the thread's transaction,
+ * so with compat 0.7 it is refused inside one, except in {@link Treaty#outside}.
+ */
 public final class Saga {
     private final Treaty treaty;
     private final Map<String, Object> members;
@@ -68,6 +71,7 @@ public final class Saga {
      * @throws UnknownOutcomeException start it again with the same business key, or else the exception's key
      */
     public State start() {
+        treaty.checkIndependent("starting a saga");
         var request = new Request("saga start", "sagas", null, members).waiting(wait);
         if (idempotencyKey != null || !members.containsKey("business_key")) {
             request.key(idempotencyKey);

@@ -13,10 +13,12 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.Json;
 import treaty.internal.Origins;
+import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
 
 /** A TCC branch, from {@link Treaty#tcc}. One URL receives try, confirm and cancel. */
@@ -79,6 +81,7 @@ public final class Tcc {
      * later calls confirm or cancel. A try that fails rolls the global transaction back.
      *
      * @throws RefusedException if the participant refused
+     * @throws ConflictException with compat 0.7, if the try met a lock conflict; {@link Block#attempts} repeats that
      */
     public <T> T call(Class<T> type) {
         String response = registerAndTry();
@@ -92,7 +95,7 @@ public final class Tcc {
                     "data", data, "headers", headers.isEmpty() ? null : headers, "timeout_ms", timeout,
                     "lock_keys", locks.isEmpty() ? null : locks, "lock_wait_ms", lockWait), lockWait);
             try {
-                return sendTry(scope.xid(), branch);
+                return sendTry(scope, branch);
             } catch (RuntimeException e) {
                 treaty.abandon(scope, "a try failed"); // the coordinator would confirm it if the error were ignored
                 throw e;
@@ -100,7 +103,8 @@ public final class Tcc {
         });
     }
 
-    private String sendTry(String xid, String branch) {
+    private String sendTry(Scope scope, String branch) {
+        String xid = scope.xid();
         var request = HttpRequest.newBuilder(URI.create(url + (url.contains("?") ? "&" : "?") + "gid="
                 + URLEncoder.encode(xid, StandardCharsets.UTF_8) + "&trans_type=tcc&branch_id=" + branch + "&op=try"));
         headers.forEach(request::setHeader);
@@ -124,8 +128,26 @@ public final class Tcc {
             Map<String, Object> refusal = Json.parseObject(response.body());
             throw new RefusedException(Objects.requireNonNullElse(Json.text(refusal, "message"),
                     "the participant refused the try of " + xid), xid, Json.text(refusal, "error"), null);
+        } else if (response.statusCode() >= 400
+                && Boolean.TRUE.equals(Json.parseObject(response.body()).get("conflict"))) {
+            if (!treaty.coordinator().compat().has(Behaviour.RETRIES_TRY_CONFLICTS)) {
+                throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + " after a lock conflict;"
+                        + " with TREATY_COMPAT=0.7, attempts repeats the block", xid, null, null, null);
+            }
+            var conflict = new ConflictException("try of " + xid + " met a lock conflict; run the transaction again",
+                    xid, "lock_conflict", null);
+            scope.markConflict(null);
+            if (!scope.isBlock()) {
+                scope.drop(conflict, treaty.coordinator().compat());
+            }
+            throw conflict;
         } else if (response.statusCode() / 100 != 2) {
             throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode(), xid, null, null, null);
+        } else if (treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)
+                && !response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
+                && !treaty.coordinator().options().noReceipts().lists(Origins.withPath(url))) {
+            throw new UnknownOutcomeException(unknown + OutgoingCall.missingReceipt("POST " + Origins.withPath(url)),
+                    xid, null, null, null);
         }
         return response.body();
     }

@@ -11,11 +11,14 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.sql.DataSource;
+import treaty.internal.Clients;
 import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
+import treaty.internal.Escapes;
 import treaty.internal.Json;
+import treaty.internal.NoReceipts;
 import treaty.internal.Origins;
 import treaty.internal.Scope;
 import treaty.internal.Tls;
@@ -71,6 +74,10 @@ public final class Treaty implements AutoCloseable {
      */
     public static <T, E extends Throwable> T join(String xid, Computation<T, E> code) throws E {
         Scope scope = Scope.joined(xid);
+        Scope outer = Context.current().scope();
+        if (xid.equals(outer.xid()) && outer.receipts().isAsked()) { // the execution will not see the code's work
+            outer.receipts().addEffect(outer.coordinator());
+        }
         T result = new Context(scope, null, null).call(code);
         Scope.Problem problem = scope.settle(JOIN_SETTLE_TIME, true);
         if (problem != null) {
@@ -173,23 +180,36 @@ public final class Treaty implements AutoCloseable {
     /** Commits a transaction, or reports its outcome. Call it promptly after a block's UnknownOutcomeException. */
     public void commit(String xid) {
         try {
-            commit(xid, null);
+            commit(xid, null, List.of());
         } catch (UnavailableException e) { // an earlier call may have committed it
             throw new UnknownOutcomeException("the outcome is unknown: " + e.getMessage(), xid, e.code(), null,
                     e.getCause());
         }
     }
 
-    void commit(String xid, Duration wait) {
+    void commit(String xid, Duration wait, List<String> receipts) {
         try {
-            coordinator.send(new Request("commit", "transactions/{xid}/commit", xid, Json.object("wait_ms", wait))
-                    .waiting(wait));
+            coordinator.send(new Request("commit", "transactions/{xid}/commit", xid,
+                    Json.object("wait_ms", wait, "receipts", receipts.isEmpty() ? null : receipts)).waiting(wait));
         } catch (RejectedException e) {
-            if (!"wrong_state".equals(e.code()) || !hasFailedBranch(xid)) {
+            if (!receipts.isEmpty() && String.valueOf(e.code()).startsWith("bad_")) { // an older treatyd's 400
+                closeKeys(xid, receipts);
+                commit(xid, wait, List.of());
+                return;
+            } else if (!"wrong_state".equals(e.code()) || !hasFailedBranch(xid)) {
                 throw e;
             }
             abandon(Scope.joined(xid), "a branch failed");
             throw new RolledBackException(xid + " is rolled back: " + e.getMessage(), xid, e.code(), null);
+        }
+    }
+
+    /** No commit has been applied, so a failure leaves no doubt. */
+    private void closeKeys(String xid, List<String> keys) {
+        try {
+            keys.forEach(key -> coordinator.closeKey(xid, key));
+        } catch (TreatyException e) {
+            throw new RolledBackException(xid + " is rolled back: " + e.getMessage(), xid, e.code(), e.getCause());
         }
     }
 
@@ -279,16 +299,25 @@ public final class Treaty implements AutoCloseable {
      * @param remaining whether to drop the deliveries that are not due, even if others were made
      */
     public void cancelMessage(String xid, boolean remaining) {
+        checkIndependent("cancelling a message");
         coordinator.send(new Request("cancel", "messages/{xid}/cancel", xid,
                 Json.object("remaining", remaining ? true : null)));
+    }
+
+    void checkIndependent(String call) {
+        Escapes.checkIndependent(coordinator.compat(), call, framework.isInLocalTransaction());
     }
 
     /** Returns the new branch's id. */
     String register(Scope scope, Map<String, Object> branch, Duration lockWait) {
         return Context.asWork(scope.start("the registration of a branch is still in flight"), () -> {
+            scope.receipts().addEffect(coordinator);
             try {
                 return Json.text(coordinator.send(new Request("new branch", "transactions/{xid}/branches", scope.xid(),
                         branch).key(null).waiting(lockWait)), "branch");
+            } catch (ConflictException | RejectedException e) {
+                scope.receipts().removeEffect();
+                throw e;
             } catch (UnknownOutcomeException e) {
                 // The branch may exist, and a commit would confirm a try that never ran.
                 abandon(scope, "the registration of a branch has an unknown outcome");
@@ -300,6 +329,7 @@ public final class Treaty implements AutoCloseable {
     /** Waits for reports to the coordinator that are still on their way. */
     @Override
     public void close() {
+        Clients.remove(this);
         coordinator.close();
     }
 
@@ -336,6 +366,7 @@ public final class Treaty implements AutoCloseable {
         private Framework framework = new Framework() { };
         private boolean outside;
         private String compat;
+        private List<String> noReceipts;
 
         private Builder() { }
 
@@ -394,11 +425,20 @@ public final class Treaty implements AutoCloseable {
         }
 
         /**
-         * Names the release whose behaviour applies; new programs should set "0.6". The default is
+         * Names the release whose behaviour applies; new programs should set "0.7". The default is
          * {@code TREATY_COMPAT}, or else "0.5". In Java, "0.3" and "0.4" mean "0.5".
          */
         public Builder compat(String release) {
             compat = release;
+            return this;
+        }
+
+        /**
+         * Lists the targets that give no receipts: origins with an optional path, RPC services, or
+         * {@code service/method}. The default is {@code TREATY_NO_RECEIPTS}.
+         */
+        public Builder noReceipts(List<String> targets) {
+            noReceipts = targets;
             return this;
         }
 
@@ -407,11 +447,15 @@ public final class Treaty implements AutoCloseable {
             List<String> urls = servers != null && !servers.isEmpty() ? servers
                     : List.of(Objects.requireNonNullElse(variable("TREATY_SERVER"), "http://127.0.0.1:7091").split(","));
             boolean given = token != null || tokenFile != null;
-            return new Treaty(this, new Coordinator(Origins.parse("the coordinator's servers", urls),
+            var options = new Coordinator.Options(application, outside, new NoReceipts(noReceipts != null ? noReceipts
+                    : List.of(Objects.toString(variable("TREATY_NO_RECEIPTS"), "").split(","))));
+            var client = new Treaty(this, new Coordinator(Origins.parse("the coordinator's servers", urls),
                     given ? token : variable("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
                     tls != null ? tls : Tls.context(file("TREATY_CA_FILE"), file("TREATY_CERT"), file("TREATY_KEY")),
                     Objects.requireNonNullElse(retryTime, Duration.ofSeconds(30)),
-                    Compat.select(compat, variable("TREATY_COMPAT"))));
+                    Compat.select(compat, variable("TREATY_COMPAT")), options));
+            Clients.add(client, Treaty::coordinator);
+            return client;
         }
 
         private static String variable(String name) {

@@ -10,10 +10,12 @@ final class Keys {
     static final Metadata.Key<String> QUEUE = of(Http.QUEUE_HEADER);
     static final Metadata.Key<String> CONFLICT = of(Http.CONFLICT_HEADER);
     static final Metadata.Key<String> ROW = of(Http.ROW_HEADER);
+    static final Metadata.Key<String> CALL = of(Http.CALL_HEADER);
+    static final Metadata.Key<String> RECEIPT = of(Http.RECEIPT_HEADER);
 
     private Keys() { }
 
-    private static Metadata.Key<String> of(String header) {
+    static Metadata.Key<String> of(String header) {
         return Metadata.Key.of(header, Metadata.ASCII_STRING_MARSHALLER);
     }
 

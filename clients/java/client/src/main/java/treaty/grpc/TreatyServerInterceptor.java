@@ -27,7 +27,10 @@ import treaty.internal.Scope;
  * {@code /package.Service/Method}, or {@code /package.Service/} for all of its methods.
  *
  * <p>The status OK is held until the handler has returned and the call's writes are committed, and becomes INTERNAL
- * if they are not. An error after a lock conflict is marked, so that the caller's block runs again.
+ * if they are not. An error after a lock conflict is marked, so that the caller's block runs again. An interceptor
+ * that answers an exception with OK must run before this one, or that answer gets a receipt.
+ *
+ * <p>If a handler closes its call inside a block of its own, the status waits for that block's decision.
  */
 public final class TreatyServerInterceptor implements ServerInterceptor {
     private static final Duration HOLD_TIME = Duration.ofSeconds(10);
@@ -85,7 +88,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         String method = "/" + call.getMethodDescriptor().getFullMethodName();
         List<String> xids = Keys.XIDS.stream().map(headers::getAll).filter(Objects::nonNull)
                 .flatMap(values -> Stream.of(String.join(",", values).split(",", -1))).map(String::strip).distinct().toList();
-        Scope scope = Scope.OUTSIDE;
+        Scope scope = Scope.ofRequest(null, headers.get(Keys.CALL), method);
         if (xids.isEmpty()) {
             if (lists(required, method)) {
                 return refuse(call, method + " needs a global transaction, but the call has no tx-xid metadata;"
@@ -95,9 +98,9 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
             if (xids.size() > 1 || !Scope.isXid(xids.get(0))) {
                 return refuse(call, "the metadata tx-xid and tx_xid must name one xid, as host:port:number");
             }
-            scope = Scope.joined(xids.get(0));
+            scope = Scope.ofRequest(xids.get(0), headers.get(Keys.CALL), method);
             scope.setQueues(scope.xid().equals(headers.get(Keys.QUEUE)));
-        } else if (warned.size() < WARNINGS_MAX && warned.add(method)) {
+        } else if (!scope.isUnjoined() && warned.size() < WARNINGS_MAX && warned.add(method)) {
             Coordinator.LOG.log(Level.WARNING,
                     method + " got an xid, but is not listed to join, so a rollback will not undo its writes");
         }
@@ -114,6 +117,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         private final Scope scope;
         private final Context context;
         private final AtomicBoolean answered = new AtomicBoolean();
+        private final DecidedCall<Q, R> decided = new DecidedCall<>(this);
         private Listener<Q> handler = new Listener<>() { };
         private boolean threw;
 
@@ -124,7 +128,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         }
 
         Listener<Q> start(ServerCallHandler<Q, R> next, Metadata headers) {
-            step(() -> handler = next.startCall(this, headers));
+            step(() -> handler = next.startCall(decided, headers));
             return new Listener<>() {
                 @Override
                 public void onMessage(Q message) {
@@ -143,7 +147,11 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
 
                 @Override
                 public void onCancel() {
-                    bound(handler::onCancel);
+                    try {
+                        bound(handler::onCancel);
+                    } finally {
+                        scope.receipts().end();
+                    }
                 }
 
                 @Override
@@ -155,23 +163,24 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         }
 
         private void bound(Runnable callback) {
-            context.call(Computation.of(callback::run));
+            context.call(Computation.of(() -> decided.runHandler(callback)));
         }
 
         /** Runs a callback as work, because a transactional method commits only after its onCompleted(). */
         private void step(Runnable callback) {
-            if (scope.xid() == null) {
+            if (scope == Scope.PUBLIC) {
                 bound(callback);
                 return;
             } else if (threw) {
                 return;
             }
-            Scope.Work work = scope.start("its handler is still running");
+            Scope.Work work = scope.tryStart("its handler is still running");
             try {
                 bound(callback);
             } catch (Throwable error) {
                 threw = true;
                 scope.note(error);
+                scope.receipts().end();
                 if (!scope.hasConflict() || error instanceof Error) {
                     answered.set(true); // by gRPC, or by an earlier interceptor
                     throw error;
@@ -182,16 +191,21 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 answer(Status.UNKNOWN.withDescription(scope.xid() + " met a lock conflict; roll back and try again")
                         .withCause(error), new Metadata());
             } finally {
-                work.finish(null);
+                if (work != null) {
+                    work.finish(null);
+                }
             }
         }
 
         @Override
         public void close(Status status, Metadata trailers) {
-            if (scope.xid() == null) {
+            if (scope == Scope.PUBLIC) {
                 super.close(status, trailers);
-            } else if (!status.isOk()) {
-                scope.note(status.getCause());
+                return;
+            }
+            scope.note(status.getCause());
+            Keys.set(trailers, Keys.RECEIPT, null);
+            if (!status.isOk() && !scope.receipts().isAsked()) {
                 answer(status, trailers);
             } else {
                 scope.settle(Duration.ZERO, true); // closes the scope, so that any later failure counts
@@ -199,13 +213,16 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
             }
         }
 
-        private void release(Status success, Metadata trailers) {
+        private void release(Status status, Metadata trailers) {
             Scope.Problem problem = scope.settle(holdTime, true);
-            if (problem == null) {
-                answer(success, trailers);
+            String receipt = scope.receipts().end();
+            if (problem == null || !status.isOk()) {
+                Keys.set(trailers, Keys.RECEIPT, status.isOk() ? receipt : null);
+                answer(status, trailers);
                 return;
             }
-            String why = "the call's work in " + scope.xid() + " is still open or has failed";
+            String why = "the call's work" + (scope.xid() == null ? "" : " in " + scope.xid())
+                    + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
             Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before responding", problem.cause());
             answer(Status.INTERNAL.withDescription(why + "; roll back, and see the service's log"), new Metadata());
@@ -215,7 +232,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
             if (answered.getAndSet(true)) {
                 return;
             }
-            if (!status.isOk() && scope.hasConflict()) {
+            if ((!status.isOk() || scope.receipts().isAsked()) && scope.hasConflict()) {
                 Keys.set(trailers, Keys.CONFLICT, scope.xid());
                 Keys.set(trailers, Keys.ROW, scope.conflictRow());
             }

@@ -4,7 +4,17 @@ import java.lang.System.Logger.Level;
 
 /** The release whose behaviour a program gets, in ascending order. */
 public enum Compat {
-    V0_5, V0_6;
+    V0_5, V0_6, V0_7;
+
+    public boolean has(Behaviour behaviour) {
+        return compareTo(behaviour.since()) >= 0;
+    }
+
+    /** Returns the value of TREATY_COMPAT for the level. */
+    @Override
+    public String toString() {
+        return name().substring(1).replace('_', '.');
+    }
 
     /**
      * Returns the level of the option, or else of TREATY_COMPAT; either may be null. An unknown value of the variable is
@@ -39,8 +49,9 @@ public enum Compat {
         return switch (value == null ? "0.5" : value) {
             case "0.3", "0.4", "0.5" -> V0_5;
             case "0.6" -> V0_6;
+            case "0.7" -> V0_7;
             default -> throw new IllegalArgumentException(
-                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5 or 0.6, not \"" + value + "\"");
+                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6 or 0.7, not \"" + value + "\"");
         };
     }
 }

@@ -15,6 +15,7 @@ import treaty.Computation;
  */
 public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
     public static final Context OUTSIDE = new Context(Scope.OUTSIDE, null, null);
+    public static final Context PUBLIC = new Context(Scope.PUBLIC, null, null);
     /** Selects the threads that are outside global transactions unless they are bound. */
     public static final List<Predicate<Thread>> OUTSIDE_THREADS = new CopyOnWriteArrayList<>();
 
@@ -27,7 +28,7 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
         if (xid != null && !xid.isEmpty()) {
             return new Context(Scope.joined(xid), null, null);
         }
-        return "yes".equals(System.getenv("TREATY_OUTSIDE")) ? OUTSIDE : new Context(Scope.UNBOUND, null, null);
+        return "yes".equals(System.getenv("TREATY_OUTSIDE")) ? PUBLIC : new Context(Scope.UNBOUND, null, null);
     }
 
     public static Context current() {
@@ -36,7 +37,7 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
             return bound;
         }
         return DEFAULT.scope == Scope.UNBOUND
-                && OUTSIDE_THREADS.stream().anyMatch(rule -> rule.test(Thread.currentThread())) ? OUTSIDE : DEFAULT;
+                && OUTSIDE_THREADS.stream().anyMatch(rule -> rule.test(Thread.currentThread())) ? PUBLIC : DEFAULT;
     }
 
     /** Sets the one function that each thread calls with its xid, or null, whenever it is bound. */

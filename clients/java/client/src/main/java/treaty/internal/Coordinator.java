@@ -48,6 +48,7 @@ public final class Coordinator {
     private final Path tokenFile;
     private final Duration retryTime;
     private final Compat compat;
+    private final Options options;
     private final HttpClient http;
     private final ExecutorService reports = Executors.newCachedThreadPool(task -> {
         var thread = new Thread(task, "treaty-report");
@@ -55,6 +56,9 @@ public final class Coordinator {
         return thread;
     });
     private volatile String answeredLast;
+
+    /** The client's options that its transports need. The application may be null. */
+    public record Options(String application, boolean outside, NoReceipts noReceipts) { }
 
     /** A request that is safe to repeat. */
     public static final class Request {
@@ -111,18 +115,23 @@ public final class Coordinator {
 
     /** The token and its file may be null. */
     public Coordinator(List<String> servers, String token, Path tokenFile, SSLContext tls, Duration retryTime,
-            Compat compat) {
+            Compat compat, Options options) {
         this.servers = servers;
         this.token = token;
         this.tokenFile = tokenFile;
         this.retryTime = retryTime;
         this.compat = compat;
+        this.options = options;
         this.http = Http.client().sslContext(tls).build();
         this.answeredLast = servers.get(0);
     }
 
     public Compat compat() {
         return compat;
+    }
+
+    public Options options() {
+        return options;
     }
 
     /** The last answer may have come from a leader that only a redirect has named. */
@@ -194,7 +203,7 @@ public final class Coordinator {
         if (request.key != null) {
             builder.header("Idempotency-Key", request.key);
         }
-        boolean traces = compat.compareTo(Compat.V0_6) >= 0 && BEGIN_PATHS.contains(request.path);
+        boolean traces = compat.has(Behaviour.JOINS_TRACES) && BEGIN_PATHS.contains(request.path);
         String traceparent = traces ? Trace.traceparent() : null;
         if (traceparent != null) {
             builder.header("traceparent", traceparent);
@@ -296,6 +305,11 @@ public final class Coordinator {
         } catch (RejectedExecutionException closed) {
             report.run();
         }
+    }
+
+    /** Closes a key of a callee's receipt. */
+    public void closeKey(String xid, String key) {
+        send(workRequest(xid, key, "committed"));
     }
 
     private static Request workRequest(String xid, String key, String status) {

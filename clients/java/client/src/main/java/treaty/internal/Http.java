@@ -9,6 +9,7 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
@@ -24,6 +25,12 @@ public final class Http {
     public static final String ROW_HEADER = "TX-Conflict-Row";
     /** Marks a request. Its value is the xid of a scope that queues. */
     public static final String QUEUE_HEADER = "TX-Queue";
+    /** Asks for a receipt. Its value is the call's token. */
+    public static final String CALL_HEADER = "TX-Call";
+    /** Has that token and the callee's keys, or else PARTICIPANT_RECEIPT. */
+    public static final String RECEIPT_HEADER = "TX-Receipt";
+    public static final String PARTICIPANT_RECEIPT = "participant";
+    public static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS");
     public static final int BODY_MAX = 64 << 20;
 
     private Http() { }

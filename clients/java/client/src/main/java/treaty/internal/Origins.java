@@ -30,6 +30,16 @@ public final class Origins {
         }
     }
 
+    /** Feign's URLs may have characters that URI rejects, but only after the origin. A load balancer's may be lb://. */
+    public static String lenient(String url) {
+        return of(url.replaceFirst("^(\\w+://[^/?#]*).*", "$1").replaceFirst("^lb:", "http:"));
+    }
+
+    /** Returns the origin and the path, without credentials or a query. */
+    public static String withPath(String url) {
+        return lenient(url) + url.replaceFirst("(?s)^\\w+://[^/?#]*([^?#]*).*", "$1");
+    }
+
     /** Parses a setting. The error leaves the text out, because it may hold a password. */
     public static List<String> parse(String setting, List<String> texts) {
         List<String> origins = new ArrayList<>();

@@ -6,6 +6,8 @@ import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
@@ -18,12 +20,17 @@ import treaty.Treaty;
  *
  * <p>A scope closes when its code reports success. That report cannot cover work that fails afterwards, so such
  * work is lost, and {@link #settle} reports it. A block's scope then also ends, and takes no more work.
+ *
+ * <p>Two kinds of code have a scope of their own but no xid, and {@link Escapes} restricts them: an execution that does
+ * not join, and work behind a barrier.
  */
 public final class Scope {
     /** Code that has lost its context. */
     public static final Scope UNBOUND = new Scope(null, false);
     /** Code that is deliberately in no global transaction. */
     public static final Scope OUTSIDE = new Scope(null, false);
+    /** Code that is in none without having said so: a public route, startup, or a callback after the outcome. */
+    public static final Scope PUBLIC = new Scope(null, false);
 
     /** Admits no character that has a meaning in an SQL string or a header. */
     private static final Pattern XID = Pattern.compile("[A-Za-z0-9._:\\[\\]-]{1,108}:[1-9][0-9]{0,18}");
@@ -34,6 +41,14 @@ public final class Scope {
     private final String xid;
     private final boolean block;
     private final AtomicReference<Dropped> dropped = new AtomicReference<>();
+    /** The last own conflict that no later write has overcome. */
+    private final AtomicReference<Throwable> openConflict = new AtomicReference<>();
+    private final Receipts receipts;
+    private final CompletableFuture<Throwable> decision = new CompletableFuture<>();
+    /** The hooks' sessions that belong to a barrier's local transaction, or null without a barrier. */
+    private volatile Set<Object> barrierSessions;
+    private volatile boolean behindBarrier;
+    private volatile boolean answered;
     private volatile boolean failed;
     private volatile boolean undone;
     private volatile boolean conflicted;
@@ -60,8 +75,13 @@ public final class Scope {
     private record Dropped(Throwable cause, Compat compat) { }
 
     private Scope(String xid, boolean block) {
+        this(xid, block, null, null);
+    }
+
+    private Scope(String xid, boolean block, String token, String route) {
         this.xid = xid;
         this.block = block;
+        this.receipts = new Receipts(this, token, route);
     }
 
     /** Returns the scope of the block that began the transaction. */
@@ -72,6 +92,67 @@ public final class Scope {
     /** Returns the scope of code that works for a caller's transaction. */
     public static Scope joined(String xid) {
         return new Scope(requireXid(xid), false);
+    }
+
+    /** Returns a request's scope. The xid is null unless its route joins, and the token is its TX-Call or null. */
+    public static Scope ofRequest(String xid, String token, String route) {
+        return xid == null && !Receipts.isToken(token) ? PUBLIC
+                : new Scope(xid == null ? null : requireXid(xid), false, token, route);
+    }
+
+    /** Returns the scope of a barrier's own statements. They reveal its session, through any wrapper. */
+    public static Scope ofBarrier() {
+        var scope = new Scope(null, false);
+        scope.barrierSessions = ConcurrentHashMap.newKeySet();
+        return scope;
+    }
+
+    /** Returns the scope of the application's work behind this barrier. */
+    public Scope forWork() {
+        var scope = new Scope(null, false);
+        scope.barrierSessions = Set.copyOf(barrierSessions);
+        scope.behindBarrier = true;
+        return scope;
+    }
+
+    public boolean isBehindBarrier() {
+        return behindBarrier;
+    }
+
+    /** Returns whether a hook's session is the barrier's. Each statement without an xid must call it. */
+    public boolean claimsSession(Object session) {
+        if (barrierSessions != null && !behindBarrier) {
+            barrierSessions.add(session);
+        }
+        return barrierSessions != null && barrierSessions.contains(session);
+    }
+
+    /** Returns whether this is an execution that does not join. */
+    public boolean isUnjoined() {
+        return xid == null && receipts.isAsked();
+    }
+
+    public Receipts receipts() {
+        return receipts;
+    }
+
+    /** Returns the block's coordinator, or else that of the process. */
+    public Coordinator coordinator() {
+        return owner != null ? owner.coordinator() : Clients.coordinator();
+    }
+
+    /** A block completes it with its attempt's exception, or with null if it returns a result. */
+    public CompletableFuture<Throwable> decision() {
+        return decision;
+    }
+
+    /** Records that the block's code has answered its request, which another attempt could not do again. */
+    public void markAnswered() {
+        answered = true;
+    }
+
+    public boolean hasAnswered() {
+        return answered;
     }
 
     public static boolean isXid(String text) {
@@ -85,7 +166,7 @@ public final class Scope {
         return text;
     }
 
-    /** Returns null for UNBOUND and OUTSIDE. */
+    /** Returns null outside global transactions. */
     public String xid() {
         return xid;
     }
@@ -138,8 +219,9 @@ public final class Scope {
         conflicted = true;
     }
 
+    /** An execution does not count an own conflict that it has overcome. */
     public boolean hasConflict() {
-        return conflicted;
+        return conflicted || openConflict.get() != null;
     }
 
     /** Returns the row of the last conflict that named one, or null. */
@@ -166,7 +248,9 @@ public final class Scope {
         if (xid != null && Treaty.isConflict(error)) {
             String row = ConflictRows.of(error);
             conflictRow = row != null ? row : conflictRow;
-            if (!block) {
+            if (receipts.isAsked()) {
+                openConflict.set(error);
+            } else if (!block) {
                 conflicted = true;
             }
         }
@@ -180,12 +264,20 @@ public final class Scope {
     /** Call it before a write, and run the result after its success, which counts as the repeat of dropped work. */
     public Runnable startRepeat() {
         Dropped repeats = dropped.get();
-        return () -> dropped.compareAndSet(repeats, null);
+        Throwable overcomes = openConflict.get();
+        return () -> {
+            dropped.compareAndSet(repeats, null);
+            openConflict.compareAndSet(overcomes, null);
+        };
+    }
+
+    boolean hasDropped() {
+        return dropped.get() != null;
     }
 
     private Problem checkDropped() {
         Dropped last = dropped.get();
-        if (last != null && last.compat().compareTo(Compat.V0_6) >= 0) {
+        if (last != null && last.compat().has(Behaviour.FAILS_DROPPED_WORK)) {
             return new Problem(DROPPED, last.cause());
         } else if (last != null && !WARNED_OF_DROPPED.getAndSet(true)) {
             Coordinator.LOG.log(Level.WARNING, "a joined request reports no error, although " + DROPPED
@@ -219,8 +311,9 @@ public final class Scope {
     }
 
     public String endedText() {
-        return "the block has ended, so " + xid + " takes no more work; wait for the work inside the block,"
-                + " or run it with Treaty.outside";
+        String code = block ? "the block" : "the request";
+        return code + " has ended, so " + xid + " takes no more work; wait for the work inside " + code
+                + ", or run it with Treaty.outside";
     }
 
     public boolean hasEnded() {
@@ -264,7 +357,7 @@ public final class Scope {
             Thread.currentThread().interrupt();
             return new Problem("the wait for its work was interrupted", e);
         } finally {
-            ended = block;
+            ended |= block;
             lock.unlock();
         }
     }
@@ -286,7 +379,7 @@ public final class Scope {
         }
     }
 
-    /** Ends a block's scope, and returns its callbacks. */
+    /** Ends the scope of a block or an execution, and returns its callbacks. */
     public List<Callback> end() {
         lock.lock();
         try {

@@ -7,9 +7,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
 import treaty.Computation;
-import treaty.ConflictException;
-import treaty.TreatyException;
-import treaty.UnavailableException;
 import treaty.internal.Backoff;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
@@ -21,19 +18,23 @@ import treaty.jdbc.SqlText.Lock;
  * A checkout of a connection to PostgreSQL with capture. It does the proxy's job: a local transaction joins before its
  * first statement that can write, and is sealed and registered before its COMMIT. A statement in autocommit is wrapped
  * in a local transaction of its own. After a locking statement, the local transaction waits for the global
- * transactions that hold the locked rows.
+ * transactions that hold the locked rows. With treaty.reads, a {@link ReadProbe} surrounds each statement that scans.
  */
 final class DirectSession extends Session {
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
 
     private final String url;
     private Membership membership = Membership.NONE;
+    /** Whether the last join has found treaty.reads. */
+    private boolean probes;
     /** Of the cursors that the local transaction has declared. */
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
     private String strictMark;
     /** Of the open work at the coordinator. */
     private String workKey;
+    /** The local transaction has a branch. */
+    private boolean registered;
     /** The local transaction has written, and must not commit. */
     private SQLException refusal;
 
@@ -113,9 +114,14 @@ final class DirectSession extends Session {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
         boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
+        boolean probed = probes && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE
+                && new ReadProbe(connection, postgres).before(call);
         Object result = call.call();
+        if (probed) {
+            waitAfter(context.scope(), "after_read()");
+        }
         if (waits) {
-            lockWait = () -> waitForLockedRows(context.scope(), lock);
+            lockWait = () -> waitAfter(context.scope(), "wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
             lockWait.call();
         }
         return result;
@@ -135,11 +141,12 @@ final class DirectSession extends Session {
         return found;
     }
 
-    private Object waitForLockedRows(Scope scope, Lock lock) throws SQLException {
+    private Object waitAfter(Scope scope, String function) throws SQLException {
         try {
-            send("SELECT treaty_at.wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
+            send("SELECT treaty_at." + function);
             return null;
         } catch (SQLException e) {
+            waitFailed = true;
             if (isMissing(e)) {
                 hook.canWait().remove(url);
             }
@@ -183,8 +190,14 @@ final class DirectSession extends Session {
 
     private void join(String begin, Scope scope) throws SQLException {
         try {
-            send(begin + "SELECT treaty_at.join('" + scope.xid() + "', seal => true)"
-                    + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : ""));
+            String reads = query(begin + "SELECT " + ReadProbe.START + ", treaty_at.join('" + scope.xid()
+                    + "', seal => true)" + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : ""));
+            if (reads.equals("missing")) {
+                refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"
+                        + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");
+                throw refusal;
+            }
+            probes = reads.equals("on");
             membership = Membership.JOINED;
         } catch (SQLException e) {
             if (isMissing(e)) {
@@ -200,7 +213,9 @@ final class DirectSession extends Session {
         try {
             if (certain || query("SELECT treaty_at.has_written()::text").equals("true")) {
                 open = start(local.scope(), STILL_OPEN);
-                if (!local.scope().isBlock()) {
+                if (local.scope().receipts().isAsked()) {
+                    beginEffect(local);
+                } else if (!local.scope().isBlock()) {
                     // Even a request that fails may have opened the work, which then needs an end.
                     workKey = UUID.randomUUID().toString();
                     request(() -> hook.coordinator(local).openWork(local.scope().xid(), workKey));
@@ -251,7 +266,9 @@ final class DirectSession extends Session {
         String branch = query("SELECT treaty_at.seal('" + xid + "')");
         if (branch != null) {
             open = open != null ? open : start(local.scope(), "a local COMMIT is still in flight");
+            beginEffect(local);
             request(() -> hook.coordinator(local).register(xid, branch));
+            registered = true;
         }
     }
 
@@ -319,6 +336,7 @@ final class DirectSession extends Session {
                 hook.coordinator(local).endWork(scope.xid(), workKey != null ? workKey : UUID.randomUUID().toString(),
                         lost ? "failed" : error != null ? "rolled_back" : "committed");
             }
+            endEffect(lost || registered && error == null);
             open.finish(error);
         }
         open = null;
@@ -327,6 +345,7 @@ final class DirectSession extends Session {
         cursorLock = Lock.NONE;
         strictMark = null;
         workKey = null;
+        registered = false;
         refusal = null;
     }
 
@@ -344,16 +363,10 @@ final class DirectSession extends Session {
                     + " the unwrapped connection would escape in autocommit; begin a local transaction first", "0A000");
         } else if (!autocommit && !postgres.isAborted()) {
             enter(context, "");
-        }
-    }
-
-    /** JDBC's callers expect an SQLException. Its states are the proxy's. */
-    private static void request(Runnable toCoordinator) throws SQLException {
-        try {
-            toCoordinator.run();
-        } catch (TreatyException e) {
-            throw new SQLException(e.getMessage(),
-                    e instanceof ConflictException ? "40001" : e instanceof UnavailableException ? "58000" : "25000", e);
+            if (probes && context.scope().xid() != null && query("SELECT treaty_at.reads_wait()::text").equals("true")) {
+                throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", reads through the"
+                        + " unwrapped connection cannot wait; run SET LOCAL treaty.reads = 'undecided' first", "0A000");
+            }
         }
     }
 }

@@ -137,6 +137,9 @@ final class HookedConnection extends Forwarder {
         private final Statement statement;
         private final String prepared;
         private final List<String> batch = new ArrayList<>();
+        private final Parameters parameters = new Parameters();
+        /** The batch's statements, up to one more than a probe explains. */
+        private final List<ReadProbe.Query> batchQueries = new ArrayList<>();
         /** The wait that each further fetch of the last execution needs, or null. */
         private Computation<Object, SQLException> lockWait;
         private int firstFetchSize;
@@ -153,19 +156,26 @@ final class HookedConnection extends Forwarder {
             String name = method.getName();
             Object result;
             if (name.equals("executeBatch") || name.equals("executeLargeBatch")) {
-                result = execute(List.copyOf(batch), false, () -> {
+                result = execute(List.copyOf(batch), List.copyOf(batchQueries), false, () -> {
                     batch.clear();
+                    batchQueries.clear();
                     return forward(method, arguments);
                 });
             } else if (name.startsWith("execute")) {
-                result = execute(List.of(textOf(arguments)), true, () -> forward(method, arguments));
+                result = execute(List.of(textOf(arguments)), List.of(queryOf(arguments, parameters)), true,
+                        () -> forward(method, arguments));
             } else {
                 result = super.call(proxy, method, arguments);
+                parameters.note(method, arguments, !(session instanceof ProxySession));
+            }
+            if (name.equals("addBatch") && batchQueries.size() <= ReadProbe.STATEMENTS_MAX) {
+                batchQueries.add(queryOf(arguments, parameters.copy()));
             }
             if (name.equals("addBatch") && (arguments != null || batch.isEmpty())) {
                 batch.add(textOf(arguments));
             } else if (name.equals("clearBatch")) {
                 batch.clear();
+                batchQueries.clear();
             } else if (result instanceof ResultSet rows
                     && (lockWait != null || statement.getResultSetConcurrency() == ResultSet.CONCUR_UPDATABLE)) {
                 return hookedRows.computeIfAbsent(rows,
@@ -174,16 +184,16 @@ final class HookedConnection extends Forwarder {
             return result;
         }
 
-        private Object execute(List<String> sql, boolean repeatable, Computation<Object, SQLException> call)
-                throws SQLException {
+        private Object execute(List<String> sql, List<ReadProbe.Query> queries, boolean repeatable,
+                Computation<Object, SQLException> call) throws SQLException {
             lockWait = null;
             hookedRows.clear();
             pinned = pinned || Treaty.xid() == null && sql.stream().anyMatch(HookedConnection::mayChangeSession);
             Object result;
             try {
-                result = run(sql, repeatable, call);
+                result = run(sql, repeatable, new StatementCall(statement, queries, call));
             } catch (SQLException e) {
-                if (session != null && session.lockWait != null) {
+                if (session != null && session.waitFailed) {
                     discardResults(e);
                 }
                 throw e;
@@ -208,6 +218,10 @@ final class HookedConnection extends Forwarder {
             } catch (SQLException e) {
                 failure.addSuppressed(e);
             }
+        }
+
+        private ReadProbe.Query queryOf(Object[] arguments, Parameters values) {
+            return new ReadProbe.Query(textOf(arguments), arguments == null ? values : null);
         }
 
         private String textOf(Object[] arguments) {

@@ -3,6 +3,7 @@ package treaty.jdbc;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.regex.Pattern;
 import treaty.Computation;
 import treaty.internal.Context;
 import treaty.internal.Scope;
@@ -14,6 +15,10 @@ import treaty.jdbc.SqlText.Kind;
  */
 final class ProxySession extends Session {
     private static final int MYSQL_DEADLOCK = 1213;
+    /** The classes of SQLSTATE after which a statement or COMMIT has certainly stored nothing. */
+    private static final Pattern REJECTED = Pattern.compile("(?!40003)(0A|2[1235]|4[0245]|P0)...");
+    /** MySQL gives a violated CHECK the general SQLSTATE. */
+    private static final int MYSQL_CHECK_VIOLATED = 3819;
 
     /** The last SET that succeeded. */
     private String announced;
@@ -21,6 +26,8 @@ final class ProxySession extends Session {
     private boolean begun;
     /** MySQL has rolled the transaction back. */
     private boolean deadlocked;
+    /** An execution may have changed a row in the local transaction. */
+    private boolean changed;
 
     ProxySession(Hook hook, Connection connection, Postgres postgres) {
         super(hook, connection, postgres);
@@ -43,11 +50,23 @@ final class ProxySession extends Session {
         if (!text.ends() && text.kind() != Kind.ROLLBACK_TO) {
             announce(scope);
         }
+        boolean counts = scope.xid() != null && scope.receipts().isAsked() && text.statesWrite();
+        boolean changedBefore = changed;
+        if (counts) {
+            beginEffect(context);
+            changed = true;
+        }
+        if (changed && (text.kind() == Kind.ESCAPE || text.kind() == Kind.BEGIN)) {
+            endEffect(true); // it may commit unseen
+        }
         boolean aborted = deadlocked || postgres != null && postgres.isAborted();
         local = open == null ? context : local;
         SQLException failure = null;
         try {
             Object result = call.call();
+            if (counts && text.isPlainWrite() && call instanceof StatementCall own && own.changedNoRow(result)) {
+                changed = changedBefore;
+            }
             begun = text.kind() == Kind.BEGIN || text.ends() && text.chains() || begun && !text.ends();
             if (open == null && scope.xid() != null && text.writes() && mayHaveChanged(result) && inTransaction()) {
                 open = scope.tryStart(STILL_OPEN); // null only if the block has rolled back meanwhile
@@ -58,11 +77,16 @@ final class ProxySession extends Session {
             return result;
         } catch (SQLException e) {
             failure = e;
+            if (REJECTED.matcher(String.valueOf(e.getSQLState())).matches() || e.getErrorCode() == MYSQL_CHECK_VIOLATED) {
+                // A batch, which is not repeatable, can fail halfway.
+                changed = text.isPlainWrite() && repeatable ? changedBefore : changed && text.kind() != Kind.COMMIT;
+            }
             begun &= !text.ends();
             deadlocked |= open != null && e.getErrorCode() == MYSQL_DEADLOCK;
             throw e;
         } finally {
             if (text.kind() == Kind.ROLLBACK && failure == null) {
+                changed = false;
                 abandon(new SQLException("a local transaction was rolled back"));
             } else if (text.ends() || connection.isClosed() || !inTransaction()) {
                 abandon(failure);
@@ -86,6 +110,8 @@ final class ProxySession extends Session {
 
     @Override
     void abandon(SQLException why) {
+        endEffect(changed);
+        changed = false;
         if (open != null) {
             open.finish(why);
         }

@@ -8,10 +8,16 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import treaty.Computation;
+import treaty.ConflictException;
+import treaty.RejectedException;
 import treaty.Treaty;
+import treaty.TreatyException;
+import treaty.UnavailableException;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.Escapes;
 import treaty.internal.OutsideWrites;
+import treaty.internal.Receipts;
 import treaty.internal.Scope;
 
 /** Ties the statements of one checkout to their global transactions. A subclass knows how, for its kind of server. */
@@ -31,6 +37,10 @@ abstract class Session {
     Scope.Work open;
     /** If the last call was a locking statement that ran: the wait for the holders of the locked rows. Else null. */
     Computation<Object, SQLException> lockWait;
+    /** The last call has run, but a wait after it has failed, so the application must not get its results. */
+    boolean waitFailed;
+    /** Of the execution that counts the local transaction as an effect, or null. */
+    private Receipts effectOf;
 
     Session(Hook hook, Connection connection, Postgres postgres) {
         this.hook = hook;
@@ -93,6 +103,7 @@ abstract class Session {
         Scope scope = context.scope();
         Scope.Work inFlight = null;
         lockWait = null;
+        waitFailed = false;
         if (scope == Scope.UNBOUND && text.statesWrite()) {
             throw refuseUnbound();
         } else if (scope.xid() != null && text.writes()) {
@@ -102,10 +113,14 @@ abstract class Session {
         } else if (text.writes()) {
             OutsideWrites.add();
         }
+        if (scope.xid() != null && text.statesWrite()) {
+            scope.receipts().noteAttempt();
+        }
+        Context allowed = scope.xid() == null ? restrict(context, text) : context;
         Runnable finishRepeat = scope.startRepeat();
         try {
             return Context.asWork(inFlight, () -> {
-                Object result = execute(context, text, repeatable, call);
+                Object result = execute(allowed, text, repeatable, call);
                 if (text.writes()) {
                     finishRepeat.run();
                 }
@@ -116,8 +131,62 @@ abstract class Session {
             if (scope.xid() != null && !scope.isBlock()
                     && (Treaty.isConflict(e) || REFUSAL_STATES.contains(String.valueOf(e.getSQLState())))) {
                 scope.drop(e, hook.coordinator(context).compat());
+            } else if (allowed != context && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
+                checkWrite(context, "a statement that may write", e);
             }
             throw e;
+        }
+    }
+
+    /** Code that must not write here counts as unbound, so that the server also refuses a write in a function. */
+    private Context restrict(Context context, SqlText text) throws SQLException {
+        Scope scope = context.scope();
+        if (scope.claimsSession(this) || scope.isBehindBarrier() && isIdGenerator()) {
+            return context;
+        } else if (text.statesWrite()) {
+            checkWrite(context, "a write", null);
+        }
+        return Escapes.refusesWrites(scope, hook.coordinator(context).compat())
+                ? new Context(Scope.UNBOUND, context.coordinator(), null) : context;
+    }
+
+    /** Hibernate advances a counter table, MySQL's stand-in for a sequence, on a connection of its own. */
+    private static boolean isIdGenerator() {
+        return StackWalker.getInstance().walk(
+                frames -> frames.anyMatch(frame -> frame.getClassName().startsWith("org.hibernate.id.enhanced.")));
+    }
+
+    private void checkWrite(Context context, String work, SQLException cause) throws SQLException {
+        try {
+            Escapes.checkWrite(context.scope(), hook.coordinator(context).compat(), work);
+        } catch (RejectedException e) {
+            throw new SQLException(e.getMessage(), "0A000", cause);
+        }
+    }
+
+    /** Opens an execution's key before the local transaction can commit. */
+    final void beginEffect(Context context) throws SQLException {
+        Receipts receipts = context.scope().receipts();
+        if (effectOf != receipts && receipts.isAsked() && context.scope().xid() != null) {
+            request(() -> receipts.addEffect(hook.coordinator(context)));
+            effectOf = receipts;
+        }
+    }
+
+    final void endEffect(boolean mayHaveCommitted) {
+        if (effectOf != null && !mayHaveCommitted) {
+            effectOf.removeEffect();
+        }
+        effectOf = null;
+    }
+
+    /** JDBC's callers expect an SQLException. Its states are the proxy's. */
+    static void request(Runnable toCoordinator) throws SQLException {
+        try {
+            toCoordinator.run();
+        } catch (TreatyException e) {
+            throw new SQLException(e.getMessage(),
+                    e instanceof ConflictException ? "40001" : e instanceof UnavailableException ? "58000" : "25000", e);
         }
     }
 
@@ -193,7 +262,18 @@ abstract class Session {
 
     /** Returns a single value. */
     final String query(String sql) throws SQLException {
-        try (Statement statement = connection.createStatement(); ResultSet rows = statement.executeQuery(sql)) {
+        try (Statement statement = connection.createStatement()) {
+            statement.execute(sql);
+            return firstValue(statement);
+        }
+    }
+
+    /** Skips the result of a BEGIN before the query. */
+    static String firstValue(Statement executed) throws SQLException {
+        if (executed.getUpdateCount() != -1) {
+            executed.getMoreResults();
+        }
+        try (ResultSet rows = executed.getResultSet()) {
             rows.next();
             return rows.getString(1);
         }

@@ -16,12 +16,15 @@ final class SqlText {
             Set.of("CALL", "DO", "EXECUTE", "COPY", "FETCH", "MOVE", "TRUNCATE", "{");
     private static final Set<String> PASSIVE = Set.of("SET", "SHOW", "LOCK", "RESET", "DISCARD");
     private static final Set<String> QUERIES = Set.of("SELECT", "WITH", "VALUES", "TABLE", "EXPLAIN");
+    private static final Set<String> SCANS =
+            Set.of("SELECT", "WITH", "VALUES", "TABLE", "UPDATE", "DELETE", "MERGE", "DECLARE", "EXECUTE");
     /** The body of a DO is a string, and still has its comments. */
     private static final Pattern LOCKING_CLAUSE = Pattern.compile(
             "(?i)\\bFOR_(?:(KEY_)?SHARE|(?:NO_KEY_)?UPDATE)\\b".replace("_", "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)++"));
 
     private Kind kind = Kind.PASSIVE;
     private boolean writes;
+    private boolean plainWrite;
     private boolean calls;
     private boolean mayWrite;
     private boolean changesRows;
@@ -29,6 +32,10 @@ final class SqlText {
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
     private boolean fetches;
+    private Scans scans = Scans.NONE;
+
+    /** What a probe can learn of the rows that a text reads. */
+    enum Scans { NONE, PLAN, TABLES }
 
     /** A statement's effect on its local transaction. */
     enum Kind {
@@ -65,11 +72,17 @@ final class SqlText {
     /** `backslashes` says whether a backslash escapes in any string. */
     SqlText(List<String> texts, boolean postgres, boolean backslashes) {
         int statements = 0;
+        boolean isFirst = true;
         for (String text : texts) {
             for (var lexer = new SqlLexer(text, postgres, backslashes); !lexer.atEnd();) {
-                statements += add(lexer) ? 1 : 0;
+                if (add(lexer)) {
+                    statements++;
+                    scans = scans == Scans.PLAN && !isFirst ? Scans.TABLES : scans;
+                }
+                isFirst = false;
             }
         }
+        plainWrite &= statements == 1;
         if (statements > 1 && kind.controls()) {
             kind = Kind.ESCAPE;
         }
@@ -91,6 +104,11 @@ final class SqlText {
     /** A statement has the keyword of a write. */
     boolean writes() {
         return writes;
+    }
+
+    /** It is one write without WITH, so it fails as a whole, and its row count covers its changes. */
+    boolean isPlainWrite() {
+        return plainWrite;
     }
 
     /** A statement is a CALL or TRUNCATE. */
@@ -128,6 +146,10 @@ final class SqlText {
         return fetches;
     }
 
+    Scans scans() {
+        return scans;
+    }
+
     /** Reads a statement, and returns whether it has any token. */
     private boolean add(SqlLexer lexer) {
         String[] head = {"", "", ""};
@@ -155,6 +177,12 @@ final class SqlText {
                 if (words < head.length) {
                     head[words] = token;
                 }
+                if (words == 0 && SCANS.contains(token)
+                        || head[0].equals("INSERT") && (token.equals("SELECT") || token.equals("TABLE"))) {
+                    scans = Scans.PLAN;
+                } else if (head[0].equals("CREATE") || head[0].equals("COPY") && token.equals("TO")) {
+                    scans = Scans.TABLES;
+                }
                 words++;
             }
             previous = token;
@@ -175,6 +203,7 @@ final class SqlText {
                     || head[0].equals("EXPLAIN") && head[1].matches("ANALY[SZ]E");
             kind = kind.controls() ? kind : Kind.QUERY;
             writes |= write;
+            plainWrite = WRITES.contains(head[0]);
             calls |= head[0].equals("CALL") || head[0].equals("TRUNCATE")
                     || head[0].equals("{") && head[1].equals("CALL");
             mayWrite |= runs || parenthesis;

@@ -8,6 +8,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
 import org.apache.dubbo.common.stream.StreamObserver;
 import org.apache.dubbo.rpc.AsyncRpcResult;
 import org.apache.dubbo.rpc.Filter;
@@ -24,8 +25,10 @@ import org.springframework.util.StringUtils;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.OutsideWrites;
+import treaty.internal.Receipts;
 import treaty.internal.Scope;
 import treaty.spring.JoinsTransaction;
+import treaty.spring.internal.Synchronizations;
 
 /**
  * Dubbo's filter {@code treaty-provider}. A method with {@link JoinsTransaction} runs in its caller's transaction, and
@@ -33,6 +36,7 @@ import treaty.spring.JoinsTransaction;
  */
 public final class ProviderFilter implements Filter {
     private static final Duration HOLD_TIME = Duration.ofSeconds(10);
+    private static final Duration DEFAULT_TIMEOUT = Duration.ofMinutes(1);
 
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
 
@@ -40,8 +44,10 @@ public final class ProviderFilter implements Filter {
     public Result invoke(Invoker<?> invoker, Invocation invocation) {
         List<String> xids = Attachments.XIDS.stream().map(invocation::getAttachment).filter(Objects::nonNull).distinct()
                 .toList();
+        String token = invocation.getAttachment(Attachments.CALL);
         // Dubbo would pass them on to every service that the method calls.
         Attachments.XIDS.forEach(RpcContext.getServerAttachment()::removeAttachment);
+        RpcContext.getServerAttachment().removeAttachment(Attachments.CALL);
         Class<?> type = invoker.getUrl().getServiceModel() instanceof ProviderModel model
                 ? AopUtils.getTargetClass(model.getServiceInstance()) : invoker.getInterface();
         String name = type.getSimpleName() + "." + invocation.getMethodName();
@@ -52,8 +58,11 @@ public final class ProviderFilter implements Filter {
         JoinsTransaction own = AnnotatedElementUtils.findMergedAnnotation(method, JoinsTransaction.class);
         JoinsTransaction joins = own != null ? own : AnnotatedElementUtils.findMergedAnnotation(type, JoinsTransaction.class);
         if (joins == null || xids.isEmpty() && !joins.required() && !joins.once()) {
+            if (Receipts.isToken(token)) {
+                return execute(name, Scope.ofRequest(null, token, name), invoker, invocation);
+            }
             long writes = OutsideWrites.count();
-            Result result = Context.OUTSIDE.call(() -> invoker.invoke(invocation));
+            Result result = Context.PUBLIC.call(() -> invoker.invoke(invocation));
             if (!xids.isEmpty() && OutsideWrites.count() != writes && warned.add(name)) {
                 Coordinator.LOG.log(Level.WARNING, name + " got an xid, but has no @JoinsTransaction, so its writes are"
                         + " not part of its caller's transaction");
@@ -64,14 +73,32 @@ public final class ProviderFilter implements Filter {
         if (refusal != null) {
             return AsyncRpcResult.newDefaultAsyncResult(new IllegalStateException(name + refusal), invocation);
         }
-        Scope scope = Scope.joined(xids.get(0));
+        Scope scope = Scope.ofRequest(xids.get(0), token, name);
         scope.setQueues(scope.xid().equals(invocation.getAttachment(Attachments.QUEUE)));
-        return new Context(scope, null, null).call(() -> invoker.invoke(invocation))
-                .whenCompleteWithContext((response, failure) -> {
-                    if (response != null) {
-                        settle(name, scope, response);
-                    }
-                });
+        return execute(name, scope, invoker, invocation);
+    }
+
+    private static Result execute(String name, Scope scope, Invoker<?> invoker, Invocation invocation) {
+        // Within one JVM, the method shares its caller's local transaction, which commits only after the call. So its
+        // work is the caller's, as that of any bean's method.
+        Context caller = Context.current();
+        boolean shares = scope.xid() != null && scope.xid().equals(caller.scope().xid()) && Synchronizations.isUndecided();
+        Context context = shares ? new Context(caller.scope(), caller.coordinator(), null) : new Context(scope, null, null);
+        Result result = context.call(() -> invoker.invoke(invocation)).whenCompleteWithContext((response, failure) -> {
+            if (response != null) {
+                settle(name, scope, response);
+            } else {
+                scope.receipts().end();
+            }
+        });
+        // Triple drops the attachments of a result that completes after the filters have returned.
+        if (scope.receipts().isAsked() && "tri".equals(invoker.getUrl().getProtocol())
+                && result instanceof AsyncRpcResult later && !later.getResponseFuture().isDone()) {
+            long limitMs = invocation.get("timeout") instanceof Long own ? own : DEFAULT_TIMEOUT.toMillis();
+            later.getResponseFuture().exceptionally(failure -> null)
+                    .completeOnTimeout(null, limitMs, TimeUnit.MILLISECONDS).join();
+        }
+        return result;
     }
 
     /** A stub that is generated from a .proto file capitalizes the name. */
@@ -98,15 +125,21 @@ public final class ProviderFilter implements Filter {
     private static void settle(String name, Scope scope, Result response) {
         Scope.Problem problem = response.hasException() ? null : scope.settle(HOLD_TIME, true);
         if (problem != null) {
-            String why = "the work of " + name + " in " + scope.xid() + " is still open or has failed";
+            String why = "the work of " + name + (scope.xid() == null ? "" : " in " + scope.xid())
+                    + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
             Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before returning", problem.cause());
             response.setValue(null);
             response.setException(new IllegalStateException(why + "; roll back, and see the service's log"));
+        } else if (response.hasException() && scope.receipts().isAsked() && scope.receipts().hasWorked()) {
+            scope.settle(HOLD_TIME, false); // an open local transaction may still roll back
         }
         scope.note(response.getException());
-        if (response.hasException() && scope.hasConflict()) {
-            response.setException(Attachments.conflictOf(name, scope));
+        String receipt = scope.receipts().end();
+        if (receipt != null && !response.hasException()) {
+            response.setAttachment(Attachments.RECEIPT, receipt);
+        } else if (scope.hasConflict() && (response.hasException() || scope.receipts().isAsked())) {
+            Attachments.markConflict(response, name, scope);
         }
     }
 }

@@ -10,16 +10,19 @@ import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
+import java.util.Objects;
 import java.util.Set;
+import org.springframework.web.servlet.HandlerMapping;
 import treaty.Computation;
 import treaty.DatabaseException;
 import treaty.Once;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Http;
+import treaty.internal.Receipts;
 import treaty.internal.Scope;
 
-/** A request that names an xid, across its dispatches. It changes nothing until a route joins. */
+/** A request that names an xid or asks for a receipt, across its dispatches. It changes nothing before its handler. */
 final class Exchange {
     static final String KEY_HEADER = "Idempotency-Key";
     static final Duration HOLD_TIME = Duration.ofSeconds(10);
@@ -29,12 +32,19 @@ final class Exchange {
     private final RereadRequest request;
     private final HeldResponse response;
     private final HttpServletResponse wire;
-    private volatile Context joined;
+    private final String token;
+    /** Null unless the request has reached a route that joins, or has asked for a receipt and reached any route. */
+    private volatile Context handling;
     private volatile Once.Arrival first;
+    /** Of Once's statements, which open no key. */
+    private volatile Context ofOnce;
+    private volatile boolean returned;
+    private volatile boolean threw;
 
     Exchange(HttpServletRequest request, HttpServletResponse response) {
         this.request = new RereadRequest(request);
-        this.response = new HeldResponse(response);
+        this.token = request.getHeader(Http.CALL_HEADER);
+        this.response = new HeldResponse(response, isAsked());
         this.wire = response;
         request.setAttribute(Exchange.class.getName(), this);
     }
@@ -51,21 +61,95 @@ final class Exchange {
         return response;
     }
 
+    boolean isAsked() {
+        return Receipts.isToken(token);
+    }
+
+    boolean isHandled() {
+        return handling != null;
+    }
+
+    private boolean hasJoined() {
+        return handling != null && handling.scope().xid() != null;
+    }
+
+    private Context newContext(String xid) {
+        Object pattern = request.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
+        Scope scope = Scope.ofRequest(xid, token, request.getMethod() + " " + Objects.toString(pattern, "/"));
+        boolean redirected = isAsked() && token.startsWith("w") && Http.SAFE_METHODS.contains(request.getMethod());
+        // A route that does not join may have written, and then forwarded to this one.
+        if (redirected || handling != null && handling.scope().receipts().end() == null) {
+            scope.receipts().withhold();
+        }
+        return new Context(scope, null, null);
+    }
+
+    /** Binds the thread for a route that does not join. The request has asked for a receipt. */
+    void enter() {
+        if (handling == null) {
+            handling = newContext(null);
+            response.hold(handling.scope(), false);
+        }
+        handling.bind();
+    }
+
     /** Binds the thread, and returns whether the handler is to run. `once` may be null. */
     boolean join(String xid, Once once, HttpServletRequest dispatched) throws IOException, ServletException {
-        if (joined == null) {
-            var context = new Context(Scope.joined(xid), null, null);
+        if (!hasJoined()) {
+            Context context = newContext(xid);
+            handling = null;
             context.scope().setQueues(xid.equals(request.getHeader(Http.QUEUE_HEADER)));
-            Once.Response replay = once == null ? null : claim(context, once, dispatched);
-            if (replay != null) {
-                send(wire, replay);
-                return false;
+            if (once != null) {
+                ofOnce = isAsked() ? new Context(Scope.joined(xid), null, null) : context;
+                ofOnce.scope().setQueues(context.scope().queues());
+                Once.Response replay = claim(ofOnce, once, dispatched);
+                if (replay != null) {
+                    send(wire, forRepeat(replay, context.scope().receipts()));
+                    return false;
+                }
             }
-            joined = context;
+            handling = context;
             response.hold(context.scope(), once != null);
         }
-        joined.bind();
+        handling.bind();
         return true;
+    }
+
+    private static Once.Response forRepeat(Once.Response stored, Receipts repeat) {
+        List<List<String>> headers = new ArrayList<>();
+        for (List<String> header : stored.headers()) {
+            String value = header.get(0).equalsIgnoreCase(Http.RECEIPT_HEADER) ? repeat.replay(header.get(1))
+                    : header.get(1);
+            if (value != null) {
+                headers.add(List.of(header.get(0), value));
+            }
+        }
+        return new Once.Response(stored.status(), headers, stored.body());
+    }
+
+    /** Records that the handler has a result, so that a message converter's flush starts no stream. */
+    void beforeBody() {
+        if (isAsked() && handling != null) {
+            response.ignoreFlushes();
+            if (!hasJoined()) { // filters such as Spring Session's write when the body starts
+                Context.PUBLIC.bind();
+            }
+        }
+    }
+
+    void handlerReturned() {
+        returned = true;
+        beforeBody();
+    }
+
+    /** Records an exception that an exception handler may answer with any status. */
+    void handlerThrew(Throwable error) {
+        threw = true;
+        if (isAsked() && handling != null) {
+            handling.scope().note(error);
+            handling.scope().receipts().withhold();
+            beforeBody();
+        }
     }
 
     private Once.Response claim(Context context, Once once, HttpServletRequest dispatched)
@@ -89,35 +173,71 @@ final class Exchange {
 
     /** If the route has joined, runs the check in its transaction before the caller can see a status below 400. */
     void beforeSuccess(Runnable check) {
-        if (joined != null) {
-            response.beforeSettling(() -> joined.call(Computation.of(check::run)));
+        if (hasJoined()) {
+            response.beforeSettling(() -> handling.call(Computation.of(check::run)));
         }
     }
 
     /** Ends a request whose exception goes on to the container, which answers 500. */
     void fail(Throwable error) {
-        if (joined != null) {
-            joined.scope().note(error);
+        if (handling != null) {
+            handling.scope().note(error);
+            endWithoutReceipt();
             response.abandon();
             store(failed(HttpServletResponse.SC_INTERNAL_SERVER_ERROR));
         }
     }
 
+    private void endWithoutReceipt() {
+        if (isAsked() && handling.scope().receipts().hasWorked()) {
+            handling.scope().settle(HOLD_TIME, false); // an open local transaction may still roll back
+        }
+        endExecution(false);
+    }
+
+    /** Sets the receipt, if one is due. Returns false if a stream has sent one that it has not earned. */
+    private boolean endExecution(boolean settled) {
+        Receipts receipts = handling.scope().receipts();
+        String receipt = receipts.end();
+        int status = wire.getStatus();
+        boolean earned = receipt != null && settled && returned && !response.isTooLarge()
+                && (status < 301 || status > 303 || receipts.hasWorked()); // a login check redirects, too
+        if (!response.hasSentReceipt()) {
+            if (earned) {
+                wire.setHeader(Http.RECEIPT_HEADER, receipt);
+            }
+            return true;
+        }
+        boolean counts = token.startsWith("w") || receipts.hasWorked();
+        if (!earned && counts && hasJoined()) { // a gateway that speaks HTTP/1.0 to this service hides the cut
+            receipts.reportFailure();
+        }
+        return earned || !counts;
+    }
+
     /** Sends the held response, or else says why the caller cannot count on it. */
     void finish() throws IOException {
-        if (joined == null) {
+        if (handling == null) {
             return;
         }
-        Scope scope = joined.scope();
+        Scope scope = handling.scope();
+        int status = wire.getStatus();
         if (response.isLeftToContainer()) {
-            store(failed(wire.getStatus()));
+            endWithoutReceipt();
+            store(failed(status));
             return;
         }
         response.drain();
-        Scope.Problem problem = wire.getStatus() < 400 ? response.settle() : null;
+        Scope.Problem problem = status < 400 ? response.settle() : null;
+        if (status >= 500 || status >= 400 && threw) {
+            endWithoutReceipt();
+        } else if (isAsked() && !endExecution((status < 400 ? problem : scope.settle(HOLD_TIME, true)) == null)
+                && problem == null) {
+            problem = new Scope.Problem("its handler failed after the response had started", null);
+        }
         Once.Response replacement = null;
         if (problem != null) {
-            String why = "the request's work in " + scope.xid() + " is still open or has failed";
+            String why = "the request's work" + (hasJoined() ? " in " + scope.xid() : "") + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
             Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before responding", problem.cause());
             if (wire.isCommitted()) {
@@ -140,17 +260,17 @@ final class Exchange {
     private Once.Response store(Once.Response answer) {
         try {
             if (first != null) {
-                joined.call(Computation.of(() -> first.store(answer)));
+                ofOnce.call(Computation.of(() -> first.store(answer)));
             }
             return null;
         } catch (DatabaseException e) {
-            return unknown(joined.scope(), e);
+            return unknown(handling.scope().hasConflict() ? handling.scope() : ofOnce.scope(), e);
         }
     }
 
     /** Stands for the container's error page, which comes too late to be stored. */
     private Once.Response failed(int status) {
-        return marked(joined.scope(), status, "Failed", "the call failed; roll back, and see the service's log");
+        return marked(handling.scope(), status, "Failed", "the call failed; roll back, and see the service's log");
     }
 
     private static Once.Response unknown(Scope scope, DatabaseException cause) {

@@ -18,6 +18,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.PatternMatchUtils;
+import treaty.internal.Behaviour;
 import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
@@ -29,7 +30,7 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
     private final String[] allowedEarly;
 
     GlobalEventListenerFactory(Environment environment) {
-        refusesEarly = Compat.lenient(environment.getProperty("treaty.compat")) != Compat.V0_5;
+        refusesEarly = Compat.lenient(environment.getProperty("treaty.compat")).has(Behaviour.REFUSES_EARLY_LISTENERS);
         allowedEarly = Binder.get(environment).bind("treaty.early-listeners", String[].class).orElse(new String[0]);
         setOrder(getOrder() - 1); // ahead of Spring's own
     }

@@ -12,9 +12,10 @@ import treaty.Treaty;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
+import treaty.spring.internal.ParticipantResponse;
 import treaty.spring.internal.Safeguard;
 
-/** Notices that a joining route has thrown, and acts if an exception handler then reports a success to the caller. */
+/** Notices that a request has thrown, and acts if an exception handler then reports a success to the caller. */
 final class HandledErrors implements HandlerExceptionResolver, Ordered {
     private final ObjectProvider<Treaty> treaty;
     private final Safeguard safeguard;
@@ -32,11 +33,13 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
     @Override
     public ModelAndView resolveException(HttpServletRequest request, HttpServletResponse response, Object handler,
             Exception error) {
+        ParticipantResponse.noteException(request);
         Exchange exchange = Exchange.of(request);
         if (exchange != null) {
             if (safeguard.isOn()) { // the filter does not see an exception that a handler answers
                 Context.current().scope().note(error);
             }
+            exchange.handlerThrew(error);
             exchange.beforeSuccess(() -> hidden(handler, error));
         }
         return null;

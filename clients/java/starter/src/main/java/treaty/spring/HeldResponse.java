@@ -17,12 +17,16 @@ import treaty.internal.Http;
 import treaty.internal.Scope;
 
 /**
- * Keeps the body of a joined request from the caller until the request's work has succeeded. The status and the headers
+ * Keeps the body of an exchange from the caller until the request's work has succeeded. The status and the headers
  * go to the container, which sends nothing without a body or a flush. A handler that flushes, or exceeds 1 MiB, starts
  * a stream as soon as no work is open.
  */
 final class HeldResponse extends HttpServletResponseWrapper {
     private final ByteArrayOutputStream held = new ByteArrayOutputStream();
+    /** The request has asked for a receipt. */
+    private final boolean asked;
+    private volatile boolean ignoresFlushes;
+    private volatile boolean sentReceipt;
     private volatile Phase phase = Phase.PASSING;
     private volatile Scope scope;
     /** Once must store the response, so it cannot be streamed. */
@@ -34,8 +38,32 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     private enum Phase { PASSING, HOLDING, TOO_LARGE, FAILED, LEFT_TO_CONTAINER }
 
-    HeldResponse(HttpServletResponse response) {
+    HeldResponse(HttpServletResponse response, boolean asked) {
         super(response);
+        this.asked = asked;
+    }
+
+    void ignoreFlushes() {
+        ignoresFlushes = true;
+    }
+
+    boolean hasSentReceipt() {
+        return sentReceipt;
+    }
+
+    /** A handler may relay the headers of its own callee. */
+    @Override
+    public void setHeader(String name, String value) {
+        if (!asked || !Http.RECEIPT_HEADER.equalsIgnoreCase(name)) {
+            super.setHeader(name, value);
+        }
+    }
+
+    @Override
+    public void addHeader(String name, String value) {
+        if (!asked || !Http.RECEIPT_HEADER.equalsIgnoreCase(name)) {
+            super.addHeader(name, value);
+        }
     }
 
     void hold(Scope joined, boolean keepWhole) {
@@ -103,6 +131,23 @@ final class HeldResponse extends HttpServletResponseWrapper {
         }
     }
 
+    /** A caller waits only for the body of such a response, so no other can be cut. */
+    private boolean hasSuccessBody() {
+        return getStatus() / 100 == 2 && getStatus() != SC_NO_CONTENT && getStatus() != SC_RESET_CONTENT;
+    }
+
+    private void startStream() throws IOException {
+        String receipt = asked && hasSuccessBody() ? scope.receipts().startStream() : null;
+        if (receipt != null) {
+            sentReceipt = true;
+            super.setHeader(Http.RECEIPT_HEADER, receipt);
+            if (!ignoresFlushes && receipt.startsWith("w")) {
+                setContentLengthLong(-1); // or the body could end before the handler
+            }
+        }
+        release();
+    }
+
     /** Drops the body, because the container answers with an error page. */
     void abandon() {
         markConflict(SC_INTERNAL_SERVER_ERROR);
@@ -110,7 +155,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
     }
 
     private void markConflict(int status) {
-        if (status >= SC_BAD_REQUEST && scope.hasConflict()) {
+        if ((asked || status >= SC_BAD_REQUEST) && scope.hasConflict()) {
             setHeader(Http.CONFLICT_HEADER, scope.xid());
             if (scope.conflictRow() != null) {
                 setHeader(Http.ROW_HEADER, scope.conflictRow());
@@ -124,7 +169,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
             if (whole || problem != null) {
                 phase = whole ? Phase.TOO_LARGE : Phase.FAILED;
             } else {
-                release();
+                startStream();
             }
         }
         if (phase == Phase.HOLDING) {
@@ -142,9 +187,9 @@ final class HeldResponse extends HttpServletResponseWrapper {
     }
 
     private void flushBody() throws IOException {
-        if (phase == Phase.HOLDING && !whole
+        if (phase == Phase.HOLDING && !whole && !ignoresFlushes && (!asked || hasSuccessBody())
                 && (getStatus() >= SC_BAD_REQUEST || settle(Duration.ZERO, false) == null)) {
-            release();
+            startStream();
         }
         if (phase == Phase.PASSING) {
             super.flushBuffer();

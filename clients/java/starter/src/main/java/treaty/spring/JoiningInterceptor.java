@@ -16,6 +16,7 @@ import org.springframework.core.Ordered;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.web.method.HandlerMethod;
 import org.springframework.web.servlet.HandlerInterceptor;
+import org.springframework.web.servlet.ModelAndView;
 import org.springframework.web.servlet.config.annotation.InterceptorRegistry;
 import org.springframework.web.servlet.config.annotation.WebMvcConfigurer;
 import org.springframework.web.servlet.handler.MappedInterceptor;
@@ -52,6 +53,12 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
                     throws IOException, ServletException {
                 return registered || JoiningInterceptor.this.preHandle(request, response, handler);
             }
+
+            @Override
+            public void postHandle(HttpServletRequest request, HttpServletResponse response, Object handler,
+                    ModelAndView view) {
+                JoiningInterceptor.this.postHandle(request, response, handler, view);
+            }
         });
     }
 
@@ -60,7 +67,7 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
             throws IOException, ServletException {
         JoinsTransaction joins = handler instanceof HandlerMethod method ? annotationOf(method) : null;
         if (joins == null) {
-            if (handler instanceof HandlerMethod method && Exchange.of(request) != null
+            if (!enterUnjoined(request) && handler instanceof HandlerMethod method && Exchange.of(request) != null
                     && request.getDispatcherType() == DispatcherType.REQUEST) {
                 if (request.getMethod().equals("GET")) {
                     request.setAttribute(WRITES_BEFORE, OutsideWrites.count());
@@ -72,8 +79,11 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         }
         List<String> xids = Http.XID_HEADERS.stream().flatMap(name -> Collections.list(request.getHeaders(name)).stream())
                 .flatMap(list -> List.of(list.split(",", -1)).stream()).map(String::strip).distinct().toList();
-        if (xids.isEmpty()) {
-            return !joins.required() && !joins.once() || refuse(response,
+        if (xids.isEmpty() && !joins.required() && !joins.once()) {
+            enterUnjoined(request);
+            return true;
+        } else if (xids.isEmpty()) {
+            return refuse(response,
                     "this route needs a global transaction, but the request has no TX_XID or TX-XID header; the"
                     + " caller must be in one, and list this service's origin (in Spring, treaty.origins)");
         } else if (xids.size() > 1 || !Scope.isXid(xids.get(0))) {
@@ -87,6 +97,31 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
             throw new IllegalStateException("@JoinsTransaction needs the filter treatyFilter");
         }
         return exchange.join(xids.get(0), joins.once() ? once.getObject() : null, request);
+    }
+
+    /** A login check may forward to its own page, which earns no receipt. */
+    private static boolean isOwnDispatch(HttpServletRequest request) {
+        return request.getDispatcherType() == DispatcherType.REQUEST || request.getDispatcherType() == DispatcherType.ASYNC;
+    }
+
+    /** Returns whether the route runs as an execution. */
+    private static boolean enterUnjoined(HttpServletRequest request) {
+        Exchange exchange = Exchange.of(request);
+        boolean enters = exchange != null && exchange.isAsked() && (isOwnDispatch(request) || exchange.isHandled());
+        if (enters) {
+            exchange.enter();
+        }
+        return enters;
+    }
+
+    /** Spring calls it only after the handler has returned. */
+    @Override
+    public void postHandle(HttpServletRequest request, HttpServletResponse response, Object handler, ModelAndView view) {
+        Exchange exchange = Exchange.of(request);
+        if (exchange != null && !request.isAsyncStarted()
+                && (isOwnDispatch(request) || handler instanceof HandlerMethod method && annotationOf(method) != null)) {
+            exchange.handlerReturned();
+        }
     }
 
     private void warnUnjoined(HandlerMethod method) {
@@ -114,8 +149,8 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
                 && before != OutsideWrites.count() && handler instanceof HandlerMethod method) {
             warnUnjoined(method);
         }
-        if (Exchange.of(request) != null && (type == DispatcherType.REQUEST || type == DispatcherType.ASYNC)) {
-            Context.OUTSIDE.bind();
+        if (Exchange.of(request) != null && isOwnDispatch(request)) {
+            Context.PUBLIC.bind();
         }
     }
 }

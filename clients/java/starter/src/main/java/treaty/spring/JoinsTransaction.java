@@ -12,7 +12,7 @@ import java.lang.annotation.Target;
  *
  * <p>A successful response is held until the request's writes have committed, and becomes 500 if they fail.
  *
- * <p>Exempt the route from Spring Security's CSRF check, and from a login form: its redirect looks like a success.
+ * <p>Exempt the route from Spring Security's CSRF check, and from a login form.
  *
  * <p>With the filter {@code treaty-provider}, the annotation does the same for a Dubbo service or its method.
  */

@@ -11,12 +11,15 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BiConsumer;
 import java.util.function.UnaryOperator;
+import java.util.regex.Pattern;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.core.env.Environment;
+import treaty.TreatyException;
 import treaty.internal.Coordinator;
 import treaty.internal.Http;
 import treaty.internal.Origins;
+import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
 
 /** The rules for calls to other services, for any HTTP client. */
@@ -24,7 +27,7 @@ final class OutgoingCalls {
     static final int REDIRECTS_MAX = 10;
     static final int UNREAD_MAX = 16 << 20;
 
-    private static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS");
+    private static final Pattern ENDLESS_TYPE = Pattern.compile("event-stream|ndjson");
     private static final int WARNINGS_MAX = 100;
     /** The unlisted origins that have been logged. */
     private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
@@ -41,26 +44,27 @@ final class OutgoingCalls {
     }
 
     boolean isListed(String url) {
-        String origin = originOf(url);
+        String origin = Origins.lenient(url);
         return origin != null && origins.contains(origin);
     }
 
-    /** Feign's URLs may have characters that URI rejects, but only after the origin. A load balancer's may be lb://. */
-    private static String originOf(String url) {
-        return Origins.of(url.replaceFirst("^(\\w+://[^/?#]*).*", "$1").replaceFirst("^lb:", "http:"));
-    }
-
-    /** Starts a call, or returns null if it carries no xid. */
+    /** Starts a call, or returns null if it carries neither an xid nor a token. Throws if the call is refused. */
     Call start(Scope scope, String method, String url) {
-        if (scope.xid() == null) {
+        if (scope == Scope.PUBLIC || scope == Scope.OUTSIDE) {
             return null;
         } else if (!isListed(url)) {
-            warnOnce(scope, originOf(url));
+            if (scope.xid() != null) {
+                warnOnce(scope, Origins.lenient(url));
+            }
             return null;
         }
+        var hop = new OutgoingCall(scope, method, Origins.withPath(url));
+        if (scope.xid() == null) {
+            return hop.token() == null ? null : new Call(scope, null, hop);
+        }
         // After the block's end there is no work, and the callee can register no write.
-        return new Call(scope, SAFE_METHODS.contains(method) ? null
-                : scope.tryStart("a call to a service, or its response, has not ended"));
+        return new Call(scope, Http.SAFE_METHODS.contains(method) ? null
+                : scope.tryStart("a call to a service, or its response, has not ended"), hop);
     }
 
     private static void warnOnce(Scope scope, String origin) {
@@ -86,6 +90,7 @@ final class OutgoingCalls {
         boolean keeps(String header) {
             return switch (header.toLowerCase(Locale.ROOT)) {
                 case "tx_xid", "tx-xid", "tx-queue" -> listed;
+                case "tx-call" -> false;
                 case "authorization", "cookie", "host" -> sameOrigin;
                 case "content-length", "content-type" -> !toGet;
                 default -> true;
@@ -93,26 +98,74 @@ final class OutgoingCalls {
         }
     }
 
-    /** A call that carries an xid. Unless its work is null, the scope waits for the end of its response. */
-    record Call(Scope scope, Scope.Work work) {
+    /** A call to a listed service. Unless its work is null, the scope waits for the end of its response. */
+    static final class Call {
+        private final Scope scope;
+        private final Scope.Work work;
+        private volatile OutgoingCall hop;
+        private volatile boolean drains = true;
+
+        Call(Scope scope, Scope.Work work, OutgoingCall hop) {
+            this.scope = scope;
+            this.work = work;
+            this.hop = hop;
+        }
+
         void setHeaders(BiConsumer<String, String> set) {
-            Http.XID_HEADERS.forEach(name -> set.accept(name, scope.xid()));
+            if (scope.xid() != null) {
+                Http.XID_HEADERS.forEach(name -> set.accept(name, scope.xid()));
+            }
             if (scope.queues()) {
                 set.accept(Http.QUEUE_HEADER, scope.xid());
             }
+            if (hop.token() != null) {
+                set.accept(Http.CALL_HEADER, hop.token());
+            }
         }
 
-        /** Records the response's head, and returns whether its body must be {@link #watch}ed. */
+        /**
+         * Records a redirect before it is followed, and returns the next request's token, or null. An unlisted origin
+         * gets none, so a write that it answers fails.
+         */
+        String redirected(int status, UnaryOperator<String> header, String method, Redirect next) {
+            check(status <= 303, header);
+            hop.ended();
+            hop = new OutgoingCall(scope, next.toGet() ? "GET" : method, Origins.withPath(next.url().toString()));
+            return next.listed() ? hop.token() : null;
+        }
+
+        private void check(boolean success, UnaryOperator<String> header) {
+            TreatyException refusal = hop.responded(success, header);
+            if (refusal != null) {
+                throw refusal;
+            }
+        }
+
+        /**
+         * Records the response's head, and returns whether its body must be {@link #watch}ed. After a TreatyException,
+         * the caller closes the response. Spring's clients take any status below 400 for a success.
+         */
         boolean responded(int status, UnaryOperator<String> header) {
+            check(status < 400, header);
             if (status >= 400) {
-                if (scope.xid().equals(header.apply(Http.CONFLICT_HEADER))) {
-                    scope.markConflict(header.apply(Http.ROW_HEADER));
-                }
+                hop.ended();
                 finish(new IOException("a call to a service got status " + status));
             } else if (work != null) {
                 work.stream();
             }
-            return status < 400 && work != null;
+            drains = work != null || !ENDLESS_TYPE.matcher(String.valueOf(header.apply("Content-Type"))).find();
+            return status < 400 && (work != null || hop.hasKeys());
+        }
+
+        /** Returns whether to read the rest of a body that the application leaves. A read's stream may never end. */
+        boolean drains() {
+            return drains;
+        }
+
+        /** Ends a call whose body has arrived whole. */
+        void ended() {
+            hop.ended();
+            finish(null);
         }
 
         void finish(Throwable error) {
@@ -123,7 +176,9 @@ final class OutgoingCalls {
 
         /** Ends a call whose body has failed. */
         void cut(Throwable error) {
-            scope.lose("the response of a call to a service was cut", error);
+            if (work != null) {
+                scope.lose("the response of a call to a service was cut", error);
+            }
             finish(null);
         }
 
@@ -155,7 +210,7 @@ final class OutgoingCalls {
                 @Override
                 public void close() throws IOException {
                     try {
-                        if (!ended && readNBytes(UNREAD_MAX).length == UNREAD_MAX) {
+                        if (!ended && drains && readNBytes(UNREAD_MAX).length == UNREAD_MAX) {
                             end(new IOException("it was closed with over 16 MiB unread"));
                         }
                     } finally {
@@ -166,9 +221,10 @@ final class OutgoingCalls {
                 private void end(IOException error) {
                     if (error != null && !ended) {
                         cut(error);
+                    } else if (!ended) {
+                        ended();
                     }
                     ended = true;
-                    finish(null);
                 }
             };
         }

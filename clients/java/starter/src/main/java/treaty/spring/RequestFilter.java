@@ -10,10 +10,12 @@ import org.springframework.core.Ordered;
 import org.springframework.web.filter.OncePerRequestFilter;
 import treaty.internal.Context;
 import treaty.internal.Http;
+import treaty.internal.Receipts;
+import treaty.spring.internal.ParticipantResponse;
 
 /**
- * Puts each request outside global transactions, before the application's filters. If the request names an xid, it
- * prepares an {@link Exchange}, because only the handler's annotation says whether it joins.
+ * Puts each request outside global transactions, before the application's filters. If the request names an xid or
+ * asks for a receipt, it prepares an {@link Exchange}, because only the handler's annotation says whether it joins.
  */
 final class RequestFilter extends OncePerRequestFilter implements Ordered {
     @Override
@@ -32,15 +34,17 @@ final class RequestFilter extends OncePerRequestFilter implements Ordered {
     }
 
     @Override
-    protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
+    protected void doFilterInternal(HttpServletRequest request, HttpServletResponse plain, FilterChain chain)
             throws ServletException, IOException {
         Exchange exchange = isAsyncDispatch(request) ? Exchange.of(request) : null;
         boolean begins = request.getDispatcherType() == DispatcherType.REQUEST
-                && Http.XID_HEADERS.stream().anyMatch(name -> request.getHeader(name) != null);
+                && (Http.XID_HEADERS.stream().anyMatch(name -> request.getHeader(name) != null)
+                        || Receipts.isToken(request.getHeader(Http.CALL_HEADER)));
+        HttpServletResponse response = ParticipantResponse.wrap(request, plain);
         if (begins) {
             exchange = new Exchange(request, response);
         }
-        Context previous = Context.OUTSIDE.bind();
+        Context previous = Context.PUBLIC.bind();
         try {
             chain.doFilter(begins ? exchange.request() : request, begins ? exchange.response() : response);
         } catch (Throwable error) {
@@ -51,6 +55,7 @@ final class RequestFilter extends OncePerRequestFilter implements Ordered {
         } finally {
             previous.bind();
         }
+        ParticipantResponse.finish(request);
         if (exchange != null && !request.isAsyncStarted()) {
             exchange.finish();
         }

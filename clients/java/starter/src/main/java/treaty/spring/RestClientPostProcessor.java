@@ -19,6 +19,7 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 import treaty.Treaty;
+import treaty.internal.Http;
 import treaty.spring.internal.Proxies;
 
 /**
@@ -81,7 +82,12 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                 if (redirect == null) {
                     break;
                 }
-                response.close();
+                String token;
+                try (ClientHttpResponse hop = response) {
+                    token = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
+                            ? call.redirected(hop.getStatusCode().value(), hop.getHeaders()::getFirst,
+                                    request.getMethod().name(), redirect) : null;
+                }
                 HttpMethod method = redirect.toGet() ? HttpMethod.GET : request.getMethod();
                 ClientHttpRequest next = direct.get().createRequest(redirect.url(), method);
                 request.getHeaders().forEach((name, values) -> {
@@ -89,6 +95,9 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                         values.forEach(value -> next.getHeaders().add(name, value));
                     }
                 });
+                if (token != null) {
+                    next.getHeaders().set(Http.CALL_HEADER, token);
+                }
                 if (body.length > 0 && !method.equals(HttpMethod.GET)) {
                     next.getBody().write(body);
                 }

@@ -5,23 +5,43 @@ import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
+import org.springframework.web.context.request.RequestContextHolder;
+import org.springframework.web.context.request.ServletRequestAttributes;
 import treaty.Framework;
 import treaty.spring.internal.HibernateConnections;
+import treaty.spring.internal.HibernateNames;
 import treaty.spring.internal.HibernateSnapshot;
+import treaty.spring.internal.Synchronizations;
 
 /** Keeps Spring's local transactions and persistence contexts from outliving a block. */
 final class SpringFramework implements Framework {
     static final boolean HAS_JPA = ClassUtils.isPresent("org.springframework.orm.jpa.EntityManagerHolder", null)
             && ClassUtils.isPresent("jakarta.persistence.EntityManager", null);
     private static final boolean HAS_HIBERNATE = HAS_JPA && ClassUtils.isPresent("org.hibernate.Session", null);
+    private static final boolean HAS_SERVLETS = ClassUtils.isPresent("jakarta.servlet.Servlet", null)
+            && ClassUtils.isPresent("org.springframework.web.context.request.RequestContextHolder", null);
+
+    /** Replaces the snapshots if Hibernate lacks a name that they need. Otherwise it is null. */
+    private final Snapshot unsupported = HAS_HIBERNATE ? HibernateNames.probe(getClass().getClassLoader()) : null;
 
     @Override
     public void beforeBegin() {
         if (TransactionSynchronizationManager.isActualTransactionActive()) {
             throw new IllegalTransactionStateException("a global transaction cannot begin inside the local transaction "
                     + TransactionSynchronizationManager.getCurrentTransactionName() + ", which would commit after it;"
-                    + " begin the global transaction first, or give a test @Transactional(propagation = NOT_SUPPORTED)");
+                    + " begin the global transaction first, or give a test or an AFTER_COMMIT listener"
+                    + " @Transactional(propagation = NOT_SUPPORTED)");
         }
+    }
+
+    @Override
+    public boolean isInLocalTransaction() {
+        return Synchronizations.isUndecided();
+    }
+
+    @Override
+    public boolean hasResponded() {
+        return HAS_SERVLETS && Servlets.isCommitted();
     }
 
     @Override
@@ -40,10 +60,29 @@ final class SpringFramework implements Framework {
 
     @Override
     public Snapshot beforeAttempts(List<Object> arguments) {
+        if (unsupported != null) {
+            return Jpa.isBound() ? unsupported : Snapshot.EMPTY;
+        }
         return HAS_HIBERNATE ? HibernateSnapshot.take(arguments) : Snapshot.EMPTY;
     }
 
+    private static final class Servlets {
+        static boolean isCommitted() {
+            try {
+                return RequestContextHolder.getRequestAttributes() instanceof ServletRequestAttributes request
+                        && request.getResponse() != null && request.getResponse().isCommitted();
+            } catch (RuntimeException recycled) { // a task has kept the attributes of a request that is over
+                return false;
+            }
+        }
+    }
+
     private static final class Jpa {
+        static boolean isBound() {
+            return TransactionSynchronizationManager.getResourceMap().values().stream()
+                    .anyMatch(EntityManagerHolder.class::isInstance);
+        }
+
         /** Open-in-view keeps entities whose rows the rollback has restored. A retry would compute with them. */
         static void clear() {
             for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {

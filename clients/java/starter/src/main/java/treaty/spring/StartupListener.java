@@ -19,7 +19,7 @@ class StartupListener implements SpringApplicationRunListener {
                     + " nothing, and no global rollback undoes this service's writes");
         }
         if (Context.current().scope() == Scope.UNBOUND) {
-            previous = Context.OUTSIDE.bind();
+            previous = Context.PUBLIC.bind();
         }
     }
 

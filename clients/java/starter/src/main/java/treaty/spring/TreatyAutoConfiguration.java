@@ -15,6 +15,8 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -33,7 +35,9 @@ import treaty.spring.internal.AdvicePostProcessor;
 import treaty.spring.internal.AnnotationAdvice;
 import treaty.spring.internal.BulkheadPostProcessor;
 import treaty.spring.internal.CircuitBreakerPostProcessor;
+import treaty.spring.internal.DefaultClient;
 import treaty.spring.internal.HealthRegistrar;
+import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
 
 /** Configures the client, the annotations, and the hooks for DataSources, executors, routes and HTTP clients. */
@@ -52,6 +56,7 @@ public class TreatyAutoConfiguration {
                 .tokenFile(path(properties.tokenFile()))
                 .tls(Tls.context(path(properties.caFile()), path(properties.cert()), path(properties.key())))
                 .retryTime(properties.retryTime()).outside(properties.outside()).compat(properties.compat())
+                .noReceipts(Binder.get(environment).bind("treaty.no-receipts", Bindable.listOf(String.class)).orElse(null))
                 .application(environment.getProperty("spring.application.name"))
                 .json(new JacksonMapper(beans)).framework(new SpringFramework()).build();
     }
@@ -92,6 +97,16 @@ public class TreatyAutoConfiguration {
     static DataSourcePostProcessor treatyDataSources(ObjectProvider<Treaty> treaty, Environment environment,
             ListableBeanFactory beans) {
         return new DataSourcePostProcessor(treaty, environment, beans);
+    }
+
+    @Bean
+    static DefaultClient treatyDefaultClient() {
+        return new DefaultClient();
+    }
+
+    @Bean
+    static Synchronizations treatySynchronizations(Environment environment) {
+        return new Synchronizations(environment);
     }
 
     @Bean
@@ -167,6 +182,11 @@ public class TreatyAutoConfiguration {
         @Bean
         RequestFilter treatyFilter() {
             return new RequestFilter();
+        }
+
+        @Bean
+        ResultAdvice treatyResultAdvice() {
+            return new ResultAdvice();
         }
 
         @Bean

@@ -10,7 +10,9 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import treaty.TreatyException;
 import treaty.internal.Context;
+import treaty.internal.Http;
 
 /**
  * Does for Feign what {@link TreatyInterceptor} does for RestClient. Spring Cloud OpenFeign finds the bean; for a client
@@ -37,21 +39,29 @@ public final class TreatyCapability implements Capability {
         headers.putAll(plain.headers());
         call.setHeaders((name, value) -> headers.put(name, List.of(value)));
         try {
-            Response response = follow(client, Request.create(plain.httpMethod(), plain.url(), headers, plain.body(),
-                    plain.charset(), plain.requestTemplate()), options);
-            if (!call.responded(response.status(), name -> header(response, name)) || response.body() == null) {
-                call.finish(null);
-                return response;
-            }
-            return response.toBuilder().body(call.watch(response.body().asInputStream()), response.body().length())
-                    .build();
+            return watch(call, follow(call, client, Request.create(plain.httpMethod(), plain.url(), headers, plain.body(),
+                    plain.charset(), plain.requestTemplate()), options));
         } catch (Throwable error) {
             call.finish(error);
             throw error;
         }
     }
 
-    private Response follow(Client client, Request first, Request.Options options) throws IOException {
+    private static Response watch(OutgoingCalls.Call call, Response response) throws IOException {
+        try {
+            if (!call.responded(response.status(), name -> header(response, name)) || response.body() == null) {
+                call.ended();
+                return response;
+            }
+        } catch (TreatyException refusal) {
+            response.close();
+            throw refusal;
+        }
+        return response.toBuilder().body(call.watch(response.body().asInputStream()), response.body().length()).build();
+    }
+
+    private Response follow(OutgoingCalls.Call call, Client client, Request first, Request.Options options)
+            throws IOException {
         var direct = new Request.Options(options.connectTimeout(), options.connectTimeoutUnit(), options.readTimeout(),
                 options.readTimeoutUnit(), false);
         Request request = first;
@@ -63,9 +73,14 @@ public final class TreatyCapability implements Capability {
             if (redirect == null) {
                 break;
             }
-            response.close();
             Map<String, Collection<String>> headers = new TreeMap<>(request.headers());
             headers.keySet().removeIf(name -> !redirect.keeps(name));
+            try (Response hop = response) {
+                String token = call.redirected(hop.status(), name -> header(hop, name), request.httpMethod().name(), redirect);
+                if (token != null) {
+                    headers.put(Http.CALL_HEADER, List.of(token));
+                }
+            }
             request = Request.create(redirect.toGet() ? Request.HttpMethod.GET : request.httpMethod(),
                     redirect.url().toString(), headers, redirect.toGet() ? null : request.body(), request.charset(),
                     request.requestTemplate());

@@ -13,8 +13,8 @@ import treaty.internal.Context;
 import treaty.internal.Coordinator;
 
 /**
- * Sends the xid to {@code treaty.origins}, and notices a callee's lock conflict. The starter adds it to each RestClient
- * and RestTemplate that is a bean or comes from Spring Boot's builders. Inject it to add it to any other.
+ * Sends the xid to {@code treaty.origins}, and notices a callee's receipt or lock conflict. The starter adds it to each
+ * RestClient and RestTemplate that is a bean or comes from Spring Boot's builders. Inject it to add it to any other.
  */
 public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
     private final OutgoingCalls calls;
@@ -32,12 +32,17 @@ public final class TreatyInterceptor implements ClientHttpRequestInterceptor {
             return execution.execute(request, body);
         }
         call.setHeaders(request.getHeaders()::set);
+        request.getAttributes().put(OutgoingCalls.Call.class.getName(), call);
+        ClientHttpResponse response = null;
         try {
-            ClientHttpResponse response = execution.execute(request, body);
+            response = execution.execute(request, body);
             return call.responded(response.getStatusCode().value(), response.getHeaders()::getFirst)
                     ? new Watched(response, call.watch(response.getBody())) : response;
         } catch (Throwable error) {
             call.finish(error);
+            if (response != null) {
+                response.close();
+            }
             throw error;
         }
     }

@@ -2,7 +2,6 @@ package treaty.spring;
 
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
-import org.springframework.http.MediaType;
 import org.springframework.web.servlet.function.RouterFunction;
 import org.springframework.web.servlet.function.RouterFunctions;
 import org.springframework.web.servlet.function.ServerRequest;
@@ -35,7 +34,7 @@ public final class TreatyRoutes {
     }
 
     private static ServerResponse respond(Barrier.Response response) {
-        return ServerResponse.status(response.status()).contentType(MediaType.APPLICATION_JSON)
+        return ServerResponse.status(response.status()).headers(headers -> response.headers().forEach(headers::set))
                 .body(response.json().getBytes(StandardCharsets.UTF_8));
     }
 }

@@ -28,7 +28,9 @@ import reactor.core.publisher.Flux;
 import reactor.core.publisher.Hooks;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
+import treaty.TreatyException;
 import treaty.internal.Context;
+import treaty.internal.Http;
 import treaty.internal.Scope;
 import treaty.spring.internal.Proxies;
 
@@ -89,10 +91,15 @@ final class WebClientPostProcessor implements BeanPostProcessor {
         private static Mono<ClientResponse> exchange(OutgoingCalls.Call call, ClientRequest plain, ExchangeFunction next) {
             ClientRequest request = ClientRequest.from(plain).headers(headers -> call.setHeaders(headers::set)).build();
             var responded = new AtomicBoolean();
-            return Mono.defer(() -> next.exchange(request)).map(response -> {
+            return Mono.defer(() -> next.exchange(request)).flatMap(response -> {
                 responded.set(true);
-                return call.responded(response.statusCode().value(), response.headers().asHttpHeaders()::getFirst)
-                        ? response.mutate().body((Flux<DataBuffer> body) -> watch(call, body)).build() : response;
+                try {
+                    return Mono.just(call.responded(response.statusCode().value(), response.headers().asHttpHeaders()::getFirst)
+                            ? response.mutate().body((Flux<DataBuffer> body) -> watch(call, body)).build() : response);
+                } catch (TreatyException refusal) {
+                    call.finish(refusal);
+                    return response.releaseBody().onErrorComplete().then(Mono.<ClientResponse>error(refusal));
+                }
             }).doOnError(call::finish).doOnCancel(() -> {
                 if (!responded.get()) {
                     call.finish(new CancellationException("a call to a service was cancelled"));
@@ -102,6 +109,9 @@ final class WebClientPostProcessor implements BeanPostProcessor {
 
         /** Reads on after a cancel, as by {@code bodyToMono(Void.class)}, because the callee may write until the end. */
         private static Flux<DataBuffer> watch(OutgoingCalls.Call call, Flux<DataBuffer> body) {
+            if (!call.drains()) {
+                return body.doOnComplete(call::ended);
+            }
             var unread = new AtomicLong();
             Flux<DataBuffer> shared = body.<DataBuffer>handle((buffer, sink) -> {
                 if (unread.get() < OutgoingCalls.UNREAD_MAX) {
@@ -110,7 +120,7 @@ final class WebClientPostProcessor implements BeanPostProcessor {
                     DataBufferUtils.release(buffer);
                     sink.error(new IOException("it was cancelled with over 16 MiB unread"));
                 }
-            }).doOnError(call::cut).doOnComplete(() -> call.finish(null)).publish(1).autoConnect();
+            }).doOnError(call::cut).doOnComplete(call::ended).publish(1).autoConnect();
             var taken = new AtomicBoolean();
             return Flux.defer(() -> taken.getAndSet(true)
                     ? Flux.error(new IllegalStateException("the body of a response can be read only once"))
@@ -130,10 +140,11 @@ final class WebClientPostProcessor implements BeanPostProcessor {
         public Mono<ClientHttpResponse> connect(HttpMethod method, URI url,
                 Function<? super ClientHttpRequest, Mono<Void>> writer) {
             return Mono.deferContextual(context -> context.hasKey(OutgoingCalls.Call.class)
-                    ? follow(method, url, writer, 0) : usual.connect(method, url, writer));
+                    ? follow(context.get(OutgoingCalls.Call.class), method, url, writer, 0)
+                    : usual.connect(method, url, writer));
         }
 
-        private Mono<ClientHttpResponse> follow(HttpMethod method, URI url,
+        private Mono<ClientHttpResponse> follow(OutgoingCalls.Call call, HttpMethod method, URI url,
                 Function<? super ClientHttpRequest, Mono<Void>> writer, int hops) {
             var sent = new AtomicReference<ClientHttpRequest>();
             return direct.get().connect(method, url, request -> {
@@ -142,19 +153,28 @@ final class WebClientPostProcessor implements BeanPostProcessor {
             }).flatMap(response -> {
                 OutgoingCalls.Redirect redirect = hops == OutgoingCalls.REDIRECTS_MAX ? null : calls.redirect(url,
                         method.name(), response.getStatusCode().value(), response.getHeaders().getFirst("Location"));
-                return redirect == null ? Mono.just(response) : response.getBody().doOnNext(DataBufferUtils::release)
-                        .then(follow(redirect.toGet() ? HttpMethod.GET : method, redirect.url(), next -> {
-                            next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect)));
-                            return redirect.toGet() ? next.setComplete() : writer.apply(next);
-                        }, hops + 1));
+                if (redirect == null) {
+                    return Mono.just(response);
+                }
+                return response.getBody().doOnNext(DataBufferUtils::release).then(Mono.defer(() -> {
+                    String token = call.redirected(response.getStatusCode().value(), response.getHeaders()::getFirst,
+                            method.name(), redirect);
+                    return follow(call, redirect.toGet() ? HttpMethod.GET : method, redirect.url(), next -> {
+                        next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect, token)));
+                        return redirect.toGet() ? next.setComplete() : writer.apply(next);
+                    }, hops + 1);
+                }));
             });
         }
 
         private static void replaceHeaders(ClientHttpRequest next, ClientHttpRequest sent,
-                OutgoingCalls.Redirect redirect) {
+                OutgoingCalls.Redirect redirect, String token) {
             Map<String, List<String>> kept = new LinkedHashMap<>();
             sent.getHeaders().forEach(kept::put);
             kept.keySet().removeIf(name -> !redirect.keeps(name));
+            if (token != null) {
+                kept.put(Http.CALL_HEADER, List.of(token));
+            }
             next.getHeaders().clear();
             kept.forEach((name, values) -> values.forEach(value -> next.getHeaders().add(name, value)));
             next.getCookies().clear();

@@ -1,9 +1,12 @@
 package treaty.spring.internal;
 
+import java.lang.System.Logger.Level;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
@@ -31,6 +34,8 @@ import org.springframework.util.ReflectionUtils;
 import treaty.Treaty;
 import treaty.UnknownOutcomeException;
 import treaty.internal.Context;
+import treaty.internal.Coordinator;
+import treaty.internal.Scope;
 import treaty.spring.GlobalTransaction;
 import treaty.spring.Outside;
 
@@ -41,7 +46,12 @@ public final class AnnotationAdvice implements MethodInterceptor {
     private static final Duration DEFAULT_TIMEOUT = Duration.ofMinutes(1);
     /** The invocation's attribute with the error of an attempt that may have committed. Its clones share it. */
     private static final String UNKNOWN = UnknownOutcomeException.class.getName();
+    /** A method answers through such a parameter before it returns, and Treaty cannot hold that answer. */
+    private static final Set<String> EARLY_REPLIES = Set.of("org.apache.dubbo.common.stream.StreamObserver",
+            "org.apache.dubbo.rpc.AsyncContext", "jakarta.servlet.AsyncContext",
+            "org.springframework.web.context.request.async.DeferredResult");
 
+    private final Set<Method> warned = ConcurrentHashMap.newKeySet();
     private final ObjectProvider<Treaty> treaty;
     private final Environment environment;
     private final Safeguard refuseDeferred;
@@ -132,6 +142,19 @@ public final class AnnotationAdvice implements MethodInterceptor {
         }
     }
 
+    /** A gRPC handler is unbound only without Treaty's interceptor, which would hold its status. */
+    private void warnOfEarlyReply(Method method) {
+        Scope scope = Context.current().scope();
+        for (Class<?> type : method.getParameterTypes()) {
+            boolean grpc = scope == Scope.UNBOUND && type.getName().equals("io.grpc.stub.StreamObserver");
+            if (scope.xid() == null && (grpc || EARLY_REPLIES.contains(type.getName())) && warned.add(method)) {
+                Coordinator.LOG.log(Level.WARNING, nameOf(method) + " can answer through its " + type.getSimpleName()
+                        + " before its transaction is decided, so a client can see a success that rolls back; "
+                        + (grpc ? "install TreatyServerInterceptor, or " : "") + "answer from the method that calls it");
+            }
+        }
+    }
+
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
         return around(invocation, true);
@@ -172,6 +195,7 @@ public final class AnnotationAdvice implements MethodInterceptor {
                     + " after the global commit; @GlobalTransaction needs a plain result or a Future");
         }
         requireImmediate(method, returned);
+        warnOfEarlyReply(method);
         Duration timeout = options.timeout().isEmpty() ? null
                 : DurationStyle.detectAndParse(environment.resolveRequiredPlaceholders(options.timeout()));
         String businessKey = options.businessKey().isEmpty() ? null : new SpelExpressionParser()

@@ -120,10 +120,11 @@ final class EntitySnapshot {
         }
         for (int i : writtenFields()) {
             if (isStale(types[i], stored[i], current[i])) {
-                throw new ObjectOptimisticLockingFailureException(entityName(), id(), Treaty.xid() + " would overwrite a"
-                        + " rival's change or rollback of " + entityName() + "." + mapping.getPropertyNames()[i]
-                        + ", because the request loaded that entity before the transaction; load it first inside the"
-                        + " transaction, with PESSIMISTIC_WRITE", null);
+                throw new ObjectOptimisticLockingFailureException(entityName(), id(), Treaty.xid() + " cannot retry,"
+                        + " because " + entityName() + "." + mapping.getPropertyNames()[i] + " differs from its row."
+                        + " Either the retry would overwrite a rival's change or rollback, or the database has stored"
+                        + " another value than this request saved, as it does for JSON text or in a trigger. Load or"
+                        + " refresh that entity first inside the transaction, with PESSIMISTIC_WRITE", null);
             }
         }
     }

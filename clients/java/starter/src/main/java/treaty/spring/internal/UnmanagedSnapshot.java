@@ -15,6 +15,7 @@ import org.hibernate.engine.spi.ManagedEntity;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.CollectionType;
+import org.hibernate.type.ComponentType;
 import org.hibernate.type.Type;
 
 /**
@@ -45,6 +46,10 @@ final class UnmanagedSnapshot {
             addCollection(plain.getElementType(session.getFactory()), value);
         } else if (type.isEntityType()) {
             reach(value);
+        } else if (type instanceof ComponentType parts && value != null) { // its copy shares collections and entities
+            for (int i = 0; i < parts.getSubtypes().length; i++) {
+                add(parts.getSubtypes()[i], parts.getPropertyValue(value, i));
+            }
         }
         return new ValueSnapshot(session.getFactory(), type, value);
     }

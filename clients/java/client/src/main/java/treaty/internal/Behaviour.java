@@ -1,0 +1,33 @@
+package treaty.internal;
+
+/** The rows of the table in docs/operate/upgrade.md, each with the first level that has it. */
+public enum Behaviour {
+    ASKS_FOR_RECEIPTS(Compat.V0_7),
+    REFUSES_UNJOINED_WRITES(Compat.V0_7),
+    REFUSES_INDEPENDENT_CALLS(Compat.V0_7),
+    REFUSES_WRITES_BESIDE_BARRIER(Compat.V0_7),
+    REFUSES_UNBOUND_CALLS(Compat.V0_7),
+    FAILS_HANDLED_PARTICIPANT_CALLS(Compat.V0_7),
+    DEFERS_SYNCHRONIZATIONS(Compat.V0_7),
+    ROLLS_BACK_ERROR_STATUSES(Compat.V0_7),
+    RETRIES_TRY_CONFLICTS(Compat.V0_7),
+    QUEUES_FOR_ROWS(Compat.V0_6),
+    FAILS_DROPPED_WORK(Compat.V0_6),
+    JOINS_TRACES(Compat.V0_6),
+    BEGINS_INSIDE_RETRIES(Compat.V0_6),
+    JOINS_CIRCUIT_BREAKERS(Compat.V0_6),
+    REFUSES_DEFERRED_WORK(Compat.V0_6),
+    ROLLS_BACK_HANDLED_ERRORS(Compat.V0_6),
+    REFUSES_EARLY_LISTENERS(Compat.V0_6),
+    RESETS_LOADED_ENTITIES(Compat.V0_6);
+
+    private final Compat since;
+
+    Behaviour(Compat since) {
+        this.since = since;
+    }
+
+    public Compat since() {
+        return since;
+    }
+}

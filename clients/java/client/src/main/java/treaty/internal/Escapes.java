@@ -1,0 +1,88 @@
+package treaty.internal;
+
+import java.lang.System.Logger.Level;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import treaty.RejectedException;
+
+/** The rules for work that would escape its transaction. Each check throws RejectedException, or below 0.7 warns once. */
+public final class Escapes {
+    private static final Set<Behaviour> WARNED = ConcurrentHashMap.newKeySet();
+
+    private Escapes() { }
+
+    /** Returns whether the level has the behaviour. If not, it logs the behaviour's first hazard. */
+    public static boolean covers(Compat compat, Behaviour behaviour, String hazard) {
+        if (!compat.has(behaviour) && WARNED.add(behaviour)) {
+            Coordinator.LOG.log(Level.WARNING, "with TREATY_COMPAT=" + behaviour.since() + ", " + hazard);
+        }
+        return compat.has(behaviour);
+    }
+
+    private static void refuse(Scope scope, Compat compat, Behaviour behaviour, String work, String why) {
+        String text = work + " is refused, because " + why;
+        if (covers(compat, behaviour, text)) {
+            throw new RejectedException(text, scope.xid(), null, null);
+        }
+    }
+
+    /** Checks a call that takes effect whatever the outcome of the transaction around it. */
+    public static void checkIndependent(Compat compat, String call, boolean inLocalTransaction) {
+        Scope scope = Context.current().scope();
+        checkUnjoined(scope, compat, call);
+        String why;
+        if (scope.isBlock()) {
+            why = scope.xid() + " rolls back, and again in each attempt; use treaty.send or Treaty.afterCommit";
+        } else if (scope.xid() != null) {
+            why = "the caller rolls " + scope.xid() + " back; use treaty.send to a consumer that makes the call in"
+                    + " Treaty.outside";
+        } else if (scope.isBehindBarrier()) {
+            why = "the barrier's local transaction rolls back, and again in each repeat; in a message's work, add a"
+                    + " delivery to that message, and in a participant, use Treaty.outside with a key from call.xid()"
+                    + " and call.branchId()";
+        } else if (inLocalTransaction && scope != Scope.OUTSIDE) {
+            why = "the @Transactional method around it rolls back; replace that transaction with message().send()"
+                    + " around the work, whose consumer can start a saga in Treaty.outside";
+        } else {
+            return;
+        }
+        refuse(scope, compat, Behaviour.REFUSES_INDEPENDENT_CALLS, call,
+                "it takes effect even if " + why + ". A call that is meant to be independent needs Treaty.outside");
+    }
+
+    /** Checks a block, or a write that is not on a barrier's connection, of code without an xid. */
+    public static void checkWrite(Scope scope, Compat compat, String work) {
+        checkUnjoined(scope, compat, work);
+        if (scope.isBehindBarrier()) {
+            refuse(scope, compat, Behaviour.REFUSES_WRITES_BESIDE_BARRIER, work, "it would commit apart from the"
+                    + " barrier's local transaction; write on the barrier's connection (in Spring, on its thread and"
+                    + " DataSource, without REQUIRES_NEW), or use Treaty.outside (for a global transaction, with the"
+                    + " propagation NOT_SUPPORTED)");
+        }
+    }
+
+    /** Returns whether {@link #checkWrite} would throw. */
+    public static boolean refusesWrites(Scope scope, Compat compat) {
+        return scope.isUnjoined() && compat.has(Behaviour.REFUSES_UNJOINED_WRITES)
+                || scope.isBehindBarrier() && compat.has(Behaviour.REFUSES_WRITES_BESIDE_BARRIER);
+    }
+
+    private static void checkUnjoined(Scope scope, Compat compat, String work) {
+        if (scope.isUnjoined()) {
+            scope.receipts().withhold();
+            refuse(scope, compat, Behaviour.REFUSES_UNJOINED_WRITES, work, scope.receipts().route() + " does not join"
+                    + " its caller's transaction; add @JoinsTransaction here and on any route in between (for gRPC,"
+                    + " list the method), or use Treaty.outside for work that a rollback should leave");
+        }
+    }
+
+    /** Checks a call that may write, to a listed service. */
+    static void checkCall(Scope scope, String call) {
+        if (scope == Scope.UNBOUND && !scope.coordinator().options().outside()) {
+            refuse(scope, scope.coordinator().compat(), Behaviour.REFUSES_UNBOUND_CALLS, call, "the thread "
+                    + Thread.currentThread().getName() + " may have lost its transaction's context; pass it on with"
+                    + " Treaty.wrapExecutor, make a continuation's call on the transaction's thread, or use @Outside or"
+                    + " Treaty.outside");
+        }
+    }
+}

@@ -22,6 +22,14 @@ add_test(NAME clients/python_short
 set_tests_properties(clients/python_short PROPERTIES
                      LABELS live TIMEOUT 900 ENVIRONMENT WAYS=direct COST 100)
 
+# `make soak PARTS=packages` runs it for the other packages.
+add_test(NAME mysql/wallet
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}
+                 go/service wallet_serves)
+set_tests_properties(mysql/wallet PROPERTIES
+                     LABELS mysql TIMEOUT 900 ENVIRONMENT "WAYS=proxy;SERVERS_MARIADB=mysql")
+set_tests_properties(mysql/wallet clients/go PROPERTIES RESOURCE_LOCK go_test_service)
+
 add_test(NAME clients/grpc
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/run.py ${treaty_BINARY_DIR})
 set_tests_properties(clients/grpc PROPERTIES LABELS clients TIMEOUT 1500)

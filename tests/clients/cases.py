@@ -11,6 +11,7 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 
@@ -48,11 +49,11 @@ in_every_way = runs_in("proxy", "direct", "pgbouncer")
 also_direct = runs_in("proxy", "direct")
 
 
-def needs(member):
-    """A case for the services that have this member in /info."""
+def needs(*members):
+    """A case for the services that have these members in /info."""
 
     def mark(function):
-        function.needs = member
+        function.needs = members
         return function
 
     return mark
@@ -80,7 +81,7 @@ def all_for(service, way, is_first, has_own_hooks):
         only_once = hasattr(function, "is_slow") and not LONG
         if only_once and not (is_first and way == "direct"):
             continue
-        if hasattr(function, "needs") and not service.info.get(function.needs):
+        if not all(service.info.get(member) for member in getattr(function, "needs", ())):
             continue
         if function.__name__.startswith(tuple(service.info.get("lacks", []))):
             continue
@@ -166,6 +167,7 @@ class Service:
                 "shop": self.info.get("shop") == "postgresql" and "postgresql",
             }
         self.db = self.info["barriers"][0]
+        self.cleanup = ExitStack()  # for processes that several cases share
 
     def run(self, *steps, xid=None, error=None, **client):
         """Returns the results; the run must end with that kind of error, or none."""

@@ -5,6 +5,7 @@ or names the test that covers it for a program other than the test service.
 """
 
 import json
+import re
 import threading
 import time
 from collections.abc import Callable
@@ -13,12 +14,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
+from escape_cases import independent_call, unbound_call, write_beside_barrier
 from queue_cases import service_with
 from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
 from swallowed_cases import swallowed_conflict
+from tcc_cases import failing_try, repeats_a_try
 from world import LIMIT_S, LONG, ROOT, Shell, fetch, until
 
-VALUES = ["0.3", "0.4", "0.5", "0.6"]
+VALUES = ["0.3", "0.4", "0.5", "0.6", "0.7"]
 DEFAULT = "0.5"
 LATE_S = 0.5  # well within a block's wait for unfinished work
 
@@ -166,6 +169,21 @@ def queueing_attempt(s: Service) -> bool:
     return bool(headers.get("tx-queue") == xid)
 
 
+def missing_receipt(s: Service) -> bool:
+    error = attempt(s, block({"do": "call", "url": s.world.peer.on(lambda _: (200, {}, b"{}")), "body": {}}))
+    assert not error or "without a receipt" in error["text"], error
+    return bool(error)
+
+
+def unjoined_write(s: Service) -> bool:
+    hook, item = next(iter(s.info["hooks"])), unique()
+    body = {"steps": [sql(hook, "auto", insert(item))], "client": {}}
+    error = fetch(s.url + "/public/run", body, {"TX-XID": "orders:1:5", "TX-Call": "w" + "0" * 16})[1]["error"]
+    assert not error or "does not join" in error["text"], error
+    same(s.items(hook, item), set() if error else {item})
+    return bool(error)
+
+
 # Each key is a part of one row's behaviour.
 PROBES: dict[str, Callable[[Service], bool]] = {
     "a call is still running": late_call,
@@ -179,8 +197,24 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "missing or empty xid": missing_xid,
     "queues for that row": queueing_attempt,
     "swallows a failure": swallowed_conflict,
+    "TCC try that meets": repeats_a_try,
+    "asks for receipts": missing_receipt,
+    "a route that does not join": unjoined_write,
+    "An independent call": independent_call,
+    "beside a barrier": write_beside_barrier,
+    "has lost its context": unbound_call,
 }
+XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "`treaty_xa_connect()`": (XA_TESTS, "test_a_connection_has_the_settings_of_a_plain_one"),
+    "second XA branch": (XA_TESTS, "test_a_second_branch_of_another_agent_is_told"),
+    "XA branch that is still open": (XA_TESTS, "test_a_stalled_branch_loses_its_locks_or_is_named"),
+    "`treaty_xa_end()`": (XA_TESTS, "test_disjoint_branches_commit"),
+    "XA recovery": (XA_TESTS, "test_a_restored_branch_is_not_presumed_aborted"),
+    "`ResponseWriter`": ("tests/clients/go/receipt_test.go", "TestASuccessInsideABlockWarnsOnce"),
+    "error page": ("tests/clients/java/neighbours/run.py", "a_participants_call_fails_in_an_exception_handler"),
+    "`afterCommit`": ("tests/clients/java/neighbours/run.py", "a_synchronization_waits_for_the_global_commit"),
+    "`onError()`": ("tests/clients/grpc/grpc_cases.py", "a_status_waits_for_the_handlers_own_block"),
     "`@Retryable`": ("tests/clients/java/neighbours/run.py", "each_retry_has_its_own_transaction"),
     "bulkheads": ("tests/clients/java/neighbours/run.py", "breakers_and_bulkheads_keep_the_xid"),
     "`suspend`": ("tests/clients/java/neighbours/run.py", "deferred_work_is_refused"),
@@ -222,6 +256,64 @@ ELSEWHERE = {
     "id counter": ("tests/live/script/proxy_strict.py", "compat_0_4_waits_with_locks_and_undoes_counters"),
     "`TREATY_E_TIMEOUT`": ("tests/live/modes/barrier_claim_test.c", "test_with_compat_0_4_a_repeat_waits"),
 }
+# The name of each row in the packages, which spell it in their own case.
+NAMES = {
+    "asks for receipts": "asks_for_receipts",
+    "a route that does not join": "refuses_unjoined_writes",
+    "An independent call": "refuses_independent_calls",
+    "beside a barrier": "refuses_writes_beside_barrier",
+    "has lost its context": "refuses_unbound_calls",
+    "`ResponseWriter`": "watches_public_responses",
+    "TCC try that meets": "retries_try_conflicts",
+    "code that has no context": "refuses_unbound_writes",
+    "missing or empty xid": "refuses_missing_xid",
+    "queues for that row": "queues_for_rows",
+    "swallows a failure": "fails_dropped_work",
+    "OpenTelemetry": "joins_traces",
+    "tRPC": "refuses_batches",
+    "TREATY_EARLY_ON_COMMIT": "refuses_early_on_commit",
+    "A Celery task": "holds_celery_tasks",
+    "error page": "fails_handled_participant_calls",
+    "`afterCommit`": "defers_synchronizations",
+    "`onError()`": "rolls_back_error_statuses",
+    "`@Retryable`": "begins_inside_retries",
+    "bulkheads": "joins_circuit_breakers",
+    "`suspend`": "refuses_deferred_work",
+    "`setRollbackOnly()`": "rolls_back_handled_errors",
+    "`@TransactionalEventListener`": "refuses_early_listeners",
+    "open-in-view": "resets_loaded_entities",
+    "its callee met a lock conflict": "retries_callee_conflicts",
+    "with 425": "answers_repeats_at_once",
+    "step's context": "detaches_step_context",
+    "early completion": "hangs_on_early_completion",
+    "`on_commit()` in a block": "defers_on_commit",
+    "a call is still running": "fails_on_late_calls",
+    "a write in autocommit": "fails_on_late_writes",
+    "repeats a business key": "compares_saga_starts",
+}
+# Each package's table, and the pattern of a name with the minor version of its first level.
+SOURCES = {
+    "Python": ("python/src/treaty/_coordinator.py", r"(\w+) = _Since\((\d+)\)"),
+    "Go": ("go/internal/scope/compat.go", r"(\w+) += Behaviour\(Compat0(\d+)\)"),
+    "TypeScript": ("typescript/src/compat.ts", r"(\w+): COMPAT\['0\.(\d+)'\]"),
+    "Java": ("java/client/src/main/java/treaty/internal/Behaviour.java", r"(\w+)\(Compat\.V0_(\d+)\)"),
+}
+
+
+@case
+def compat_table_matches_the_names_in_each_package(s: Service) -> None:
+    for language, (path, pattern) in SOURCES.items():
+        source = Path(ROOT, "clients", path).read_text(encoding="utf-8")
+        declared = {(name.replace("_", "").lower(), "0." + minor) for name, minor in re.findall(pattern, source)}
+        documented = {
+            (
+                next((name.replace("_", "") for key, name in NAMES.items() if key in row.behaviour), row.behaviour),
+                row.since,
+            )
+            for row in table()
+            if language in re.findall(r"\w+", row.programs)
+        }
+        same((language, declared ^ documented), (language, set()))
 
 
 @case
@@ -236,10 +328,10 @@ def compat_table_has_a_test_for_each_row(s: Service) -> None:
 
 
 @case
-def compat_takes_only_its_four_values(s: Service) -> None:
+def compat_takes_only_its_own_values(s: Service) -> None:
     for value in ("0.3", "0.4", "0.5"):  # 0.6 would stay on in the process
         s.run(block(), compat=value)
-    for value in ("0.2", "0.7", "0.6.0", "0.60", "6"):
+    for value in ("0.2", "0.99", "0.6.0", "0.60", "6"):
         s.run(block(), compat=value, error="other")
         assert "TREATY_COMPAT" in s.error["text"], s.error
 
@@ -290,12 +382,14 @@ def compat_values_change_what_the_table_says(s: Service) -> None:
                 found += deviations(
                     service, "0.6", [row for row in table() if row.since == "0.6" and "`retry`" not in row.behaviour]
                 )
+                # The default client keeps its level, so this one has the option.
+                service.run(block(failing_try(service), attempts=2), compat="0.6", error="rolled_back")
             return found
 
     hasty_coordinator(s.world)  # before the threads share it
-    values = [None, *VALUES] if LONG else [] if s.language == "java" else [None, "0.3", "0.4", "0.6"]
+    values = [None, *VALUES] if LONG else [] if s.language == "java" else [None, "0.3", "0.4", "0.7"]
     if s.language == "java":  # it ignores an unknown value, as 0.5.0 did
-        values.append("0.7")
+        values.append("0.99")
     with ThreadPoolExecutor(2) as pool:
         found = [text for texts in pool.map(check, values) for text in texts]
     assert not found, json.dumps(found, indent=1)

@@ -56,9 +56,9 @@ class Direct:
     def url(self, role: str, port: int | None = None) -> str:
         return f"postgresql://{role}@127.0.0.1:{port or self.port}/{self.name}"
 
-    def install(self) -> None:
+    def install(self, *options: str) -> None:
         env = self.agent.env | {"TREATY_COMPAT": "0.6"}
-        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), "--grant", "agent", env=env)
+        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), "--grant", "agent", *options, env=env)
         self.start_agent()
 
     def start_agent(self) -> None:

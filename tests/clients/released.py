@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97"}
+RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67"}
 # Words for run.py. Today's tests have these cases too.
 SLOW = [
     "-saga_code_survives",
@@ -31,6 +31,8 @@ SLOW = [
     "-counts_only",
     "-in_a_pool",
     "-stays_open",
+    "-compat_values",
+    "-never_overlaps",
     "-[mysql]",
     "-[sqlite]",
 ]
@@ -42,6 +44,17 @@ ADDITIONS = {
     # The mock lacks this method of its interface, which CreateTable now calls.
     "0.4.0": {
         "go/barrier_test.go": 'func (*statementLog) QueryString(context.Context, int, string, ...any) (string, error) { return "", nil }'
+    },
+}
+# Replacements of the same kind.
+REPLACEMENTS = {
+    "0.6.0": {
+        # Its example of an unknown level has become a known one.
+        "compat_cases.py": ('"0.7"', '"0.99"'),
+        # The mock sets a private flag, which now holds a level.
+        "python/direct_test.py": ('"opted_in", True', '"opted_in", treaty._coordinator.Compat.V0_6'),
+        # It lists the private classifier's fields, which have grown by one.
+        "python/spec_test.py": ('name != "kind"', 'name not in ("kind", "scans")'),
     },
 }
 
@@ -96,6 +109,9 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     for path, text in ADDITIONS.get(release, {}).items():
         with open(tree / "tests/clients" / path, "a", encoding="utf-8") as file:
             file.write(f"\n{text}\n")
+    for path, (old, new) in REPLACEMENTS.get(release, {}).items():
+        script = tree / "tests/clients" / path
+        script.write_text(script.read_text().replace(old, new))
     allow_source_folders(tree)
     if language == "java":
         upgrade_guides_pom(tree, release)

@@ -20,15 +20,22 @@ import traceback
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
+import capacity_cases  # noqa: E402, F401
 import cases  # noqa: E402
 import compat_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
+import escape_cases  # noqa: E402, F401
 import queue_cases  # noqa: E402, F401
+import read_cases  # noqa: E402
+import receipt_cases  # noqa: E402, F401
 import retry_cases  # noqa: E402, F401
 import rival_cases  # noqa: E402, F401
+import round_trip_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import swallowed_cases  # noqa: E402, F401
+import tcc_cases  # noqa: E402, F401
+import wallet_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
 from direct_world import Direct, Pooled  # noqa: E402
 from world import ROOT, Process, World  # noqa: E402
@@ -74,6 +81,7 @@ def run_cases(world, way, program, hook_sets, words):
         for name, case, arguments in chosen
         if is_wanted(name, words)
     ]
+    service.cleanup.close()
     process.kill()
     if not all(results):
         for server in (process, *world.proxies.values()):
@@ -113,6 +121,7 @@ def main(build, target, *words):
                 "POSTGRESQL_DIRECT_URL": direct.url("shop"),
                 "POSTGRESQL_ADMIN_URL": direct.url("treaty"),
                 "POSTGRESQL_PGBOUNCER_URL": worlds["pgbouncer"].pooled_url,
+                "POSTGRESQL_WAITING_URL": read_cases.waiting_database(world).url("shop"),
                 "POSTGRESQL_BARE_URL": Direct(world).url("shop"),
             }
         )

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades a deployment of an earlier release to this build, one process at a time, while money moves.
 
-usage: upgrade.py BUILD_DIR 0.4.0|0.5.0 [SCENARIO…]
+usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0 [SCENARIO…]
 
   single    one coordinator on a local store; it is upgraded first, as the manual advises
   cluster   two nodes on PostgreSQL; one site is upgraded before them, and each version
@@ -11,13 +11,18 @@ Each of two sites has a proxy for PostgreSQL, one for MariaDB, and a service in 
 The services' source is always that of the release: only their package changes. Transfers cross the
 sites and compete for a few accounts. The tables must agree with what the services answered.
 
-From 0.4.0, the busy PostgreSQL database changes to capture at the end. From 0.5.0 it has capture
+From 0.4.0, the busy PostgreSQL database changes to capture at the end. From 0.5.0 on it has capture
 throughout, the services connect straight to it, and each site has an agent in place of that proxy.
 Capture's functions are upgraded between the two sites, while rows are undecided.
+
+From 0.6.0, the first site turns TREATY_COMPAT=0.7 on while the other still has the old packages, and lists those
+as giving no receipts. At the end every service and treatyd ask for receipts, and reads wait.
 """
 
 import collections
 import http.client
+import itertools
+import json
 import os
 import random
 import shutil
@@ -31,8 +36,9 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/script"))
-from cases import FAIL, block, insert, sql, unique  # noqa: E402
+from cases import FAIL, block, catch, insert, sql, unique  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
+from receipt_world import exchange  # noqa: E402
 from released import RELEASES, allow_source_folders  # noqa: E402
 from world import ROOT, World  # noqa: E402
 
@@ -40,6 +46,8 @@ SERVICES = {"python": "service-wsgi", "go": "service", "typescript": "service"}
 DATABASES = ("postgresql", "mysql")
 ACCOUNTS = [f"account{n}" for n in range(8)]
 CLIENTS = 4
+# A release's test service ignores the status, and fails only because the body is not JSON.
+BAD_GATEWAY = 502, {}, b"failed"
 # The effects that each kind of work may leave, by its outcome.
 EFFECTS = {
     "transfer": {True: [["action", "confirm", "mysql", "postgresql", "try"]], False: [[], ["cancel", "try"]]},
@@ -159,6 +167,11 @@ class Site:
             restart(service.process, version.services[service.language], service.port)
             yield f"{self.name}: package for {service.language}"
 
+    def ask_for_receipts(self, but=()):
+        for service in self.services:
+            service.process.env |= {"TREATY_COMPAT": "0.7", "TREATY_NO_RECEIPTS": ",".join(but)}
+            restart(service.process, service.process.argv[0], service.port)
+
 
 @dataclass
 class Work:
@@ -174,16 +187,34 @@ class Load:
     def __init__(self, world, sites):
         self.world, self.sites, self.ledger = world, sites, []
         self.commits, self.stopping = collections.Counter(), threading.Event()
-        self.forwarder = world.peer.on(self.forward)
-        self.credits = {}
+        self.forwarder, self.unlisted_forwarder = world.peer.on(self.forward), world.peer.on(self.forward)
+        self.credits, self.receipts = {}, collections.Counter()
         pool = ThreadPoolExecutor(CLIENTS)
         self.clients = [pool.submit(self.run) for _ in range(CLIENTS)]
 
     def forward(self, request):
         """/run answers 200 for failed steps too, so this turns them into an error for the caller."""
         callee, step = self.credits.pop(urlsplit(request.path).query, (None, None))
-        failed = not callee or callee.run(step, xid=request.headers["TX-XID"])[1]
-        return (502, {}, b"failed") if failed else None
+        if not callee:
+            return BAD_GATEWAY
+        body = json.dumps({"steps": [step], "client": {}}).encode()
+        try:
+            status, headers, body = exchange(callee.url + "/run", body, request.headers)
+        except (OSError, http.client.HTTPException):
+            return BAD_GATEWAY
+        if not body.strip():
+            return BAD_GATEWAY
+        self.receipts[callee] += "tx-receipt" in headers
+        return (200, headers, body) if status == 200 and not json.loads(body)["error"] else BAD_GATEWAY
+
+    def call_unlisted(self, caller, callee):
+        """A transfer to a callee that gives no receipt, by a URL that the caller has not exempted."""
+        work = Work("transfer", unique(), account=unique(), committed=False)
+        self.credits[work.note] = callee, callee.book("mysql", work)
+        call = {"do": "call", "url": f"{self.unlisted_forwarder}?{work.note}", "body": {}}
+        (work.xid, *_), error = caller.run(block(caller.book("postgresql", work), catch(call)))
+        check_equal("a success without a receipt", error, "rolled_back")
+        self.ledger.append(work)
 
     def step_for(self, work, caller, callee, fails):
         db, other = random.sample(DATABASES, 2)
@@ -291,7 +322,7 @@ class Deployment:
         )
         node.ready()
 
-    def upgrade(self, new):
+    def upgrade(self, new, load, turns_0_7_on):
         """Yields after each step."""
         east, west = self.sites
         first, last = self.nodes[0], self.nodes[-1]
@@ -300,10 +331,15 @@ class Deployment:
             yield "coordinator"
         yield from east.upgrade_proxies(new)
         yield from east.upgrade_packages(new)
+        if turns_0_7_on:
+            east.ask_for_receipts(but=[load.forwarder, *(service.url for service in west.services)])
+            for caller, callee in itertools.product(east.services, west.services):
+                load.call_unlisted(caller, callee)
+            yield "east: 0.7 beside old callers and callees"
         if self.had_capture:
             check("rows are undecided", self.captured_rows())
             said = output("env", "TREATY_COMPAT=0.6", new.treaty, "at", "install", self.world.urls["postgresql"])
-            check("the install upgrades the functions", "upgraded from version 1" in said, said)
+            check("the install upgrades the functions", "upgraded from version" in said, said)
             yield "capture's functions"
         if first is not last:
             restart(last, new.treatyd, last.http)
@@ -317,7 +353,25 @@ class Deployment:
             restart(first, new.treatyd, first.http)
             yield "old leader"
         yield from west.upgrade_packages(new)
+        if turns_0_7_on:
+            east.ask_for_receipts()
+            yield "east: receipts from callees with old proxies"
         yield from west.upgrade_proxies(new)
+        if turns_0_7_on:
+            yield from self.finish_0_7(new, load)
+
+    def finish_0_7(self, new, load):
+        url, services = self.world.urls["postgresql"], [service for site in self.sites for service in site.services]
+        output("env", "TREATY_COMPAT=0.7", new.treaty, "at", "install", "--wait-reads", url)
+        self.world.sql["postgresql"](f"ALTER DATABASE {urlsplit(url).path[1:]} SET treaty.reads = 'wait'")
+        for site in self.sites:
+            site.ask_for_receipts()
+            yield f"{site.name}: 0.7, with reads that wait"
+        for node in self.nodes:
+            node.argv.append("--receipt-targets=" + " ".join(service.url + "/" for service in services))
+            restart(node, new.treatyd, node.http)
+            yield "receipt_targets"
+        until("every callee has given a receipt", lambda: all(load.receipts[service] for service in services))
 
     def install_capture(self, opened):
         """The install waits for the parser's open transactions, so it decides them meanwhile."""
@@ -387,13 +441,13 @@ class Deployment:
             )
 
 
-def play(world, scenario, old, new):
+def play(world, scenario, old, new, turns_0_7_on):
     deployment = Deployment(world, scenario, old)
     load = Load(world, deployment.sites)
     try:
         load.every_service_commits()
         opened = deployment.open_transactions()
-        for step in deployment.upgrade(new):
+        for step in deployment.upgrade(new, load, turns_0_7_on):
             print(f"{scenario}: {step}", flush=True)
             load.every_service_commits()
             deployment.decide(opened)
@@ -427,7 +481,7 @@ def main(build, release, *scenarios):
     for scenario in scenarios or ("single", "cluster"):
         world = World(build)
         try:
-            play(world, scenario, old, new)
+            play(world, scenario, old, new, turns_0_7_on=release == "0.6.0")
         except BaseException:
             for log in Path(world.folder).glob("*.log"):
                 print(f"---- {log.name}", *log.read_text(errors="replace").splitlines()[-10:], sep="\n")

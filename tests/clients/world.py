@@ -114,7 +114,7 @@ class Mock:
 
 
 class Peer(Mock):
-    """Another service. It returns the request's headers, unless the path has an action."""
+    """Another service. It returns the request's headers and a receipt, unless the path has an action."""
 
     def __init__(self, tls=None):
         super().__init__(tls)
@@ -132,7 +132,9 @@ class Peer(Mock):
         result = action and action(request)
         if isinstance(result, tuple):
             return result
-        return 200, {}, json.dumps({k.lower(): v for k, v in request.headers.items()}).encode()
+        receipt = "participant" if "op=" in request.path else request.headers["TX-Call"]
+        headers = {"TX-Receipt": receipt} if receipt else {}
+        return 200, headers, json.dumps({k.lower(): v for k, v in request.headers.items()}).encode()
 
 
 class Relay(Mock):

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import pg from 'pg';
-import { Barrier, withXid, xidHeaders } from 'treaty';
+import { Barrier, Treaty, withXid, xidFetch, xidHeaders } from 'treaty';
 import { admin, finished, newItem, stored, treaty } from './support.mjs';
 
 const origin = `http://127.0.0.1:${process.env.PORT}`;
@@ -60,5 +60,16 @@ await test('a saga as code succeeds, or is compensated', async () => {
 	for (const refuse of [false, true]) {
 		const { xid } = await treaty.startSaga({ definition: { name: 'trip', code: `${origin}/trip` }, input: { refuse } });
 		assert.deepEqual(await effects(xid), ['book', refuse ? 'unbook' : 'pay']);
+	}
+});
+
+await test('only a handler that has returned gives a receipt, which Once replays', async () => {
+	const asking = new Treaty({ compat: '0.7' });
+	for (const then of [undefined, 'throw', 'redirect']) {
+		const id = await newItem();
+		const take = () => xidFetch([origin])(`${origin}/take`, { method: 'POST', body: JSON.stringify({ id, then }), headers: { 'Idempotency-Key': 'k' } });
+		const order = asking.transaction('order', () => take().then(take));
+		await (then ? assert.rejects(order, /no receipt/) : order);
+		assert.deepEqual(await stored(id), { '': then ? 10 : 9 });
 	}
 });

@@ -1,6 +1,7 @@
 // The guide's recipes for ORMs and Apollo, read from the guide itself.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -10,13 +11,17 @@ import { ApolloClient, ApolloLink, gql, HttpLink, InMemoryCache } from '@apollo/
 import { BatchHttpLink } from '@apollo/client/link/batch-http';
 import { EntitySchema as MikroSchema, MikroORM, raw, RequestContext } from '@mikro-orm/postgresql';
 import { eq, sql } from 'drizzle-orm';
+import { int, mysqlTable, text as mysqlText } from 'drizzle-orm/mysql-core';
+import { drizzle as onMysql } from 'drizzle-orm/mysql2';
 import { drizzle as onPg } from 'drizzle-orm/node-postgres';
 import { integer, pgTable, text } from 'drizzle-orm/pg-core';
 import { drizzle as onPostgres } from 'drizzle-orm/postgres-js';
 import { Kysely, PostgresDialect } from 'kysely';
+import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
 import { afterRollback, currentXid, hookPg, hookPostgres, isConflict, outside, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
+import { Barrier, participant, RefusedError } from 'treaty';
 import { DataSource, EntitySchema } from 'typeorm';
 import { newItem, stored, treaty } from './support.mjs';
 
@@ -158,6 +163,32 @@ for (const [form, flushed] of Object.entries(flushes)) {
 		}));
 }
 await orm.close();
+
+for (const [dialect, drizzle, pool, items] of [
+	['postgresql', onPg, new pg.Pool({ connectionString: process.env.POSTGRESQL_ADMIN_URL }), pgTable('items', { id: text(), n: integer() })],
+	['mysql', onMysql, mysql.createPool(process.env.MYSQL_URL), mysqlTable('items', { id: mysqlText(), n: int() })],
+])
+	await test(`a participant with Drizzle applies each call once, and rolls back with its barrier: ${dialect}`, async (t) => {
+		const [barrier, db, id] = [Barrier[dialect](pool, { table: 'drizzle_barrier' }), drizzle({ client: pool }), randomUUID()];
+		await barrier.createTable();
+		await db.insert(items).values({ id, n: 1 });
+		const failing = (own, { action, compensate }) =>
+			participant(own, { compensate, action: (client, data) => action(client, data).then(() => assert.ok(!data.fails)) }, { onError() {} });
+		const server = createServer(fromGuide('const reserve', { participant: failing, barrier, drizzle, items, eq, sql, RefusedError })).listen(0, '127.0.0.1');
+		t.after(() => (server.close().closeAllConnections(), pool.end()));
+		await once(server, 'listening');
+		for (const [op, branch, fails, ...expected] of [
+			['action', 1, true, 500, 1],
+			['action', 1, false, 200, 0],
+			['action', 1, false, 200, 0],
+			['action', 2, false, 409, 0],
+			['compensate', 1, false, 200, 1],
+		]) {
+			const url = `http://127.0.0.1:${server.address().port}/?gid=${id}&branch_id=${branch}&op=${op}&trans_type=saga`;
+			const { status } = await fetch(url, { method: 'POST', body: JSON.stringify({ id, fails }) });
+			assert.deepEqual([status, (await db.select().from(items).where(eq(items.id, id)))[0].n], expected);
+		}
+	});
 
 await test('Apollo: each operation arrives with its own xid, and a batch under an xid is refused', async (t) => {
 	const join = xidMiddleware();

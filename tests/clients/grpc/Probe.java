@@ -37,13 +37,19 @@ import treaty.grpc.TreatyClientInterceptor;
 import treaty.grpc.TreatyServerInterceptor;
 import treaty.internal.Json;
 
-/** The probe for grpc-java; see README.md. The step `early` answers, as a transactional method does before its commit. */
+/**
+ * The probe for grpc-java; see README.md. The steps `early` and `decline` answer and go on, as a transactional method
+ * does before its commit.
+ */
 final class Probe implements MethodDescriptor.Marshaller<String> {
     private static final Map<String, MethodType> TYPES = Map.of("Unary", MethodType.UNARY,
             "Upload", MethodType.CLIENT_STREAMING, "Download", MethodType.SERVER_STREAMING, "Chat", MethodType.BIDI_STREAMING);
     private static final Treaty CLIENT = Treaty.builder().build();
     private static final Map<String, Channel> CHANNELS = new ConcurrentHashMap<>();
     private static final List<Connection> KEPT = new CopyOnWriteArrayList<>();
+    /** grpc-java takes a number only as a Double or a String. */
+    private static final Map<String, Object> SERVICE_CONFIG = Json.parseObject(
+            System.getenv().getOrDefault("SERVICE_CONFIG", "{}").replaceAll(": *(\\d+)", ":\"$1\""));
     private static DataSource database;
 
     private record Observer(Consumer<String> next, Consumer<Throwable> error, Runnable end) implements StreamObserver<String> {
@@ -94,7 +100,7 @@ final class Probe implements MethodDescriptor.Marshaller<String> {
 
     private static void call(Map<String, Object> step) {
         Channel channel = CHANNELS.computeIfAbsent(Json.text(step, "address"), address -> ManagedChannelBuilder
-                .forTarget(address).usePlaintext().intercept(new TreatyClientInterceptor(),
+                .forTarget(address).usePlaintext().defaultServiceConfig(SERVICE_CONFIG).intercept(new TreatyClientInterceptor(),
                         MetadataUtils.newAttachHeadersInterceptor(metadata(Map.of("tx-xid", "stale:1:1", "own", "kept")))).build());
         var method = method(Json.text(step, "method").substring(1));
         var options = CallOptions.DEFAULT.withDeadlineAfter(((Number) step.get("timeout_ms")).longValue(), TimeUnit.MILLISECONDS);
@@ -184,6 +190,13 @@ final class Probe implements MethodDescriptor.Marshaller<String> {
                         } catch (RuntimeException ignored) { }
                     }
                     case "block" -> CLIENT.transaction("probe").attempts(10).run(() -> steps(step.get("steps")));
+                    case "outside" -> Treaty.outside(() -> steps(step.get("steps")));
+                    case "unbound" -> CompletableFuture.runAsync(() -> run(Json.write(step.get("steps"))),
+                            task -> new Thread(task).start()).join();
+                    case "decline" -> {
+                        answered = true;
+                        replies.onError(Status.OUT_OF_RANGE.asException());
+                    }
                     case "early" -> send().end();
                     default -> call(step);
                 }

@@ -16,6 +16,14 @@ from world import LIMIT_S, LONG, Process, free_port, until
 KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_stream", "Chat": "stream_stream"}
 FAIL = {"op": "fail"}
 LAG_S = 0.7  # for a probe to reach the end of its code, which nothing reports; a block waits 2 seconds
+RETRY_POLICY = {
+    "maxAttempts": 2,
+    "initialBackoff": "0.01s",
+    "maxBackoff": "0.01s",
+    "backoffMultiplier": 1,
+    "retryableStatusCodes": ["UNAVAILABLE"],
+}
+SERVICE_CONFIG = json.dumps({"methodConfig": [{"name": [{"service": "Mock"}], "retryPolicy": RETRY_POLICY}]})
 CASES, PAIR_CASES = [], []
 numbers = itertools.count(1000)
 
@@ -64,12 +72,17 @@ class Result(NamedTuple):
 
 
 class Mock:
-    """A callee without Treaty. A request is the number of a function, which gets the call's context."""
+    """A callee without Treaty. A request is the number of a function, which gets the call's context.
+
+    It gives an empty receipt, unless that function sets other trailers.
+    """
 
     def __init__(self):
         def serve(requests, context):
             action = self.actions[list(requests)[0].decode()]
             yield b"reply"
+            if token := dict(context.invocation_metadata()).get("tx-call"):
+                context.set_trailing_metadata([("tx-receipt", token)])
             action(context)
 
         self.actions = {}
@@ -77,13 +90,15 @@ class Mock:
         methods["Unary"] = grpc.unary_unary_rpc_method_handler(
             lambda request, context: list(serve([request], context))[0]
         )
-        self.server = grpc.server(ThreadPoolExecutor(32), [grpc.method_handlers_generic_handler("Mock", methods)])
+        services = "Mock", "Mock2", "Old", "grpc.health.v1.Health"
+        handlers = [grpc.method_handlers_generic_handler(service, methods) for service in services]
+        self.server = grpc.server(ThreadPoolExecutor(32), handlers)
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
         self.server.start()
 
-    def step(self, action, kind="Unary", **options):
+    def step(self, action, kind="Unary", service="Mock", **options):
         self.actions[key := str(next(numbers))] = action
-        return call(self.address, "/Mock/" + kind, [key], **options)
+        return call(self.address, f"/{service}/{kind}", [key], **options)
 
     def noting_xid(self, xids):
         return self.step(lambda context: xids.append(dict(context.invocation_metadata())["tx-xid"]))
@@ -94,14 +109,17 @@ def refuse(context):
 
 
 class Probe:
-    def __init__(self, db, mock, name, command):
+    def __init__(self, db, mock, name, command, old=None):
+        """With `old`, which is the same program with TREATY_COMPAT=0.6, it has 0.7."""
+        self.old, compat = old, "0.7" if old else "0.6"
         self.db, self.tc, self.mock, self.name, self.port = db, db.tc, mock, name, free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.process = Process(
             command,
-            f"{db.folder}/{name}.log",
+            f"{db.folder}/{name}-{compat}.log",
             db.service_env()
-            | {"PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop"), "TREATY_COMPAT": "0.6"},
+            | {"PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop"), "TREATY_COMPAT": compat}
+            | {"SERVICE_CONFIG": SERVICE_CONFIG, "TREATY_NO_RECEIPTS": "Old,Mock2/Unary"},
         ).start()
         self.channel = grpc.insecure_channel(self.address)
 
@@ -306,6 +324,20 @@ def a_handler_may_commit_after_its_answer(p):
     same(p.join(other, "Unary", early, add(row, 1)).trailers["tx-conflict"], other)
 
 
+def a_status_waits_for_the_handlers_own_block(p):
+    early, broken = {"op": "early"}, {"op": "sql", "text": "SELECT 1 / 0"}
+    assert p.transact(early)
+    assert not p.transact(early, broken)
+    same(p.ask("Public", "Unary", [catch(block(early, broken))]).code, "ABORTED")
+    (row, rival), xids = p.held_row(), []
+    same((p.transact(early, add(row, 1), xids=xids), len(xids)), (False, 1))
+    p.end(rival, "rollback")
+    result = p.ask("Public", "Unary", [block(p.mock.noting_xid(xids), add(row, 1), {"op": "decline"})])
+    outcome = ("Rollbacked", 0) if p.old else ("Committed", 1)
+    same((result.code, p.tc.outcome(xids[-1]), p.value(row)), ("OUT_OF_RANGE", *outcome))
+    same("onError() rolls its block back" in p.process.log_text(), not p.old)
+
+
 @case(KINDS, cases=PAIR_CASES)
 def a_rollback_undoes_the_write_of(p, callee, kind):
     row, seen = next(numbers), []
@@ -337,10 +369,11 @@ def no_write_outlives_the_deadline_at(p, callee):
     same(p.value(row), None)
 
 
-def run_probe(p, callees, words):
-    pairs = [(function, (callee, *arguments)) for callee in callees for function, arguments in PAIR_CASES]
+def run_probe(p, callees, cases, pair_cases, words):
+    pairs = [(function, (callee, *arguments)) for callee in callees for function, arguments in pair_cases]
     results = []
-    for function, arguments in CASES + pairs + [(a_handler_may_commit_after_its_answer, ())] * (p.name == "java"):
+    own = [(a_handler_may_commit_after_its_answer, ()), (a_status_waits_for_the_handlers_own_block, ())]
+    for function, arguments in cases + pairs + own * (p.name == "java"):
         name, began = " ".join(map(str, (f"{p}:", function.__name__, *arguments))), time.monotonic()
         if all(word in name for word in words):
             try:
@@ -357,14 +390,18 @@ def run_probe(p, callees, words):
     return results
 
 
-def run(world, commands, words):
+def run(world, commands, receipts, words):
     db, mock = Direct(world), Mock()
     db.install()
     probes = [Probe(db, mock, name, command) for name, command in commands.items() if LONG or name != "mixed"]
-    for p in probes:
-        p.process.listening(p.port)
-    with ThreadPoolExecutor(len(probes)) as pool:
-        runs = [pool.submit(run_probe, p, probes if LONG else [probes[i - 2]], words) for i, p in enumerate(probes)]
+    runs = []
+    newer = [Probe(db, mock, p.name, commands[p.name], p) for p in probes]
+    for group, *cases in (probes, CASES, PAIR_CASES), (newer, receipts.CASES, receipts.PAIR_CASES):
+        for p in group:
+            p.process.listening(p.port)
+        with ThreadPoolExecutor(len(group)) as pool:
+            for i, p in enumerate(group):
+                runs.append(pool.submit(run_probe, p, group if LONG else [group[(i - 2) % len(group)]], *cases, words))
     results = [result for one in runs for result in one.result()]
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

@@ -68,7 +68,8 @@ func describe(name string) grpc.StreamDesc {
 }
 
 func call(ctx context.Context, s step) error {
-	conn := must(grpc.NewClient("passthrough:"+s.Address, treatygrpc.DialOptions(grpc.WithTransportCredentials(insecure.NewCredentials()))...))
+	conn := must(grpc.NewClient("passthrough:"+s.Address, treatygrpc.DialOptions(grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultServiceConfig(os.Getenv("SERVICE_CONFIG")))...))
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(s.TimeoutMS)*time.Millisecond)
 	defer cancel()
@@ -108,6 +109,10 @@ func run(ctx context.Context, steps []step) (err error) {
 			err = status.Error(codes.OutOfRange, "failed")
 		case "catch":
 			_ = run(ctx, s.Steps)
+		case "outside":
+			err = run(treaty.Outside(ctx), s.Steps)
+		case "unbound":
+			err = run(context.Background(), s.Steps)
 		case "block":
 			err = client.Retry(ctx, "probe", func(ctx context.Context) error { return run(ctx, s.Steps) })
 		case "call":

@@ -1,7 +1,7 @@
 // The probe for grpc-js; see README.md.
 import grpc from '@grpc/grpc-js';
 import pg from 'pg';
-import { currentXid, hookPg, Treaty } from 'treaty';
+import { bind, currentXid, hookPg, outside, Treaty } from 'treaty';
 import { clientInterceptor, serverInterceptor } from 'treaty/grpc';
 
 const treaty = new Treaty();
@@ -11,7 +11,7 @@ const shared = grpc.Metadata.fromHttp2Headers({ 'tx-xid': 'stale:1:1', own: 'kep
 const clients = {};
 
 function call({ address, method, requests, mode, timeout_ms }) {
-	const client = (clients[address] ??= new grpc.Client(address, grpc.credentials.createInsecure(), { interceptors: [clientInterceptor()] }));
+	const client = (clients[address] ??= new grpc.Client(address, grpc.credentials.createInsecure(), { interceptors: [clientInterceptor()], 'grpc.service_config': process.env.SERVICE_CONFIG }));
 	const [head, tail, xid] = [[method, Buffer.from, String], [shared, { deadline: Date.now() + timeout_ms }], reply()];
 	return new Promise((resolve, reject) => {
 		const checkXid = () => reply() === xid || reject(new Error(`a callback of ${xid} ran in ${reply()}`));
@@ -41,6 +41,8 @@ const operations = {
 		throw Object.assign(new Error('failed'), { code: grpc.status.OUT_OF_RANGE, metadata: grpc.Metadata.fromHttp2Headers({ own: 'kept' }) });
 	},
 	catch: ({ steps }) => run(steps).catch(() => {}),
+	outside: ({ steps }) => outside(() => run(steps)),
+	unbound: bind(({ steps }) => run(steps)), // the module's context was never bound
 	block: ({ steps }) => treaty.retry('probe', () => run(steps)),
 	// grpc-js would forward the error's trailers, and so do the interceptors' job.
 	call: (step) => call(step).catch((error) => Promise.reject(new Error(error.message))),

@@ -16,6 +16,7 @@ KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_st
 METHODS = {"join": [os.environ["JOIN"]], "may_join": ["/May/", "/Public/Chat"], "hold": 4}
 METADATA = (("tx-xid", "stale:1:1"), ("own", "kept"))
 ADDRESS, URL = "127.0.0.1:" + os.environ["PORT"], os.environ["DATABASE_URL"]
+OPTIONS = [("grpc.service_config", os.environ.get("SERVICE_CONFIG", "{}"))]
 kept = []
 
 
@@ -50,7 +51,7 @@ def prepare(channel, step):
 
 @cache
 def channel_to(address):
-    return treaty.grpc.intercept_channel(grpc.insecure_channel(address))
+    return treaty.grpc.intercept_channel(grpc.insecure_channel(address, OPTIONS))
 
 
 def call(step):
@@ -88,6 +89,12 @@ def run(steps, context):
                     run(step["steps"], context)
             case "block":
                 treaty.retry("probe", lambda step=step: run(step["steps"], context))
+            case "outside":
+                with treaty.outside():
+                    run(step["steps"], context)
+            case "unbound":
+                with ThreadPoolExecutor() as pool:
+                    pool.submit(run, step["steps"], context).result()
             case "call":
                 call(step)
     return reply()

@@ -4,18 +4,19 @@ import asyncio
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context
 from functools import cache
 
 import grpc
 import treaty
 import treaty.grpc
 import treaty.psycopg
-from probe import ADDRESS, METHODS, SERVICES, URL, kept, prepare, reply, services
+from probe import ADDRESS, METHODS, OPTIONS, SERVICES, URL, kept, prepare, reply, services
 
 
 @cache
 def channel_to(address):
-    return grpc.aio.insecure_channel(address, interceptors=treaty.grpc.async_client_interceptors())
+    return grpc.aio.insecure_channel(address, OPTIONS, interceptors=treaty.grpc.async_client_interceptors())
 
 
 async def call(step):
@@ -50,6 +51,11 @@ async def run(steps, context):
                     await run(step["steps"], context)
             case "block":
                 await treaty.aio.retry("probe", lambda step=step: run(step["steps"], context))
+            case "outside":
+                with treaty.outside():
+                    await run(step["steps"], context)
+            case "unbound":
+                await asyncio.create_task(run(step["steps"], context), context=Context())
             case "call":
                 await call(step)
     return reply()

@@ -4,6 +4,7 @@
 usage: run.py BUILD_DIR [WORD…] | run.py BUILD_DIR shop
 
 With words, only the cases whose names contain all of them run. LONG=1 lets each probe call every other.
+PROBES=go,asyncio builds and runs only those probes.
 """
 
 import os
@@ -24,14 +25,17 @@ def main(build, *words):
     if Path(sys.prefix) != Path(tools).parent:  # the cases need grpcio too
         os.execv(tools + "/python", [tools + "/python", *sys.argv])
     import grpc_cases
+    import receipt_rpcs
     import shop
 
     builds.write_examples()
+    makers = {"go": builds.go, "typescript": builds.typescript, "java": builds.java}
+    names = os.environ.get("PROBES", "go,typescript,python,asyncio,mixed,java").split(",")
     with ThreadPoolExecutor(2) as pool:
-        built = pool.map(lambda make: make(), (builds.go, builds.typescript, builds.python, builds.java))
-        commands = {name: command for probes in built for name, command in probes.items()}
+        built = pool.map(lambda make: make(), dict.fromkeys(makers.get(name, builds.python) for name in names))
+        commands = {name: command for probes in built for name, command in probes.items() if name in names}
     world = World(build)
-    return shop.run(world) if words == ("shop",) else grpc_cases.run(world, commands, words)
+    return shop.run(world) if words == ("shop",) else grpc_cases.run(world, commands, receipt_rpcs, words)
 
 
 if __name__ == "__main__":

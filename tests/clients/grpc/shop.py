@@ -71,7 +71,7 @@ class Shop:
         env = (
             world.service_env()
             | {name.upper(): f"127.0.0.1:{port}" for name, port in ports.items()}
-            | {"TREATY_COMPAT": "0.6"}
+            | {"TREATY_COMPAT": "0.7"}
         )
         self.tc, self.sql, self.processes = world.tc, {}, {"treatyd": world.tc}
         for name, (command, schema) in services.items():

@@ -1,0 +1,101 @@
+"""With treaty.reads = 'wait', a hook's statement waits for the undecided changes that fit its conditions."""
+
+import json
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import cache
+from typing import Any
+
+from cases import Service, block, pooled_case, same, sql, unique
+from direct_world import Direct, Pooled
+from queue_cases import service_with
+from world import World, fetch, until
+
+
+@cache
+def waiting_database(world: World) -> Direct:
+    db = Direct(world)
+    db.install("--wait-reads")
+    db.admin(f"ALTER ROLE shop IN DATABASE {db.name} SET treaty.reads = 'wait'")
+    return db
+
+
+@cache
+def reader_of(s: Service) -> tuple[Service, Direct]:
+    db = waiting_database(s.world.world)
+    env = (Pooled(db) if isinstance(s.world, Pooled) else db).service_env() | {"TREATY_COMPAT": "0.5"}
+    return s.cleanup.enter_context(service_with(s, "reads", env)), db
+
+
+class Row:
+    """A row with n = 1, which a holder sets to 0. Below 0.6, a reader waits for it in the database."""
+
+    def __init__(self, s: Service) -> None:
+        (self.reader, self.db), self.tc, self.holder, self.id = reader_of(s), s.tc, s.tc.begin(), unique()
+        self.db.admin(f"INSERT INTO items VALUES ('{self.id}', 1)")
+        # The plan has this text, so the hook must quote it.
+        self.where = f"WHERE id IN ('{self.id}', 'it''s \\ $$ \"é\"') AND n = 1"
+
+    def hold(self) -> None:
+        write = f"UPDATE items SET n = 0 WHERE id = '{self.id}'"
+        body = self.db.admin(f"BEGIN; SELECT treaty_at.join('{self.holder}'); {write}")[0][0]
+        self.tc.api(f"transactions/{self.holder}/branches", json.loads(body))
+        self.db.admin("COMMIT")
+
+    @contextmanager
+    def read(self, step: dict[str, Any], decision: str) -> Iterator[None]:
+        """The step must wait until the holder's decision, and succeed afterwards."""
+        waiters = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.db.name}' AND query ~ '(before|after)_read'"
+        waiters += " AND wait_event_type IN ('Lock', 'Timeout')"
+        with ThreadPoolExecutor(1) as pool:
+            body = {"steps": [block(step, attempts=5)], "client": {}}
+            running: Future[Any] = pool.submit(fetch, self.reader.url + "/run", body)
+            yield
+            until("the reader waits or ends", lambda: running.done() or self.db.admin(waiters))
+            has_waited = not running.done()
+            self.tc.decide(self.holder, decision)
+        same((step, running.result()[1]["error"], has_waited), (step, None, True))
+
+    def values(self) -> list[int]:
+        return [int(n) for (n,) in self.db.admin(f"SELECT n FROM items WHERE id LIKE '{self.id}%' ORDER BY id")]
+
+
+@pooled_case
+def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
+    for text, local, decision, expected in (
+        ("UPDATE items SET n = n + 10", "auto", "rollback", [11]),
+        ("UPDATE items SET n = n + 10", "commit", "commit", [0]),
+        ("INSERT INTO items SELECT id || '-copy', n FROM items", "commit", "rollback", [1, 1]),
+        ("SELECT n FROM items", "auto", "rollback", [1]),
+    ):
+        row = Row(s)
+        row.hold()
+        with row.read(sql(hook, local, f"{text} {row.where}"), decision):
+            pass
+        same((text, row.values()), (text, expected))
+
+
+@pooled_case
+def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: str) -> None:
+    for local in "auto", "commit":
+        row = Row(s)
+        with row.db.closed_gate(), row.read(sql(hook, local, f"SELECT gate() FROM items {row.where}"), "rollback"):
+            row.db.await_gate()
+            row.hold()
+            row.db.open_gate()
+
+
+@pooled_case
+def reads_wait_only_in_a_transaction_for_rows_that_fit(s: Service, hook: str) -> None:
+    row = Row(s)
+    row.hold()
+    try:
+        read, impatient = f"SELECT n FROM items {row.where}", "SET LOCAL treaty.lock_wait = 0"
+        row.reader.run(sql(hook, "commit", impatient, read))
+        row.reader.run(block(sql(hook, "commit", impatient, "SELECT n FROM items WHERE id = 'another'")))
+        row.reader.run(block(sql(hook, "commit", impatient, "SET LOCAL treaty.reads = 'undecided'", read)))
+        row.reader.run(block(sql(hook, "auto", "SELECT missing FROM items")), error="database")
+        same(row.reader.error["code"], "42703")
+    finally:
+        s.tc.decide(row.holder, "rollback")

@@ -86,6 +86,7 @@ struct case_source {
 	uint64_t seed;
 	uint64_t without; /* traits to leave out */
 	bool migrates;    /* every session case has DDL */
+	bool captured;    /* a schema may have what the parser refuses */
 };
 
 /*

@@ -331,7 +331,7 @@ void eye_fill(struct eye *e, const struct random_case *c)
 	run_each(e, &c->rows);
 }
 
-void eye_look(struct eye *e, struct buf *out)
+void snapshot_tables(struct eye *e, struct buf *out)
 {
 	REQUIRE(e->look.len == 0 || eye_run(e, buf_text(&e->look), out));
 }

@@ -28,7 +28,7 @@ const char *eye_make(struct eye *e, const struct case_list *tables);
  * these rows in, as far as they fit. */
 void eye_fill(struct eye *e, const struct random_case *c);
 /* Appends every value of every table, invisible columns included. */
-void eye_look(struct eye *e, struct buf *out);
+void snapshot_tables(struct eye *e, struct buf *out);
 /* SQL by which the other side gives out the same numbers next as this one. */
 void eye_numbers(struct eye *e, const struct case_list *tables,
 		 struct buf *out);

@@ -19,7 +19,7 @@ struct round {
 	 * that it does not run may have taken some. */
 	struct buf numbers[CASE_BLOCKS];
 	struct buf *why;
-	bool luck; /* the twin went on with other rows */
+	bool twin_diverged; /* the twin went on with other rows */
 	enum play_result result;
 };
 
@@ -277,7 +277,7 @@ static void ask_twin(struct round *r, size_t i)
 	if (is_luck(step->sql, &r->answers[i], &twin) ||
 	    is_row_order(r, step, &r->answers[i], &twin) ||
 	    is_stale_violation(r, i, &twin)) {
-		r->luck = true;
+		r->twin_diverged = true;
 	} else if (!same_answer(step, &r->answers[i], &twin)) {
 		put_unbound(r->why, step->sql);
 		buf_put_char(r->why, '\n');
@@ -381,7 +381,8 @@ static void play_twin(struct round *r, struct buf *before, struct buf *after)
 			continue;
 		if (g->commit || !g->early) {
 			if (undone == g->commit)
-				eye_look(&s->twin_eye, undone ? after : before);
+				snapshot_tables(&s->twin_eye,
+						undone ? after : before);
 			undone = !g->commit;
 			ask_block(r, i);
 		}
@@ -389,7 +390,7 @@ static void play_twin(struct round *r, struct buf *before, struct buf *after)
 			REQUIRE(eye_run(&s->twin_eye, buf_text(numbers), NULL));
 	}
 	if (undone)
-		eye_look(&s->twin_eye, after);
+		snapshot_tables(&s->twin_eye, after);
 }
 
 /* ---- the committed transactions alone ---- */
@@ -482,10 +483,10 @@ static void compare_tables(struct round *r, struct buf *before,
 {
 	struct sides *s = &r->p->sides;
 
-	eye_look(&s->eye, after);
+	snapshot_tables(&s->eye, after);
 	/* Undo records of what has ended are gone. */
 	sides_undo_records(s, after);
-	eye_look(&s->twin_eye, before);
+	snapshot_tables(&s->twin_eye, before);
 	if (r->c->masks_keys) {
 		mask_keys(before);
 		mask_keys(after);
@@ -651,12 +652,12 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 	for (size_t i = 0; i < c->n_steps; i++)
 		answer_fini(&r.answers[i]);
 	free(r.answers);
-	p->tally.luck += r.luck && !p->reducing;
-	if (r.luck)
+	p->tally.twin_diverged += r.twin_diverged && !p->reducing;
+	if (r.twin_diverged)
 		play_fini(p);
 	else if (r.result == PLAY_UNFINISHED)
 		sides_restart(&p->sides);
-	return r.luck ? PLAY_SAME : r.result;
+	return r.twin_diverged ? PLAY_SAME : r.result;
 }
 
 void play_fini(struct play *p)

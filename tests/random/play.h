@@ -16,7 +16,7 @@
  *  - A refusal is wrong if the generator says that Treaty protects the statement.
  *    Under capture it is wrong unless captured_refusal() lists the statement.
  *  - Where the order of a statement's parts decides whether it fails, the two go on
- *    with other rows, and the case counts as luck.
+ *    with other rows, and the case counts as diverged.
  */
 
 #include "tests/random/sides.h"

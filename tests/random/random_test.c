@@ -289,6 +289,7 @@ int main(int argc, char **argv)
 	}
 	r.source.server = r.database->server;
 	r.source.migrates = number_of("MIGRATE", 0) != 0;
+	r.source.captured = r.play.captured;
 	r.source.seed = live_seed(1);
 	if (servers_start_in(&servers, servers_memory(), r.database->start) !=
 	    0)

@@ -80,6 +80,6 @@ void tally_print(const struct tally *t)
 	for (size_t i = 0; i < t->n_refusals; i++)
 		printf("%6lu  %s\n        %s\n", t->refusals[i].n,
 		       t->refusals[i].why, t->refusals[i].example);
-	printf("%lu cases also replayed serially; %lu cases of luck\n",
-	       t->replayed, t->luck);
+	printf("%lu cases also replayed serially; %lu cases whose twin diverged\n",
+	       t->replayed, t->twin_diverged);
 }

@@ -13,7 +13,7 @@ struct tally_row {
 
 struct tally {
 	struct tally_row all, traits[TRAITS];
-	unsigned long luck;     /* cases */
+	unsigned long twin_diverged; /* cases */
 	unsigned long replayed; /* cases compared with a serial replay too */
 	struct {
 		char why[160], example[300];

@@ -132,6 +132,22 @@ static void write_unique(struct ddl *w, const struct model_table *t)
 	emit(w);
 }
 
+/* An index whose expression or predicate fails for the rows that a CHECK rejects first. */
+static void write_checked_index(struct ddl *w, const struct model_table *t)
+{
+	const char *part = partition_if(model_has(t, TRAIT_PARTITIONS));
+
+	buf_printf(&w->sql,
+		   "ALTER TABLE t%u ADD CHECK (n <> 7);\n"
+		   "CREATE UNIQUE INDEX ON t%u%s (",
+		   t->number, t->number, part);
+	for (unsigned i = 0; i < t->n_key; i++)
+		buf_printf(&w->sql, "%s, ", t->columns[i].name);
+	buf_put_text(&w->sql, t->variant % 2 ? "(6 / (n - 7)))"
+					     : "n) WHERE 6 / (n - 7) < 0");
+	emit(w);
+}
+
 static void put_table_options(struct ddl *w, const struct model_table *t)
 {
 	unsigned n = t->number;
@@ -191,6 +207,8 @@ static void write_table(struct ddl *w, const struct model_table *t)
 	emit(w);
 	if (dialect != DIALECT_MYSQL && t->unique)
 		write_unique(w, t);
+	if (w->m->captured && !t->no_primary && t->variant % 5 < 2)
+		write_checked_index(w, t);
 }
 
 /* ---- triggers ---- */

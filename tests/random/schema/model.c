@@ -362,6 +362,7 @@ void model_draw(struct model *m, const struct case_source *source,
 	unsigned n = 0;
 
 	*m = (struct model){ .server = source->server,
+			     .captured = source->captured,
 			     .dialect = server_dialect(source->server),
 			     .allowed = traits_of_server(source->server) &
 					~source->without };

@@ -109,6 +109,7 @@ struct model {
 	struct model_table tables[MODEL_TABLES];
 	unsigned n_tables;
 	bool writing_view;
+	bool captured;
 };
 
 void model_draw(struct model *m, const struct case_source *source,

@@ -34,7 +34,7 @@ import tempfile
 from fixture import free_port, listens, until
 
 AGENTS, HTTP = "7090", "7091"
-PORTS = [AGENTS, HTTP, "6306", "6432", *map(str, range(8080, 8090))]
+PORTS = [AGENTS, HTTP, "6306", "6307", "6432", *map(str, range(8080, 8090))]
 TREATYD = "bin/treatyd"
 
 

@@ -33,10 +33,16 @@ function(live_runs test macro target)
   add_dependencies(live_${test}_test ${target})
 endfunction()
 
-target_sources(live_at_round_trips_test PRIVATE ${treaty_SOURCE_DIR}/tests/bench/distance.c)
+foreach(test at_round_trips barrier_claim xa_program)
+  target_sources(live_${test}_test PRIVATE ${treaty_SOURCE_DIR}/tests/bench/distance.c)
+endforeach()
+target_compile_definitions(live_xa_program_test PRIVATE
+  XA_GUIDE="${treaty_SOURCE_DIR}/docs/guides/xa.md")
+add_dependencies(live_xa_program_test treaty-proxy)
 
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
 add_dependencies(live_at_gate_test treaty-proxy)
+add_dependencies(live_at_strangers_test treaty-proxy treaty_cli)
 live_runs(key TREATY_BINARY treaty_cli)
 live_runs(operator TREATY_BINARY treaty_cli)
 live_runs(group TREATY_BINARY treaty_cli)
@@ -109,8 +115,9 @@ live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
             ${CMAKE_C_FLAGS})
 live_script(shop_docs ${source} ${treaty_BINARY_DIR})
 live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
+live_script(spring_boot_docs ${source} ${treaty_BINARY_DIR})
 live_page(http_docs docs/reference/http-api.md 70)
-live_page(direct_docs docs/guides/direct.md 13)
+live_page(direct_docs docs/reference/direct.md 13)
 
 # The barrier for Redis, and its two pages.
 live_script(barrier_redis ${source})
@@ -132,6 +139,7 @@ live_script(undo_tables ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-prox
 live_script(at_check ${source} ${treaty})
 live_script(cli_store ${treatyd} ${treaty})
 live_script(store_0_2_0 ${treatyd} ${treaty})
+live_script(store_0_6_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})
 live_script(backup ${source} ${treatyd} ${treaty})
 live_script(hold ${treatyd} ${treaty})
@@ -169,6 +177,8 @@ add_custom_target(on_store DEPENDS live_fault_kill_test live_tcc_test live_saga_
                                    live_msg_test live_mixed_test)
 # Clients of the http door that are slow, wrong, greedy or gone.
 live_script(http_abuse ${treatyd})
+# Thousands of connections, and the limits on connections and open files.
+live_script(fleet ${treatyd} ${treaty})
 # Each operation of docs/openapi.json, called well and badly.
 live_script(openapi ${source} ${treatyd})
 # Clients for Python, Go and TypeScript, generated from it.

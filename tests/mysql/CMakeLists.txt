@@ -17,15 +17,23 @@ set_tests_properties(conformance/mysql PROPERTIES LABELS mysql TIMEOUT 900 COST 
 add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18 --own)
 set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 600)
 
-# Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
+# Live tests again, with MySQL for MariaDB and PostgreSQL 18 for the default.
 foreach(test at_bulk_test at_bytes_test at_cached_test at_conflict_search_test at_hidden_test
              at_locking_read_test at_previous_test at_shared_test at_snapshot_test
              at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test at_keyless_test
-             at_other_database_test at_selection_test at_upserted_test at_wait_test)
+             at_other_database_test at_selection_test at_upserted_test at_wait_test
+             barrier_claim_test xa_program_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS extra TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
 endforeach()
+foreach(server mariadb mysql)
+  add_test(NAME mysql/strangers_${server} COMMAND live_at_strangers_test)
+  set_tests_properties(mysql/strangers_${server} PROPERTIES LABELS extra TIMEOUT 1800
+    ENVIRONMENT "SERVERS_MARIADB=${server};COUNT=2000")
+endforeach()
+# Only MySQL detaches a prepared branch.
+set_tests_properties(mysql/xa_program_test PROPERTIES LABELS mysql)
 # A locking read edits the client library's stored result.
 set_tests_properties(mysql/at_locking_read_test PROPERTIES LABELS "mysql;oracle")
 
@@ -43,7 +51,7 @@ set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEO
 add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test
                                       live_at_locking_read_test)
 
-# treaty-proxy: every case on MySQL, and those that `make test` leaves out on MariaDB.
+# treaty-proxy: every case on MySQL, and those that the suite `live` leaves out on MariaDB.
 set(proxy_test ${Python3_EXECUTABLE} ${scripts}/proxy_mysql.py ${treaty_SOURCE_DIR}
                $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
 add_test(NAME mysql/proxy COMMAND ${proxy_test} all)

@@ -414,6 +414,32 @@ def test_the_install_and_the_check_name_job_queues(w):
         check("the remedy", "docs/guides/queues.md" in said, said)
 
 
+def test_the_install_and_the_check_name_published_tables_that_refuse_a_delete(w):
+    cases = [
+        "CREATE TABLE {t} (id int); {publish}",
+        "CREATE TABLE {t} (id int); {publish} WITH (publish = 'insert')",
+        "CREATE TABLE {t} (id int); ALTER TABLE {t} REPLICA IDENTITY FULL; {publish}",
+        "CREATE TABLE {t} (id int PRIMARY KEY); {publish}",
+        "CREATE TABLE {t} (id int PRIMARY KEY DEFERRABLE); {publish}",
+        "CREATE TABLE {t} (id int PRIMARY KEY); ALTER TABLE {t} REPLICA IDENTITY NOTHING; {publish}",
+        "CREATE TABLE {t} (id int NOT NULL UNIQUE); ALTER TABLE {t} REPLICA IDENTITY USING INDEX {t}_id_key; {publish}",
+        (
+            "CREATE TABLE {t}_root (id int) PARTITION BY LIST (id); CREATE TABLE {t} PARTITION OF {t}_root DEFAULT;"
+            "{publish}_root WITH (publish_via_partition_root)"
+        ),
+    ]
+    if w.version >= 15:
+        parts = "(id)", "(n)", "WHERE (id > 0)", "WHERE (n > 0)"
+        cases += ["CREATE TABLE {t} (id int PRIMARY KEY, n int); {publish} " + part for part in parts]
+    tables = {f"t{n}": case for n, case in enumerate(cases)}
+    schema = ";".join(case.format(t=t, publish=f"CREATE PUBLICATION {t} FOR TABLE {t}") for t, case in tables.items())
+    db = w.database(schema, install=False, serve=False)
+    refusing = sorted(t for t in tables if db.root.attempt(f"DELETE FROM {t}").error)
+    check("the server refuses some", 0 < len(refusing) < len(tables), refusing)
+    for said in db.install(), w.tc.good("at", "check", db.dsn, "--strict"):
+        check_equal("the tables", sorted(re.findall(r"warning: the table public.(\w+) is in the pub", said)), refusing)
+
+
 def test_the_manual_removes_treaty_without_a_trace(w):
     def schema():
         text = output(w.pg_program("pg_dump"), "--schema-only", "--create", db.w.dsn_of("treaty", db.name))

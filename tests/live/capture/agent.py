@@ -80,6 +80,45 @@ def test_it_is_ready_only_while_it_reaches_its_database(w):
     check_equal("its exit status", agent.stop(), 0)
 
 
+def test_it_creates_nothing_during_a_restore(w):
+    """Each restore stops for longer than the agent's checks take: without capture's schema, or without its rows."""
+    tables = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_tables WHERE tablename ~ '^undo_log'"
+    identity = "SELECT count(*) FROM treaty_at.undo_log_identity WHERE event = 'named'"
+    stops = ("CREATE SCHEMA treaty_at;", "CREATE TABLE public.t ", "COPY public.t ")
+    cases = [(stop, ()) for stop in stops] + [(stops[0], ("--create",))]
+    databases = [w.database(SCHEMA, serve=False) for _ in cases]
+    agent, restores = Agent(w, *databases), []
+    for db, (stop, options) in zip(databases, cases, strict=True):
+        dump = [w.pg_program("pg_dump"), "--clean", "--if-exists", *options, db.admin_dsn]
+        script = subprocess.run(dump, capture_output=True, text=True, check=True).stdout
+        check(f"the dump has {stop}", stop in script)
+        script = re.sub("(DROP DATABASE .*);", r"\1 (FORCE);", script.replace(stop, f"SELECT pg_sleep(7);\n{stop}", 1))
+        with open(path := f"{w.folder}/{db.name}.sql", "w", encoding="utf-8") as file:
+            file.write(script)
+        dsn = w.dsn["postgresql"] if options else db.admin_dsn
+        restores.append(subprocess.Popen(["psql", "-qXo", "/dev/null", "-v", "ON_ERROR_STOP=1", "-f", path, dsn]))
+    check_equal("the restores' exit statuses", [psql.wait() for psql in restores], [0] * len(cases))
+    for db in databases:
+        admin = db.admin()
+        xid = w.begin()
+        join = f"ROLLBACK; BEGIN; SELECT treaty_at.join('{xid}')"
+        until("the agent serves it", lambda admin=admin, join=join: not admin.attempt(join).error)
+        w.tc.api(f"transactions/{xid}/branches", json.loads(admin.sql(join)))
+        admin.sql("DELETE FROM t; COMMIT")
+        w.finish(xid, "rollback")
+        check_equal("the rows", admin.sql("SELECT count(*) FROM t"), "2")
+        check_equal("Treaty's tables", admin.sql(tables), "undo_log_identity")
+        check_equal("the database's names", admin.sql(identity), "1")
+    check_equal("its exit status", agent.stop(), 0)
+
+
+def test_blanks_around_a_dsn_in_a_file_are_ignored(w):
+    db = w.database(SCHEMA, install=False, serve=False)
+    with open(path := f"{w.folder}/shop.dsn", "w", encoding="utf-8") as file:
+        file.write(f"\ufeff {db.admin_dsn} \u00a0\r\n\r\n")
+    w.tc.good("at", "check", f"@{path}")
+
+
 def test_wrong_settings_are_named(w):
     done = subprocess.run(
         [sys.argv[3], "agent", "--coordinator", w.coordinator],

@@ -101,9 +101,10 @@ def test_two_agents_report_each_waiter_once(w):
     )
     check_equal(
         "the locks that are waited for",
-        [(x["xid"], x["waiters"]) for x in w.tc.api("locks?waited_for=true")["locks"]],
-        [(holder, 2)],
+        [(x["xid"], x["key"], x["shared"], x["waiters"]) for x in w.tc.api("locks?waited_for=true")["locks"]],
+        [(holder, "public.stock(1)", False, 2)],
     )
+    check_equal("the waiters' rows", [s["key"] for s in w.tc.api("waits")["sessions"]], ["public.stock(1)"] * 2)
     check_equal("the gauge", metric(w, "lock_waiters"), 2)
     until("the incident", lambda: incident(w, "blocking"))
     check_equal(

@@ -146,6 +146,24 @@ def test_the_lease_is_renewed_through_pgbouncer_and_ends_after_a_kill(w: Capture
     pooler.kill()
 
 
+def test_an_open_analyze_does_not_block_the_lease_but_another_renewal_does(w: CaptureWorld) -> None:
+    db = shared(w)
+    (migration := db.admin()).sql("BEGIN; ANALYZE")
+    (drain := Drain(db)).await_command()
+    drain.release()
+    check_equal("its output", drain.log_text(), "")
+
+    migration.sql("SELECT treaty_at.pause('first', '1min')")
+    second = db.direct().later("SELECT treaty_at.pause('second', '1min')")
+    until("the second waits", lambda: db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") != "0")
+    migration.sql("COMMIT")
+    check_equal("its error", second.result().error, None)
+    check_equal(
+        "the leases", db.root.sql("SELECT jsonb_object_keys(treaty_at.settings() -> 'drains')"), "first\nsecond"
+    )
+    db.root.sql("SELECT treaty_at.pause('first', '0'), treaty_at.pause('second', '0')")
+
+
 def test_migrations_succeed_beside_busy_workers(w: CaptureWorld) -> None:
     db = shared(w)
     bank = Bank(db)

@@ -18,7 +18,7 @@ CONFLICTS = ("40001", "40P01", "55P03")
 # A named limit: PostgreSQL's foreign key sees an undecided child, and refuses before Treaty can wait.
 VIOLATIONS = {("card", "delete"): "23503"}
 
-# A condition passes over a row that is deleted or no longer matches. That is AT mode's named limit,
+# A condition passes over a row that is deleted or no longer matches. Unless reads wait, that is AT mode's limit,
 # so a holder lists what it `hides`, and never meets a rival that `finds` its row by that.
 Holder = namedtuple("Holder", "statements hides")
 # A rival that `skips` rows which are locked locally, or with the parser globally, differs from its twin by design.

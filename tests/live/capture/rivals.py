@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A holder's rollback leaves no trace in a rival's work.
 
-usage: rivals.py SOURCE TREATYD TREATY TREATY_PROXY [capture|parser]
+usage: rivals.py SOURCE TREATYD TREATY TREATY_PROXY [capture|parser|waiting]
 
 It enumerates holder, rival, isolation level, moment of arrival and kind of client. The oracle is a twin
 database without Treaty, on which the rival ran alone: the rival must get the twin's answers and leave its
@@ -30,6 +30,9 @@ ALWAYS = [
     ("deposit", "lock alone", "autocommit", "open"),
     ("deposit", "cursor", "read committed", "undecided"),
     ("insert", "skip a new login", "read committed", "open"),
+    ("new key", "lock after a reference", "read committed", "undecided"),
+    ("new key", "upsert if low", "read committed", "undecided"),
+    ("delete", "update", "read committed", "undecided"),
     ("swap", "update", "autocommit", "undecided"),
 ]
 
@@ -98,14 +101,19 @@ def play(client, statements, level):
 
 def begin(client, level):
     if level != "autocommit":
-        for text in f"BEGIN ISOLATION LEVEL {level}", "SELECT count(*) FROM loan":
+        for text in f"BEGIN ISOLATION LEVEL {level}", "SELECT count(*) FROM loan WHERE false":
             check(text, not client.attempt(text).state)
 
 
 class Arena:
     def __init__(self, w, mode):
         self.w, self.mode = w, mode
-        self.db = w.database(SCHEMA + "; CREATE TABLE last_row (id int PRIMARY KEY)", install=mode == "capture")
+        options = ["--wait-reads"] * (mode == "waiting")
+        self.db = w.database(
+            SCHEMA + "; CREATE TABLE last_row (id int PRIMARY KEY)", *options, install=mode != "parser"
+        )
+        if options:
+            self.db.root.sql(f"ALTER ROLE app IN DATABASE {self.db.name} SET treaty.reads = 'wait'")
         self.twin = w.database(SCHEMA, install=False, serve=False).root
         self.holder, self.brake = Proxied(self.db), self.db.direct()
         self.clients = {name: kind(self.db) for name, kind in CLIENTS.items()}
@@ -205,7 +213,7 @@ def cases(mode):
     for case in itertools.product(HOLDERS, RIVALS, LEVELS, MOMENTS, CLIENTS):
         holder, rival, level, moment, _ = case
         if (
-            can_meet(holder, rival, moment == "open")
+            (can_meet(holder, rival, moment == "open") or (mode == "waiting" and moment != "open"))
             and not (RIVALS[rival].skips and (moment in ("open", "undoing") or mode == "parser"))
             and (level != "autocommit" or runs_in_autocommit(rival))
             and not (moment == "snapshot" and level in LEVELS[:2])
@@ -233,6 +241,11 @@ def run(w, mode):
 
 def test_capture(w):
     run(w, "capture")
+
+
+def test_waiting(w):
+    """With reads that wait, a rival may also look for a row that the holder hides."""
+    run(w, "waiting")
 
 
 def test_parser(w):

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""`treaty at install` upgrades an installation of 0.5.0, and no install replaces newer functions.
+"""`treaty at install` upgrades each released installation, whoever runs it, and no install replaces newer functions.
 
 usage: upgrade.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
-It reads 0.5.0's script from the clone's history.
+It reads the releases' scripts from the clone's history.
 """
 
+import functools
+import itertools
 import json
 import lzma
 import subprocess
@@ -14,16 +16,19 @@ from pathlib import Path
 from capture_world import Agent, Session, check, check_equal, main, output, until
 from load import Link, Workers
 
-RELEASE = "911d5b97"
+RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67"}
+TURN_ON = "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 5), 100;
 CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account)"""
 FUNCTIONS = "SELECT md5(string_agg(prosrc, '' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as'"
 
 
-def released_script(w):
-    names = output("git", "-C", w.source, "ls-tree", "--name-only", RELEASE, "capture/").split()
+@functools.cache
+def released_script(w, release="0.5.0"):
+    commit = RELEASES[release]
+    names = output("git", "-C", w.source, "ls-tree", "--name-only", commit, "capture/").split()
     return "\n".join(
-        output("git", "-C", w.source, "show", f"{RELEASE}:{name}") for name in names if name.endswith(".sql")
+        output("git", "-C", w.source, "show", f"{commit}:{name}") for name in names if name.endswith(".sql")
     )
 
 
@@ -34,16 +39,24 @@ def warnings(w, db):
     ]
 
 
-def test_a_dump_of_0_5_0_keeps_its_undecided_rows(w):
+def test_a_dump_of_each_release_keeps_its_undecided_rows(w):
+    upgrade_dump(w, "capture_0_5_0.sql.xz", version=1)
+    upgrade_dump(w, "capture_0_6_0.sql.xz", version=2)
+
+
+def upgrade_dump(w, fixture, version):
     db = w.database("SELECT", install=False, serve=False)
     subprocess.run(
         [w.pg_program("psql"), "-qX", "-v", "ON_ERROR_STOP=1", db.admin_dsn],
         check=True,
         stdout=subprocess.DEVNULL,
-        input=lzma.decompress(Path(w.source, "tests/fakes/capture_0_5_0.sql.xz").read_bytes()),
+        input=lzma.decompress(Path(w.source, "tests/fakes", fixture).read_bytes()),
     )
     check("at check says that it is behind", "older than this program" in warnings(w, db)[0])
-    check("the install says what it did", "upgraded from version 1" in db.install("--wait", "1s"))
+    check_equal("it names the missing waits", "may not wait" in warnings(w, db)[0], version == 1)
+    drain = w.tc.treaty("at", "drain", db.dsn, "--timeout", "1ms", "--", "true")
+    check("a drain", ("too old" if version == 1 else "old:7090:1") in drain.stderr, drain)
+    check("the install says what it did", f"upgraded from version {version}" in db.install("--wait", "1s"))
     check_equal("the warnings", warnings(w, db), [])
 
     rival = db.direct()
@@ -127,23 +140,115 @@ def test_a_busy_database_is_upgraded(w):
     db.stop()
 
 
-def test_locks_and_images_equal_those_of_0_5_0(w):
+def test_locks_and_images_equal_those_of_each_release(w):
     schema = """CREATE TYPE state AS ENUM ('new'); CREATE TABLE log (n numeric, doc json, at timestamptz);
         CREATE TABLE parent (z bigint, a text COLLATE "C", s state UNIQUE, n numeric UNIQUE, PRIMARY KEY (z, a));
         CREATE UNIQUE INDEX ON parent (lower(a)) WHERE z > 0;
         CREATE TABLE child (id int PRIMARY KEY, x int, y varchar, n int REFERENCES parent (n), at timestamptz,
                             twice int GENERATED ALWAYS AS (2 * id) STORED, FOREIGN KEY (x, y) REFERENCES parent) PARTITION BY LIST (id);
         CREATE TABLE part PARTITION OF child DEFAULT"""
-    old, new = w.database(schema, install=False, serve=False), w.database(schema, serve=False)
-    old.root.sql(
-        released_script(w)
-        + "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
-    )
     writes = """SET TimeZone = UTC; SELECT FROM treaty_at.enter('tc:7090:1');
         INSERT INTO parent VALUES (1, 'A', 'new', 2); INSERT INTO child VALUES (1, 1, 'A', 2); INSERT INTO log VALUES (1.0, '{}');
         UPDATE child SET at = '2020-01-02'; UPDATE log SET at = '2020-01-02'; DELETE FROM child; DELETE FROM parent; DELETE FROM log;
         SELECT rel::text, lock, old_key, new_key, old_image, new_image FROM treaty_at.change ORDER BY 1, 2, 3, 4, 5, 6"""
-    check_equal("the changes", new.root.sql(writes), old.root.sql(writes))
+    changes = w.database(schema, serve=False).root.sql(writes)
+    for release in RELEASES:
+        old = w.database(schema, install=False, serve=False)
+        old.root.sql(released_script(w, release) + TURN_ON)
+        check_equal(f"the changes of {release}", changes, old.root.sql(writes))
+
+
+class Installation:
+    """A release's capture with an undecided row, and the roles that might upgrade it."""
+
+    def __init__(self, w, release, kind):
+        self.w, self.db = w, w.database(SCHEMA, install=False, serve=False)
+        self.roles = {who: f"{self.db.name}_{who}" for who in ("admin", "member", "superuser", "stranger")}
+        self.db.root.sql(
+            "CREATE ROLE {admin} LOGIN SUPERUSER IN ROLE app; CREATE ROLE {member} LOGIN IN ROLE {admin};"
+            "CREATE ROLE {superuser} LOGIN SUPERUSER; CREATE ROLE {stranger} LOGIN IN ROLE app".format(**self.roles)
+        )
+        self.sql("admin", released_script(w, release) + TURN_ON)
+        self.db.root.sql(f"ALTER ROLE {self.roles['admin']} {kind}")
+        self.sql("stranger", "SELECT treaty_at.enter('tc:7090:1'); UPDATE account SET balance = 70 WHERE id = 1")
+
+    def sql(self, who, text):
+        self.db.root.sql(f"SET LOCAL ROLE {self.roles[who]}; {text}")
+
+    def run(self, who, command, *options):
+        return self.w.tc.treaty("at", command, self.w.dsn_of(self.roles[who], self.db.name), *options)
+
+    def refuses(self, who, *words):
+        before = self.db.root.sql(FUNCTIONS)
+        done = self.run(who, "install")
+        check("the refusal", done.returncode != 0 and all(word in done.stderr for word in words), done)
+        check_equal("the functions", self.db.root.sql(FUNCTIONS), before)
+
+    def upgrade(self, who):
+        done = self.run(who, "install", "--grant", "app")
+        check(f"the install by the {who}", done.returncode == 0 and "warning" not in done.stdout, done)
+        owners = """SELECT proowner::regrole FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace
+            UNION SELECT relowner::regrole FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"""
+        check_equal("the owners", self.db.root.sql(owners), self.roles["admin"])
+        self.sql("stranger", "UPDATE account SET balance = 5 WHERE id = 2; ALTER TABLE entry ADD note text")
+        self.sql("stranger", "SELECT treaty_at.enter('tc:7090:1'); INSERT INTO account VALUES (9, 9)")
+        self.db.root.fails(
+            "SET treaty.lock_wait = '1ms'; SELECT treaty_at.enter('tc:7090:2'); INSERT INTO account VALUES (9) ON CONFLICT DO NOTHING",
+            "40001",
+        )
+        self.sql("stranger", "SELECT treaty_at.undo('tc:7090:1')")
+        check_equal("the balances", self.db.root.sql("SELECT sum(balance) FROM account"), "405")
+        self.db.root.close()
+
+
+def test_any_admin_upgrades_and_the_first_one_stays_the_owner(w):
+    for release, kind, who in itertools.product(
+        RELEASES, ("SUPERUSER", "NOSUPERUSER"), ("admin", "member", "superuser")
+    ):
+        installation = Installation(w, release, kind)
+        installation.refuses("stranger", "belongs to the role " + installation.roles["admin"])
+        installation.upgrade(who)
+
+
+def test_a_repeat_repairs_what_a_second_admin_did_with_0_6_0(w):
+    for culprit, who in ("member", "member"), ("member", "superuser"), ("superuser", "admin"):
+        installation = Installation(w, "0.5.0", "NOSUPERUSER")
+        installation.sql(culprit, released_script(w, "0.6.0"))
+        installation.sql(culprit, "SELECT treaty_at.update_triggers(rel, true) FROM treaty_at.tables() rel")
+        installation.db.root.fails("UPDATE account SET balance = 5 WHERE id = 2", "42501")
+        check("the remedy", "treaty at install" in installation.run("admin", "uninstall").stderr)
+        installation.upgrade(who)
+        done = installation.run("admin", "uninstall")
+        check("the first admin's uninstall", done.returncode == 0, done)
+
+
+def test_a_dump_from_before_the_upgrade_replaces_the_images(w):
+    installation = Installation(w, "0.6.0", "SUPERUSER")
+    db, path = installation.db, f"{w.folder}/before"
+    subprocess.run([w.pg_program("pg_dump"), "-Fc", "-f", path, db.admin_dsn], check=True)
+    restore = [w.pg_program("pg_restore"), "--clean", "--if-exists", "-d", db.admin_dsn, path]
+    check_equal("the upgrade", installation.run("admin", "install").returncode, 0)
+    installation.sql("stranger", "SELECT treaty_at.enter('tc:7090:2'); UPDATE account SET balance = 1 WHERE id = 2")
+    # It complains of the schema, in which the newer functions stay.
+    subprocess.run(restore, check=False, capture_output=True)
+    check_equal("the images", db.root.sql("SELECT xid FROM treaty_at.change"), "tc:7090:1")
+    installation.upgrade("admin")
+
+
+def test_an_install_that_would_not_work_changes_nothing(w):
+    installation = Installation(w, "0.6.0", "NOSUPERUSER")
+    admin = installation.roles["admin"]
+    installation.sql("superuser", f"REVOKE INSERT ON treaty_at.claim FROM {admin}")
+    installation.refuses("superuser", remedy := f"GRANT INSERT ON treaty_at.claim TO {admin}")
+    installation.sql(
+        "superuser", f"{remedy}; ALTER TABLE treaty_at.change ADD CONSTRAINT broken CHECK (false) NOT VALID"
+    )
+    installation.refuses("superuser", "broken")
+    installation.sql("superuser", "ALTER TABLE treaty_at.change DROP CONSTRAINT broken")
+    installation.sql("superuser", "ALTER FUNCTION treaty_at.on_truncate OWNER TO CURRENT_USER")
+    installation.refuses("admin", installation.roles["superuser"])
+    installation.sql("superuser", "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
+    installation.upgrade("superuser")
 
 
 def test_an_older_install_changes_nothing(w):
@@ -151,6 +256,7 @@ def test_an_older_install_changes_nothing(w):
     db.proxy = Agent(w, db)
     before = db.root.sql(FUNCTIONS)
     db.root.fails(released_script(w), "P0001", "use a newer treaty")
+    db.root.fails(released_script(w, "0.6.0"), "55000", "use a newer treaty")
     db.root.sql("""SELECT treaty_at.configure('{"format": "1.10"}')""")
     later = db.root.sql(FUNCTIONS)
     refused = w.tc.treaty("at", "install", db.admin_dsn)

@@ -291,4 +291,123 @@ def test_other_inserts_do_not_wait(w):
     rival.sql("INSERT INTO account VALUES (20) ON CONFLICT DO NOTHING")  # outside a global transaction
 
 
+FORCE = "ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (is_app())"
+# `note` puts commas, quotes and parentheses before the key, and the dropped column shifts it.
+KEYED = """DROP TABLE IF EXISTS t;
+    CREATE TABLE t (gone int, note text DEFAULT '"a",("",\\', id serial, k text, other text UNIQUE, n int DEFAULT 0);
+    ALTER TABLE t DROP gone; {}; INSERT INTO t (k) VALUES ('old'), ('was')"""
+# The holder's statements, and the key that they add.
+KEY_CHANGES = [
+    ("UPDATE t SET n = 1; UPDATE t SET note = 'plain'", None),
+    ("INSERT INTO t (k) VALUES ('new'); UPDATE t SET n = 1", "new"),
+    ("UPDATE t SET k = 'a, \"b' WHERE k = 'was'; UPDATE t SET note = ''; UPDATE t SET note = NULL", 'a, "b'),
+]
+
+
+def test_a_duplicate_waits_only_if_its_key_is_undecided(w):
+    db = w.database(TYPES + "; CREATE TYPE pair AS (a text, b int)", managed=True, serve=False)
+    rival = impatient(db)
+    skip = "SELECT pg_current_xact_id(); INSERT INTO t (k) VALUES ('{}') ON CONFLICT DO NOTHING"
+    for index in (
+        "ALTER TABLE t ADD UNIQUE (k)",
+        "ALTER TABLE t ADD UNIQUE (k), ADD PRIMARY KEY (id)",
+        "CREATE UNIQUE INDEX ON t (own_lower(k)) WHERE k <> ''",
+        "CREATE UNIQUE INDEX ON t ((ROW(k, 1)::pair))",
+        "ALTER TABLE t ADD g text GENERATED ALWAYS AS (own_lower(k)) STORED UNIQUE",
+        f"ALTER TABLE t ADD PRIMARY KEY (k); {FORCE}",
+        f"ALTER TABLE t ADD EXCLUDE USING gist (k WITH =); {FORCE}",
+    ):
+        rival.sql(KEYED.format(index))
+        for held, added in KEY_CHANGES:
+            xid = hold(db, held + "; UPDATE t SET other = k; UPDATE t SET id = -id")
+            meets(rival, skip.format("old"), None)
+            meets(rival, skip.format("old"), None, "repeatable read")
+            if added:
+                meets(rival, skip.format(added), xid)
+            undo(db, xid)
+
+
+def test_an_upsert_waits_for_a_duplicate_that_has_left_its_target(w):
+    db = w.database(TYPES, managed=True, serve=False)
+    rival = impatient(db)
+    upsert = "INSERT INTO t (k, other) VALUES ('{}', 'old') ON CONFLICT {} DO NOTHING"
+    for index, target in (
+        ("ALTER TABLE t ADD PRIMARY KEY (k)", "(k)"),
+        ("ALTER TABLE t ADD UNIQUE (k)", "(k)"),
+        ("CREATE UNIQUE INDEX ON t (upper(k)) WHERE k <> ''", "(upper(k)) WHERE k <> ''"),
+        ("ALTER TABLE t ADD g text GENERATED ALWAYS AS (upper(k)) STORED UNIQUE", "(g)"),
+    ):
+        rival.sql(KEYED.format(index) + "; UPDATE t SET other = k; RESET treaty.wait_for_unknown_duplicates")
+        xid = hold(db, "UPDATE t SET k = 'moved' WHERE k = 'old'")
+        meets(rival, upsert.format("old", target), xid)
+        meets(rival, upsert.format("unused", "(other)"), None)
+        rival.sql("SET treaty.wait_for_unknown_duplicates = off")
+        meets(rival, upsert.format("old", "(other)"), None)
+        undo(db, xid)
+
+
+def test_a_session_can_turn_off_the_waits_for_unknown_duplicates(w):
+    db = w.database(
+        TYPES + ";" + KEYED.format(f"ALTER TABLE t ADD PRIMARY KEY (k); {FORCE}"), managed=True, serve=False
+    )
+    rival, xid = impatient(db), hold(db, "INSERT INTO t (k) VALUES ('new'); UPDATE t SET n = 1")
+    upsert = "INSERT INTO t (k) VALUES ('{}') ON CONFLICT (k) DO UPDATE SET n = 2 WHERE t.n = 0"
+    meets(rival, "INSERT INTO t (k) VALUES ('old') ON CONFLICT DO NOTHING", None)
+    meets(rival, upsert.format("old"), xid)
+    rival.sql("SET treaty.wait_for_unknown_duplicates = off")
+    meets(rival, upsert.format("old"), None)
+    meets(rival, upsert.format("new"), xid)
+
+
+def test_for_key_share_can_pass_a_row_whose_key_is_unchanged(w):
+    db = w.database(TYPES, managed=True, serve=False)
+    rival = impatient(db)
+    rival.sql("SET treaty.wait_for_unchanged_keys = off")
+    read = "SELECT k FROM t WHERE k = '{}' FOR {}; SELECT treaty_at.wait_for_locked_rows(true)"
+    for key, security in itertools.product(("PRIMARY KEY (k)", "UNIQUE (k)"), ("", FORCE)):
+        rival.sql(KEYED.format(f"ALTER TABLE t ADD {key}; {security}"))
+        for held, added in KEY_CHANGES:
+            xid = hold(db, held)
+            meets(rival, read.format("old", "KEY SHARE"), None)
+            meets(rival, read.format("old", "SHARE"), xid)
+            if added:
+                meets(rival, read.format(added, "KEY SHARE"), xid)
+            undo(db, xid)
+
+
+def test_an_insert_fails_as_it_does_without_capture(w):
+    schema = """CREATE TABLE t (id int PRIMARY KEY, low int, high int, code text, divisor int, name text NOT NULL,
+            CHECK (low < high), EXCLUDE USING gist (int4range(low, high) WITH &&), CHECK (code <> 'bad'), CHECK (divisor <> 0));
+        CREATE UNIQUE INDEX ON t ((code::int)); CREATE UNIQUE INDEX ON t (name) WHERE 1 / divisor > 0;
+        INSERT INTO t VALUES (1, 1, 2, '1', 1, 'old')"""
+    db, twin = w.database(schema, serve=False), w.database(schema, install=False, serve=False).direct()
+    rival, states = impatient(db), set()
+    for row, clause in itertools.product(
+        (
+            "2, 9, 5, '2', 1, 'a'",
+            "2, 5, 9, 'bad', 1, 'a'",
+            "2, 5, 9, '2', 0, 'a'",
+            "2, 5, 9, 'x', 1, NULL",
+            "2, 5, 9, 'x', 1, 'a'",
+            "1, 5, 9, 'x', 1, 'a'",
+        ),
+        ("", "ON CONFLICT DO NOTHING", "ON CONFLICT (id) DO NOTHING", "ON CONFLICT (id) DO UPDATE SET name = 'b'"),
+    ):
+        text = f"INSERT INTO t VALUES ({row}) {clause}"
+        joined(rival)
+        twin.sql("BEGIN")
+        ours, theirs = rival.attempt(text), twin.attempt(text)
+        check_equal(text, (ours.tag, ours.error), (theirs.tag, theirs.error))
+        states.add(theirs.state)
+        rival.sql("ROLLBACK")
+        twin.sql("ROLLBACK")
+    check_equal("the twin's errors", states, {None, "23514", "23502", "23505", "22P02"})
+
+    # A value that fails in one index does not hide the duplicate in another.
+    xid = hold(db, "INSERT INTO t VALUES (3, 3, 4, '3', 1, 'held')")
+    rival.sql("SET treaty.wait_for_unknown_duplicates = off")
+    meets(rival, "INSERT INTO t VALUES (3, 5, 9, 'x', 1, 'a') ON CONFLICT (id) DO NOTHING", xid)
+    meets(rival, "INSERT INTO t VALUES (1, 5, 9, 'x', 1, 'a') ON CONFLICT (id) DO NOTHING", None)
+
+
 main(globals())

@@ -1378,7 +1378,8 @@ def audit():
     not."""
     follow("listAudit", "?limit=20", "audit", "&before=")
     number = world.kept.split(":")[-1]
-    entries = call("listAudit", expect=200, query="?xid=" + number).json["audit"]
+    entries = call("listAudit", expect=200,
+                   query="?limit=500&xid=" + number).json["audit"]
     if {e["xid"] for e in entries} != {world.kept} or \
             not [e for e in entries if e["action"] == "retry" and
                  not e["done"] and e["reason"] == "r"]:

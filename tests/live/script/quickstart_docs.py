@@ -31,7 +31,9 @@ def main(source: str, build: str) -> int | str:
         env=os.environ | {"PATH": f"{build}/bin:{os.environ['PATH']}"},
         check=False,
     )
-    if done.returncode != 0 or not doc_page.fits(blocks(page, "text")[0], done.stdout):
+    # Another process writes this line, before or after the script's last one.
+    logged = "name=transfer status=Rollbacked\n" in done.stdout
+    if done.returncode != 0 or not logged or not doc_page.fits(blocks(page, "text")[0], done.stdout):
         return f"{sample}/run exits with {done.returncode}, and prints:\n{done.stdout}"
     return doc_page.check_with_servers(source, build, PAGE, 4, {"PIP_CONSTRAINT": str(sample / "requirements.txt")})
 

@@ -6,7 +6,9 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -164,4 +166,16 @@ void distance_start(struct distance *d)
 	REQUIRE(getsockname(d->listener, (struct sockaddr *)&here, &len) == 0);
 	d->port = ntohs(here.sin_port);
 	start_thread(accept_clients, d);
+}
+
+void distance_start_for(struct distance *d, const char *dsn, char *relayed,
+			size_t size)
+{
+	const char *port = strrchr(dsn, ':') + 1;
+	char *rest;
+
+	d->target_port = (int)strtol(port, &rest, 10);
+	distance_start(d);
+	(void)snprintf(relayed, size, "%.*s%d%s", (int)(port - dsn), dsn,
+		       d->port, rest);
 }

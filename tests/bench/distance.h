@@ -7,6 +7,8 @@
  * send, without holding back what they send behind it.
  */
 
+#include <stddef.h>
+
 struct distance {
 	int target_port;
 	long delay_us;
@@ -17,5 +19,8 @@ struct distance {
 
 /* Listens on a free port until the program ends. Aborts if it cannot. */
 void distance_start(struct distance *d);
+/* The same in front of a DSN's server. Writes the DSN that leads through the relay. */
+void distance_start_for(struct distance *d, const char *dsn, char *relayed,
+			size_t size);
 
 #endif

@@ -1,0 +1,7 @@
+module treaty.invalid/fleet
+
+go 1.19
+
+require treaty.invalid/treaty v0.7.0
+
+replace treaty.invalid/treaty => ../../../clients/go

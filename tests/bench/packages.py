@@ -1,0 +1,215 @@
+#!/usr/bin/env python3
+"""Transfers between two databases through the packages, on the paths that users take.
+
+usage: packages.py BUILD [--rounds N] [--seconds S] [--clients N] [--old COMMIT] [WORD…]
+
+With words, only the rows whose titles contain all of them run, such as "Go TCC" or "callees".
+--old adds each row with the package of that commit, which gets TREATY_COMPAT=0.6.
+
+One process in packages/ has the clients, callees and participants, with the drivers' default
+options. The clients share no row. Rates and CPU times include phase two, and the books are checked
+after each run. Rows take turns, and the median counts. A ratio compares the runs of one turn with
+the first row of their group. A separate run counts the process's requests to the coordinator.
+"""
+
+import argparse
+import contextlib
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+sys.dont_write_bytecode = True
+from measure import ROOT, machine, table  # noqa: E402
+from transfer import Databases, cpu_us  # noqa: E402
+
+sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
+from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
+from python_env import python_env  # noqa: E402
+from world import Relay, Shell  # noqa: E402
+
+PROGRAMS = ROOT / "tests/bench/packages"
+ACCOUNTS = 10_000
+WARM_UP_S = 1
+# A title, the programs' WAY, the databases, and the levels.
+PATHS = [
+    ("plain SQL, PostgreSQL", "plain", "postgresql", ["0.7"]),
+    ("AT under capture", "at", "capture", ["0.7"]),
+    ("AT under capture, with reads that wait", "at", "waiting", ["0.7"]),
+    ("two callees under capture", "callees", "capture", ["0.6", "0.7"]),
+    ("plain SQL, MariaDB", "plain", "mariadb", ["0.7"]),
+    ("AT through the proxy", "at", "proxy", ["0.7"]),
+    ("two callees through the proxy", "callees", "proxy", ["0.6", "0.7"]),
+    ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed", ["0.7"]),
+    ("TCC", "tcc", "mixed", ["0.7"]),
+    ("saga", "saga", "mixed", ["0.7"]),
+    ("message", "message", "mixed", ["0.7"]),
+]
+
+
+class Row(NamedTuple):
+    language: str
+    title: str
+    way: str
+    databases: str
+    compat: str
+    commit: str  # "" for the work tree
+
+
+class Run(NamedTuple):
+    rate: float
+    cpu_ms: float  # of all processes, for each transfer
+    application_ms: float
+
+
+class Bench:
+    def __init__(self, stack: contextlib.ExitStack, build: Path) -> None:
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-packages-")))
+        self.folder.chmod(0o755)  # under root, the databases run as other users
+        servers, self.port, self.out = Databases(stack, self.folder / "db"), free_port(), build.parent / "bench"
+        self.url = f"http://127.0.0.1:{self.port}"
+        flags = f"--http-targets={self.url}/", "--http-rate-known=0", "--log-level=error"
+        self.tc = Treatyd(build / "bin/treatyd", f"{self.folder}/tc", *flags).start().ready()
+        self.pids, self.commands = list(servers.pids.values()), {}
+        daemons: list[Process] = [self.tc]
+        stack.callback(lambda: [daemon.kill() for daemon in daemons])
+
+        # The payer's and the payee's database: the program's URL, and a session of the bench.
+        self.pairs: dict[str, list[tuple[str, Shell]]] = {}
+        for pair in "postgresql", "capture", "waiting", "mariadb", "proxy":
+            for name in pair + "_payer", pair + "_payee":
+                is_mariadb = pair in ("mariadb", "proxy")
+                (servers.my if is_mariadb else servers.pg)("CREATE DATABASE " + name)
+                scheme, port = ("mysql", servers.my_port) if is_mariadb else ("postgresql", servers.pg_port)
+                sql = Shell(url := f"{scheme}://treaty:treaty@127.0.0.1:{port}/{name}")
+                sql("CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL)")
+                sql("INSERT INTO account VALUES " + ", ".join(f"({n}, 0, 0)" for n in range(ACCOUNTS)))
+                serves, log = ["--database", url, "--coordinator", self.tc.address], f"{self.folder}/{name}.log"
+                if pair in ("capture", "waiting"):
+                    env = {"TREATY_COMPAT": "0.7", "PATH": f"{build}/bin:{os.environ['PATH']}"}
+                    output(build / "bin/treaty", "at", "install", *["--wait-reads"] * (pair == "waiting"), url, env=env)
+                    if pair == "waiting":
+                        sql(f"ALTER DATABASE {name} SET treaty.reads = 'wait'")
+                    daemons.append(Process([build / "bin/treaty", "agent", *serves], log, env).start())
+                    daemons[-1].says("agent ready")
+                elif pair == "proxy":
+                    url = url.replace(f":{port}/", f":{(port := free_port())}/")
+                    listens = "--strict", "--application", name, "--listen", f"mysql://127.0.0.1:{port}"
+                    daemons.append(
+                        Process([build / "bin/treaty-proxy", *listens, *serves], log).start().listening(port)
+                    )
+                self.pairs.setdefault(pair, []).append((url, sql))
+        self.pairs["mixed"] = [self.pairs["mariadb"][0], self.pairs["postgresql"][1]]
+        self.pids += [daemon.process.pid for daemon in daemons]
+
+    def prepare(self, language: str, commit: str) -> None:
+        tree = self.folder / f"{language}-{commit}" if commit else ROOT
+        programs = tree / PROGRAMS.relative_to(ROOT)
+        if commit:
+            shutil.copytree(PROGRAMS, programs)
+            archive = subprocess.check_output(["git", "archive", commit, "clients"], cwd=ROOT)
+            subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
+        if language == "Go":
+            command = [f"{self.folder}/bank-{commit}"]
+            subprocess.run(["go", "build", "-buildvcs=false", "-o", *command, "."], cwd=programs, check=True)
+        else:
+            command = [python_env(str(self.out), str(PROGRAMS / "requirements.txt")) + "/gunicorn", "bank:app"]
+            command += ["--threads=128", "--keep-alive=60", "--graceful-timeout=1", f"--bind=127.0.0.1:{self.port}"]
+            command += [f"--pythonpath={programs},{tree}/clients/python/src"]
+        self.commands[language, commit] = command
+
+    @contextlib.contextmanager
+    def program(self, row: Row, server: str) -> Iterator[Process]:
+        (payer, _), (payee, _) = self.pairs[row.databases]
+        env = {"WAY": row.way, "PAYER": payer, "PAYEE": payee, "ACCOUNTS": str(ACCOUNTS), "URL": self.url}
+        env |= {"TREATY_COMPAT": row.compat, "TREATY_SERVER": server, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
+        env |= {"PYTHONDONTWRITEBYTECODE": "1"}
+        process = Process(self.commands[row.language, row.commit], f"{self.folder}/bank.log", env).start()
+        try:
+            yield process.listening(self.port)
+        except BaseException:
+            print(row, process.tail(), sep="\n", file=sys.stderr)
+            raise
+        finally:
+            process.stop()
+
+    def transfer(self, clients: int, seconds: float) -> int:
+        status, answer = fetch(self.url + "/run", {"clients": clients, "seconds": seconds}, raw=True)
+        check("the transfers succeed", status == 200, answer)
+        until("phase two", lambda: not self.tc.api("transactions?limit=1")["transactions"])
+        return int(answer)
+
+    def books(self, row: Row) -> list[int]:
+        query = "SELECT sum(balance), sum(abs(frozen)) FROM account"
+        return [int(value) for _, sql in self.pairs[row.databases] for value in sql(query)[0]]
+
+    def measure(self, row: Row, clients: int, seconds: float) -> Run:
+        with self.program(row, self.tc.url) as process:
+            self.transfer(clients, WARM_UP_S)
+            (paid, _, received, _), pids = self.books(row), [process.process.pid, *self.pids]
+            before, began = list(map(cpu_us, pids)), time.monotonic()
+            count = self.transfer(clients, seconds)
+            rate = count / (time.monotonic() - began)
+            cpu_ms = [(cpu_us(pid) - start) / 1000 / count for pid, start in zip(pids, before, strict=True)]
+        check_equal("the books", self.books(row), [paid - count, 0, received + count, 0])
+        return Run(rate, sum(cpu_ms), cpu_ms[0])
+
+    def count_requests(self, row: Row) -> float:
+        relay = Relay(self.tc)
+        with self.program(row, relay.url):
+            count = self.transfer(1, 0.2)
+        return len(relay.seen) / count
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("build", type=Path)
+    parser.add_argument("words", nargs="*")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=3)
+    parser.add_argument("--clients", type=int, default=16)
+    parser.add_argument("--old")
+    args, load = parser.parse_intermixed_args(), os.getloadavg()[0]
+    groups = [
+        [Row(language, title, way, databases, "0.6", args.old)] * bool(args.old)
+        + [Row(language, title, way, databases, level, "") for level in levels]
+        for language in ("Go", "Python")
+        for title, way, databases, levels in PATHS
+        if all(word in f"{language} {title}" for word in args.words)
+    ]
+    runs: dict[Row, list[Run]] = {row: [] for group in groups for row in group}
+    if not runs:
+        parser.error("no row has these words")
+    with contextlib.ExitStack() as stack:
+        bench = Bench(stack, args.build.resolve())
+        for language, commit in {(row.language, row.commit) for row in runs}:
+            bench.prepare(language, commit)
+        requests = {row: bench.count_requests(row) for row in runs}
+        for turn in range(args.rounds):
+            for row in reversed(runs) if turn % 2 else runs:
+                runs[row].append(bench.measure(row, args.clients, args.seconds))
+
+    def ratio(row: Row, first: Row, figure: str) -> str:
+        ratios = [getattr(a, figure) / getattr(b, figure) for a, b in zip(runs[row], runs[first], strict=True)]
+        return "" if row == first else f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+    lines = [
+        [f"{row.language} {row.commit}".strip(), row.title, "" if row.way == "plain" else row.compat]
+        + [f"{requests[row]:.3g}", f"{rate:.0f}", f"{cpu_ms:.1f}", f"{application_ms:.1f}"]
+        + [ratio(row, group[0], "rate"), ratio(row, group[0], "cpu_ms")]
+        for group in groups
+        for row in group
+        for rate, cpu_ms, application_ms in [map(statistics.median, zip(*runs[row], strict=True))]
+    ]
+    headings = ["Package", "Path", "Level", "Requests", "Transfers/s", "CPU, ms", "Application's CPU, ms"]
+    print(machine(load), table([*headings, "Ratio of rates", "Ratio of CPU"], lines), sep="\n\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -2,13 +2,14 @@ import os
 
 import treaty.psycopg
 
-treaty.configure(compat="0.6")  # refuses a write that has lost its transaction
+treaty.configure(compat="0.7")  # refuses a write that has lost its transaction
 bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_1"], autocommit=True)
 bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_2"], autocommit=True)
 
 
 def show(when: str) -> None:
-    print(when, [db.execute("TABLE demo_account").fetchone() for db in (bank_a, bank_b)])
+    rows = [db.execute("TABLE demo_account").fetchone() for db in (bank_a, bank_b)]
+    print(f"{when} {rows}\n", end="")  # one write, which the log of `treaty dev` cannot split
 
 
 with treaty.outside():  # the setup belongs to no global transaction

@@ -75,9 +75,10 @@ class PolyglotStack(Stack):
         self.url = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
         self.lossy = LossyProxy(ports["user"])
         self.start_treatyd([*self.heartbeat_options(), "--http-targets", self.url["order"] + "/saga/"])
-        made = self.treaty("token", "create", "order", "--scope", "service", "--out", f"{self.dir}/order.token")
-        if made.returncode:
-            raise RuntimeError(made.stdout)
+        for name in SERVICES:
+            made = self.treaty("token", "create", name, "--scope", "service", "--out", f"{self.dir}/{name}.token")
+            if made.returncode:
+                raise RuntimeError(made.stdout)
         self.links = {name: AgentLink(urlsplit(self.agents).port) for name in SERVICES}
         for name in SERVICES:
             port = free_port()
@@ -118,12 +119,17 @@ class PolyglotStack(Stack):
             lambda: ask("GET", f"http://{metrics}/readyz")[0] == 200,
         )
 
+    def variables(self, service: str) -> list[str]:
+        """A callee needs the coordinator too, for its receipts."""
+        token = f"{self.dir}/{service}.token"
+        return ["TREATY_COMPAT=0.7", f"TREATY_SERVER={self.url['treatyd']}", f"TREATY_TOKEN_FILE={token}"]
+
     def command(self, service: str, proxy_port: int) -> list[str]:
         home = os.path.join(folder_of(self.build), service)
         db = urlsplit(self.dsn[service])
         return [
             "env",
-            "TREATY_COMPAT=0.6",
+            *self.variables(service),
             *{
                 "order": [
                     f"PGPORT={proxy_port}",
@@ -132,8 +138,6 @@ class PolyglotStack(Stack):
                     f"GOODS_URL={self.url['goods']}",
                     f"USER_URL=http://127.0.0.1:{self.lossy.port}",
                     f"ORDER_URL={self.url['order']}",
-                    f"TREATY_SERVER={self.url['treatyd']}",
-                    f"TREATY_TOKEN_FILE={self.dir}/order.token",
                     f"PYTHONPATH={home}",
                     home + "/env/bin/python",
                     "-m",
@@ -207,6 +211,7 @@ class JavaWalletStack(PolyglotStack):
             service,
             [
                 "env",
+                *self.variables(service),
                 f"SERVER_PORT={port}",
                 f"SPRING_DATASOURCE_URL=jdbc:mariadb://127.0.0.1:{proxy_port}{db.path}",
                 f"SPRING_DATASOURCE_USERNAME={db.username}",

@@ -18,6 +18,7 @@ from . import demo
 from .models import Order
 
 # The session passes the xid on. Both services detect a repeat by its token, so POST is safe to retry.
+# If a response is lost, so is its receipt: the checkout then rolls back, and the buyer can send it again.
 services = treaty.requests.Session(origins=[settings.GOODS_URL, settings.USER_URL])
 services.trust_env = False
 services.mount(

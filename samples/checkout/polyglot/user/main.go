@@ -81,7 +81,8 @@ func statusOf(err error) int {
 		return refused.status
 	case errors.Is(err, sql.ErrNoRows):
 		return http.StatusNotFound
-	case errors.As(err, &failed) && (string(failed.SQLState[:]) == "40001" || string(failed.SQLState[:]) == "25000"):
+	case errors.Is(err, treaty.ErrRolledBack),
+		errors.As(err, &failed) && (string(failed.SQLState[:]) == "40001" || string(failed.SQLState[:]) == "25000"):
 		return http.StatusConflict // a lock conflict, or the checkout is already decided
 	}
 	return http.StatusInternalServerError

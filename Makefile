@@ -1,62 +1,22 @@
-# Thin: what to type. How things are built is in CMakeLists.txt.
-#
-#   make            build into build/dev
-#   make quickstart a first rollback from Python, on two temporary databases
-#   make demo       the wallet checkout, on three SQLite files
-#                   DB=servers: PostgreSQL under capture, MariaDB and SQLite, and
-#                   events by Redis, RabbitMQ, NATS and Kafka (for which it gets a
-#                   JRE and 45 MB of jars); KEEP=1: stays up; MODE=at: only one;
-#                   MODE=flash-sale: a flash sale, with its stock in Redis;
-#                   SERVICES=polyglot: AT mode with services in Django, Go and
-#                   Node.js, each behind a treaty-proxy; with WALLET=java, Spring Boot
-#                   replaces Go;
-#                   DB=servers STORE=group: three treatyds share a PostgreSQL, and
-#                   whoever leads is killed, frozen, cut off and relieved
-#   make test       the suites for every change, in about a quarter of an hour
-#   make test-slow  the others: long live runs, client packages, MySQL, browser, linters,
-#                   sanitizers; needs micromamba, or your own servers (see scripts/conda)
-#   make bench      whole transfers in every mode, then the coordinator beside an
-#                   earlier release (no speed is asserted);
-#                   UNFINISHED=1000000: how large it may be, with so many;
-#                   PAGE=docs/reference/performance.md: writes the figures there;
-#                   GROWTH=docs/reference/performance.md: only a cluster's figures;
-#                   BASELINE=COMMIT: compares with it instead of release 0.1.0
-#   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
-#                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
-#   make docs       the manual as a site, in build/manual/html; fails on a broken link
-#   make reference  regenerates the generated pages of the manual, and the man pages
-#   make dist       build/treaty-VERSION.tar.gz: the last commit, the built console and
-#                   the site; SITE=no or SITE=DIR: as for CONSOLE
-#   make deb        Debian packages from that tarball, in build/deb
-#   make portable   treaty, treatyd and treaty-proxy with their libraries, as a wheel and
-#                   a tarball, in build/portable
-#   make release    every file of a release, with checksums, in build/publish
-#   make image      container images from those packages; ENGINE=docker or podman
-#                   instead of buildah; BASE=IMAGE: the Debian image to build in
-#   make cov        line and branch coverage of tc/core
-#   make fuzz       SECONDS=30: each fuzzer for so long, to the first finding
-#   make soak       COUNT=20000: so many random cases of global transactions on
-#                   each database, beside a twin without Treaty; SEED=2: others.
-#                   Before that, clang's analyzer over all that is linted,
-#                   the build of `make install` under tests and the demo,
-#                   the Debian packages in a chroot, the demo and the packages on Debian 13,
-#                   the files of `make release`, the portable tree in a bare root,
-#                   the chart on a real API server, programs of earlier releases,
-#                   COUNT worlds with a simulated coordinator,
-#                   messages into a real Kafka while all are killed,
-#                   the client packages, the whole polyglot demo,
-#                   services on Seata's published clients, tests with the store
-#                   in a database, tests on MySQL, on PostgreSQL 18 and with
-#                   libmysqlclient, takeovers on Galera,
-#                   and a group of coordinators
-#                   in a network that is cut again and again. That takes hours;
-#                   a smaller COUNT also repeats the other parts less often;
-#                   PARTS="galera random-sqlite": only these, by the names that it says
-#
-# With any of them, CONSOLE=no leaves the web console out, which npm builds, and
-# CONSOLE=DIR takes one that was built before (the folder with its index.html).
-# MYSQL_CLIENT=libmysqlclient builds with Oracle's client library instead of MariaDB
-# Connector/C; MYSQL_PREFIX=DIR says where it is, if pkg-config does not find it.
+# make             build into build/dev
+# make quickstart  a first rollback from Python, on two temporary databases
+# make demo        the wallet checkout, in every mode
+# make test        the unit tests, and each mode on real servers: about five minutes
+# make test-slow   the other tests of CI: about 50 minutes
+# make soak        the long forms: hours
+# make bench       measure speed
+# make cov         line and branch coverage of tc/core
+# make fuzz        run each fuzzer
+# make docs        the manual as a site, in build/manual/html
+# make reference   regenerate the reference pages and the man pages
+# make install     a release build, into PREFIX=/usr/local
+# make dist        the source tarball
+# make deb         Debian packages, in build/deb
+# make portable    a wheel and a tarball with their libraries, in build/portable
+# make image       container images
+# make release     every file of a release, in build/publish
+# make clean       remove build/
+# make help        this list; CONTRIBUTING.md has the options
 
 PREFIX ?= /usr/local
 SYSCONFDIR ?= $(if $(filter /usr,$(PREFIX)),/etc,etc)
@@ -76,6 +36,9 @@ export CMAKE_BUILD_PARALLEL_LEVEL ?= $(shell nproc)
 export CLICOLOR_FORCE =
 
 all: build/dev
+
+help:
+	@sed -n 's/^# make /make /p' Makefile
 
 deps:
 	@scripts/setup $(build)
@@ -136,7 +99,7 @@ fuzz:
 
 soak:
 	@scripts/setup $(build) databases tests slow docs polyglot kafka deb chroot buildah containers \
-		java mysql postgresql18 go jdk25 registries helm kubernetes
+		java nginx mysql postgresql18 go jdk25 registries helm kubernetes
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps
@@ -178,4 +141,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean
+.PHONY: all help deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean

@@ -38,7 +38,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.6.0
+          image: REGISTRY/treaty:0.7.0
           restartPolicy: Always # a native sidecar: it starts before the service, and stops after it
           command: [/usr/sbin/treaty-proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
@@ -89,7 +89,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.6.0
+          image: REGISTRY/treaty:0.7.0
           command: [/usr/sbin/treaty-proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
           env: [{name: TREATY_PROXY_READY_NEEDS_DATABASE, value: "yes"}]

@@ -93,6 +93,21 @@ class Hooks(Case):
                 raise Failure
             self.assertEqual((outcome(tx.xid), self.count(db)), ("Rollbacked", 0))
 
+    def test_an_engine_at_the_address_of_a_freed_one_is_hooked(self):
+        url = ENV["MYSQL_PROXY_URL"].replace(":", "+pymysql:", 1)
+        dialects = {}  # they outlive their engines, as behind a pool that awaits the garbage collector
+        while id(engine := treaty.sqlalchemy.install(sqlalchemy.create_engine(url))) not in dialects:
+            dialects[id(engine)] = engine.dialect
+            self.assertLess(len(dialects), 20_000, "no address was reused")
+        self.addCleanup(engine.dispose)
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            self.assert_undone("mysql", 1, partial(connection.exec_driver_sql, INSERT, (self.prefix,)))
+
+    def test_an_engine_and_its_copy_can_both_be_installed(self):
+        engine = treaty.sqlalchemy.install(self.engine("mysql"))
+        with treaty.sqlalchemy.install(engine.execution_options(isolation_level="AUTOCOMMIT")).connect() as connection:
+            self.assert_undone("mysql", 1, partial(connection.exec_driver_sql, INSERT, (self.prefix,)))
+
     def test_executemany_in_autocommit_is_undone(self):
         # PyMySQL runs this form row by row.
         sql = "INSERT INTO items (id) SELECT %s"

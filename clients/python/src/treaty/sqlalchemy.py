@@ -47,16 +47,16 @@ def install(engine: AnyEngine) -> AnyEngine:
         event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))
         event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
-    listener: Any
-    for name, listener in (
-        *_EXECUTORS.items(),
-        ("after_cursor_execute", _after_execute),
-        ("handle_error", _on_error),
-        ("commit", _before_commit),
-    ):
-        if not event.contains(target, name, listener):
-            event.listen(target, name, listener)
+    _listen_once(target.dialect, handle_error=_on_error, **_EXECUTORS)
+    _listen_once(target, after_cursor_execute=_after_execute, commit=_before_commit)
     return engine
+
+
+def _listen_once(target: Any, **listeners: Any) -> None:
+    """event.contains() goes by address, so it can answer for a target that has been freed."""
+    for name, listener in listeners.items():
+        if listener not in list(getattr(target.dispatch, name)):
+            event.listen(target, name, listener)
 
 
 def _in_autocommit(connection: Connection) -> bool:

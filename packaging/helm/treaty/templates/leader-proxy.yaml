@@ -5,8 +5,13 @@ and many clients drop their token on a redirect. HAProxy finds the leader by /re
 */}}
 {{- define "treaty.haproxy" -}}
 global
-  # Above treatyd's default limit, because HAProxy would let further clients wait in silence.
-  maxconn 12000
+  # About 12,000 clients: above treatyd's default limit, because further ones wait in silence.
+  # With such a maxconn, HAProxy would not start under a lower limit on open files.
+.if version_atleast(2.6)
+  fd-hard-limit 24100
+.else
+  maxconn 4096
+.endif
 
 resolvers cluster
   parse-resolv-conf

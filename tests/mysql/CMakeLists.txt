@@ -22,7 +22,7 @@ foreach(test at_bulk_test at_bytes_test at_cached_test at_conflict_search_test a
              at_locking_read_test at_previous_test at_shared_test at_snapshot_test
              at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test at_keyless_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test
-             barrier_claim_test xa_program_test)
+             at_keys_my_test barrier_claim_test xa_program_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS extra TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
@@ -32,6 +32,8 @@ foreach(server mariadb mysql)
   set_tests_properties(mysql/strangers_${server} PROPERTIES LABELS extra TIMEOUT 1800
     ENVIRONMENT "SERVERS_MARIADB=${server};COUNT=2000")
 endforeach()
+# Only MySQL is asked for the values of defaults.
+set_tests_properties(mysql/at_keys_my_test PROPERTIES LABELS mysql)
 # Only MySQL detaches a prepared branch.
 set_tests_properties(mysql/xa_program_test PROPERTIES LABELS mysql)
 # A locking read edits the client library's stored result.

@@ -212,14 +212,16 @@ static bool plan_mysql(struct work *w, enum check_occasion occasion)
 	/* SHOW keeps no metadata lock. A plain INSERT, which has no before image, relies
 	 * on the expiry instead of another query. */
 	if (occasion == CHECK_ALONE && st->kind == SQL_INSERT &&
-	    st->n_upserts == 0 && st->on_conflict == SQL_CONFLICT_FAILS) {
+	    st->n_upserts == 0 && st->on_conflict == SQL_CONFLICT_FAILS &&
+	    !w->uses_defaults) {
 		c->locks = false;
 		if (w->target->checked == db_lock_epoch(w->at->db))
 			return true;
 	}
 	if (occasion == CHECK_ALONE && c->locks) {
-		add_query(c,
-			  table_sql(w, "SELECT 1 FROM ", schema, " LIMIT 0"));
+		add_query(c, table_sql(w, "SELECT 1 FROM ", schema,
+				       w->uses_defaults ? " LIMIT 0 FOR UPDATE"
+							: " LIMIT 0"));
 		if (c->n == 0)
 			return false;
 	}

@@ -183,9 +183,7 @@ static bool looks_zero(const struct insert *in, const struct sql_expr *e)
 
 static bool is_constant_default(struct bytes sql)
 {
-	size_t n = strlen(CONSTANT_DEFAULT);
-
-	return sql.len > n && memcmp(sql.data, CONSTANT_DEFAULT, n) == 0;
+	return bytes_has_prefix(sql, BYTES(CONSTANT_DEFAULT));
 }
 
 /* Whether a lookup can evaluate a value with these sql_inputs(). A second UUID meets no
@@ -966,7 +964,7 @@ bool insert_knows_stored(const struct insert *in, size_t row, size_t column)
 					      ? given_in_source(in, row, c, &e)
 					      : GIVEN_NULL;
 
-		/* DEFAULT(column) has a value only beside a row of the table. */
+		/* A CONSTANT_DEFAULT serves only in a comparison with its column. */
 		if (g == GIVEN_AUTO || g == GIVEN_UNKNOWN ||
 		    (g == GIVEN_DEFAULT &&
 		     is_constant_default(in->target->defaults[c])))
@@ -1102,7 +1100,7 @@ static int put_part(const struct insert *in, const struct insert_lookup *how,
 	return OK;
 }
 
-/* MySQL's defaults name the table, so they stay out of treaty_k. */
+/* MySQL's defaults may lack their column's type, so they stay out of treaty_k. */
 static bool is_joined(const struct insert *in, size_t column)
 {
 	return in->target->table->dialect != DIALECT_MYSQL ||

@@ -149,7 +149,7 @@ MUST_CHECK int insert_put_lookup(const struct insert *in,
 				 const size_t *rows, size_t n,
 				 struct sql_binds *b, struct buf *out);
 
-/* MySQL: whether all rows get a default that only a query of the table can evaluate. */
+/* MySQL: whether all rows get a CONSTANT_DEFAULT. */
 bool insert_omits_constant(const struct insert *in, size_t column);
 /* MySQL: append a query for the key's values: side by side for such a batch, or a row for each
  * key of the statement's query. CHAR and VARCHAR come as the bytes of UTF-8, a TIMESTAMP as

@@ -41,6 +41,7 @@ struct work {
 	/* Set by an attempt that lookup/peek.h may have misled. It fails with E_AGAIN, and the
 	 * caller takes it back and makes one more. */
 	bool locks_gaps;
+	bool uses_defaults; /* to find a plain INSERT's rows, so they must not change */
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */
 	bool failed; /* … and failed by itself, so that it changed nothing */

@@ -156,7 +156,7 @@ static int evaluate_key(struct work *w, const struct insert *in,
 		const size_t c = how.key->columns[i];
 
 		if (insert_omits_constant(in, c))
-			k->spellings[c].param = BYTES("DEFAULT(%C)");
+			k->spellings[c].param = t->defaults[c];
 		else if (t->table->columns[c].class == VALUE_TIMESTAMPTZ)
 			k->spellings[c].param = BYTES("FROM_UNIXTIME(%P)");
 		else

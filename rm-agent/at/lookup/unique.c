@@ -111,15 +111,70 @@ static int unescape_mysql(struct target *t, struct bytes *sql)
 	return out ? OK : E_NOMEM;
 }
 
+/* SQL that gives the text of a constant which equals DEFAULT(c) in any session. A zero date is a
+ * number, because strict mode refuses it as a string. */
+static const char *default_as_constant(enum value_type class)
+{
+	switch (class) {
+	case VALUE_INT:
+	case VALUE_NUMBER:
+	case VALUE_BIT:
+		return "DEFAULT(c) + 0";
+	case VALUE_FLOAT:
+		return "DEFAULT(c) + 0e0";
+	case VALUE_DATE:
+	case VALUE_TIME:
+	case VALUE_TIMESTAMP:
+		return "IF(DEFAULT(c) + 0 = 0, 0, QUOTE(DEFAULT(c)))";
+	case VALUE_TIMESTAMPTZ:
+		return "IF(DEFAULT(c) + 0 = 0, 0, CONCAT('FROM_UNIXTIME(', UNIX_TIMESTAMP(DEFAULT(c)), ')'))";
+	default:
+		return "CONCAT('_', CHARSET(c), ' X', QUOTE(HEX(DEFAULT(c))))";
+	}
+}
+
+/* In a prepared statement, MySQL's DEFAULT() of a NOT NULL column is sometimes NULL while other
+ * sessions read the table. A derived table has a private copy of the default. The query reads no
+ * row, so it starts no snapshot, and it takes a writer's metadata lock. */
+static int read_mysql_default(struct target *t, struct db *db, size_t column,
+			      struct buf *out)
+{
+	const struct table *table = t->table;
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &t->arena.as_mem);
+	buf_printf(
+		&sql,
+		"SELECT CAST(CONVERT(%s USING ascii) AS BINARY) FROM (SELECT ",
+		default_as_constant(table->columns[column].class));
+	quote_name(&sql, DIALECT_MYSQL, table->columns[column].name);
+	buf_put_text(&sql,
+		     " AS c FROM (SELECT 1 AS treaty_one) treaty_o LEFT JOIN ");
+	quote_table(&sql, DIALECT_MYSQL, table->schema, table->name);
+	buf_put_text(&sql,
+		     " ON FALSE LIMIT 1 FOR UPDATE) treaty_d" MY_ALL_ROWS);
+	if (buf_error(&sql) != OK)
+		return E_NOMEM;
+	rc = db_exec(db, &(struct db_stmt){ .sql = buf_bytes(&sql) }, &t->arena,
+		     &r);
+	if (rc != OK)
+		return rc;
+	buf_put(out, db_value(&r, 0, 0).data);
+	return OK;
+}
+
 /* MySQL, unlike MariaDB, shows a default as a bare value: 2026-01-01 would be a
- * subtraction. It also cuts bytes at a NUL, so the server is asked for the value each
- * time. That does not work for an expression; but one is shown as SQL, which becomes
+ * subtraction. It also cuts bytes at a NUL, so the server is asked for the value of a key's
+ * default. That does not work for an expression; but one is shown as SQL, which becomes
  * empty if it cannot be recovered. */
-static int mysql_default(struct target *t, size_t column, bool is_expression,
-			 struct bytes *shown)
+static int mysql_default(struct target *t, struct db *db, size_t column,
+			 bool is_expression, struct bytes *shown)
 {
 	const struct value v = { t->table->columns[column].class, *shown };
 	struct buf sql;
+	int rc = OK;
 
 	if (is_expression)
 		return unescape_mysql(t, shown);
@@ -133,12 +188,10 @@ static int mysql_default(struct target *t, size_t column, bool is_expression,
 		return buf_error(&sql);
 	}
 	buf_put_text(&sql, CONSTANT_DEFAULT);
-	quote_name(&sql, DIALECT_MYSQL, t->table->name);
-	buf_put_char(&sql, '.');
-	quote_name(&sql, DIALECT_MYSQL, t->table->columns[column].name);
-	buf_put_char(&sql, ')');
+	if (target_in_unique_key(t, column))
+		rc = read_mysql_default(t, db, column, &sql);
 	*shown = buf_bytes(&sql);
-	return buf_error(&sql);
+	return rc == OK ? buf_error(&sql) : rc;
 }
 
 /* ---- each server's answer ---- */
@@ -360,7 +413,7 @@ static int load_defaults(struct target *t, struct db *db)
 			continue;
 		list[c] = db_value(&r, i, 1).data;
 		if (bare)
-			rc = mysql_default(t, c,
+			rc = mysql_default(t, db, c,
 					   bytes_equal(db_value(&r, i, 2).data,
 						       BYTES("1")),
 					   &list[c]);

@@ -82,8 +82,9 @@ struct target {
 		*defaults; /* SQL for each column; .data NULL: none */
 };
 
-/* One of .defaults that begins so is always the same, though it is a call. */
-#define CONSTANT_DEFAULT "DEFAULT("
+/* Begins MySQL's constant .defaults. For a column of a unique key, a value follows that can be
+ * compared with that column, but may have another type. */
+#define CONSTANT_DEFAULT "/* default */ "
 
 struct targets {
 	const struct mem *mem;

@@ -177,6 +177,18 @@ static int run_by_clock(struct work *w, struct insert *in)
 	return key_clock_end(w, in, &values, rc);
 }
 
+/* A lookup by an outdated default could take another row for the inserted one. */
+static int lock_key_defaults(struct work *w)
+{
+	const struct target *t = w->target;
+
+	for (size_t c = 0; c < t->table->n_columns; c++)
+		w->uses_defaults |= bytes_has_prefix(t->defaults[c],
+						     BYTES(CONSTANT_DEFAULT)) &&
+				    target_in_unique_key(t, c);
+	return w->uses_defaults ? work_check_target(w) : OK;
+}
+
 static int insert_and_read(struct work *w, const struct insert *in)
 {
 	bool keyless = w->target->cat.keyless;
@@ -203,6 +215,9 @@ static int insert_and_read(struct work *w, const struct insert *in)
 		rc = target_load_unique(w->target, w->at->db);
 		if (rc != OK)
 			return at_fail_db(w->at, rc, "reading unique keys");
+		rc = lock_key_defaults(w);
+		if (rc != OK)
+			return rc;
 		loosely.any_way = true;
 		if (insert_is_determined(&loosely))
 			return run_determined(w, &loosely);

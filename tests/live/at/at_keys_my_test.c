@@ -49,7 +49,7 @@ static const char *const shapes[] = {
 static bool is_undone(struct at_world *w, const char *sql)
 {
 	static const char look[] =
-		"SELECT id, HEX(CONCAT(k)), v FROM keyed ORDER BY id";
+		"SELECT id, HEX(CONCAT(k)), v FROM keyed ORDER BY id, 2";
 	char *before = world_look(w, look), *between, *after;
 	struct treaty_tx *tx = at_desk_begin(&w->desk);
 	bool undone;
@@ -142,6 +142,81 @@ static void test_a_row_is_met_by_the_default_of_a_unique_key(void **state)
 	assert_int_equal(wrong, 0);
 }
 
+/* Each statement finds its row by the default, which then changes. */
+static bool finds_rows_by_default(const struct key *k, const char *shape)
+{
+	bool found = true;
+	struct at_world w;
+	char sql[400];
+
+	world_open_on(&w, 1, &quick);
+	world_sql(&w, "SET sql_mode = '';\nDROP TABLE IF EXISTS keyed");
+	world_exec(&w, "SET sql_mode = '', time_zone = '+03:00'", OK);
+	(void)snprintf(sql, sizeof sql,
+		       "CREATE TABLE keyed (id int, k %s NOT NULL, v int, %s)",
+		       k->type, shape);
+	world_sql(&w, sql);
+	for (int i = 0; found && i < 2; i++) {
+		(void)snprintf(sql, sizeof sql,
+			       "ALTER TABLE keyed ALTER k SET DEFAULT %s",
+			       i ? k->two : k->one);
+		world_sql(&w, sql);
+		found = is_undone(&w,
+				  "INSERT INTO keyed (id, v) VALUES (1, 1)") &&
+			is_undone(
+				&w,
+				"INSERT IGNORE INTO keyed (id, v) VALUES (1, 1), (2, 2)");
+		world_sql(&w, "INSERT INTO keyed (id, v) VALUES (1, 1)");
+		found = found &&
+			is_undone(
+				&w,
+				"INSERT INTO keyed (id, v) VALUES (1, 1) ON DUPLICATE KEY UPDATE v = 2") &&
+			is_undone(&w, "REPLACE INTO keyed (id, v) SELECT 1, 3");
+	}
+	if (!found)
+		print_message("  with %s and %s\n", k->type, shape);
+	world_close(&w);
+	return found;
+}
+
+/* MariaDB's catalog cannot show bytes and every odd default; the test above has that refusal. */
+static void test_rows_are_found_by_defaults_of_every_type(void **state)
+{
+	static const char numbered[] =
+		"n int AUTO_INCREMENT PRIMARY KEY, UNIQUE (id, k)";
+	static const struct key odd[] = {
+		{ "date", "0", "'0001-01-01'" },
+		{ "datetime", "0", "'0001-01-01'" },
+		{ "timestamp", "0", "'1970-01-02 00:00:01'" },
+		{ "time", "0", "'12:11:10'" },
+		{ "year", "0", "2000" },
+		{ "float", "0.12345678", "1e-30" },
+		{ "float(5,2)", "0.1", "0.7" },
+		{ "bit(64)", "0", "18446744073709551615" },
+		{ "varbinary(3)", "''", "x'ff00fe'" },
+		{ "varchar(9)", "''", "'😀''%C'" },
+		{ "varchar(9) CHARACTER SET utf8mb3", "'?'", "'é'" },
+		{ "char(9) CHARACTER SET utf16", "''", "'é'" },
+		{ "enum('2', '1')", "'1'", "'2'" },
+		{ "set('a', 'b')", "''", "'a,b'" },
+	};
+	struct at_world w;
+	int wrong = 0;
+	bool mysql;
+
+	(void)state;
+	world_open_on(&w, 1, &quick);
+	mysql = !db_is_mariadb(w.eye);
+	world_close(&w);
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+		if (mysql || !strstr(keys[i].type, "binary"))
+			wrong += !finds_rows_by_default(&keys[i],
+							"PRIMARY KEY (id, k)");
+	for (size_t i = 0; mysql && i < ARRAY_LEN(odd); i++)
+		wrong += !finds_rows_by_default(&odd[i], numbered);
+	assert_int_equal(wrong, 0);
+}
+
 /* 12:11:10 could be a date, too, whose time is midnight. */
 static void test_a_bound_time_is_not_taken_for_a_date(void **state)
 {
@@ -206,6 +281,7 @@ int main(void)
 		cmocka_unit_test(test_rows_are_found_by_keys_of_every_type),
 		cmocka_unit_test(
 			test_a_row_is_met_by_the_default_of_a_unique_key),
+		cmocka_unit_test(test_rows_are_found_by_defaults_of_every_type),
 		cmocka_unit_test(test_a_bound_time_is_not_taken_for_a_date),
 		cmocka_unit_test(
 			test_a_value_comes_back_in_the_columns_new_type),

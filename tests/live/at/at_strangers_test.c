@@ -477,8 +477,7 @@ static void test_innodb_pairs_wait_only_as_without_treaty(void **state)
 	assert_int_equal(w.wrong, 0);
 }
 
-#define CROWD  9
-#define ROUNDS 12
+#define CROWD 9
 
 static pthread_barrier_t round_start;
 
@@ -498,8 +497,9 @@ static void *buy(void *arg)
 {
 	struct buyer *b = arg;
 	struct writer *x = &b->x;
+	const int rounds = getenv("COUNT") && !b->shared ? 200 : 12;
 
-	for (int round = 0; round < ROUNDS; round++) {
+	for (int round = 0; round < rounds; round++) {
 		const bool commits = b->way == OUTSIDE || b->shared ||
 				     (round + b->place) % 2;
 		const int key = 100 * round + (b->shared ? 0 : 4 * b->place);

@@ -5,6 +5,10 @@ and many clients drop their token on a redirect. HAProxy finds the leader by /re
 */}}
 {{- define "treaty.haproxy" -}}
 global
+{{- /* HAProxy has no .if before 2.4. */}}
+{{- if regexMatch `:(1[.]|2[.][0-3]\b)` .Values.group.proxy.image }}
+  maxconn 4096
+{{- else }}
   # About 12,000 clients: above treatyd's default limit, because further ones wait in silence.
   # With such a maxconn, HAProxy would not start under a lower limit on open files.
 .if version_atleast(2.6)
@@ -12,6 +16,7 @@ global
 .else
   maxconn 4096
 .endif
+{{- end }}
 
 resolvers cluster
   parse-resolv-conf

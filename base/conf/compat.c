@@ -4,11 +4,11 @@
 
 enum compat compat_parse(struct bytes value)
 {
-	static const char *const names[] = { [COMPAT_0_3] = "0.3",
-					     [COMPAT_0_4] = "0.4",
-					     [COMPAT_0_5] = "0.5",
-					     [COMPAT_0_6] = "0.6",
-					     [COMPAT_0_7] = "0.7" };
+	static const char *const names[] = {
+		[COMPAT_0_3] = "0.3", [COMPAT_0_4] = "0.4",
+		[COMPAT_0_5] = "0.5", [COMPAT_0_6] = "0.6",
+		[COMPAT_0_7] = "0.7", [COMPAT_0_8] = "0.8"
+	};
 
 	for (size_t i = 0; i < ARRAY_LEN(names); i++)
 		if (bytes_equal(value, bytes_of(names[i])))

@@ -8,7 +8,14 @@
 
 #include "base/base.h"
 
-enum compat { COMPAT_0_3, COMPAT_0_4, COMPAT_0_5, COMPAT_0_6, COMPAT_0_7 };
+enum compat {
+	COMPAT_0_3,
+	COMPAT_0_4,
+	COMPAT_0_5,
+	COMPAT_0_6,
+	COMPAT_0_7,
+	COMPAT_0_8
+};
 
 /* An empty or unknown value gives COMPAT_0_5, in every later release too. */
 enum compat compat_parse(struct bytes value);

@@ -1,6 +1,6 @@
 // TREATY_COMPAT and the option `compat`, which select the release whose behaviour a program gets.
 
-export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7 } as const;
+export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7, '0.8': 8 } as const;
 export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */

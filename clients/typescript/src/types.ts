@@ -2,7 +2,7 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
-export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7';
+export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8';
 
 export type TreatyOptions = Optional<{
 	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */

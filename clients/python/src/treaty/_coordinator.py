@@ -65,6 +65,7 @@ class Compat(_Behaviours, IntEnum):
     V0_5 = 5
     V0_6 = 6
     V0_7 = 7
+    V0_8 = 8
 
     def __str__(self) -> str:
         return f"0.{self.value}"
@@ -76,7 +77,7 @@ def parse_compat(option: str | None) -> Compat:
     for level in Compat:
         if value == str(level):
             return level
-    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5", "0.6" or "0.7", not {value!r}')
+    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5", "0.6", "0.7" or "0.8", not {value!r}')
 
 
 class Settings(TypedDict, total=False):
@@ -90,7 +91,7 @@ class Settings(TypedDict, total=False):
     key: str  # TREATY_KEY
     application: str
     retry_time: float  # seconds for which a request is repeated
-    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.7"
+    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.8"
     no_receipts: str | Sequence[str]  # TREATY_NO_RECEIPTS: the services, routes and RPC methods that give none
 
 

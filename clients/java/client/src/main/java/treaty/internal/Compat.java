@@ -4,7 +4,7 @@ import java.lang.System.Logger.Level;
 
 /** The release whose behaviour a program gets, in ascending order. */
 public enum Compat {
-    V0_5, V0_6, V0_7;
+    V0_5, V0_6, V0_7, V0_8;
 
     public boolean has(Behaviour behaviour) {
         return compareTo(behaviour.since()) >= 0;
@@ -50,8 +50,9 @@ public enum Compat {
             case "0.3", "0.4", "0.5" -> V0_5;
             case "0.6" -> V0_6;
             case "0.7" -> V0_7;
+            case "0.8" -> V0_8;
             default -> throw new IllegalArgumentException(
-                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6 or 0.7, not \"" + value + "\"");
+                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6, 0.7 or 0.8, not \"" + value + "\"");
         };
     }
 }

@@ -119,7 +119,7 @@ def issue_receipt(binding: Binding, status: int) -> str | None:
         or execution.unreturned
         or binding.lacks_result()
         or binding.unfinished(final=not streams)
-        or (300 <= status < 400 and not execution.has_attempted and not binding.keys)
+        or (300 <= status < 400 and status != 304 and not execution.has_attempted and not binding.keys)
     ):
         return None
     execution.is_streaming |= streams

@@ -10,7 +10,7 @@ from .._errors import Conflict, Error, RolledBack, row_token
 from .._escape import check_unbound_call
 from .._io import AsyncIO
 from .execution import open_key, post_work, report_failure
-from .wire import CALL_HEADER, KEYS_MAX, RECEIPT_HEADER, new_token, parse_receipt
+from .wire import CALL_HEADER, COMMIT_KEYS_MAX, KEYS_MAX, RECEIPT_HEADER, new_token, parse_receipt
 
 OWN_HEADERS = (*HEADERS, QUEUE_HEADER, CALL_HEADER)
 
@@ -89,9 +89,10 @@ class Outgoing:
         if not received or binding.ended or not binding.xid:  # a late key stays open, and so fails the commit
             return
         with _keys_lock:
-            keys = [key for key in received if key not in binding.keys]  # Once replays a key
+            keys = [key for key in dict.fromkeys(received) if key not in binding.keys]  # Once replays a key
             passes_on = not execution.is_streaming if execution else binding.pid == os.getpid()
-            room = KEYS_MAX - 1 - len(binding.keys) if passes_on else 0
+            limit = KEYS_MAX - 1 if execution else COMMIT_KEYS_MAX
+            room = limit - len(binding.keys) if passes_on else 0
             binding.keys += keys[:room]
         for key in keys[room:]:
             await open_key(binding, io)  # it stands for the closed ones, if this execution's response is lost

@@ -12,7 +12,7 @@ public final class NoReceipts {
         for (String entry : entries.stream().map(String::strip).filter(text -> !text.isEmpty()).toList()) {
             if (entry.matches("\\w+://[^/@?#]+(/[^?#*]*)?") && Origins.of(entry) != null) {
                 prefixes.add(Origins.withPath(entry).replaceFirst("/*$", "/"));
-            } else if (entry.matches("/?[A-Za-z_][\\w.$]*(/\\w*)?")) {
+            } else if (entry.matches("/?[A-Za-z_][\\w.$]*(/[\\w$]*)?")) {
                 prefixes.add(entry.replaceFirst("^/", "").replaceFirst("/*$", "/"));
             } else {
                 throw new IllegalArgumentException("entry " + (prefixes.size() + 1) + " of TREATY_NO_RECEIPTS"

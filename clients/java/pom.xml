@@ -19,7 +19,8 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>
-    <maven.test.skip>true</maven.test.skip> <!-- the tests are in tests/clients/java -->
+    <!-- A copy of this folder lacks the files of cases. In a clone, each module's profile turns its tests on. -->
+    <maven.test.skip>true</maven.test.skip>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
@@ -30,7 +31,15 @@
         <plugin><artifactId>maven-install-plugin</artifactId><version>3.1.4</version></plugin>
         <plugin><artifactId>maven-jar-plugin</artifactId><version>3.4.2</version></plugin>
         <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
-        <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.4</version></plugin>
+        <plugin>
+          <artifactId>maven-surefire-plugin</artifactId>
+          <version>3.5.4</version>
+          <configuration>
+            <!-- The tests log expected errors, and must ignore the settings of the user's own services. -->
+            <redirectTestOutputToFile>true</redirectTestOutputToFile>
+            <excludedEnvironmentVariables>TREATY_CA_FILE,TREATY_CERT,TREATY_KEY,TREATY_COMPAT,TREATY_OUTSIDE</excludedEnvironmentVariables>
+          </configuration>
+        </plugin>
       </plugins>
     </pluginManagement>
     <plugins>

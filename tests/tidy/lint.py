@@ -279,6 +279,8 @@ def check_ts_package(root, build, copy):
         for name in ("package.json", "tsconfig.json"):
             shutil.copy(f"{root}/{folder}/{name}", f"{copy}/{folder}")
         os.symlink(out + "/app/node_modules", f"{copy}/{folder}/node_modules")
+    if os.path.isdir(f"{copy}/{TS_PACKAGE}/test"):  # `npm test` runs tsc on these
+        shutil.copy(f"{root}/{TS_PACKAGE}/test/tsconfig.json", f"{copy}/{TS_PACKAGE}/test")
     if TS_PACKAGE in folders:
         yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc", "--noEmit", "-p", TS_PACKAGE], copy)
 

@@ -1,47 +1,20 @@
-"""The shared SQL cases of clients/README.md, and the trace context of a begin."""
+"""The trace context of a begin."""
 
 import asyncio
-import json
 import os
 import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from queue import Queue
 from threading import Thread
 
 from opentelemetry import trace
 
 import treaty
-from treaty._direct.sql import Kind, classify
 
-ROOT = Path(__file__).resolve().parents[3]
 TRACE, SPAN = "0af7651916cd43dd8448eb211c80319c", "00f067aa0ba902b7"
 
 
 class Specification(unittest.TestCase):
-    def test_classify_agrees_with_the_shared_cases(self) -> None:
-        cases: list[str] = []
-        for line in Path(ROOT, "clients/sql_cases.txt").read_text(encoding="utf-8").splitlines():
-            first, _, rest = line.partition(" ")
-            if first == "python:":
-                cases[-1] = rest
-            elif first == "scans:":
-                expected, _, quoted = rest.partition(" | ")
-                self.assertEqual(classify(json.loads(quoted)).scans.name.lower(), expected, quoted)
-            elif first not in ("", "#") and not first.endswith(":"):
-                cases.append(line)
-        self.assertTrue(cases)
-        for line in cases:
-            expected, _, quoted = line.partition(" | ")
-            text = classify(json.loads(quoted), "backslashes" in expected)
-            words = {
-                name if value is True else f"{name}={value.name.lower()}"
-                for name, value in text._asdict().items()
-                if value and name not in ("kind", "scans") and text.kind is not Kind.ESCAPE
-            }
-            with self.subTest(line):  # Python learns of a chained transaction from the driver
-                self.assertEqual({text.kind.name.lower(), *words}, set(expected.split()) - {"backslashes", "chains"})
-
     def test_a_begin_joins_the_current_trace(self) -> None:
         received: Queue[str | None] = Queue()
 

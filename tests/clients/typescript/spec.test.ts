@@ -1,41 +1,11 @@
-// The shared SQL cases of clients/README.md, whose path is the argument, and the trace context of a begin.
+// The trace context of a begin.
 import assert from 'node:assert/strict';
 import { once as event } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
-import { createRequire } from 'node:module';
-import { dirname } from 'node:path';
 import { test } from 'node:test';
 import { context, INVALID_SPAN_CONTEXT, ROOT_CONTEXT, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { Treaty } from 'treaty';
-
-await test('classify agrees with the shared cases', () => {
-	const load = createRequire(import.meta.url);
-	const { classify, scansOf } = load(`${dirname(load.resolve('treaty'))}/pg-text.js`) as {
-		scansOf: (sql: string) => string;
-		classify: (sql: string, backslashes: boolean) => { kind: string };
-	};
-	const cases: string[] = [];
-	for (const line of readFileSync(process.argv[2], 'utf8').split('\n')) {
-		if (line.startsWith('typescript: ')) cases[cases.length - 1] = line.replace('typescript: ', '');
-		else if (/^\w+ /.test(line)) cases.push(line);
-	}
-	const scans = [...readFileSync(process.argv[2], 'utf8').matchAll(/^scans: (\w+) \| (.*)/gm)];
-	assert.ok(cases.length > 0 && scans.length > 0);
-	for (const [line, expected, quoted] of scans) assert.equal(scansOf(JSON.parse(quoted) as string), expected, line);
-	for (const line of cases) {
-		const [, expected, quoted] = /^(.*?) \| (.*)/.exec(line)!;
-		const { kind, ...properties } = classify(JSON.parse(quoted) as string, expected.includes('backslashes'));
-		const words = Object.entries(properties)
-			.filter(([name, value]) => value && name !== 'opens' && kind !== 'escape')
-			.map(
-				([name, value]) =>
-					name.replace(/[A-Z]/, '_$&').toLowerCase() + (value === 1 ? '=rows' : value === 2 ? '=key_share' : ''),
-			);
-		assert.deepEqual([line, [kind, ...words].sort()], [line, expected.replace(' backslashes', '').split(' ').sort()]);
-	}
-});
 
 await test('a begin joins the current trace', { timeout: 60_000 }, async (t) => {
 	context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());

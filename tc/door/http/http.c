@@ -105,6 +105,28 @@ static void give_up(struct list *calls, uint64_t up_to_ms)
 	}
 }
 
+static void start_deferred(struct http_door *d)
+{
+	LIST_EACH(node, &d->deferred) {
+		struct call *call = CONTAINER_OF(node, struct call, on);
+
+		if (capacity_has_room(call) && http_call_start(call))
+			wake(call);
+	}
+}
+
+static void refuse_deferred(struct http_door *d, uint64_t up_to_ms)
+{
+	LIST_EACH(node, &d->deferred) {
+		struct call *call = CONTAINER_OF(node, struct call, on);
+
+		if (call->due_ms > up_to_ms)
+			break;
+		wake(call);
+		capacity_refuse(call);
+	}
+}
+
 static void read_on(struct http_door *d)
 {
 	LIST_EACH(node, &d->asked) {
@@ -148,6 +170,8 @@ static bool door_process(void *self, uint64_t now_ms)
 	 * in the run after the one in which somebody left. */
 	if (d->stats.closed != closed)
 		d->library_due_ms = now_ms;
+	start_deferred(d);
+	refuse_deferred(d, now_ms);
 	return d->library_due_ms <= now_ms;
 }
 
@@ -155,12 +179,15 @@ static uint64_t first_due(const struct http_door *d)
 {
 	struct list *conn = list_first(&d->conns);
 	struct list *call = list_first(&d->asked);
+	struct list *deferred = list_first(&d->deferred);
 	uint64_t due = UINT64_MAX;
 
 	if (conn)
 		due = CONTAINER_OF(conn, struct conn, on)->due_ms;
 	if (call && CONTAINER_OF(call, struct call, on)->due_ms < due)
 		due = CONTAINER_OF(call, struct call, on)->due_ms;
+	if (deferred && CONTAINER_OF(deferred, struct call, on)->due_ms < due)
+		due = CONTAINER_OF(deferred, struct call, on)->due_ms;
 	return due;
 }
 
@@ -276,7 +303,7 @@ static bool door_idle(const void *self)
 {
 	const struct http_door *d = self;
 
-	return d->busy == d->waits;
+	return d->busy == d->waits && list_empty(&d->deferred);
 }
 
 static struct door_stats door_stats(const void *self)
@@ -299,6 +326,7 @@ static void door_close(void *self)
 	if (d->api.oidc)
 		d->api.oidc->done = NULL;
 	/* The library must not be stopped with sleeping connections. */
+	refuse_deferred(d, UINT64_MAX);
 	give_up(&d->asked, UINT64_MAX);
 	give_up(&d->steps, UINT64_MAX);
 	(void)MHD_run(d->daemon);
@@ -440,6 +468,7 @@ static struct http_door *door_new(const struct mem *mem,
 	list_init(&d->conns);
 	list_init(&d->evictable);
 	list_init(&d->strangers);
+	list_init(&d->deferred);
 	list_init(&d->asked);
 	list_init(&d->steps);
 	list_init(&d->streams);

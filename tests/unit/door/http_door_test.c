@@ -576,6 +576,58 @@ static void test_connections_that_never_ask_give_way(void **state)
 	close_all(fds, ARRAY_LEN(fds));
 }
 
+static const char post_begin[] =
+	"POST /api/v1/transactions HTTP/1.1\r\n" HOST JSON
+	"Content-Length: 12\r\n\r\n{\"name\":\"a\"}";
+
+/* Eight begins wait for the core, and two more have arrived. */
+static void overfill_with_begins(int fds[10])
+{
+	for (size_t i = 0; i < 10; i++) {
+		fds[i] = dial();
+		assert_string_equal(ask(fds[i], post_begin), "");
+	}
+}
+
+static void test_a_burst_waits_for_room_in_order(void **state)
+{
+	struct reply reply = { .type = RQ_BEGIN, .xid = BYTES("h:1:2") };
+	int fds[10];
+
+	(void)state;
+	overfill_with_begins(fds);
+	world.now_ms += 999;
+	for (size_t i = 7; i < ARRAY_LEN(fds); i++) {
+		reply.id = world.request.id;
+		door.reply(door.self, &reply);
+		assert_true(begins(heard(fds[i], NULL), "HTTP/1.1 201 "));
+	}
+	assert_int_equal(door.stats(door.self).overloaded, 0);
+	close_all(fds, ARRAY_LEN(fds));
+}
+
+static void test_a_second_without_room_starts_the_refusals(void **state)
+{
+	int fds[12];
+	uint64_t last_asked;
+
+	(void)state;
+	overfill_with_begins(fds);
+	last_asked = world.request.id;
+	world.now_ms += 1000;
+	assert_int_equal(door.deadline(door.self), world.now_ms);
+	assert_true(begins(heard(fds[8], NULL), "HTTP/1.1 429 "));
+	assert_true(begins(heard(fds[9], NULL), "HTTP/1.1 429 "));
+	fds[10] = dial();
+	assert_true(begins(ask(fds[10], post_begin), "HTTP/1.1 429 "));
+	/* This one is still deferred when the listener closes. */
+	world.now_ms += 1000;
+	fds[11] = dial();
+	assert_string_equal(ask(fds[11], post_begin), "");
+	assert_int_equal(world.request.id, last_asked);
+	close_all(fds, ARRAY_LEN(fds));
+}
+
 static void test_the_hot_row_queue_grows_only_with_the_setting(void **state)
 {
 	static const unsigned sizes[][2] = { { 0, 64 },
@@ -838,6 +890,8 @@ int main(void)
 		DOOR_TEST(test_the_longest_idle_connection_gives_way),
 		DOOR_TEST(test_a_connection_in_use_ends_only_with_notice),
 		DOOR_TEST(test_connections_that_never_ask_give_way),
+		DOOR_TEST(test_a_burst_waits_for_room_in_order),
+		DOOR_TEST(test_a_second_without_room_starts_the_refusals),
 		DOOR_TEST(test_the_hot_row_queue_grows_only_with_the_setting),
 		DOOR_TEST(test_a_full_door_takes_new_ones_as_soon_as_some_left),
 		DOOR_TEST(test_draining_takes_nobody_new_but_ends_what_it_has),

@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 
 #define IDLE_MIN_MS 1000
+#define DEFER_MS    1000
 
 size_t capacity_limit(const struct http_door *d)
 {
@@ -109,18 +110,40 @@ bool capacity_closes_after(struct call *call)
 	return true;
 }
 
-bool capacity_refuses(struct call *call)
+bool capacity_has_room(const struct call *call)
 {
-	struct http_door *d = call->door;
+	const struct http_door *d = call->door;
 	const struct http_route *route = call->http.route;
-	size_t allowed = capacity_limit(d);
+	const struct list *first = list_first(&d->deferred);
 
 	if (route->action != ACTION_SERVE && route->serve != http_seata_watch)
-		return false;
+		return true;
 	if (route->serve == http_commit || route->serve == http_rollback)
-		allowed += capacity_spare(d) / 2;
-	if (d->busy < allowed)
+		return d->busy < capacity_limit(d) + capacity_spare(d) / 2;
+	return d->busy < capacity_limit(d) && (!first || first == &call->on);
+}
+
+bool capacity_defers(struct call *call)
+{
+	struct http_door *d = call->door;
+
+	if (http_now_ms(d) < d->refuses_until_ms)
 		return false;
+	call->due_ms = http_now_ms(d) + DEFER_MS;
+	list_append(&d->deferred, &call->on);
+	if (call->conn)
+		list_remove(&call->conn->on);
+	call->suspended = true;
+	MHD_suspend_connection(call->connection);
+	return true;
+}
+
+void capacity_refuse(struct call *call)
+{
+	struct http_door *d = call->door;
+
+	call->state = CALL_REFUSED;
+	d->refuses_until_ms = http_now_ms(d) + DEFER_MS;
 	d->stats.overloaded++;
 	warn_of_limit(
 		d, &d->quiet_until_ms.overloaded,
@@ -130,5 +153,4 @@ bool capacity_refuses(struct call *call)
 		"all %zu HTTP connections of the coordinator are busy, so the request was not applied; retry, or %s",
 		capacity_limit(d), capacity_remedy(d));
 	call->answer.retry_after_s = 1;
-	return true;
 }

@@ -13,9 +13,11 @@
  *     tell whether that request was applied.
  *  2. Failing that, each response announces the end of its connection.
  *  3. If as many requests are in progress as the limit allows connections, it
- *     refuses services' further requests with 429, which clients repeat. Commits
+ *     defers services' further requests, in order, so a burst fails none. Commits
  *     and rollbacks may use half of the spare connections, because the other
  *     requests may be waiting for their locks.
+ *  4. It refuses a request with 429 after deferring it for a second. For a second
+ *     after each refusal it defers none, so that probes find spare connections.
  *
  * No step's cost grows with the number of idle connections.
  */
@@ -38,7 +40,11 @@ void capacity_evict(struct http_door *d);
 uint64_t capacity_deadline(const struct http_door *d);
 /* Step 2. True: the call's response must carry "Connection: close". */
 bool capacity_closes_after(struct call *call);
-/* Step 3, for an admitted call. True: call->answer is the refusal. */
-bool capacity_refuses(struct call *call);
+/* Step 3. Whether an admitted or deferred call may start now. */
+bool capacity_has_room(const struct call *call);
+/* Suspends a call that may not. False: refuse it instead. */
+bool capacity_defers(struct call *call);
+/* Step 4. Makes call->answer the refusal. */
+void capacity_refuse(struct call *call);
 
 #endif

@@ -615,20 +615,28 @@ bool http_call_read(struct call *call)
 	return handle(call);
 }
 
+bool http_call_start(struct call *call)
+{
+	list_remove(&call->on);
+	call->http.body = utf8_skip_mark(buf_bytes(&call->body));
+	call->door->busy++;
+	call->state = CALL_ASKED;
+	call->turn = call->door->turn;
+	return handle(call);
+}
+
 /* The request is complete. */
 static enum MHD_Result serve(struct call *call)
 {
 	struct http_door *d = call->door;
 
-	if (capacity_refuses(call)) {
-		call->state = CALL_REFUSED;
+	if (!capacity_has_room(call)) {
+		if (capacity_defers(call))
+			return MHD_YES;
+		capacity_refuse(call);
 		return send_answer(call);
 	}
-	call->http.body = utf8_skip_mark(buf_bytes(&call->body));
-	d->busy++;
-	call->state = CALL_ASKED;
-	call->turn = d->turn;
-	if (handle(call)) {
+	if (http_call_start(call)) {
 		call->state = CALL_SENT;
 		if (call->conn)
 			http_conn_expect(d, call->conn);

@@ -45,12 +45,12 @@ enum call_state {
 };
 
 struct call {
-	struct list on; /* http_door.asked, .steps or .streams */
+	struct list on; /* http_door.deferred, .asked, .steps or .streams */
 	struct http_door *door;
 	struct MHD_Connection *connection;
 	struct conn *conn;
 	enum call_state state;
-	bool suspended; /* CALL_ASKED: the library has been told to wait */
+	bool suspended; /* the library has been told to wait */
 	bool waits;     /* CALL_ASKED: for nothing but time */
 	uint64_t turn;  /* CALL_ASKED: in which it was asked first */
 	uint64_t id;
@@ -103,7 +103,9 @@ struct http_door {
 	size_t n_strangers;
 	struct {
 		uint64_t evicted, overloaded, strangers, limited;
-	} quiet_until_ms; /* for each warning */
+	} quiet_until_ms;     /* for each warning */
+	struct list deferred; /* complete requests that wait for room */
+	uint64_t refuses_until_ms;
 	struct list asked;
 	struct list steps;
 	uint64_t durable; /* door_kept()'s, when that was last looked at */
@@ -142,6 +144,8 @@ void http_calls_fini(struct http_door *d);
 /* The client has request_ms from now on for what it must do. */
 void http_conn_expect(struct http_door *d, struct conn *c);
 
+/* Begins to serve a complete request. True: the answer may leave. */
+bool http_call_start(struct call *call);
 /* Put to the core what is in call->request; its answer comes by
  * http_call_replied(), also that there is no memory. */
 void http_call_ask(struct call *call);

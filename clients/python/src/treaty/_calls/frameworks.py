@@ -13,7 +13,10 @@ _UNROUTED = "treaty.unrouted"  # in a scope: the Starlette application whose mid
 
 def watch_flask() -> None:
     if flask := sys.modules.get("flask"):
-        flask.request_started.connect(_on_flask_request)
+        try:
+            flask.request_started.connect(_on_flask_request)
+        except RuntimeError:  # before 2.3 and without blinker, Flask sends to a stand-in that takes no receivers
+            flask.request_started.send = _on_flask_request
 
 
 def _on_flask_request(app: Any, **signal: Any) -> None:

@@ -101,7 +101,7 @@ func (d Dialect) buildSQL(table string) (barrierSQL, error) {
 		return barrierSQL{
 			table: table,
 			claim: "SELECT CASE WHEN NOT " + lock + " THEN 'busy' ELSE '' END",
-			enter: enterSQL(table, target, lock),
+			enter: enterSQL(target, lock),
 			create: []string{
 				create("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "UNIQUE "+barrierKey),
 				fmt.Sprintf(timeIndex, name, table),
@@ -160,22 +160,21 @@ const triedConfirm = "confirm after try"
 // enterSQL returns, for each operation, one statement that does the work of claim and enter. It takes a work
 // key, trans_type, gid, branch_id and op. It returns "busy", "untried", "empty", the op of an own row that
 // was already taken, or else the id of the call's row. clients/README.md says why it has one INSERT.
-func enterSQL(table, target, lock string) map[string]string {
-	statement := func(condition, verdicts string, ops ...string) string {
+func enterSQL(target, lock string) map[string]string {
+	statement := func(verdicts string, ops ...string) string {
 		return "WITH claimed AS (SELECT WHERE " + lock + " IS NOT FALSE), added AS (INSERT INTO " + target +
 			" SELECT $2::text, $3::text, $4::text, op, '01', $5::text, now(), now() FROM claimed, (VALUES ('" + strings.Join(ops, "'), ('") + "')) v (op)" +
-			condition + onConflict + " RETURNING id, op) SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'" + verdicts +
+			onConflict + " RETURNING id, op) SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'" + verdicts +
 			" ELSE COALESCE((SELECT id::text FROM added WHERE op = $5::text), $5::text) END"
 	}
-	cancelIsFree := " WHERE NOT EXISTS (SELECT FROM " + table + " WHERE " + barrierKey + " = ($3::text, $4::text, 'cancel', '01'))"
 	const cancelTaken = " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'"
 	statements := map[string]string{
-		"confirm":    statement(cancelIsFree, cancelTaken, "cancel", "confirm"),
-		triedConfirm: statement(cancelIsFree, cancelTaken+" WHEN (SELECT count(*) FROM added) = 3 THEN 'untried'", "cancel", "confirm", "try"),
+		"confirm":    statement(cancelTaken, "cancel", "confirm"),
+		triedConfirm: statement(cancelTaken+" WHEN (SELECT count(*) FROM added) = 3 THEN 'untried'", "cancel", "confirm", "try"),
 	}
 	for undo, origin := range undoes {
-		statements[origin] = statement("", "", origin)
-		statements[undo] = statement("", " WHEN (SELECT count(*) FROM added) = 2 THEN 'empty'", origin, undo)
+		statements[origin] = statement("", origin)
+		statements[undo] = statement(" WHEN (SELECT count(*) FROM added) = 2 THEN 'empty'", origin, undo)
 	}
 	return statements
 }

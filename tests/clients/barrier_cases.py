@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from cases import adapter_case, case, same, unique
+from queue_cases import service_with
 from replica import replica_of, start_replica
 from world import LIMIT_S, fetch, until
 
@@ -97,6 +98,38 @@ def barrier_runs_only_one_of_confirm_and_cancel(s, db):
     note = unique()
     same([s.call(db, note, op, note=note)[0] for op in ("cancel", "confirm")], [200, 409])
     same(s.effects(note, db), [])
+    rows = s.world.sql[db](f"SELECT op, reason FROM barrier WHERE gid = '{note}' ORDER BY op")
+    same(rows, [("cancel", "cancel"), ("try", "cancel")])
+
+
+@case
+def barrier_lets_unrelated_branches_overlap_under_serializable(s):
+    """Neighbouring xids share an index page, so a read of the table before the insert would make them conflict."""
+    sql, role, url = s.world.sql["postgresql"], "role" + unique(), urlsplit(s.world.urls["postgresql"])
+    sql(f'CREATE ROLE "{role}" LOGIN SUPERUSER')
+    sql(f'ALTER ROLE "{role}" SET default_transaction_isolation = serializable')
+    sql(f'ALTER ROLE "{role}" SET enable_seqscan = off')  # as for a table of a real size
+    env = {"POSTGRESQL_URL": url._replace(netloc=f"{role}@{url.hostname}:{url.port}").geturl()}
+    # The work fails at any other isolation level.
+    work = ["SELECT 1 / CAST(current_setting('transaction_isolation') = 'serializable' AS int)"]
+    with service_with(s, "serializable", env) as strict, ThreadPoolExecutor(3) as pool:
+
+        def start(note, op):
+            entered, release = threading.Event(), threading.Event()
+            hold = s.world.peer.on(lambda _: entered.set() or release.wait(LIMIT_S))
+            call = pool.submit(strict.call, "postgresql", note, op, note=note, work=work, call=hold)
+            until("the work runs", lambda: entered.is_set() or call.done())
+            return release, call
+
+        for ops in ("try", "confirm"), ("try", "cancel"), ("action", "compensate"):
+            prefix = unique()
+            notes = [prefix + letter for letter in "abc"]
+            for op in ops:
+                running = [start(note, op) for note in notes]
+                # PostgreSQL fails the middle one of a chain of conflicts if the last one commits first.
+                statuses = [release.set() or call.result()[0] for release, call in reversed(running)]
+                same((op, statuses), (op, [200] * 3))
+            same([s.effects(note, "postgresql") for note in notes], [sorted(ops)] * 3)
 
 
 @case

@@ -52,11 +52,10 @@ export function postgresqlStatements(table: string): Statements {
 			// clients/README.md says why it has one INSERT.
 			const fence = fenced ? [`'${fenced}'`] : [];
 			const ops = isConfirm ? ["'cancel'", '$4::text', ...fence] : [...fence, '$4::text'];
-			const cancelIsFree = `WHERE NOT EXISTS (SELECT FROM ${table} WHERE (${KEY}) = ($2::text, $3::text, 'cancel', '01'))`;
 			const ownId = '(SELECT id::text FROM added WHERE op = $4::text)';
 			return `WITH claimed AS (SELECT${claims ? ` WHERE ${lock('$5')}` : ''}),
 				added AS (INSERT INTO ${table} ${COLUMNS} SELECT $1::text, $2::text, $3::text, op, '01', $4::text, now(), now()
-					FROM claimed, (VALUES (${ops.join('), (')})) v (op) ${isConfirm ? cancelIsFree : ''}
+					FROM claimed, (VALUES (${ops.join('), (')})) v (op)
 					ON CONFLICT (${KEY}) DO NOTHING RETURNING id, op)
 				SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'
 				${isConfirm ? "WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'" : ''}

@@ -148,12 +148,9 @@ def _merged_sql(table: str, op: str, require_try: bool) -> str:
 
     It returns the own row's id, the op of a row that was taken, busy, empty or untried. `op` is no user's text.
     """
-    ops, condition, cases = [op], "", ""
+    ops, cases = [op], ""
     if op == "confirm":
         ops = ["cancel", op] + ["try"] * require_try
-        condition = (
-            f" WHERE NOT EXISTS (SELECT FROM {table} WHERE ({_KEY}) = (claimed.gid, claimed.branch_id, 'cancel', '01'))"
-        )
         cases = " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'"
         cases += " WHEN (SELECT count(*) FROM added) = 3 THEN 'untried'"
     elif op in _UNDOES:
@@ -164,7 +161,7 @@ def _merged_sql(table: str, op: str, require_try: bool) -> str:
         f" (SELECT CAST(? AS text), CAST(? AS text), CAST(? AS text) WHERE {_claim_sql(table)}),"
         f" added AS (INSERT INTO {table} (trans_type, {_KEY}, reason, create_time, update_time)"
         f" SELECT trans_type, gid, branch_id, op, '01', '{op}', now(), now() FROM claimed, (VALUES {rows}) v (op)"
-        f"{condition} ON CONFLICT ({_KEY}) DO NOTHING RETURNING id, op)"
+        f" ON CONFLICT ({_KEY}) DO NOTHING RETURNING id, op)"
         f" SELECT CASE WHEN NOT EXISTS (TABLE claimed) THEN 'busy'{cases}"
         f" ELSE COALESCE((SELECT CAST(id AS text) FROM added WHERE op = '{op}'), '{op}') END"
     )

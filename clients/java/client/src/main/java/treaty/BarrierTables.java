@@ -93,8 +93,6 @@ final class BarrierTables {
                 + " to_regclass('" + table + "')::oid::bigint)) IS NOT FALSE), added AS (INSERT INTO " + table + COLUMNS
                 + " SELECT trans_type, gid, branch_id, COALESCE(op, reason), '01', reason, now(), now()"
                 + " FROM claimed, (VALUES (" + String.join("), (", ops) + ")) v (op)"
-                + (confirms ? " WHERE NOT EXISTS (SELECT FROM " + table + " WHERE (gid, branch_id, op, barrier_id)"
-                        + " = (claimed.gid, claimed.branch_id, 'cancel', '01'))" : "")
                 + " ON CONFLICT DO NOTHING RETURNING id, op, reason)"
                 + " SELECT CASE WHEN NOT EXISTS (SELECT FROM claimed) THEN 'busy'"
                 + (confirms ? " WHEN 'cancel' NOT IN (SELECT op FROM added) THEN 'cancel'" : "")

@@ -1,0 +1,116 @@
+#!/usr/bin/env python3
+"""A database that 0.7.0 left with undecided and former rows keeps them, and its settings keep their form.
+
+usage: dump_0_7_0.py SOURCE TREATYD TREATY TREATY_PROXY [WORD… | --record]
+
+--record writes the fixture; give it the programs of 0.7.0, and LEVEL=0.7.
+"""
+
+import lzma
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from capture_world import CaptureWorld, check_equal, main, output, until
+
+FIXTURE = Path(__file__).parents[2] / "fakes" / "capture_0_7_0.sql.xz"
+SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, login text UNIQUE, balance int);
+CREATE TABLE card (id int PRIMARY KEY, account int REFERENCES account);
+INSERT INTO account SELECT n, 'user' || n, 100 FROM generate_series(1, 5) n; INSERT INTO card VALUES (1, 2)"""
+STORED_LEVEL = "SELECT treaty_at.settings() ->> 'compat'"
+# As for a statement whose snapshot is older than every writer.
+FORMER = "SET LOCAL treaty.seen = '3:3:'; SELECT DISTINCT treaty_at.former_images('account'::regclass) ORDER BY 1"
+
+
+def record(w):
+    db = w.database(SCHEMA, compat="0.7", reads_wait=True)
+    undone, kept, gone = w.begin(), w.begin(), w.begin()
+    db.joined(undone).sql("BEGIN; UPDATE account SET login = 'new', balance = 70 WHERE id = 1; DELETE FROM card; END")
+    db.joined(kept).sql("INSERT INTO account VALUES (20, 'kept', 5)")
+    db.joined(gone).sql("UPDATE account SET balance = 0 WHERE id = 3")
+    w.finish(gone, "rollback")
+    db.direct().sql("DELETE FROM account WHERE id = 4")
+    # An older psql does not know \restrict.
+    dump = re.sub(r"(?m)^\\(un)?restrict .*", "", output(w.pg_program("pg_dump"), db.admin_dsn))
+    FIXTURE.write_bytes(lzma.compress(dump.encode()))
+    db.stop()
+
+
+def restore(w):
+    db = w.database("SELECT", install=False, serve=False)
+    subprocess.run(
+        [w.pg_program("psql"), "-qX", "-v", "ON_ERROR_STOP=1", db.admin_dsn],
+        check=True,
+        stdout=subprocess.DEVNULL,
+        input=lzma.decompress(FIXTURE.read_bytes()),
+    )
+    return db
+
+
+def read_state(session, rows):
+    """The SQLSTATE of the probe before a read that may not wait."""
+    session.sql("BEGIN; SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on; SET LOCAL treaty.lock_wait = 0")
+    session.sql("SELECT treaty_at.enter('new:7090:1')")
+    plan = session.sql("EXPLAIN (VERBOSE, FORMAT JSON) SELECT * FROM " + rows)
+    answer = session.attempt(f"SELECT treaty_at.before_read($plan${plan}$plan$)")
+    session.sql("ROLLBACK")
+    return answer.state
+
+
+def check_rows(w, db):
+    rival = db.direct()
+    undone, kept = db.root.sql("SELECT xid FROM treaty_at.change GROUP BY 1 ORDER BY count(*) DESC").split()
+    check_equal("the stored level", db.root.sql(STORED_LEVEL), "0.6")
+    check_equal(
+        "the former rows", rival.sql(FORMER).split(), ["(1,user1,100)", "(3,user3,0)", "(3,user3,100)", "(4,user4,100)"]
+    )
+    for rows in "account WHERE id = 1", "account WHERE login = 'user1'", "account WHERE balance = 5", "card":
+        check_equal("a read of " + rows, read_state(rival, rows), "40001")
+    check_equal("a read of another row", read_state(rival, "account WHERE id = 5"), None)
+    rival.sql("SET treaty.lock_wait = '1ms'")
+    for text, holder in (
+        ("UPDATE account SET balance = 0 WHERE id = 1", undone),
+        ("INSERT INTO account VALUES (30, 'user1')", undone),
+        ("DELETE FROM account WHERE id = 2", undone),
+        ("INSERT INTO card VALUES (2, 20)", kept),
+    ):
+        rival.fails("SELECT treaty_at.enter('new:7090:1'); " + text, "40001", holder)
+
+    for xid, how in (undone, "--undo"), (kept, "--keep"):
+        w.tc.good("at", "resolve", db.dsn, xid, how)
+    check_equal(
+        "the rows",
+        db.root.sql("SELECT a FROM account a ORDER BY id; SELECT c FROM card c").split(),
+        ["(1,user1,100)", "(2,user2,100)", "(3,user3,100)", "(5,user5,100)", "(20,kept,5)", "(1,2)"],
+    )
+    check_equal("what capture has left", db.undecided(), 0)
+
+    def is_purged():
+        db.root.sql("UPDATE treaty_at.next_purge SET taken = '-infinity'")
+        db.root.sql("SELECT treaty_at.purge_former()")
+        return not rival.sql(FORMER)
+
+    until("the former rows are purged", is_purged)
+
+
+def test_the_rows_are_resolved_without_an_install(w):
+    check_rows(w, restore(w))
+
+
+def test_an_install_keeps_the_rows_and_the_waiting_reads(w):
+    db = restore(w)
+    db.install("--wait", "1s", reads_wait=False)  # without the option, the earlier choice stays
+    check_rows(w, db)
+
+
+def test_later_levels_are_stored_as_0_6(w):
+    """Released functions and programs test the stored value by equality."""
+    for level in "0.7", "0.8":
+        check_equal(level, w.database(SCHEMA, serve=False, compat=level).root.sql(STORED_LEVEL), "0.6")
+
+
+if "--record" in sys.argv:
+    record(CaptureWorld(*sys.argv[1:5]))
+else:
+    main(globals())

@@ -1,4 +1,4 @@
-package treaty_test
+package scope_test
 
 import (
 	"context"
@@ -34,7 +34,7 @@ type receiptCase struct {
 }
 
 func readReceiptCases(t *testing.T) (cases []receiptCase) {
-	file, err := os.ReadFile("../receipt_cases.txt")
+	file, err := os.ReadFile("../../../receipt_cases.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,14 +192,14 @@ func TestReceiptsAgreeWithTheSharedCases(t *testing.T) {
 			case "public":
 				c.serve(t, treaty.Public)
 			case "binding":
-				c.makeCalls(treaty.WithXID(background, caseXID))
+				c.makeCalls(treaty.WithXID(context.Background(), caseXID))
 			case "block":
 				client, err := treaty.New(treaty.Config{})
 				if err != nil {
 					t.Fatal(err)
 				}
 				// The coordinator's events show the outcome.
-				_ = client.Transaction(background, "case", func(ctx context.Context) error { c.makeCalls(ctx); return nil })
+				_ = client.Transaction(treaty.Outside(context.Background()), "case", func(ctx context.Context) error { c.makeCalls(ctx); return nil })
 			default:
 				t.Fatal("unknown kind")
 			}

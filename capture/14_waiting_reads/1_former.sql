@@ -64,7 +64,8 @@ DECLARE
   image text;
   ignored text;
 BEGIN
-  IF rel = ANY (marked) THEN
+  -- While the parser serves the database, no read probes, and older agents would refuse this write.
+  IF rel = ANY (marked) OR NOT treaty_at.is_in_use() THEN
     RETURN false;
   ELSIF kept < rows_max AND pg_column_size(old_row) <= bytes_max THEN
     image := treaty_at.image(old_row);

@@ -440,7 +440,9 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 		" WHERE (other OR (SELECT i + u + d > COALESCE(pg_catalog.sum(n), 0)"
 		" + CASE WHEN pg_catalog.bool_or(speculative) THEN 2 * LEAST(i, d) ELSE 0 END"
 		" FROM expected e"
-		" WHERE COALESCE(pg_catalog.pg_partition_root(e.oid), e.oid) = root))");
+		" WHERE COALESCE(pg_catalog.pg_partition_root(e.oid), e.oid) = root))"
+		/* Capture's triggers write it, also in a transaction that spans a switch of modes. */
+		" AND root::pg_catalog.text <> 'treaty_at.former'");
 	if (at->trust.names.count == 0)
 		return;
 	buf_put_text(out, " AND NOT EXISTS (SELECT FROM pg_catalog.pg_class"

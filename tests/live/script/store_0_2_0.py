@@ -28,7 +28,7 @@ from fixture import World, check, until  # noqa: E402
 FIXTURE = Path(__file__).parents[2] / "fakes" / "store_0_2_0_killed.tar.xz"
 LAST = "the last batch"  # the name of the transaction in it
 
-w = World(*sys.argv[1:3])
+w = World(*sys.argv[1:3], level="unset")
 data = Path(w.data)
 mark = data / "treaty.db-mark"
 
@@ -99,7 +99,7 @@ def check_refused(what):
 
 def start_whole(what):
     w.good("store", "check", w.data)
-    w.start()
+    w.start("--archive-keep=3650d")  # the fixture is older than the default
     got = {xid: w.status(xid) for xid in expected}
     check(what + ": every transaction is there", got == expected, got)
     found = w.good("tx", "list", "--finished", "--name", "COMMIT")

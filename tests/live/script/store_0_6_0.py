@@ -69,7 +69,7 @@ def differences(old: Any, new: Any, where: str) -> list[str]:
 
 
 def main() -> None:
-    w = World(*sys.argv[1:3])
+    w = World(*sys.argv[1:3], level="unset")
     data = Path(w.data)
     if "--record" in sys.argv:
         record(w, data)

@@ -19,6 +19,7 @@
  * REDUCE=0    report failures without reducing them
  */
 
+#include "tests/live/support/level.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/native.h"
 #include "tests/random/reduce.h"
@@ -122,8 +123,8 @@ static void start_case(const struct run *r, uint64_t number)
 {
 	(void)snprintf(
 		command, sizeof command,
-		"%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s%s %s",
-		r->source.migrates ? "MIGRATE=1 " : "",
+		"%s%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s%s %s",
+		level_variables(), r->source.migrates ? "MIGRATE=1 " : "",
 		*r->without ? "WITHOUT=" : "", r->without,
 		*r->without ? " " : "", (unsigned long long)r->source.seed,
 		(unsigned long long)number, captured_option(r->play.captured),

@@ -2,6 +2,7 @@
 #include "rm-agent/barrier/barrier_rule.h"
 #include "tests/bench/distance.h"
 #include "tests/live/support/cashier.h"
+#include "tests/live/support/level.h"
 #include "tests/live/support/servers.h"
 
 #include <poll.h>
@@ -88,7 +89,7 @@ static void test_with_compat_0_4_a_repeat_waits(void **state)
 	void *committed;
 
 	(void)state;
-	assert_int_equal(setenv("TREATY_COMPAT", "0.4", 1), 0);
+	level_set("0.4");
 	cashier_open(&slow, CASHIER_PG, cashier_dsn(CASHIER_PG));
 	cashier_open(&other, CASHIER_PG, cashier_dsn(CASHIER_PG));
 	cashier_tables(&slow);
@@ -101,7 +102,7 @@ static void test_with_compat_0_4_a_repeat_waits(void **state)
 	cashier_rollback(&other);
 	cashier_close(&other);
 	cashier_close(&slow);
-	assert_int_equal(unsetenv("TREATY_COMPAT"), 0);
+	level_reset();
 }
 
 /* A whole local transaction. Returns the verdict, or the negative error. */

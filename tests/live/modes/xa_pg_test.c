@@ -380,6 +380,7 @@ static void test_P10_a_server_without_slots_is_refused_early(void **state)
 	restart_with("SET max_prepared_transactions = 1");
 	xa_world_open(&w);
 	OKAY(treaty_xa_connect(w.t, w.dsn, &xa_world_options, &second));
+	treaty_xa_set_disjoint(second, true);
 	xa_prepared(&w);
 	OKAY(treaty_xa_start(second));
 	OKAY(treaty_xa_run(second, "UPDATE t SET v = 5 WHERE id = 2"));

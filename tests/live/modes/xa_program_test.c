@@ -2,6 +2,7 @@
  * Every case runs on PostgreSQL and on MariaDB, or on what the environment puts in their place. */
 
 #include "tests/bench/distance.h"
+#include "tests/live/support/level.h"
 #include "tests/live/support/proxied.h"
 #include "tests/live/support/xa_world.h"
 
@@ -46,10 +47,9 @@ static void await_log(const char *text)
 
 static bool is_new;
 
-static int set_up_with(const char *compat, void **state)
+static int set_up(void **state)
 {
-	is_new = strcmp(compat, "0.7") == 0;
-	assert_int_equal(setenv("TREATY_COMPAT", compat, 1), 0);
+	is_new = level_has("0.7");
 	buf_init(&log_text, &mem_heap);
 	log_set_sink(keep_log, NULL);
 	return xa_set_up_prepared(state);
@@ -57,12 +57,16 @@ static int set_up_with(const char *compat, void **state)
 
 static int set_up_old(void **state)
 {
-	return set_up_with("0.6", state);
+	level_set("0.6");
+	return set_up(state);
 }
 
 static int set_up_new(void **state)
 {
-	return set_up_with("0.7", state);
+	level_reset();
+	if (!level_has("0.7"))
+		level_set("0.7");
+	return set_up(state);
 }
 
 static int tear_down(void **state)
@@ -438,18 +442,18 @@ static int start_mariadb(void **state)
 		BOTH(test_a_second_branch_of_another_agent_is_told),           \
 		BOTH(test_disjoint_branches_commit),                           \
 		BOTH(test_a_stalled_branch_loses_its_locks_or_is_named),       \
-		OLD(test_a_consumer_sees_the_rows_of_its_transaction),         \
+		BOTH(test_a_consumer_sees_the_rows_of_its_transaction),        \
 		NEW(test_a_branch_takes_few_round_trips),                      \
 		NEW(test_a_restored_branch_is_not_presumed_aborted)
 
 int main(void)
 {
 	const struct CMUnitTest postgresql[] = {
-		OLD(test_the_guides_query_finds_a_prepared_branch),
+		NEW(test_the_guides_query_finds_a_prepared_branch),
 		ON_EACH_SERVER
 	};
 	const struct CMUnitTest mariadb[] = {
-		OLD(test_a_made_up_thread_id_ends_no_stranger), ON_EACH_SERVER
+		BOTH(test_a_made_up_thread_id_ends_no_stranger), ON_EACH_SERVER
 	};
 	const int failed = cmocka_run_group_tests(postgresql, start_postgresql,
 						  servers_down);

@@ -1,6 +1,7 @@
 #include "tests/live/support/captured.h"
 
 #include "base/base.h"
+#include "tests/live/support/level.h"
 #include "undo/undo_log.h"
 
 #include <fcntl.h>
@@ -41,9 +42,10 @@ static bool run_on_new_connection(const char *dsn, const char *sql)
 	return ok;
 }
 
-static bool run_cli(const char *noun, const char *verb, const char *dsn)
+static bool run_cli(const char *noun, const char *verb, const char *dsn,
+		    const char *option)
 {
-	const char *args[] = { CLI_BINARY, noun, verb, dsn, NULL };
+	const char *args[] = { CLI_BINARY, noun, verb, dsn, option, NULL };
 	posix_spawn_file_actions_t quiet;
 	int status = -1;
 	pid_t pid;
@@ -76,6 +78,18 @@ static bool create_undo_table(const char *dsn)
 	return created;
 }
 
+static bool install_as(const char *admin_dsn)
+{
+	static const char set_reads[] =
+		"DO $$ BEGIN EXECUTE format('ALTER ROLE treaty IN DATABASE %I "
+		"SET treaty.reads = wait', current_database()); END $$";
+
+	if (!level_reads_wait())
+		return run_cli("at", "install", admin_dsn, NULL);
+	return run_cli("at", "install", admin_dsn, "--wait-reads") &&
+	       run_on_new_connection(admin_dsn, set_reads);
+}
+
 bool captured_install(const char *dsn, enum captured how)
 {
 	static const char demote[] =
@@ -86,18 +100,17 @@ bool captured_install(const char *dsn, enum captured how)
 
 	if (how == CAPTURED_NOT)
 		return true;
-	if (!create_undo_table(dsn) || !run_cli("database", "init", dsn))
+	if (!create_undo_table(dsn) || !run_cli("database", "init", dsn, NULL))
 		return false;
 	if (how != CAPTURED_MANAGED)
-		return run_cli("at", "install", dsn);
+		return install_as(dsn);
 	(void)snprintf(admin_dsn, sizeof admin_dsn, "postgresql://managed%s",
 		       strchr(dsn, '@'));
 	/* A managed service lets its admin create event triggers; PostgreSQL itself does not. */
 	return run_on_new_connection(
 		       dsn,
 		       "CREATE ROLE managed LOGIN SUPERUSER IN ROLE treaty") &&
-	       run_cli("at", "install", admin_dsn) &&
-	       run_on_new_connection(dsn, demote);
+	       install_as(admin_dsn) && run_on_new_connection(dsn, demote);
 }
 
 #define STATEMENT "(^|;)[[:space:]]*"
@@ -146,5 +159,8 @@ const char *captured_refusal(const char *sql, bool proxied)
 		    !(refusals[i].unless &&
 		      matches_pattern(sql, refusals[i].unless)))
 			return refusals[i].reason;
+	if (level_reads_wait() &&
+	    matches_pattern(sql, STATEMENT "COPY [^;]* TO STDOUT"))
+		return "COPY to the client while reads wait";
 	return NULL;
 }

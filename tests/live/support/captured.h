@@ -19,7 +19,8 @@ enum captured captured_of_option(const char *argument);
 const char *captured_option(enum captured how);
 
 /* Runs `treaty at install`, at most once for a server. The user of `dsn` is a superuser
- * and owns the tables. False, with the reason on standard error, if it fails. */
+ * and owns the tables. Its new sessions have reads that wait, unless level.h says no.
+ * False, with the reason on standard error, if it fails. */
 bool captured_install(const char *dsn, enum captured how);
 
 /* A query with a row (table, xid) for each row that phase two must delete. */

@@ -10,7 +10,7 @@ import re
 import sys
 from pathlib import Path
 
-from capture_world import Session, check, check_equal, main, output, until
+from capture_world import Session, check, check_equal, has_level, main, output, until
 
 ACCOUNT = """
 CREATE TABLE account (id int PRIMARY KEY, balance numeric(9, 2), name text UNIQUE, twice numeric GENERATED ALWAYS AS (2 * balance) STORED);
@@ -292,14 +292,17 @@ def test_one_role_cannot_stop_the_others(w):
 
 
 def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
-    db = w.database("CREATE TABLE t (n int)", managed=True, compat="")  # 0.6 refuses both newer tables
+    db = w.database("CREATE TABLE t (n int)", managed=True)
     session, grant = db.joined(w.begin()), f"GRANT CREATE ON DATABASE {db.name} TO managed"
     session.fails(grant, "0A000", "role or database")
     session.sql("SET treaty_xid = ''")
     session.sql(grant)
     session.sql(f"SET treaty_xid = '{w.begin()}'")
     session.sql("INSERT INTO t VALUES (1)")
-    for table, owner, state in ("covered", "app", None), ("uncovered", "treaty", "40001"):
+    for table, owner, state in (
+        ("covered", "app", "40001" if has_level("0.6") else None),
+        ("uncovered", "treaty", "40001"),
+    ):
         session.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
         db.root.sql(
             f"CREATE TABLE {table} (id int); ALTER TABLE {table} OWNER TO {owner}; GRANT INSERT ON {table} TO app"
@@ -461,7 +464,8 @@ def test_the_manual_removes_treaty_without_a_trace(w):
     # This rollback runs DDL, because its admin cannot set session_replication_role.
     db.joined(xid := w.begin()).sql(DEBIT + "; DELETE FROM account WHERE id = 2")
     w.finish(xid, "rollback")
-    db.root.sql("ALTER ROLE app SET treaty.strict = on")
+    db.set_reads("DEFAULT")  # the guide's settings are for all databases
+    db.root.sql("ALTER ROLE app SET treaty.strict = on; ALTER ROLE app SET treaty.reads = 'wait'")
     tables = "SELECT count(*) FROM pg_tables WHERE tablename ~ '^(undo_log|barrier)'"
     check_equal("Treaty's tables", db.root.sql(tables), "5")
 
@@ -470,6 +474,7 @@ def test_the_manual_removes_treaty_without_a_trace(w):
     for statement in manual("operate/install.md", "## Remove Treaty"):
         db.root.sql(statement.replace("ROLE shop", "ROLE app"))
     check_equal("the schema and the settings", schema(), before)
+    check_equal("the role's settings", db.root.sql("SELECT rolconfig FROM pg_roles WHERE rolname = 'app'"), "")
 
 
 main(globals())

@@ -8,6 +8,7 @@
 
 The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
 With managed=True the admin is no superuser either, so it cannot set session_replication_role.
+An install has the level of level.py, and makes the reads of `app` wait unless that file says no.
 """
 
 import itertools
@@ -22,16 +23,21 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import check, check_equal, fetch, output, select_cases, until  # noqa: E402
+from level import INSTALL_OPTIONS, LEVEL, READS_WAIT, at_least, environ_at, has_level  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [
     "ENVIRONMENT",
+    "INSTALL_OPTIONS",
+    "READS_WAIT",
     "Agent",
     "Answer",
     "CaptureWorld",
     "Session",
+    "at_least",
     "check",
     "check_equal",
+    "has_level",
     "main",
     "output",
     "pg_wire",
@@ -39,8 +45,7 @@ __all__ = [
     "until",
 ]
 
-ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
-COMPAT = os.environ.get("TREATY_COMPAT", "")
+ENVIRONMENT = {**environ_at(), "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 threads = ThreadPoolExecutor(32)
 
 
@@ -117,20 +122,27 @@ class Database:
         self.root = Session(world.dsn_of("treaty", name))
         self.proxy = None
 
-    def install(self, *options, compat=COMPAT):
+    def install(self, *options, compat=LEVEL, reads_wait=READS_WAIT):
+        argv = ["at", "install", self.admin_dsn, "--grant", "app", *["--wait-reads"] * reads_wait, *options]
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
         self.root.sql("ALTER ROLE managed SUPERUSER")
-        done = self.w.tc.treaty("at", "install", self.admin_dsn, "--grant", "app", *options, TREATY_COMPAT=compat)
-        check("treaty at install", done.returncode == 0, done)
+        said = output(self.w.tc.program, *argv, env=environ_at(compat))
         self.root.sql("ALTER ROLE managed NOSUPERUSER")
-        return done.stdout
+        if reads_wait:
+            self.set_reads("wait")
+        return said
+
+    def set_reads(self, value):
+        """Sets treaty.reads for new sessions of `app`."""
+        self.root.sql(f"ALTER ROLE app IN DATABASE {self.name} SET treaty.reads = {value}")
 
     def serve(self, *options):
         self.proxy = self.w.proxy(*options, databases=[self.dsn])
         self.proxied = with_port(self.dsn, self.proxy.ports["postgresql"])
 
-    def direct(self):
-        return Session(self.dsn)
+    def direct(self, dsn=None):
+        """A session that may join as a package does. Its scans wait only if the test sends the probes."""
+        return Session(dsn or self.dsn, **({"treaty.probes": "on"} if READS_WAIT else {}))
 
     def admin(self):
         return Session(self.admin_dsn)
@@ -189,7 +201,7 @@ class CaptureWorld(ProxyWorld):
         url = urlsplit(self.dsn["postgresql"])
         return f"postgresql://{user}@{url.hostname}:{url.port}/{name}"
 
-    def database(self, schema, *options, managed=False, install=True, serve=True, compat=COMPAT):
+    def database(self, schema, *options, managed=False, install=True, serve=True, compat=LEVEL, reads_wait=READS_WAIT):
         name = f"db{next(self.numbers)}"
         self.root.sql(f"CREATE DATABASE {name} OWNER app")
         db = Database(self, name, "managed" if managed else "treaty")
@@ -199,7 +211,7 @@ class CaptureWorld(ProxyWorld):
         if install:
             db.root.close()  # the install waits for other sessions to notice it
             db.root = self.root
-            db.install(*options, compat=compat)
+            db.install(*options, compat=compat, reads_wait=reads_wait)
             db.root = Session(self.dsn_of("treaty", name))
         if serve:
             db.serve()

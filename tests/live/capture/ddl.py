@@ -23,7 +23,7 @@ xids = (f"tc:7090:{n}" for n in itertools.count(1))
 
 @functools.cache
 def shared_database(w):
-    return w.database("SELECT", serve=False, compat="")  # renames.py has what 0.6 changes
+    return w.database("SELECT", serve=False)
 
 
 def prepare(w, schema):
@@ -141,6 +141,11 @@ def test_ddl_waits_only_if_it_could_break_the_rollback(w):
         undo(db, xid)
     check_equal("the database", db.dump(), before)
 
+
+def test_below_0_6_a_rename_waits_for_an_open_local_transaction(w):
+    schema = "CREATE TYPE state AS ENUM ('new'); CREATE TABLE bill (s state); INSERT INTO bill VALUES ('new')"
+    db = w.database(schema, serve=False, compat="unset")
+    service, migrator = db.direct(), impatient(db)
     # PostgreSQL itself locks no table for this command.
     xid = write(service, "DELETE FROM bill")
     renamed = migrator.later("ALTER TYPE state RENAME VALUE 'new' TO 'draft'")
@@ -150,9 +155,10 @@ def test_ddl_waits_only_if_it_could_break_the_rollback(w):
     undo(db, xid)
 
 
-def test_a_statement_that_is_under_way_during_a_rename_misses_no_later_lock(w):
-    db, service = prepare(w, MEMBER)
-    job, gate = impatient(db), db.direct()
+def test_below_0_6_a_statement_that_is_under_way_during_a_rename_misses_no_later_lock(w):
+    """renames.py has the case for later levels."""
+    db = w.database("CREATE SCHEMA app; " + MEMBER, serve=False, compat="unset")
+    service, job, gate = db.direct(), impatient(db), db.direct()
     gate.sql("SELECT pg_advisory_lock(1)")
     job.sql("BEGIN; UPDATE member SET visits = 1 WHERE id = 2; UPDATE member SET visits = 2 WHERE id = 2")
     slow = job.later(
@@ -173,7 +179,6 @@ def test_a_statement_that_is_under_way_during_a_rename_misses_no_later_lock(w):
     gate.close()
     slow.result()
     undo(db, holding.result())
-    service.sql("DROP SCHEMA club CASCADE")
 
 
 def test_a_unique_index_is_guarded_during_its_build_and_after_a_failure(w):

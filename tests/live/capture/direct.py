@@ -8,7 +8,7 @@ import json
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
-from capture_world import Agent, Session, check, check_equal, main, output, until
+from capture_world import READS_WAIT, Agent, Session, check, check_equal, main, output, until
 from proxy_world import with_port
 
 SCHEMA = """CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 5), 0;
@@ -313,14 +313,15 @@ def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w)
     check_equal("the rows", db.root.sql("SELECT id, n FROM t WHERE n > 0"), "2|2")
 
     copy = SimpleNamespace(dsn=with_port(db.dsn, urlsplit(servers("replica").split()[1]).port))
-    Session(copy.dsn).sql(
-        f"BEGIN; SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT"
-    )  # a read replica
+    read = f"SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT"
+    if READS_WAIT:
+        db.direct(copy.dsn).fails(f"BEGIN; {read}", "0A000", "standby")
+    db.direct(copy.dsn).sql(f"BEGIN; SET LOCAL treaty.reads = 'undecided'; {read}")  # a read replica
     servers("promote")
     join = f"BEGIN; SELECT treaty_at.join('{w.begin()}')"
-    Session(copy.dsn).fails(join, "55000", "treaty agent")
+    db.direct(copy.dsn).fails(join, "55000", "treaty agent")
     agent = Agent(w, copy)
-    Session(copy.dsn).fails(join, "42501", "same resource id")
+    db.direct(copy.dsn).fails(join, "42501", "same resource id")
     agent.stop()
     db.stop()
 

@@ -60,7 +60,9 @@ def test_holders_finish_new_transactions_get_a_conflict_and_other_sessions_go_on
     undone, uncommitted, reader, new = (w.begin() for _ in range(4))
     db.joined(undone).sql("UPDATE a SET n = 1 WHERE id = 1")
     (writing := db.joined(uncommitted)).sql("BEGIN; UPDATE b SET n = 2 WHERE id = 2")
-    (reading := db.joined(reader)).sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM a FOR KEY SHARE LIMIT 0")
+    (reading := db.joined(reader)).sql(
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM a WHERE id = 0 FOR KEY SHARE"
+    )
     drain = Drain(db, "--timeout", "80s")
     until("the pause", lambda: is_paused(db))
 

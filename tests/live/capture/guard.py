@@ -4,7 +4,7 @@
 usage: guard.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 
-from capture_world import check, check_equal, main, until
+from capture_world import READS_WAIT, at_least, check, check_equal, has_level, main, until
 
 LEVELS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 SCHEMA = """
@@ -119,7 +119,7 @@ def test_with_compat_0_6_a_job_outlasts_a_slow_holder(w):
     schema = (
         "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 4), 100"
     )
-    new, old = (w.database(schema, compat=value) for value in ("0.6", ""))
+    new, old = w.database(schema, compat=at_least("0.6")), w.database(schema, compat="unset")
     slow, hung = (hold(w, new, f"UPDATE account SET balance = 70 WHERE id {ids}", rows="") for ids in ("< 4", "= 4"))
     new.root.sql(f"SELECT treaty_at.mark_hung('{hung}')")
     old_holder = hold(w, old, DEBIT, rows="")
@@ -297,7 +297,9 @@ def test_a_deadlock_across_databases_ends(w):
         sessions[victim].close()
         w.finish(victim, "rollback")
         ((other, future),) = waiting.items()
-        check_equal("the other one", future.result().state, None if form == "{}" else "40001")
+        # A probe holds no row lock, so the rollback can end before the waiter notices it.
+        allowed = [None] if form == "{}" else [None, "40001"] if READS_WAIT else ["40001"]
+        check("the other one", future.result().state in allowed, future.result().error)
         sessions[other].close()
         w.finish(other, "rollback")
     a.stop()
@@ -325,7 +327,7 @@ def test_a_locking_read_waits_if_it_asks(w):
 
 
 def test_truncate_and_ddl_wait(w):
-    db = w.database(SCHEMA + "CREATE TABLE gone (n int);", compat="")  # with 0.6, a rename outlasts a rollback
+    db = w.database(SCHEMA + "CREATE TABLE gone (n int);")
     migrator = db.direct()
     for held, text in (
         (DEBIT, "TRUNCATE account CASCADE"),
@@ -340,7 +342,8 @@ def test_truncate_and_ddl_wait(w):
         xid = hold(w, db, held)
         waiting = db.blocked(migrator, f"BEGIN; {text}; ROLLBACK")
         w.finish(xid, "rollback")
-        check_equal(f"{text} gives way", waiting.result().state, "40001")
+        gives_way = not ("RENAME" in text and has_level("0.6"))  # such a rename has no lock that the undo needs
+        check_equal(f"{text} after the rollback", waiting.result().state, "40001" if gives_way else None)
         migrator.sql("ROLLBACK")
         xid = hold(w, db, held)
         waiting = db.blocked(migrator, f"BEGIN; {text}; ROLLBACK")

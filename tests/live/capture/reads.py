@@ -23,7 +23,7 @@ INSERT INTO sale VALUES (1, 'a', 1, 1, 1), (2, 'b', 2, 2, 2); INSERT INTO buyer 
 
 
 def shop(w, schema=PLAIN, *options):
-    return w.database(f"{schema}; {ROWS}", "--wait-reads", *options, serve=False)
+    return w.database(f"{schema}; {ROWS}", *options, serve=False, reads_wait=True)
 
 
 def join(session, level="read committed"):
@@ -196,15 +196,14 @@ def test_the_wait_names_the_holder_and_the_way_out(w):
 
 def test_a_promise_that_cannot_be_kept_refuses_the_join(w):
     db = shop(w)
-    session, joins = db.direct(), "SELECT treaty_at.join('test:1:1', seal => true)"
+    session, joins = Session(db.dsn), "SELECT treaty_at.join('test:1:1', seal => true)"
     session.fails(f"SET LOCAL treaty.reads = wait; {joins}", "0A000", "0.7.0")
     session.fails(f"SET LOCAL treaty.reads = wiat; {joins}", "0A000", "unknown")
-    db.install()
+    db.install(reads_wait=False)  # without either option, the choice stays
     join(session).sql("ROLLBACK")
-    db.root.sql(f"ALTER ROLE app IN DATABASE {db.name} SET treaty.reads = 'wait'")
     db.root.fails("SELECT treaty_at.set_wait_reads(false)", "55006", "app has treaty.reads")
-    db.root.sql(f"ALTER ROLE app IN DATABASE {db.name} RESET treaty.reads")
-    db.install("--no-wait-reads")
+    db.set_reads("DEFAULT")
+    db.install("--no-wait-reads", reads_wait=False)
     session.fails(f"SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on; {joins}", "0A000", "--wait-reads")
     undo(db, hold(db, "DELETE FROM item"))
     check_equal("former rows", db.root.sql("SELECT count(*) FROM treaty_at.former"), "0")
@@ -277,7 +276,6 @@ def test_a_read_by_key_fetches_no_other_image(w):
 
 def test_the_proxy_holds_back_each_kind_of_read(w):
     db = shop(w)
-    db.root.sql(f"ALTER ROLE app IN DATABASE {db.name} SET treaty.reads = 'wait'")
     db.serve()
     for prefix, text in (
         ("SELECT", "; (SELECT n FROM item WHERE id = 1);"),

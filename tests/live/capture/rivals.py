@@ -17,7 +17,7 @@ import sys
 from collections import Counter
 from types import SimpleNamespace
 
-from capture_world import Answer, Session, check, main, pg_wire, threads, until
+from capture_world import ENVIRONMENT, Answer, Session, check, main, pg_wire, threads, until
 from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
@@ -62,6 +62,7 @@ class Library:
         self.xid = None
         self.shell = subprocess.Popen(
             [os.environ["CAPTURE_SHELL"], db.w.coordinator, db.dsn],
+            env=ENVIRONMENT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -108,12 +109,11 @@ def begin(client, level):
 class Arena:
     def __init__(self, w, mode):
         self.w, self.mode = w, mode
-        options = ["--wait-reads"] * (mode == "waiting")
         self.db = w.database(
-            SCHEMA + "; CREATE TABLE last_row (id int PRIMARY KEY)", *options, install=mode != "parser"
+            SCHEMA + "; CREATE TABLE last_row (id int PRIMARY KEY)",
+            install=mode != "parser",
+            reads_wait=mode == "waiting",
         )
-        if options:
-            self.db.root.sql(f"ALTER ROLE app IN DATABASE {self.db.name} SET treaty.reads = 'wait'")
         self.twin = w.database(SCHEMA, install=False, serve=False).root
         self.holder, self.brake = Proxied(self.db), self.db.direct()
         self.clients = {name: kind(self.db) for name, kind in CLIENTS.items()}
@@ -240,6 +240,7 @@ def run(w, mode):
 
 
 def test_capture(w):
+    """Without reads that wait, writes and locking reads are still safe."""
     run(w, "capture")
 
 

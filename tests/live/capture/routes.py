@@ -92,7 +92,9 @@ CASES = {
             "BEGIN",
             "SELECT * FROM sneaky",
             "COMMIT",
+            "SET treaty.reads = 'undecided'",  # the proxy refuses this COPY while reads wait
             "COPY (SELECT sneak()) TO STDOUT",
+            "RESET treaty.reads",
             "EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF, BUFFERS OFF) SELECT sneak()",
         ],
     ),

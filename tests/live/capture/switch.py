@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from capture_world import check, check_equal, main, until
+from capture_world import INSTALL_OPTIONS, READS_WAIT, check, check_equal, main, until
 from fixture import Process
 from load import COMMITTED, ROLLED_BACK, Coordinator, Link, Workers
 
@@ -31,9 +31,9 @@ SEATA_UNDO_LOG = """
 
 def start(db, verb, *options):
     """`treaty at install` or `treaty at uninstall`, in the background."""
-    grant = ["--grant", "app"] if verb == "install" else []
+    setup = ["--grant", "app", *INSTALL_OPTIONS] if verb == "install" else []
     return Process(
-        [db.w.tc.program, "at", verb, db.admin_dsn, *grant, *options], f"{db.w.folder}/{db.name}-{verb}.log"
+        [db.w.tc.program, "at", verb, db.admin_dsn, *setup, *options], f"{db.w.folder}/{db.name}-{verb}.log"
     ).start()
 
 
@@ -178,6 +178,8 @@ def test_a_switch_is_refused_while_rows_are_undecided_and_disturbs_no_one(w):
         w.finish(holder, "rollback")
         check_equal("the rows", db.root.sql("SELECT sum(n) FROM a UNION ALL SELECT sum(n) FROM b"), f"0\n{written}")
         ends(start(db, verb), 0)
+        if READS_WAIT:
+            db.set_reads("wait")
         check_mode(db, next_mode)
     db.stop()
 
@@ -218,6 +220,22 @@ def test_an_install_behind_a_long_transaction_lets_writers_pass_and_can_be_kille
     db.joined(xid).sql("DELETE FROM b")
     w.finish(xid, "rollback")
     check_equal("the busy table", db.root.sql("SELECT n FROM b ORDER BY id"), "7\n4\n0")
+    db.stop()
+
+
+def test_former_rows_refuse_no_transaction_of_the_parser(w):
+    db, holder = w.database(TWO_TABLES, install=False), w.begin()
+    db.joined(holder).sql("UPDATE a SET n = 7 WHERE id = 1")
+    ends(start(db, "install", "--wait", "100ms", *["--wait-reads"] * (not READS_WAIT)), 5, "undecided")
+    check_mode(db, "parser")
+    check_equal("former rows, which older agents refuse", db.root.sql("SELECT count(*) FROM treaty_at.former"), "0")
+    w.finish(holder, "rollback")
+
+    late = db.joined(w.begin())
+    late.sql("BEGIN; UPDATE a SET n = 1 WHERE id = 1")
+    db.root.sql("SELECT treaty_at.switch('on')")
+    late.sql("UPDATE b SET n = 1 WHERE id = 1")
+    late.fails("COMMIT", "40001")
     db.stop()
 
 

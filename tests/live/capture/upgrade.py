@@ -13,7 +13,7 @@ import lzma
 import subprocess
 from pathlib import Path
 
-from capture_world import Agent, Session, check, check_equal, main, output, until
+from capture_world import Agent, check, check_equal, main, output, until
 from load import Link, Workers
 
 RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67"}
@@ -272,7 +272,7 @@ def test_an_older_install_changes_nothing(w):
         f"SELECT treaty_at.join('{xid}')",
         f"SELECT treaty_at.join('{xid}', true); DELETE FROM account; SELECT treaty_at.seal('{xid}')",
     ):
-        Session(db.dsn).fails("BEGIN; " + text, "55000", "format 2")
+        db.direct().fails("BEGIN; " + text, "55000", "format 2")
     said = w.tc.treaty("at", "check", db.dsn)
     check("at check", said.returncode == 9 and "Capture (format 2)" in said.stdout, said)
     db.stop()

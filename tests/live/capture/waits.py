@@ -8,7 +8,7 @@ rivals.py has the ordinary table, through each kind of client. These sessions ha
 
 import itertools
 
-from capture_world import check, check_equal, main, until
+from capture_world import READS_WAIT, check, check_equal, main, until
 
 SCHEMA = """
 CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 9), 100;
@@ -139,12 +139,13 @@ def test_undecided_rows_of_other_tables_are_not_read(w):
         "DO $$ BEGIN PERFORM FROM account FOR UPDATE; END $$",
         "COPY (SELECT id FROM account FOR UPDATE) TO STDOUT",
     ):
-        session.sql("BEGIN; SELECT 1; SET LOCAL lock_timeout = 1")
+        # A read that waits would hide the wait for the lock, and the proxy would refuse the COPY.
+        session.sql("BEGIN; SET LOCAL treaty.reads = 'undecided'; SELECT 1; SET LOCAL lock_timeout = 1")
         check_equal(text, session.attempt(text).state or session.attempt("COMMIT").state, "55P03")
         session.attempt("ROLLBACK")
     db.root.sql("REVOKE ALL ON FUNCTION treaty_at.wait_for_locked_rows FROM PUBLIC")
     session.sql(
-        "SELECT substring('abc' FROM 1 FOR 2), 1 AS for_update FROM account; UPDATE account SET balance = 0 WHERE id = 2"
+        "SELECT substring('abc' FROM 1 FOR 2), 1 AS for_update FROM account WHERE id = 2; UPDATE account SET balance = 0 WHERE id = 2"
     )
     db.stop()
 
@@ -342,7 +343,8 @@ def test_an_upsert_waits_for_a_duplicate_that_has_left_its_target(w):
         meets(rival, upsert.format("old", target), xid)
         meets(rival, upsert.format("unused", "(other)"), None)
         rival.sql("SET treaty.wait_for_unknown_duplicates = off")
-        meets(rival, upsert.format("old", "(other)"), None)
+        # With reads that wait, every INSERT waits for a holder that has removed its primary key.
+        meets(rival, upsert.format("old", "(other)"), xid if READS_WAIT and "PRIMARY" in index else None)
         undo(db, xid)
 
 

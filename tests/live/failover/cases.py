@@ -35,6 +35,7 @@ from fleet import (
     until,
 )
 from fixture import Treatyd, free_port, select_cases
+from level import environ_at
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
@@ -46,6 +47,7 @@ class Service:
     def __init__(self, dsn: str) -> None:
         self.process = subprocess.Popen(
             [BUILD + "/tests/live/failover_service", COORDINATOR, dsn],
+            env=environ_at(),
             text=True,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -109,7 +111,7 @@ def names_both(error: str, a: Server, b: Server) -> None:
 def start_old_proxy(server: Server, *options: str, application: str = "shop") -> Proxy:
     """A proxy that knows the database only by the server's native id."""
     if "OLD_PROXY" in os.environ:
-        return start_proxy([server], *options, application=application, program=os.environ["OLD_PROXY"])
+        return start_proxy([server], *options, application=application, program=os.environ["OLD_PROXY"], level="unset")
     if not server.pg:
         uid = server.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid")
         options += (f"--resource=mysql:{uid}/test",)

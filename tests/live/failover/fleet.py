@@ -18,6 +18,7 @@ from types import SimpleNamespace
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "script"))
 from fixture import World, check, until
+from level import LEVEL, environ_at  # noqa: E402
 from proxy_world import Proxy, client_command
 
 SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -185,13 +186,14 @@ def start_proxy(
     urls: list[str] | None = None,
     application: str = "shop",
     program: str = BUILD + "/proxy/treaty-proxy",
+    level: str = LEVEL,
 ) -> Proxy:
     world = SimpleNamespace(
         dsn={s.scheme: s.dsn for s in servers}, folder=FOLDER, proxy_program=program, coordinator=COORDINATOR
     )
     proxy = Proxy(world, ("--lock-wait=200ms", "--retries=1", *options), urls or [s.dsn for s in servers])
     proxy.argv[proxy.argv.index("shop")] = application
-    proxy.start()
+    proxy.start(env=environ_at(level))
     until("the proxy is connected", lambda: proxy.get("/readyz")[0] == 200)
     return proxy
 

@@ -36,7 +36,7 @@ class Shop:
             f"CREATE TABLE listed (id int PRIMARY KEY, stock int, title varchar(20), version int DEFAULT 1, touched {touched})",
         )
         if captured:
-            w.tc.good("at", "install", self.dsn, "--version-columns=listed.version")
+            w.install_capture(self.dsn, "treaty", "--version-columns=listed.version")
         self.proxy = w.proxy(
             "--undo-columns=other, listed",
             "--version-columns=listed.version",

@@ -5,7 +5,6 @@ usage: undo_tables.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 
 import itertools
 import json
-import os
 import sys
 import time
 from pathlib import Path
@@ -13,6 +12,7 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 from fixture import check, check_equal, select_cases, until  # noqa: E402
+from level import LEVEL, environ_at  # noqa: E402
 from proxy_world import KINDS, ProxyWorld, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -43,8 +43,8 @@ class Shop:
     def sql(self, text):
         return w.sql(self.dsn, text)
 
-    def serve(self, *options, dsn=None, compat=""):
-        self.proxy = w.proxy(*options, databases=[dsn or self.dsn], env=os.environ | {"TREATY_COMPAT": compat})
+    def serve(self, *options, dsn=None, compat=LEVEL):
+        self.proxy = w.proxy(*options, databases=[dsn or self.dsn], env=environ_at(compat))
         self.proxied = with_port(dsn or self.dsn, self.proxy.ports[self.kind])
         until("the proxy is ready", lambda: self.proxy.get("/readyz")[0] == 200)
         return self
@@ -204,7 +204,7 @@ def test_the_manuals_sql_hides_the_tables():
 
 def test_capture_needs_no_table_in_sight():
     shop = Shop()
-    w.tc.good("at", "install", shop.admin, "--grant", "shop")
+    w.install_capture(shop.admin, "shop", "--grant", "shop")
     shop.serve().rolls_back(1)
     check_equal("the tables in sight", shop.tables(), ["product"])
     w.tc.good("at", "uninstall", shop.admin)
@@ -254,13 +254,13 @@ def test_services_and_backups_keep_their_default_privileges():
 
 
 def test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it():
-    for compat in "0.6", "0.4":
+    for compat in LEVEL, "0.4":
         shop = Shop(
             prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
             "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;"
         ).serve(compat=compat)
         shop.proxied = with_port(shop.dsn_of("web"), shop.proxy.ports["postgresql"])
-        if compat == "0.6":
+        if compat == LEVEL:
             for write in "UPDATE product SET stock = 0", "BEGIN; INSERT INTO product VALUES (4, 0); COMMIT":
                 xid = w.begin()
                 error = w.attempt(shop.proxied, f"SET treaty_xid = '{xid}';\n{write}").stderr

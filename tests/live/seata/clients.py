@@ -34,6 +34,7 @@ treatyd = build + "/tc/host/treatyd"
 agent = build + "/tests/live/seata_agent"
 sys.path.append(os.path.join(source, "tests/live/script"))
 from fixture import Treatyd, check_equal, free_port, select_cases, until  # noqa: E402
+from level import environ_at  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
@@ -204,7 +205,13 @@ class Service:
 
     def __init__(self, *command: str) -> None:
         self.process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, bufsize=1
+            command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+            bufsize=1,
+            env=environ_at(),
         )
         started.append(self.process)
         self.ready = self.hear() == "ready"

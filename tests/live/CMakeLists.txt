@@ -40,6 +40,12 @@ target_compile_definitions(live_xa_program_test PRIVATE
   XA_GUIDE="${treaty_SOURCE_DIR}/docs/guides/xa.md")
 add_dependencies(live_xa_program_test treaty-proxy)
 
+# XA as a program without TREATY_COMPAT has it.
+foreach(name xa_pg xa_my)
+  add_test(NAME live/${name}_unset COMMAND live_${name}_test)
+  set_tests_properties(live/${name}_unset PROPERTIES LABELS extra TIMEOUT 600 ENVIRONMENT LEVEL=unset)
+endforeach()
+
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
 add_dependencies(live_at_gate_test treaty-proxy)
 add_dependencies(live_at_strangers_test treaty-proxy treaty_cli)

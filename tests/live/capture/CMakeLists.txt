@@ -1,13 +1,14 @@
-# capture_script(name label [ENVIRONMENT variable=value] [AS test]): NAME.py on capture_world.py.
+set(here ${CMAKE_CURRENT_SOURCE_DIR})
+set(programs ${treaty_SOURCE_DIR} $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
+
+# capture_script(name label [ENVIRONMENT variable=value…] [AS test]): NAME.py on capture_world.py.
 function(capture_script name label)
-  cmake_parse_arguments(arg "" "AS;ENVIRONMENT" "" ${ARGN})
+  cmake_parse_arguments(arg "" "AS" "ENVIRONMENT" ${ARGN})
   set(test live/capture_${name})
   if(arg_AS)
     set(test ${arg_AS})
   endif()
-  add_test(NAME ${test}
-           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py ${treaty_SOURCE_DIR}
-                   $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
+  add_test(NAME ${test} COMMAND ${Python3_EXECUTABLE} ${here}/${name}.py ${programs})
   set_tests_properties(${test} PROPERTIES LABELS ${label} TIMEOUT 600 ENVIRONMENT "${arg_ENVIRONMENT}")
   treaty_long_first(${test})
 endfunction()
@@ -38,4 +39,16 @@ capture_script(rivals long ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell
 # On the newest server too, which `make test` does not install.
 capture_script(routes extra AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(reads extra AS mysql/capture_reads ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+capture_script(reads mysql AS mysql/capture_reads_short ENVIRONMENT SERVERS_POSTGRESQL=postgresql18 COUNT=60
+               "CASE=test_random usual_statements a_probe_runs a_read_by_key")
 capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+
+# Samples on the setups of earlier releases, and whole scripts for the soak.
+older_setups(live/capture_admin live ${Python3_EXECUTABLE} ${here}/admin.py ${programs}
+             no_change_escapes operators_see)
+older_setups(live/capture_ddl long ${Python3_EXECUTABLE} ${here}/ddl.py ${programs} ddl_waits_only)
+older_setups(mysql/capture_direct mysql ${CMAKE_COMMAND} -E env SERVERS_POSTGRESQL=postgresql18
+             ${Python3_EXECUTABLE} ${here}/direct.py ${programs} both_forms)
+foreach(name guard waits)
+  capture_script(${name} extra AS live/capture_${name}_unset ENVIRONMENT LEVEL=unset READS=undecided)
+endforeach()

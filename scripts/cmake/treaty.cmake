@@ -103,7 +103,8 @@ set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_tes
                 live/capture_guard live/capture_routes live/capture_operations live/proxy_pg
                 live/capture_books live/capture_rivals live/capture_ddl live/capture_undo
                 live/http_abuse live/http_tls demo/group demo/flash_sale_servers demo/keep
-                clients/python clients/typescript clients/java
+                clients/python_proxy clients/python_direct clients/python_extras
+                clients/typescript_proxy clients/typescript_direct clients/java_extras
                 tidy tidy_lint_c)
 function(treaty_long_first test)
   if(${test} IN_LIST TREATY_LONG)

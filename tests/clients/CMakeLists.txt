@@ -1,12 +1,36 @@
 # One set of cases against each client package; see README.md.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
+
+# package_test(name settings target word…): one call of run.py. A language's tests share its build.
+function(package_test name settings)
+  add_test(NAME clients/${name}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR} ${ARGN})
+  set_tests_properties(clients/${name} PROPERTIES
+                       LABELS clients TIMEOUT 1500 ENVIRONMENT "${settings}")
+  treaty_long_first(clients/${name})
+endfunction()
+
+# The cases that also run at the released levels: each mode, and those that depend on the level.
+set(sample
+    a_block_that_fails listed_origins tcc_confirms_once a_refused_step a_message_follows
+    hook_follows a_rollback_restores a_hidden_write_follows a_rival_lends unbound_
+    a_callee_names_the_row receipt_has_a_key try_conflict_needs)
 foreach(language python go typescript java)
-  add_test(NAME clients/${language}
-           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py
-                   ${treaty_BINARY_DIR} ${language})
-  set_tests_properties(clients/${language} PROPERTIES LABELS clients TIMEOUT 1500)
-  treaty_long_first(clients/${language})
+  foreach(way proxy direct pgbouncer bare)
+    package_test(${language}_${way} WAYS=${way} ${language} -extras)
+  endforeach()
+  package_test(${language}_extras "" ${language} extras)
+  string(REPLACE python/service python/asgi first_service ${language}/service)
+  foreach(level unset 0.6 0.7)
+    package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=proxy,direct"
+                 ${first_service} ${sample})
+  endforeach()
+  add_test(NAME packages/${language}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/own_tests ${language})
+  set_tests_properties(packages/${language} PROPERTIES LABELS packages TIMEOUT 900)
 endforeach()
+package_test(go_reads_at_unset "LEVEL=unset;WAYS=direct" go/service reads_wait)
+
 foreach(language python go typescript)
   add_test(NAME clients/released_${language}
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/released.py
@@ -15,7 +39,7 @@ foreach(language python go typescript)
 endforeach()
 set_tests_properties(clients/released_python clients/released_typescript PROPERTIES LABELS extra)
 
-# A part of clients/python, on direct connections under capture, for `make test`.
+# A part of clients/python_direct, for `make test`.
 add_test(NAME clients/python_short
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}
                  python/asgi a_rollback_restores only_a_local_commit savepoints_keep)
@@ -28,7 +52,6 @@ add_test(NAME mysql/wallet
                  go/service wallet_serves)
 set_tests_properties(mysql/wallet PROPERTIES
                      LABELS mysql TIMEOUT 900 ENVIRONMENT "WAYS=proxy;SERVERS_MARIADB=mysql")
-set_tests_properties(mysql/wallet clients/go PROPERTIES RESOURCE_LOCK go_test_service)
 
 add_test(NAME clients/grpc
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/run.py ${treaty_BINARY_DIR})

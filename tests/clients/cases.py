@@ -15,10 +15,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from world import LIMIT_S, LONG, Coordinator, Relay, fetch, until
+from world import LIMIT_S, LONG, READS_WAIT, Coordinator, Relay, fetch, has_level, until
 
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
+READ = "SELECT count(*) FROM items WHERE id = 'nobody'"  # it fits no undecided row, so it never waits
 BRIEFLY_MS = 150  # the retry time of a client that is meant to give up
 
 
@@ -59,6 +60,22 @@ def needs(*members):
     return mark
 
 
+def since(level):
+    """A case for a behaviour that begins with this TREATY_COMPAT. A run with a lower LEVEL leaves it out."""
+
+    def mark(function):
+        function.since = level
+        return function
+
+    return mark
+
+
+def with_waiting_reads(function):
+    """A run with READS=undecided leaves this case out."""
+    function.waits = True
+    return function
+
+
 def slow(function):
     """The short form runs this case once: with the first service's first hook, and not through PgBouncer."""
     function.is_slow = True
@@ -75,6 +92,8 @@ def all_for(service, way, is_first, has_own_hooks):
     assert all(choices.values()), service.info
     for function in CASES:
         if way not in getattr(function, "ways", ["proxy"]):
+            continue
+        if not has_level(getattr(function, "since", "0.5")) or hasattr(function, "waits") and not READS_WAIT:
             continue
         if not (LONG or is_first or hasattr(function, "for_every_service") or way != "proxy" and has_own_hooks):
             continue
@@ -118,6 +137,10 @@ def block(*steps, **options):
 
 def catch(*steps):
     return {"do": "catch", "steps": steps}
+
+
+def outside(*steps):
+    return {"do": "outside", "steps": steps}
 
 
 def sql(hook, local, *statements):
@@ -452,14 +475,22 @@ def a_block_survives_the_death_of_the_leader(s):
 # The xid in HTTP headers
 
 
-@adapter_case
-def the_xid_goes_to_listed_origins_only(s, caller):
+def calls_to_each_origin(s, caller):
+    """To a listed origin, to a stranger, and by a redirect from the first to the second."""
     peer, stranger = s.world.peer, s.world.stranger
     redirect = peer.on(lambda _: (307, {"Location": stranger.url + "/"}, b""))
     call = [
         {"do": "call", "caller": caller, "url": url, "body": {}}
         for url in (peer.url + "/", stranger.url + "/", redirect)
     ]
+    if has_level("0.7"):  # a redirected POST would fail, because the stranger gives no receipt
+        call[2]["method"] = "GET"
+    return call
+
+
+@adapter_case
+def the_xid_goes_to_listed_origins_only(s, caller):
+    call = calls_to_each_origin(s, caller)
     xid, *seen = s.run(block(*call), call[0])
     same([(h.get("tx_xid"), h.get("tx-xid")) for h in seen], [(xid, xid)] + [(None, None)] * 3)
     assert not any("authorization" in h for h in seen), seen
@@ -732,9 +763,8 @@ def a_message_in_a_block_is_delivered_only_on_commit(s):
 def a_message_follows_its_local_transaction(s, db):
     kept, dropped = unique(), unique()
     relay = Relay(s.tc)
-    xids = s.run(
-        s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL)), servers=[relay.url], xid="orders:1:5"
-    )
+    steps = [s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL))]
+    xids = s.run(*[outside(*steps)] if has_level("0.7") else steps, servers=[relay.url], xid="orders:1:5")
     same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
     same((s.effects(kept, db), s.effects(dropped, db)), (["action", "sent"], []))
     same([r for r in relay.seen if r in ("reserve", "submit", "abort")], ["reserve", "submit", "abort"])
@@ -791,7 +821,7 @@ def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
             pool.submit(
                 s.run,
                 gather,
-                sql(hook, "auto" if i % 2 else "commit", "SELECT count(*) FROM items", insert(item)),
+                sql(hook, "auto" if i % 2 else "commit", READ, insert(item)),
                 xid=xid,
             )
             for i, (item, xid) in enumerate(xids.items())
@@ -812,7 +842,7 @@ def hook_follows_the_blocks_of_one_request(s, hook):
     s.need_proxy(hook)
     p = unique()
     xids = s.run(
-        sql(hook, "auto", "SELECT count(*) FROM items"),
+        sql(hook, "auto", READ),
         catch(
             block(
                 sql(hook, "auto", insert(p + "a"), insert(p + "b")),

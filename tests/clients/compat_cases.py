@@ -19,9 +19,9 @@ from queue_cases import service_with
 from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
 from swallowed_cases import swallowed_conflict
 from tcc_cases import failing_try, repeats_a_try
-from world import LIMIT_S, LONG, ROOT, Shell, fetch, until
+from world import LIMIT_S, LONG, NEWEST, ROOT, Shell, fetch, until
 
-VALUES = ["0.3", "0.4", "0.5", "0.6", "0.7"]
+VALUES = ["0.3", "0.4", "0.5", "0.6", "0.7", "0.8"]
 DEFAULT = "0.5"
 LATE_S = 0.5  # well within a block's wait for unfinished work
 
@@ -372,7 +372,7 @@ def deviations(s: Service, value: str, rows: list[Row]) -> list[str]:
 def compat_values_change_what_the_table_says(s: Service) -> None:
     def check(value: str | None) -> list[str]:
         # The role is not strict, so a refusal is the package's own.
-        env = {"POSTGRESQL_PROXY_URL": s.world.url("treaty")} | ({"TREATY_COMPAT": value} if value else {})
+        env = {"POSTGRESQL_PROXY_URL": s.world.url("treaty"), "TREATY_COMPAT": value}
         with service_with(s, str(value), env) as service:
             found = deviations(service, value if value in VALUES else DEFAULT, table())
             if value == "0.4":
@@ -387,7 +387,7 @@ def compat_values_change_what_the_table_says(s: Service) -> None:
             return found
 
     hasty_coordinator(s.world)  # before the threads share it
-    values = [None, *VALUES] if LONG else [] if s.language == "java" else [None, "0.3", "0.4", "0.7"]
+    values = [None, *VALUES] if LONG else [] if s.language == "java" else [None, "0.3", "0.4", NEWEST]
     if s.language == "java":  # it ignores an unknown value, as 0.5.0 did
         values.append("0.99")
     with ThreadPoolExecutor(2) as pool:

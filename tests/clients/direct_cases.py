@@ -1,6 +1,5 @@
 """The cases of a hook that reaches PostgreSQL without a proxy. direct_world.py has their tables and functions."""
 
-import copy
 import itertools
 import threading
 import time
@@ -12,6 +11,7 @@ from unittest.mock import ANY
 from cases import (
     BRIEFLY_MS,
     FAIL,
+    READ,
     Service,
     block,
     catch,
@@ -25,16 +25,18 @@ from cases import (
     problem,
     runs_in,
     same,
+    since,
     slow,
     sql,
     unique,
 )
-from world import LONG, Process, Relay, fetch, free_port, until
+from world import LONG, READS_WAIT, Relay, fetch, has_level, until
 
 Step = dict[str, Any]
 Forward = Callable[[], Any]
 LOCALS = ("auto", "commit")
 GATE = "SELECT gate()"
+UNDECIDED = ["SET LOCAL treaty.reads = 'undecided'"] * READS_WAIT  # for cases about the wait of locking reads
 HIDDEN_WRITES = (
     "SELECT put('{}')",
     "/* a report */ select n FROM put('{}') AS n",
@@ -143,11 +145,10 @@ def a_rollback_restores_updated_and_deleted_rows(s: Service, hook: str) -> None:
 @direct_case
 def only_a_local_commit_that_wrote_registers_a_branch(s: Service, hook: str) -> None:
     p, relay = unique(), Relay(s.tc)
-    read = "SELECT count(*) FROM items"
     (xid,) = s.run(
         block(
-            sql(hook, "auto", read, f"DELETE FROM items WHERE id = '{p}'"),
-            sql(hook, "commit", read),
+            sql(hook, "auto", READ, f"DELETE FROM items WHERE id = '{p}'"),
+            sql(hook, "commit", READ),
             sql(hook, "rollback", insert(p), put(p + "a")),
         ),
         servers=[relay.url],
@@ -190,7 +191,7 @@ def a_local_transaction_can_set_its_isolation_level(s: Service, hook: str) -> No
         ],
         ["repeatable read"],
     )
-    (xid,) = s.run(block(sql(hook, "commit", "SET TRANSACTION READ ONLY", "SELECT count(*) FROM items")))
+    (xid,) = s.run(block(sql(hook, "commit", "SET TRANSACTION READ ONLY", READ)))
     same(s.tc.outcome(xid), "Committed")
 
 
@@ -363,7 +364,7 @@ def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) ->
     """A function has locked the undecided row, so each wait that the hook sends is a conflict."""
 
     def check_texts(s: Service, waits: bool, *texts: str) -> None:
-        same(meets_conflict(s, sql(hook, "commit", "SET LOCAL treaty.lock_wait = '1ms'", *texts)), waits)
+        same(meets_conflict(s, sql(hook, "commit", *UNDECIDED, "SET LOCAL treaty.lock_wait = '1ms'", *texts)), waits)
 
     p, holder = deposit(s, hook)
     hidden, none, row = (
@@ -411,7 +412,13 @@ def with_older_functions_a_locking_read_warns_once_and_waits_after_the_upgrade(s
         return s.world.service.log_text().count("are from 0.5.0, so locking reads do not wait for undecided rows")
 
     p, holder = deposit(s, hook)
-    read = sql(hook, "commit", "SET LOCAL treaty.lock_wait = '1ms'", f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE")
+    read = sql(
+        hook,
+        "commit",
+        *UNDECIDED,
+        "SET LOCAL treaty.lock_wait = '1ms'",
+        f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE",
+    )
     before = warnings()
     s.world.admin("ALTER FUNCTION treaty_at.wait_for_locked_rows(boolean) RENAME TO hidden")
     try:
@@ -497,7 +504,7 @@ def a_write_for_a_decided_transaction_is_refused(s: Service, hook: str) -> None:
         s.tc.decide(xid, decision)
         for local in LOCALS:
             same((callee_succeeds(s, xid, sql(hook, local, put(p))), s.items(hook, p)), (False, set()))
-            s.run(sql(hook, local, "SELECT count(*) FROM items"), xid=xid)
+            s.run(sql(hook, local, READ), xid=xid)
     check_pool_is_usable(s, hook)
 
 
@@ -545,7 +552,7 @@ def a_commit_waits_for_the_open_local_transaction_of_a_callee(s: Service, hook: 
 def a_callee_that_only_read_does_not_hold_the_commit(s: Service, hook: str) -> None:
     xid = s.tc.begin()
     with ThreadPoolExecutor(1) as pool, s.world.closed_gate():
-        callee = pool.submit(s.run, sql(hook, "commit", "SELECT count(*) FROM items", GATE), xid=xid)
+        callee = pool.submit(s.run, sql(hook, "commit", READ, GATE), xid=xid)
         s.world.await_gate()
         same(s.tc.decide(xid, "commit"), "Committed")
     callee.result()
@@ -625,16 +632,17 @@ def outside_code_writes_on_a_strict_role(s: Service, hook: str) -> None:
 def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) -> None:
     p = unique()
     for local in LOCALS:
-        for write in (insert, put):
+        for write in [put] if has_level("0.6") else [insert, put]:  # the next case has the hook's own refusal
             outside = sql(hook, local, insert(unique()))  # its mark must not stay on the connection
             s.run(outside, block({"do": "unbound", "steps": [sql(hook, local, write(p))]}), error="database")
             same((s.error["code"], s.items(hook, p)), ("0A000", set()))
-        s.run({"do": "unbound", "steps": [sql(hook, local, "SELECT count(*) FROM items")]})
+        s.run({"do": "unbound", "steps": [sql(hook, local, READ)]})
 
 
 @needs("unbound")
+@since("0.6")
 @runs_in("proxy", "direct")
-def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
+def the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
     """The text of the error tells its refusal from that of the strict role or proxy."""
 
     def check_hook(s: Service, hook: str, local: str) -> None:
@@ -662,24 +670,12 @@ def with_compat_0_6_the_hook_itself_refuses_an_unbound_write(s: Service) -> None
         )
         same(s.items(hook, p), {p + "outside", p + "joined"})
 
-    first, other, port = s.world.service, copy.copy(s), free_port()
-    if s.language == "java" and not LONG:  # it refuses at every level, and starts slowly
-        return
-    other.url = f"http://127.0.0.1:{port}"
     for hook in s.info["hooks"]:
         s.need_proxy(hook)
-    process = (
-        Process(first.argv, first.log + ".compat", first.env | {"PORT": str(port), "TREATY_COMPAT": "0.6"})
-        .start()
-        .listening(port)
-    )
-    try:
-        check_all(check_hook, other, list(itertools.product(s.info["hooks"], LOCALS)))
-        for db in s.info["barriers"]:
-            note = unique()
-            same((other.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))
-    finally:
-        process.kill()
+    check_all(check_hook, s, list(itertools.product(s.info["hooks"], LOCALS)))
+    for db in s.info["barriers"]:
+        note = unique()
+        same((s.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))
 
 
 @runs_in("direct")

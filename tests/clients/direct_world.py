@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
-from world import TABLES, Process, Shell, World, free_port, output, until
+from world import READS_WAIT, TABLES, Process, Shell, World, free_port, output, until
 
 GATE = 64  # an advisory lock
 SCHEMA = [
@@ -56,9 +56,11 @@ class Direct:
     def url(self, role: str, port: int | None = None) -> str:
         return f"postgresql://{role}@127.0.0.1:{port or self.port}/{self.name}"
 
-    def install(self, *options: str) -> None:
-        env = self.agent.env | {"TREATY_COMPAT": "0.6"}
-        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), "--grant", "agent", *options, env=env)
+    def install(self, reads_wait: bool = READS_WAIT) -> None:
+        options = ["--grant", "agent", *["--wait-reads"] * reads_wait]
+        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), *options, env=self.agent.env)
+        if reads_wait:
+            self.admin(f"ALTER ROLE shop IN DATABASE {self.name} SET treaty.reads = 'wait'")
         self.start_agent()
 
     def start_agent(self) -> None:

@@ -4,17 +4,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from cases import FAIL, Service, also_direct, block, case, insert, needs, same, sql, unique
+from cases import FAIL, Service, also_direct, block, case, insert, needs, outside, same, sql, unique
 from queue_cases import service_with
 from receipt_world import services_of
 from world import fetch, until
 
 Step = dict[str, Any]
 Error = dict[str, Any] | None
-
-
-def outside(*steps: Step) -> Step:
-    return {"do": "outside", "steps": steps}
 
 
 def unbound(*steps: Step) -> Step:

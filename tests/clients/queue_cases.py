@@ -1,11 +1,12 @@
-"""With TREATY_COMPAT=0.6, a block's retry waits for a held row in the coordinator's queue, and holds no connection."""
+"""From TREATY_COMPAT=0.6 on, a block's retry waits for a held row in the coordinator's queue, and holds no connection."""
 
 import copy
 import http.client
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import closing, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from cases import (
     adapter_case,
     also_direct,
     block,
+    calls_to_each_origin,
     case,
     catch,
     insert,
@@ -22,6 +24,7 @@ from cases import (
     needs,
     problem,
     same,
+    since,
     sql,
     unique,
 )
@@ -47,20 +50,28 @@ class QueueRelay(Relay):
 
 
 @contextmanager
-def service_with(s: Service, name: str, env: dict[str, str]) -> Iterator[Service]:
-    """Another process of the service."""
+def service_with(s: Service, name: str, env: dict[str, str | None]) -> Iterator[Service]:
+    """Another process of the service. None unsets a variable."""
     other, port, first = copy.copy(s), free_port(), s.world.service
     other.url = f"http://127.0.0.1:{port}"
-    process = Process(first.argv, f"{first.log}.{name}", first.env | env | {"PORT": str(port)}).start().listening(port)
+    process = Process(first.argv, f"{first.log}.{name}")
+    process.env = {key: value for key, value in (first.env | env | {"PORT": str(port)}).items() if value is not None}
+    other.process = process.start().listening(port)
     try:
         yield other
     finally:
         process.kill()
 
 
+@cache
+def without_level(s: Service) -> Service:
+    """A process with TREATY_COMPAT unset, which the cases share."""
+    return s.cleanup.enter_context(service_with(s, "unset", {"TREATY_COMPAT": None}))
+
+
 def run(s: Service, relay: Relay, step: Any, error: str | None = None) -> list[str]:
     """Returns the xids of the attempts whose function has run."""
-    results = s.run(step, error=error, servers=[relay.url], compat="0.6")
+    results = s.run(step, error=error, servers=[relay.url])
     return [result for result in results if isinstance(result, str)]
 
 
@@ -118,16 +129,17 @@ def reserve_queueing(callee: Service, shop: Shop, route: str, xid: str) -> tuple
         }
 
 
-def the_caller_queues_for_its_callees_row(s: Service, callee: Service) -> None:
-    """The peer stands between the two, to add the call's key. A try fails the block after a failed call."""
-    shop, holder, relay = Shop(callee, book=5), s.tc.begin(), QueueRelay(s)
+def the_caller_queues_for_its_callees_row(s: Service) -> None:
+    """The peer stands between caller and callee, to add the call's key. A try fails the block after a failed call."""
+    shop, holder, relay = Shop(s, book=5), s.tc.begin(), QueueRelay(s)
     same(shop.reserve("reserve", holder, "a", "book")[0], 200)
     responses: dict[str, tuple[int, dict[str, str]]] = {}
 
     def reserve(request: Any) -> Any:
         xid = request.headers["TX-Queue"]
-        responses[xid] = reserve_queueing(callee, shop, "pay/reserve", xid)
-        return *responses[xid], b"{}"
+        responses[xid] = reserve_queueing(s, shop, "pay/reserve", xid)
+        status, marks = responses[xid]
+        return status != 200 and (status, marks, b"{}")  # the peer's own success has a receipt
 
     fails_with_the_call = s.world.peer.on(
         lambda request: "op=try" in request.path and responses[request.headers["TX-XID"]][0] != 200 and (409, {}, b"{}")
@@ -232,7 +244,7 @@ def a_cancellation_ends_the_wait(s: Service) -> None:
             s.url + "/run",
             {
                 "steps": [loser.step(attempts=3, timeout_ms=600000, cancel_ms=2500)],
-                "client": {"servers": [loser.relay.url], "compat": "0.6"},
+                "client": {"servers": [loser.relay.url]},
             },
         )
         assert status == 200 and answer["error"] and "retry gave up" not in answer["error"]["text"], answer
@@ -241,20 +253,19 @@ def a_cancellation_ends_the_wait(s: Service) -> None:
 
 
 def only_a_retry_tells_only_its_origins(s: Service) -> None:
-    peer, stranger = s.world.peer.url + "/", s.world.stranger.url + "/"
-    redirect = s.world.peer.on(lambda _: (307, {"Location": stranger}, b""))
     for caller in s.info["callers"]:
-        calls = [{"do": "call", "caller": caller, "url": url, "body": {}} for url in (peer, stranger, redirect)]
-        xid, *seen = s.run(block(*calls, attempts=2), compat="0.6")
+        calls = calls_to_each_origin(s, caller)
+        xid, *seen = s.run(block(*calls, attempts=2))
         same([headers.get("tx-queue") for headers in seen], [xid, None, None])
-        same(s.run(block(calls[0]), compat="0.6")[1].get("tx-queue"), None)
-        same(s.run(block(calls[0], attempts=2), xid=s.tc.begin(), compat="0.6")[1].get("tx-queue"), None)
+        same(s.run(block(calls[0]))[1].get("tx-queue"), None)
+        same(s.run(block(calls[0], attempts=2), xid=s.tc.begin())[1].get("tx-queue"), None)
 
 
 @case
 def repeated_conflicts_name_the_queue_once(s: Service) -> None:
-    s.run(Loser(s, [free_row(s)] * 4).step(attempts=4), error="application")
-    log = Path(s.world.service.log)
+    old = without_level(s)
+    old.run(Loser(old, [free_row(s)] * 4).step(attempts=4), error="application")
+    log = Path(old.process.log)
     same(until("the warning", lambda: log.read_text().count("repeated lock conflicts; set TREATY_COMPAT=0.6")), 1)
 
 
@@ -271,7 +282,7 @@ def a_callee_passes_the_queue_header_on(s: Service) -> None:
 @also_direct
 @adapter_case
 def a_callee_names_the_row_to_queue_for(s: Service) -> None:
-    """The callee's own level is 0.5. Once replays its first response."""
+    """It does so at every level. Once replays its first response."""
     shop, holder = Shop(s, book=5), s.tc.begin()
     same(shop.reserve("reserve", holder, "a", "book")[0], 200)
     for routes in (["reserve"], ["pay/reserve"] * 2):
@@ -286,22 +297,21 @@ def a_callee_names_the_row_to_queue_for(s: Service) -> None:
     s.tc.decide(holder, "rollback")
 
 
+@since("0.6")
 @also_direct
 def retry_queues_for_a_held_row(s: Service) -> None:
-    """The option 0.6 would stay on in the process, except in Java, so the checks share another one."""
-    with nullcontext(s) if s.language == "java" else service_with(s, "queue", {}) as caller:
-        for hook in s.info["hooks"]:
-            buyers_leave_the_pool_to_the_holder(caller, hook)
-        if s.info.get("shop"):
-            the_caller_queues_for_its_callees_row(caller, s)
-        if not hasattr(s.world, "admin"):  # these use no database
-            only_a_retry_tells_only_its_origins(caller)
-            checks = [
-                each_attempt_queues_for_all_earlier_rows,
-                asking_again_uses_no_attempt,
-                an_old_coordinator_has_no_queue,
-                a_timeout_in_the_queue_names_the_row,
-                *[a_cancellation_ends_the_wait] * bool(s.info.get("cancels")),
-            ]
-            with ThreadPoolExecutor(len(checks)) as pool:
-                list(pool.map(lambda check: check(caller), checks))
+    for hook in s.info["hooks"]:
+        buyers_leave_the_pool_to_the_holder(s, hook)
+    if s.info.get("shop"):
+        the_caller_queues_for_its_callees_row(s)
+    if not hasattr(s.world, "admin"):  # these use no database
+        only_a_retry_tells_only_its_origins(s)
+        checks = [
+            each_attempt_queues_for_all_earlier_rows,
+            asking_again_uses_no_attempt,
+            an_old_coordinator_has_no_queue,
+            a_timeout_in_the_queue_names_the_row,
+            *[a_cancellation_ends_the_wait] * bool(s.info.get("cancels")),
+        ]
+        with ThreadPoolExecutor(len(checks)) as pool:
+            list(pool.map(lambda check: check(s), checks))

@@ -4,35 +4,18 @@ import json
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import cache
 from typing import Any
 
-from cases import Service, block, pooled_case, same, sql, unique
-from direct_world import Direct, Pooled
-from queue_cases import service_with
-from world import World, fetch, until
-
-
-@cache
-def waiting_database(world: World) -> Direct:
-    db = Direct(world)
-    db.install("--wait-reads")
-    db.admin(f"ALTER ROLE shop IN DATABASE {db.name} SET treaty.reads = 'wait'")
-    return db
-
-
-@cache
-def reader_of(s: Service) -> tuple[Service, Direct]:
-    db = waiting_database(s.world.world)
-    env = (Pooled(db) if isinstance(s.world, Pooled) else db).service_env() | {"TREATY_COMPAT": "0.5"}
-    return s.cleanup.enter_context(service_with(s, "reads", env)), db
+from cases import Service, block, pooled_case, same, sql, unique, with_waiting_reads
+from queue_cases import QueueRelay
+from world import fetch, has_level, until
 
 
 class Row:
-    """A row with n = 1, which a holder sets to 0. Below 0.6, a reader waits for it in the database."""
+    """A row with n = 1, which a holder sets to 0. A reader queues for it, or below 0.6 waits in the database."""
 
     def __init__(self, s: Service) -> None:
-        (self.reader, self.db), self.tc, self.holder, self.id = reader_of(s), s.tc, s.tc.begin(), unique()
+        self.reader, self.db, self.tc, self.holder, self.id = s, s.world, s.tc, s.tc.begin(), unique()
         self.db.admin(f"INSERT INTO items VALUES ('{self.id}', 1)")
         # The plan has this text, so the hook must quote it.
         self.where = f"WHERE id IN ('{self.id}', 'it''s \\ $$ \"é\"') AND n = 1"
@@ -48,11 +31,15 @@ class Row:
         """The step must wait until the holder's decision, and succeed afterwards."""
         waiters = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.db.name}' AND query ~ '(before|after)_read'"
         waiters += " AND wait_event_type IN ('Lock', 'Timeout')"
+        relay = QueueRelay(self.reader)
         with ThreadPoolExecutor(1) as pool:
-            body = {"steps": [block(step, attempts=5)], "client": {}}
+            body = {"steps": [block(step, attempts=5)], "client": {"servers": [relay.url]}}
             running: Future[Any] = pool.submit(fetch, self.reader.url + "/run", body)
             yield
-            until("the reader waits or ends", lambda: running.done() or self.db.admin(waiters))
+            until(
+                "the reader waits or ends",
+                lambda: running.done() or (relay.queued if has_level("0.6") else self.db.admin(waiters)),
+            )
             has_waited = not running.done()
             self.tc.decide(self.holder, decision)
         same((step, running.result()[1]["error"], has_waited), (step, None, True))
@@ -61,6 +48,7 @@ class Row:
         return [int(n) for (n,) in self.db.admin(f"SELECT n FROM items WHERE id LIKE '{self.id}%' ORDER BY id")]
 
 
+@with_waiting_reads
 @pooled_case
 def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
     for text, local, decision, expected in (
@@ -76,6 +64,7 @@ def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
         same((text, row.values()), (text, expected))
 
 
+@with_waiting_reads
 @pooled_case
 def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: str) -> None:
     for local in "auto", "commit":
@@ -86,16 +75,17 @@ def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: st
             row.db.open_gate()
 
 
+@with_waiting_reads
 @pooled_case
 def reads_wait_only_in_a_transaction_for_rows_that_fit(s: Service, hook: str) -> None:
     row = Row(s)
     row.hold()
     try:
         read, impatient = f"SELECT n FROM items {row.where}", "SET LOCAL treaty.lock_wait = 0"
-        row.reader.run(sql(hook, "commit", impatient, read))
-        row.reader.run(block(sql(hook, "commit", impatient, "SELECT n FROM items WHERE id = 'another'")))
-        row.reader.run(block(sql(hook, "commit", impatient, "SET LOCAL treaty.reads = 'undecided'", read)))
-        row.reader.run(block(sql(hook, "auto", "SELECT missing FROM items")), error="database")
-        same(row.reader.error["code"], "42703")
+        s.run(sql(hook, "commit", impatient, read))
+        s.run(block(sql(hook, "commit", impatient, "SELECT n FROM items WHERE id = 'another'")))
+        s.run(block(sql(hook, "commit", impatient, "SET LOCAL treaty.reads = 'undecided'", read)))
+        s.run(block(sql(hook, "auto", "SELECT missing FROM items")), error="database")
+        same(s.error["code"], "42703")
     finally:
         s.tc.decide(row.holder, "rollback")

@@ -1,4 +1,4 @@
-"""The servers of receipt_cases.py: services with TREATY_COMPAT=0.7, a gateway between them, and nginx."""
+"""The servers of receipt_cases.py: services that ask for receipts, a gateway between them, and nginx."""
 
 import http.client
 import json
@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from cases import Service, problem, unique
 from queue_cases import service_with
-from world import LIMIT_S, Mock, Process, Relay, free_port
+from world import LIMIT_S, Mock, Process, Relay, free_port, has_level
 
 Response = tuple[int, dict[str, Any], bytes]
 # It gets a function that forwards the request, and returns the response, or None to close the connection.
@@ -74,13 +74,13 @@ class Switch(Relay):
 
 
 class Services:
-    """`shop` and `wallet` have 0.7, and start at their first use. They list the gateway and nginx."""
+    """`shop` and `wallet` have at least 0.7, and start at their first use. They list the gateway and nginx."""
 
     def __init__(self, s: Service) -> None:
         self.s, self.gateway, self.switch, self.nginx_port = s, Gateway(), Switch(s.tc), free_port()
         self.nginx_url = f"http://127.0.0.1:{self.nginx_port}"
         self.env = {
-            "TREATY_COMPAT": "0.7",
+            **({} if has_level("0.7") else {"TREATY_COMPAT": "0.7"}),
             "TREATY_SERVER": self.switch.url,
             "TREATY_NO_RECEIPTS": f"old.Wallet/Pay, {self.gateway.url}/old,{s.world.peer.url}/old",
             "PEERS": f"{self.gateway.url},{s.world.peer.url},{self.nginx_url}",

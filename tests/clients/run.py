@@ -4,9 +4,10 @@
 usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 
 LANGUAGE is python, go, typescript or java. With words, only the cases whose names contain
-one of them run; -WORD leaves cases out. The language's own script `check` counts
-as a case named "extras". LONG=1 selects the long form, and ROUNDS=N repeats the cases.
-WAYS=direct,pgbouncer limits the ways in which the hooks reach PostgreSQL.
+one of them run; -WORD leaves cases out. Each module of the language's script `check` is
+a case named extras/MODULE. LONG=1 selects the long form, and ROUNDS=N repeats the cases.
+WAYS=proxy,direct,pgbouncer,bare lists the ways in which the hooks reach PostgreSQL.
+LEVEL=0.6 or LEVEL=unset replaces the newest TREATY_COMPAT, and READS=undecided turns waiting reads off.
 NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one.
 """
 
@@ -16,6 +17,7 @@ import subprocess
 import sys
 import time
 import traceback
+from functools import cache
 
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
@@ -26,7 +28,7 @@ import compat_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import escape_cases  # noqa: E402, F401
 import queue_cases  # noqa: E402, F401
-import read_cases  # noqa: E402
+import read_cases  # noqa: E402, F401
 import receipt_cases  # noqa: E402, F401
 import retry_cases  # noqa: E402, F401
 import rival_cases  # noqa: E402, F401
@@ -38,45 +40,63 @@ import tcc_cases  # noqa: E402, F401
 import wallet_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
 from direct_world import Direct, Pooled  # noqa: E402
-from world import ROOT, Process, World  # noqa: E402
+from world import NEWEST, READS_WAIT, ROOT, Process, World, command_for, output  # noqa: E402
 
-WAYS = os.environ.get("WAYS", "proxy,direct,pgbouncer,bare").split(",")
+MODULE_LIMIT_S = 900
+ALL_WAYS = ["proxy", "direct", "pgbouncer", "bare"]
+WAYS = os.environ["WAYS"].split(",") if os.environ.get("WAYS") else ALL_WAYS
 
 
 def is_wanted(name, words):
-    chosen = [w for w in words if not w.startswith("-")]
-    return not any(w[1:] in name for w in words if w.startswith("-")) and (not chosen or any(w in name for w in chosen))
+    def matches(word):  # a word for the shared cases, such as "reads", must not select a module
+        return word in ("extras", name) if name.startswith("extras/") else word in name
+
+    chosen, dropped = [w for w in words if not w.startswith("-")], [w[1:] for w in words if w.startswith("-")]
+    return not any(map(matches, dropped)) and (not chosen or any(map(matches, chosen)))
 
 
-def attempt(name, function, *arguments):
-    began = time.monotonic()
-    try:
-        function(*arguments)
-    except (Exception, SystemExit):
-        print(f"FAILED {name}\n{traceback.format_exc()}", flush=True)
-        return False
-    print(f"ok {time.monotonic() - began:5.2f}s {name}", flush=True)
-    return True
+class Report:
+    """Runs cases, and keeps the command that repeats each failed one."""
+
+    def __init__(self, build):
+        self.build, self.passed, self.commands = build, 0, []
+
+    def attempt(self, target, way, name, function, *arguments):
+        began, title = time.monotonic(), f"{target}, {way}: {name}" if way else f"{target}: {name}"
+        try:
+            function(*arguments)
+        except (Exception, SystemExit):
+            print(f"FAILED {title}\n{traceback.format_exc()}", flush=True)
+            self.commands.append(command_for(__file__, self.build, target, name, WAYS=way))
+            return False
+        print(f"ok {time.monotonic() - began:5.2f}s {title}", flush=True)
+        self.passed += 1
+        return True
+
+    def finish(self):
+        for command in dict.fromkeys(self.commands):
+            print("to repeat:", command)
+        if not self.passed and not self.commands:
+            print(f"no case matches that variant and those words in WAYS={','.join(WAYS)}")
+        print(f"{self.passed} passed, {len(self.commands)} failed")
+        return 0 if self.passed and not self.commands else 1
 
 
-def run_cases(world, way, program, hook_sets, words):
+def run_cases(report, world, way, program, hook_sets, words):
     """`hook_sets` has the hooks of the services that have run in this way, and gets this one's."""
-    variant = os.path.basename(program) + ("" if way == "proxy" else ", " + way)
-    process = (
-        Process([program], f"{world.folder}/{os.path.basename(program)}.log", world.service_env())
-        .start()
-        .listening(world.service_port)
-    )
-    world.service = process
-    service = cases.Service(world, way, os.path.basename(os.path.dirname(program)))
+    language, variant = program.split("/")[-2:]
+    target = f"{language}/{variant.removeprefix('service-')}"
+    process = Process([program], f"{world.folder}/{variant}.log", world.service_env())
+    world.service = process.start().listening(world.service_port)
+    service = cases.Service(world, way, language)
     hooks = set(service.info["hooks"])
     chosen = list(cases.all_for(service, way, not hook_sets, hooks not in hook_sets))
     hook_sets.append(hooks)
     if way == "proxy" and "lacks" in service.info:
-        print(f"{variant}: left out, because the package lacks them: {', '.join(service.info['lacks'])}", flush=True)
+        print(f"{target}: left out, because the package lacks them: {', '.join(service.info['lacks'])}", flush=True)
     rounds = 1 if way == "bare" else int(os.environ.get("ROUNDS", 1))  # its case installs capture
     results = [
-        attempt(f"{variant}: {name}", case, service, *arguments)
+        report.attempt(target, way, name, case, service, *arguments)
         for _ in range(rounds)
         for name, case, arguments in chosen
         if is_wanted(name, words)
@@ -86,48 +106,74 @@ def run_cases(world, way, program, hook_sets, words):
     if not all(results):
         for server in (process, *world.proxies.values()):
             print(f"--- the end of {os.path.basename(server.log)}\n{server.tail()}")
-    return results
+
+
+@cache
+def world_for(world, way, reads_wait):
+    if way == "proxy":
+        return world
+    if way == "pgbouncer":
+        return Pooled(world_for(world, "direct", reads_wait))
+    direct = Direct(world)
+    direct.install(reads_wait)
+    return direct
+
+
+def run_module(module):
+    """Shows the output only after a failure, because many tests log the errors that they provoke."""
+    try:
+        status = module.start().process.wait(MODULE_LIMIT_S)
+    except subprocess.TimeoutExpired:
+        module.kill()
+        status = f"none after {MODULE_LIMIT_S} s"
+    assert status == 0, f"its exit status is {status}:\n{module.log_text()}"
+
+
+def run_extras(report, world, language, out, words):
+    """They have the newest level whatever LEVEL is, and waiting reads unless the name ends with /undecided."""
+    check = [f"{ROOT}/tests/clients/{language}/check", out]
+    for module in output(*check).split():
+        if not is_wanted("extras/" + module, words):
+            continue
+        for db in world.urls:
+            world.need_proxy(db)
+        pooled = world_for(world, "pgbouncer", not module.endswith("/undecided"))
+        env = {
+            **world.service_env(),
+            "TREATY_COMPAT": NEWEST,
+            "POSTGRESQL_DIRECT_URL": pooled.url("shop"),
+            "POSTGRESQL_ADMIN_URL": pooled.url("treaty"),
+            "POSTGRESQL_PGBOUNCER_URL": pooled.pooled_url,
+            "POSTGRESQL_BARE_URL": Direct(world).url("shop"),
+        }
+        process = Process([*check, module.removesuffix("/undecided")], world.folder + "/extras.log", env)
+        report.attempt(language, None, "extras/" + module, run_module, process)
 
 
 def main(build, target, *words):
     language, _, variant = target.partition("/")
-    source, out = (
-        f"{ROOT}/tests/clients/{language}",
-        f"{ROOT}/build/{'newest' if os.environ.get('NEWEST') else 'clients'}/{language}",
-    )
+    if language not in ("python", "go", "typescript", "java") or not set(WAYS) <= set(ALL_WAYS):
+        return __doc__
+    folder = next((name for name in ("newest", "oldest") if os.environ.get(name.upper())), "clients")
+    out = f"{ROOT}/build/{folder}/{language}"
     os.makedirs(out, exist_ok=True)
-    subprocess.run([source + "/build", out], check=True)
-    world = World(build)
-    direct = Direct(world)
-    direct.install()
-    worlds = {"proxy": world, "direct": direct, "pgbouncer": Pooled(direct)}
+    subprocess.run([f"{ROOT}/tests/clients/{language}/build", out], check=True)
+    world, report = World(build), Report(build)
     programs = [
         program
         for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*"))
         if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK)
     ]
-    results = []
-    for way in WAYS:
+    ways = WAYS
+    if words and all(word.startswith("extras") for word in words):  # they need the tables that a service creates
+        ways, programs = ["proxy"], programs[:1]
+    for way in ways:
         hook_sets = []
         for program in programs:
-            results += run_cases(Direct(world) if way == "bare" else worlds[way], way, program, hook_sets, words)
-    if os.path.exists(source + "/check") and is_wanted("extras", words):
-        for db in world.urls if is_wanted("extras hook", words) else ():
-            results.append(attempt("the proxy for " + db, world.need_proxy, db))
-        env = (
-            os.environ
-            | world.service_env()
-            | {
-                "POSTGRESQL_DIRECT_URL": direct.url("shop"),
-                "POSTGRESQL_ADMIN_URL": direct.url("treaty"),
-                "POSTGRESQL_PGBOUNCER_URL": worlds["pgbouncer"].pooled_url,
-                "POSTGRESQL_WAITING_URL": read_cases.waiting_database(world).url("shop"),
-                "POSTGRESQL_BARE_URL": Direct(world).url("shop"),
-            }
-        )
-        results.append(attempt("extras", lambda: subprocess.run([source + "/check", out], check=True, env=env)))
-    print(f"{sum(results)} passed, {results.count(False)} failed")
-    return 0 if results and all(results) else 1
+            place = Direct(world) if way == "bare" else world_for(world, way, READS_WAIT)
+            run_cases(report, place, way, program, hook_sets, words)
+    run_extras(report, world, language, out, words)
+    return report.finish()
 
 
 if __name__ == "__main__":

@@ -1,11 +1,11 @@
-"""With TREATY_COMPAT=0.6, a callee cannot report success after it has swallowed a failure that Treaty caused."""
+"""From TREATY_COMPAT=0.6 on, a callee cannot report success after it has swallowed a failure that Treaty caused."""
 
 import http.client
 import json
 from contextlib import closing
 from typing import Any
 
-from cases import Service, adapter_case, also_direct, catch, insert, problem, same, sql, unique
+from cases import READ, Service, adapter_case, also_direct, catch, insert, problem, same, since, sql, unique
 from queue_cases import service_with
 from world import LIMIT_S, LONG, Relay, until
 
@@ -33,7 +33,7 @@ def swallowed_conflict(s: Service, hook: str | None = None, local: str = "auto")
     take = sql(hook, local, f"UPDATE items SET n = n - 1 WHERE id = '{item}'")
     rows(f"INSERT INTO items VALUES ('{item}', 100)")
     s.run(take, xid=holder)
-    answer = call(s, catch(take), sql(hook, "auto", "SELECT count(*) FROM items"))
+    answer = call(s, catch(take), sql(hook, "auto", READ))
     assert answer in ((200, False), (500, True)), answer
     repeated = call(s, catch(take), s.meanwhile(lambda _: s.tc.decide(holder, "commit") and None), take)
     # The proxy reports the conflict at the COMMIT, whose failure is lost work for SQLAlchemy's hook at every level.
@@ -53,12 +53,13 @@ class FailingRelay(Relay):
         return problem(401, "unauthenticated")(None) if self.fails else super().answer(request, body)
 
 
+@since("0.6")
 @also_direct
 @adapter_case
 def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
     """The short form takes one hook for each database."""
     relay, hooks = FailingRelay(s.tc), s.info["hooks"]
-    with service_with(s, "swallowed", {"TREATY_COMPAT": "0.6", "TREATY_SERVER": relay.url}) as callee:
+    with service_with(s, "swallowed", {"TREATY_SERVER": relay.url}) as callee:
         for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
             s.need_proxy(hook)
             same(

@@ -1,12 +1,11 @@
-"""With TREATY_COMPAT=0.7, a TCC try that meets a lock conflict is a conflict, which retry repeats."""
+"""From TREATY_COMPAT=0.7 on, a TCC try that meets a lock conflict is a conflict, which retry repeats."""
 
 import json
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from cases import FAIL, Service, also_direct, block, case, catch, needs, same, sql, unique
-from receipt_world import services_of
+from cases import FAIL, Service, also_direct, block, case, catch, needs, same, since, sql, unique
 from swallowed_cases import call as call_joined
 from world import Shell, fetch
 
@@ -65,17 +64,18 @@ def pay_beside_a_holder(s: Service, db: str, hook: str) -> None:
         work=["SET LOCAL treaty.lock_wait = '100ms'"] if hasattr(s.world, "admin") else [],
         sql={"try": f"UPDATE items SET n = n - 10 WHERE id = '{account}'"},
     )
-    *xids, _ = s.run(block({"do": "tcc", "data": {}, "url": url}, attempts=10), compat="0.7")
+    *xids, _ = s.run(block({"do": "tcc", "data": {}, "url": url}, attempts=10))
     same((tries, [s.tc.outcome(xid) for xid in xids]), ([500, 200], ["Rollbacked", "Committed"]))
     same(s.effects(account, db), ["confirm", "try"])
     same(s.world.sql[db](f"SELECT n FROM items WHERE id = '{account}'"), [("90",)])
 
 
+@since("0.7")
 @needs("hooked_barriers")
 @also_direct
 def try_conflict_with_an_at_branch_is_repeated(s: Service) -> None:
     for db, hook in {db: name for name, db in reversed(s.info["hooks"].items())}.items():
-        pay_beside_a_holder(services_of(s).shop, db, hook)
+        pay_beside_a_holder(s, db, hook)
 
 
 @case
@@ -97,9 +97,9 @@ def try_conflict_is_marked_unless_the_work_may_remain(s: Service) -> None:
         same(call("try", "DO 0", gid), (425, True))
 
 
+@since("0.7")
 @case
 def try_conflict_needs_the_participants_mark(s: Service) -> None:
-    s = services_of(s).shop  # the option would stay on in the first process, where later cases need a lower level
     of_0_6 = json.dumps({"error": "Internal", "message": "try failed with OperationalError"}).encode()
     for status, body, attempts, error in (
         (500, MARKED, 2, "conflict"),
@@ -109,14 +109,14 @@ def try_conflict_needs_the_participants_mark(s: Service) -> None:
         (500, b'{"conflict": "true"}', 1, "rolled_back"),
         (502, b"<html>conflict</html>", 1, "rolled_back"),
     ):
-        xids = s.run(block(failing_try(s, status, body), attempts=2), error=error, compat="0.7")
+        xids = s.run(block(failing_try(s, status, body), attempts=2), error=error)
         same([s.tc.outcome(xid) for xid in xids], ["Rollbacked"] * attempts)
-    same(s.run(block(failing_try(s, 200), attempts=2), compat="0.7")[1:], [json.loads(MARKED)])
+    same(s.run(block(failing_try(s, 200), attempts=2))[1:], [json.loads(MARKED)])
 
 
+@since("0.7")
 @case
 def try_conflict_is_repeated_even_if_the_block_hides_it(s: Service) -> None:
-    s = services_of(s).shop
     for rest, error in ([], "rolled_back"), ([FAIL], "application"):
-        xids = s.run(block(catch(failing_try(s)), *rest, attempts=2), error=error, compat="0.7")
+        xids = s.run(block(catch(failing_try(s)), *rest, attempts=2), error=error)
         same([s.tc.outcome(xid) for xid in xids], ["Rollbacked"] * 2)

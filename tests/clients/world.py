@@ -7,6 +7,7 @@ import atexit
 import http.client
 import json
 import os
+import shlex
 import shutil
 import sqlite3
 import ssl
@@ -21,8 +22,9 @@ from urllib.parse import urlsplit
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
 from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
+from level import LEVEL_ENV, NEWEST, READS_WAIT, has_level  # noqa: E402
 
-__all__ = ["LIMIT_S", "fetch", "output"]  # for the cases
+__all__ = ["LIMIT_S", "NEWEST", "READS_WAIT", "fetch", "has_level", "output"]  # for the cases
 
 LONG = bool(os.environ.get("LONG"))
 TABLES = [
@@ -33,6 +35,14 @@ TABLES = [
         " request varchar(64) NOT NULL, response text, created bigint NOT NULL)"
     ),
 ]
+
+
+def command_for(script, build, *words, **variables):
+    """The command that runs these cases again from the clone's root, with this run's settings."""
+    names = "LEVEL READS LONG NEWEST OLDEST BOOT SEED TESTS PROBES SERVERS_MARIADB SERVERS_POSTGRESQL".split()
+    variables = {name: os.environ.get(name) for name in names} | variables
+    settings = [f"{name}={shlex.quote(value)}" for name, value in variables.items() if value]
+    return " ".join([*settings, shlex.join([os.path.relpath(script, ROOT), os.path.relpath(build, ROOT), *words])])
 
 
 class Coordinator(Treatyd):
@@ -356,6 +366,7 @@ class World:
 
     def service_env(self):
         return {
+            **LEVEL_ENV,
             "PORT": str(self.service_port),
             "PEERS": self.peer.url,
             "TREATY_SERVER": self.tc.url,

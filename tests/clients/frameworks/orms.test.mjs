@@ -112,7 +112,7 @@ for (const [name, open] of Object.entries(ORMS)) {
 		await test(`${name}, ${form}: each of 30 requests at once stays in its own transaction`, async () => {
 			const ids = await Promise.all(Array.from({ length: 30 }, newItem));
 			const xids = await Promise.all(ids.map((_, i) => (i % 3 ? treaty.begin('orm', { timeoutMs: 600_000 }) : undefined)));
-			await Promise.all(ids.map((id, i) => withXid(xids[i], () => write(id))));
+			await Promise.all(ids.map((id, i) => (xids[i] ? withXid(xids[i], () => write(id)) : outside(() => write(id)))));
 			for (const [i, id] of ids.entries()) {
 				assert.deepEqual(await stored(id), { '': 9, '-new': 1 });
 				if (xids[i]) await treaty[i % 3 === 1 ? 'rollback' : 'commit'](xids[i], { waitMs: 60_000 });

@@ -223,7 +223,7 @@ func outlastsHolder(t *testing.T, add func(ctx context.Context, query, id string
 	must(connect(t, serverURL).Exec(treaty.WithXID(background, holder), "UPDATE items SET n = 50 WHERE id = $1", p))
 	done := make(chan error)
 	go func() {
-		for value(admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query LIKE '%n + 1%'") == "0" {
+		for value(admin, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query ~ 'n [+] 1|before_read'") == "0" {
 			time.Sleep(5 * time.Millisecond)
 		}
 		done <- client.Rollback(background, holder, "test")
@@ -356,10 +356,11 @@ func TestNoRowsOfDatabaseSQLPrecedeTheWaitOfALockingRead(t *testing.T) {
 
 func TestAConflictUnderCaptureIsRetriedThroughTwoCallees(t *testing.T) {
 	eachDriver(t, serverURL, func(t *testing.T, h hook, _ reader) {
-		var id string
+		id, _ := twoItems(t)
+		undo := holdItem(t, id)
 		callee := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if h.transact(r.Context(), func(exec execFunc) error {
-				return exec(r.Context(), "UPDATE items SET n = n + 1 WHERE id = '"+id+"'")
+				return exec(r.Context(), "UPDATE items SET n = n + 1 WHERE id = $$"+id+"$$")
 			}) != nil {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
@@ -378,16 +379,15 @@ func TestAConflictUnderCaptureIsRetriedThroughTwoCallees(t *testing.T) {
 			relay.ServeHTTP(w, r)
 		}))
 		var statuses []int
-		same(t, outlastsHolder(t, func(ctx context.Context, _, item string) error {
-			id = item
-			return newClient().Retry(treaty.Outside(ctx), "case", func(ctx context.Context) error {
-				if statuses = append(statuses, must(call(ctx, "/")).StatusCode); statuses[len(statuses)-1] != http.StatusOK {
-					return errDeclined
-				}
-				return nil
-			})
+		same(t, newClient().Retry(background, "case", func(ctx context.Context) error {
+			if statuses = append(statuses, must(call(ctx, "/")).StatusCode); statuses[len(statuses)-1] != http.StatusOK {
+				undo()
+				return errDeclined
+			}
+			return nil
 		}), nil)
-		same(t, statuses[0], http.StatusBadGateway)
+		same(t, fmt.Sprint(statuses), "[502 200]")
+		same(t, value(direct(t, captured), "SELECT n FROM items WHERE id = $$"+id+"$$"), "8")
 	})
 }
 
@@ -448,12 +448,12 @@ func TestAfterItsBlockAContextReadsButCannotWrite(t *testing.T) {
 		p := rand.Text()
 		var late context.Context
 		failsWith(t, h.transact(background, func(exec execFunc) error {
-			same(t, ended(t, func(ctx context.Context) error { late = ctx; return exec(ctx, "SELECT count(*) FROM items") }), nil)
-			must(0, exec(late, "SELECT count(*) FROM items"))
+			same(t, ended(t, func(ctx context.Context) error { late = ctx; return exec(ctx, "SELECT count(*) FROM items WHERE id = 'nobody'") }), nil)
+			must(0, exec(late, "SELECT count(*) FROM items WHERE id = 'nobody'"))
 			same(t, exec(late, "SELECT put('"+p+"')") != nil, true)
 			return nil
 		}), treaty.ErrEnded, "")
-		must(0, h.exec(late, "SELECT count(*) FROM items"))
+		must(0, h.exec(late, "SELECT count(*) FROM items WHERE id = 'nobody'"))
 		failsWith(t, h.exec(late, insertOf(p)), treaty.ErrEnded, "")
 		same(t, strings.Contains(h.exec(late, "SELECT put('"+p+"')").Error(), "the block has ended"), true)
 		same(t, items(t, captured, p), "")

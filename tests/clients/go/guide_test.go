@@ -1,6 +1,6 @@
 //go:build ignore
 
-// The script check runs these tests beside the guide's examples, with TREATY_COMPAT=0.7.
+// The script check runs these tests beside the guide's examples.
 package main
 
 import (

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ import (
 
 const readItem = "SELECT n FROM items WHERE id = $1"
 
-var waitingURL = os.Getenv("POSTGRESQL_WAITING_URL") + "?sslmode=disable"
+var waitingURL = serverURL + "?sslmode=disable"
 
 // itemReader reads the n of one item.
 type itemReader func(ctx context.Context, id string, n *int) error
@@ -141,7 +140,7 @@ func TestAProbeChangesNeitherAResultNorAnError(t *testing.T) {
 	rolledBack(t, func(ctx context.Context) {
 		for range 2 { // the second time from pgx's cache
 			for _, query := range []string{"UPDATE missing SET n = $1 WHERE id = $2", "UPDATE items SET n = 1 / $1 WHERE id = $2"} {
-				same(t, errorOf(conn.Exec(ctx, query, 0, id)).Error(), errorOf(conn.Exec(background, query, 0, id)).Error())
+				same(t, errorOf(conn.Exec(ctx, query, 0, id)).Error(), errorOf(conn.Exec(treaty.Outside(ctx), query, 0, id)).Error())
 			}
 			same(t, must(conn.Exec(ctx, "UPDATE items SET n = n + $1 WHERE id = $2", 1, id)).String(), "UPDATE 1")
 		}

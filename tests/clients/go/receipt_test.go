@@ -71,7 +71,6 @@ func recoverWith200(next http.Handler) http.Handler {
 }
 
 func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.7")
 	db := openSQL("postgresql")
 	defer db.Close()
 	once := treatysql.NewOnce(db, treaty.PostgreSQL).Handler
@@ -147,7 +146,6 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 }
 
 func TestOnlyACallThatHasLeftNothingIsWithdrawn(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.7")
 	dbs := map[string]*sql.DB{"postgresql": openSQL("postgresql"), "mysql": openSQL("mysql"), captured: must(treatysql.Open("pgx", os.Getenv("POSTGRESQL_DIRECT_URL")))}
 	for database, db := range dbs {
 		defer db.Close()
@@ -193,7 +191,6 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestEachKindOfCallPresentsItsKey(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.7")
 	db, prefix := openSQL("postgresql"), rand.Text()
 	defer db.Close()
 	login := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -230,7 +227,6 @@ func TestEachKindOfCallPresentsItsKey(t *testing.T) {
 }
 
 func TestNoReceiptsListsWholeSegments(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.7")
 	for _, entry := range []string{"wallet:8080", "http://", "ftp://wallet", "http://a:secret@wallet", "http://wallet/*", "http://wallet/?a", "a/b/c"} {
 		_, err := treaty.New(treaty.Config{NoReceipts: []string{"shop.Stock", entry}})
 		same(t, strings.Contains(fmt.Sprint(err), "entry 2") && !strings.Contains(err.Error(), "secret"), true)
@@ -245,7 +241,6 @@ func TestNoReceiptsListsWholeSegments(t *testing.T) {
 }
 
 func TestTheOuterContextIsLostUntilTheBlockIsDecided(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.7")
 	call := receiptCallee(t, http.NotFoundHandler())
 	message := treaty.Message{Name: "outer", Deliveries: []treaty.Delivery{{To: os.Getenv("PEERS") + "/"}}}
 	var results []string

@@ -131,7 +131,7 @@ func TestWithCompatWorkThatIsNotAwaitedLeavesTheOutcomeAlone(t *testing.T) {
 		_ = forget(r.Context())
 	}), treaty.MiddlewareOptions{Compat: "0.3"}))
 	same(t, order(treaty.Config{Compat: "0.3"}, "option", forget), nil)
-	same(t, order(treaty.Config{}, "callee", func(ctx context.Context) error {
+	same(t, order(treaty.Config{Compat: "0.5"}, "callee", func(ctx context.Context) error {
 		same(t, must(callee(ctx, "/")).StatusCode, http.StatusOK)
 		return nil
 	}), nil)
@@ -331,6 +331,7 @@ func TestAJobsOuterContextIsLostInsideItsBlock(t *testing.T) {
 }
 
 func TestAStrictProxyRefusesALostContext(t *testing.T) {
+	t.Setenv("TREATY_COMPAT", "0.5") // from 0.6 on, the hook refuses it first
 	for _, h := range openHooks() {
 		p := rand.Text()
 		refused := func(ctx context.Context) {

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import sys
 import threading
 import time
 import traceback
@@ -11,7 +12,7 @@ from typing import NamedTuple
 import grpc
 from cases import same
 from direct_world import Direct
-from world import LIMIT_S, LONG, Process, free_port, until
+from world import LIMIT_S, LONG, NEWEST, Process, command_for, free_port, until
 
 KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_stream", "Chat": "stream_stream"}
 FAIL = {"op": "fail"}
@@ -110,8 +111,8 @@ def refuse(context):
 
 class Probe:
     def __init__(self, db, mock, name, command, old=None):
-        """With `old`, which is the same program with TREATY_COMPAT=0.6, it has 0.7."""
-        self.old, compat = old, "0.7" if old else "0.6"
+        """With `old`, which is the same program with TREATY_COMPAT=0.6, it has the newest level."""
+        self.old, compat = old, NEWEST if old else "0.6"
         self.db, self.tc, self.mock, self.name, self.port = db, db.tc, mock, name, free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.process = Process(
@@ -374,7 +375,10 @@ def run_probe(p, callees, cases, pair_cases, words):
     results = []
     own = [(a_handler_may_commit_after_its_answer, ()), (a_status_waits_for_the_handlers_own_block, ())]
     for function, arguments in cases + pairs + own * (p.name == "java"):
-        name, began = " ".join(map(str, (f"{p}:", function.__name__, *arguments))), time.monotonic()
+        name, began = (
+            " ".join(map(str, (f"{p}:" if p.old else f"{p} at 0.6:", function.__name__, *arguments))),
+            time.monotonic(),
+        )
         if all(word in name for word in words):
             try:
                 function(p, *arguments)
@@ -382,7 +386,8 @@ def run_probe(p, callees, cases, pair_cases, words):
                 results.append(True)
             except (Exception, SystemExit):
                 print(
-                    f"FAILED {name}\n{traceback.format_exc()}--- the end of its log\n{p.process.tail()}\n",
+                    f"FAILED {name}\n{traceback.format_exc()}--- the end of its log\n{p.process.tail()}\n"
+                    f"to repeat: {command_for(sys.argv[0], p.db.build, name)}\n",
                     end="",
                     flush=True,
                 )
@@ -396,9 +401,12 @@ def run(world, commands, receipts, words):
     probes = [Probe(db, mock, name, command) for name, command in commands.items() if LONG or name != "mixed"]
     runs = []
     newer = [Probe(db, mock, p.name, commands[p.name], p) for p in probes]
-    for group, *cases in (probes, CASES, PAIR_CASES), (newer, receipts.CASES, receipts.PAIR_CASES):
-        for p in group:
-            p.process.listening(p.port)
+    for p in probes + newer:
+        p.process.listening(p.port)
+    for group, *cases in (
+        (newer, CASES + receipts.CASES, PAIR_CASES + receipts.PAIR_CASES),
+        (probes, CASES if LONG else [], PAIR_CASES),
+    ):
         with ThreadPoolExecutor(len(group)) as pool:
             for i, p in enumerate(group):
                 runs.append(pool.submit(run_probe, p, group if LONG else [group[(i - 2) % len(group)]], *cases, words))

@@ -1,4 +1,4 @@
-"""The gRPC cases for receipts and lost contexts. Their probes have TREATY_COMPAT=0.7, and `p.old` has 0.6."""
+"""The gRPC cases for receipts and lost contexts. Their probes have the newest level, and `p.old` has 0.6."""
 
 import re
 
@@ -8,7 +8,7 @@ from grpc_cases import FAIL, KINDS, add, block, call, case, catch, insert, numbe
 
 CASES, PAIR_CASES = [], []
 TOKEN = "w0123456789abcdef"
-READ = {"op": "sql", "text": "SELECT count(*) FROM items"}
+READ = {"op": "sql", "text": "SELECT count(*) FROM items WHERE id = 'nobody'"}
 
 
 def outside(*steps):

@@ -68,11 +68,7 @@ class Shop:
             ),
         }
         ports = {name: free_port() for name in services}
-        env = (
-            world.service_env()
-            | {name.upper(): f"127.0.0.1:{port}" for name, port in ports.items()}
-            | {"TREATY_COMPAT": "0.7"}
-        )
+        env = world.service_env() | {name.upper(): f"127.0.0.1:{port}" for name, port in ports.items()}
         self.tc, self.sql, self.processes = world.tc, {}, {"treatyd": world.tc}
         for name, (command, schema) in services.items():
             db = Direct(world)

@@ -334,12 +334,18 @@ class LockingReads(Case):
     """The items 1 to 150 are read in order, and another transaction holds the last."""
 
     def setUp(self) -> None:
+        if hasattr(self, "holder"):  # COPY waits for its whole table
+            self.tearDown()
         super().setUp()
         admin(f"INSERT INTO items SELECT '{self.p}' || i, i FROM generate_series(1, 150) i")
         self.sql = f"SELECT n FROM items WHERE starts_with(id, '{self.p}') ORDER BY n FOR UPDATE"
         self.holder = treaty.begin("holder")
         with connect("django", DIRECT, True) as db:
             treaty.bind(self.holder)(db.execute)(f"UPDATE items SET n = 1000 WHERE id = '{self.p}150'")
+
+    def tearDown(self) -> None:
+        treaty.rollback(self.holder)
+        outcome(self.holder)
 
     def check(
         self, transaction: Callable[[], AbstractContextManager[Any]], readers: list[Callable[[], Iterable[Any]]]
@@ -777,7 +783,9 @@ class Psycopg(Case):
             async with await treaty.psycopg.AsyncConnection.connect(
                 POOLED, autocommit=True, prepare_threshold=None
             ) as db:
-                await asyncio.gather(*(treaty.bind(xid)(work)(db, name) for name, xid in xids.items()))
+                await asyncio.gather(
+                    *((treaty.bind(xid) if xid else treaty.outside())(work)(db, name) for name, xid in xids.items())
+                )
 
         xids = {"k": treaty.begin("kept"), "u": treaty.begin("undone"), "j": None}
         asyncio.run(run())

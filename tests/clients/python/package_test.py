@@ -131,7 +131,9 @@ class Hooks(Case):
                 cursor.callproc("p" + self.prefix, [f"{self.prefix}{i}"])
             self.assertEqual(list(cursor.fetchall()), [(7,)])
             self.assertRaisesRegex(pymysql.Error, "has not said", driver.cursor().execute, INSERT, [self.prefix])
-            self.assertRaisesRegex(Exception, "not bound", cursor.callproc, "p" + self.prefix, [self.prefix])
+            self.assertRaisesRegex(
+                Exception, "nor deliberately outside", cursor.callproc, "p" + self.prefix, [self.prefix]
+            )
         self.assertEqual(self.count("mysql"), 2)
 
     def test_prepared_and_pipelined_statements_are_undone(self):
@@ -178,7 +180,7 @@ class Hooks(Case):
         with treaty.transaction("test") as tx:
             db.execute(INSERT, [self.prefix])
             db.commit()
-            with treaty.bind(None):
+            with treaty.outside():
                 db.execute("SELECT 1")
         self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Committed", 1))
 

@@ -1,20 +1,15 @@
 """With treaty.reads = 'wait', every path of every hook probes. It needs a process of its own, as direct_test.py does."""
 
 import io
-import os
 from contextlib import closing
 from functools import partial
 from typing import Any
 from unittest.mock import patch
 
-os.environ["POSTGRESQL_DIRECT_URL"] = os.environ["POSTGRESQL_WAITING_URL"]
-os.environ["POSTGRESQL_ADMIN_URL"] = os.environ["POSTGRESQL_WAITING_URL"].replace("//shop@", "//treaty@")
+import direct_test
+from direct_test import C_DRIVERS, DIRECT, Db, on_each_hook
 
-import direct_test  # noqa: E402
-from direct_test import C_DRIVERS, DIRECT, Db, on_each_hook  # noqa: E402
-from support import outcome  # noqa: E402
-
-import treaty  # noqa: E402
+import treaty
 
 ODD = "it's \\ 100% é"
 
@@ -23,14 +18,8 @@ class PlainReads(direct_test.LockingReads):
     """The cases of locking reads, without the lock."""
 
     def setUp(self) -> None:
-        if hasattr(self, "holder"):  # COPY waits for its whole table
-            self.tearDown()
         super().setUp()
         self.sql = self.sql.removesuffix(" FOR UPDATE")
-
-    def tearDown(self) -> None:
-        treaty.rollback(self.holder)
-        outcome(self.holder)
 
     def conflicts(self, work: Any) -> bool:
         try:

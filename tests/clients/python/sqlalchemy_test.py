@@ -71,7 +71,7 @@ class SharedConnection(Case):
         async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as db:
             await asyncio.gather(
                 *(
-                    treaty.bind(xids[name])(self.write)(db, name + style, style)
+                    (treaty.bind(xids[name]) if xids[name] else treaty.outside())(self.write)(db, name + style, style)
                     for style, name in product(("one", "many", "raw"), xids)
                 )
             )

@@ -222,13 +222,13 @@ class Undecided(unittest.TestCase):
             ran.append("mail")
 
         with treaty.bind("orders:1:5"):
-            with mock.patch.object(Coordinator.default, "compat", Compat.V0_7):
-                self.assertRaisesRegex(treaty.Error, "shop.mail.*task_always_eager", mail.delay_on_commit)
-                self.assertRaisesRegex(treaty.Error, "shop.mail", transaction.on_commit, mail.si().delay)
-                self.assertEqual(ran, [])
-                with override_settings(TREATY_EARLY_ON_COMMIT=["shop.*"]):
-                    mail.delay_on_commit()
-            self.assertWarns(RuntimeWarning, mail.delay_on_commit)
+            self.assertRaisesRegex(treaty.Error, "shop.mail.*task_always_eager", mail.delay_on_commit)
+            self.assertRaisesRegex(treaty.Error, "shop.mail", transaction.on_commit, mail.si().delay)
+            self.assertEqual(ran, [])
+            with override_settings(TREATY_EARLY_ON_COMMIT=["shop.*"]):
+                mail.delay_on_commit()
+            with mock.patch.object(Coordinator.default, "compat", Compat.V0_6):
+                self.assertWarns(RuntimeWarning, mail.delay_on_commit)
         self.assertEqual(ran, ["mail"] * 2)
 
     def test_a_views_delay_on_commit_reaches_the_broker_before_the_decision(self):

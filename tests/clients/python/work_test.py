@@ -51,6 +51,7 @@ import treaty.psycopg
 import treaty.requests
 import treaty.sqlalchemy
 import treaty.wsgi
+from treaty._coordinator import Coordinator, parse_compat
 
 direct = SQL["postgresql"]
 
@@ -295,7 +296,7 @@ class UnfinishedWork(Case):
             answer = environ["PATH_INFO"] if "op=try" in environ["QUERY_STRING"] else ""
             if answer == "/never":
                 release.wait(LIMIT_S)
-            start_response("409 Conflict" if answer == "/no" else "200 OK", [])
+            start_response("409 Conflict" if answer == "/no" else "200 OK", [("TX-Receipt", "participant")])
             return [b"{}"]
 
         self.serve_wsgi(participant)
@@ -319,7 +320,7 @@ class LostContext(Case):
                 with treaty.psycopg.Connection.connect(sys.argv[1]) as db:
                     db.execute("SELECT 1")
             def bound(xid):
-                with treaty.bind(xid):
+                with treaty.bind(xid) if xid else treaty.outside():
                     read()
             for block in treaty.outside(), treaty.transaction("test"):
                 with block:
@@ -351,7 +352,7 @@ class LostContext(Case):
             lambda f: asyncio.run(in_executor(f)),
         ):
             with self.undone():
-                with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "not bound"):
+                with self.assertRaisesRegex(treaty.Error, "nor deliberately outside"):
                     run(self.write)
                 run(treaty.bind(self.write))
                 self.assertIn("payment", self.rows())
@@ -493,7 +494,7 @@ class LostContext(Case):
         with self.undone("has not succeeded"):
             late = joined.delay()
         with start_worker(app, perform_ping_check=False, loglevel="critical", shutdown_timeout=LIMIT_S), self.undone():
-            for result, why in ((late, "Rollbacked"), (plain.delay(), "not bound")):
+            for result, why in ((late, "Rollbacked"), (plain.delay(), "nor deliberately outside")):
                 with self.assertRaisesRegex(Exception, why):
                     result.get(LIMIT_S, interval=0.01)
             joined.delay().get(LIMIT_S, interval=0.01)
@@ -568,6 +569,7 @@ class Outcomes(Case):
         seen = []
         for fails in (True, False):
             with (
+                mock.patch.object(Coordinator.default, "compat", parse_compat("0.5")),  # 0.6 refuses the callback
                 self.assertWarnsRegex(RuntimeWarning, "treaty.send"),
                 suppress(Failure),
                 treaty.bind(treaty.begin("caller")),
@@ -607,7 +609,7 @@ class Outcomes(Case):
         top_up.join()
         self.assertEqual((outcome(tx.xid), tx.hung, self.rows()), ("Rollbacked", False, {"": 150}))
 
-    def test_retry_repeats_the_whole_block_after_a_conflict(self):
+    def test_retry_without_the_queue_repeats_the_whole_block_after_a_conflict(self):
         def work():
             xids.append(treaty.current_xid())
             if len(xids) == 4:
@@ -622,9 +624,10 @@ class Outcomes(Case):
         xids, holder = [], treaty.begin("holder")
         with treaty.bind(holder):
             self.add(-1)
+        client = treaty.Client(compat="0.5")
         with self.assertRaises(OperationalError):
-            treaty.retry("test", work, attempts=2)
-        self.assertEqual(treaty.retry("test", work), "done")
+            client.retry("test", work, attempts=2)
+        self.assertEqual(client.retry("test", work), "done")
         self.assertEqual([outcome(xid) for xid in xids], ["Rollbacked"] * 3 + ["Committed"])
         self.assertEqual(self.rows(), {"": 69, "4": 0, "order": 0})
 
@@ -840,7 +843,7 @@ class OtherCallees(Case):
             transaction.atomic(treaty.django.require_xid(pay)),  # as ATOMIC_REQUESTS does
             treaty.django.require_xid(treaty.transaction("callee")(pay)),
         ):
-            with self.undone(), self.assertWarns(RuntimeWarning):
+            with self.undone(), override_settings(TREATY_EARLY_ON_COMMIT=["work_test.*"]):
                 request = RequestFactory().post("/", headers=treaty.xid_headers())
                 treaty.django.route_middleware(view)(request)
                 self.assertIn("order", self.rows())

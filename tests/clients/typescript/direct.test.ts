@@ -16,6 +16,7 @@ import Cursor from 'pg-cursor';
 import QueryStream from 'pg-query-stream';
 import { DataTypes, Sequelize, Transaction } from 'sequelize';
 import { bind, currentXid, hookPg, outside, Treaty, withXid } from 'treaty';
+import { under } from './support.js';
 
 const env = (name: string) => process.env[name]!;
 const URLS = { server: env('POSTGRESQL_DIRECT_URL'), PgBouncer: env('POSTGRESQL_PGBOUNCER_URL') };
@@ -149,7 +150,7 @@ for (const [way, url] of Object.entries(URLS)) {
 			const [client, p] = [await connect(t, url, { pipeline: pipelined }), randomUUID()];
 			const [kept, undone] = [await treaty.begin('kept'), await treaty.begin('undone')];
 			const queue = (xid: string | undefined, ...texts: string[]) =>
-				withXid(xid, () => texts.map((text) => client.query(text)));
+				under(xid, () => texts.map((text) => client.query(text)));
 			const results = await Promise.allSettled([
 				client.query('SELECT 1'),
 				client.query('SELECT 1/0'),
@@ -166,7 +167,7 @@ for (const [way, url] of Object.entries(URLS)) {
 			);
 			assert.equal(
 				seen.join(' '),
-				'SELECT 22012 INSERT 23505 BEGIN INSERT mismatch mismatch COMMIT INSERT BEGIN INSERT COMMIT INSERT 0A000',
+				'SELECT 22012 INSERT 23505 BEGIN INSERT mismatch 0A000 COMMIT INSERT BEGIN INSERT COMMIT INSERT 0A000',
 			);
 			await treaty.rollback(undone, { waitMs: 60_000 });
 			assert.equal((await treaty.commit(kept, { waitMs: 60_000 })).status, 'Committed');
@@ -372,16 +373,15 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 			[[{ n: 1 }], [{ n: 1 }]],
 		);
 	});
-	await behindRollback(() =>
-		assert.rejects(
-			event(
-				client.query(new pg.Query(add)).on('row', () => {}),
-				'end',
-			),
-			{ code: '40001' },
-		),
-	);
-	assert.deepEqual((await admin.query('SELECT n FROM items WHERE id = $1', [p])).rows, [{ n: 1 }]);
+	// Reads that wait hold the rows back, so that the statement can still be repeated.
+	const isHeld = (await client.query("SELECT WHERE current_setting('treaty.reads', true) = 'wait'")).rowCount === 1;
+	const seen: number[] = [];
+	await behindRollback(() => {
+		const query = client.query(new pg.Query<{ n: number }>(add)).on('row', ({ n }) => seen.push(n));
+		return isHeld ? event(query, 'end') : assert.rejects(event(query, 'end'), { code: '40001' });
+	});
+	assert.deepEqual(seen, isHeld ? [1, 2] : [1]);
+	assert.deepEqual((await admin.query('SELECT n FROM items WHERE id = $1', [p])).rows, [{ n: isHeld ? 2 : 1 }]);
 });
 
 await test('a stream that is given up leaves its connection usable', async (t) => {

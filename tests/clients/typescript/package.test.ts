@@ -16,6 +16,7 @@ import {
 	hookMysql2,
 	hookPg,
 	Once,
+	outside,
 	participant,
 	RefusedError,
 	Treaty,
@@ -25,6 +26,7 @@ import {
 } from 'treaty';
 import { xidInCommonJs } from './commonjs.cjs';
 import { styles } from './styles.js';
+import { under } from './support.js';
 
 const env = (name: string) => process.env[name]!;
 const [A, B] = ['orders:1:9007199254740993', 'orders:1:9007199254740995'];
@@ -74,7 +76,7 @@ await test('ES modules and CommonJS see the same xid', () => {
 await test('TREATY_XID applies only where nothing is bound', (t) => {
 	process.env.TREATY_XID = A;
 	t.after(() => delete process.env.TREATY_XID);
-	assert.deepEqual([currentXid(), withXid(B, currentXid), withXid(undefined, currentXid)], [A, B, undefined]);
+	assert.deepEqual([currentXid(), withXid(B, currentXid), outside(currentXid)], [A, B, undefined]);
 	for (const text of ['', `${A}\n`, `a'b:1`]) assert.throws(() => withXid(text, currentXid), TypeError);
 });
 
@@ -119,6 +121,7 @@ await test('redirects change the method, body and credentials as they do with pl
 		if (status === 'echo') echo(request, response);
 		else response.writeHead(Number(status), { location: `${where === 'far' ? other : ''}/echo` }).end();
 	});
+	new Treaty({ noReceipts: [url, other] }); // it applies to the whole process
 	const observe = async (send: typeof fetch, path: string, method: string) => {
 		const response = await send(
 			new Request(url + path, { method, body: 'text', headers: { authorization: 'secret' } }),
@@ -412,7 +415,7 @@ for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYS
 			await Promise.all(
 				[A, B, undefined].map((xid) =>
 					assert.rejects(
-						withXid(xid, () => style.run([insert(id)], local)),
+						under(xid, () => style.run([insert(id)], local)),
 						/treaty_xid_once/,
 					),
 				),
@@ -436,7 +439,7 @@ for (const pipelined of [false, true]) {
 			client.query('INSERT INTO items (id) VALUES ($1)', [id]),
 			connection.execute('INSERT INTO items (id) VALUES (?)', [id]),
 		];
-		await Promise.all(xids.flatMap((xid, i) => withXid<Promise<unknown>[]>(xid, () => write(ids[i]))));
+		await Promise.all(xids.flatMap((xid, i) => under<Promise<unknown>[]>(xid, () => write(ids[i]))));
 		await treaty.rollback(xids[0]!, { waitMs: 60_000 });
 		await treaty.commit(xids[2]!);
 		for (const db of ['postgresql', 'mysql'])
@@ -461,15 +464,15 @@ for (const [name, hooked] of Object.entries({
 			[one, undefined],
 			[undefined, two],
 		]) {
-			await withXid(atBegin, () => db.query('BEGIN'));
+			await under(atBegin, () => db.query('BEGIN'));
 			await assert.rejects(
-				withXid(atWrite, () => db.query(insert(id))),
+				under(atWrite, () => db.query(insert(id))),
 				/local transaction began/,
 			);
 			await db.query('COMMIT');
 		}
 		assert.equal(await isStored(name, id), false);
-		await withXid(undefined, () => db.query(insert(id)));
+		await outside(() => db.query(insert(id)));
 		assert.equal(await isStored(name, id), true);
 	});
 }

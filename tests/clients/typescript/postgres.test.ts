@@ -12,6 +12,7 @@ import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { currentXid, hookPostgres, outside, Treaty, withXid } from 'treaty';
+import { under } from './support.js';
 
 type Sql = postgres.Sql;
 const env = (name: string) => process.env[name]!;
@@ -149,7 +150,7 @@ for (const [version, connect] of [
 			);
 			await Promise.all(
 				xids.map((xid, i) =>
-					withXid(xid, () => (i % 2 ? three(sql, `${p}${i}-`) : sql.begin((tx) => three(tx, `${p}${i}-`)))),
+					under(xid, () => (i % 2 ? three(sql, `${p}${i}-`) : sql.begin((tx) => three(tx, `${p}${i}-`)))),
 				),
 			);
 			for (const [i, xid] of xids.entries()) {

@@ -12,7 +12,7 @@ import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { hookPg, hookPostgres, outside, Treaty, withXid } from 'treaty';
 
-const url = process.env.POSTGRESQL_WAITING_URL!;
+const url = process.env.POSTGRESQL_DIRECT_URL!;
 const treaty = new Treaty();
 const pool = hookPg(new pg.Pool({ connectionString: url }));
 const client = await pool.connect();

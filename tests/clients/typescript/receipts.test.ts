@@ -25,7 +25,7 @@ type Listener = (request: http.IncomingMessage, response: http.ServerResponse) =
 const require = createRequire(import.meta.url);
 // The middleware follows a client that is created after it.
 const join = xidMiddleware({ required: true });
-const treaty = new Treaty({ compat: '0.7' });
+const treaty = new Treaty();
 const pool = hookPg(new pg.Pool({ connectionString: process.env.POSTGRESQL_DIRECT_URL }));
 const proxied = hookMysql2(mysql.createPool(process.env.MYSQL_PROXY_URL!));
 const insert = (id: string) => pool.query('INSERT INTO items (id) VALUES ($1)', [id + randomUUID().slice(-12)]);

@@ -217,7 +217,7 @@ await test('once() replays the response to an upload, with its cookies, and refu
 		.use('/parsed', async (c, next) => (await c.req.parseBody(), next()))
 		.use(web.once(calls));
 	app.post('/empty', (c) => c.body(null, 204)).post('/large', (c) => c.text('x'.repeat((1 << 20) + 1)));
-	app.post('*', async (c) => {
+	app.on('POST', ['/raw', '/parsed'], async (c) => {
 		for (const cookie of ['a=1', 'b=2']) c.header('set-cookie', cookie, { append: true });
 		return c.text(`${await ((await c.req.parseBody()).file as Blob).text()} ${randomUUID()}`, 201);
 	});

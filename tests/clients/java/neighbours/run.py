@@ -23,7 +23,7 @@ sys.path.append(str(HERE.parents[1]))
 from cases import same  # noqa: E402
 from direct_world import Direct  # noqa: E402
 from fixture import select_cases  # noqa: E402
-from world import LONG, ROOT, Process, World, fetch, free_port, until  # noqa: E402
+from world import LONG, NEWEST, ROOT, Process, World, command_for, fetch, free_port, until  # noqa: E402
 
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
@@ -107,7 +107,9 @@ class Bank:
                 *options,
             ],
             f"{world.folder}/bank-{self.db.name}.log",
-        ).start()
+        )
+        self.process.env.pop("TREATY_COMPAT", None)  # the options name the level
+        self.process.start()
         until("the bank has started", lambda: self.logged("Started Bank") or not self.process.runs(), 240)
         assert self.process.runs(), self.process.log_text()
 
@@ -146,7 +148,7 @@ def a_conflict_passes_breakers_and_fallbacks(bank: Bank) -> None:
     for how in "feign", "caught", "annotated", "retry", "pooled", "future":
         bank.expect(f"hot/{how}?conflicts=1", 200, MOVED, "paid, 0 fallbacks, 0 failures")
         # With receipts, the cause of a swallowed conflict is the call, not Feign's exception.
-        names_call = how == "caught" and "--treaty.compat=0.7" in bank.options
+        names_call = how == "caught" and f"--treaty.compat={NEWEST}" in bank.options
         bank.expect(f"hot/{how}?conflicts=2", 500, UNTOUCHED, "credit-hot met a lock" if names_call else "row is held")
     for how in "feign", "annotated", "future":
         bank.expect(f"hot/{how}?conflicts=0&down=true", 200, DEBITED, "paid, 1 fallbacks, 1 failures")
@@ -361,23 +363,38 @@ def main(build: str, *words: str) -> int:
         a_hidden_failure_rolls_back,
         a_conflict_passes_breakers_and_fallbacks,
     ]
+    at_any_level = [
+        a_block_rolls_back_and_returns,
+        threads_of_libraries_may_write,
+        layered_data_sources_work_or_say_what_to_hook,
+        log_lines_have_the_xid,
+    ]
     runs = [
         (
-            ["--treaty.compat=0.7", f"--bank.dubbo={free_port()}", f"--bank.tri={free_port()}"],
             [
-                *guarded * LONG,
+                f"--treaty.compat={NEWEST}",
+                "--management.health.treaty.enabled=true",
+                f"--bank.dubbo={free_port()}",
+                f"--bank.tri={free_port()}",
+            ],
+            [
+                *guarded,
+                *at_any_level,
+                a_callee_refuses_a_listener_unless_it_is_listed,
                 each_kind_of_handler_gives_a_receipt,
                 an_answer_in_the_handlers_place_has_no_receipt,
                 a_participants_call_fails_in_an_exception_handler,
                 a_local_transaction_refuses_independent_calls,
                 a_synchronization_waits_for_the_global_commit,
                 dubbo_passes_receipts,
+                dubbo_follows_the_rules_of_http,
+                the_jars_serve_an_ide,
+                health_follows_the_coordinator,
             ],
         ),
         (
             [
                 "--treaty.compat=0.6",
-                "--management.health.treaty.enabled=true",
                 f"--bank.dubbo={free_port()}",
                 f"--bank.tri={free_port()}",
             ],
@@ -386,19 +403,14 @@ def main(build: str, *words: str) -> int:
                 a_callee_refuses_a_listener_unless_it_is_listed,
                 escaping_work_only_warns_below_0_7,
                 dubbo_follows_the_rules_of_http,
-                health_follows_the_coordinator,
             ],
         ),
         (
             [],
             [
                 the_default_is_as_in_0_5_and_warns,
-                a_block_rolls_back_and_returns,
-                threads_of_libraries_may_write,
                 an_unjoined_get_warns_when_it_writes,
-                layered_data_sources_work_or_say_what_to_hook,
-                log_lines_have_the_xid,
-                the_jars_serve_an_ide,
+                *at_any_level,
             ],
         ),
     ]
@@ -420,6 +432,7 @@ def main(build: str, *words: str) -> int:
             except AssertionError:
                 failures += 1
                 print("FAILED", check.__name__, traceback.format_exc(), bank.process.tail(), sep="\n", flush=True)
+                print("to repeat:", command_for(__file__, build, check.__name__), flush=True)
         bank.process.kill()
     return failures
 

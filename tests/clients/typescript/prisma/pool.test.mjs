@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
-import { hookPg, isConflict, Treaty, withXid } from 'treaty';
+import { hookPg, isConflict, outside, Treaty, withXid } from 'treaty';
 
 const treaty = new Treaty();
 const direct = new pg.Pool({ connectionString: process.env.POSTGRESQL_URL });
@@ -46,7 +46,8 @@ async function runRequests(prisma, write) {
 	const stored = async () => new Set((await direct.query('SELECT id FROM items WHERE id LIKE $1', [`${prefix}%`])).rows.map((row) => row.id));
 	const xids = await Promise.all(Array.from({ length: 30 }, (_, i) => (i % 3 ? treaty.begin('prisma', { timeoutMs: 600_000 }) : undefined)));
 	const together = gate(2);
-	const results = await Promise.allSettled(xids.map((xid, i) => withXid(xid, async () => await write(prisma, `${prefix}-${i}`, together))));
+	const under = (xid, work) => (xid ? withXid(xid, work) : outside(work));
+	const results = await Promise.allSettled(xids.map((xid, i) => under(xid, async () => await write(prisma, `${prefix}-${i}`, together))));
 	const left = new Set(results.flatMap(({ status }, i) => (status === 'fulfilled' ? [`${prefix}-${i}`] : [])));
 	assert.deepEqual(await stored(), left);
 	for (const [i, xid] of xids.entries()) {
@@ -86,7 +87,7 @@ await test("Prisma's errors for a lock conflict are recognised", async () => {
 
 // The option 0.6 stays on in the process, so this test comes last.
 await test('more buyers of one row than the pool has connections all succeed', async () => {
-	const [prisma, id, shop] = [clientOfTheGuide(), randomUUID(), new Treaty({ compat: '0.6' })];
+	const [prisma, id, shop] = [clientOfTheGuide(), randomUUID(), new Treaty()];
 	await direct.query('INSERT INTO items (id) VALUES ($1)', [id]);
 	async function buy(n) {
 		await prisma.$transaction((tx) => tx.items.update({ where: { id }, data: { n: { increment: 1 } } }));

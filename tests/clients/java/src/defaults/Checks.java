@@ -42,7 +42,6 @@ import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.postgresql.PGConnection;
-import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.io.buffer.DataBuffer;
 import org.springframework.dao.CannotAcquireLockException;
@@ -60,7 +59,6 @@ import service.Pools;
 import treaty.Action;
 import treaty.Barrier;
 import treaty.ConflictException;
-import treaty.Framework;
 import treaty.Once;
 import treaty.RolledBackException;
 import treaty.Treaty;
@@ -133,7 +131,7 @@ final class Checks {
 
     public void openInViewKeepsNoXidOnItsConnection() {
         oracle.update("INSERT INTO items VALUES (?, 5)", prefix + "a");
-        post("/public", () -> {
+        visit(() -> {
             entities.find(Item.class, prefix + "none"); // takes the request's connection
             declined(() -> work.increment(prefix + "a"));
             work.local(() -> entities.persist(new Item(prefix + "outside")));
@@ -145,7 +143,7 @@ final class Checks {
     public void openInViewDoesNotRetryWithEntitiesThatWereRolledBack() {
         oracle.update("INSERT INTO items VALUES (?, 5)", prefix + "a");
         var attempts = new AtomicInteger();
-        post("/public", () -> work.global(() -> {
+        visit(() -> work.global(() -> {
             work.increment(prefix + "a");
             if (attempts.incrementAndGet() == 1) {
                 throw new ConflictException("as from a callee");
@@ -171,21 +169,19 @@ final class Checks {
         var pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
         var conflicted = new CompletableFuture<Void>();
         var active = new AtomicInteger();
-        try (Treaty queueing = withCompat06()) {
-            treaty.transaction("holder").call(() -> {
-                work.increment(prefix + "a");
-                var rival = CompletableFuture.runAsync(() -> post("/public", () -> {
-                    entities.createNativeQuery(query).getResultList();
-                    queueing.transaction("rival").attempts(10).run(() -> {
-                        active.set(pool.getActiveConnections());
-                        Treaty.afterRollback(() -> conflicted.complete(null));
-                        work.increment(prefix + "a");
-                    });
-                }));
-                conflicted.get(LIMIT_S, TimeUnit.SECONDS);
-                return rival;
-            }).get(LIMIT_S, TimeUnit.SECONDS);
-        }
+        treaty.transaction("holder").call(() -> {
+            work.increment(prefix + "a");
+            var rival = CompletableFuture.runAsync(() -> visit(() -> {
+                entities.createNativeQuery(query).getResultList();
+                treaty.transaction("rival").attempts(10).run(() -> {
+                    active.set(pool.getActiveConnections());
+                    Treaty.afterRollback(() -> conflicted.complete(null));
+                    work.increment(prefix + "a");
+                });
+            }));
+            conflicted.get(LIMIT_S, TimeUnit.SECONDS);
+            return rival;
+        }).get(LIMIT_S, TimeUnit.SECONDS);
         return active.get() > 0;
     }
 
@@ -208,12 +204,12 @@ final class Checks {
 
     public void openInViewLosesNoChangeOfAnEntityThatARetryHasDetached() {
         oracle.update("INSERT INTO items VALUES (?, 5)", prefix + "a");
-        post("/public", () -> runTwiceOnALoadedItem(item -> item.n++));
+        visit(() -> runTwiceOnALoadedItem(item -> item.n++));
         rows("a=6");
-        post("/public", () -> runTwiceOnALoadedItem(item -> item.n = 5));
+        visit(() -> runTwiceOnALoadedItem(item -> item.n = 5));
         rows("a=5");
-        post("/public", () -> runTwiceOnALoadedItem(item -> work.increment(item.id)));
-        post("/public", () -> runTwiceOnALoadedItem(item -> {
+        visit(() -> runTwiceOnALoadedItem(item -> work.increment(item.id)));
+        visit(() -> runTwiceOnALoadedItem(item -> {
             item.n += 10;
             entities.merge(item);
         }));
@@ -223,19 +219,17 @@ final class Checks {
     private void runTwiceOnALoadedItem(Consumer<Item> change) throws Exception {
         Item item = entities.find(Item.class, prefix + "a");
         var attempts = new AtomicInteger();
-        try (Treaty client = withCompat06()) {
-            client.transaction("twice").attempts(10).run(() -> {
-                work.local(() -> change.accept(item));
-                if (attempts.incrementAndGet() == 1) {
-                    throw new ConflictException("as from a callee");
-                }
-            });
-        }
+        treaty.transaction("twice").attempts(10).run(() -> {
+            work.local(() -> change.accept(item));
+            if (attempts.incrementAndGet() == 1) {
+                throw new ConflictException("as from a callee");
+            }
+        });
     }
 
-    private Treaty withCompat06() {
-        var framework = (Framework) new DirectFieldAccessor(treaty).getPropertyValue("framework");
-        return Treaty.builder().compat("0.6").framework(framework).build();
+    /** Runs the action in a buyer's request. */
+    private void visit(Action<Exception> action) {
+        Treaty.outside(() -> post("/public", action));
     }
 
     public void transactionalOnTheSameMethodCommitsFirstAndInEachAttempt() throws Exception {
@@ -437,7 +431,7 @@ final class Checks {
                 .getMethod(virtual ? "newVirtualThreadPerTaskExecutor" : "newCachedThreadPool").invoke(null);
         refusedUnlessWrapped(threads);
         threads.shutdown();
-        post("/public", () -> same(Thread.currentThread().toString().startsWith("VirtualThread"), virtual));
+        visit(() -> same(Thread.currentThread().toString().startsWith("VirtualThread"), virtual));
     }
 
     private void refusedUnlessWrapped(Executor executor) throws Exception {
@@ -570,15 +564,14 @@ final class Checks {
         same(declined.seen(), List.of("before inside", "rollback", "completion"));
     }
 
-    public void aTransactionalListenerRunsAtTheLocalCommitElsewhereAndWarnsInACallee() throws Exception {
+    public void aTransactionalListenerRunsAtTheLocalCommitElsewhereAndIsRefusedInACallee() throws Exception {
         var outside = new Listeners.Ordered();
         work.local(() -> context.publishEvent(outside));
         same(outside.seen(), List.of("before", "commit", "completion"));
         var joined = new Listeners.Ordered();
-        List<String> warnings = warnings(
-                () -> declined(() -> post("/joins", () -> work.local(() -> context.publishEvent(joined)))));
-        same(joined.seen(), List.of("before inside", "commit inside", "completion inside"));
-        same(warnings.stream().anyMatch(text -> text.contains("Listeners.committed") && text.contains("Treaty.send")), true);
+        fails(HttpServerErrorException.class,
+                () -> work.global(() -> post("/joins", () -> work.local(() -> context.publishEvent(joined)))));
+        same(joined.seen().contains("commit inside"), false);
     }
 
     public void anAsyncTransactionalListenerRunsOutsideAndHoldsNothingUp() throws Exception {
@@ -674,14 +667,17 @@ final class Checks {
         }
         declined(() -> {
             db.update("UPDATE items SET n = 1000 WHERE id = ?", prefix + "5");
-            for (Action<Exception> read : readers) {
-                expect("a conflict", () -> treaty.transaction("rival").requiresNew(true).run(() -> work.local(() -> {
-                    db.execute("SET LOCAL treaty.lock_wait = '1ms'");
-                    read.run();
-                })), error -> error instanceof SQLException e && "40001".equals(e.getSQLState()));
+            for (String reads : List.of("wait", "undecided")) {
+                for (Action<Exception> read : readers) {
+                    expect("a conflict", () -> treaty.transaction("rival").requiresNew(true).run(() -> work.local(() -> {
+                        db.execute("SET LOCAL treaty.lock_wait = '1ms'");
+                        db.execute("SET LOCAL treaty.reads = '" + reads + "'");
+                        read.run();
+                    })), error -> error instanceof SQLException e && "40001".equals(e.getSQLState()));
+                }
+                same(seen, reads.equals("wait") ? List.of() : List.of(1, 2, 3, 4, 1, 2, 3, 4));
             }
         });
-        same(seen, List.of(1, 2, 3, 4, 1, 2, 3, 4));
         seen.clear();
         for (Action<Exception> read : readers) {
             work.global(() -> work.local(read));

@@ -83,7 +83,7 @@ public final class Retries {
             }
         }
         boolean passed = true;
-        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run("--treaty.compat=0.6",
+        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run(
                 "--treaty.version-columns-configured=true", "--treaty.outside=true", "--spring.flyway.enabled=false",
                 "--spring.jpa.hibernate.ddl-auto=update", "--spring.jpa.properties.hibernate.generate_statistics=true",
                 "--spring.main.web-application-type=none", "--spring.main.banner-mode=off", "--logging.level.root=off")) {

@@ -69,7 +69,7 @@ public final class WaitingReads {
     private WaitingReads() { }
 
     public static void main(String[] arguments) throws SQLException {
-        try (HikariDataSource pool = Pools.of("POSTGRESQL_WAITING_URL", 2)) {
+        try (HikariDataSource pool = Pools.of("POSTGRESQL_DIRECT_URL", 2)) {
             DataSource db = CLIENT.hook(pool);
             for (String id : List.of(HELD, FREE)) {
                 Treaty.outside(() -> update(db, "INSERT INTO items VALUES (?, 0)", id));

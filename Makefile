@@ -1,6 +1,7 @@
 # make             build into build/dev
 # make quickstart  a first rollback from Python, on two temporary databases
 # make demo        the wallet checkout, in every mode
+# make check       the unit tests, tidy and the linters; it stops at the first suite that fails
 # make test        the unit tests, and each mode on real servers: about five minutes
 # make test-slow   the other tests of CI: about 50 minutes
 # make soak        the long forms: hours
@@ -70,6 +71,10 @@ ifeq ($(DB)$(STORE)$(filter flash-sale,$(MODE)),servers)
 		echo "make: the demo goes on without Kafka"
 endif
 endif
+
+check:
+	@scripts/setup $(build) databases tests slow docs polyglot java go helm
+	@scripts/test check
 
 test:
 	@scripts/setup $(build) databases tests
@@ -141,4 +146,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all help deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean
+.PHONY: all help deps build/dev quickstart demo-deps demo check test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean

@@ -2,4 +2,4 @@
 add_test(NAME containers/manifests
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/manifests.py ${treaty_BINARY_DIR} $<TARGET_FILE:treatyd>
                  $<TARGET_FILE:treaty-proxy>)
-set_tests_properties(containers/manifests PROPERTIES LABELS long TIMEOUT 600)
+set_tests_properties(containers/manifests PROPERTIES LABELS tidy TIMEOUT 600)

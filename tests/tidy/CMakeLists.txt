@@ -92,7 +92,5 @@ foreach(language IN LISTS languages)
     set_tests_properties(tidy_format_${language} PROPERTIES LABELS lint TIMEOUT 600)
   endif()
 endforeach()
-# These share no files with other tests, so scripts/test runs them in the background.
-set_tests_properties(tidy_lint_c tidy_lint_go tidy_lint_python PROPERTIES
-                     LABELS analyze TIMEOUT ${TREATY_BACKGROUND_TIMEOUT})
+set_tests_properties(tidy_lint_c PROPERTIES TIMEOUT 1800)
 treaty_long_first(tidy_lint_c)

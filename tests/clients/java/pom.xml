@@ -63,6 +63,15 @@
       </dependencies>
     </profile>
     <profile>
+      <id>oldest</id>
+      <properties>
+        <boot.version>${oldest.spring-boot}</boot.version>
+      </properties>
+      <dependencies>
+        <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>${oldest.postgresql}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>boot4</id>
       <properties>
         <boot.version>4.2.0</boot.version>

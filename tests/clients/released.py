@@ -5,7 +5,8 @@ usage: released.py BUILD_DIR LANGUAGE [RELEASE]
 
 RELEASE is a version; the default is the last. The tests run twice: with the release's own package, and with today's.
 The short form runs a language's first service, and leaves out the slowest cases, some ways and some of Python's extras.
-Of the release's own packages, it runs only Go's.
+Of the release's own packages, it runs only Go's. Most cases leave TREATY_COMPAT unset; those of swallowed failures
+set 0.6, and those of receipts and escapes 0.7.
 WHOLE=1 runs everything.
 """
 
@@ -18,7 +19,9 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67"}
+RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7"}
+# A release's tests choose their own levels and libraries.
+DROPPED_VARIABLES = "LEVEL", "READS", "TREATY_COMPAT", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST"
 # Words for run.py. Today's tests have these cases too.
 SLOW = [
     "-saga_code_survives",
@@ -33,6 +36,20 @@ SLOW = [
     "-stays_open",
     "-compat_values",
     "-never_overlaps",
+    "-evictions",
+    "-faulty_relay",
+    "-with_an_at_branch",
+    "-round_trips",
+    "-queues_for_a_held_row",
+    "-nobody_presents",
+    "-holder_hides",
+    "-fallback_swallows",
+    "-attempts_are_used_up",
+    "-gateways_page",
+    "-follows_the_blocks",
+    "-keys_are_bounded",
+    "-marked_unless",
+    "-receipt_survives",
     "-[mysql]",
     "-[sqlite]",
 ]
@@ -86,7 +103,7 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
     tree.mkdir(parents=True, exist_ok=True)
     export(RELEASES[release], tree, "LICENSE", "clients", "docs", "samples", "scripts", "tests")
-    env = {name: value for name, value in os.environ.items() if name not in ("LONG", "ROUNDS", "WAYS", "TREATY_COMPAT")}
+    env = {name: value for name, value in os.environ.items() if name not in DROPPED_VARIABLES}
     whole = env.get("WHOLE")
 
     def run(title: str, ways: str, *short: str) -> int:

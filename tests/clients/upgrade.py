@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades a deployment of an earlier release to this build, one process at a time, while money moves.
 
-usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0 [SCENARIO…]
+usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0|0.7.0 [SCENARIO…]
 
   single    one coordinator on a local store; it is upgraded first, as the manual advises
   cluster   two nodes on PostgreSQL; one site is upgraded before them, and each version
@@ -17,6 +17,8 @@ Capture's functions are upgraded between the two sites, while rows are undecided
 
 From 0.6.0, the first site turns TREATY_COMPAT=0.7 on while the other still has the old packages, and lists those
 as giving no receipts. At the end every service and treatyd ask for receipts, and reads wait.
+
+From 0.7.0, that is the setup throughout. At the end, one site after the other takes the newest level.
 """
 
 import collections
@@ -36,8 +38,11 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "live/script"))
+# Old programs reject the harness's default level, so each step names its own.
+os.environ.update(LEVEL="unset", READS="undecided")
 from cases import FAIL, block, catch, insert, sql, unique  # noqa: E402
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
+from level import NEWEST  # noqa: E402
 from receipt_world import exchange  # noqa: E402
 from released import RELEASES, allow_source_folders  # noqa: E402
 from world import ROOT, World  # noqa: E402
@@ -132,8 +137,8 @@ class Site:
         self.name, self.ports, self.proxies = name, {db: free_port() for db in DATABASES}, {}
         self.services = [Service(language) for language in SERVICES]
 
-    def start(self, world, version, nodes):
-        env = world.service_env() | {"TREATY_SERVER": ",".join(node.url for node in nodes)}
+    def start(self, world, version, nodes, level_env):
+        env = world.service_env() | level_env | {"TREATY_SERVER": ",".join(node.url for node in nodes)}
         for db, port in self.ports.items():
             url = world.urls[db]
             env[db.upper() + "_PROXY_URL"] = url.replace(f":{urlsplit(url).port}/", f":{port}/")
@@ -150,6 +155,7 @@ class Site:
                         "--coordinator=" + ",".join(node.address for node in nodes),
                     ],
                     f"{world.folder}/{self.name}-{db}.log",
+                    level_env,
                 )
                 .start()
                 .listening(port)
@@ -167,9 +173,9 @@ class Site:
             restart(service.process, version.services[service.language], service.port)
             yield f"{self.name}: package for {service.language}"
 
-    def ask_for_receipts(self, but=()):
+    def ask_for_receipts(self, but=(), level="0.7"):
         for service in self.services:
-            service.process.env |= {"TREATY_COMPAT": "0.7", "TREATY_NO_RECEIPTS": ",".join(but)}
+            service.process.env |= {"TREATY_COMPAT": level, "TREATY_NO_RECEIPTS": ",".join(but)}
             restart(service.process, service.process.argv[0], service.port)
 
 
@@ -282,15 +288,18 @@ class Load:
 
 
 class Deployment:
-    def __init__(self, world, scenario, old):
-        self.world, self.sites = world, [Site("east"), Site("west")]
+    def __init__(self, world, scenario, old, release):
+        self.world, self.release, self.sites = world, release, [Site("east"), Site("west")]
+        self.targets = " ".join(service.url + "/" for site in self.sites for service in site.services)
+        has_0_7 = release == "0.7.0"
         # Steps are retried without limit, so only a refusal may compensate a saga.
         flags = [
             "--retry-first=50ms",
             "--retry-max=1s",
             "--saga-attempts=0",
             "--coordinator=bank:1",
-            "--http-targets=" + " ".join(service.url + "/" for site in self.sites for service in site.services),
+            "--http-targets=" + self.targets,
+            *["--receipt-targets=" + self.targets] * has_0_7,
         ]
         if scenario == "cluster":
             world.sql["postgresql"]("CREATE DATABASE store")
@@ -305,10 +314,17 @@ class Deployment:
         for account in ACCOUNTS:
             self.on_both(insert(account))
         self.had_capture = old.has_capture
-        if self.had_capture:
+        if has_0_7:
+            self.make_reads_wait(old)
+        elif self.had_capture:
             output(old.treaty, "at", "install", world.urls["postgresql"])
         for site in self.sites:
-            site.start(world, old, self.nodes)
+            site.start(world, old, self.nodes, {"TREATY_COMPAT": "0.7"} if has_0_7 else {})
+
+    def make_reads_wait(self, version):
+        url = self.world.urls["postgresql"]
+        output("env", "TREATY_COMPAT=0.7", version.treaty, "at", "install", "--wait-reads", url)
+        self.world.sql["postgresql"](f"ALTER DATABASE {urlsplit(url).path[1:]} SET treaty.reads = 'wait'")
 
     def on_both(self, statement):
         return [row for db in DATABASES for row in self.world.sql[db](statement)]
@@ -322,9 +338,10 @@ class Deployment:
         )
         node.ready()
 
-    def upgrade(self, new, load, turns_0_7_on):
+    def upgrade(self, new, load):
         """Yields after each step."""
         east, west = self.sites
+        turns_0_7_on = self.release == "0.6.0"
         first, last = self.nodes[0], self.nodes[-1]
         if first is last:
             restart(first, new.treatyd, first.http)
@@ -339,7 +356,9 @@ class Deployment:
         if self.had_capture:
             check("rows are undecided", self.captured_rows())
             said = output("env", "TREATY_COMPAT=0.6", new.treaty, "at", "install", self.world.urls["postgresql"])
-            check("the install upgrades the functions", "upgraded from version" in said, said)
+            # A release's functions keep their version until the first change after it.
+            has_changed = output("git", "-C", ROOT, "diff", "--stat", RELEASES[self.release], "--", "capture/*.sql")
+            check("the install upgrades the functions", "upgraded from version" in said or not has_changed, said)
             yield "capture's functions"
         if first is not last:
             restart(last, new.treatyd, last.http)
@@ -359,16 +378,20 @@ class Deployment:
         yield from west.upgrade_proxies(new)
         if turns_0_7_on:
             yield from self.finish_0_7(new, load)
+        if self.release == "0.7.0":
+            check("every callee has given a receipt", all(load.receipts[s] for s in east.services + west.services))
+            for site in self.sites:
+                site.ask_for_receipts(level=NEWEST)
+                yield f"{site.name}: {NEWEST}"
 
     def finish_0_7(self, new, load):
-        url, services = self.world.urls["postgresql"], [service for site in self.sites for service in site.services]
-        output("env", "TREATY_COMPAT=0.7", new.treaty, "at", "install", "--wait-reads", url)
-        self.world.sql["postgresql"](f"ALTER DATABASE {urlsplit(url).path[1:]} SET treaty.reads = 'wait'")
+        services = [service for site in self.sites for service in site.services]
+        self.make_reads_wait(new)
         for site in self.sites:
             site.ask_for_receipts()
             yield f"{site.name}: 0.7, with reads that wait"
         for node in self.nodes:
-            node.argv.append("--receipt-targets=" + " ".join(service.url + "/" for service in services))
+            node.argv.append("--receipt-targets=" + self.targets)
             restart(node, new.treatyd, node.http)
             yield "receipt_targets"
         until("every callee has given a receipt", lambda: all(load.receipts[service] for service in services))
@@ -441,13 +464,13 @@ class Deployment:
             )
 
 
-def play(world, scenario, old, new, turns_0_7_on):
-    deployment = Deployment(world, scenario, old)
+def play(world, scenario, old, new, release):
+    deployment = Deployment(world, scenario, old, release)
     load = Load(world, deployment.sites)
     try:
         load.every_service_commits()
         opened = deployment.open_transactions()
-        for step in deployment.upgrade(new, load, turns_0_7_on):
+        for step in deployment.upgrade(new, load):
             print(f"{scenario}: {step}", flush=True)
             load.every_service_commits()
             deployment.decide(opened)
@@ -481,7 +504,7 @@ def main(build, release, *scenarios):
     for scenario in scenarios or ("single", "cluster"):
         world = World(build)
         try:
-            play(world, scenario, old, new, turns_0_7_on=release == "0.6.0")
+            play(world, scenario, old, new, release)
         except BaseException:
             for log in Path(world.folder).glob("*.log"):
                 print(f"---- {log.name}", *log.read_text(errors="replace").splitlines()[-10:], sep="\n")

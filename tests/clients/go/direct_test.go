@@ -448,7 +448,10 @@ func TestAfterItsBlockAContextReadsButCannotWrite(t *testing.T) {
 		p := rand.Text()
 		var late context.Context
 		failsWith(t, h.transact(background, func(exec execFunc) error {
-			same(t, ended(t, func(ctx context.Context) error { late = ctx; return exec(ctx, "SELECT count(*) FROM items WHERE id = 'nobody'") }), nil)
+			same(t, ended(t, func(ctx context.Context) error {
+				late = ctx
+				return exec(ctx, "SELECT count(*) FROM items WHERE id = 'nobody'")
+			}), nil)
 			must(0, exec(late, "SELECT count(*) FROM items WHERE id = 'nobody'"))
 			same(t, exec(late, "SELECT put('"+p+"')") != nil, true)
 			return nil

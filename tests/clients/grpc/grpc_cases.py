@@ -8,6 +8,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
+from unittest.mock import ANY
 
 import grpc
 from cases import same
@@ -263,7 +264,8 @@ def a_caller_sends_only_its_own_xid(p, kind):
     )
     same([result.code for result in results], ["OK"] * 3)
     own, xids = ("own", "kept"), [("tx-xid", xid), ("tx_xid", xid)]
-    same(seen, [[own, ("tx-queue", xid), *xids], [own, *xids], [own]])
+    asks = [("tx-call", ANY)] if p.old else []
+    same(seen, [[own, *asks, ("tx-queue", xid), *xids], [own, *asks, *xids], [own]])
 
 
 @case(["succeeds", "fails", "hangs"])

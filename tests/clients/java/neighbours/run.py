@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import traceback
+from functools import cache
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -241,8 +242,13 @@ def log_lines_have_the_xid(bank: Bank) -> None:
     same(bank.logged(r"<(.*)>.*mdc (\w+)"), [("", "outside"), (xid, "block"), (xid, "task"), ("", "after")])
 
 
-def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
+@cache
+def start_dubbo(bank: Bank) -> None:
     bank.expect("dubbo-start", 200, UNTOUCHED)
+
+
+def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
+    start_dubbo(bank)
     for route in "dubbo/dubbo/", "dubbo/tri/", "dubbo/injvm/":
         for how in "plain", "relay", "early", "unawaited", "conflict", "local":
             bank.expect(route + how, 200, MOVED)
@@ -253,8 +259,9 @@ def dubbo_follows_the_rules_of_http(bank: Bank) -> None:
         bank.expect(route + "early-failure", 500, UNTOUCHED, "still open or has failed")
         bank.expect(route + "caught", 200, DEBITED)
         bank.expect(route + "optional", 200, MOVED, "xid null")
-        bank.expect(route + "unjoined?fails=true", 500, CREDITED, "declined")
-    assert bank.logged("WARN.*Provider.unjoined got an xid")
+        if "--treaty.compat=0.6" in bank.options:  # dubbo_passes_receipts has the refusal
+            bank.expect(route + "unjoined?fails=true", 500, CREDITED, "declined")
+            assert bank.logged("WARN.*Provider.unjoined got an xid")
     for protocol in "dubbo", "tri":
         bank.expect(f"dubbo/{protocol}/one-way", 500, UNTOUCHED, "is one-way")
         bank.expect(f"dubbo/{protocol}/slow", 500, UNTOUCHED, "got no answer")
@@ -311,7 +318,7 @@ def escaping_work_only_warns_below_0_7(bank: Bank) -> None:
 
 
 def dubbo_passes_receipts(bank: Bank) -> None:
-    bank.expect("dubbo-start", 200, UNTOUCHED)
+    start_dubbo(bank)
     for route in "dubbo/dubbo/", "dubbo/tri/", "dubbo/injvm/":
         for how in "relay", "unawaited", "local", "conflict", "coded-conflict":
             bank.expect(route + how, 200, MOVED)
@@ -402,7 +409,7 @@ def main(build: str, *words: str) -> int:
                 *guarded,
                 a_callee_refuses_a_listener_unless_it_is_listed,
                 escaping_work_only_warns_below_0_7,
-                dubbo_follows_the_rules_of_http,
+                *[dubbo_follows_the_rules_of_http] * LONG,
             ],
         ),
         (

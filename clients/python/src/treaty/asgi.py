@@ -21,7 +21,7 @@ from ._callee import (
     refuse_success,
 )
 from ._calls.execution import end_execution, start_execution
-from ._calls.frameworks import enter_starlette, is_handling_exception, watch_asgi, watch_starlette
+from ._calls.frameworks import DROPPED, enter_starlette, is_handling_exception, watch_asgi, watch_starlette
 from ._calls.wire import CALL_HEADER, SAFE_METHODS
 from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
 from ._errors import Error, InvalidXid
@@ -222,18 +222,25 @@ class _HeldResponse:
         if not self._started:
             await _answer(self._send, answer)
 
+    def _is_harmless(self, error: Exception) -> bool:
+        """A background task's failure does not change a response whose work had finished."""
+        return self._finished_at_response and any(
+            frame.f_globals.get("__name__") == "starlette.background" for frame, _ in walk_tb(error.__traceback__)
+        )
+
     async def run(self, app: Callable[..., Awaitable[None]], receive: Receive) -> None:
         why: str | None = "it raised an exception after its response; see the service's log"
+        dropped = self._scope.setdefault(DROPPED, [])
         try:
             with use(self._binding):
                 await app(self._scope, receive, self.send)
+            if dropped and self._held and not self._is_harmless(dropped[0]):
+                raise dropped[0]
             why = self._unfinished()
         except Exception as error:
             self._binding.note_error(error)
-            if self._finished_at_response and any(
-                frame.f_globals.get("__name__") == "starlette.background" for frame, _ in walk_tb(error.__traceback__)
-            ):
-                why = None  # a background task's failure does not change the response
+            if self._is_harmless(error):
+                why = None
             raise
         finally:
             async with self._lock:

@@ -8,6 +8,7 @@ from typing import Any
 from .._context import Execution
 
 EXECUTION = "treaty.execution"  # in a WSGI environment or an ASGI scope
+DROPPED = "treaty.dropped"  # in a scope: a list that gets an exception which Starlette may not pass on
 _UNROUTED = "treaty.unrouted"  # in a scope: the Starlette application whose middleware has the request
 
 
@@ -66,6 +67,11 @@ def is_handling_exception(at_entry: BaseException | None) -> bool:
     return (error := sys.exception()) is not None and error is not at_entry
 
 
+def _drops_late_exceptions() -> bool:
+    """Before 0.46, BaseHTTPMiddleware drops an exception that follows the response, such as a dependency's failed commit."""
+    return [int(part) for part in sys.modules["starlette"].__version__.split(".")[:2]] < [0, 46]
+
+
 @cache
 def _watch_router(layer: Any) -> None:
     """`layer` lies below all of an application's middleware."""
@@ -74,14 +80,22 @@ def _watch_router(layer: Any) -> None:
     @wraps(inner)
     async def call(self: object, scope: MutableMapping[str, Any], receive: Any, send: Any) -> None:
         app, execution, at_entry = scope.pop(_UNROUTED, None), scope.get(EXECUTION), sys.exception()
+        is_complete = False
 
         async def send_noting(event: MutableMapping[str, Any]) -> None:
+            nonlocal is_complete
+            is_complete = event["type"] == "http.response.body" and not event.get("more_body")
             if execution and event["type"] == "http.response.start":
                 execution.unreturned.discard(app)
                 if is_handling_exception(at_entry):
                     execution.withhold()
             await send(event)
 
-        await inner(self, scope, receive, send_noting if execution else send)
+        try:
+            await inner(self, scope, receive, send_noting)
+        except Exception as error:
+            if is_complete and _drops_late_exceptions():
+                scope.get(DROPPED, []).append(error)
+            raise
 
     layer.__call__ = call

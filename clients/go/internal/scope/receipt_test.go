@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path"
+	"regexp"
 	"sort"
 	"strings"
 	"sync"
@@ -34,13 +35,16 @@ type receiptCase struct {
 }
 
 func readReceiptCases(t *testing.T) (cases []receiptCase) {
-	file, err := os.ReadFile("../../../receipt_cases.txt")
+	file, err := os.ReadFile("testdata/receipt_cases.txt") // a link, because go test's cache watches only the module
 	if err != nil {
 		t.Fatal(err)
 	}
 	var defaults string
+	start := regexp.MustCompile(`^(|#|defaults|block|binding|joined|public|target|((python|go|typescript|java)[,:])+)$`)
 	for _, line := range strings.Split(string(file), "\n") {
 		switch first, rest, _ := strings.Cut(line, " "); {
+		case !start.MatchString(first):
+			t.Fatal("unknown kind or language: ", line)
 		case first == "defaults":
 			defaults = rest
 		case strings.HasSuffix(first, ":"):

@@ -33,7 +33,7 @@ func sorted(words []string) string {
 }
 
 func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
-	file, err := os.ReadFile("../../../sql_cases.txt")
+	file, err := os.ReadFile("testdata/sql_cases.txt") // a link, because go test's cache watches only the module
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ from pathlib import Path
 from capture_world import Agent, check, check_equal, main, output, until
 from load import Link, Workers
 
-RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67"}
+RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7"}
 TURN_ON = "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 5), 100;
 CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account)"""
@@ -26,9 +26,9 @@ FUNCTIONS = "SELECT md5(string_agg(prosrc, '' ORDER BY oid)) FROM pg_proc WHERE 
 @functools.cache
 def released_script(w, release="0.5.0"):
     commit = RELEASES[release]
-    names = output("git", "-C", w.source, "ls-tree", "--name-only", commit, "capture/").split()
-    return "\n".join(
-        output("git", "-C", w.source, "show", f"{commit}:{name}") for name in names if name.endswith(".sql")
+    names = output("git", "-C", w.source, "ls-tree", "-r", "--name-only", commit, "capture/").split()
+    return "".join(
+        output("git", "-C", w.source, "show", f"{commit}:{name}") + "\n" for name in names if name.endswith(".sql")
     )
 
 

@@ -8,7 +8,8 @@ one of them run; -WORD leaves cases out. Each module of the language's script `c
 a case named extras/MODULE. LONG=1 selects the long form, and ROUNDS=N repeats the cases.
 WAYS=proxy,direct,pgbouncer,bare lists the ways in which the hooks reach PostgreSQL.
 LEVEL=0.6 or LEVEL=unset replaces the newest TREATY_COMPAT, and READS=undecided turns waiting reads off.
-NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one.
+NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one,
+and OLDEST=1 the oldest supported one into build/oldest.
 """
 
 import glob
@@ -60,9 +61,11 @@ class Report:
 
     def __init__(self, build):
         self.build, self.passed, self.commands = build, 0, []
+        self.names = [function.__name__ for function in cases.CASES]  # also those that this setup leaves out
 
     def attempt(self, target, way, name, function, *arguments):
         began, title = time.monotonic(), f"{target}, {way}: {name}" if way else f"{target}: {name}"
+        self.names.append(name)
         try:
             function(*arguments)
         except (Exception, SystemExit):
@@ -73,13 +76,16 @@ class Report:
         self.passed += 1
         return True
 
-    def finish(self):
+    def finish(self, words):
+        unknown = [w for w in words if not w.startswith("-") and not any(is_wanted(name, [w]) for name in self.names)]
         for command in dict.fromkeys(self.commands):
             print("to repeat:", command)
-        if not self.passed and not self.commands:
-            print(f"no case matches that variant and those words in WAYS={','.join(WAYS)}")
+        if unknown:
+            print("no case matches", ", ".join(unknown))
+        elif not self.passed and not self.commands:
+            print("none of those cases runs for that variant with this WAYS, LEVEL and READS")
         print(f"{self.passed} passed, {len(self.commands)} failed")
-        return 0 if self.passed and not self.commands else 1
+        return 0 if self.passed and not self.commands and not unknown else 1
 
 
 def run_cases(report, world, way, program, hook_sets, words):
@@ -152,8 +158,12 @@ def run_extras(report, world, language, out, words):
 
 def main(build, target, *words):
     language, _, variant = target.partition("/")
-    if language not in ("python", "go", "typescript", "java") or not set(WAYS) <= set(ALL_WAYS):
-        return __doc__
+    if language not in ("python", "go", "typescript", "java"):
+        return f"there is no language {language}; use python, go, typescript or java"
+    if unknown := set(WAYS) - set(ALL_WAYS):
+        return f"there is no way {', '.join(unknown)}; use {', '.join(ALL_WAYS)}"
+    if not os.path.exists(build + "/bin/treatyd"):
+        return f"{build} has no bin/treatyd; run make, and name build/dev"
     folder = next((name for name in ("newest", "oldest") if os.environ.get(name.upper())), "clients")
     out = f"{ROOT}/build/{folder}/{language}"
     os.makedirs(out, exist_ok=True)
@@ -173,7 +183,7 @@ def main(build, target, *words):
             place = Direct(world) if way == "bare" else world_for(world, way, READS_WAIT)
             run_cases(report, place, way, program, hook_sets, words)
     run_extras(report, world, language, out, words)
-    return report.finish()
+    return report.finish(words)
 
 
 if __name__ == "__main__":

@@ -51,7 +51,6 @@ import treaty.psycopg
 import treaty.requests
 import treaty.sqlalchemy
 import treaty.wsgi
-from treaty._coordinator import Coordinator, parse_compat
 
 direct = SQL["postgresql"]
 
@@ -565,12 +564,11 @@ class Outcomes(Case):
         with treaty.bind("orders:1:5"), self.assertRaisesRegex(treaty.Error, "treaty.send"):
             treaty.after_commit(print)
 
-    def test_on_commit_in_a_callee_waits_for_its_block_and_warns(self):
+    def test_a_listed_on_commit_in_a_callee_waits_for_its_block(self):
         seen = []
         for fails in (True, False):
             with (
-                mock.patch.object(Coordinator.default, "compat", parse_compat("0.5")),  # 0.6 refuses the callback
-                self.assertWarnsRegex(RuntimeWarning, "treaty.send"),
+                override_settings(TREATY_EARLY_ON_COMMIT=["builtins.list.append"]),
                 suppress(Failure),
                 treaty.bind(treaty.begin("caller")),
                 treaty.transaction("callee"),

@@ -84,7 +84,7 @@ public class App {
                     "spring.main.banner-mode", "off", "logging.level.root", "off"));
             application.setDefaultProperties(Map.ofEntries(Map.entry("server.address", "127.0.0.1"),
                     Map.entry("server.port", "${PORT}"), Map.entry("treaty.origins", URL),
-                    Map.entry("treaty.no-receipts", URL + "/redirect"),
+                    Map.entry("treaty.no-receipts", URL + "/redirect," + Checks.UNLISTED + "/echo"),
                     Map.entry("spring.datasource.hikari.exception-override-class-name", Counting.class.getName()),
                     Map.entry("spring.flyway.locations", "classpath:defaults/migration"),
                     Map.entry("spring.flyway.table", "flyway_" + RUN), Map.entry("spring.flyway.placeholders.run", RUN),

@@ -67,7 +67,7 @@ import treaty.Treaty;
 final class Checks {
     private static final long LIMIT_S = 60;
     /** This application under another name. */
-    private static final String UNLISTED = App.URL.replace("127.0.0.1", "localhost");
+    static final String UNLISTED = App.URL.replace("127.0.0.1", "localhost");
 
     private final ApplicationContext context;
     private final JdbcTemplate oracle;

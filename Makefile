@@ -1,7 +1,7 @@
 # make             build into build/dev
 # make quickstart  a first rollback from Python, on two temporary databases
 # make demo        the wallet checkout, in every mode
-# make check       the unit tests, tidy and the linters; it stops at the first suite that fails
+# make check       tidy, the packages' own tests and the linters; it stops at the first suite that fails
 # make test        the unit tests, and each mode on real servers: about five minutes
 # make test-slow   the other tests of CI: about 50 minutes
 # make soak        the long forms: hours

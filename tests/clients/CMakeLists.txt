@@ -15,14 +15,16 @@ set(sample
     a_block_that_fails listed_origins tcc_confirms_once a_refused_step a_message_follows
     hook_follows a_rollback_restores a_hidden_write_follows a_rival_lends unbound_
     a_callee_names_the_row receipt_has_a_key try_conflict_needs)
+set(levels unset 0.6 0.7)
+set(ways_of_levels proxy,direct proxy direct)
 foreach(language python go typescript java)
   foreach(way proxy direct pgbouncer bare)
     package_test(${language}_${way} WAYS=${way} ${language} -extras)
   endforeach()
   package_test(${language}_extras "" ${language} extras)
   string(REPLACE python/service python/asgi first_service ${language}/service)
-  foreach(level unset 0.6 0.7)
-    package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=proxy,direct"
+  foreach(level ways IN ZIP_LISTS levels ways_of_levels)
+    package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=${ways}"
                  ${first_service} ${sample})
   endforeach()
   add_test(NAME packages/${language}

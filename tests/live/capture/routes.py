@@ -297,6 +297,7 @@ def rows_of(dump):
 
 
 def test_every_route_is_undone(w):
+    """SHORT=1 tries the managed admin on every third route."""
     only = os.environ.get("ONLY", "")
     check("ONLY matches a route", any(only in name for name in CASES), *CASES)
     for name, (schema, statements, *since) in CASES.items():
@@ -305,7 +306,7 @@ def test_every_route_is_undone(w):
         print(" ", name, flush=True)
         twin = w.database(schema, install=False, serve=False)
         expected = play(twin.direct(), statements)
-        for managed in (False, True):
+        for managed in [False] if os.environ.get("SHORT") and list(CASES).index(name) % 3 else [False, True]:
             db = w.database(schema, managed=managed)
             before = db.dump()
             rewind = db.root.sql(

@@ -10,6 +10,7 @@ import functools
 import itertools
 import json
 import lzma
+import os
 import subprocess
 from pathlib import Path
 
@@ -202,9 +203,10 @@ class Installation:
 
 
 def test_any_admin_upgrades_and_the_first_one_stays_the_owner(w):
-    for release, kind, who in itertools.product(
-        RELEASES, ("SUPERUSER", "NOSUPERUSER"), ("admin", "member", "superuser")
-    ):
+    """SHORT=1 tries each kind of admin on one release."""
+    admins = list(itertools.product(("SUPERUSER", "NOSUPERUSER"), ("admin", "member", "superuser")))
+    short = zip(itertools.cycle(RELEASES), admins)
+    for release, (kind, who) in short if os.environ.get("SHORT") else itertools.product(RELEASES, admins):
         installation = Installation(w, release, kind)
         installation.refuses("stranger", "belongs to the role " + installation.roles["admin"])
         installation.upgrade(who)

@@ -11,7 +11,10 @@ add_test(NAME mysql/header_test
 set_tests_properties(mysql/client_test mysql/header_test PROPERTIES LABELS "mysql;oracle")
 
 add_test(NAME conformance/mysql COMMAND conformance_test mysql)
-set_tests_properties(conformance/mysql PROPERTIES LABELS mysql TIMEOUT 900 COST 100)
+set_tests_properties(conformance/mysql PROPERTIES LABELS extra TIMEOUT 900 COST 100)
+# The cases in which MySQL differs from MariaDB, and those with parameters.
+add_test(NAME conformance/mysql_short COMMAND conformance_test mysql --own 10_params)
+set_tests_properties(conformance/mysql_short PROPERTIES LABELS mysql TIMEOUT 600)
 
 # `make soak` runs all cases there.
 add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18 --own)
@@ -60,8 +63,16 @@ add_test(NAME mysql/proxy COMMAND ${proxy_test} all)
 add_test(NAME mysql/proxy_mariadb_large COMMAND ${proxy_test} large_messages_pass_and_stream)
 set_tests_properties(mysql/proxy PROPERTIES ENVIRONMENT SERVERS_MARIADB=mysql)
 set_tests_properties(mysql/proxy mysql/proxy_mariadb_large PROPERTIES LABELS mysql TIMEOUT 900)
-add_test(NAME mysql/proxy_dumps
-         COMMAND ${Python3_EXECUTABLE} ${scripts}/proxy_dumps.py ${treaty_SOURCE_DIR}
-                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
-set_tests_properties(mysql/proxy_dumps PROPERTIES LABELS mysql TIMEOUT 600
-                     ENVIRONMENT SERVERS_MARIADB=mysql)
+add_test(NAME mysql/cli_purge
+         COMMAND ${Python3_EXECUTABLE} ${scripts}/cli_purge.py ${treaty_SOURCE_DIR}
+                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>
+                 $<TARGET_FILE:trouble>)
+set_tests_properties(mysql/cli_purge PROPERTIES LABELS extra TIMEOUT 600
+                     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
+foreach(script proxy_ddl proxy_dumps)
+  add_test(NAME mysql/${script}
+           COMMAND ${Python3_EXECUTABLE} ${scripts}/${script}.py ${treaty_SOURCE_DIR}
+                   $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
+  set_tests_properties(mysql/${script} PROPERTIES LABELS mysql TIMEOUT 600
+                       ENVIRONMENT SERVERS_MARIADB=mysql)
+endforeach()

@@ -1,5 +1,6 @@
 #include "rm-agent/at/image/unproven.h"
 
+#include "rm-agent/at/image/side_read.h"
 #include "rm-agent/db/catalog_judge.h"
 #include "undo/quote.h"
 
@@ -273,18 +274,15 @@ static bool is_ours(const struct work *w, const struct catalog_link *l,
 static bool committed_rows_have_parents(struct work *w,
 					const struct catalog_link *l)
 {
-	struct db_stmt stmt = { 0 };
-	struct db_error error;
+	struct side_read read = { .link = l };
 	struct db_result r;
 	struct buf sql;
 
 	buf_init(&sql, &w->arena->as_mem);
 	put_orphans(w, &sql, l, false, " LIMIT 1");
-	stmt.sql = buf_bytes(&sql);
+	read.stmt.sql = buf_bytes(&sql);
 	return buf_error(&sql) == OK && w->at->resource &&
-	       at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
-					  &error) == OK &&
-	       r.n_rows == 0;
+	       side_read_run(w, &read, &r) == OK && r.n_rows == 0;
 }
 
 static int refuse_orphans(struct work *w, const struct catalog_link *l)

@@ -3,6 +3,7 @@
 #include "base/decimal.h"
 #include "rm-agent/at/image/image_read.h"
 #include "rm-agent/at/image/lift.h"
+#include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/lookup/key_lookup.h"
 #include "undo/quote.h"
 
@@ -252,9 +253,10 @@ int inserted_read_above(struct work *w, int64_t rowid, struct image *img)
 static int read_committed(struct work *w, const struct image *of,
 			  struct image *img)
 {
-	struct db_stmt stmt = { .as = w->target->as,
-				.n_as = w->target->n_select };
-	struct db_error error = { 0 };
+	struct side_read read = {
+		.stmt = { .as = w->target->as, .n_as = w->target->n_select },
+		.insists = true,
+	};
 	struct db_result r;
 	struct buf sql;
 	int rc;
@@ -267,14 +269,18 @@ static int read_committed(struct work *w, const struct image *of,
 	buf_put_text(&sql, MY_ALL_ROWS);
 	if (buf_error(&sql) != OK)
 		return at_no_memory(w->at);
-	stmt.sql = buf_bytes(&sql);
-	rc = at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
-					&error);
+	read.stmt.sql = buf_bytes(&sql);
+	rc = side_read_run(w, &read, &r);
+	if (rc == E_AGAIN)
+		return at_fail(
+			w->at, rc,
+			"the rows inserted into %.*s cannot be checked while DDL waits for that table; run the transaction again",
+			SPAN(of->table->name));
 	if (rc != OK)
 		return at_fail(
 			w->at, rc,
 			"checking the rows inserted into %.*s on phase two's connection: %s",
-			SPAN(of->table->name), error.message);
+			SPAN(of->table->name), read.error.message);
 	return image_read_result(w->at, w->target, &r, img);
 }
 

@@ -32,7 +32,7 @@ MUST_CHECK int inserted_read_above(struct work *w, int64_t rowid,
 				   struct image *img);
 
 /* MySQL: remove the rows that existed before the statement, or that another session
- * inserted. It asks on a connection of phase two. */
+ * inserted. It asks on a connection of phase two, after the statement. E_AGAIN: DDL blocks that. */
 MUST_CHECK int inserted_drop_others(struct work *w, struct image *img);
 
 /* ---- queries that contain parts of the statement ---- */

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "rm-agent/at/image/image_read.h"
+#include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "undo/quote.h"
@@ -201,18 +202,64 @@ static void put_key_search(const struct work *w, const struct peek_key *k,
 	quote_index_order(sql, t, t->key, t->n_key);
 }
 
+/* A shared lock on the definition would deadlock with DDL when the statement upgrades it. */
+static int lock_definition(struct work *w)
+{
+	const struct table *t = w->target->table;
+	struct db_stmt stmt = { .keep = true };
+	struct db_result none;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "SELECT 1 FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_put_text(&sql, " LIMIT 0 FOR UPDATE");
+	rc = inserted_bind(w, &sql, NULL, &stmt);
+	if (rc == OK)
+		rc = local_begun(w->at);
+	if (rc != OK)
+		return rc;
+	return at_db_code(w->at, db_exec(w->at->db, &stmt, w->arena, &none),
+			  "reading the rows' image");
+}
+
+static int run_peek(struct work *w, struct peek *peek, struct bytes sql,
+		    struct db_result *out)
+{
+	struct side_read read = {
+		.stmt = { .sql = sql,
+			  .as = w->target->as,
+			  .n_as = w->target->table->n_columns },
+		.uncommitted = true,
+	};
+	const bool holds_table =
+		w->ran || description_is_locked(w) || side_read_is_blocked(w);
+	int rc = side_read_run(w, &read, out);
+
+	/* Sessions that queue behind DDL all go on at once, and would deadlock on their gaps. */
+	if (rc == E_AGAIN && !holds_table) {
+		rc = lock_definition(w);
+		if (rc != OK)
+			return rc;
+		read.insists = true;
+		rc = side_read_run(w, &read, out);
+	}
+	peek->enabled = rc == OK;
+	return OK;
+}
+
 static int peek_at_key(struct work *w, struct peek *peek, struct peek_key *k)
 {
 	const struct target *t = w->target;
 	const size_t width = t->table->n_columns;
-	struct db_stmt stmt = { .as = t->as, .n_as = width };
 	struct buf sql;
 
 	buf_init(&sql, &w->arena->as_mem);
 	image_init(&k->seen, w->arena, t->table);
 	for (size_t from = 0; peek->enabled && from < k->given.n_rows;) {
-		struct db_error error;
 		struct db_result r;
+		int rc;
 
 		buf_clear(&sql);
 		for (size_t c = 0; c < width; c++) {
@@ -229,10 +276,9 @@ static int peek_at_key(struct work *w, struct peek *peek, struct peek_key *k)
 		put_key_search(w, k, &k->given, &from, &sql);
 		if (buf_error(&sql) != OK)
 			return at_no_memory(w->at);
-		stmt.sql = buf_bytes(&sql);
-		peek->enabled = at_resource_read_uncommitted(w->at->resource,
-							     &stmt, w->arena,
-							     &r, &error) == OK;
+		rc = run_peek(w, peek, buf_bytes(&sql), &r);
+		if (rc != OK)
+			return rc;
 		for (size_t i = 0; peek->enabled && i < r.n_rows; i++)
 			if (image_add(&k->seen, &r.values[i * width], NULL) !=
 			    OK)
@@ -259,28 +305,6 @@ static int lock_seen_rows(struct work *w, const struct insert *in,
 		rc = inserted_query(w, &sql, NULL, &locked);
 	}
 	return rc == OK ? image_read_merge(w->at, img, &locked) : rc;
-}
-
-/* A shared lock on the definition would deadlock with DDL when the statement upgrades it. */
-static int lock_definition(struct work *w)
-{
-	const struct table *t = w->target->table;
-	struct db_stmt stmt = { .keep = true };
-	struct db_result none;
-	struct buf sql;
-	int rc;
-
-	buf_init(&sql, &w->arena->as_mem);
-	buf_put_text(&sql, "SELECT 1 FROM ");
-	quote_table(&sql, t->dialect, t->schema, t->name);
-	buf_put_text(&sql, " LIMIT 0 FOR UPDATE");
-	rc = inserted_bind(w, &sql, NULL, &stmt);
-	if (rc == OK)
-		rc = local_begun(w->at);
-	if (rc != OK)
-		return rc;
-	return at_db_code(w->at, db_exec(w->at->db, &stmt, w->arena, &none),
-			  "reading the rows' image");
 }
 
 int peek_read(struct work *w, const struct insert *in, struct peek *peek,

@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/decimal.h"
 #include "rm-agent/at/image/image_read.h"
+#include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "undo/quote.h"
@@ -185,8 +186,7 @@ static int read_highest(struct work *w, size_t c, unsigned long long *highest)
 {
 	const struct record *record = &w->at->local.record;
 	const struct table *t = w->target->table;
-	struct db_stmt stmt = { 0 };
-	struct db_error error;
+	struct side_read read = { 0 };
 	struct db_result r;
 	struct buf sql;
 	uint64_t n;
@@ -200,11 +200,10 @@ static int read_highest(struct work *w, size_t c, unsigned long long *highest)
 	buf_put_text(&sql, MY_ALL_ROWS);
 	if (buf_error(&sql) != OK)
 		return at_no_memory(w->at);
-	stmt.sql = buf_bytes(&sql);
+	read.stmt.sql = buf_bytes(&sql);
 	if (!BACKEND(w->at, prefers_locks, w->at) ||
-	    at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
-				       &error) != OK)
-		rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	    side_read_run(w, &read, &r) != OK)
+		rc = db_exec(w->at->db, &read.stmt, w->arena, &r);
 	if (rc != OK)
 		return at_fail_db(w->at, rc,
 				  "reading the highest AUTO_INCREMENT value");

@@ -442,6 +442,7 @@ static void *keep(void *arg)
 		}
 		watch_tables(r, &duties[DUTY_TABLES], &checked_ms);
 		watch_reachability(r, duties);
+		resource_trim_pool(r, POOL_MAX, POOL_BURST_MS);
 		nap(r, pause_ms);
 		since_purge_ms += pause_ms;
 	}

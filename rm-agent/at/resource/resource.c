@@ -1,4 +1,6 @@
 #include "rm-agent/at/resource/resource_impl.h"
+
+#include "base/os/clock.h"
 #include "undo/quote.h"
 
 #include <sqlite3.h>
@@ -48,7 +50,7 @@ static struct db *idle(struct at_resource *r)
 
 	pthread_mutex_lock(&r->lock);
 	if (r->n_pool)
-		db = r->pool[--r->n_pool];
+		db = r->pool[--r->n_pool].db;
 	pthread_mutex_unlock(&r->lock);
 	return db;
 }
@@ -119,6 +121,23 @@ struct db *resource_take(struct at_resource *r, struct db_error *error, int *rc)
 	return NULL;
 }
 
+void resource_trim_pool(struct at_resource *r, size_t keep, uint64_t idle_ms)
+{
+	struct db *surplus[POOL_BURST_MAX];
+	size_t n = 0;
+
+	pthread_mutex_lock(&r->lock);
+	for (; r->n_pool - n > keep &&
+	       clock_ms() - r->pool[n].idle_since_ms >= idle_ms;
+	     n++)
+		surplus[n] = r->pool[n].db;
+	r->n_pool -= n;
+	memmove(r->pool, r->pool + n, r->n_pool * sizeof *r->pool);
+	pthread_mutex_unlock(&r->lock);
+	while (n > 0)
+		db_free(surplus[--n]);
+}
+
 void resource_give(struct at_resource *r, struct db *db)
 {
 	/* PostgreSQL has refused a write, so the server is fenced. */
@@ -126,13 +145,20 @@ void resource_give(struct at_resource *r, struct db *db)
 			    db_error(db)->class == DB_READONLY;
 	const bool good = db_state(db) == DB_IDLE && !fenced;
 	const uint64_t queued_ms = db_facts(db).queued_ms;
+	/* Only the keeper's thread would close the surplus. */
+	const size_t room = db_dialect(db) == DIALECT_MYSQL && !r->opt.no_thread
+				    ? POOL_BURST_MAX
+				    : POOL_MAX;
 
+	/* The others may be lost too, and callers try only POOL_MAX more. */
+	if (db_state(db) == DB_GONE)
+		resource_trim_pool(r, POOL_MAX - 1, 0);
 	if (queued_ms > r->queued_ms)
 		r->queued_ms = queued_ms;
 	db_guard_commits(db, false);
 	pthread_mutex_lock(&r->lock);
-	if (good && r->n_pool < POOL_MAX && !r->stopping) {
-		r->pool[r->n_pool++] = db;
+	if (good && r->n_pool < room && !r->stopping) {
+		r->pool[r->n_pool++] = (struct pooled_db){ db, clock_ms() };
 		db = NULL;
 	}
 	pthread_mutex_unlock(&r->lock);

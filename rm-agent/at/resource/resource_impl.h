@@ -18,6 +18,15 @@
 #define POOL_MAX  8     /* idle connections of phase two */
 #define QUEUE_MAX 20000 /* committed branches whose undo rows are still there */
 
+/* On MySQL each running statement may need a connection, so more stay for a while. */
+#define POOL_BURST_MAX 64
+#define POOL_BURST_MS  10000
+
+struct pooled_db {
+	struct db *db;
+	uint64_t idle_since_ms;
+};
+
 struct committed {
 	char xid[XID_LEN_MAX + 1];
 	uint64_t branch;
@@ -56,7 +65,7 @@ struct at_resource {
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;
 	size_t holders; /* wrapped connections, and the agent that offers it */
-	struct db *pool[POOL_MAX];
+	struct pooled_db pool[POOL_BURST_MAX]; /* the oldest first */
 	size_t n_pool;
 	struct committed *queue;
 	size_t n_queue;
@@ -87,6 +96,8 @@ struct db *resource_take_unchecked(struct at_resource *r,
 				   struct db_error *error, int *rc);
 /* Put it back; one that is not idle any more is closed. */
 void resource_give(struct at_resource *r, struct db *db);
+/* Closes connections that have been idle for idle_ms, until only `keep` are left. */
+void resource_trim_pool(struct at_resource *r, size_t keep, uint64_t idle_ms);
 
 /* Say what the database has said about `what`; returns rc. */
 int resource_fail(struct db *db, int rc, const char *what);

@@ -304,6 +304,7 @@ int local_enter(struct treaty_at *at, struct treaty_tx *tx)
 	l->record.unchecked = !at_checks_foreign_keys(at);
 	/* The end of a transaction without images may have passed unseen. */
 	db_locks_released(at->db);
+	l->blocked_reads = 0;
 	l->images = true;
 	l->serial = serial;
 	return OK;

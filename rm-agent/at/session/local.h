@@ -65,6 +65,7 @@ struct local {
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
 	struct capture_local capture;
+	uint64_t blocked_reads;    /* a bit set; see image/side_read.h */
 	uint64_t trial_updates;    /* the engine's own, for mysql/tally.h */
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */

@@ -8,6 +8,8 @@
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/db/function_search.h"
+#include "rm-agent/db/my/my.h"
+#include "undo/quote.h"
 
 /* On .names: a name that was given. On .functions: one that was asked about. */
 struct named {
@@ -322,6 +324,64 @@ static int refuse_read(struct treaty_at *at, struct bytes relation,
 		SPAN(relation), SPAN(s->name));
 }
 
+/* Waits for DDL in the application's session, where the server can detect a deadlock. The query
+ * is only prepared, so no function runs. */
+static int await_view(struct treaty_at *at, struct bytes view,
+		      struct arena *arena)
+{
+	struct my_db *m = my_of(at->db);
+	struct db_stmt stmt = { 0 };
+	struct buf sql;
+	void *handle;
+	bool kept;
+	int rc;
+
+	buf_init(&sql, &arena->as_mem);
+	buf_printf(&sql, "SELECT 1 FROM %.*s LIMIT 0", SPAN(view));
+	if (buf_error(&sql) != OK)
+		return at_no_memory(at);
+	stmt.sql = buf_bytes(&sql);
+	rc = my_statement(m, &stmt, arena, &handle, &kept);
+	if (rc == OK)
+		m->transport->close_handle(m, handle);
+	return at_db_code(at, rc, "waiting for DDL on a view's tables");
+}
+
+/* MySQL opens the tables of all functions that a query may call before it runs the query, and
+ * refuses to open one for writing in a read-only transaction. That takes no privilege but SELECT
+ * on the view. E_UNSUPPORTED, which sets no error: the view may write. */
+static int check_suspect_view(struct treaty_at *at, struct bytes view,
+			      const struct function_search *s)
+{
+	struct table_read read = { .may_queue = !local_is_open(at) };
+	struct db_error error;
+	struct buf name;
+	int rc;
+
+	if (at->dialect != DIALECT_MYSQL || at_attach(at) != OK)
+		return E_UNSUPPORTED;
+	buf_init(&name, &s->arena->as_mem);
+	quote_table(&name, DIALECT_MYSQL, s->view_schema, view);
+	if (buf_error(&name) != OK)
+		return at_no_memory(at);
+	read.tables = buf_bytes(&name);
+	rc = at_resource_read_tables(at->resource, &read, s->arena, NULL,
+				     &error);
+	if (rc == E_AGAIN) {
+		rc = await_view(at, read.tables, s->arena);
+		if (rc != OK)
+			return rc;
+		rc = at_resource_read_tables(at->resource, &read, s->arena,
+					     NULL, &error);
+	}
+	if (rc != E_AGAIN || at->opt.triggers == TREATY_WARN)
+		return rc == OK ? OK : E_UNSUPPORTED;
+	return at_fail(
+		at, E_CONFLICT,
+		"the view %.*s cannot be checked while DDL waits for one of its tables; run the transaction again",
+		SPAN(view));
+}
+
 static int check_read(struct treaty_at *at, const struct sql_table *table,
 		      struct arena *arena)
 {
@@ -363,11 +423,11 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	*used |= calls_trusted;
 	if (rc != OK)
 		return at_fail_db(at, rc, "asking what a view calls");
-	if (s.found &&
-	    !(at->dialect == DIALECT_MYSQL && at_attach(at) == OK &&
-	      at_resource_view_only_reads(at->resource, s.view_schema,
-					  table->name.text, arena)))
-		return refuse_read(at, table->name.text, &s);
+	rc = s.found ? check_suspect_view(at, table->name.text, &s) : OK;
+	if (rc != OK)
+		return rc == E_UNSUPPORTED
+			       ? refuse_read(at, table->name.text, &s)
+			       : rc;
 	if (!known)
 		known = add_trusted(t, &t->relations, TRUSTED_TABLE,
 				    buf_bytes(&full));

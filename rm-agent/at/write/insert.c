@@ -6,6 +6,7 @@
 #include "rm-agent/at/image/insert_sql.h"
 #include "rm-agent/at/image/limit.h"
 #include "rm-agent/at/image/returning.h"
+#include "rm-agent/at/image/side_read.h"
 #include "rm-agent/at/image/unproven.h"
 #include "rm-agent/at/image/values.h"
 #include "rm-agent/at/lookup/expression_key.h"
@@ -291,7 +292,7 @@ static bool reads_before_late(const struct work *w)
 	return w->at->dialect == DIALECT_MYSQL &&
 	       w->st->on_conflict == SQL_CONFLICT_IGNORE &&
 	       w->st->n_upserts == 0 && w->st->source != SQL_FROM_SELECT &&
-	       w->tx && !l->wrote && !l->waived;
+	       w->tx && !l->wrote && !l->waived && !side_read_is_blocked(w);
 }
 
 /* A peek needs a statement that can be verified without gap locks, and repeated. */
@@ -1105,6 +1106,10 @@ static int insert_conflict(struct work *w, struct insert *in)
 	if (rc == OK)
 		rc = run_between_images(w, in, &peek);
 	rc = key_clock_end(w, in, &clock_values, rc);
+	/* A repeat reads its before image first, and so needs no second connection. */
+	peek.may_mislead |= rc == E_AGAIN && w->target &&
+			    in->reads_before_late && side_read_is_blocked(w) &&
+			    may_peek(w, in);
 	/* Only gap locks tell another session's row from a statement that must be refused. */
 	if (peek.may_mislead && w->ran && !w->failed &&
 	    (rc == E_AGAIN || rc == E_UNSUPPORTED)) {

@@ -1,0 +1,179 @@
+#!/usr/bin/env python3
+"""Branches on MariaDB and MySQL beside DDL and rivals, and what their checks cost the server.
+
+usage: proxy_ddl.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
+
+The oracles are the server's general log, process list and counters, and the tables after a global rollback.
+"""
+
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+from fixture import check, select_cases, until
+from mysql_wire import Client
+from proxy_world import ProxyWorld
+
+CONFLICT, REFUSED = 1213, 29999
+EXPIRY_S = 1.05  # of a table's check
+IDLE_S = 10  # until a surplus connection is closed
+UPSERT = "INSERT INTO line VALUES ({}, 1, 1) ON DUPLICATE KEY UPDATE n = n + 1"
+READ_COMMITTED = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
+
+w = ProxyWorld(*sys.argv[1:5], kinds=("mysql",))
+DIRECT = w.dsn["mysql"]
+proxy = w.proxy()
+PROXIED = proxy.dsn["mysql"]
+admin, migrator = Client(DIRECT), Client(DIRECT)
+threads = ThreadPoolExecutor(32)
+admin.run(
+    "SET GLOBAL log_output = 'TABLE'",
+    "CREATE TABLE cart (id int PRIMARY KEY)",
+    "CREATE TABLE line (id int AUTO_INCREMENT PRIMARY KEY, cart int, n int, FOREIGN KEY (cart) REFERENCES cart (id))",
+    "INSERT INTO cart VALUES (1)",
+    "INSERT INTO line VALUES " + ", ".join(f"({i}, 1, 1)" for i in range(1, 31)),
+)
+
+
+def number(sql):
+    return int(admin.run(sql).rows[0][-1])
+
+
+def sessions(condition="TRUE"):
+    return number(f"SELECT COUNT(*) FROM information_schema.processlist WHERE {condition}")
+
+
+def queued():
+    return sessions("state LIKE '%metadata lock%'")
+
+
+def contents(*tables):
+    return [admin.run(f"SELECT * FROM {table} ORDER BY 1").rows for table in tables]
+
+
+@contextmanager
+def rolled_back(n=1, tables=("line",), dsn=PROXIED):
+    """Yields n clients in a global transaction, whose rollback must restore the tables."""
+    before, xid, clients = contents(*tables), w.begin(), [Client(dsn) for _ in range(n)]
+    for c in clients:
+        c.run(f"SET treaty_xid = '{xid}'")
+    yield clients
+    for c in clients:
+        c.close()
+    w.finish(xid, "rollback")
+    check("the rollback restores the tables", contents(*tables) == before, contents(*tables))
+
+
+@contextmanager
+def logged():
+    """Yields a list, which afterwards has the statements that the server got."""
+    texts = []
+    admin.run("TRUNCATE mysql.general_log", "SET GLOBAL general_log = 1")
+    yield texts
+    admin.run("SET GLOBAL general_log = 0")
+    found = admin.run("SELECT HEX(argument) FROM mysql.general_log WHERE command_type IN ('Query', 'Execute')")
+    texts.extend(bytes.fromhex(text).decode(errors="replace") for (text,) in found.rows)
+
+
+@contextmanager
+def ddl_waiting_for(client, sql="ALTER TABLE line COMMENT ''"):
+    """The block must end the client's local transaction."""
+    client.run("BEGIN", "UPDATE line SET n = 7 WHERE id = 30")
+    ddl = threads.submit(migrator.run, sql)
+    until("the DDL waits", queued)
+    yield
+    ddl.result()
+
+
+def count(texts, *words):
+    return sum(all(word in text for word in words) for text in texts)
+
+
+def a_branch_goes_on_while_ddl_waits_for_it():
+    for form in (
+        UPSERT,
+        UPSERT.format("10{}"),
+        "REPLACE INTO line VALUES ({}, 1, 5)",
+        "INSERT IGNORE INTO line VALUES ({0}, 1, 5), (10{0}, 1, 5)",
+        "INSERT INTO line VALUES ({}, 1, 1), (NULL, 1, 1) ON DUPLICATE KEY UPDATE n = n",
+        "DELETE FROM line WHERE id = {}",
+    ):
+        with rolled_back() as (c,):
+            with ddl_waiting_for(c), logged() as texts:
+                c.run(*(form.format(i) for i in range(1, 6)), "COMMIT")
+            check(f"one read meets the DDL: {form}", count(texts, "START TRANSACTION READ ONLY") == 1, texts)
+            limited = count(texts, "lock_wait_timeout = 0") + count(texts, "MAX_EXECUTION_TIME")
+            check("it does not queue", 1 <= limited <= 3, texts)
+            with logged() as texts:
+                c.run("BEGIN", UPSERT.format(9), "COMMIT")
+            check("the next transaction avoids gap locks again", count(texts, "READ UNCOMMITTED") == 1, texts)
+
+
+def an_expired_description_is_checked_while_ddl_waits():
+    with rolled_back() as (c,), ddl_waiting_for(c):
+        time.sleep(EXPIRY_S)
+        job = threads.submit(c.run, "UPDATE line SET n = 2 WHERE id = 1", "SELECT * FROM line")
+        while not job.done():
+            check("only the DDL is queued", queued() == 1)
+        job.result()
+        c.run("COMMIT")
+
+
+def a_branch_behind_ddl_locks_no_gap():
+    with rolled_back(2) as (first, second):
+        second.run(UPSERT.format(1), "BEGIN")
+        # ALTER TABLE may ask for its lock a second time.
+        with ddl_waiting_for(first, "RENAME TABLE line TO moved, moved TO line"):
+            job = threads.submit(second.run, UPSERT.format(500))
+            until("it queues in its own session", lambda: sessions(f"id = {second.id} AND state LIKE '%metadata%'"))
+            first.run("COMMIT")
+            job.result()
+            admin.run("SET innodb_lock_wait_timeout = 1", "BEGIN", "INSERT INTO line VALUES (501, 1, 1)", "ROLLBACK")
+            second.run("COMMIT")
+
+
+def a_check_that_ddl_blocks_is_a_conflict():
+    admin.run(
+        "CREATE VIEW lines_seen AS SELECT * FROM line",
+        "CREATE USER clerk@'127.0.0.1' IDENTIFIED BY 'clerk'",
+        "GRANT SELECT, INSERT, UPDATE, DELETE, TRIGGER ON test.* TO clerk@'127.0.0.1'",
+        "GRANT PROCESS ON *.* TO clerk@'127.0.0.1'",
+    )
+    w.sql(DIRECT.replace("treaty:treaty", "clerk:clerk"), "DO 0")  # fills MySQL's authentication cache
+    for sql in UPSERT.format(100), "SELECT * FROM lines_seen":
+        with rolled_back(dsn=PROXIED.replace("treaty:treaty", "clerk:clerk")) as (c,):
+            c.run(READ_COMMITTED)
+            with ddl_waiting_for(c):
+                result = c.query(sql)
+                c.run("ROLLBACK")
+            check(sql, result.error == CONFLICT and "DDL waits" in result.message, result)
+            c.run("BEGIN", sql, "COMMIT")
+
+
+def second_connections_are_reused_and_then_closed():
+    with rolled_back(24) as clients:
+        before, began = number("SHOW GLOBAL STATUS LIKE 'Connections'"), time.monotonic()
+        for c in clients:
+            c.run("BEGIN")
+        for _ in range(25):
+            for i, c in enumerate(clients):
+                c.send(c.query_packet(UPSERT.format(i + 1)))
+            check("the upserts succeed", all(c.result().error is None for c in clients))
+        opened = number("SHOW GLOBAL STATUS LIKE 'Connections'") - before
+        lifetimes = 1 + (time.monotonic() - began) // IDLE_S
+        check("at most one for each client and background task", opened <= (len(clients) + 4) * lifetimes, opened)
+    until("eight stay, beside this test's and the proxy's monitors", lambda: sessions("user = 'treaty'") <= 8 + 4)
+
+
+CASES = [
+    a_branch_goes_on_while_ddl_waits_for_it,
+    an_expired_description_is_checked_while_ddl_waits,
+    a_branch_behind_ddl_locks_no_gap,
+    a_check_that_ddl_blocks_is_a_conflict,
+    second_connections_are_reused_and_then_closed,
+]
+for case in select_cases(CASES, sys.argv[5:]):
+    print(case.__name__, flush=True)
+    case()
+check("the proxy stops", proxy.stop() == 0)

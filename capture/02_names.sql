@@ -8,6 +8,7 @@
 --   treaty.internal  'true' while capture runs its own DDL
 --   treaty.large_images  in a rollback, where the large images are stored (map_large_images())
 --   treaty.ended_renames  the renames that had no stale writer at the join (note_ended_renames())
+--   treaty.voided_floor  'true' once a restore has done that (on_restored_change())
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.
@@ -24,7 +25,7 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7091 $$;
 CREATE OR REPLACE FUNCTION treaty_at.seal_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7092 $$;
 
--- Held by the agent that renews treaty_at.uncovered or treaty_at.renaming. The second key is 0.
+-- Held by the agent that renews the tables `uncovered`, `floor` or `renaming`. The second key is 0.
 CREATE OR REPLACE FUNCTION treaty_at.listing_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7093 $$;
 

@@ -28,8 +28,8 @@ CREATE OR REPLACE FUNCTION treaty_at.held_row(holder text, rel regclass, need bi
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   IF need IS NULL THEN
-    SELECT c.lock INTO need FROM treaty_at.change c
-    WHERE c.xid = holder AND c.rel = held_row.rel AND c.lock IS NOT NULL
+    SELECT c.lock INTO need FROM treaty_at.changes_by(holder) c
+    WHERE c.rel = held_row.rel AND c.lock IS NOT NULL
     ORDER BY c.old_image IS NULL, c.changed LIMIT 1;
   END IF;
   SELECT min(c.changed) INTO since FROM treaty_at.change c WHERE c.lock = need AND c.xid = holder;

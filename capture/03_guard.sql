@@ -166,7 +166,7 @@ LANGUAGE plpgsql SET enable_seqscan = on AS $$
 BEGIN
   PERFORM treaty_at.guard_holders(target, ARRAY(
     SELECT DISTINCT c.xid FROM treaty_at.change c
-    WHERE c.rel = target AND treaty_at.is_live(c.xmax)));
+    WHERE treaty_at.table_key(c.rel) = treaty_at.table_key(target) AND treaty_at.is_live(c.xmax)));
 END $$;
 
 -- The holders that have deleted a row of the table, or changed one of these columns.
@@ -187,7 +187,8 @@ BEGIN
   holders := ARRAY(
     SELECT h.xid
     FROM (SELECT c.xid, array_agg(treaty_at.as_step(c)) AS steps FROM treaty_at.change c
-          WHERE c.rel = target AND c.old_image IS NOT NULL AND treaty_at.is_live(c.xmax)
+          WHERE treaty_at.table_key(c.rel) = treaty_at.table_key(target)
+            AND c.old_image IS NOT NULL AND treaty_at.is_live(c.xmax)
           GROUP BY c.xid) h
     WHERE EXISTS (SELECT FROM treaty_at.as_owner(target, any_such_step, h.steps)));
   -- Frees the locks of as_owner(), which a rollback may need before the migration commits.

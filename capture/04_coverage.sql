@@ -55,7 +55,8 @@ BEGIN
       WHERE CASE WHEN NOT EXISTS (SELECT FROM pg_class WHERE oid = w.rel)
                  THEN (pg_identify_object('pg_class'::regclass, w.rel, 0)).type
                         IN ('table', 'foreign table') END
-        AND NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.rel = w.rel)
+        AND NOT EXISTS (SELECT FROM treaty_at.change c
+                        WHERE treaty_at.table_key(c.rel) = treaty_at.table_key(w.rel))
     LOOP
       RAISE 'the table % is newer than the snapshot, so capture may not cover it;'
         ' roll back and try again', missed.rel
@@ -99,12 +100,21 @@ LANGUAGE sql STABLE AS $$
           OR c.relisshared AND c.relname <> 'pg_shdepend')
 $$;
 
--- Lists the relations for may_have_escaped(), unless the list is good for some time yet. One
--- snapshot decides both the list and which DDL it accounts for. DDL is noticed only while the
--- event triggers stay as they are, which their xmin tells.
+-- The row of treaty_at.uncovered that counts: the empty one of any DDL, or else the list. With
+-- enable_seqscan off, the scan ends before the dead lists.
+CREATE OR REPLACE FUNCTION treaty_at.newest_list()
+RETURNS TABLE (relations oid[], watchers xid[], listed timestamptz, writer xid)
+LANGUAGE sql STABLE AS $$
+  SELECT relations, watchers, listed, xmin FROM treaty_at.uncovered ORDER BY listed DESC LIMIT 1
+$$;
+
+-- Lists the relations for may_have_escaped(), and raises the floor, unless both are good for some
+-- time yet. One snapshot decides both the list and which DDL it accounts for. DDL is noticed only
+-- while the event triggers stay as they are, which their xmin tells.
 CREATE OR REPLACE FUNCTION treaty_at.list_uncovered() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   is_fresh boolean;
+  lasting_epoch bigint;
 BEGIN
   SELECT count(*) = 1 AND bool_and(listed > now() - interval '4s')
          AND bool_and(watchers = ARRAY(SELECT xmin FROM pg_event_trigger))
@@ -124,14 +134,16 @@ BEGIN
     -- These count a TRUNCATE, and a large object without data.
     WHEN c.oid IN ('pg_class'::regclass, 'pg_largeobject_metadata'::regclass) THEN true
     WHEN NOT treaty_at.has_lasting_rows(c) OR treaty_at.is_captured(c.oid) THEN false
-    ELSE treaty_at.treatment(c.oid) IS DISTINCT FROM 'excluded' END;
+    ELSE treaty_at.treatment(c.oid) IS DISTINCT FROM 'excluded' END
+  RETURNING (SELECT f.epoch FROM treaty_at.newest_list() u JOIN treaty_at.current_floor() f USING (writer)
+             WHERE u.watchers = uncovered.watchers) INTO lasting_epoch;
+  PERFORM treaty_at.raise_floor(CASE WHEN treaty_at.watches_ddl()
+    THEN coalesce(lasting_epoch, (date_part('epoch', clock_timestamp()) * 1e6)::bigint) END);
 END $$;
 
 -- False if check_locked_tables() would find nothing. That function copies the server's whole lock
 -- table, so most commits ask the session's own row counters instead.
 CREATE OR REPLACE FUNCTION treaty_at.may_have_escaped() RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-  verdicts boolean[];
 BEGIN
   -- A standby writes nothing, and cannot read an unlogged table.
   IF pg_is_in_recovery() THEN
@@ -142,14 +154,12 @@ BEGIN
      OR current_setting('event_triggers', true) = 'off' THEN
     RETURN true;
   END IF;
-  -- Each DDL adds a second row, so the list counts only while it is alone.
-  verdicts := ARRAY(
-    SELECT u.relations IS NOT NULL AND u.listed > statement_timestamp() - interval '1min'
-           AND u.watchers = ARRAY(SELECT xmin FROM pg_event_trigger)
-           AND NOT EXISTS (
-             SELECT FROM (SELECT unnest(u.relations)) listed (rel)
-             WHERE pg_stat_get_xact_tuples_inserted(rel) + pg_stat_get_xact_tuples_updated(rel)
-                   + pg_stat_get_xact_tuples_deleted(rel) > 0)
-    FROM treaty_at.uncovered u);
-  RETURN verdicts <> '{true}';
+  PERFORM FROM treaty_at.newest_list() u
+  WHERE u.relations IS NOT NULL AND u.listed > statement_timestamp() - interval '1min'
+    AND u.watchers = ARRAY(SELECT xmin FROM pg_event_trigger)
+    AND NOT EXISTS (
+      SELECT FROM (SELECT unnest(u.relations)) listed (rel)
+      WHERE pg_stat_get_xact_tuples_inserted(rel) + pg_stat_get_xact_tuples_updated(rel)
+            + pg_stat_get_xact_tuples_deleted(rel) > 0);
+  RETURN NOT FOUND;
 END $$;

@@ -2,6 +2,10 @@
 --
 -- Every write runs this code. PL/pgSQL evaluates a condition or an assignment several times faster
 -- than a query or a PERFORM, so a result that nobody needs is assigned to `ignored`.
+--
+-- A session compiles a trigger, and a function with a `record` argument, once for each table, and
+-- keeps about 15 kB for each of their expressions. So those only compute values from the rows, and
+-- pass them to functions that all tables share.
 
 -- An image must not depend on the session's settings.
 CREATE OR REPLACE FUNCTION treaty_at.image(value record) RETURNS text LANGUAGE plpgsql STABLE
@@ -12,8 +16,8 @@ BEGIN
   RETURN format('%s', value); -- a cast could be the application's function
 END $$;
 
--- Stores one change with its row's lock, and the further locks in `holds`. `old_columns` and
--- `new_columns` are the primary key. It has the settings of image(), to pay for them only once.
+-- store_change() for rows. `old_columns` and `new_columns` are the primary key. It has the settings
+-- of image(), to pay for them only once.
 CREATE OR REPLACE FUNCTION treaty_at.record(
   me text, rel regclass, op text, place tid, row_lock bigint, holds bigint[],
   old_row record, new_row record, old_columns record, new_columns record)
@@ -21,10 +25,21 @@ RETURNS boolean LANGUAGE plpgsql
 SET DateStyle = 'ISO, YMD' SET IntervalStyle = postgres SET TimeZone = UTC
 SET extra_float_digits = 3 SET bytea_output = hex SET lc_monetary = 'C'
 SET quote_all_identifiers = off AS $$
+BEGIN
+  RETURN treaty_at.store_change(me, rel, place, row_lock, holds,
+    CASE WHEN op <> 'INSERT' THEN nullif(format('%s', old_columns), '()') END,
+    CASE WHEN op <> 'DELETE' THEN nullif(format('%s', new_columns), '()') END,
+    CASE WHEN op <> 'INSERT' THEN format('%s', old_row) END,
+    CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END);
+END $$;
+
+-- Stores one change with its row's lock, and the further locks in `holds`.
+CREATE OR REPLACE FUNCTION treaty_at.store_change(
+  me text, rel regclass, place tid, row_lock bigint, holds bigint[],
+  old_key text, new_key text, old_image text, new_image text)
+RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   state text := treaty_at.branch_state();
-  old_key text := CASE WHEN op <> 'INSERT' THEN nullif(format('%s', old_columns), '()') END;
-  new_key text := CASE WHEN op <> 'DELETE' THEN nullif(format('%s', new_columns), '()') END;
   hold bigint;
   ignored text;
 BEGIN
@@ -35,8 +50,7 @@ BEGIN
   INSERT INTO treaty_at.change
     (xid, local_xact, changed, rel, lock, old_key, new_key, place, old_image, new_image)
   VALUES (me, pg_current_xact_id(), clock_timestamp(), rel, row_lock, old_key, new_key, place,
-          CASE WHEN op <> 'INSERT' THEN format('%s', old_row) END,
-          CASE WHEN op <> 'DELETE' THEN format('%s', new_row) END);
+          old_image, new_image);
   IF state = '' THEN
     -- After the INSERT; see treaty_at.drain_blockers().
     IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN

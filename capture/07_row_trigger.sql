@@ -20,89 +20,60 @@ BEGIN
   RETURN 'false';
 END $$;
 
--- The start of a row trigger, for an UPDATE that changes no column of a constraint. Only the row's
--- own lock matters then. If nobody holds it, one statement does the work of guard() and record(),
--- which saves a quarter of the trigger's time. In every other case it does nothing.
-CREATE OR REPLACE FUNCTION treaty_at.short_path_template() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT $sql$
-  IF only_row_lock THEN
-    IF me = '' THEN
-      PERFORM FROM treaty_at.change c WHERE c.lock = {old_row_lock};
-      IF NOT FOUND THEN
-        RETURN NULL;
-      END IF;
-    ELSIF treaty_at.branch_state() IN ('', 'written') AND {settings_fit} THEN
-      INSERT INTO treaty_at.change
-        (xid, local_xact, changed, rel, place, lock, old_key, new_key, old_image, new_image)
-      SELECT me, pg_current_xact_id(), clock_timestamp(), TG_RELID, NEW.ctid, {new_row_lock},
-             {key_text}, {key_text}, format('%s', {old_row}), format('%s', {new_row})
-      WHERE NOT EXISTS (SELECT FROM treaty_at.change c
-                        WHERE c.lock = {old_row_lock} AND c.xid <> me);
-      IF FOUND THEN
-        IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
-          PERFORM treaty_at.check_pause(me);
-        END IF;
-        ignored := set_config('treaty.branch', 'written', true);
-        RETURN NULL;
-      END IF;
-    ELSIF treaty_at.branch_state() = 'reverting ' || TG_RELID THEN
-      IF treaty_at.may_run_phase_two() THEN
-        RETURN NULL; -- revert_table() checks its own UPDATE
-      END IF;
-    END IF;
+-- For an UPDATE that changes no column of a constraint, so that only the row's own lock matters.
+-- If nobody holds it, one statement does the work of guard_all() and record(), which saves a quarter
+-- of the trigger's time. `texts` has the key and both images, if the session's settings give the right
+-- ones. If it returns false, it has done nothing.
+CREATE OR REPLACE FUNCTION treaty_at.try_short_path(
+  me text, target regclass, new_place tid, old_lock bigint, new_lock bigint, texts text[])
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  ignored text;
+BEGIN
+  IF me = '' THEN
+    PERFORM FROM treaty_at.change c WHERE c.lock = old_lock;
+    RETURN NOT FOUND;
+  ELSIF texts IS NULL THEN -- revert_table() checks its own UPDATE
+    RETURN treaty_at.branch_state() = 'reverting ' || target::oid AND treaty_at.may_run_phase_two();
   END IF;
-$sql$
-$$;
+  INSERT INTO treaty_at.change
+    (xid, local_xact, changed, rel, place, lock, old_key, new_key, old_image, new_image)
+  SELECT me, pg_current_xact_id(), clock_timestamp(), target, new_place, new_lock,
+         texts[1], texts[1], texts[2], texts[3]
+  WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = old_lock AND c.xid <> me);
+  IF NOT FOUND THEN
+    RETURN false;
+  ELSIF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
+    PERFORM treaty_at.check_pause(me);
+  END IF;
+  ignored := set_config('treaty.branch', 'written', true);
+  RETURN true;
+END $$;
 
--- The rest of a row trigger, which is right for every write.
-CREATE OR REPLACE FUNCTION treaty_at.full_path_template() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT $sql$
-  -- 1. Find the locks that this write needs.
-  IF unknown_locks IS NOT NULL THEN
-    EXECUTE unknown_locks INTO needs, holds USING OLD, NEW, TG_OP;
-  END IF;
-  IF TG_OP <> 'INSERT' THEN
-    needs := ({old_row_lock}) || needs;
-  END IF;
-  IF NOT only_row_lock THEN{add_needs}
-  END IF;
-
-  -- 2. Wait until no other global transaction holds them.
-  FOREACH need IN ARRAY coalesce(array_remove(needs, NULL), '{}') LOOP
-    SELECT c.xid INTO holder FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me LIMIT 1;
+-- Waits until no other global transaction holds one of these locks. Both arrays may have NULLs.
+CREATE OR REPLACE FUNCTION treaty_at.guard_all(me text, target regclass, needs bigint[],
+                                               deferred_needs bigint[])
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  need bigint;
+BEGIN
+  FOREACH need IN ARRAY array_remove(needs || deferred_needs, NULL) LOOP
+    PERFORM FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me LIMIT 1;
     IF FOUND OR treaty_at.has_claim(need) AND treaty_at.has_old_snapshot() THEN
-      PERFORM treaty_at.guard(me, TG_RELID, need);
+      PERFORM treaty_at.guard(me, target, need);
     END IF;
   END LOOP;
   IF array_remove(deferred_needs, NULL) <> '{}' AND treaty_at.is_in_use() THEN
-    INSERT INTO treaty_at.recheck VALUES (TG_RELID, array_remove(deferred_needs, NULL));
+    INSERT INTO treaty_at.recheck VALUES (target, array_remove(deferred_needs, NULL));
   END IF;
-  IF me = '' THEN
-    RETURN NULL;
-  END IF;
-
-  -- 3. Find the locks that this write holds, besides the row's own.
-  IF NOT only_row_lock THEN{add_holds}
-    IF TG_OP = 'UPDATE' AND {unique_changed} THEN
-      holds := holds || ({new_row_lock}); -- without an image, it marks a possible duplicate
-    END IF;
-  END IF;
-
-  -- 4. Store the images and the locks.
-  recorded := treaty_at.record(me, TG_RELID, TG_OP,
-    place => CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END,
-    row_lock => CASE WHEN TG_OP <> 'DELETE' THEN {new_row_lock} END,
-    holds => holds, old_row => {old_row}, new_row => {new_row},
-    old_columns => ROW({old_key}), new_columns => ROW({new_key}));
-  RETURN NULL;
-$sql$
-$$;
+  RETURN true;
+END $$;
 
 -- The body of a table's row trigger.
 CREATE OR REPLACE FUNCTION treaty_at.trigger_source(rel regclass) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-  head CONSTANT text := $sql$
+  template CONSTANT text := $sql$
 -- Generated by version {version} of treaty_at.trigger_source().
 #variable_conflict use_column
 DECLARE
@@ -111,33 +82,52 @@ DECLARE
   unknown_locks text := CASE WHEN TG_RELID = treaty_at.planned_table({table_names})
     THEN treaty_at.planned_locks_sql({table_names}, {known_indexes})
     ELSE treaty_at.unknown_locks_sql(TG_RELID, {known_indexes}) END;
-  only_row_lock boolean := TG_OP = 'UPDATE' AND unknown_locks IS NULL AND NOT {constraint_changed};
-  need bigint;
   needs bigint[];
-  deferred_needs bigint[];
   holds bigint[];
-  holder text;
-  recorded boolean;
-  ignored text;
+  ignored boolean;
 BEGIN
   IF me = '' AND current_setting('treaty.strict', true) NOT IN ('', 'off') THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;
-  IF treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT' THEN
-    recorded := treaty_at.keep_former(TG_RELID, {old_row});
+  ignored := CASE WHEN treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT'
+                  THEN treaty_at.keep_former(TG_RELID, {old_row}) END;
+
+  IF TG_OP = 'UPDATE' AND unknown_locks IS NULL AND NOT {constraint_changed} THEN
+    IF treaty_at.try_short_path(me, TG_RELID, NEW.ctid, {old_row_lock}, {new_row_lock},
+         CASE WHEN me <> '' AND treaty_at.branch_state() IN ('', 'written') AND {settings_fit}
+              THEN ARRAY[{key_text}, format('%s', {old_row}), format('%s', {new_row})] END) THEN
+      RETURN NEW;
+    END IF;
+  ELSIF unknown_locks IS NOT NULL THEN
+    EXECUTE unknown_locks INTO needs, holds USING OLD, NEW, TG_OP;
   END IF;
-$sql$;
-  add_lock CONSTANT text := $sql$
-    IF TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed} THEN
-      {list} := {list} || ({lock});{defer}
-    END IF;$sql$;
-  defer CONSTANT text := $sql$
-      deferred_needs := deferred_needs || needs[cardinality(needs)];$sql$;
+
+  -- Wait for the locks that this write needs.
+  ignored := treaty_at.guard_all(me, TG_RELID, ARRAY[
+      CASE WHEN TG_OP <> 'INSERT' THEN {old_row_lock} END{needs}
+    ] || needs, deferred_needs => ARRAY[NULL::bigint{deferred_needs}]);
+
+  -- Store the images, and the locks that it holds. The row's own lock without an image marks a
+  -- possible duplicate.
+  IF me <> '' THEN
+    ignored := treaty_at.record(me, TG_RELID, TG_OP, holds => holds || ARRAY[
+      CASE WHEN TG_OP = 'UPDATE' AND {unique_changed} THEN {new_row_lock} END{holds}],
+      place => CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END,
+      row_lock => CASE WHEN TG_OP <> 'DELETE' THEN {new_row_lock} END,
+      old_row => {old_row}, new_row => {new_row},
+      old_columns => ROW({old_key}), new_columns => ROW({new_key}));
+  END IF;
+  RETURN NEW; -- unlike NULL, a variable needs no plan
+END$sql$;
+  one_lock CONSTANT text := $sql$,
+      CASE WHEN TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed}
+           THEN {lock} END$sql$;
   key name[] := treaty_at.key_columns(rel);
   rule record;
   code text;
-  add_needs text := '';
-  add_holds text := '';
+  needs text := '';
+  deferred_needs text := '';
+  holds text := '';
   constrained name[];
   indexed name[];
   known_indexes text;
@@ -147,16 +137,16 @@ BEGIN
     SELECT * FROM treaty_at.lock_rules(rel) r
     ORDER BY r.side DESC, r.lock_sql COLLATE "C", r.columns
   LOOP
-    code := treaty_at.fill(add_lock,
+    code := treaty_at.fill(one_lock,
       'operation', CASE rule.side WHEN 'OLD' THEN 'DELETE' ELSE 'INSERT' END,
       'changed', treaty_at.changed_sql(rule.columns),
-      'list', CASE WHEN rule.held THEN 'holds' ELSE 'needs' END,
-      'lock', rule.lock_sql,
-      'defer', CASE WHEN rule.is_deferrable THEN defer END);
+      'lock', rule.lock_sql);
     IF rule.held THEN
-      add_holds := add_holds || code;
+      holds := holds || code;
+    ELSIF rule.is_deferrable THEN
+      deferred_needs := deferred_needs || code;
     ELSE
-      add_needs := add_needs || code;
+      needs := needs || code;
     END IF;
     constrained := constrained || rule.columns;
   END LOOP;
@@ -166,8 +156,7 @@ BEGIN
   SELECT string_agg(quote_literal(relname), ', ' ORDER BY relname) INTO known_indexes
   FROM treaty_at.unique_indexes(rel) i JOIN pg_class x ON x.oid = i.indexrelid;
 
-  RETURN treaty_at.fill(
-    head || treaty_at.short_path_template() || treaty_at.full_path_template() || 'END',
+  RETURN treaty_at.fill(template,
     'version', treaty_at.version()::text,
     'table_names',
       quote_literal((pg_identify_object_as_address('pg_class'::regclass, rel, 0)).object_names),
@@ -175,8 +164,9 @@ BEGIN
     'constraint_changed', treaty_at.changed_sql(constrained),
     'unique_changed', treaty_at.changed_sql(indexed),
     'settings_fit', treaty_at.settings_fit_sql(rel),
-    'add_needs', add_needs,
-    'add_holds', add_holds,
+    'needs', needs,
+    'deferred_needs', deferred_needs,
+    'holds', holds,
     'old_row_lock', treaty_at.row_lock_sql(rel, 'OLD'),
     'new_row_lock', treaty_at.row_lock_sql(rel, 'NEW'),
     'old_row', treaty_at.row_sql(rel, 'OLD'),

@@ -252,7 +252,7 @@ BEGIN
   END IF;
   FOR stale IN
     SELECT g.tgname FROM pg_trigger g JOIN pg_proc p ON p.oid = g.tgfoid
-    WHERE g.tgrelid = rel AND rel <> 'treaty_at.recheck'::regclass
+    WHERE g.tgrelid = rel AND rel NOT IN ('treaty_at.recheck'::regclass, 'treaty_at.change'::regclass)
       AND p.pronamespace = 'treaty_at'::regnamespace
       AND treatment IS DISTINCT FROM CASE WHEN p.proname = 'on_undo_log' THEN 'undo log'
                                           WHEN is_partitioned THEN 'partitioned'
@@ -260,10 +260,13 @@ BEGIN
   LOOP
     EXECUTE format('DROP TRIGGER %I ON %s', stale, rel);
     PERFORM treaty_at.drop_unused_functions();
+    INSERT INTO treaty_at.uncovered DEFAULT VALUES;
   END LOOP;
 
   -- 2. Add those of this one.
-  IF treatment = 'undo log' THEN
+  IF rel = 'treaty_at.change'::regclass THEN
+    PERFORM treaty_at.watch_restores(); -- pg_restore --disable-triggers has turned it off
+  ELSIF treatment = 'undo log' THEN
     PERFORM treaty_at.ensure_trigger(rel, 'treaty_capture_only',
       'BEFORE INSERT', 'ROW', 'treaty_at.on_undo_log');
   ELSIF treatment = 'captured' THEN

@@ -7,8 +7,8 @@ RETURNS TABLE (place tid, old_image text, new_image text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
-  RETURN QUERY SELECT c.place, c.old_image, c.new_image FROM treaty_at.change c
-  WHERE c.xid = me AND c.rel = updates_of.rel;
+  RETURN QUERY SELECT c.place, c.old_image, c.new_image FROM treaty_at.changes_by(me) c
+  WHERE c.rel = updates_of.rel;
 END $$;
 
 -- Writes the old image to each row that is still in its place, and equals its new image byte for

@@ -67,8 +67,8 @@ CREATE OR REPLACE FUNCTION treaty_at.rows_with_new_key(holder text, target regcl
 RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN ARRAY(
-    SELECT unnest(array_agg(c.lock)) FROM treaty_at.change c
-    WHERE c.xid = holder AND c.rel = target AND c.new_image IS NOT NULL
+    SELECT unnest(array_agg(c.lock)) FROM treaty_at.changes_by(holder) c
+    WHERE c.rel = target AND c.new_image IS NOT NULL
     GROUP BY treaty_at.key_text(c.new_image, positions)
     HAVING bool_or(treaty_at.adds_key(c.old_image, c.new_image, positions)));
 END $$;

@@ -96,10 +96,10 @@ DECLARE
 BEGIN
   RETURN QUERY
   WITH written AS MATERIALIZED (
-    SELECT c.xid, c.lock, c.new_key, t.ctid, t.suspect FROM treaty_at.change c
+    SELECT c.xid, c.lock, c.new_key, t.ctid, t.suspect FROM treaty_at.changes_in({rel}) c
     LEFT JOIN LATERAL (SELECT {output} FROM ONLY {table} t WHERE t.ctid = c.place OFFSET 0)
       t (ctid, lock, suspect) ON t.lock = c.lock
-    WHERE c.rel = {rel} AND c.xid <> {me} AND c.place IS NOT NULL
+    WHERE c.xid <> {me} AND c.place IS NOT NULL
   ), moved AS MATERIALIZED (
     SELECT xid, lock, treaty_at.key_values(new_key) AS key FROM written WHERE ctid IS NULL
   )
@@ -127,7 +127,7 @@ END $$;
 -- With `key_share`, a session may ask only for the rows that a holder has inserted or given a key.
 CREATE OR REPLACE FUNCTION treaty_at.holders_in(tables regclass[], key_share boolean)
 RETURNS TABLE (rel regclass, holder text, places tid[])
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   me text := treaty_at.current_xid();
   only_new_keys boolean := key_share AND NOT treaty_at.is_on('treaty.wait_for_unchanged_keys');
@@ -137,8 +137,7 @@ DECLARE
   suspects tid[];
 BEGIN
   FOREACH rel IN ARRAY tables LOOP
-    CONTINUE WHEN NOT EXISTS (SELECT FROM treaty_at.change c
-                              WHERE c.rel = holders_in.rel AND c.xid <> me);
+    CONTINUE WHEN NOT EXISTS (SELECT FROM treaty_at.changes_in(holders_in.rel) c WHERE c.xid <> me);
     key := CASE WHEN only_new_keys THEN treaty_at.key_share_positions(rel) END;
     IF treaty_at.admin_can_read(rel) AND has_any_column_privilege(rel, 'UPDATE') THEN
       SELECT to_regproc(g.tgfoid::regproc || '_places'), c.relminmxid INTO routine, oldest
@@ -161,15 +160,14 @@ BEGIN
       END LOOP;
     ELSIF only_new_keys THEN
       RETURN QUERY SELECT c.rel, c.xid COLLATE "default", array_agg(c.place)
-      FROM (SELECT DISTINCT c.xid FROM treaty_at.change c
-            WHERE c.rel = holders_in.rel AND c.xid <> me) h,
-           unnest(treaty_at.rows_with_new_key(h.xid, holders_in.rel, key)) n (lock)
-      JOIN treaty_at.change c USING (lock)
+      FROM (SELECT DISTINCT c.xid FROM treaty_at.changes_in(holders_in.rel) c WHERE c.xid <> me) h,
+           unnest(treaty_at.rows_with_new_key(h.xid, holders_in.rel, key)) n (lock),
+           LATERAL (SELECT * FROM treaty_at.change l WHERE l.lock = n.lock OFFSET 0) c
       WHERE c.rel = holders_in.rel AND c.xid = h.xid AND c.place IS NOT NULL GROUP BY c.rel, c.xid;
     ELSE
-      RETURN QUERY SELECT c.rel, c.xid COLLATE "default", array_agg(c.place) FROM treaty_at.change c
-                   WHERE c.rel = holders_in.rel AND c.xid <> me AND c.place IS NOT NULL
-                   GROUP BY c.rel, c.xid;
+      RETURN QUERY SELECT c.rel, c.xid COLLATE "default", array_agg(c.place)
+      FROM treaty_at.changes_in(holders_in.rel) c WHERE c.xid <> me AND c.place IS NOT NULL
+      GROUP BY c.rel, c.xid;
     END IF;
   END LOOP;
 END $$;
@@ -180,12 +178,9 @@ RETURNS TABLE (rel regclass, holder text, places tid[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 SET jit = off SET row_security = off AS $$
 BEGIN
-  -- Listing the server's locks is expensive.
-  IF EXISTS (SELECT FROM treaty_at.change c WHERE c.xid <> treaty_at.current_xid()) THEN
-    RETURN QUERY SELECT * FROM treaty_at.holders_in(ARRAY(
-      SELECT l.relation FROM pg_lock_status() l
-      WHERE l.pid = pg_backend_pid() AND l.mode = 'RowShareLock'), key_share);
-  END IF;
+  RETURN QUERY SELECT * FROM treaty_at.holders_in(ARRAY(
+    SELECT l.relation FROM pg_lock_status() l
+    WHERE l.pid = pg_backend_pid() AND l.mode = 'RowShareLock'), key_share);
 END $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.wait_for_holder(holder text, rel regclass) RETURNS void

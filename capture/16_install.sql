@@ -79,6 +79,20 @@ BEGIN
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 
+-- Vacuum locks a table exclusively to cut off its empty end, and these tables are often empty.
+-- A standby replays that lock, and cancels a dump for it.
+CREATE OR REPLACE FUNCTION treaty_at.turn_truncation_off() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  rel regclass;
+BEGIN
+  FOR rel IN SELECT oid FROM pg_class
+             WHERE relnamespace = 'treaty_at'::regnamespace AND relkind = 'r'
+               AND relname <> 'undo_log_identity' AND concat(reloptions) NOT LIKE '%vacuum_truncate%'
+  LOOP
+    EXECUTE format('ALTER TABLE %s SET (vacuum_truncate = off, toast.vacuum_truncate = off)', rel);
+  END LOOP;
+END $$;
+
 -- Fails the install before its commit, unless the admin may use every part of capture, and a new
 -- table's triggers accept a plain write and record a global one.
 CREATE OR REPLACE FUNCTION treaty_at.test_install() RETURNS void
@@ -149,12 +163,12 @@ BEGIN
       EXECUTE format('REVOKE ALL ON %s FROM %s', item.object, item.role);
     END LOOP;
   END IF;
-  -- They may also have opened this table, which an upgrade adds. Only these functions write it.
+  -- They may also have opened these tables, which an upgrade adds. Only these functions write them.
   FOR item IN
     SELECT treaty_at.grantees(relacl, relowner) AS role FROM pg_class
-    WHERE oid = 'treaty_at.renaming'::regclass
+    WHERE oid IN ('treaty_at.renaming'::regclass, 'treaty_at.floor'::regclass)
   LOOP
-    EXECUTE format('REVOKE ALL ON treaty_at.renaming FROM %s', item.role);
+    EXECUTE format('REVOKE ALL ON treaty_at.renaming, treaty_at.floor FROM %s', item.role);
   END LOOP;
   -- A restore can disable this trigger for a while, or leave out all privileges.
   IF NOT EXISTS (SELECT FROM pg_trigger
@@ -175,7 +189,7 @@ BEGIN
 
   GRANT USAGE ON SCHEMA treaty_at TO PUBLIC;
   GRANT SELECT ON ALL SEQUENCES IN SCHEMA treaty_at TO PUBLIC; -- for pg_dump
-  GRANT SELECT ON treaty_at.renaming TO PUBLIC; -- likewise, because an upgrade adds it
+  GRANT SELECT ON treaty_at.renaming, treaty_at.floor TO PUBLIC; -- likewise: an upgrade adds them
   GRANT USAGE ON TYPE treaty_at.step TO PUBLIC;
   GRANT EXECUTE ON FUNCTION
     -- Phase one, for the caller's own local transaction.
@@ -194,7 +208,7 @@ BEGIN
     treaty_at.has_old_snapshot,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
-    treaty_at.holders, treaty_at.coverage, treaty_at.problems,
+    treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
     -- These compute a text from their argument.
     treaty_at.is_large, treaty_at.digest, treaty_at.abbreviate,
     -- Each of these reaches require_phase_two() before it does anything.
@@ -222,9 +236,14 @@ BEGIN
   END LOOP;
   PERFORM treaty_at.configure(jsonb_build_object('format', '1.' || treaty_at.version()));
   PERFORM treaty_at.test_install();
-  -- Last, because in an upgrade it blocks the global transactions' writes until the commit.
-  IF to_regclass('treaty_at.change_rel_idx') IS NULL THEN
-    CREATE INDEX change_rel_idx ON treaty_at.change (rel);
+  PERFORM treaty_at.turn_truncation_off();
+  -- Last, because in an upgrade they block DDL and the global transactions' writes until the commit.
+  IF to_regclass('treaty_at.uncovered_listed_idx') IS NULL THEN
+    CREATE INDEX uncovered_listed_idx ON treaty_at.uncovered (listed);
+  END IF;
+  PERFORM treaty_at.watch_restores();
+  IF to_regclass('treaty_at.change_table_idx') IS NULL THEN -- see treaty_at.table_key()
+    CREATE INDEX change_table_idx ON treaty_at.change ((rel::oid::bigint), (local_xact::text::bigint));
   END IF;
   PERFORM treaty_at.set_internal(was_internal);
 END $$;

@@ -42,6 +42,7 @@ BEGIN
       EXECUTE 'GRANT SELECT ON treaty_at.former, treaty_at.next_purge TO ' || role;
     END LOOP;
     PERFORM treaty_at.give_to_admin();
+    PERFORM treaty_at.turn_truncation_off();
   END IF;
   IF NOT wanted THEN
     DROP INDEX IF EXISTS treaty_at.change_key_idx, treaty_at.change_old_key_idx;
@@ -52,29 +53,39 @@ BEGIN
   PERFORM treaty_at.set_internal(was_internal);
 END $$;
 
--- The row trigger calls this for each UPDATE and DELETE, also outside global transactions. A large
--- row and a bulk write leave only a mark, which widens the joins that run at that moment.
-CREATE OR REPLACE FUNCTION treaty_at.keep_former(rel regclass, old_row record) RETURNS boolean
+-- Stores a row's image, or with NULL a mark for the rest of the table's rows.
+CREATE OR REPLACE FUNCTION treaty_at.store_former(rel regclass, image text) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-  rows_max CONSTANT int := 100;
-  bytes_max CONSTANT int := 8192;
-  kept int := coalesce(nullif(current_setting('treaty.former_rows', true), ''), '0');
-  marked oid[] := coalesce(nullif(current_setting('treaty.former_marks', true), ''), '{}');
-  image text;
   ignored text;
 BEGIN
-  -- While the parser serves the database, no read probes, and older agents would refuse this write.
-  IF rel = ANY (marked) OR NOT treaty_at.is_in_use() THEN
-    RETURN false;
-  ELSIF kept < rows_max AND pg_column_size(old_row) <= bytes_max THEN
-    image := treaty_at.image(old_row);
-    ignored := set_config('treaty.former_rows', (kept + 1)::text, true);
+  IF image IS NULL THEN
+    ignored := set_config('treaty.former_marks', (treaty_at.former_marks() || rel::oid)::text, true);
   ELSE
-    ignored := set_config('treaty.former_marks', (marked || rel::oid)::text, true);
+    ignored := set_config('treaty.former_rows', (treaty_at.former_count() + 1)::text, true);
   END IF;
   INSERT INTO treaty_at.former VALUES (rel, pg_current_xact_id(), NULL, image);
   RETURN true;
+END $$;
+
+-- How many images this local transaction has stored, and for which tables a mark.
+CREATE OR REPLACE FUNCTION treaty_at.former_count() RETURNS int LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting('treaty.former_rows', true), ''), '0')::int
+$$;
+
+CREATE OR REPLACE FUNCTION treaty_at.former_marks() RETURNS oid[] LANGUAGE sql STABLE AS $$
+  SELECT coalesce(nullif(pg_catalog.current_setting('treaty.former_marks', true), ''), '{}')::oid[]
+$$;
+
+-- The row trigger calls this for each UPDATE and DELETE, also outside global transactions. A large
+-- row and a bulk write leave only a mark, which widens the joins that run at that moment.
+-- While the parser serves the database, no read probes, and older agents would refuse this write.
+CREATE OR REPLACE FUNCTION treaty_at.keep_former(rel regclass, old_row record) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN CASE WHEN treaty_at.is_in_use() AND rel <> ALL (treaty_at.former_marks())
+    THEN treaty_at.store_former(rel, CASE WHEN treaty_at.former_count() < 100
+      AND pg_column_size(old_row) <= 8192 THEN treaty_at.image(old_row) END) END;
 END $$;
 
 -- A rollback calls this before it deletes its images.

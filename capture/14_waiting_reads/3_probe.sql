@@ -188,8 +188,8 @@ BEGIN
     RETURN QUERY
     SELECT c.xid COLLATE "default", CASE WHEN shows OR keys IS NOT NULL THEN c.lock END,
            CASE WHEN shows THEN i.image END COLLATE "default"
-    FROM (SELECT a.xid, a.lock, old_image, new_image FROM treaty_at.change a
-          WHERE keys IS NULL AND rel = target
+    FROM (SELECT a.xid, a.lock, old_image, new_image FROM treaty_at.changes_in(target) a
+          WHERE keys IS NULL
           UNION ALL
           SELECT b.xid, b.lock, old_image, new_image
           FROM unnest(keys) k, treaty_at.changes_of_key(k) b WHERE rel = target) c,

@@ -61,8 +61,7 @@ SET jit = off AS $$
 BEGIN
   RETURN ARRAY(
     SELECT t FROM unnest(tables) t
-    WHERE EXISTS (SELECT FROM treaty_at.change c
-                  WHERE c.rel = t AND c.xid <> treaty_at.current_xid() OFFSET 0)
+    WHERE EXISTS (SELECT FROM treaty_at.changes_in(t) c WHERE c.xid <> treaty_at.current_xid() OFFSET 0)
        OR EXISTS (SELECT FROM treaty_at.former_since_seen(t) f WHERE f.holder IS NOT NULL));
 END $$;
 

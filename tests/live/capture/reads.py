@@ -7,7 +7,6 @@ The sessions send the protocol of capture/14_waiting_reads/4_wait.sql themselves
 and go between any two of its steps. The random test draws COUNT cases with SEED.
 """
 
-import itertools
 import os
 import random
 from collections import Counter
@@ -15,46 +14,7 @@ from concurrent.futures import wait
 
 from capture_world import Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
-
-xids = (f"test:1:{n}" for n in itertools.count(1))
-PLAIN = SCHEMA.format(deterministic="true")
-ROWS = """INSERT INTO item VALUES (1, 'a', 1), (2, 'b', 2); INSERT INTO part VALUES (1, 'a', 1), (2, 'b', 2);
-INSERT INTO sale VALUES (1, 'a', 1, 1, 1), (2, 'b', 2, 2, 2); INSERT INTO buyer VALUES (1, 'a', 1), (2, 'b', 2)"""
-
-
-def shop(w, schema=PLAIN, *options):
-    return w.database(f"{schema}; {ROWS}", *options, serve=False, reads_wait=True)
-
-
-def join(session, level="read committed"):
-    session.sql(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on")
-    session.sql(f"SELECT treaty_at.enter('{next(xids)}')")
-    return session
-
-
-def hold(db, text):
-    xid = next(xids)
-    db.root.sql(f"SELECT treaty_at.enter('{xid}'); {text}; SELECT treaty_at.close_branch('{xid}', 10000, 0, true)")
-    return xid
-
-
-def undo(db, xid):
-    check_equal("dirty rows", db.root.sql(f"SELECT * FROM treaty_at.undo('{xid}')"), "")
-
-
-def before(session, text):
-    return f"SELECT treaty_at.before_read($plan${session.sql('EXPLAIN (VERBOSE, FORMAT JSON) ' + text)}$plan$)"
-
-
-AFTER = "SELECT treaty_at.after_read()"
-
-
-def would_wait(session, text, setup="SELECT"):
-    join(session).sql(f"SET LOCAL treaty.lock_wait = 0; {setup}")
-    answer = session.attempt(before(session, text))
-    session.sql("ROLLBACK")
-    check(text, answer.state in (None, "40001"), answer.error)
-    return bool(answer.state)
+from reads_world import AFTER, PLAIN, before, hold, join, shop, undo, would_wait
 
 
 def result_of(answer):

@@ -1,0 +1,54 @@
+"""Holders and readers that send the protocol of capture/14_waiting_reads themselves, without a coordinator."""
+
+import itertools
+
+from capture_world import check, check_equal
+from queries import SCHEMA
+
+xids = (f"test:1:{n}" for n in itertools.count(1))
+PLAIN = SCHEMA.format(deterministic="true")
+ROWS = """INSERT INTO item VALUES (1, 'a', 1), (2, 'b', 2); INSERT INTO part VALUES (1, 'a', 1), (2, 'b', 2);
+INSERT INTO sale VALUES (1, 'a', 1, 1, 1), (2, 'b', 2, 2, 2); INSERT INTO buyer VALUES (1, 'a', 1), (2, 'b', 2)"""
+
+
+def shop(w, schema=PLAIN, *options):
+    return w.database(f"{schema}; {ROWS}", *options, serve=False, reads_wait=True)
+
+
+def join(session, level="read committed"):
+    session.sql(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on")
+    session.sql(f"SELECT treaty_at.enter('{next(xids)}')")
+    return session
+
+
+def hold(db, text):
+    xid = next(xids)
+    db.root.sql(f"SELECT treaty_at.enter('{xid}'); {text}; SELECT treaty_at.close_branch('{xid}', 10000, 0, true)")
+    return xid
+
+
+def undo(db, xid):
+    check_equal("dirty rows", db.root.sql(f"SELECT * FROM treaty_at.undo('{xid}')"), "")
+
+
+def before(session, text):
+    return f"SELECT treaty_at.before_read($plan${session.sql('EXPLAIN (VERBOSE, FORMAT JSON) ' + text)}$plan$)"
+
+
+AFTER = "SELECT treaty_at.after_read()"
+
+
+def would_wait(session, text, setup="SELECT"):
+    join(session).sql(f"SET LOCAL treaty.lock_wait = 0; {setup}")
+    answer = session.attempt(before(session, text))
+    session.sql("ROLLBACK")
+    check(text, answer.state in (None, "40001"), answer.error)
+    return bool(answer.state)
+
+
+def agents_round(db):
+    """What an agent does every five seconds: it lists the uncovered tables, and raises the floor."""
+    db.root.sql(
+        "SELECT pg_advisory_xact_lock(treaty_at.listing_lock(), 0);"
+        "DELETE FROM treaty_at.uncovered; SELECT treaty_at.list_uncovered()"
+    )

@@ -51,6 +51,16 @@ if(TREATY_WERROR)
   add_compile_options(-Werror)
 endif()
 
+# For a build that is tested once. Optimizing sanitized code takes longer than it saves.
+option(TREATY_QUICK_BUILD "compile faster, with debug information only for backtraces" OFF)
+if(TREATY_QUICK_BUILD)
+  add_compile_options(-g1)
+  if(CMAKE_C_FLAGS MATCHES "-fsanitize=address")
+    set(hot "treaty_base$<SEMICOLON>treaty_sqlparse")
+    add_compile_options("$<$<NOT:$<IN_LIST:$<TARGET_PROPERTY:NAME>,${hot}>>:-O0>")
+  endif()
+endif()
+
 # treaty_folder(name [LIBS lib…]): the *.c of the folder and of those in it as one
 # static library. A subfolder with a CMakeLists.txt is a target of its own.
 function(treaty_folder name)
@@ -105,18 +115,27 @@ set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_tes
                 live/http_abuse live/http_tls demo/group demo/flash_sale_servers demo/keep
                 clients/python_proxy clients/python_direct clients/python_extras
                 clients/typescript_proxy clients/typescript_direct clients/java_extras
-                tidy tidy_lint_c)
+                clients/typescript_extras clients/java_proxy clients/released_go clients/grpc
+                clients/spring_neighbours live/capture_upgrade live/capture_direct
+                live/capture_admin live/failover_cases live/relay_kafka_mock_test
+                unit/watch_test tidy tidy_lint_c)
 function(treaty_long_first test)
   if(${test} IN_LIST TREATY_LONG)
     set_tests_properties(${test} PROPERTIES COST 100)
   endif()
 endfunction()
 
+# treaty_sampled(test setting command…): the test runs a sample, which the environment
+# setting selects. The suite `extra` runs the command without it, as TEST_whole.
+function(treaty_sampled test setting)
+  set_property(TEST ${test} APPEND PROPERTY ENVIRONMENT "${setting}")
+  add_test(NAME ${test}_whole COMMAND ${ARGN})
+  set_tests_properties(${test}_whole PROPERTIES LABELS extra TIMEOUT 1800)
+endfunction()
+
 # Live tests and demos that belong to the suite `long`.
 set(TREATY_SLOW
-    demo/flash_sale_servers demo/group demo/keep
-    live/django_and_go_docs live/quickstart_docs live/shop_docs
-    live/spring_boot_docs
+    demo/group demo/keep live/quickstart_docs live/shop_docs
     live/at_fault_test live/at_home_test live/at_keys_my_test live/at_lost_test
     live/cli_bench live/cli_terminal live/consume_kafka_test live/db_values_test
     live/fault_coordinator_test live/fault_database_test live/fault_kill_test

@@ -19,9 +19,9 @@ set(levels unset 0.6 0.7)
 set(ways_of_levels proxy,direct proxy direct)
 foreach(language python go typescript java)
   foreach(way proxy direct pgbouncer bare)
-    package_test(${language}_${way} WAYS=${way} ${language} -extras)
+    package_test(${language}_${way} "SAMPLE=1;WAYS=${way}" ${language} -extras)
   endforeach()
-  package_test(${language}_extras "" ${language} extras)
+  package_test(${language}_extras SAMPLE=1 ${language} extras)
   string(REPLACE python/service python/asgi first_service ${language}/service)
   foreach(level ways IN ZIP_LISTS levels ways_of_levels)
     package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=${ways}"
@@ -31,6 +31,9 @@ foreach(language python go typescript java)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/own_tests ${language})
   set_tests_properties(packages/${language} PROPERTIES LABELS packages TIMEOUT 900)
 endforeach()
+# In CI, Go runs each released level, and the other languages two of the three.
+set_tests_properties(clients/python_at_0.6 clients/typescript_at_0.7 clients/java_at_0.6
+                     PROPERTIES LABELS extra)
 package_test(go_reads_at_unset "LEVEL=unset;WAYS=direct" go/service reads_wait)
 
 foreach(language python go typescript)
@@ -57,12 +60,15 @@ set_tests_properties(mysql/wallet PROPERTIES
 
 add_test(NAME clients/grpc
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/run.py ${treaty_BINARY_DIR})
-set_tests_properties(clients/grpc PROPERTIES LABELS clients TIMEOUT 1500)
+set_tests_properties(clients/grpc PROPERTIES LABELS clients TIMEOUT 1500 ENVIRONMENT SAMPLE=1)
 
 add_test(NAME clients/spring_neighbours
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/java/neighbours/run.py
                  ${treaty_BINARY_DIR})
 set_tests_properties(clients/spring_neighbours PROPERTIES LABELS clients TIMEOUT 1500)
+foreach(test released_go grpc spring_neighbours)
+  treaty_long_first(clients/${test})
+endforeach()
 
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint

@@ -6,6 +6,7 @@ usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 LANGUAGE is python, go, typescript or java. With words, only the cases whose names contain
 one of them run; -WORD leaves cases out. Each module of the language's script `check` is
 a case named extras/MODULE. LONG=1 selects the long form, and ROUNDS=N repeats the cases.
+SAMPLE=1 selects CI's covering sample; see sampling.py.
 WAYS=proxy,direct,pgbouncer,bare lists the ways in which the hooks reach PostgreSQL.
 LEVEL=0.6 or LEVEL=unset replaces the newest TREATY_COMPAT, and READS=undecided turns waiting reads off.
 NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one,
@@ -35,13 +36,14 @@ import retry_cases  # noqa: E402, F401
 import rival_cases  # noqa: E402, F401
 import round_trip_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
+import sampling  # noqa: E402
 import shop_cases  # noqa: E402, F401
 import swallowed_cases  # noqa: E402, F401
 import tcc_cases  # noqa: E402, F401
 import wallet_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
 from direct_world import Direct, Pooled  # noqa: E402
-from world import NEWEST, READS_WAIT, ROOT, Process, World, command_for, output  # noqa: E402
+from world import NEWEST, READS_WAIT, ROOT, SAMPLE, Process, World, command_for, output  # noqa: E402
 
 MODULE_LIMIT_S = 900
 ALL_WAYS = ["proxy", "direct", "pgbouncer", "bare"]
@@ -88,8 +90,8 @@ class Report:
         return 0 if self.passed and not self.commands and not unknown else 1
 
 
-def run_cases(report, world, way, program, hook_sets, words):
-    """`hook_sets` has the hooks of the services that have run in this way, and gets this one's."""
+def run_cases(report, world, way, program, hook_sets, covered, words):
+    """`hook_sets` and `covered` have the hooks and cases of this way's earlier services, and get this one's."""
     language, variant = program.split("/")[-2:]
     target = f"{language}/{variant.removeprefix('service-')}"
     process = Process([program], f"{world.folder}/{variant}.log", world.service_env())
@@ -97,6 +99,12 @@ def run_cases(report, world, way, program, hook_sets, words):
     service = cases.Service(world, way, language)
     hooks = set(service.info["hooks"])
     chosen = list(cases.all_for(service, way, not hook_sets, hooks not in hook_sets))
+    if SAMPLE:
+        if way == "proxy" and not hook_sets:
+            direct = cases.all_for(cases.Service(world, "direct", language), "direct", True, True)
+            covered.update(case for _, case, _ in direct)
+        chosen = list(sampling.select(chosen, covered, language, len(hook_sets)))
+        covered.update(case for _, case, _ in chosen)
     hook_sets.append(hooks)
     if way == "proxy" and "lacks" in service.info:
         print(f"{target}: left out, because the package lacks them: {', '.join(service.info['lacks'])}", flush=True)
@@ -139,7 +147,7 @@ def run_extras(report, world, language, out, words):
     """They have the newest level whatever LEVEL is, and waiting reads unless the name ends with /undecided."""
     check = [f"{ROOT}/tests/clients/{language}/check", out]
     for module in output(*check).split():
-        if not is_wanted("extras/" + module, words):
+        if not is_wanted("extras/" + module, words) or SAMPLE and module in sampling.REPEATED_MODULES.get(language, []):
             continue
         for db in world.urls:
             world.need_proxy(db)
@@ -158,7 +166,7 @@ def run_extras(report, world, language, out, words):
 
 def main(build, target, *words):
     language, _, variant = target.partition("/")
-    if language not in ("python", "go", "typescript", "java"):
+    if language not in sampling.LANGUAGES:
         return f"there is no language {language}; use python, go, typescript or java"
     if unknown := set(WAYS) - set(ALL_WAYS):
         return f"there is no way {', '.join(unknown)}; use {', '.join(ALL_WAYS)}"
@@ -178,10 +186,10 @@ def main(build, target, *words):
     if words and all(word.startswith("extras") for word in words):  # they need the tables that a service creates
         ways, programs = ["proxy"], programs[:1]
     for way in ways:
-        hook_sets = []
+        hook_sets, covered = [], set()
         for program in programs:
             place = Direct(world) if way == "bare" else world_for(world, way, READS_WAIT)
-            run_cases(report, place, way, program, hook_sets, words)
+            run_cases(report, place, way, program, hook_sets, covered, words)
     run_extras(report, world, language, out, words)
     return report.finish(words)
 

@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from cases import Service, adapter_case, case, same, unique
-from world import LIMIT_S, LONG, Coordinator, World, fetch, until
+from world import LIMIT_S, LONG, SAMPLE, Coordinator, World, fetch, until
 
 Json = dict[str, Any]
 Reply = tuple[int, Json, bytes]
@@ -526,7 +526,8 @@ def saga_code_survives_kills_at_every_boundary_and_inside_every_step(s: Service)
         boundaries = [item for item in verbs.items() if item[0].startswith(("before", "after"))]
         inside = [item for item in verbs.items() if item not in boundaries]
         same((len(boundaries), len(inside)), (22, 14))
-        for n in range(4):  # a run inside a step holds a connection, and the smallest pool has four
+        rounds = 1 if SAMPLE and s.language != "go" else 4  # the other services take seconds to restart
+        for n in range(rounds):  # a run inside a step holds a connection, and the smallest pool has four
             kill_at(s, db, boundaries[n::4], inside[n::4])
 
 

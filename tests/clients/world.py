@@ -27,6 +27,7 @@ from level import LEVEL_ENV, NEWEST, READS_WAIT, has_level  # noqa: E402
 __all__ = ["LIMIT_S", "NEWEST", "READS_WAIT", "fetch", "has_level", "output"]  # for the cases
 
 LONG = bool(os.environ.get("LONG"))
+SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG
 TABLES = [
     "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64), bound varchar(128))",
     "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)",

@@ -40,7 +40,8 @@ set_tests_properties(demo/embedded demo/servers demo/group
                      demo/valgrind demo/keep demo/interrupted demo/polyglot
                      demo/flash_sale demo/flash_sale_servers demo/reconcile
                      PROPERTIES LABELS demo TIMEOUT 1500)
-set_tests_properties(demo/valgrind demo/servers demo/polyglot PROPERTIES LABELS extra)
+set_tests_properties(demo/valgrind demo/servers demo/polyglot demo/flash_sale_servers
+                     PROPERTIES LABELS extra)
 treaty_long_first(demo/servers)
 
 treaty_label_slow()

@@ -16,12 +16,16 @@
 
 #include "base/base.h"
 
+#include <stdlib.h>
+
 #ifndef __has_feature
 #define __has_feature(x) 0 /* clang's */
 #endif
 /* A sweep tries every operation. Under the address sanitizer that takes many minutes, and
- * neighbouring operations fail along the same paths, so it tries a sample. */
-#define FAULT_STRIDE (__has_feature(address_sanitizer) ? 7 : 1)
+ * neighbouring operations fail along the same paths, so it tries a sample. SHORT=1 selects
+ * the same sample. */
+#define FAULT_STRIDE                                                           \
+	(__has_feature(address_sanitizer) || getenv("SHORT") ? 7 : 1)
 
 struct fault_vfs;
 

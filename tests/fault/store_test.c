@@ -15,8 +15,8 @@
 #define IDS     8
 
 /* Ways to lose some of what was written. A sanitizer takes minutes for each, and what
- * it looks for is in the first one. */
-#define LOSSES (__has_feature(address_sanitizer) ? 1 : 3)
+ * it looks for is in the first one. SHORT=1 also tries only that one. */
+#define LOSSES (FAULT_STRIDE > 1 ? 1u : 3u)
 
 /* What every table holds after each batch: the batch that wrote the row. */
 struct state {

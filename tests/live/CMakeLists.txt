@@ -217,10 +217,13 @@ set_tests_properties(live/registry_servers PROPERTIES LABELS long TIMEOUT 600)
 # treaty-proxy as a daemon, and `treaty run`.
 live_script(proxy_daemon ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_strict ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(cli_purge ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
+            $<TARGET_FILE:trouble>)
 live_script(dirty_rows ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_environment ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(proxy_ddl ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dumps ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dev ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
@@ -265,7 +268,15 @@ foreach(name agent_test agent_tls_test key_test treatyd_test seata_test seata_jo
 endforeach()
 # These take long, so only that suite runs them.
 set_tests_properties(live/http_abuse live/http_tls live/openapi PROPERTIES LABELS listeners)
+# CI runs these only there too, and the soak also without the sanitizer.
+foreach(name agent_test treatyd_test seata_repair proxy_daemon proxy_pg login)
+  get_test_property(live/${name} LABELS labels)
+  list(TRANSFORM labels REPLACE "^live$" extra)
+  set_tests_properties(live/${name} PROPERTIES LABELS "${labels}")
+endforeach()
 add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
 set_tests_properties(live/failover_bank live/orm live/store_my_test PROPERTIES LABELS extra)
+set_tests_properties(live/django_and_go_docs live/spring_boot_docs PROPERTIES LABELS extra)
+treaty_long_first(live/failover_cases)
 treaty_label_slow()

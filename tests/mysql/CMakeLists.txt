@@ -12,8 +12,8 @@ set_tests_properties(mysql/client_test mysql/header_test PROPERTIES LABELS "mysq
 
 add_test(NAME conformance/mysql COMMAND conformance_test mysql)
 set_tests_properties(conformance/mysql PROPERTIES LABELS extra TIMEOUT 900 COST 100)
-# The cases in which MySQL differs from MariaDB, and those with parameters.
-add_test(NAME conformance/mysql_short COMMAND conformance_test mysql --own 10_params)
+# The cases in which MySQL differs from MariaDB, and those of types and parameters.
+add_test(NAME conformance/mysql_short COMMAND conformance_test mysql --own 07_types 10_params)
 set_tests_properties(conformance/mysql_short PROPERTIES LABELS mysql TIMEOUT 600)
 
 # `make soak` runs all cases there.

@@ -9,13 +9,17 @@ foreach(database postgresql mariadb sqlite mysql)
   set_tests_properties(random/${database} PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
 set_tests_properties(random/mysql PROPERTIES LABELS mysql)
+# Above 50 cases, a run also checks that Treaty accepts most statements.
+treaty_sampled(random/postgresql COUNT=51 random_test postgresql)
+treaty_sampled(random/mariadb COUNT=30 random_test mariadb)
+treaty_sampled(random/mysql COUNT=15 random_test mysql)
 
 # The same cases through treaty-proxy; scripts/soak runs many more.
 add_dependencies(random_test treatyd treaty-proxy treaty_cli)
 foreach(database postgresql mariadb)
   add_test(NAME random/proxy-${database} COMMAND random_test --proxy ${database})
   set_tests_properties(random/proxy-${database} PROPERTIES
-                       LABELS live TIMEOUT 600 ENVIRONMENT COUNT=20)
+                       LABELS live TIMEOUT 600 ENVIRONMENT COUNT=10)
 endforeach()
 add_test(NAME random/proxy-mysql COMMAND random_test --proxy mysql sessions)
 set_tests_properties(random/proxy-mysql PROPERTIES

@@ -13,7 +13,7 @@ from unittest.mock import ANY
 import grpc
 from cases import same
 from direct_world import Direct
-from world import LIMIT_S, LONG, NEWEST, Process, command_for, free_port, until
+from world import LIMIT_S, LONG, NEWEST, SAMPLE, Process, command_for, free_port, until
 
 KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_stream", "Chat": "stream_stream"}
 FAIL = {"op": "fail"}
@@ -397,6 +397,12 @@ def run_probe(p, callees, cases, pair_cases, words):
     return results
 
 
+def share_of(cases, i):
+    """With SAMPLE=1, the ith probe runs every second variant of a case that has several."""
+    groups = [list(group) for _, group in itertools.groupby(cases, lambda case: case[0])]
+    return [case for group in groups for case in group[i % 2 :: 2] or group] if SAMPLE else cases
+
+
 def run(world, commands, receipts, words):
     db, mock = Direct(world), Mock()
     db.install()
@@ -411,7 +417,8 @@ def run(world, commands, receipts, words):
     ):
         with ThreadPoolExecutor(len(group)) as pool:
             for i, p in enumerate(group):
-                runs.append(pool.submit(run_probe, p, group if LONG else [group[(i - 2) % len(group)]], *cases, words))
+                callees = group if LONG else [group[(i - 2) % len(group)]]
+                runs.append(pool.submit(run_probe, p, callees, *(share_of(each, i) for each in cases), words))
     results = [result for one in runs for result in one.result()]
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

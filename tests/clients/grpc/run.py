@@ -4,7 +4,7 @@
 usage: run.py BUILD_DIR [WORD…] | run.py BUILD_DIR shop
 
 With words, only the cases whose names contain all of them run. LONG=1 lets each probe call every other.
-PROBES=go,asyncio builds and runs only those probes.
+PROBES=go,asyncio builds and runs only those probes. SAMPLE=1 divides a case's variants among the probes.
 """
 
 import os

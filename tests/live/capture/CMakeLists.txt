@@ -23,10 +23,17 @@ capture_script(books long)
 capture_script(switch long)
 capture_script(drain long)
 capture_script(operations long)
+string(JOIN " " cases a_restored_dump restored_rows a_backup_between a_resolve_against
+       a_mistaken_rename a_second_coordinator is_fenced a_promoted_replica a_subscriber
+       no_xid_leaks the_printed_script)
+treaty_sampled(live/capture_operations "CASE=${cases}" ${Python3_EXECUTABLE} ${here}/operations.py ${programs})
 capture_script(waits long)
 capture_script(reads long)
+capture_script(floor long)
+capture_script(probes long)
 capture_script(blockers long)
 capture_script(on_call long)
+capture_script(vacuum long)
 capture_script(duties extra)
 capture_script(undo long)
 capture_script(short_paths long)
@@ -37,12 +44,13 @@ capture_script(upgrade extra AS live/capture_upgrade_whole)
 capture_script(dump_0_7_0 long)
 add_executable(capture_shell shell.c)
 target_link_libraries(capture_shell PRIVATE treaty_agent PkgConfig::PQ)
-capture_script(rivals long ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
+capture_script(rivals long ENVIRONMENT COUNT=25 CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 # On the newest server too, which `make test` does not install.
 capture_script(routes extra AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(reads extra AS mysql/capture_reads ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(reads mysql AS mysql/capture_reads_short ENVIRONMENT SERVERS_POSTGRESQL=postgresql18 COUNT=60
                "CASE=test_random usual_statements a_probe_runs a_read_by_key")
+capture_script(probes extra AS mysql/capture_probes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 
 # Samples on the setups of earlier releases, and whole scripts for the soak.

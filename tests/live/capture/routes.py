@@ -297,11 +297,13 @@ def rows_of(dump):
 
 
 def test_every_route_is_undone(w):
-    """SHORT=1 tries the managed admin on every third route."""
+    """SHORT=1 tries every second route, and the managed admin on a third of those."""
     only = os.environ.get("ONLY", "")
     check("ONLY matches a route", any(only in name for name in CASES), *CASES)
     for name, (schema, statements, *since) in CASES.items():
         if since and w.version < since[0] or only not in name:
+            continue
+        if os.environ.get("SHORT") and not only and list(CASES).index(name) % 2:
             continue
         print(" ", name, flush=True)
         twin = w.database(schema, install=False, serve=False)

@@ -105,6 +105,7 @@ static const struct {
 	{ "database", "init", command_database_init },
 	{ "database", "rename", command_database_rename },
 	{ "database", "adopt", command_database_adopt },
+	{ "database", "purge", command_database_purge },
 	{ "run", NULL, command_run },
 	{ "dev", NULL, command_dev },
 	{ "top", NULL, command_top },

@@ -27,6 +27,9 @@ command_fn command_at_drain;
 command_fn command_database_init, command_database_rename,
 	command_database_adopt;
 
+/* purge/purge.c */
+command_fn command_database_purge;
+
 /* command/find/ */
 command_fn command_find, command_export_transactions, command_export_audit;
 /* command/audit.c */

@@ -129,7 +129,7 @@ static const struct {
 	  "  treaty at check     check a database's tables and privileges for AT mode\n"
 	  "  treaty at install   set up capture on PostgreSQL; also: uninstall, resolve\n"
 	  "  treaty at drain     run a migration while new global transactions are paused\n"
-	  "  treaty database     init, rename, adopt: a database's resource id\n"
+	  "  treaty database     init, rename, adopt: its resource id; purge: old rows\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
@@ -808,6 +808,21 @@ static const struct {
 	  "It accepts writes, and a branch that it lacks counts as rolled back.\n"
 	  "\n"
 	  "  --resource NAME     the agents' setting resource, if they have one\n" },
+	{ "database purge",
+	  "usage: treaty database purge DSN|@FILE --older-than TIME [OPTION …]\n"
+	  "\n"
+	  "Delete the old rows of the barrier and of Once, in small portions.\n"
+	  "A purged operation can run again. So the command exits with 5 if TIME is under\n"
+	  "7d, if it reaches an unfinished transaction or a dead letter, or if the\n"
+	  "coordinator cannot be asked or is on hold.\n"
+	  "\n"
+	  "  --older-than TIME   the age of the rows, such as 30d; at most 365d\n"
+	  "  --tables LIST       NAME or SCHEMA.NAME, separated by commas (default:\n"
+	  "                      barrier,treaty_calls); a barrier includes its results\n"
+	  "  --dry-run           check TIME and count the rows, but delete nothing\n"
+	  "  --force             accept any TIME, and do not ask the coordinator\n"
+	  "\n"
+	  "See docs/reference/barrier.md.\n" },
 	{ "at check",
 	  "usage: treaty at check DSN|@FILE [OPTION …]\n"
 	  "\n"

@@ -97,6 +97,13 @@ const purgeRowsMax = 10000
 // results. It returns the number of barrier rows.
 // An operation can run again once its row is gone, so keep rows for
 // longer than any call can arrive: a week is reasonable, an hour is not.
+// Repeat it until it returns 0, or schedule "treaty database purge":
+//
+//	for {
+//		if n, err := barrier.Purge(ctx, age); n == 0 || err != nil {
+//			return err
+//		}
+//	}
 func (b *Barrier[T]) Purge(ctx context.Context, age time.Duration) (deleted int64, err error) {
 	if age < time.Second {
 		return 0, fmt.Errorf("treaty: purging the barrier table: the age %v is less than a second", age)

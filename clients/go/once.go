@@ -79,6 +79,13 @@ func (o *Once) CreateTable(ctx context.Context) error {
 
 // Purge deletes at most 1,000 calls that are older than age, and returns how
 // many. age must exceed the lifetime of any transaction, hung ones included.
+// Repeat it until it returns 0, or schedule "treaty database purge":
+//
+//	for {
+//		if n, err := once.Purge(ctx, age); n == 0 || err != nil {
+//			return err
+//		}
+//	}
 func (o *Once) Purge(ctx context.Context, age time.Duration) (deleted int64, err error) {
 	if age < time.Second {
 		return 0, fmt.Errorf("treaty: purging treaty_calls: the age %v is less than a second", age)

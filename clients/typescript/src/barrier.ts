@@ -371,6 +371,7 @@ export class Barrier<Connection> {
 	/**
 	 * Deletes at most 10,000 barrier rows that are older than `ageMs`, and as many results. Returns the number of
 	 * barrier rows. An operation can run again once its row is gone, so keep rows for longer than any call can arrive.
+	 * Schedule `treaty database purge`, or repeat it: `while ((await barrier.purge(ageMs)) > 0) {}`.
 	 */
 	async purge(ageMs: number): Promise<number> {
 		const seconds = Math.floor(ageMs / 1000);

@@ -95,7 +95,10 @@ export class Once {
 		await create().catch(create);
 	}
 
-	/** Deletes at most 1,000 old calls, and returns how many. `ageMs` must exceed the lifetime of any transaction, hung ones included. */
+	/**
+	 * Deletes at most 1,000 old calls, and returns how many. `ageMs` must exceed the lifetime of any transaction, hung ones included.
+	 * Schedule `treaty database purge`, or repeat it: `while ((await once.purge(ageMs)) > 0) {}`.
+	 */
 	async purge(ageMs: number): Promise<number> {
 		if (!(ageMs >= 1000)) throw new RangeError('the age must be at least 1000 ms');
 		const old = 'created < ? ORDER BY id LIMIT 1000';

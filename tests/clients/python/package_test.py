@@ -85,6 +85,22 @@ class Hooks(Case):
                 )
                 self.assertEqual((barrier.purge(3600), self.count(db)), (0, 2))
 
+    def test_once_purges_all_old_calls_beside_an_undecided_one(self):
+        # A strict proxy makes one DELETE of over 10,000 rows wait for every global lock.
+        insert = "INSERT INTO treaty_calls (id, xid, request, created) VALUES "
+        for db, old in (("postgresql", 1100), ("mysql", 10100), ("mysql", 3)):
+            engine, xid = self.engine(db), uuid.uuid4().hex
+            once = treaty.Once(treaty.sqlalchemy.Barrier(engine))
+            for first in range(0, old, 500):
+                ids = range(first, min(first + 500, old))
+                SQL[db](insert + ",".join(f"('{xid}{2 * i:032}', '{xid}', '', 1)" for i in ids))
+            with treaty.transaction("test", timeout=600):
+                with engine.begin() as connection:
+                    connection.exec_driver_sql(insert + f"('{xid}{1:032}', '{xid}', '', {2**40})")
+                self.assertEqual(once.purge(86400), old)
+            self.assertEqual(len(SQL[db](f"SELECT id FROM treaty_calls WHERE xid = '{xid}'")), 1)
+            SQL[db](f"DELETE FROM treaty_calls WHERE xid = '{xid}'")
+
     def assert_undone(self, db, rows, work):
         with self.subTest(db):
             with self.assertRaises(Failure), treaty.transaction("test") as tx:
@@ -252,6 +268,23 @@ class Barriers(Case):
                 for auto in (False, True)
             ),
         ]
+
+    def test_once_purges_on_each_driver_and_if_mysql_cuts_its_list_of_ids(self):
+        def connect_cutting():
+            db = connect_mysql()
+            db.query("SET group_concat_max_len = 1024")
+            return db
+
+        sqlite = treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"]), "sqlite")
+        for barrier in [*self.barriers(), treaty.DBAPIBarrier(connect_cutting, "mysql"), sqlite]:
+            once = treaty.Once(barrier)
+            once.create_table()
+            rows = ",".join(f"('{uuid.uuid4().hex * 2}', '', '', '', 1)" for _ in range(600))
+            with barrier.transaction() as db:
+                barrier.execute(db, "INSERT INTO treaty_calls VALUES " + rows, ())
+            self.assertEqual(once.purge(86400), 600)
+            with barrier.transaction() as db:
+                self.assertIsNone(barrier.execute(db, "SELECT 1 FROM treaty_calls WHERE created = 1", ()).row)
 
     def test_once_runs_no_ddl_for_a_table_that_exists(self):
         for read_only in ("off", "on"):  # a read-only session fails at any DDL

@@ -601,6 +601,7 @@ class Barrier(BaseBarrier[DB]):
 
         Returns the number of barrier rows. An operation can run again once its row is
         gone, so keep rows for longer than any call can arrive.
+        Schedule `treaty database purge`, or repeat it: `while barrier.purge(age): pass`.
         """
         return run(self._purge(age))
 

@@ -17,7 +17,7 @@ from ._callee import Answer, error_answer, marked_answer
 from ._calls.execution import end_execution
 from ._calls.wire import RECEIPT_HEADER, parse_receipt
 from ._context import Binding, use
-from ._errors import is_conflict, is_mysql_duplicate
+from ._errors import Error, is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
 
 log = logging.getLogger("treaty")
@@ -25,6 +25,14 @@ log = logging.getLogger("treaty")
 BODY_MAX = 1 << 20
 REPLAY_WAIT = 30.0
 CONFLICT_RETRIES = 5
+PURGE_PORTION = 500
+# A barrier returns only a query's first row, so the ids come as one text, each followed by a comma.
+JOINED_IDS = {
+    "postgresql": "COALESCE(string_agg(id || ',', '' ORDER BY id), '')",
+    "mysql": "/*+ SET_VAR(group_concat_max_len = 65536) */"
+    " COALESCE(GROUP_CONCAT(id, ',' ORDER BY id SEPARATOR ''), '')",
+    "sqlite": "COALESCE(group_concat(id || ',', ''), '')",
+}
 FAILED = error_answer(500, "Failed", "the call failed; see the service's log")
 
 
@@ -56,16 +64,33 @@ class Once:
             await self._execute(io, None, self.ddl()[0])
 
     def purge(self, age: float) -> int:
-        """Deletes the calls that are older than `age` seconds, and returns their number."""
+        """Deletes all calls that are older than `age` seconds, in portions, and returns their number.
+
+        `age` must exceed the lifetime of any transaction, hung ones included.
+        """
         return run(self._purge(BlockingIO(), age))
 
     async def purge_async(self, age: float) -> int:
         return await self._purge(AsyncIO(), age)
 
     async def _purge(self, io: AsyncIO, age: float) -> int:
-        return (
-            await self._execute(io, None, f"DELETE FROM treaty_calls WHERE created < {int(time.time() - age)}")
-        ).rowcount
+        """Deletes by key: a range would lock new calls, and a large DELETE waits for every global lock."""
+        # Without the hint, MySQL scans and locks all of a small table.
+        target, hint = ("treaty_calls", "FORCE INDEX (PRIMARY)") if self._mysql else ("", "")
+        old = f"FROM treaty_calls {hint} WHERE created < {int(time.time() - age)}"
+        select = (
+            f"SELECT {JOINED_IDS[self._database.dialect]}"
+            f" FROM (SELECT id {old} AND id > ? ORDER BY id LIMIT {PURGE_PORTION}) old_calls"
+        )
+        last, deleted = "", 0
+        while joined := (await self._execute(io, None, select, last)).text():
+            ids = joined.split(",")[:-1]  # MySQL may cut the text in the middle of an id
+            if not ids:
+                raise Error("cannot purge treaty_calls: raise the server's group_concat_max_len to 1024 or more")
+            delete = f"DELETE {target} {old} AND id IN ({', '.join('?' * len(ids))})"
+            deleted += (await self._execute(io, None, delete, *ids)).rowcount
+            last = ids[-1]
+        return deleted
 
     async def _execute(self, io: AsyncIO, xid: str | None, sql: str, *values: str) -> Result:
         """Runs one statement in a local transaction of its own."""

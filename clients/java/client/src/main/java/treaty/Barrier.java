@@ -73,6 +73,7 @@ public final class Barrier {
     /**
      * Deletes at most 10,000 barrier rows that are older than {@code age}, and as many results, and returns the number
      * of barrier rows. An operation can run again once its row is gone: a week is reasonable, an hour is not.
+     * Schedule {@code treaty database purge}, or repeat it: {@code while (barrier.purge(age) > 0) {}}.
      */
     public int purge(Duration age) {
         if (age.toSeconds() < 1) {

@@ -59,7 +59,10 @@ public final class Once {
         }
     }
 
-    /** Deletes at most 1,000 calls, and returns their number. The age must exceed the life of any transaction. */
+    /**
+     * Deletes at most 1,000 calls, and returns their number. The age must exceed the life of any transaction.
+     * Schedule {@code treaty database purge}, or repeat it: {@code while (once.purge(age) > 0) {}}.
+     */
     public int purge(Duration age) {
         if (age.toSeconds() < 1) {
             throw new IllegalArgumentException("the age for a purge is less than a second");

@@ -96,7 +96,8 @@ BEGIN
       PERFORM treaty_at.check_pause(xid);
     END IF;
     IF pg_catalog.current_setting('treaty.reads', true) <> '' THEN
-      ignored := treaty_at.reads_wait();
+      ignored := CASE WHEN treaty_at.reads_wait() THEN -- for treaty_at.after_text()
+        pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true) END;
     END IF;
     IF treaty_at.has_compat_0_6() THEN
       ignored := treaty_at.note_ended_renames();

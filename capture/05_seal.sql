@@ -4,7 +4,8 @@ CREATE OR REPLACE FUNCTION treaty_at.may_read(rel regclass) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN has_table_privilege(treaty_at.caller(), rel, 'SELECT')
-     AND NOT (SELECT relrowsecurity FROM pg_class WHERE oid = rel);
+     AND (SELECT NOT relrowsecurity AND has_schema_privilege(treaty_at.caller(), relnamespace, 'USAGE')
+          FROM pg_class WHERE oid = rel);
 END $$;
 
 -- Refuses a branch for its size or its moment.

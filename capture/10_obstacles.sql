@@ -80,6 +80,28 @@ RETURNS TABLE (rel regclass, object text, enabled "char") LANGUAGE sql STABLE AS
   FROM pg_catalog.pg_rewrite r WHERE r.ev_class = ANY (tables::oid[]) AND r.ev_enabled <> 'D'
 $$;
 
+-- Whether a rollback is cheap with the foreign keys on, as an admin without the replica role runs it:
+-- no trigger is in the way, only INSERTs hold further locks, and indexes find their rows' children.
+CREATE OR REPLACE FUNCTION treaty_at.can_keep_foreign_keys(me text, tables regclass[]) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  parents oid[];
+  only_inserts boolean;
+BEGIN
+  SELECT array_agg(DISTINCT rel::oid), bool_and(old_key IS NULL AND new_key IS NOT NULL)
+  INTO parents, only_inserts FROM treaty_at.change WHERE xid = me AND new_image IS NULL;
+  IF NOT only_inserts THEN
+    RETURN false;
+  END IF;
+  tables := treaty_at.reached_by_actions(tables);
+  RETURN NOT EXISTS (SELECT FROM treaty_at.application_triggers(tables)) AND NOT EXISTS (
+    SELECT FROM unnest(parents) parent
+    JOIN pg_constraint k ON k.oid = ANY (treaty_at.constraints_on(parent)) AND k.confrelid = parent
+    WHERE NOT EXISTS (SELECT FROM pg_index i
+                      WHERE i.indrelid = k.conrelid AND i.indisvalid AND i.indpred IS NULL
+                        AND (i.indkey::int2[])[:cardinality(k.conkey) - 1] @> k.conkey));
+END $$;
+
 -- The replica role turns triggers off without a table lock, but foreign keys and deferrable
 -- constraints too. It is used only where the guard alone keeps those true. Returns whether writes
 -- to these tables now behave as in that role. undo() leaves the role again.
@@ -117,11 +139,15 @@ BEGIN
   -- A change of the role discards all the session's plans, so it is made only if it has an effect.
   -- A transaction that holds only its rows' own locks has added no parent and removed no reference,
   -- so its undo gives the foreign keys nothing to do.
-  IF EXISTS (SELECT FROM treaty_at.application_triggers(tables))
-     OR has_foreign_key AND EXISTS (SELECT FROM treaty_at.change
-                                    WHERE xid = me AND old_image IS NULL AND new_image IS NULL) THEN
-    SET LOCAL session_replication_role = replica;
+  IF NOT EXISTS (SELECT FROM treaty_at.application_triggers(tables)) THEN
+    IF NOT has_foreign_key OR NOT EXISTS (
+         SELECT FROM treaty_at.change WHERE xid = me AND old_image IS NULL AND new_image IS NULL) THEN
+      RETURN true;
+    ELSIF treaty_at.can_keep_foreign_keys(me, tables) THEN
+      RETURN false;
+    END IF;
   END IF;
+  SET LOCAL session_replication_role = replica;
   RETURN true;
 EXCEPTION WHEN insufficient_privilege THEN
   RETURN false;

@@ -205,7 +205,11 @@ BEGIN
     treaty_at.before_read, treaty_at.after_read, treaty_at.reads_wait, treaty_at.await_fitting,
     treaty_at.await_commit, treaty_at.tables_of, treaty_at.contested, treaty_at.probe_sql,
     treaty_at.rival_images, treaty_at.former_images, treaty_at.former_rows_time,
-    treaty_at.has_old_snapshot,
+    treaty_at.has_old_snapshot, treaty_at.may_match, treaty_at.widened_by, treaty_at.note_read,
+    treaty_at.entry_of, treaty_at.compile_text, treaty_at.before_text, treaty_at.after_text,
+    treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
+    treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
+    treaty_at.finds_nothing,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,

@@ -1,7 +1,8 @@
 -- Turns a condition, as EXPLAIN VERBOSE prints it, into one that a probe can test on an image.
 --
--- The result holds for every row for which the original holds. Only AND, OR and plain comparisons
--- of columns and constants are understood. Anything else counts as true, which is written NULL.
+-- The result holds for every row for which the original holds. Only AND, OR, patterns, and plain
+-- comparisons of columns, their JSON members and constants are understood. Anything else counts as
+-- true, which is written NULL.
 
 CREATE OR REPLACE FUNCTION treaty_at.name_pattern() RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT '(?:[a-z_][a-z0-9_]*|(?:"[^"]*")+)'
@@ -29,7 +30,7 @@ BEGIN
   END IF;
   FOR token IN
     SELECT (regexp_matches(substr(condition, 2, length(condition) - 2) COLLATE "C",
-      '''[^'']*''|"[^"]*"| (?:AND|OR|IS|=|<>|<=?|>=?|@>|<@|&&) |[^''"() ]+|.', 'g'))[1]
+      '''[^'']*''|"[^"]*"| (?:AND|OR|IS|=|<>|<=?|>=?|@>|<@|&&|~~[*]?|[-#]>>?) |[^''"() ]+|.', 'g'))[1]
   LOOP
     depth := depth + CASE token WHEN '(' THEN 1 WHEN ')' THEN -1 ELSE 0 END;
     IF depth < 0 THEN
@@ -47,16 +48,19 @@ BEGIN
   RETURN parts || part;
 END $$;
 
--- The column that an operand is, perhaps with a cast, if an image has its value. `scans` maps the
--- plan's aliases to their tables.
+-- The column that an operand is, or whose JSON member it is, perhaps with a cast, if an image has its
+-- value. `type` is NULL for a derived value. `scans` maps the plan's aliases to their tables.
 CREATE OR REPLACE FUNCTION treaty_at.column_of(
   operand text, scans jsonb, OUT alias text, OUT name name, OUT type regtype, OUT is_text boolean)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
   bare text := operand;
   names text[];
+  parts text[];
+  whole record;
 BEGIN
-  IF operand ~ '^[(].*[)]::(?:text|bpchar|numeric|bigint|integer|double precision)$' THEN
+  IF operand ~ ('^[(].*[)]::(?:text|bpchar|character varying|numeric|bigint|integer'
+                || '|double precision|boolean|jsonb?)$') THEN
     bare := regexp_replace(substr(operand, 2), '[)]::[a-z ]+$', '');
   END IF;
   IF bare ~ ('^' || treaty_at.name_pattern() || '[.]' || treaty_at.name_pattern() || '$') THEN
@@ -65,10 +69,79 @@ BEGIN
            CASE WHEN bare = operand OR a.atttypid = 'varchar'::regtype AND operand LIKE '%::text'
                 THEN a.atttypid END,
            a.attcollation <> 0 OR operand LIKE '%::text' OR operand LIKE '%::bpchar'
+             OR operand LIKE '%::character varying'
     INTO alias, name, type, is_text FROM pg_attribute a
     WHERE a.attrelid = (scans -> names[1] ->> 'rel')::oid AND a.attname = names[2]::name
       AND a.attnum > 0 AND a.attgenerated = '';
+    RETURN;
+  ELSIF bare <> operand THEN
+    whole := treaty_at.column_of(bare, scans);
+    is_text := operand ~ '::(?:text|bpchar|character varying)$';
+  ELSE
+    parts := CASE WHEN operand LIKE '(%>%)' THEN treaty_at.split_bracket(operand)
+                  WHEN operand LIKE '%]' THEN regexp_match(operand, '^(.*)([[])([^][]*)[]]$') END;
+    IF (cardinality(parts) = 3 AND parts[2] IN ('->', '->>', '#>', '#>>', '[')
+        AND treaty_at.is_constant(parts[3])) IS NOT TRUE THEN
+      RETURN;
+    END IF;
+    whole := treaty_at.column_of(parts[1], scans);
+    PERFORM FROM pg_attribute WHERE attrelid = (scans -> whole.alias ->> 'rel')::oid
+      AND attname = whole.name AND atttypid IN ('json'::regtype, 'jsonb'::regtype);
+    IF NOT FOUND THEN
+      RETURN;
+    END IF;
+    is_text := parts[2] LIKE '%>>';
   END IF;
+  alias := whole.alias;
+  name := whole.name;
+END $$;
+
+-- False only if no deterministic collation lets a value match a pattern, whatever lower(), upper()
+-- or ILIKE do to either side. Collations agree on the case of ASCII, except that an i may leave it.
+-- So a pattern's other characters count as wildcards, and a value counts only up to its first one.
+CREATE OR REPLACE FUNCTION treaty_at.may_match(value text, patterns text[], has_escapes boolean)
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE STRICT SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  start text COLLATE "C" := lower(substring(value COLLATE "C", '^[[:ascii:]]*'));
+  pattern text COLLATE "C";
+BEGIN
+  FOREACH pattern IN ARRAY patterns LOOP
+    IF NOT has_escapes THEN
+      pattern := regexp_replace(pattern, E'[%_\\\\]', E'\\\\\\&', 'g');
+    END IF;
+    pattern := lower(regexp_replace(pattern, E'\\\\*[^[:ascii:]]+', '%', 'g'));
+    IF length(start) < length(value) THEN
+      pattern := left(substring(pattern, E'^[^%_\\\\]*'), length(start)) || '%';
+    END IF;
+    IF start LIKE pattern THEN
+      RETURN true;
+    END IF;
+  END LOOP;
+  RETURN false;
+END $$;
+
+-- The test for a LIKE or ILIKE, or for an equality with lower() or upper(); otherwise NULL.
+CREATE OR REPLACE FUNCTION treaty_at.pattern_test(
+  operand text, operator text, value text, is_list boolean, alias text, scans jsonb) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  change_of_case CONSTANT text := '^(?:lower|upper)[(](.*)[)]$';
+  subject text := coalesce(substring(operand, change_of_case), operand);
+  pattern text := coalesce(substring(value, change_of_case), value);
+  own record := treaty_at.column_of(subject, scans);
+BEGIN
+  -- Another type, such as citext, has its own operators. A nondeterministic collation can ignore anything.
+  IF (own.alias = alias AND treaty_at.is_constant(pattern) AND pattern ~ '''::text(?:[[][]])?$'
+      AND (own.type = 'text'::regtype OR subject LIKE '%::text' OR own.is_text AND subject LIKE '%)'))
+     IS NOT TRUE
+     OR EXISTS (SELECT FROM pg_collation WHERE treaty_at.is_user_object(oid) AND NOT collisdeterministic)
+  THEN
+    RETURN NULL;
+  END IF;
+  RETURN format(
+    CASE WHEN operator = '~~' AND subject = operand AND pattern = value
+         THEN '(%s COLLATE pg_catalog."C" ~~ ANY (%s))' ELSE 'treaty_at.may_match(%s, %s, %L)' END,
+    subject, CASE WHEN is_list THEN pattern ELSE 'ARRAY[' || pattern || ']' END, operator <> '=');
 END $$;
 
 -- What a condition says about the rows of one scan:
@@ -109,7 +182,14 @@ BEGIN
     own := treaty_at.column_of(regexp_replace(parts[1], '^NOT ', ''), scans);
     test := CASE WHEN own.alias = alias THEN condition END;
     RETURN;
-  ELSIF cardinality(parts) <> 3 OR parts[2] = 'IS' THEN
+  ELSIF cardinality(parts) <> 3 OR parts[2] IN ('IS', '->', '->>', '#>', '#>>') THEN
+    RETURN;
+  ELSIF parts[2] LIKE '~~%'
+        OR parts[2] = '=' AND ARRAY[left(parts[1], 6), left(value, 6)] && '{lower(,upper(}' THEN
+    test := treaty_at.pattern_test(parts[1], parts[2], value, is_list, alias, scans);
+    IF test IS NULL AND parts[2] = '=' AND NOT is_list THEN
+      test := treaty_at.pattern_test(value, '=', parts[1], false, alias, scans);
+    END IF;
     RETURN;
   END IF;
   own := treaty_at.column_of(parts[1], scans);
@@ -150,6 +230,32 @@ BEGIN
   END IF;
 END $$;
 
+-- The kind of the first part of a condition that concerns a scan, and that read_condition() leaves
+-- out. It is for a message, and so has no value.
+CREATE OR REPLACE FUNCTION treaty_at.kind_left_out(condition text, alias text, scans jsonb)
+RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+  parts text[] := treaty_at.split_bracket(condition);
+  shape text := regexp_replace(condition, '''[^'']*''|"[^"]*"', 'x', 'g');
+  read record;
+BEGIN
+  IF parts[2] = 'AND' THEN
+    RETURN (SELECT kind FROM unnest(parts) part, treaty_at.kind_left_out(part, alias, scans) kind
+            WHERE kind IS NOT NULL LIMIT 1);
+  END IF;
+  read := treaty_at.read_condition(condition, alias, scans);
+  RETURN CASE
+    WHEN read.test IS NOT NULL OR read.ties <> '[]' THEN NULL
+    WHEN shape ~ 'SubPlan|InitPlan|[$][0-9]' THEN 'the result of a subquery'
+    WHEN strpos(translate(condition, '(', ' '), ' ' || translate(quote_ident(alias), '(', ' ') || '.') = 0
+      THEN NULL
+    WHEN parts[2] = 'OR' THEN 'one of the alternatives of an OR'
+    WHEN shape ~ '[a-zA-Z0-9_][(]' THEN 'a function'
+    WHEN parts[2] LIKE '~~%' THEN 'this pattern'
+    WHEN parts[2] = '=' AND shape ~ '[.][a-z_].* = .*[.][a-z_]' THEN 'this kind of join'
+    ELSE 'this operator or expression' END;
+END $$;
+
 -- False if a constant or an image might be read back as another value, or if a comparison might
 -- run a function of the application's that is not a plain operator.
 CREATE OR REPLACE FUNCTION treaty_at.can_test_conditions() RETURNS boolean
@@ -161,7 +267,8 @@ BEGIN
     AND NOT EXISTS (
       SELECT FROM (
         SELECT oprcode FROM pg_operator WHERE treaty_at.is_user_object(oid)
-          AND oprname::text IN ('=', '<>', '<', '<=', '>', '>=', '@>', '<@', '&&')
+          AND oprname::text IN ('=', '<>', '<', '<=', '>', '>=', '@>', '<@', '&&',
+                                '~~', '->', '->>', '#>', '#>>')
         UNION ALL
         SELECT castfunc FROM pg_cast WHERE treaty_at.is_user_object(oid)) code (routine)
       WHERE (SELECT provolatile = 'v' OR NOT proisstrict FROM pg_proc WHERE oid = routine));

@@ -7,62 +7,6 @@ LANGUAGE sql STABLE AS $$
       OR coalesce(treaty_at.may_read(pg_catalog.pg_partition_root(rel)), false)
 $$;
 
--- The table that a node of a plan scans, or NULL. The caller may lack the right to its schema.
-CREATE OR REPLACE FUNCTION treaty_at.scanned_table(node jsonb) RETURNS oid
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-  IF NOT node ? 'Relation Name' OR node ->> 'Node Type' = 'ModifyTable' THEN
-    RETURN NULL;
-  ELSIF NOT node ? 'Schema' THEN
-    RAISE 'treaty_at.before_read() needs the result of EXPLAIN (VERBOSE, FORMAT JSON)'
-      USING ERRCODE = 'invalid_parameter_value';
-  END IF;
-  RETURN (SELECT oid FROM pg_class WHERE relname = (node ->> 'Relation Name')::name
-            AND relnamespace = to_regnamespace(quote_ident(node ->> 'Schema')));
-END $$;
-
--- The scans below a node, by their aliases:
---   own     the scan's conditions
---   joins   those of the joins above it that drop its rows without a partner. A join's condition
---           passes only through nodes that hand on each row by itself, so not through a LIMIT
---   named   whether the alias means only this scan. Above a UNION, the first arm's stands for all
-CREATE OR REPLACE FUNCTION treaty_at.scans_of(node jsonb, joins text[], named boolean) RETURNS jsonb
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-  kind text := node ->> 'Node Type';
-  rel oid := treaty_at.scanned_table(node);
-  scans jsonb := '{}';
-  child jsonb;
-  side text;
-  passed text[];
-BEGIN
-  IF rel IS NOT NULL THEN
-    scans := jsonb_build_object(node ->> 'Alias', jsonb_build_object(
-      'rel', rel, 'named', named, 'rows', node -> 'Plan Rows',
-      'joins', array_to_string(joins, ' AND '),
-      'own', concat_ws(' AND ', node ->> 'Index Cond', node ->> 'Recheck Cond', node ->> 'Filter')));
-  END IF;
-  IF kind NOT IN ('Nested Loop', 'Hash Join', 'Merge Join', 'Hash', 'Sort', 'Incremental Sort',
-                  'Materialize', 'Memoize', 'Gather', 'Gather Merge') THEN
-    joins := '{}';
-    named := named AND (rel IS NOT NULL OR kind IN (
-      'Limit', 'LockRows', 'ModifyTable', 'Aggregate', 'Group', 'Unique', 'Result', 'WindowAgg',
-      'Subquery Scan'));
-  END IF;
-  FOR n IN 0..coalesce(jsonb_array_length(node -> 'Plans'), 0) - 1 LOOP
-    child := node -> 'Plans' -> n;
-    side := child ->> 'Parent Relationship';
-    passed := CASE WHEN side IN ('Outer', 'Inner') THEN joins ELSE '{}' END;
-    IF side = 'Inner' AND node ->> 'Join Type' IN ('Inner', 'Semi', 'Right Semi', 'Left', 'Anti')
-       OR side = 'Outer'
-          AND node ->> 'Join Type' IN ('Inner', 'Semi', 'Right Semi', 'Right', 'Right Anti') THEN
-      passed := passed || ARRAY[node ->> 'Hash Cond', node ->> 'Merge Cond', node ->> 'Join Filter'];
-    END IF;
-    scans := scans || treaty_at.scans_of(child, passed, named);
-  END LOOP;
-  RETURN scans;
-END $$;
-
 -- An array of the literals of the primary keys that read_condition() has found, or NULL.
 CREATE OR REPLACE FUNCTION treaty_at.keys_sql(rel regclass, keys jsonb) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
@@ -82,43 +26,81 @@ BEGIN
          || array_to_string(sources, ', ') || ')';
 END $$;
 
--- A condition: a row has a partner among the rows of another scan that pass `test`. The statement
--- saw that partner either as it is now, or as one of the former rows.
-CREATE OR REPLACE FUNCTION treaty_at.partner_sql(rel regclass, alias text, test text) RETURNS text
-LANGUAGE sql STABLE AS $$
-  SELECT pg_catalog.format(
-    '(EXISTS (SELECT FROM treaty_at.former_images(%1$s) i WHERE i IS NULL)'
-    ' OR EXISTS (SELECT FROM (TABLE ONLY %2$s UNION ALL SELECT r.* FROM treaty_at.former_images(%1$s) i,'
-    ' pg_catalog.unnest(ARRAY[i::%2$s]) r) %3$I WHERE %4$s))', rel::oid, rel, alias, test)
-$$;
-
--- The probe of a plan's scans of these tables. NULL if every image fits.
-CREATE OR REPLACE FUNCTION treaty_at.probe_sql(plan jsonb, tables oid[]) RETURNS text
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+-- A condition: a row has a partner among the rows of an anchor that pass `test`. The statement saw
+-- that partner either as it is now, or as one of the former rows of the anchor's `tables`.
+CREATE OR REPLACE FUNCTION treaty_at.partner_sql(anchor jsonb, test text) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  scans jsonb := treaty_at.scans_of(plan -> 0 -> 'Plan', '{}', true);
-  waiting jsonb := '{}'; -- what the conditions say, for each scan that has not had its turn
-  anchors jsonb := '{}'; -- the final test of each scan that can narrow others
+  images CONSTANT text := 'pg_catalog.unnest(%L::pg_catalog.oid[]) t, treaty_at.former_images(t) i';
+  parsed CONSTANT text := ' UNION ALL SELECT %s FROM %s, pg_catalog.unnest(ARRAY[i::%s]) r';
+  rel regclass := (anchor ->> 'rel')::oid;
+  all_images text := format('treaty_at.former_images(%s) i', rel::oid);
+  source text := format('TABLE ONLY %s' || parsed, rel, 'r.*', all_images, rel);
+BEGIN
+  IF anchor ? 'parent' THEN
+    all_images := format(images, anchor ->> 'tables');
+    -- Partitions can have their columns in different orders.
+    SELECT 'TABLE ' || rel || string_agg(format(parsed,
+             treaty_at.list_sql('r', treaty_at.column_names(rel)), format(images, alike),
+             alike[1]::regclass), '')
+    INTO source FROM (SELECT array_agg(t) FROM unnest((anchor ->> 'tables')::oid[]) t
+                      GROUP BY treaty_at.column_names(t)) layouts (alike);
+  END IF;
+  RETURN format('(EXISTS (SELECT FROM %s WHERE i IS NULL) OR EXISTS (SELECT FROM (%s) %s WHERE %s AND %s))',
+                all_images, source, anchor ->> 'aliases', test, anchor ->> 'test');
+END $$;
+
+CREATE OR REPLACE FUNCTION treaty_at.column_names(rel regclass) RETURNS name[]
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN ARRAY(SELECT attname FROM pg_attribute
+               WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped ORDER BY attnum);
+END $$;
+
+-- A result of read_scan(), with its final `test`, and the anchor that is its `partner` there.
+CREATE OR REPLACE FUNCTION treaty_at.narrow(scan jsonb, anchors jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  test text := scan ->> 'test';
+  partner text;
+  tie text;
+BEGIN
+  IF anchors <> '{}' THEN
+    SELECT t ->> 'alias', string_agg(t ->> 'test', ' AND ') INTO partner, tie
+    FROM jsonb_array_elements(scan -> 'ties') t
+    WHERE anchors ? (t ->> 'alias') AND coalesce(scan -> 'within' ? (t ->> 'alias'), true)
+    GROUP BY 1 LIMIT 1;
+    IF FOUND THEN
+      test := concat_ws(' AND ', test, treaty_at.partner_sql(anchors -> partner, tie));
+    END IF;
+  END IF;
+  IF test IS NOT NULL AND NOT treaty_at.can_test_images((scan ->> 'rel')::oid) THEN
+    test := NULL;
+  END IF;
+  RETURN scan || jsonb_build_object('test', test, 'partner', anchors -> partner -> 'alias');
+END $$;
+
+-- narrow() for each scan of these tables. An anchor is a scan that can narrow others.
+CREATE OR REPLACE FUNCTION treaty_at.narrow_scans(scans jsonb, tables oid[]) RETURNS SETOF jsonb
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  waiting jsonb := '{}'; -- the possible anchors that have not had their turn
+  others text[] := '{}';
+  anchors jsonb := '{}';
   alias text;
   scan jsonb;
-  own record;
-  joins record;
-  partner record;
-  rel regclass;
-  test text;
-  queries text[];
+  members oid[];
 BEGIN
-  IF scans = '{}' OR NOT treaty_at.can_test_conditions() THEN
-    RETURN NULL;
-  END IF;
   FOR alias, scan IN SELECT * FROM jsonb_each(scans) LOOP
-    own := treaty_at.read_condition(format('(%s AND )', scan ->> 'own'), alias, scans);
-    IF scan ->> 'joins' <> '' THEN
-      joins := treaty_at.read_condition(format('(%s AND )', scan ->> 'joins'), alias, scans);
-      own.ties := own.ties || joins.ties;
+    IF (scan -> 'named')::boolean THEN
+      -- The partitions have their table's conditions, so the first one's stand for all.
+      waiting := waiting || jsonb_build_object(alias,
+        treaty_at.read_scan(coalesce(scan #>> '{members,0}', alias), scans)
+        || jsonb_build_object('rel', scan -> 'rel'));
+    ELSIF (scan ->> 'rel')::oid = ANY (tables) AND NOT scan ? 'members'
+          AND (scans #> ARRAY[scan ->> 'parent', 'named'])::boolean IS NOT TRUE THEN
+      others := array_append(others, alias);
     END IF;
-    waiting := waiting || jsonb_build_object(alias, scan || to_jsonb(own));
   END LOOP;
 
   -- A scan is narrowed only by an earlier one, so no two rely on each other. Those that have an
@@ -130,34 +112,99 @@ BEGIN
              value -> 'keys' = '{}', value ->> 'test' IS NULL, value -> 'ties' <> '[]', value -> 'rows'
     LIMIT 1;
     waiting := waiting - alias;
+    scan := treaty_at.narrow(scan, anchors);
+    members := ARRAY[scan ->> 'rel'];
+    IF scan ? 'parent' THEN
+      members := ARRAY(SELECT scans #>> ARRAY[m, 'rel']
+                       FROM jsonb_array_elements_text(scans -> alias -> 'members') m);
+      RETURN QUERY SELECT treaty_at.narrow(treaty_at.read_scan(m, scans), anchors)
+      FROM jsonb_array_elements_text(scans -> alias -> 'members') m
+      WHERE (scans #>> ARRAY[m, 'rel'])::oid = ANY (tables);
+    ELSIF members <@ tables THEN
+      RETURN NEXT scan;
+    END IF;
+    CONTINUE WHEN scan ->> 'test' IS NULL OR waiting = '{}' AND others = '{}';
+    IF treaty_at.may_read((scan ->> 'rel')::oid)
+       AND (SELECT bool_and(treaty_at.is_captured(m)) FROM unnest(members) m) THEN
+      anchors := anchors || jsonb_build_object(alias, scan || jsonb_build_object('tables', members::text));
+    END IF;
+  END LOOP;
+  FOREACH alias IN ARRAY others LOOP
+    RETURN NEXT treaty_at.narrow(treaty_at.read_scan(alias, scans), anchors);
+  END LOOP;
+END $$;
+
+-- The probe of a plan's scans of these tables. NULL if every image fits.
+CREATE OR REPLACE FUNCTION treaty_at.probe_sql(plan jsonb, tables oid[]) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  scan jsonb;
+  rel regclass;
+  queries text[];
+BEGIN
+  IF NOT treaty_at.can_test_conditions() THEN
+    RETURN NULL;
+  END IF;
+  FOR scan IN SELECT treaty_at.narrow_scans(treaty_at.scans_in(plan), tables) LOOP
     rel := (scan ->> 'rel')::oid;
-    test := scan ->> 'test';
-    IF anchors <> '{}' THEN
-      SELECT t ->> 'alias' AS alias, string_agg(t ->> 'test', ' AND ') AS test INTO partner
-      FROM jsonb_array_elements(scan -> 'ties') t WHERE anchors ? (t ->> 'alias') GROUP BY 1 LIMIT 1;
-      IF FOUND THEN
-        test := concat_ws(' AND ', test, treaty_at.partner_sql(
-          (scans -> partner.alias ->> 'rel')::oid, partner.alias,
-          partner.test || ' AND ' || (anchors ->> partner.alias)));
-      END IF;
-    END IF;
-    IF test IS NOT NULL AND NOT treaty_at.can_test_images(rel) THEN
-      test := NULL;
-    END IF;
-    IF test IS NOT NULL AND waiting <> '{}' AND (scan -> 'named')::boolean
-       AND treaty_at.may_read(rel) AND treaty_at.is_captured(rel) THEN
-      anchors := anchors || jsonb_build_object(alias, test);
-    END IF;
-    CONTINUE WHEN rel <> ALL (tables);
     queries := queries || concat(
       format('SELECT treaty_i.holder, %1$s::pg_catalog.oid, treaty_i.lock'
              ' FROM treaty_at.rival_images(%1$s, %2$s) treaty_i',
              rel::oid, coalesce(treaty_at.keys_sql(rel, scan -> 'keys'), 'NULL')),
-      format(', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %I WHERE treaty_i.image IS NULL OR ',
-             rel, alias) || test);
+      format(', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %s WHERE treaty_i.image IS NULL OR ',
+             rel, scan ->> 'aliases') || (scan ->> 'test'));
   END LOOP;
   RETURN array_to_string(queries, ' UNION ALL ');
 END $$;
+
+-- What makes that probe wait for more rows of a table than the statement uses, or NULL.
+CREATE OR REPLACE FUNCTION treaty_at.widened_by(plan jsonb, rel regclass) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  scans jsonb := treaty_at.scans_in(plan);
+  scan jsonb;
+  kind text;
+BEGIN
+  IF scans = '{}' THEN
+    RETURN 'it has no single plan, as for several statements in one text or a large batch';
+  ELSIF NOT treaty_at.can_test_conditions() THEN
+    RETURN 'a setting such as DateStyle, or a volatile cast or operator, prevents the test of conditions';
+  END IF;
+  FOR scan IN SELECT treaty_at.narrow_scans(scans, ARRAY[rel]) LOOP
+    CONTINUE WHEN treaty_at.keys_sql(rel, scan -> 'keys') IS NOT NULL AND treaty_at.may_seek_keys(rel);
+    IF NOT treaty_at.can_test_images(rel) THEN
+      RETURN 'it cannot narrow ' || CASE
+        WHEN treaty_at.may_read_images(rel) THEN 'beside a money column or a domain with a volatile check'
+        WHEN (SELECT bool_or(relrowsecurity) FROM pg_class WHERE oid IN (rel, pg_partition_root(rel)))
+          THEN 'under row-level security, except by the primary key'
+        ELSE 'for a role that may not read the whole table' END;
+    END IF;
+    kind := coalesce(
+      treaty_at.kind_left_out(format('(%s AND )', scan ->> 'own'), scan ->> 'alias', scans),
+      treaty_at.kind_left_out(format('(%s AND )', scan ->> 'joins'),
+                              coalesce(scan ->> 'parent', scan ->> 'alias'), scans),
+      treaty_at.kind_left_out(format('(%s AND )', scans -> (scan ->> 'partner') ->> 'own'),
+                              scan ->> 'partner', scans),
+      CASE WHEN scan ->> 'test' IS NOT NULL THEN NULL
+           WHEN scan -> 'ties' <> '[]' THEN 'a join to a table that is not narrowed itself'
+           WHEN plan @? 'strict $.** ? (exists (@."Join Type"))'
+             THEN 'a join outside an aggregate or subquery' END,
+      CASE WHEN scan ->> 'test' IS NULL AND plan @? 'strict $.** ? (@."Node Type" == "Limit")'
+           THEN 'a LIMIT' END);
+    EXIT WHEN kind IS NOT NULL;
+  END LOOP;
+  RETURN 'it cannot narrow by ' || kind;
+END $$;
+
+-- A search by key tells that such a row exists, as an INSERT of that key would.
+CREATE OR REPLACE FUNCTION treaty_at.may_seek_keys(rel regclass) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+  SELECT pg_catalog.has_table_privilege(treaty_at.caller(), rel, 'INSERT')
+         AND pg_catalog.has_schema_privilege(treaty_at.caller(), (treaty_at.names_of(rel))[1], 'USAGE')
+      OR treaty_at.may_read_images(rel)
+$$;
 
 -- The changes, in any table, whose old or new primary key has this literal's hash.
 CREATE OR REPLACE FUNCTION treaty_at.changes_of_key(key text)
@@ -177,26 +224,26 @@ RETURNS TABLE (holder text, lock bigint, image text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 5 SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
-DECLARE
-  shows boolean := treaty_at.may_read_images(target);
 BEGIN
-  -- A search by key tells that such a row exists, as an INSERT of that key would.
-  IF NOT shows AND NOT has_table_privilege(treaty_at.caller(), target, 'INSERT') THEN
-    keys := NULL;
-  END IF;
-  IF treaty_at.keeps_former_rows() THEN
+  IF NOT treaty_at.keeps_former_rows() THEN
+    RETURN;
+  ELSIF keys IS NOT NULL AND treaty_at.may_seek_keys(target) THEN
     RETURN QUERY
-    SELECT c.xid COLLATE "default", CASE WHEN shows OR keys IS NOT NULL THEN c.lock END,
-           CASE WHEN shows THEN i.image END COLLATE "default"
-    FROM (SELECT a.xid, a.lock, old_image, new_image FROM treaty_at.changes_in(target) a
-          WHERE keys IS NULL
-          UNION ALL
-          SELECT b.xid, b.lock, old_image, new_image
-          FROM unnest(keys) k, treaty_at.changes_of_key(k) b WHERE rel = target) c,
+    SELECT c.xid COLLATE "default", c.lock,
+           CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN i.image END COLLATE "default"
+    FROM unnest(keys) k, treaty_at.changes_of_key(k) c,
          LATERAL (VALUES (c.old_image), (c.new_image)) i (image)
-    WHERE c.xid <> treaty_at.current_xid() AND i.image IS NOT NULL
-    UNION ALL
-    SELECT f.holder, NULL, CASE WHEN shows THEN f.image END
+    WHERE c.rel = target AND c.xid <> treaty_at.current_xid() AND i.image IS NOT NULL;
+  ELSE
+    RETURN QUERY
+    SELECT c.xid COLLATE "default", CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN c.lock END,
+           CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN i.image END COLLATE "default"
+    FROM treaty_at.changes_in(target) c, LATERAL (VALUES (c.old_image), (c.new_image)) i (image)
+    WHERE c.xid <> treaty_at.current_xid() AND i.image IS NOT NULL;
+  END IF;
+  IF current_setting('treaty.seen', true) <> '' THEN
+    RETURN QUERY
+    SELECT f.holder, NULL::bigint, CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
     FROM treaty_at.former_since_seen(target) f WHERE f.holder IS NOT NULL;
   END IF;
 END $$;
@@ -205,6 +252,6 @@ CREATE OR REPLACE FUNCTION treaty_at.former_images(target oid) RETURNS SETOF tex
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 1 SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-  RETURN QUERY SELECT CASE WHEN (SELECT treaty_at.may_read(target)) THEN f.image END
+  RETURN QUERY SELECT CASE WHEN (SELECT treaty_at.may_read_images(target)) THEN f.image END
   FROM treaty_at.former_since_seen(target) f;
 END $$;

@@ -7,7 +7,7 @@
 --
 -- These settings last as long as the local transaction:
 --   treaty.probes   'on' if the client does that; it says so before it joins
---   treaty.plans    the tables, plan and probe of each before_read() since the last after_read()
+--   treaty.plans    an entry for each before_read() or before_text() since the last after_read()
 --   treaty.seen     a snapshot from before the statement, and treaty.seen_at its time
 
 -- Whether this local transaction's statements wait. Fails if they should, and cannot.
@@ -70,10 +70,6 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.await_commit(holder text, rel regclass, need bigint)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
-DECLARE
-  detail text;
-  hint text;
-  row_name text;
 BEGIN
   PERFORM treaty_at.await_row(treaty_at.current_xid(), holder, rel, need);
   IF treaty_at.has_old_snapshot()
@@ -85,11 +81,6 @@ BEGIN
         HINT = treaty_at.retry_hint();
   END IF;
   RETURN true;
-EXCEPTION WHEN serialization_failure OR lock_not_available THEN
-  GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
-    row_name = CONSTRAINT_NAME;
-  RAISE '%; a read that may see undecided rows needs SET LOCAL treaty.reads = ''undecided''', SQLERRM
-    USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
 END $$;
 
 -- Probes for one entry of treaty.plans, and waits. Returns the entry, with the probe for next time.
@@ -104,6 +95,10 @@ DECLARE
   holders text[];
   tables oid[];
   locks bigint[];
+  widened text;
+  detail text;
+  hint text;
+  row_name text;
   ignored boolean;
 BEGIN
   IF contested = '{}' THEN
@@ -129,66 +124,104 @@ BEGIN
     INTO holders, tables, locks USING contested;
   END IF;
   FOR n IN 1..coalesce(pg_catalog.cardinality(holders), 0) LOOP
-    ignored := treaty_at.await_commit(holders[n], tables[n], locks[n]);
+    BEGIN
+      ignored := treaty_at.await_commit(holders[n], tables[n], locks[n]);
+    EXCEPTION WHEN serialization_failure OR lock_not_available THEN
+      GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
+        row_name = CONSTRAINT_NAME;
+      widened := coalesce(treaty_at.widened_by(entry -> 'plan', tables[n]),
+        CASE WHEN entry ->> 'probe' IS NULL THEN 'a condition, such as a cast, has failed on an undecided row' END);
+      IF widened IS NULL THEN
+        RAISE;
+      END IF;
+      RAISE '%; the wait on % was widened, because %; add a condition on a key, or if this read may see'
+        ' undecided rows, SET LOCAL treaty.reads = ''undecided''', SQLERRM,
+        coalesce(pg_catalog.pg_partition_root(tables[n]), tables[n]), widened
+        USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
+    END;
   END LOOP;
   RETURN entry;
+END $$;
+
+-- A plan's entry of treaty.plans. A rule makes several plans, whose aliases overlap.
+CREATE OR REPLACE FUNCTION treaty_at.entry_of(plan jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN CASE WHEN plan IS NULL THEN '{}' ELSE pg_catalog.jsonb_build_object(
+    'tables', treaty_at.tables_of(plan)::text,
+    'plan', CASE WHEN pg_catalog.jsonb_array_length(plan) = 1 THEN plan END) END;
+END $$;
+
+-- Leaves an entry for after_read(). `seen` is a snapshot from before the statement, and not older
+-- than `seen_at`. In a batch the first one stays, because its statement may have run already.
+CREATE OR REPLACE FUNCTION treaty_at.note_read(entry jsonb, seen_at timestamptz, seen pg_snapshot)
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  earlier jsonb := coalesce(nullif(pg_catalog.current_setting('treaty.plans', true), ''), '[]');
+  ignored text := pg_catalog.set_config('treaty.plans', (earlier || entry)::text, true);
+BEGIN
+  IF earlier = '[]' THEN
+    ignored := pg_catalog.set_config('treaty.seen_at', EXTRACT(epoch FROM seen_at)::text, true)
+            || pg_catalog.set_config('treaty.seen', seen::text, true);
+  END IF;
+  RETURN true;
 END $$;
 
 -- Waits for the present holders, so that the statement neither fails on their values nor needs a
 -- repeat. A batch calls it once for each statement. `plan` is NULL if the client cannot get one.
 CREATE OR REPLACE FUNCTION treaty_at.before_read(plan text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-  earlier jsonb := coalesce(nullif(pg_catalog.current_setting('treaty.plans', true), ''), '[]');
-  parsed jsonb := plan;
-  entry jsonb := '{}';
-  tables oid[];
-  ignored text;
+  entry jsonb;
+  seen_at timestamptz;
 BEGIN
   IF NOT treaty_at.reads_wait() THEN
     RETURN false;
   END IF;
-  IF parsed IS NOT NULL THEN
-    tables := treaty_at.tables_of(parsed);
-    IF tables = '{}' THEN
-      RETURN false;
-    END IF;
-    -- A rule makes several plans, whose aliases overlap.
-    entry := treaty_at.await_fitting(pg_catalog.jsonb_build_object('tables', tables::text,
-      'plan', CASE WHEN pg_catalog.jsonb_array_length(parsed) = 1 THEN parsed END));
+  entry := treaty_at.entry_of(plan::jsonb);
+  IF entry ->> 'tables' = '{}' THEN
+    RETURN false;
+  ELSIF plan IS NOT NULL THEN
+    entry := treaty_at.await_fitting(entry);
     IF treaty_at.has_old_snapshot() THEN
       RETURN false; -- the statement sees what the probe has seen
     END IF;
   END IF;
-  ignored := pg_catalog.set_config('treaty.plans', (earlier || entry)::text, true);
-  IF earlier <> '[]' THEN
-    RETURN true; -- an earlier statement of the batch may have run already
-  END IF;
-  ignored := pg_catalog.set_config('treaty.seen_at',
-    EXTRACT(epoch FROM pg_catalog.clock_timestamp())::text, true);
-  PERFORM pg_catalog.set_config('treaty.seen', pg_catalog.pg_current_snapshot()::text, true);
-  RETURN true;
+  seen_at := pg_catalog.clock_timestamp();
+  RETURN treaty_at.note_read(entry, seen_at, pg_catalog.pg_current_snapshot());
 END $$;
 
 -- Waits for the holders that have come since. The application gets no row and no count before that.
 CREATE OR REPLACE FUNCTION treaty_at.after_read() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   entries jsonb := nullif(pg_catalog.current_setting('treaty.plans', true), '');
-  ignored jsonb;
+  entry jsonb;
+  ignored text;
 BEGIN
   IF entries IS NULL THEN
     RETURN;
   END IF;
   FOR n IN 0..pg_catalog.jsonb_array_length(entries) - 1 LOOP
-    ignored := treaty_at.await_fitting(entries -> n);
+    entry := entries -> n;
+    IF entry ? 'arguments' THEN -- of before_text()
+      -- If no transaction has ended since then, a single statement saw what that probe saw.
+      CONTINUE WHEN pg_catalog.jsonb_array_length(entries) = 1
+        AND pg_catalog.pg_current_snapshot()::text = pg_catalog.current_setting('treaty.seen');
+      CONTINUE WHEN treaty_at.finds_nothing(entry, entry ->> 'arguments');
+      entry := treaty_at.entry_of(treaty_at.plan_with_values(entry, entry ->> 'arguments'));
+    END IF;
+    entry := treaty_at.await_fitting(entry);
   END LOOP;
-  IF treaty_at.reads_wait() AND pg_catalog.clock_timestamp() - treaty_at.former_rows_time()
-     > pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8) THEN
+  IF NOT entry ? 'arguments' THEN
+    ignored := treaty_at.reads_wait(); -- fails after --no-wait-reads, which also outdates a compiled probe
+  END IF;
+  IF pg_catalog.clock_timestamp() - treaty_at.former_rows_time()
+     > pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8)
+     AND treaty_at.reads_wait() THEN
     RAISE 'the statement has run for over %, so a change that it saw may be undone and forgotten;'
       ' split it, or run it after SET LOCAL treaty.reads = ''undecided''',
       treaty_at.former_rows_time() USING ERRCODE = 'serialization_failure';
   END IF;
-  PERFORM pg_catalog.set_config('treaty.plans', '', true),
-          pg_catalog.set_config('treaty.seen', '', true);
+  ignored := pg_catalog.set_config('treaty.plans', '', true)
+          || pg_catalog.set_config('treaty.seen', '', true);
 END $$;
 
 -- An INSERT has no scan, but its constraints look for its primary key and for those of its parents.

@@ -3,7 +3,7 @@
 SCHEMA = """
 CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = {deterministic});
 CREATE TYPE mood AS ENUM ('calm', 'keen');
-CREATE TABLE buyer (id int PRIMARY KEY, name varchar(20), n int, vip boolean, mood mood, seen timestamptz);
+CREATE TABLE buyer (id int PRIMARY KEY, name varchar(20), n int, vip boolean, mood mood, seen timestamptz, doc jsonb);
 CREATE TABLE item (id bigint PRIMARY KEY, name text, n numeric, twice numeric GENERATED ALWAYS AS (n * 2) STORED);
 CREATE TABLE sale (id int PRIMARY KEY, name varchar(20), n int, buyer int, item int);
 CREATE TABLE "Log (x)" (id int, name text, n float8);
@@ -26,9 +26,12 @@ class Draw:
     def number(self):
         return self.pick((1, 2, 3, 4))
 
+    def doc(self):
+        return f"jsonb_build_object('n', {self.number()}, 'tags', ARRAY[{self.pick(NAMES)}])"
+
     def row(self, table, id):
         more = {
-            "buyer": [self.pick(("true", "false")), self.pick(("'calm'", "'keen'")), f"'2020-01-0{self.number()}Z'"],
+            "buyer": [self.pick(("true", "false")), self.pick(("'calm'", "'keen'")), f"'2020-01-0{self.number()}Z'", self.doc()],
             "sale": [self.number(), self.number()],
         }
         values = [id, self.pick(NAMES), self.pick((1, 2, 3, "NULL")), *more.get(table, [])]
@@ -40,7 +43,7 @@ class Draw:
     def write(self, table):
         where = f"WHERE id = {self.pick((1, 2, 3))}"
         changes = [f"n = {self.number()}", f"name = {self.pick(NAMES)}", "n = NULL", "id = 4"]
-        changes += {"sale": [f"item = {self.number()}", f"buyer = {self.number()}"], "buyer": ["vip = NOT vip"]}.get(
+        changes += {"sale": [f"item = {self.number()}", f"buyer = {self.number()}"], "buyer": ["vip = NOT vip", f"doc = {self.doc()}"]}.get(
             table, []
         )
         updates = [f"UPDATE {table} SET {change} {where}" for change in changes]
@@ -52,7 +55,9 @@ class Draw:
             return self.pick((f"({a} AND {b})", f"({a} OR {b})", f"NOT ({a} OR {b})", f"(({a}) = ({b}))"))
         n, m, name = self.number(), self.number(), self.pick(NAMES)
         own = {
-            "buyer": [f"{t}.vip", f"NOT {t}.vip", f"{t}.mood = 'keen'", f"{t}.seen < '2020-01-0{n}'"],
+            "buyer": [f"{t}.vip", f"NOT {t}.vip", f"{t}.mood = 'keen'", f"{t}.seen < '2020-01-0{n}'"]
+            + [f"{t}.doc -> 'n' = '{n}'", f"({t}.doc ->> 'n')::int < {n}", f"{t}.doc['tags'] ->> 0 = {name}"]
+            + [f"({t}.doc #>> '{{tags,0}}') COLLATE loose = {name}"],
             "item": [f"{t}.twice = {n}", f"{t}.n >= {n}.0"],
             "sale": [f"{t}.buyer = {n}", f"{t}.item = {n}"] * 2,
         }
@@ -62,6 +67,7 @@ class Draw:
             + [f"{t}.n < {n}", f"{t}.n IS NULL", f"{t}.n IS NOT NULL", f"{t}.n + 1 = {n}", f"{t}.n <> {t}.id"]
             + [f"{t}.name = {name}", f"{t}.name COLLATE loose = {name}", f"{t}.name COLLATE loose < {name}"]
             + [f"lower({t}.name) = {name}", f"{t}.id::text = '{n}'", f"({t}.id, {t}.name) = ({n}, {name})"]
+            + [f"upper({t}.name COLLATE loose) = upper({name})", f"{t}.name ILIKE {name}", f"{t}.name LIKE '_'"]
             + [f"CASE WHEN {t}.n = {n} OR {t}.id = {m} THEN false ELSE true END"]
             + own.get(table, [])
         )
@@ -83,7 +89,7 @@ class Draw:
 
     def statement(self):
         """Returns it with its tables."""
-        tables = [self.pick((*TABLES, "sale")) for _ in "abc"]
+        tables = [self.pick((*TABLES, "sale", "part")) for _ in "abc"]
         (ta, a), (tb, b), (_, c) = map(self.source, tables)
         first = tables[0]
         column = self.pick(("item", "buyer") if ta == "sale" else ("n", "id"))
@@ -113,6 +119,7 @@ class Draw:
             (2, f"SELECT * FROM {a} a, LATERAL (SELECT b.n FROM {b} b WHERE {tie} ORDER BY 1 LIMIT 1) l WHERE {where}"),
             (2, f"WITH a AS MATERIALIZED (SELECT * FROM {a} a WHERE {where}) SELECT * FROM a {join} {b} b ON {tie}"),
             (2, f"UPDATE {first} a SET n = 9, name = 'z' FROM {b} b WHERE {tie} AND {where}"),
+            (2, f"UPDATE {first} a SET n = 2 WHERE {where} RETURNING (SELECT sum(b.n) FROM {b} b WHERE {tie})"),
             (2, f"DELETE FROM {first} a USING {b} b WHERE {tie} AND {where}"),
         ]
         count, text = self.pick(shapes)

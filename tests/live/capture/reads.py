@@ -14,7 +14,7 @@ from concurrent.futures import wait
 
 from capture_world import Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
-from reads_world import AFTER, PLAIN, before, hold, join, shop, undo, would_wait
+from reads_world import AFTER, PLAIN, agents_round, before, call, compile_text, hold, join, shop, undo, with_parameters, would_wait
 
 
 def result_of(answer):
@@ -28,6 +28,8 @@ class Arena:
         self.twin, self.twin_holder = twin.direct(), twin.direct()
         for session in self.db.root, self.agent, self.reader, self.twin:
             session.sql("SET synchronous_commit = off; SET jit = off; SET TimeZone = 'Asia/Kolkata'")
+        agents_round(self.db)
+        self.ways = Counter()
 
     def await_wait(self, future):
         """Returns when that text has ended, or some session waits."""
@@ -79,26 +81,38 @@ class Arena:
             return future.result()
 
         reader.sql(planner)
-        answer = probed = send(before(join(reader, level), text))
+        numbered, types, literals = with_parameters(text)
+        join(reader, level)
+        compiled = draw.chance(0.6) and compile_text(reader, numbered, types)
+        way = "explained" if not compiled else "plain" if '"plain": true' in compiled and draw.chance(0.5) else "compiled"
+        self.ways[way] += 1
+        first, last = {
+            "explained": (before(reader, text), AFTER),
+            "compiled": (call("before_text", compiled, literals, ", pipelined => true"), AFTER),
+            "plain": ("SELECT", call("after_text", compiled, literals)),
+        }[way]
+        answer = probed = send(first)
         if is_late:
             db.root.sql(rows)
             holder = hold(db, write)
         if not probed.state:
             answer = send(text)
-        if not answer.state and probed.rows == "t":
+        if not answer.state and probed.rows != "f":
             db.root.sql(vanish)
             if not locks_rows and draw.chance(0.5):
                 decide().result()
-            if (probed := send(AFTER)).state:
+            if (probed := send(last)).state:
                 answer = probed
         reader.sql("ROLLBACK")
         check("phase two", not decide().result().state and not decision.result().rows, vars(decision.result()))
 
+        if way == "plain" and not answer.state and probed.rows != "clear":
+            return "repeated"
         got = result_of(answer)
         may_fail = not commits or level != "read committed"
         if got == alone or (commits and got == after) or (got == "40001" and may_fail):
             return ("conflict" if got == "40001" else "passed") + (", harmless" if alone == after else "")
-        print(f"wrong: {rows};\n{planner};\n{write};\n{text}\n{commits=} {is_late=} {fleeting=} {level}")
+        print(f"wrong: {rows};\n{planner};\n{write};\n{text}\n{commits=} {is_late=} {fleeting=} {level} {way}")
         print(f"  got {answer.error or got}\n  alone {alone}", flush=True)
         return "wrong"
 
@@ -108,6 +122,7 @@ def test_random(w):
     for deterministic in "true", "false":
         arena = Arena(w, SCHEMA.format(deterministic=deterministic))
         verdicts.update(arena.play(draw) for _ in range(int(os.environ.get("COUNT", "160")) // 2))
+        check("each way occurs", len(arena.ways) == 3, arena.ways)
     print(dict(verdicts))
     check("no statement is wrong", not verdicts["wrong"], verdicts)
     check("both outcomes occur", verdicts["conflict"] and verdicts["passed, harmless"], verdicts)
@@ -115,6 +130,7 @@ def test_random(w):
 
 def test_usual_statements_wait_only_for_their_rows(w):
     db = shop(w)
+    db.root.sql("UPDATE buyer SET doc = jsonb_build_object('n', id)")
     reader = db.direct()
     for table, text in (
         ("item", "SELECT * FROM item WHERE id = {}"),
@@ -125,6 +141,16 @@ def test_usual_statements_wait_only_for_their_rows(w):
         ("item", "SELECT (SELECT n FROM item WHERE id = s.item) FROM sale s WHERE s.id = {}"),
         ("sale", "SELECT sum(n) FROM sale WHERE buyer = {} OR buyer IS NULL"),
         ("sale", "UPDATE sale SET n = 0 WHERE name = chr(96 + {})"),
+        ("part", "SELECT sum(p.n) FROM part p JOIN sale s ON s.id = p.n WHERE s.buyer = {}"),
+        ("item", "SELECT * FROM part JOIN item ON item.id = part.id WHERE part.n = {}"),
+        ("part", "SELECT * FROM part a JOIN part b ON a.name = b.name WHERE a.n = {}"),
+        ("buyer", "SELECT * FROM buyer WHERE lower(name) = chr(96 + {})"),
+        ("buyer", "SELECT * FROM buyer WHERE upper(name::text) = upper(chr(96 + {}))"),
+        ("buyer", "SELECT * FROM buyer WHERE name ILIKE '%' || chr(64 + {})"),
+        ("item", "SELECT * FROM item WHERE name LIKE chr(96 + {}) || '%'"),
+        ("buyer", "SELECT * FROM buyer WHERE doc ->> 'n' = '{}'"),
+        ("buyer", "SELECT * FROM buyer WHERE (doc #> ARRAY['n'])::jsonb = '{}'"),
+        ("buyer", "SELECT * FROM buyer WHERE CAST(doc ->> 'n' AS varchar) = '{}'"),
         ("part", "DECLARE c CURSOR FOR SELECT * FROM part WHERE id = {} AND name IN ('a', 'b')"),
     ):
         holder = hold(db, f"DELETE FROM {table} WHERE id = 1")
@@ -135,12 +161,12 @@ def test_usual_statements_wait_only_for_their_rows(w):
         undo(db, holder)
 
 
-def test_the_wait_names_the_holder_and_the_way_out(w):
+def test_the_wait_names_the_holder(w):
     db, text = shop(w), "SELECT n FROM item"
     holder, reader = hold(db, "UPDATE item SET n = 0"), join(db.direct())
     reader.sql("SET LOCAL treaty.lock_wait = '20ms'")
     error = reader.attempt(before(reader, text)).error
-    check("the error", holder in error["M"] and "treaty.reads = 'undecided'" in error["M"], error)
+    check("the error", holder in error["M"] and "treaty.reads" not in error["M"], error)
     check("the row to queue for", error["n"].startswith("item/") and error["D"] == f"Holder: {holder}", error)
     reader.sql("ROLLBACK")
     check("the opt-out", not would_wait(reader, text, "SET LOCAL treaty.reads = 'undecided'"))
@@ -190,10 +216,13 @@ def test_a_probe_runs_and_shows_nothing_of_its_own(w):
     check("a key still narrows", not would_wait(reader, "SELECT FROM sale WHERE id = 2"))
 
     db.root.sql("CREATE ROLE guest LOGIN")
-    for session, table in (reader, "sale"), (Session(w.dsn_of("guest", db.name)), "item"):
+    db.root.sql("CREATE SCHEMA hr CREATE TABLE pay (n int) GRANT SELECT ON pay TO app; INSERT INTO hr.pay VALUES (9)")
+    hold(db, "DELETE FROM hr.pay")
+    unusable = db.root.sql("SELECT 'hr.pay'::regclass::oid")
+    for session, table in (reader, "sale"), (reader, unusable), (Session(w.dsn_of("guest", db.name)), "item"):
         session.sql("SET treaty.seen = '3:3:'")
-        for call in f"rival_images('{table}'::regclass, NULL) r (h, l, i)", f"former_images('{table}'::regclass) i":
-            check_equal(call, session.sql(f"SELECT count(*) > 0, count(i) FROM treaty_at.{call}"), "t|0")
+        for source in f"rival_images('{table}'::regclass, NULL) r (h, l, i)", f"former_images('{table}'::regclass) i":
+            check_equal(source, session.sql(f"SELECT count(*) > 0, count(i) FROM treaty_at.{source}"), "t|0")
 
 
 def test_a_bulk_write_hides_no_partner(w):

@@ -1,6 +1,7 @@
 """Holders and readers that send the protocol of capture/14_waiting_reads themselves, without a coordinator."""
 
 import itertools
+import re
 
 from capture_world import check, check_equal
 from queries import SCHEMA
@@ -38,12 +39,38 @@ def before(session, text):
 AFTER = "SELECT treaty_at.after_read()"
 
 
+def compile_text(session, text, types=()):
+    """The compiled probe, or an empty text."""
+    return session.sql(f"SELECT treaty_at.compile_text($text${text}$text$, ARRAY{list(types)}::regtype[]::oid[])")
+
+
+def call(function, compiled, literals, more=""):
+    return f"SELECT treaty_at.{function}($probe${compiled}$probe$, ARRAY[{', '.join(literals)}]::text[]{more})"
+
+
+def with_parameters(text):
+    """The text with parameters for the literals that it compares, their types, and those literals."""
+    literals = []
+
+    def number(match):
+        literals.append(match[2])
+        return f"{match[1]}${len(literals)}"
+
+    text = re.sub(r"([=<>] |LIKE |upper\(|IN \(|(?<=IN \(\d), )([\d.]+|(?:'[^']*')+)", number, text)
+    return text, ["unknown" if "'" in each else "numeric" if "." in each else "int2" for each in literals], literals
+
+
 def would_wait(session, text, setup="SELECT"):
+    return bool(conflict(session, text, setup))
+
+
+def conflict(session, text, setup="SELECT"):
+    """The message with which a read gives up, or None."""
     join(session).sql(f"SET LOCAL treaty.lock_wait = 0; {setup}")
     answer = session.attempt(before(session, text))
     session.sql("ROLLBACK")
     check(text, answer.state in (None, "40001"), answer.error)
-    return bool(answer.state)
+    return answer.state and answer.error["M"]
 
 
 def agents_round(db):

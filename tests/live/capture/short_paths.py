@@ -228,6 +228,28 @@ def test_a_batch_of_commits_passes_a_slow_branch_and_an_overruled_one(w):
     )
 
 
+def test_the_rollback_of_new_rows_keeps_its_role_and_so_its_plans(w):
+    db = w.database(
+        """CREATE SEQUENCE as_replica MINVALUE 0; CREATE TABLE invoice (id int PRIMARY KEY); INSERT INTO invoice VALUES (0);
+        CREATE TABLE line (id int PRIMARY KEY, invoice int REFERENCES invoice ON DELETE CASCADE,
+          CHECK (setval('public.as_replica', (current_setting('session_replication_role') = 'replica')::int) >= 0));
+        INSERT INTO line VALUES (0)"""
+    )
+    sale = "INSERT INTO invoice VALUES (1); INSERT INTO line VALUES (1); UPDATE line SET invoice = 1"
+    for ddl, text, as_replica in (
+        ("SELECT", sale, "1"),
+        ("CREATE INDEX ON line (invoice)", sale, "0"),
+        ("SELECT", f"{sale}; DELETE FROM invoice WHERE id = 0", "1"),
+    ):
+        db.root.sql(ddl)
+        before, xid = db.dump(), w.begin()
+        db.joined(xid).sql(text)
+        w.finish(xid, "rollback")
+        check_equal(f"the rows after {text}", db.dump(), before)
+        check_equal(f"the role for {text}", db.root.sql("SELECT last_value FROM as_replica"), as_replica)
+    db.stop()
+
+
 def test_the_readme_shows_the_real_trigger_and_functions(w):
     db, readme = shared_database(w, False), Path(w.source, "capture/README.md").read_text()
     source = db.root.sql(ACCOUNT + "SELECT (treaty_at.trigger_function('account')).prosrc").split("\n", 1)[1]

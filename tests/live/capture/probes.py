@@ -1,0 +1,174 @@
+#!/usr/bin/env python3
+"""A probe narrows only where that is safe, says when it is wide, and is compiled only while that is safe.
+
+usage: probes.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
+"""
+
+from capture_world import check, check_equal, main
+from queries import SCHEMA
+from reads_world import AFTER, agents_round, call, compile_text, conflict, hold, join, shop, undo, would_wait
+
+PREPARED = "SELECT count(*) FROM pg_prepared_statements"
+
+
+def test_a_pattern_holds_under_each_collation(w):
+    """The server's own comparisons are the oracle."""
+    db = shop(w)
+    # Letters whose case leaves ASCII, enters it or changes their number, and a combining dot.
+    db.root.sql(
+        r"""CREATE TEMP TABLE word AS WITH letter (c) AS (SELECT regexp_split_to_table(
+              U&'iIkS\0130\0131\212A\00DF\00CC\0307%_', '') UNION VALUES (''), ('\\'), ('\_'))
+            SELECT DISTINCT a.c || b.c AS x FROM letter a, letter b"""
+    )
+    for collation in '"C"', '"default"', '"tr-x-icu"', '"lt-x-icu"', '"und-x-icu"':
+        value, pattern = (f"{side}.x COLLATE {collation}" for side in "vp")
+        for operator, has_escapes in ("=", False), ("LIKE", True):
+            matches = [f"{value} ILIKE p.x"] * has_escapes + [
+                f"{f}({value}) {operator} {g}({pattern})" for f in ("lower", "upper", "") for g in ("lower", "upper", "")
+            ]
+            missed = db.root.sql(
+                f"SELECT count(*) > 200, array_agg((v.x, p.x)) FILTER (WHERE NOT treaty_at.may_match(v.x, ARRAY[p.x],"
+                f" {has_escapes})) FROM word v, word p WHERE {' OR '.join(matches)}"
+            )
+            check_equal(f"the missed pairs of {operator} under {collation}", missed, "t|")
+
+    hold(db, "UPDATE buyer SET name = 'I' WHERE id = 1")
+    check("Turkish", would_wait(db.direct(), r"""SELECT FROM buyer WHERE lower(name COLLATE "tr-x-icu") = U&'\0131'"""))
+    db = shop(w, SCHEMA.format(deterministic="false").replace("ks-level2", "ka-shifted"))
+    hold(db, "UPDATE buyer SET name = 'x-y' WHERE id = 1")
+    text = "SELECT id FROM buyer WHERE lower(name COLLATE loose) = 'xy'"
+    check("nondeterministic", db.root.sql(text) == "1" and would_wait(db.direct(), text))
+
+
+def test_returning_sees_the_partner_of_the_new_row(w):
+    db = shop(w)
+    hold(db, "UPDATE item SET n = 9 WHERE id = 2")
+    returning = "RETURNING (SELECT n FROM item i WHERE i.id = s.n)"
+    for table in "sale", "part":
+        check(table, would_wait(db.direct(), f"UPDATE {table} s SET n = 2 WHERE n = 1 {returning}"))
+    if w.version >= 17:
+        merge = "MERGE INTO sale s USING (SELECT) v ON s.n = 1 WHEN MATCHED THEN UPDATE SET n = 2"
+        check("MERGE", would_wait(db.direct(), f"{merge} {returning}"))
+
+
+def test_only_a_widened_wait_suggests_the_opt_out(w):
+    db = shop(w)
+    db.root.sql("ALTER TABLE buyer ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON buyer USING (n > 0)")
+    hold(db, "; ".join(f"DELETE FROM {table} WHERE id = 1" for table in ("item", "buyer", "part")))
+    reader = db.direct()
+    for text, table, kind in (
+        ("SELECT FROM item WHERE md5(name) = 'secret'", "item", "a function"),
+        ("SELECT FROM part WHERE name > 'secret'", "part", "operator"),
+        ("SELECT FROM item WHERE id = (SELECT max(n) FROM sale)", "item", "subquery"),
+        ("SELECT FROM item JOIN unnest('{7,8}'::int[]) k ON id = k", "item", "join"),
+        ("SELECT FROM item i JOIN sale s ON i.id = s.item WHERE s.n > 0 AND abs(s.n) = 2", "item", "a function"),
+        ("SELECT c FROM sale s JOIN (SELECT n, count(*) c FROM item GROUP BY n) i ON i.n = s.id WHERE s.n = 2", "item", "aggregate"),
+        ("SELECT FROM item WHERE name::int = 1", "item", "has failed"),
+        ("SELECT FROM buyer WHERE name = 'secret'", "buyer", "row-level security"),
+    ):
+        said = conflict(reader, text)
+        check(text, f"{table} was widened" in said and kind in said and "'undecided'" in said and "secret" not in said, said)
+    for text in (
+        "SELECT sum(n) FROM item",
+        "SELECT FROM item WHERE name = 'a' AND n IS NOT NULL LIMIT 1",
+        "SELECT FROM item WHERE id = 1 AND md5(name) <> ''",
+        "SELECT FROM receipt WHERE id = 1",
+        "SELECT FROM buyer WHERE id = 1",
+    ):
+        check(text, "treaty.reads" not in (said := conflict(reader, text)), said)
+
+
+def compiled(db, session, text, types=()):
+    agents_round(db)
+    probe = compile_text(join(session), text, types)
+    session.sql("ROLLBACK")
+    return probe
+
+
+def verdict(session, probe, *literals, setup="SELECT"):
+    join(session).sql(setup)
+    said = session.sql(call("before_text", probe, literals))
+    session.sql(f"{AFTER}; ROLLBACK")
+    return said
+
+
+def test_a_compiled_probe_is_as_narrow_with_typed_parameters(w):
+    db = shop(w)
+    hold(db, "DELETE FROM buyer WHERE id = 2")
+    reader = db.direct()
+    for condition, types, rival, stranger in (
+        ("n > $1", ["numeric"], "1.5", "2.0"),
+        ("id = $1::int", ["int2"], "2", "NULL"),
+        ("id = ANY ($1)", [], "'{2,3}'", "'{1}'"),
+        ("name IN ($1, $2)", ["varchar", "varchar"], "'x', 'b'", r"'it''s', '\'"),
+        ("upper(name) = upper($1)", [], "'B'", "'A'"),
+    ):
+        probe = compiled(db, reader, f"SELECT FROM buyer WHERE {condition}", types)
+        check_equal(condition, [verdict(reader, probe, values) for values in (rival, stranger)], ["found", "clear"])
+
+    # Its generic plan is wider, and must cause no wait.
+    probe = compiled(db, reader, "SELECT FROM buyer WHERE id = $1 + 1")
+    check_equal("the verdict", join(reader).sql(call("before_text", probe, ["0"], ", true")), "found")
+    reader.sql(f"{AFTER}; ROLLBACK")
+
+    for text in "SELECT FROM buyer WHERE name = '$1' AND id = $1", "SELECT FROM buyer WHERE seen < 'today'", "TABLE no", "TABLE item; TABLE sale":
+        check_equal(text, compiled(db, reader, text), "")
+    for text, is_plain in (
+        ("SELECT count(*) FROM receipt WHERE name = $1 OR id IN (1, 2) LIMIT 1", True),
+        ("SELECT 1 / n FROM item", False),
+        ("SELECT name::int FROM item", False),
+        ("SELECT random() FROM item", False),
+        ("SELECT (SELECT n FROM item)", False),
+        ("SELECT FROM item FOR UPDATE", False),
+        ("WITH gone AS (DELETE FROM item) SELECT", False),
+    ):
+        check(text, f'"plain": {is_plain}'.lower() in compiled(db, reader, text))
+
+
+def test_a_compiled_probe_ends_with_its_schema_and_settings(w):
+    db, text = shop(w), "SELECT FROM shelf WHERE n = $1"
+    owner, reader = db.direct(), db.direct()
+    owner.sql("CREATE SCHEMA other; CREATE VIEW shelf AS SELECT n FROM sale")
+    probe = compiled(db, reader, text)
+    db.root.sql("UPDATE treaty_at.uncovered SET listed = listed - interval '5s';"
+                "UPDATE treaty_at.floor SET writer = pg_current_xact_id()::xid")
+    db.root.sql("SELECT treaty_at.list_uncovered()")
+    for setup, expected in (
+        ("SELECT", "clear"),
+        ("DEALLOCATE ALL", "clear"),
+        ("SET LOCAL search_path = other, public", "outdated"),
+        ("SET LOCAL TimeZone = 'Asia/Tokyo'", "outdated"),
+        ("SET LOCAL treaty.compiled_probes = off", "outdated"),
+        ("CREATE TEMP VIEW shelf AS TABLE buyer", "outdated"),
+    ):
+        check_equal(setup, verdict(reader, probe, "1", setup=setup), expected)
+
+    # The view gets another table between the probe and the statement.
+    holder = hold(db, "DELETE FROM buyer")
+    check_equal("before", join(reader).sql("SET LOCAL treaty.lock_wait = 0;" + call("before_text", probe, ["1"])), "clear")
+    owner.sql("CREATE OR REPLACE VIEW shelf AS SELECT n FROM buyer")
+    reader.fails(f"TABLE shelf; {AFTER}", "40001", holder)
+    reader.sql("ROLLBACK")
+    undo(db, holder)
+
+    for ddl in "ALTER TYPE mood RENAME TO temper", "ALTER TABLE buyer ALTER mood TYPE text", "ALTER TABLE buyer DROP mood":
+        probe = compiled(db, reader, "SELECT FROM buyer WHERE mood = $1")
+        check_equal(f"before {ddl}", verdict(reader, probe, "'calm'"), "clear")
+        owner.sql(ddl)
+        db.root.sql("SELECT treaty_at.list_uncovered()")
+        for session in reader, db.direct():
+            check_equal(ddl, [verdict(session, probe, value) for value in ("'calm'", "'odd'")], ["outdated"] * 2)
+
+
+def test_a_session_keeps_a_bounded_number_of_probes(w):
+    db = shop(w)
+    reader = db.direct()
+    reader.sql("SET treaty.compiled_probes = 3; PREPARE own AS SELECT")
+    for n in range(5):
+        check_equal("the verdict", verdict(reader, compiled(db, reader, f"SELECT FROM item WHERE id = {n}")), "clear")
+    check_equal("its prepared statements", reader.sql(PREPARED), "4")
+    reader.sql("SET treaty.compiled_probes = off")
+    check_equal("without the cache", compiled(db, reader, "TABLE item"), "")
+
+
+main(globals())

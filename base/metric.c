@@ -78,11 +78,12 @@ void metric_head(struct buf *out, const char *name, enum metric_type type,
 }
 
 /* Returns how many it wrote, without the closing brace. */
-static size_t put_labels(struct buf *out, const struct metric_label labels[])
+static size_t put_labels(struct buf *out, const struct metric_label labels[],
+			 size_t max)
 {
 	size_t n = 0;
 
-	while (labels && n < METRIC_LABELS && labels[n].name) {
+	while (labels && n < max && labels[n].name) {
 		buf_printf(out, "%c%s=\"", n == 0 ? '{' : ',', labels[n].name);
 		put_escaped(out, labels[n].value, true);
 		buf_put_char(out, '"');
@@ -95,8 +96,15 @@ void metric_put(struct buf *out, const char *name,
 		const struct metric_label labels[METRIC_LABELS], uint64_t value,
 		uint64_t per)
 {
+	metric_put_labelled(out, name, labels, METRIC_LABELS, value, per);
+}
+
+void metric_put_labelled(struct buf *out, const char *name,
+			 const struct metric_label labels[], size_t n_labels,
+			 uint64_t value, uint64_t per)
+{
 	buf_put_text(out, name);
-	if (put_labels(out, labels) > 0)
+	if (put_labels(out, labels, n_labels) > 0)
 		buf_put_char(out, '}');
 	buf_put_char(out, ' ');
 	put_decimal(out, value, per);
@@ -108,7 +116,8 @@ static void put_bucket(struct buf *out, const char *name,
 		       const struct histogram *h, size_t i, uint64_t per)
 {
 	buf_printf(out, "%s_bucket", name);
-	buf_put_char(out, put_labels(out, labels) > 0 ? ',' : '{');
+	buf_put_char(out,
+		     put_labels(out, labels, METRIC_LABELS) > 0 ? ',' : '{');
 	buf_put_text(out, "le=\"");
 	if (i < h->n_bounds)
 		put_decimal(out, h->bounds[i], per);

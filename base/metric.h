@@ -50,6 +50,11 @@ void metric_put(struct buf *out, const char *name,
 		const struct metric_label labels[METRIC_LABELS], uint64_t value,
 		uint64_t per);
 
+/* Likewise, with up to `n_labels` labels. */
+void metric_put_labelled(struct buf *out, const char *name,
+			 const struct metric_label labels[], size_t n_labels,
+			 uint64_t value, uint64_t per);
+
 /* The buckets (with those below added), the sum and the count. */
 void metric_put_histogram(struct buf *out, const char *name,
 			  const struct metric_label labels[METRIC_LABELS],

@@ -184,6 +184,24 @@ LANGUAGE sql STABLE AS $$
   GROUP BY known.queue ORDER BY known.queue
 $$;
 
+-- A warning if no agent runs. Agents of every version renew treaty_at.uncovered within ten seconds.
+-- A standby needs none, nor does a logical subscriber, which excludes all its tables.
+CREATE OR REPLACE FUNCTION treaty_at.agent_problems() RETURNS TABLE (problem text, remedy text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  IF pg_is_in_recovery()
+     OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgname = 'treaty_capture_needs_0_5') THEN
+    RETURN;
+  END IF;
+  RETURN QUERY
+  SELECT format('no agent has checked this database %s, so undecided rows stay locked%s',
+                coalesce('for ' || floor(extract(epoch FROM now() - max(listed))) || ' s', 'yet'),
+                CASE WHEN treaty_at.keeps_former_rows()
+                  THEN ', and treaty_at.former grows with every UPDATE and DELETE' END),
+         'run "treaty agent --database URL"; if one runs, read its log'
+  FROM treaty_at.uncovered HAVING coalesce(max(listed) < now() - interval '15s', true);
+END $$;
+
 -- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
 CREATE OR REPLACE FUNCTION treaty_at.problems()
 RETURNS TABLE (fatal boolean, problem text, remedy text)

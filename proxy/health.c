@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "proxy/proxy.h"
+#include "proxy/vacuum.h"
 #include "rm-agent/at/resource/resource.h"
 
 #include <poll.h>
@@ -63,6 +64,17 @@ void health_report(struct proxy *p, const char *text)
 	(void)pthread_mutex_unlock(&p->problem_lock);
 }
 
+static void replace_sample(struct database_health *h,
+			   struct vacuum_sample *sample)
+{
+	struct vacuum_sample *old = h->vacuum;
+
+	(void)pthread_mutex_lock(&h->proxy->lock);
+	h->vacuum = sample;
+	(void)pthread_mutex_unlock(&h->proxy->lock);
+	vacuum_sample_free(old);
+}
+
 static void *watch_database(void *database)
 {
 	struct proxy_database *d = database;
@@ -100,7 +112,12 @@ static void *watch_database(void *database)
 		atomic_store(&d->health.unreachable, failed);
 		send_problems(p);
 		(void)pthread_mutex_unlock(&p->problem_lock);
+		if (*p->config->metrics_listen && atomic_load(&d->served))
+			replace_sample(&d->health,
+				       failed ? NULL
+					      : vacuum_sample_new(d->resource));
 	}
+	replace_sample(&d->health, NULL);
 	return NULL;
 }
 

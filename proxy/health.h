@@ -16,12 +16,14 @@
 
 struct proxy;
 struct proxy_database;
+struct vacuum_sample;
 
 struct database_health {
 	struct proxy *proxy; /* NULL: no thread runs */
 	pthread_t thread;
 	atomic_bool unreachable;
-	struct db_error error; /* if so; under proxy.problem_lock */
+	struct db_error error;        /* if so; under proxy.problem_lock */
+	struct vacuum_sample *vacuum; /* or NULL; under proxy.lock */
 };
 
 /* Starts the checks, unless database_check_interval is 0. E_NOMEM. */

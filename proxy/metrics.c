@@ -1,7 +1,9 @@
 #include "proxy/metrics.h"
 
+#include "base/decimal.h"
 #include "base/metric.h"
 #include "proxy/proxy.h"
+#include "proxy/vacuum.h"
 
 #define TOTAL(member) offsetof(struct proxy_totals, member)
 
@@ -34,6 +36,21 @@ static const struct {
 	{ "treaty_proxy_conflicts_total", NULL, METRIC_COUNTER,
 	  TOTAL(counts[COUNT_CONFLICTS]),
 	  "Statements and commits that failed on a global lock." },
+};
+
+static const struct vacuum_metric {
+	const char *name;
+	bool per_table;
+	size_t column;
+	const char *help;
+} vacuum_metrics[] = {
+	{ "treaty_proxy_table_bytes", true, VACUUM_TABLE_BYTES,
+	  "Under capture, the size of one of Treaty's tables, with its indexes and TOAST." },
+	{ "treaty_proxy_table_dead_rows", true, VACUUM_TABLE_DEAD_ROWS,
+	  "Under capture, PostgreSQL's estimate of the dead rows in one of Treaty's tables." },
+	{ "treaty_proxy_oldest_snapshot_age_transactions", false,
+	  VACUUM_SNAPSHOT_AGE,
+	  "Under capture, the age of the oldest snapshot or transaction that holds vacuum back." },
 };
 
 static const enum dialect dialects[] = { DIALECT_POSTGRES, DIALECT_MYSQL };
@@ -90,6 +107,37 @@ static void put_database_gauge(struct buf *out, const struct proxy *p,
 
 		metric_put(out, name, labels, value(d), 1);
 	}
+}
+
+static void put_vacuum_gauge(struct buf *out, struct proxy *p,
+			     const struct vacuum_metric *m)
+{
+	metric_head(out, m->name, METRIC_GAUGE, m->help);
+	(void)pthread_mutex_lock(&p->lock);
+	for (size_t i = 0; i < p->n_databases; i++) {
+		const struct proxy_database *d = &p->databases[i];
+		const struct vacuum_sample *sample = d->health.vacuum;
+		const struct db_result *rows;
+
+		if (!sample)
+			continue;
+		rows = m->per_table ? &sample->tables : &sample->snapshot;
+		for (size_t row = 0; row < rows->n_rows; row++) {
+			const struct metric_label labels[] = {
+				{ "server", bytes_of(d->upstream->name) },
+				{ "database", bytes_of(d->url.name) },
+				{ m->per_table ? "table" : "blocker",
+				  db_value(rows, row, 0).data },
+			};
+
+			metric_put_labelled(
+				out, m->name, labels, ARRAY_LEN(labels),
+				decimal_prefix(
+					db_value(rows, row, m->column).data),
+				1);
+		}
+	}
+	(void)pthread_mutex_unlock(&p->lock);
 }
 
 static void put_refusals(struct buf *out, const struct proxy_totals totals[2])
@@ -151,6 +199,8 @@ void proxy_put_metrics(void *proxy, struct buf *out)
 	put_database_gauge(
 		out, p, "treaty_proxy_database_reachable", is_reachable,
 		"1 if phase two could log in to the database at the last check.");
+	for (size_t i = 0; i < ARRAY_LEN(vacuum_metrics); i++)
+		put_vacuum_gauge(out, p, &vacuum_metrics[i]);
 }
 
 void proxy_put_problems(void *proxy, struct buf *out)

@@ -105,7 +105,7 @@ groups:
       # From the metrics of proxies and of `treaty agent`. It needs no waiting transaction.
       - alert: TreatyDatabaseWithoutAgent
         expr: >-
-          max by (server, database) (max_over_time(treaty_proxy_database_served[1h]))
+          max by (server, database) (max_over_time(treaty_proxy_database_served[1d]))
           unless on (server, database)
           (treaty_proxy_database_reachable == 1 and on (job, instance) treaty_proxy_coordinator_connected == 1)
         for: 2m
@@ -115,6 +115,22 @@ groups:
           description: >-
             Rollbacks wait, and under capture so do writers of committed rows.
             Start `treaty agent` for this database, or read its /readyz.
+            The alert ends a day after the last agent's metrics, even if none is
+            back. Silence it for that day if you have retired the database.
+
+      # Raise `for` above the duration of your nightly dump, if the database copes with that.
+      - alert: TreatyVacuumBlocked
+        expr: >-
+          max by (server, database, blocker)
+          (max_over_time(treaty_proxy_oldest_snapshot_age_transactions{blocker!=""}[2m]))
+          and on (server, database) max_over_time(treaty_proxy_table_dead_rows[2m]) > 100000
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.blocker }} holds vacuum back in {{ $labels.database }} at {{ $labels.server }}"
+          description: >-
+            Treaty's tables grow, and hot rows get slower, until it ends.
+            `treaty at check` has the remedy; see docs/operate/capture.md.
 
       - alert: TreatyOrphanedBranches
         expr: treaty_orphaned_branches > 0

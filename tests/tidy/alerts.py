@@ -99,6 +99,15 @@ def agent(instance, runs, connected=None):
     return target(instance, series, 'job="agents"')
 
 
+def vacuum(instance, dead_rows, blocker="replication slot old", age=None):
+    database = 'server="db:5432",database="shop"'
+    series = {
+        f'treaty_proxy_oldest_snapshot_age_transactions{{{database},blocker="{blocker}"}}': age or steps(50000),
+        f'treaty_proxy_table_dead_rows{{{database},table="treaty_at.change"}}': dead_rows,
+    }
+    return target(instance, series, 'job="agents"')
+
+
 def alone(changes):
     return target("solo", IDLE | changes)
 
@@ -139,6 +148,10 @@ SCENARIOS = [
     ("there is no replica", node("a", LEADS, replicated=0), "TreatyGroupStoreNotReplicated"),
     ("a clock is wrong", node("a", LEADS, clock_skew_seconds=5), "TreatyGroupClockSkew"),
     ("a database's only agent stops", agent("x", steps(1, 5, None)), "TreatyDatabaseWithoutAgent"),
+    ("a stale slot, and a lost sample", vacuum("x", steps(200000, 8, None, 9, 200000)), "TreatyVacuumBlocked"),
+    ("a stale slot beside an idle database", vacuum("x", steps(900))),
+    ("a short dump", vacuum("x", steps(200000), "session 7", steps(50000, 6, None))),
+    ("dead rows between two vacuums", vacuum("x", steps(200000), "", steps(30))),
     ("every gauge is bad", alone({gauge: steps(0, 5, bad) for gauge, bad in GAUGES.values()}), *GAUGES),
     ("every error counter rises", alone(dict.fromkeys(COUNTERS.values(), RISING)), *COUNTERS),
     *((name, alone(histogram(name, steps(0), RISING)), alert) for alert, name in HISTOGRAMS.items()),
@@ -161,12 +174,28 @@ def unit_test(name, series, *alerts):
     }
 
 
+def lasting_test():
+    """After more than an hour these alerts still fire, once for all agents, and name their cause."""
+    series = agent("x", steps(1, 5, None)) | vacuum("y", steps(200000)) | vacuum("z", steps(200000))
+    firing = (
+        '{alertname="TreatyDatabaseWithoutAgent"}',
+        '{alertname="TreatyVacuumBlocked",blocker="replication slot old"}',
+    )
+    query = {
+        "expr": 'count by (alertname, blocker) (ALERTS{alertstate="firing"})',
+        "eval_time": f"{MINUTES}m",
+        "exp_samples": [{"labels": labels, "value": 1} for labels in firing],
+    }
+    return unit_test("lasting faults", series) | {"promql_expr_test": [query]}
+
+
 def main():
     rules = {rule["alert"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
     if untested := rules - {alert for scenario in SCENARIOS for alert in scenario[2:]}:
         sys.exit(f"no scenario fires {sorted(untested)}")
     with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
-        json.dump({"rule_files": [str(RULES)], "tests": [unit_test(*scenario) for scenario in SCENARIOS]}, file)
+        tests = [*(unit_test(*scenario) for scenario in SCENARIOS), lasting_test()]
+        json.dump({"rule_files": [str(RULES)], "tests": tests}, file)
         file.flush()
         sys.exit(subprocess.run(["promtool", "test", "rules", file.name], check=False).returncode)
 

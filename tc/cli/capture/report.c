@@ -3,11 +3,13 @@
 #include "base/decimal.h"
 #include "base/wire/waiters.h"
 #include "rm-agent/at/resource/capture_drains.h"
+#include "rm-agent/at/resource/capture_vacuum.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
 enum { SCHEMA, NAME, TREATMENT, TABLE_PROBLEM, TABLE_REMEDY };
 enum { FATAL, PROBLEM, REMEDY };
+enum { UPKEEP_CODE, UPKEEP_PROBLEM, UPKEEP_REMEDY };
 enum { XID, ROWS, IDLE_MS };
 
 #define HOLDERS_SHOWN 20
@@ -18,6 +20,16 @@ enum { XID, ROWS, IDLE_MS };
 	" || CASE WHEN pg_catalog.to_regproc('treaty_at.version') IS NULL"         \
 	" THEN ', so locking reads and skipped inserts may not wait' ELSE '' END," \
 	" 'run \"treaty at install\" again, which is safe under load'"
+
+/* The first version of the functions with treaty_at.agent_problems(). */
+#define NO_AGENT_VERSION 4
+#define NO_AGENT         "SELECT 'no_agent', * FROM treaty_at.agent_problems()"
+#define VACUUM_BLOCKED                                                                               \
+	"SELECT 'vacuum_blocked', pg_catalog.format('%s has held vacuum back for %s transactions%s," \
+	" so the tables of treaty_at grow, and hot rows get slower', blocker, age,"                  \
+	" ', since ' || pg_catalog.date_trunc('second', since)), remedy"                             \
+	" FROM (" VACUUM_BLOCKERS                                                                    \
+	" LIMIT 5) oldest WHERE age >= " VACUUM_BLOCKER_AGE
 
 /* The treatments that leave a table out on purpose. */
 static const struct omission {
@@ -66,6 +78,26 @@ int capture_report_read(struct capture_report *out, struct db *db,
 	if (rc == OK)
 		*out = r;
 	return rc;
+}
+
+int capture_report_read_upkeep(struct capture_report *r, struct db *db,
+			       struct arena *arena)
+{
+	const bool sees_agents = r->state.version >= NO_AGENT_VERSION;
+	int rc;
+
+	if (!r->in_use || !r->state.id[0])
+		return OK;
+	rc = capture_query(db,
+			   sees_agents ? NO_AGENT " UNION ALL " VACUUM_BLOCKED
+				       : VACUUM_BLOCKED,
+			   NULL, arena, &r->upkeep);
+	if (rc == OK || strcmp(db_error(db)->sqlstate, "42501") != 0)
+		return rc;
+	/* A hardened server hides pg_stat_activity, which must not fail the whole check. */
+	return sees_agents
+		       ? capture_query(db, NO_AGENT, NULL, arena, &r->upkeep)
+		       : OK;
 }
 
 /* ---- verdicts ---- */
@@ -262,6 +294,11 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 		print_problem(c, db_value(&r->problems, i, PROBLEM).data,
 			      db_value(&r->problems, i, REMEDY).data);
 	}
+	for (size_t i = 0; i < r->upkeep.n_rows; i++) {
+		buf_put_text(&c->out, "  warning: ");
+		print_problem(c, db_value(&r->upkeep, i, UPKEEP_PROBLEM).data,
+			      db_value(&r->upkeep, i, UPKEEP_REMEDY).data);
+	}
 	for (size_t i = 0; i < r->drains.n_rows; i++)
 		print_drain(c, &r->drains, i);
 	if (r->holders.n_rows > 0)
@@ -306,6 +343,15 @@ void capture_report_put_json(struct json *j, const struct capture_report *r)
 		json_object(j, NULL);
 		json_text(j, "what", db_value(&r->problems, i, PROBLEM).data);
 		json_text(j, "remedy", db_value(&r->problems, i, REMEDY).data);
+		json_end(j);
+	}
+	for (size_t i = 0; i < r->upkeep.n_rows; i++) {
+		json_object(j, NULL);
+		json_text(j, "code", db_value(&r->upkeep, i, UPKEEP_CODE).data);
+		json_text(j, "what",
+			  db_value(&r->upkeep, i, UPKEEP_PROBLEM).data);
+		json_text(j, "remedy",
+			  db_value(&r->upkeep, i, UPKEEP_REMEDY).data);
 		json_end(j);
 	}
 	json_end(j);

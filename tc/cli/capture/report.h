@@ -17,11 +17,17 @@ struct capture_report {
 	bool in_use;
 	struct db_result tables, problems, holders; /* empty unless .in_use */
 	struct db_result drains;                    /* likewise */
+	struct db_result upkeep; /* see capture_report_read_upkeep() */
 };
 
 /* *out lives in the arena. Codes as db_exec(). */
 MUST_CHECK int capture_report_read(struct capture_report *out, struct db *db,
 				   struct arena *arena);
+
+/* Adds the warnings about a database in operation, which would be premature after an install.
+ * Each has a code: "no_agent" or "vacuum_blocked". Codes as db_exec(). */
+MUST_CHECK int capture_report_read_upkeep(struct capture_report *r,
+					  struct db *db, struct arena *arena);
 
 /* As at_check(), for a database that uses capture. `only` may be NULL. A table that is left out
  * on purpose counts as partly protected, and a fatal problem as a missing privilege. */

@@ -284,6 +284,8 @@ static int check_database(struct cli *c, struct db *db,
 	int rc = capture_report_read(&capture, db, &c->arena);
 
 	if (rc == OK)
+		rc = capture_report_read_upkeep(&capture, db, &c->arena);
+	if (rc == OK)
 		rc = capture.in_use
 			     ? capture_report_verdicts(&capture, o->tables,
 						       &c->arena, &report)

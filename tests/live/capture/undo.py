@@ -128,6 +128,7 @@ def test_at_check_names_the_limits_as_warnings(w):
         return sorted(
             found["what"]
             for found in json.loads(w.tc.good("at", "check", db.dsn, "--json", "--strict"))["capture"]["warnings"]
+            if found.get("code") != "no_agent"
         )
 
     expected = [

@@ -37,6 +37,7 @@ def warnings(w, db):
     return [
         found["what"]
         for found in json.loads(w.tc.good("at", "check", db.dsn, "--json", "--strict"))["capture"]["warnings"]
+        if found.get("code") != "no_agent"
     ]
 
 
@@ -85,6 +86,17 @@ def upgrade_dump(w, fixture, version):
     )
     check_equal("what capture has left", db.undecided(), 0)
     output(w.pg_program("pg_dump"), db.dsn)  # the earlier grant still suffices
+
+
+def test_the_vacuum_metrics_need_no_upgrade(w):
+    db = w.database(SCHEMA, install=False, serve=False)
+    db.root.sql(released_script(w, "0.7.0") + TURN_ON)
+    db.root.sql("GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app")
+    agent = Agent(w, db)
+    until("a size", lambda: agent.metric("treaty_proxy_table_bytes", table="treaty_at.change"))
+    check("an age", "oldest_snapshot_age_transactions{" in agent.get("/metrics")[1])
+    check("at check", "older than this program" in warnings(w, db)[0])
+    agent.stop()
 
 
 def test_a_busy_database_is_upgraded(w):

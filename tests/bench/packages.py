@@ -1,20 +1,26 @@
 #!/usr/bin/env python3
-"""Transfers between two databases through the packages, on the paths that users take.
+"""Transfers and checkouts in two databases through the packages, on the paths that users take.
 
-usage: packages.py BUILD [--rounds N] [--seconds S] [--clients N] [--old COMMIT] [WORD…]
+usage: packages.py BUILD [--rounds N] [--seconds S] [--clients N] [--old COMMIT] [--far] [WORD…]
 
-With words, only the rows whose titles contain all of them run, such as "Go TCC" or "callees".
+With words, only the rows whose titles contain all of them run, such as "Go TCC" or "checkout".
+A word may have alternatives: "plain|wait".
 --old adds each row with the package of that commit, which gets TREATY_COMPAT=0.6.
+--far puts the databases 0.5 ms away from the application and the proxies.
+
+A transfer is one UPDATE in each database, and its clients share no row. A checkout has the 15
+statements of packages/checkout.txt. Figures are for each transaction that commits.
 
 One process in packages/ has the clients, callees and participants, with the drivers' default
-options. The clients share no row. Rates and CPU times include phase two, and the books are checked
-after each run. Rows take turns, and the median counts. A ratio compares the runs of one turn with
-the first row of their group. A separate run counts the process's requests to the coordinator.
+options. Rates and CPU times include phase two, and the books are checked after each run. Rows take
+turns, and the median counts. A ratio compares the runs of one turn with the first row of their
+group. A separate run counts the process's requests to the coordinator.
 """
 
 import argparse
 import contextlib
 import os
+import re
 import shutil
 import statistics
 import subprocess
@@ -26,8 +32,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from measure import ROOT, machine, table  # noqa: E402
-from transfer import Databases, cpu_us  # noqa: E402
+from measure import ROOT, Distance, machine, table  # noqa: E402
+from transfer import DISTANCE_US, Databases, cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
@@ -36,25 +42,35 @@ from world import Relay, Shell  # noqa: E402
 
 PROGRAMS = ROOT / "tests/bench/packages"
 ACCOUNTS = 10_000
-WARM_UP_S = 1
+# Transactions for each client. A session plans a query five times before it keeps a plan.
+WARM_UP = 15
+LEVEL = "0.8"
 # A title, the programs' WAY, the databases, and the levels.
-PATHS = [
-    ("plain SQL, PostgreSQL", "plain", "postgresql", ["0.7"]),
-    ("AT under capture", "at", "capture", ["0.7"]),
-    ("AT under capture, with reads that wait", "at", "waiting", ["0.7"]),
-    ("two callees under capture", "callees", "capture", ["0.6", "0.7"]),
-    ("plain SQL, MariaDB", "plain", "mariadb", ["0.7"]),
-    ("AT through the proxy", "at", "proxy", ["0.7"]),
-    ("two callees through the proxy", "callees", "proxy", ["0.6", "0.7"]),
-    ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed", ["0.7"]),
-    ("TCC", "tcc", "mixed", ["0.7"]),
-    ("saga", "saga", "mixed", ["0.7"]),
-    ("message", "message", "mixed", ["0.7"]),
+POSTGRESQL_PATHS = [
+    ("plain SQL, PostgreSQL", "plain", "postgresql", [LEVEL]),
+    ("AT under capture", "at", "capture", [LEVEL]),
+    ("AT under capture, with reads that wait", "at", "waiting", [LEVEL]),
+    ("AT under capture, with reads that wait and compiled_probes = off", "at", "uncompiled", [LEVEL]),
 ]
+PATHS = {
+    "transfer": [
+        *POSTGRESQL_PATHS,
+        ("two callees under capture", "callees", "capture", ["0.6", LEVEL]),
+        ("plain SQL, MariaDB", "plain", "mariadb", [LEVEL]),
+        ("AT through the proxy", "at", "proxy", [LEVEL]),
+        ("two callees through the proxy", "callees", "proxy", ["0.6", LEVEL]),
+        ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed", [LEVEL]),
+        ("TCC", "tcc", "mixed", [LEVEL]),
+        ("saga", "saga", "mixed", [LEVEL]),
+        ("message", "message", "mixed", [LEVEL]),
+    ],
+    "checkout": POSTGRESQL_PATHS,
+}
 
 
 class Row(NamedTuple):
     language: str
+    work: str
     title: str
     way: str
     databases: str
@@ -64,25 +80,30 @@ class Row(NamedTuple):
 
 class Run(NamedTuple):
     rate: float
-    cpu_ms: float  # of all processes, for each transfer
+    cpu_ms: float  # of all processes
     application_ms: float
+    database_ms: float
 
 
 class Bench:
-    def __init__(self, stack: contextlib.ExitStack, build: Path) -> None:
+    def __init__(self, stack: contextlib.ExitStack, build: Path, pairs: set[str], is_far: bool) -> None:
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-packages-")))
         self.folder.chmod(0o755)  # under root, the databases run as other users
         servers, self.port, self.out = Databases(stack, self.folder / "db"), free_port(), build.parent / "bench"
         self.url = f"http://127.0.0.1:{self.port}"
         flags = f"--http-targets={self.url}/", "--http-rate-known=0", "--log-level=error"
         self.tc = Treatyd(build / "bin/treatyd", f"{self.folder}/tc", *flags).start().ready()
-        self.pids, self.commands = list(servers.pids.values()), {}
+        self.database_pids, self.commands = list(servers.pids.values()), {}
+        ports = {
+            port: stack.enter_context(Distance(build, port, DISTANCE_US)).port if is_far else port
+            for port in (servers.my_port, servers.pg_port)
+        }
         daemons: list[Process] = [self.tc]
         stack.callback(lambda: [daemon.kill() for daemon in daemons])
 
         # The payer's and the payee's database: the program's URL, and a session of the bench.
         self.pairs: dict[str, list[tuple[str, Shell]]] = {}
-        for pair in "postgresql", "capture", "waiting", "mariadb", "proxy":
+        for pair in sorted(pairs - {"mixed"} | {"postgresql", "mariadb"}):
             for name in pair + "_payer", pair + "_payee":
                 is_mariadb = pair in ("mariadb", "proxy")
                 (servers.my if is_mariadb else servers.pg)("CREATE DATABASE " + name)
@@ -90,12 +111,19 @@ class Bench:
                 sql = Shell(url := f"{scheme}://treaty:treaty@127.0.0.1:{port}/{name}")
                 sql("CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL)")
                 sql("INSERT INTO account VALUES " + ", ".join(f"({n}, 0, 0)" for n in range(ACCOUNTS)))
-                serves, log = ["--database", url, "--coordinator", self.tc.address], f"{self.folder}/{name}.log"
-                if pair in ("capture", "waiting"):
-                    env = {"TREATY_COMPAT": "0.7", "PATH": f"{build}/bin:{os.environ['PATH']}"}
-                    output(build / "bin/treaty", "at", "install", *["--wait-reads"] * (pair == "waiting"), url, env=env)
-                    if pair == "waiting":
+                if not is_mariadb and name.endswith("_payer"):
+                    output("psql", "-Xq", "-vON_ERROR_STOP=1", "-f", PROGRAMS / "checkout.sql", url)
+                near, url = url, url.replace(f":{port}/", f":{(port := ports[port])}/")
+                serves = "--database", url if pair == "proxy" else near, "--coordinator", self.tc.address
+                log = f"{self.folder}/{name}.log"
+                if pair in ("capture", "waiting", "uncompiled"):
+                    env = {"TREATY_COMPAT": LEVEL, "PATH": f"{build}/bin:{os.environ['PATH']}"}
+                    reads = "--no-wait-reads" if pair == "capture" else "--wait-reads"
+                    output(build / "bin/treaty", "at", "install", reads, near, env=env)
+                    if pair != "capture":
                         sql(f"ALTER DATABASE {name} SET treaty.reads = 'wait'")
+                    if pair == "uncompiled":
+                        sql(f"ALTER DATABASE {name} SET treaty.compiled_probes = off")
                     daemons.append(Process([build / "bin/treaty", "agent", *serves], log, env).start())
                     daemons[-1].says("agent ready")
                 elif pair == "proxy":
@@ -106,7 +134,7 @@ class Bench:
                     )
                 self.pairs.setdefault(pair, []).append((url, sql))
         self.pairs["mixed"] = [self.pairs["mariadb"][0], self.pairs["postgresql"][1]]
-        self.pids += [daemon.process.pid for daemon in daemons]
+        self.daemon_pids = [daemon.process.pid for daemon in daemons]
 
     def prepare(self, language: str, commit: str) -> None:
         tree = self.folder / f"{language}-{commit}" if commit else ROOT
@@ -129,7 +157,7 @@ class Bench:
         (payer, _), (payee, _) = self.pairs[row.databases]
         env = {"WAY": row.way, "PAYER": payer, "PAYEE": payee, "ACCOUNTS": str(ACCOUNTS), "URL": self.url}
         env |= {"TREATY_COMPAT": row.compat, "TREATY_SERVER": server, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
-        env |= {"PYTHONDONTWRITEBYTECODE": "1"}
+        env |= {"WORK": row.work, "PYTHONDONTWRITEBYTECODE": "1"}
         process = Process(self.commands[row.language, row.commit], f"{self.folder}/bank.log", env).start()
         try:
             yield process.listening(self.port)
@@ -146,19 +174,25 @@ class Bench:
         return int(answer)
 
     def books(self, row: Row) -> list[int]:
-        query = "SELECT sum(balance), sum(abs(frozen)) FROM account"
-        return [int(value) for _, sql in self.pairs[row.databases] for value in sql(query)[0]]
+        """What the payer has and has frozen, and the same for the payee. A shop pays with its stock."""
+        (_, payer), (_, payee) = self.pairs[row.databases]
+        money, stock = "SELECT sum(balance), sum(abs(frozen)) FROM account", "SELECT sum(stock), 0 FROM product"
+        return [int(value) for value in (*payer(stock if row.work == "checkout" else money)[0], *payee(money)[0])]
 
     def measure(self, row: Row, clients: int, seconds: float) -> Run:
         with self.program(row, self.tc.url) as process:
-            self.transfer(clients, WARM_UP_S)
-            (paid, _, received, _), pids = self.books(row), [process.process.pid, *self.pids]
+            count = 0
+            while count < WARM_UP * clients:
+                count += self.transfer(clients, 1)
+            paid, _, received, _ = self.books(row)
+            pids = [process.process.pid, *self.daemon_pids, *self.database_pids]
             before, began = list(map(cpu_us, pids)), time.monotonic()
             count = self.transfer(clients, seconds)
             rate = count / (time.monotonic() - began)
             cpu_ms = [(cpu_us(pid) - start) / 1000 / count for pid, start in zip(pids, before, strict=True)]
-        check_equal("the books", self.books(row), [paid - count, 0, received + count, 0])
-        return Run(rate, sum(cpu_ms), cpu_ms[0])
+        first = 2 if (row.work, row.way) == ("checkout", "plain") else 0  # plain SQL undoes no declined order
+        check_equal("the books", self.books(row)[first:], [paid - count, 0, received + count, 0][first:])
+        return Run(rate, sum(cpu_ms), cpu_ms[0], sum(cpu_ms[-len(self.database_pids) :]))
 
     def count_requests(self, row: Row) -> float:
         relay = Relay(self.tc)
@@ -175,19 +209,21 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=3)
     parser.add_argument("--clients", type=int, default=16)
     parser.add_argument("--old")
+    parser.add_argument("--far", action="store_true")
     args, load = parser.parse_intermixed_args(), os.getloadavg()[0]
     groups = [
-        [Row(language, title, way, databases, "0.6", args.old)] * bool(args.old)
-        + [Row(language, title, way, databases, level, "") for level in levels]
+        [Row(language, work, title, way, databases, "0.6", args.old)] * bool(args.old)
+        + [Row(language, work, title, way, databases, level, "") for level in levels]
         for language in ("Go", "Python")
-        for title, way, databases, levels in PATHS
-        if all(word in f"{language} {title}" for word in args.words)
+        for work, paths in PATHS.items()
+        for title, way, databases, levels in paths
+        if all(re.search(word, f"{language} {work} {title}") for word in args.words)
     ]
     runs: dict[Row, list[Run]] = {row: [] for group in groups for row in group}
     if not runs:
         parser.error("no row has these words")
     with contextlib.ExitStack() as stack:
-        bench = Bench(stack, args.build.resolve())
+        bench = Bench(stack, args.build.resolve(), {row.databases for row in runs}, args.far)
         for language, commit in {(row.language, row.commit) for row in runs}:
             bench.prepare(language, commit)
         requests = {row: bench.count_requests(row) for row in runs}
@@ -200,14 +236,15 @@ def main() -> None:
         return "" if row == first else f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
     lines = [
-        [f"{row.language} {row.commit}".strip(), row.title, "" if row.way == "plain" else row.compat]
-        + [f"{requests[row]:.3g}", f"{rate:.0f}", f"{cpu_ms:.1f}", f"{application_ms:.1f}"]
+        [f"{row.language} {row.commit}".strip(), row.work, row.title, "" if row.way == "plain" else row.compat]
+        + [f"{requests[row]:.3g}", f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms)]
         + [ratio(row, group[0], "rate"), ratio(row, group[0], "cpu_ms")]
         for group in groups
         for row in group
-        for rate, cpu_ms, application_ms in [map(statistics.median, zip(*runs[row], strict=True))]
+        for rate, *cpu_ms in [map(statistics.median, zip(*runs[row], strict=True))]
     ]
-    headings = ["Package", "Path", "Level", "Requests", "Transfers/s", "CPU, ms", "Application's CPU, ms"]
+    headings = ["Package", "Work", "Path", "Level", "Requests", "Commits/s", "CPU, ms"]
+    headings += ["Application's CPU, ms", "Databases' CPU, ms"]
     print(machine(load), table([*headings, "Ratio of rates", "Ratio of CPU"], lines), sep="\n\n")
 
 

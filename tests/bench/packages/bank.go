@@ -144,7 +144,7 @@ func transfer(ctx context.Context, a account) error {
 	return client.Retry(ctx, "transfer", bothSides)
 }
 
-// run responds with the number of transfers.
+// run responds with the number of transfers or checkouts that have committed.
 func run(w http.ResponseWriter, r *http.Request) {
 	var load struct {
 		Clients int
@@ -152,13 +152,18 @@ func run(w http.ResponseWriter, r *http.Request) {
 	}
 	must(0, json.NewDecoder(r.Body).Decode(&load))
 	each, began := must(strconv.Atoi(os.Getenv("ACCOUNTS")))/load.Clients, time.Now()
+	work := transfer
+	if os.Getenv("WORK") == "checkout" {
+		work = checkout
+	}
 	var count atomic.Int64
 	var clients sync.WaitGroup
 	for first := range load.Clients {
 		clients.Go(func() {
 			for n := 0; n == 0 || time.Since(began).Seconds() < load.Seconds; n++ {
-				must(0, transfer(context.Background(), account{first + n%each*load.Clients}))
-				count.Add(1)
+				if err := work(context.Background(), account{first + n%each*load.Clients}); !errors.Is(err, errDeclined) {
+					count.Add(must(int64(1), err))
+				}
 			}
 		})
 	}

@@ -1,5 +1,6 @@
 """The clients, callees and participants of packages.py, on Flask and SQLAlchemy."""
 
+import contextlib
 import itertools
 import os
 import time
@@ -12,9 +13,11 @@ import treaty
 import treaty.requests
 import treaty.sqlalchemy
 import treaty.wsgi
+from checkout import Declined, next_checkout
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
 WAY, URL, ACCOUNTS = os.environ["WAY"], os.environ["URL"], int(os.environ["ACCOUNTS"])
+WORK = os.environ["WORK"]
 AMOUNTS = {"payer": -1, "payee": 1}
 # The multiples of the amount that each operation adds to the balance and to the frozen sum.
 OPERATIONS = {"try": (0, 1), "confirm": (1, -1), "cancel": (0, -1), "action": (1, 0), "compensate": (-1, 0)}
@@ -62,8 +65,9 @@ def transfer(session: treaty.requests.Session, account: int) -> None:
             else:
                 write(side, account)
 
+    work = next_checkout(engines) if WORK == "checkout" else both_sides
     if WAY == "plain":
-        both_sides()
+        work()
     elif WAY == "saga":
         client.start_saga({"name": "transfer", "steps": STEPS}, {"id": account}, wait=60)
     elif WAY == "message":
@@ -73,20 +77,21 @@ def transfer(session: treaty.requests.Session, account: int) -> None:
         ) as message:
             update(message.db, "payer", account)
     else:
-        client.retry("transfer", both_sides)
+        client.retry(WORK, work)
 
 
 @app.post("/run")
 def run() -> str:
-    """Returns the number of transfers."""
+    """Returns the number of transfers or checkouts that have committed."""
     clients, deadline = flask.request.json["clients"], time.monotonic() + flask.request.json["seconds"]
 
     def keep_transferring(first: int) -> int:
         count, accounts = 0, itertools.cycle(range(first, ACCOUNTS, clients))
         with treaty.requests.Session(origins=[URL]) as session:
             while not count or time.monotonic() < deadline:
-                transfer(session, next(accounts))
-                count += 1
+                with contextlib.suppress(Declined):
+                    transfer(session, next(accounts))
+                    count += 1
         return count
 
     with ThreadPoolExecutor(clients) as pool:

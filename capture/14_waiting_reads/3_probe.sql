@@ -155,6 +155,10 @@ BEGIN
       format(', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %s WHERE treaty_i.image IS NULL OR ',
              rel, scan ->> 'aliases') || (scan ->> 'test'));
   END LOOP;
+  IF cardinality(queries) > 16 THEN -- planning one UNION takes quadratic time
+    queries := ARRAY(SELECT format('(%s OFFSET 0)', array_to_string(queries[n:n + 15], ' UNION ALL '))
+                     FROM generate_series(1, cardinality(queries), 16) n);
+  END IF;
   RETURN array_to_string(queries, ' UNION ALL ');
 END $$;
 

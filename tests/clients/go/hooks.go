@@ -25,7 +25,12 @@ type execFunc func(ctx context.Context, statement string) error
 type hook struct {
 	database string
 	exec     execFunc
-	transact func(ctx context.Context, work func(execFunc) error) error
+	query    queryFunc
+	begin    func(ctx context.Context, work func(execFunc, queryFunc) error) error
+}
+
+func (h hook) transact(ctx context.Context, work func(execFunc) error) error {
+	return h.begin(ctx, func(exec execFunc, _ queryFunc) error { return work(exec) })
 }
 
 func (h hook) run(ctx context.Context, local string, statements []string) error {
@@ -116,13 +121,13 @@ func execOf[R any](exec func(context.Context, string, ...any) (R, error)) execFu
 }
 
 func sqlHook(database string, db *sql.DB) hook {
-	return hook{database, execOf(db.ExecContext), func(ctx context.Context, work func(execFunc) error) error {
+	return hook{database, execOf(db.ExecContext), queryOf(db.QueryRowContext), func(ctx context.Context, work func(execFunc, queryFunc) error) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
 		defer tx.Rollback()
-		if err := work(execOf(tx.ExecContext)); err != nil {
+		if err := work(execOf(tx.ExecContext), queryOf(tx.QueryRowContext)); err != nil {
 			return err
 		}
 		return tx.Commit()
@@ -130,8 +135,8 @@ func sqlHook(database string, db *sql.DB) hook {
 }
 
 func pgxHook(pool *pgxpool.Pool) hook {
-	return hook{"postgresql", execOf(pool.Exec), func(ctx context.Context, work func(execFunc) error) error {
-		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return work(execOf(tx.Exec)) })
+	return hook{"postgresql", execOf(pool.Exec), queryOf(pool.QueryRow), func(ctx context.Context, work func(execFunc, queryFunc) error) error {
+		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return work(execOf(tx.Exec), queryOf(tx.QueryRow)) })
 	}}
 }
 
@@ -139,7 +144,7 @@ func gormHook(database string, db *gorm.DB) hook {
 	exec := func(db *gorm.DB) execFunc {
 		return func(ctx context.Context, statement string) error { return db.WithContext(ctx).Exec(statement).Error }
 	}
-	return hook{database, exec(db), func(ctx context.Context, work func(execFunc) error) error {
-		return db.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return work(exec(tx)) })
+	return hook{database, exec(db), queryOf(db.ConnPool.QueryRowContext), func(ctx context.Context, work func(execFunc, queryFunc) error) error {
+		return db.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return work(exec(tx), queryOf(tx.Statement.ConnPool.QueryRowContext)) })
 	}}
 }

@@ -28,6 +28,8 @@ type step struct {
 	CancelMS       time.Duration `json:"cancel_ms"`
 	Steps          []step
 	Statements     []string
+	Text           string
+	Values         [][2]string
 	Delivery       treaty.Delivery
 	Deliveries     []treaty.Delivery
 	Body           any
@@ -170,6 +172,8 @@ func (r *run) step(ctx context.Context, s step) error {
 		return r.push(callStep(ctx, caller, s))
 	case "sql":
 		return serviceHooks()[s.Hook].run(ctx, s.Local, s.Statements)
+	case "query":
+		return r.push(serviceHooks()[s.Hook].runQuery(ctx, s))
 	case "tcc":
 		var result any
 		err := r.client.TCC(ctx, treaty.TCC{URL: s.URL, Data: s.Data, Locks: s.LockKeys}, &result)

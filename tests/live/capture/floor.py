@@ -45,7 +45,9 @@ def test_an_order_reads_no_dead_rows_of_others(w):
     for text in orders.statements(5000):
         stranger.sql(text)
     buyer, numbers = Session(db.proxied), itertools.count(1)
-    counted = "SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"
+    counted = (
+        "SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"
+    )
 
     def buffers():
         agents_round(db)
@@ -58,7 +60,9 @@ def test_an_order_reads_no_dead_rows_of_others(w):
         buyer.sql("COMMIT")
         w.finish(xid, "commit")
         seal = f"SELECT FROM treaty_at.close_branch('{xid}', 9, 9, true)"
-        before = int(db.root.sql(f"BEGIN; SELECT FROM treaty_at.enter('{xid}'); DELETE FROM orders WHERE id = 1; {counted}"))
+        before = int(
+            db.root.sql(f"BEGIN; SELECT FROM treaty_at.enter('{xid}'); DELETE FROM orders WHERE id = 1; {counted}")
+        )
         return in_statements, int(db.root.sql(f"{seal}; {counted}; ROLLBACK")) - before
 
     dump = db.admin()
@@ -67,7 +71,9 @@ def test_an_order_reads_no_dead_rows_of_others(w):
     first = [buffers() for _ in range(7)][-1]
     orders.age(db, 20000)
     later = buffers()
-    check("the buffers of statements and seal", all(b <= 1.5 * a for a, b in zip(first, later, strict=True)), first, later)
+    check(
+        "the buffers of statements and seal", all(b <= 1.5 * a for a, b in zip(first, later, strict=True)), first, later
+    )
     db.stop()
 
 
@@ -111,7 +117,9 @@ def test_no_restore_hides_a_row(w):
         undo(db, holder)
         agents_round(db)
         # The dump has no function of a rollback, and could not drop the schema with one.
-        db.root.sql(db.root.sql("SELECT 'DROP FUNCTION ' || oid::regproc || ';' FROM pg_proc WHERE proname ~ '^run_as_'"))
+        db.root.sql(
+            db.root.sql("SELECT 'DROP FUNCTION ' || oid::regproc || ';' FROM pg_proc WHERE proname ~ '^run_as_'")
+        )
         output(w.pg_program("pg_restore"), *options, "-d", db.admin_dsn, path)
         check_found(db, options)
 

@@ -6,7 +6,7 @@ usage: probes.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 
 from capture_world import check, check_equal, main
 from queries import SCHEMA
-from reads_world import AFTER, agents_round, call, compile_text, conflict, hold, join, shop, undo, would_wait
+from reads_world import AFTER, agents_round, before, call, compile_text, conflict, hold, join, shop, undo, would_wait
 
 PREPARED = "SELECT count(*) FROM pg_prepared_statements"
 
@@ -24,7 +24,9 @@ def test_a_pattern_holds_under_each_collation(w):
         value, pattern = (f"{side}.x COLLATE {collation}" for side in "vp")
         for operator, has_escapes in ("=", False), ("LIKE", True):
             matches = [f"{value} ILIKE p.x"] * has_escapes + [
-                f"{f}({value}) {operator} {g}({pattern})" for f in ("lower", "upper", "") for g in ("lower", "upper", "")
+                f"{f}({value}) {operator} {g}({pattern})"
+                for f in ("lower", "upper", "")
+                for g in ("lower", "upper", "")
             ]
             missed = db.root.sql(
                 f"SELECT count(*) > 200, array_agg((v.x, p.x)) FILTER (WHERE NOT treaty_at.may_match(v.x, ARRAY[p.x],"
@@ -53,7 +55,9 @@ def test_returning_sees_the_partner_of_the_new_row(w):
 
 def test_only_a_widened_wait_suggests_the_opt_out(w):
     db = shop(w)
-    db.root.sql("ALTER TABLE buyer ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON buyer USING (n > 0)")
+    db.root.sql(
+        "ALTER TABLE buyer ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON buyer USING (n > 0)"
+    )
     hold(db, "; ".join(f"DELETE FROM {table} WHERE id = 1" for table in ("item", "buyer", "part")))
     reader = db.direct()
     for text, table, kind in (
@@ -62,12 +66,20 @@ def test_only_a_widened_wait_suggests_the_opt_out(w):
         ("SELECT FROM item WHERE id = (SELECT max(n) FROM sale)", "item", "subquery"),
         ("SELECT FROM item JOIN unnest('{7,8}'::int[]) k ON id = k", "item", "join"),
         ("SELECT FROM item i JOIN sale s ON i.id = s.item WHERE s.n > 0 AND abs(s.n) = 2", "item", "a function"),
-        ("SELECT c FROM sale s JOIN (SELECT n, count(*) c FROM item GROUP BY n) i ON i.n = s.id WHERE s.n = 2", "item", "aggregate"),
+        (
+            "SELECT c FROM sale s JOIN (SELECT n, count(*) c FROM item GROUP BY n) i ON i.n = s.id WHERE s.n = 2",
+            "item",
+            "aggregate",
+        ),
         ("SELECT FROM item WHERE name::int = 1", "item", "has failed"),
         ("SELECT FROM buyer WHERE name = 'secret'", "buyer", "row-level security"),
     ):
         said = conflict(reader, text)
-        check(text, f"{table} was widened" in said and kind in said and "'undecided'" in said and "secret" not in said, said)
+        check(
+            text,
+            f"{table} was widened" in said and kind in said and "'undecided'" in said and "secret" not in said,
+            said,
+        )
     for text in (
         "SELECT sum(n) FROM item",
         "SELECT FROM item WHERE name = 'a' AND n IS NOT NULL LIMIT 1",
@@ -76,6 +88,20 @@ def test_only_a_widened_wait_suggests_the_opt_out(w):
         "SELECT FROM buyer WHERE id = 1",
     ):
         check(text, "treaty.reads" not in (said := conflict(reader, text)), said)
+
+
+def test_the_guides_recipe_for_row_level_security(w):
+    db = shop(w)
+    db.root.sql(
+        "ALTER TABLE sale ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;"
+        "CREATE POLICY tenant ON sale USING (buyer = current_setting('app.buyer')::int)"
+    )
+    stranger, reader = hold(db, "UPDATE sale SET n = 9 WHERE id = 1"), db.direct()
+    reader.sql("SET app.buyer = 2")
+    check("a read by key passes", not would_wait(reader, "SELECT n FROM sale WHERE id IN (2, 3)"))
+    waiting = db.blocked(reader, before(join(reader), "SELECT sum(n) FROM sale"))
+    undo(db, stranger)
+    check("a sum before the first write holds up no rollback", waiting.result().state in (None, "40001"))
 
 
 def compiled(db, session, text, types=()):
@@ -111,7 +137,12 @@ def test_a_compiled_probe_is_as_narrow_with_typed_parameters(w):
     check_equal("the verdict", join(reader).sql(call("before_text", probe, ["0"], ", true")), "found")
     reader.sql(f"{AFTER}; ROLLBACK")
 
-    for text in "SELECT FROM buyer WHERE name = '$1' AND id = $1", "SELECT FROM buyer WHERE seen < 'today'", "TABLE no", "TABLE item; TABLE sale":
+    for text in (
+        "SELECT FROM buyer WHERE name = '$1' AND id = $1",
+        "SELECT FROM buyer WHERE seen < 'today'",
+        "TABLE no",
+        "TABLE item; TABLE sale",
+    ):
         check_equal(text, compiled(db, reader, text), "")
     for text, is_plain in (
         ("SELECT count(*) FROM receipt WHERE name = $1 OR id IN (1, 2) LIMIT 1", True),
@@ -130,8 +161,10 @@ def test_a_compiled_probe_ends_with_its_schema_and_settings(w):
     owner, reader = db.direct(), db.direct()
     owner.sql("CREATE SCHEMA other; CREATE VIEW shelf AS SELECT n FROM sale")
     probe = compiled(db, reader, text)
-    db.root.sql("UPDATE treaty_at.uncovered SET listed = listed - interval '5s';"
-                "UPDATE treaty_at.floor SET writer = pg_current_xact_id()::xid")
+    db.root.sql(
+        "UPDATE treaty_at.uncovered SET listed = listed - interval '5s';"
+        "UPDATE treaty_at.floor SET writer = pg_current_xact_id()::xid"
+    )
     db.root.sql("SELECT treaty_at.list_uncovered()")
     for setup, expected in (
         ("SELECT", "clear"),
@@ -145,13 +178,19 @@ def test_a_compiled_probe_ends_with_its_schema_and_settings(w):
 
     # The view gets another table between the probe and the statement.
     holder = hold(db, "DELETE FROM buyer")
-    check_equal("before", join(reader).sql("SET LOCAL treaty.lock_wait = 0;" + call("before_text", probe, ["1"])), "clear")
+    check_equal(
+        "before", join(reader).sql("SET LOCAL treaty.lock_wait = 0;" + call("before_text", probe, ["1"])), "clear"
+    )
     owner.sql("CREATE OR REPLACE VIEW shelf AS SELECT n FROM buyer")
     reader.fails(f"TABLE shelf; {AFTER}", "40001", holder)
     reader.sql("ROLLBACK")
     undo(db, holder)
 
-    for ddl in "ALTER TYPE mood RENAME TO temper", "ALTER TABLE buyer ALTER mood TYPE text", "ALTER TABLE buyer DROP mood":
+    for ddl in (
+        "ALTER TYPE mood RENAME TO temper",
+        "ALTER TABLE buyer ALTER mood TYPE text",
+        "ALTER TABLE buyer DROP mood",
+    ):
         probe = compiled(db, reader, "SELECT FROM buyer WHERE mood = $1")
         check_equal(f"before {ddl}", verdict(reader, probe, "'calm'"), "clear")
         owner.sql(ddl)

@@ -31,7 +31,12 @@ class Draw:
 
     def row(self, table, id):
         more = {
-            "buyer": [self.pick(("true", "false")), self.pick(("'calm'", "'keen'")), f"'2020-01-0{self.number()}Z'", self.doc()],
+            "buyer": [
+                self.pick(("true", "false")),
+                self.pick(("'calm'", "'keen'")),
+                f"'2020-01-0{self.number()}Z'",
+                self.doc(),
+            ],
             "sale": [self.number(), self.number()],
         }
         values = [id, self.pick(NAMES), self.pick((1, 2, 3, "NULL")), *more.get(table, [])]
@@ -43,9 +48,10 @@ class Draw:
     def write(self, table):
         where = f"WHERE id = {self.pick((1, 2, 3))}"
         changes = [f"n = {self.number()}", f"name = {self.pick(NAMES)}", "n = NULL", "id = 4"]
-        changes += {"sale": [f"item = {self.number()}", f"buyer = {self.number()}"], "buyer": ["vip = NOT vip", f"doc = {self.doc()}"]}.get(
-            table, []
-        )
+        changes += {
+            "sale": [f"item = {self.number()}", f"buyer = {self.number()}"],
+            "buyer": ["vip = NOT vip", f"doc = {self.doc()}"],
+        }.get(table, [])
         updates = [f"UPDATE {table} SET {change} {where}" for change in changes]
         return self.pick([self.row(table, 4), f"DELETE FROM {table} {where}", *updates])
 

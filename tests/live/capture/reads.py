@@ -14,7 +14,20 @@ from concurrent.futures import wait
 
 from capture_world import Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
-from reads_world import AFTER, PLAIN, agents_round, before, call, compile_text, hold, join, shop, undo, with_parameters, would_wait
+from reads_world import (
+    AFTER,
+    PLAIN,
+    agents_round,
+    before,
+    call,
+    compile_text,
+    hold,
+    join,
+    shop,
+    undo,
+    with_parameters,
+    would_wait,
+)
 
 
 def result_of(answer):
@@ -84,7 +97,9 @@ class Arena:
         numbered, types, literals = with_parameters(text)
         join(reader, level)
         compiled = draw.chance(0.6) and compile_text(reader, numbered, types)
-        way = "explained" if not compiled else "plain" if '"plain": true' in compiled and draw.chance(0.5) else "compiled"
+        way = (
+            "explained" if not compiled else "plain" if '"plain": true' in compiled and draw.chance(0.5) else "compiled"
+        )
         self.ways[way] += 1
         first, last = {
             "explained": (before(reader, text), AFTER),

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+)
+
+type rowScanner interface{ Scan(...any) error }
+
+// queryFunc runs one text with values, and returns its first row.
+type queryFunc func(ctx context.Context, text string, values ...any) rowScanner
+
+func queryOf[R rowScanner](query func(context.Context, string, ...any) R) queryFunc {
+	return func(ctx context.Context, text string, values ...any) rowScanner { return query(ctx, text, values...) }
+}
+
+func (h hook) runQuery(ctx context.Context, s step) (result string, err error) {
+	text, values := s.Text, make([]any, len(s.Values))
+	for i, value := range s.Values {
+		text = strings.Replace(text, "?", "$"+strconv.Itoa(i+1), 1)
+		switch value[0] {
+		case "int":
+			values[i] = must(strconv.Atoi(value[1]))
+		case "decimal":
+			values[i] = must(strconv.ParseFloat(value[1], 64))
+		case "time":
+			values[i] = must(time.Parse(time.RFC3339Nano, value[1]))
+		case "bool":
+			values[i] = value[1] == "true"
+		default:
+			values[i] = value[1]
+		}
+	}
+	work := func(_ execFunc, query queryFunc) error { return query(ctx, text, values...).Scan(&result) }
+	if s.Local == "auto" {
+		err = work(h.exec, h.query)
+	} else {
+		err = h.begin(ctx, work)
+	}
+	return result, err
+}

@@ -1,0 +1,102 @@
+"""Repeated texts with typed parameters never return what a holder then rolls back, also with DDL between the uses.
+
+The oracle is the admin's result of the same text with literals, before the holder writes. SEED=N draws other cases.
+"""
+
+import json
+import os
+import random
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+from cases import block, pooled_case, same, since, with_waiting_reads
+from queue_cases import QueueRelay
+from world import fetch, until
+
+SCHEMA = """SET client_min_messages = warning; DROP TABLE IF EXISTS card, spare CASCADE; SET ROLE shop;
+CREATE TABLE card (id int PRIMARY KEY, name varchar(9), n int, code uuid, at timestamptz, ok boolean);
+CREATE TABLE spare (LIKE card INCLUDING ALL); CREATE VIEW shown AS SELECT id, ok FROM card; RESET ROLE"""
+# For each kind of value, its type in SQL and three texts.
+VALUES = {
+    "int": ("int", ["1", "2", "3"]),
+    "decimal": ("numeric", ["0.5", "1.5", "2.50"]),
+    "text": ("text", ["NULL", "it's", 'É"\\\\,{']),
+    "uuid": ("uuid", [f"0000000{n}-0000-4000-8000-00000000000a" for n in range(3)]),
+    "time": ("timestamptz", ["2020-01-02T03:04:05.006Z", "2020-01-02T03:04:05.007Z", "2020-01-02T03:04:05.006+05:30"]),
+    "bool": ("boolean", ["true", "false", "true"]),
+}
+COLUMNS = {"id": "int", "name": "text", "n": "int", "code": "uuid", "at": "time", "ok": "bool"}
+TEXTS = [
+    ("SELECT name FROM card WHERE id = ?", ["int"]),
+    ("SELECT count(*)::text FROM card WHERE name IN (?, ?)", ["text", "text"]),
+    ("SELECT count(*)::text FROM card WHERE lower(name) = lower(?)", ["text"]),
+    ("SELECT sum(n)::text FROM card WHERE n > CAST(? AS numeric)", ["decimal"]),
+    ("SELECT sum(n)::text FROM card WHERE code = ? OR at = ?", ["uuid", "time"]),
+    ("SELECT count(*)::text FROM shown WHERE ok = ? AND id <= ?", ["bool", "int"]),
+    ("SELECT a.name FROM card a JOIN spare b ON a.id = b.n WHERE b.id = ?", ["int"]),
+    ("UPDATE card SET ok = ok WHERE n = ? RETURNING name", ["int"]),
+]
+DDL = [
+    *(f"ALTER TABLE card ALTER n TYPE {type}" for type in ("bigint", "numeric", "int")),
+    *(f"CREATE OR REPLACE VIEW shown AS SELECT id, ok FROM {table}" for table in ("spare", "card")),
+    "ALTER TABLE card DROP IF EXISTS note, ADD note text",
+]
+AGENTS_ROUND = "SELECT pg_advisory_xact_lock(treaty_at.listing_lock(), 0), treaty_at.list_uncovered()"
+
+
+def literal(kind, text):
+    return f"$v${text}$v$::{VALUES[kind][0]}"
+
+
+def query(hook, local, text, values=()):
+    return {"do": "query", "hook": hook, "local": local, "text": text, "values": values}
+
+
+def beside_holder(s, relay, write, step):
+    """The step's result, and whether it has waited for the holder of `write`, who then rolls back."""
+    admin, holder, queued = s.world.admin, s.tc.begin(), len(relay.queued)
+    registration = admin(f"BEGIN; SELECT treaty_at.join('{holder}'); {write}")[0][0]
+    s.tc.api(f"transactions/{holder}/branches", json.loads(registration))
+    admin("COMMIT")
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(
+            fetch, s.url + "/run", {"steps": [block(step, attempts=9)], "client": {"servers": [relay.url]}}
+        )
+        until("the reader waits or ends", lambda: running.done() or len(relay.queued) > queued)
+        has_waited = not running.done()
+        s.tc.decide(holder, "rollback")
+    answer = running.result()[1]
+    same((step, answer["error"]), (step, None))
+    return answer["results"][-1], has_waited
+
+
+@since("0.6")
+@with_waiting_reads
+@pooled_case
+def reads_of_random_repeated_texts_are_right(s, hook):
+    admin, relay, waits = s.world.admin, QueueRelay(s), Counter()
+    draw = random.Random(f"{os.environ.get('SEED', '1')} {hook}")
+    held = "SELECT 1 FROM treaty_at.change WHERE rel IN ('card'::regclass, 'spare'::regclass)"
+    rows = ", ".join(f"({', '.join(literal(kind, VALUES[kind][1][n]) for kind in COLUMNS.values())})" for n in range(3))
+    admin(f"{SCHEMA}; INSERT INTO card VALUES {rows}; INSERT INTO spare TABLE card")
+    for text, kinds in draw.sample(TEXTS, len(TEXTS)) * 3 if os.environ.get("LONG") else draw.sample(TEXTS, 4):
+        admin(AGENTS_ROUND)
+        for use in range(9):
+            values = [[kind, draw.choice(VALUES[kind][1])] for kind in kinds]
+            if use >= 6 and draw.random() < 0.3:
+                admin(draw.choice(DDL))
+            alone = admin(text.replace("?", "{}").format(*(literal(*value) for value in values)))[0][0]
+            step = query(hook, draw.choice(("auto", "commit")), text, values)
+            table, (column, kind) = draw.choice(("card", "card", "spare")), draw.choice([*COLUMNS.items()][1:])
+            change = f"UPDATE {table} SET {column} = {literal(kind, draw.choice(VALUES[kind][1]))}"
+            write = f"{draw.choice((change, f'DELETE FROM {table}'))} WHERE id = {draw.randint(1, 3)}"
+            if use < 3:
+                result = s.run(block(step))[-1]
+            else:
+                result, has_waited = beside_holder(s, relay, write, step)
+                waits[has_waited] += 1
+            same((step, write, result), (step, write, alone))
+            until("phase two", lambda: not admin(held))
+    assert waits[True] and waits[False], waits
+    prepared = query(hook, "auto", "SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ '^treaty_at_probe'")
+    assert any(s.run(prepared) != ["0"] for _ in range(30)), "no session has a compiled probe"

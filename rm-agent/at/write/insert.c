@@ -867,12 +867,18 @@ static int no_fit(struct work *w, const struct upserted *u,
 {
 	const struct insert *in = u->in;
 	bool mysql = w->at->dialect == DIALECT_MYSQL;
+	/* Gap locks keep the rows of other sessions out. Without them, such a row looks new,
+	 * unless the statement has deleted it or changed its keys. */
+	const bool may_have_rival =
+		w->at->read_committed &&
+		(n->fresh > 0 || w->st->kind == SQL_REPLACE || moves_away(w));
 
 	if (mysql && in->n_rows > w->after.n_rows)
 		return refuse(
 			w,
 			"several of the inserted rows conflict with the same row; insert them one by one");
 	if (mysql && in->n_rows != 1 &&
+	    (!may_have_rival || u->records > w->after.n_rows) &&
 	    w->done.affected > n->fresh + 2 * n->changed + n->same)
 		return refuse(
 			w,
@@ -881,11 +887,7 @@ static int no_fit(struct work *w, const struct upserted *u,
 		return key_changed(w);
 	if (w->at->server->single_writer)
 		return refuse_unforeseen(w);
-	/* Gap locks keep the rows of other sessions out. Without them, such a row looks new,
-	 * unless the statement has deleted it or changed its keys. */
-	if (mysql &&
-	    (!w->at->read_committed ||
-	     (n->fresh == 0 && w->st->kind != SQL_REPLACE && !moves_away(w)))) {
+	if (mysql && !may_have_rival) {
 		int rc = upserted_check_source(w, u);
 
 		return rc == OK ? refuse_unforeseen(w) : rc;

@@ -286,7 +286,7 @@ static void test_replace_deletes_no_row_that_has_no_image(void **state)
 		0);
 	run_failing("REPLACE INTO t VALUES (1, " GATE
 		    ", 'a'), (2, 20, 'b'), (4, 40, 'c')",
-		    E_UNSUPPORTED);
+		    E_CONFLICT);
 	assert_int_equal(pthread_join(other, NULL), 0);
 	if (db_is_mariadb(w.eye))
 		run_failing("REPLACE INTO t VALUES (4, 40, 'd') RETURNING id",

@@ -250,6 +250,10 @@ struct catalog_table {
 	/* MySQL: the whole probe for such a session. It fails or gives no row unless that
 	 * user sees all triggers, and no fewer foreign keys. */
 	struct bytes witness_sql;
+	/* MySQL, if InnoDB's list of foreign keys is visible, else empty. The first two are
+	 * .probe_sql and .witness_sql without that list, and give the start of .probe. The third
+	 * gives its rest, and a checksum of the whole list. */
+	struct bytes head_sql, head_witness_sql, foreign_scan_sql;
 };
 
 /* PostgreSQL: a probe begins with this if a column was added after its snapshot. */

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/os/clock.h"
+#include "rm-agent/at/image/split_probe.h"
 #include "rm-agent/at/image/work.h"
 #include "undo/quote.h"
 
@@ -111,6 +112,74 @@ static int compare_catalog(struct work *w)
 	return OK;
 }
 
+static int renew_by_whole_probe(struct work *w)
+{
+	struct target *t = w->target;
+	const uint64_t now = clock_ms();
+	const int rc = compare_catalog(w);
+
+	if (rc != OK)
+		return rc;
+	t->seen_ms = now;
+	if (t->full_check_ms || t->definition)
+		t->full_check_ms = now;
+	targets_share(&w->at->targets, t);
+	return OK;
+}
+
+static int renew_for_all(struct work *w, struct at_wait *wait,
+			 struct shared_table *shared)
+{
+	struct targets *targets = &w->at->targets;
+	struct target *t = w->target;
+	uint64_t true_ms;
+	int rc;
+
+	targets_take_check(targets, t);
+	if (clock_ms() - t->full_check_ms < CACHE_EXPIRY_MS) {
+		t->seen_ms = t->full_check_ms;
+		return OK;
+	}
+	rc = split_probe_confirm(w, wait, shared, &true_ms);
+	if (rc != OK)
+		return rc;
+	if (!true_ms)
+		return renew_by_whole_probe(w);
+	t->seen_ms = t->full_check_ms = t->true_ms = true_ms;
+	/* A later count may include DDL that the scan has missed. */
+	if (targets->ddl_ms < true_ms)
+		t->ddl_count = targets->ddl_count;
+	targets_share(targets, t);
+	return OK;
+}
+
+/* On MySQL all connections meet the expiry together, so one checks while the others wait. A
+ * connection's first check must see the latest DDL, and cannot use an earlier scan. */
+static int renew_check(struct work *w)
+{
+	const struct target *t = w->target;
+	struct shared_table *shared =
+		t->seen_ms && t->full_check_ms && t->definition &&
+				!t->cat.temporary
+			? targets_hold_shared(&w->at->targets, t)
+			: NULL;
+	struct at_wait wait = { .at = w->at,
+				.reads = !work_writes(w),
+				.began_ms = clock_ms() };
+	bool taken = false;
+	int rc = shared ? at_wait_for_flag(&wait, &shared->checking, &taken)
+			: OK;
+
+	if (taken) {
+		rc = renew_for_all(w, &wait, shared);
+		atomic_store(&shared->checking, false);
+	} else if (rc == OK) {
+		rc = renew_by_whole_probe(w);
+	}
+	shared_table_release(shared);
+	return rc;
+}
+
 static struct bytes table_oid(const struct target *t)
 {
 	struct bytes oid = { t->cat.probe.data, 0 };
@@ -146,7 +215,6 @@ static int compare_rights(struct work *w)
 int description_check_expiry(struct work *w)
 {
 	struct target *t = w->target;
-	uint64_t now;
 	int rc = compare_rights(w);
 
 	/* A function or a native call may have dropped it and uncovered a permanent table.
@@ -158,16 +226,11 @@ int description_check_expiry(struct work *w)
 	if (rc != OK || clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
 		return rc;
 	targets_take_check(&w->at->targets, t);
-	now = clock_ms();
-	if (now - t->seen_ms < CACHE_EXPIRY_MS)
+	if (clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
 		return OK;
-	rc = compare_catalog(w);
+	rc = renew_check(w);
 	if (rc != OK)
 		return rc;
-	t->seen_ms = now;
-	if (t->full_check_ms || t->definition)
-		t->full_check_ms = now;
-	targets_share(&w->at->targets, t);
 	/* That query may have read an old snapshot, and the table's lock does not cover
 	 * the functions of its triggers. */
 	if (w->at->dialect == DIALECT_POSTGRES)
@@ -309,6 +372,8 @@ static int judge_mysql(struct work *w, const struct db_result *results)
 		return description_drop(w);
 	if (t->full_check_ms && now - t->full_check_ms < CACHE_EXPIRY_MS)
 		return OK;
+	if (t->definition)
+		return renew_check(w);
 	rc = compare_catalog(w);
 	if (rc != OK)
 		return rc;

@@ -20,6 +20,7 @@ struct shared_table *shared_table_new(void)
 	if (!t)
 		return NULL;
 	atomic_init(&t->references, 1);
+	atomic_init(&t->checking, false);
 	t->loaded_ms = clock_ms();
 	arena_init(&t->arena, &mem_heap, 0);
 	return t;
@@ -31,6 +32,18 @@ void shared_table_release(struct shared_table *t)
 		return;
 	arena_fini(&t->arena);
 	mem_free(&mem_heap, t);
+}
+
+bool shared_facts_cover(const struct shared_facts *facts,
+			const struct shared_table *table, uint64_t definition)
+{
+	if (!facts->table || !table)
+		return false;
+	/* The check is then the same query with the same expected answer. */
+	return facts->table == table ||
+	       (definition && definition == facts->definition &&
+		bytes_equal(facts->table->cat.probe, table->cat.probe) &&
+		bytes_equal(facts->table->cat.probe_sql, table->cat.probe_sql));
 }
 
 static struct shared_facts hold_facts(const struct shared_facts *facts)
@@ -98,7 +111,7 @@ static void add_entry(struct shared_catalog *c, struct bytes key,
 
 void shared_catalog_init(struct shared_catalog *c)
 {
-	c->entries = (struct map){ 0 };
+	*c = (struct shared_catalog){ 0 };
 	pthread_mutex_init(&c->lock, NULL);
 }
 
@@ -145,8 +158,13 @@ void shared_catalog_put(struct shared_catalog *c, struct bytes key,
 	pthread_mutex_lock(&c->lock);
 	e = find_entry(c, key);
 	stored = e ? e->facts.table : NULL;
-	if (stored && stored == given) {
+	if (stored && given &&
+	    shared_facts_cover(&e->facts, given, facts->definition)) {
 		merge_times(&e->facts, facts);
+		if (given->loaded_ms > stored->loaded_ms) {
+			shared_table_release(e->facts.table);
+			e->facts.table = hold_facts(facts).table;
+		}
 	} else if (!stored || !given || given->loaded_ms > stored->loaded_ms) {
 		if (e)
 			remove_entry(c, e);

@@ -15,12 +15,17 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-/* A table's description. It never changes once it is loaded. */
+/* A table's description. Its .cat never changes once it is loaded. */
 struct shared_table {
 	atomic_uint references;
 	uint64_t loaded_ms;
 	struct arena arena;
 	struct catalog_table cat;
+	/* MySQL: set by the one connection that checks it for all, which owns the rest. */
+	atomic_bool checking;
+	uint64_t
+		list_checksum; /* of a foreign_list that fitted .cat.probe; 0: none */
+	size_t head_len; /* of the part of .cat.probe that is not from that list */
 };
 
 /* About a table, or a function or view that statements use. Only MySQL has more than .table. */
@@ -34,14 +39,27 @@ struct shared_facts {
 	bool is_view;
 };
 
+/* MySQL: the last scan of all foreign keys of the server; see image/split_probe.h. */
+struct foreign_list {
+	atomic_bool in_use; /* set by the one connection that owns the rest */
+	uint64_t checksum;
+	uint64_t true_ms; /* when the scan began */
+};
+
 struct shared_catalog {
 	pthread_mutex_t lock;
 	struct map entries;
+	struct foreign_list foreign_list;
 };
 
 /* An empty one with one reference, or NULL. */
 struct shared_table *shared_table_new(void);
 void shared_table_release(struct shared_table *t); /* accepts NULL */
+
+/* Whether a check of facts->table is also one of `table`, which has that .definition. Connections
+ * that start together each load their own copy. Either table may be NULL. */
+bool shared_facts_cover(const struct shared_facts *facts,
+			const struct shared_table *table, uint64_t definition);
 
 void shared_catalog_init(struct shared_catalog *c);
 void shared_catalog_fini(struct shared_catalog *c);
@@ -49,7 +67,7 @@ void shared_catalog_fini(struct shared_catalog *c);
 /* All zero if there is no entry. The caller must release .table. */
 struct shared_facts shared_catalog_get(struct shared_catalog *c,
 				       struct bytes key);
-/* Replaces the entry, unless it has a newer table. For the same table, the later times count.
+/* Replaces the entry, unless it has a newer table. For equal tables, the later times count.
  * NULL removes it. */
 void shared_catalog_put(struct shared_catalog *c, struct bytes key,
 			const struct shared_facts *facts);

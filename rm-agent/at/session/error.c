@@ -96,6 +96,8 @@ int at_fail_waiting(struct treaty_at *at, const struct db_error *error,
 	struct buf what;
 	int rc;
 
+	if (!c)
+		return fail_as(at, error->err, error, AT_WAITING_FOR_CHECK);
 	buf_init(&what, at->mem);
 	buf_put_text(&what, "waiting for ");
 	if (c->key_len)

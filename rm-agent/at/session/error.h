@@ -40,6 +40,9 @@ int at_db_code(struct treaty_at *at, int code, const char *what);
 /* As at_fail_db(), for `error`, which ended a wait for the lock of a conflict. */
 int at_fail_waiting(struct treaty_at *at, const struct db_error *error,
 		    const struct agent_conflict *c);
+/* What it reports if the conflict is NULL. */
+#define AT_WAITING_FOR_CHECK                                                   \
+	"waiting for another connection's check of the catalog"
 /* The catalog has no such table: with the server's own error if it has one. */
 int at_fail_no_table(struct treaty_at *at, struct bytes schema,
 		     struct bytes name);

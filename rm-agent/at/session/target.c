@@ -244,10 +244,22 @@ void targets_take_check(struct targets *t, struct target *target)
 		get_facts(t, SHARED_TABLE, target->schema, target->name);
 
 	/* Without .seen_ms, DDL may have followed that check. */
-	if (facts.table == target->source && target->seen_ms &&
-	    facts.true_ms > target->seen_ms)
+	if (shared_facts_cover(&facts, target->source, target->definition) &&
+	    target->seen_ms && facts.true_ms > target->seen_ms)
 		target->seen_ms = target->full_check_ms = facts.true_ms;
 	shared_table_release(facts.table);
+}
+
+struct shared_table *targets_hold_shared(struct targets *t,
+					 const struct target *target)
+{
+	struct shared_facts facts =
+		get_facts(t, SHARED_TABLE, target->schema, target->name);
+
+	if (shared_facts_cover(&facts, target->source, target->definition))
+		return facts.table;
+	shared_table_release(facts.table);
+	return NULL;
 }
 
 /* ---- tables ---- */

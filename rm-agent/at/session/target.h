@@ -122,6 +122,9 @@ MUST_CHECK int targets_get(struct targets *t, struct db *db,
 void targets_share(struct targets *t, const struct target *target);
 /* MySQL: takes over another connection's later check of the same description. */
 void targets_take_check(struct targets *t, struct target *target);
+/* The copy of that description which all connections find, or NULL. The caller must release it. */
+struct shared_table *targets_hold_shared(struct targets *t,
+					 const struct target *target);
 
 /* ---- facts about other names, on MySQL ---- */
 

@@ -81,47 +81,69 @@ void my_put_sql(struct buf *out, const char *sql, const char *schema,
 	}
 }
 
-static int make_outside_probes(struct build *b, const char *name,
-			       enum my_sight sight)
+/* `foreign` is the probe's last part, and `end` follows the select list. */
+static int put_probe(struct build *b, const char *schema, const char *foreign,
+		     const char *end, struct bytes *out)
+{
+	const char *name = my_literal(b, b->table->name);
+	struct buf sql;
+
+	buf_init(&sql, &b->arena->as_mem);
+	my_put_sql(&sql, probe_text, schema, name);
+	my_put_sql(&sql, foreign, schema, name);
+	buf_printf(&sql, ")%s" MY_ALL_ROWS, end);
+	*out = buf_bytes(&sql);
+	return buf_error(&sql);
+}
+
+static int put_about_table(struct build *b, const char *text, struct bytes *out)
+{
+	struct buf sql;
+
+	buf_init(&sql, &b->arena->as_mem);
+	my_put_sql(&sql, text, my_literal(b, b->table->schema),
+		   my_literal(b, b->table->name));
+	*out = buf_bytes(&sql);
+	return buf_error(&sql);
+}
+
+static int make_outside_probes(struct build *b, enum my_sight sight)
 {
 	const char *schema = my_literal(b, b->table->schema);
-	struct buf current, witness;
+	struct buf where;
 	int rc;
 
-	buf_init(&current, &b->arena->as_mem);
-	my_put_sql(&current, current_text, schema, name);
-	b->out->current_sql = buf_bytes(&current);
-	buf_init(&witness, &b->arena->as_mem);
-	my_put_sql(&witness, probe_text, schema, name);
-	my_put_sql(&witness, my_foreign_probe(b, sight), schema, name);
-	buf_put_text(&witness, ") FROM DUAL WHERE ");
-	rc = my_put_sees_all(b, &witness, sight);
-	if (rc != OK)
-		return rc;
-	buf_put_text(&witness, MY_ALL_ROWS);
-	b->out->witness_sql = buf_bytes(&witness);
-	return buf_error(&current) == OK ? buf_error(&witness) : E_NOMEM;
+	buf_init(&where, &b->arena->as_mem);
+	buf_put_text(&where, " FROM DUAL WHERE ");
+	rc = my_put_sees_all(b, &where, sight);
+	if (rc == OK)
+		rc = put_about_table(b, current_text, &b->out->current_sql);
+	if (rc == OK)
+		rc = put_probe(b, schema, my_foreign_probe(b, sight),
+			       buf_text(&where), &b->out->witness_sql);
+	if (rc == OK && sight == MY_INNODB)
+		rc = put_probe(b, schema, "NULL", buf_text(&where),
+			       &b->out->head_witness_sql);
+	return rc == OK ? buf_error(&where) : rc;
 }
 
 static int make_probe(struct build *b, struct bytes asked_schema,
 		      enum my_sight sight)
 {
-	struct buf sql;
 	const char *schema = asked_schema.len > 0
 				     ? my_literal(b, b->table->schema)
 				     : "DATABASE()";
-	const char *name = my_literal(b, b->table->name);
-	int rc =
-		db_is_mariadb(b->db) ? OK : make_outside_probes(b, name, sight);
+	int rc = db_is_mariadb(b->db) ? OK : make_outside_probes(b, sight);
 
-	if (rc != OK)
-		return rc;
-	buf_init(&sql, &b->arena->as_mem);
-	my_put_sql(&sql, probe_text, schema, name);
-	my_put_sql(&sql, my_foreign_probe(b, sight), schema, name);
-	buf_put_text(&sql, ")" MY_ALL_ROWS);
-	b->out->probe_sql = buf_bytes(&sql);
-	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;
+	if (rc == OK)
+		rc = put_probe(b, schema, my_foreign_probe(b, sight), "",
+			       &b->out->probe_sql);
+	if (rc == OK && sight == MY_INNODB)
+		rc = put_probe(b, schema, "NULL", "", &b->out->head_sql);
+	if (rc == OK && sight == MY_INNODB)
+		rc = put_about_table(b, my_foreign_scan(b),
+				     &b->out->foreign_scan_sql);
+	return rc == OK ? build_probe_first(b) : rc;
 }
 
 static void judge_table(struct build *b, const struct db_result *r)

@@ -34,6 +34,8 @@ MUST_CHECK int my_look(struct build *b, struct value engine,
 
 /* An expression for the probe that changes with those foreign keys. */
 const char *my_foreign_probe(const struct build *b, enum my_sight sight);
+/* The text of catalog_table.foreign_scan_sql, for my_put_sql(). */
+const char *my_foreign_scan(const struct build *b);
 
 /* Columns beside the key have an index: a foreign key can refer to them.
  * Codes as db_exec(). */

@@ -62,9 +62,17 @@ static const char own[] =
 	" ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION";
 
 /* Sums of checksums, because GROUP_CONCAT cuts off without an error. */
-#define SUM_OF(list, ref)                                                      \
-	"(SELECT CONCAT(COUNT(*), '.', SUM(CRC32(CONCAT_WS('|', f.ID,"         \
-	" f.FOR_NAME, f.TYPE)))) FROM " list " f WHERE" REFERS(ref) ")"
+/* clang-format off */
+#define KEY_CHECKSUM "CRC32(CONCAT_WS('|', f.ID, f.FOR_NAME, f.TYPE))"
+#define SUM_OF(list, ref) \
+	"(SELECT CONCAT(COUNT(*), '.', SUM(" KEY_CHECKSUM ")) FROM " list " f WHERE" REFERS(ref) ")"
+
+/* The text that SUM_OF() adds to the probe, or NULL, and a checksum of the whole list. */
+#define SCAN_OF(list, ref) \
+	"SELECT CONCAT('/', SUM(" REFERS(ref) "), '.', SUM(IF(" REFERS(ref) ", " KEY_CHECKSUM ", NULL)))," \
+	" CONCAT_WS('.', COUNT(*), SUM(CRC32(CONCAT_WS('|', f.ID, f.FOR_NAME, f.REF_NAME, f.TYPE))))" \
+	" FROM " list " f" MY_ALL_ROWS
+/* clang-format on */
 
 static const char listed_sum[] =
 	"(SELECT CONCAT(COUNT(*), '.', SUM(CRC32(CONCAT_WS('|',"
@@ -262,6 +270,12 @@ const char *my_foreign_probe(const struct build *b, enum my_sight sight)
 		return db_is_mariadb(b->db) ? SUM_OF(MARIADB_LIST, MARIADB_REF)
 					    : SUM_OF(MYSQL_LIST, MYSQL_REF);
 	return sight == MY_LISTED ? listed_sum : "''";
+}
+
+const char *my_foreign_scan(const struct build *b)
+{
+	return db_is_mariadb(b->db) ? SCAN_OF(MARIADB_LIST, MARIADB_REF)
+				    : SCAN_OF(MYSQL_LIST, MYSQL_REF);
 }
 
 /* The user's name for a GRANT, unquoted parts as CURRENT_USER() has them. */

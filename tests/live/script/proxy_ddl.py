@@ -6,16 +6,20 @@ usage: proxy_ddl.py SOURCE_DIR TREATYD TREATY TREATY_PROXY [CASE…]
 The oracles are the server's general log, process list and counters, and the tables after a global rollback.
 """
 
+import socket
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import product
+from urllib.parse import urlsplit
 
 from fixture import check, select_cases, until
-from mysql_wire import Client
-from proxy_world import ProxyWorld
+from mysql_wire import Client, Recorder
+from proxy_world import ProxyWorld, with_port
 
-CONFLICT, REFUSED = 1213, 29999
+CONFLICT, INTERRUPTED, REFUSED = 1213, 1317, 29999
 EXPIRY_S = 1.05  # of a table's check
 IDLE_S = 10  # until a surplus connection is closed
 UPSERT = "INSERT INTO line VALUES ({}, 1, 1) ON DUPLICATE KEY UPDATE n = n + 1"
@@ -166,11 +170,152 @@ def second_connections_are_reused_and_then_closed():
     until("eight stay, beside this test's and the proxy's monitors", lambda: sessions("user = 'treaty'") <= 8 + 4)
 
 
+def a_batch_that_meets_a_rivals_insert_is_a_conflict():
+    admin.run(
+        "CREATE TABLE by_key (k int PRIMARY KEY, v int)",
+        "CREATE TABLE by_unique (id int AUTO_INCREMENT PRIMARY KEY, k int UNIQUE, v int)",
+    )
+    forms = "INSERT INTO {} (k, v) {} ON DUPLICATE KEY UPDATE v = v + 1", "REPLACE INTO {} (k, v) {}"
+    for table, form in product(("by_key", "by_unique"), forms):
+        sql = form.format(table, "VALUES (1, GET_LOCK('rival', 90) + RELEASE_LOCK('rival')), (2, 5), (3, 5)")
+        c, xid = Client(PROXIED), w.begin()
+        admin.run(f"DELETE FROM {table}", "DO GET_LOCK('rival', 90)")
+        c.run(READ_COMMITTED, f"SET treaty_xid = '{xid}'", "BEGIN")
+        job = threads.submit(c.query, sql)
+        until("the statement runs", lambda: sessions("state = 'User lock'"))
+        admin.run(f"INSERT INTO {table} (k, v) VALUES (2, 77)")
+        rivals = contents(table)
+        admin.run("DO RELEASE_LOCK('rival')")
+        check(sql, job.result().error == CONFLICT, job.result())
+        c.run("ROLLBACK", "BEGIN", sql, "COMMIT", "BEGIN")
+        for rows in "VALUES (8, 1), (8, 2)", "SELECT 8, n + line.id FROM line":
+            result = c.query(form.format(table, rows))
+            check("a repeated key is no conflict", result.error == REFUSED, result)
+        c.run("ROLLBACK")
+        c.close()
+        w.finish(xid, "rollback")
+        check("the rival's row stays", contents(table) == rivals, contents(table))
+
+
+def make_tables(*names):
+    for name in names:
+        admin.run(f"CREATE TABLE {name} (id int PRIMARY KEY, n int)", f"INSERT INTO {name} SELECT id, 0 FROM line")
+    return names
+
+
+def write_together(clients, tables):
+    def write(row, client):
+        client.run("BEGIN", *(f"UPDATE {table} SET n = n + 1 WHERE id = {row + 1}" for table in tables), "COMMIT")
+
+    list(threads.map(write, range(len(clients)), clients))
+
+
+def connections_that_start_together_share_their_checks():
+    tables = (*make_tables("a1", "a2", "a3"), "line")
+    admin.run("CREATE TABLE a1_child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES a1 (id))")
+
+    def is_checked_once():
+        time.sleep(EXPIRY_S)
+        with logged() as texts:
+            began = time.monotonic()
+            write_together(clients, tables)
+            seconds = int(time.monotonic() - began)
+        # On a starved machine, each client may give up one wait a second, and check by itself.
+        late = seconds * (len(clients) + len(tables))
+        scans, probes = count(texts, "_FOREIGN"), count(texts, "information_schema.TRIGGERS")
+        print(f"{scans} scans, {probes} probes", flush=True)
+        return 1 <= scans <= 1 + late and len(tables) <= probes <= len(tables) + late
+
+    with rolled_back(6, tables) as clients:
+        write_together(clients, tables)
+        # A table's first renewal makes a scan of its own.
+        check("one scan of the foreign keys, and one probe for each table", any(is_checked_once() for _ in range(5)))
+
+
+def shared_checks_notice_ddl():
+    tables = make_tables("b_first", "b_gains", "b_changes", "b_trigger")
+    cascade = "FOREIGN KEY (id) REFERENCES {} (id) ON DELETE CASCADE"
+    children = make_tables("c_gains", "c_changes")
+    admin.run("ALTER TABLE c_changes ADD CONSTRAINT up FOREIGN KEY (id) REFERENCES b_changes (id)")
+    with rolled_back(2, tables + children) as clients:
+        for _ in "load", "renew":
+            write_together(clients, tables)
+            time.sleep(EXPIRY_S)
+        admin.run("CREATE TRIGGER b_log AFTER DELETE ON b_trigger FOR EACH ROW DELETE FROM b_first")
+        write_together(clients, ["b_first"])
+        for c in clients:
+            result = c.query("DELETE FROM b_trigger WHERE id = 9")
+            check("the trigger is found by name", result.error == REFUSED and "b_log" in result.message, result)
+        admin.run(
+            "ALTER TABLE c_gains ADD " + cascade.format("b_gains"),
+            "ALTER TABLE c_changes DROP FOREIGN KEY up",
+            "ALTER TABLE c_changes ADD CONSTRAINT up " + cascade.format("b_changes"),
+        )
+        time.sleep(EXPIRY_S)
+        write_together(clients, ["b_first"])  # another table's check makes the scan
+        for table in "b_gains", "b_changes":
+            clients[0].run("BEGIN", f"DELETE FROM {table} WHERE id = 10", "COMMIT")
+            clients[1].run(f"DELETE FROM {table} WHERE id = 11")
+        check("the children are deleted", [len(rows) for rows in contents(*children)] == [28, 28])
+
+
+class ScanHolder(Recorder):
+    """Once armed, it holds back the next statement that names the list of foreign keys."""
+
+    def __init__(self, target):
+        self.armed, self.holding, self.released = False, threading.Event(), threading.Event()
+        super().__init__(target)
+
+    def copy(self, _recording, source, target, up):
+        with suppress(OSError):
+            while data := source.recv(1 << 16):
+                if up and self.armed and b"_FOREIGN" in data:
+                    self.armed = False
+                    self.holding.set()
+                    self.released.wait()
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+
+def a_wait_for_a_stuck_check_ends_at_a_cancel_or_by_itself():
+    relay, tables = ScanHolder(urlsplit(DIRECT).port), make_tables("d_same", "d_other")
+    relayed = w.proxy(databases=[with_port(DIRECT, relay.port) + "?ssl=0"])
+
+    def is_cancelled(client, sql):
+        """False if the wait ended before a KILL reached it."""
+        job = threads.submit(client.query, sql)
+        while not job.done():
+            if sessions(f"id = {client.id} AND state = 'User sleep'"):
+                admin.run(f"KILL QUERY {client.id}")
+                break
+            time.sleep(0.01)
+        return job.result().error == INTERRUPTED
+
+    with rolled_back(2, tables, relayed.dsn["mysql"]) as (stuck, waiter):
+        for c in waiter, stuck:
+            write_together([c], tables)
+        time.sleep(EXPIRY_S)
+        relay.armed = True
+        job = threads.submit(stuck.run, "UPDATE d_same SET n = 5 WHERE id = 5")
+        until("the scan is held", relay.holding.is_set)
+        for table in tables:
+            until("a cancel ends the wait", lambda t=table: is_cancelled(waiter, f"UPDATE {t} SET n = 6 WHERE id = 6"))
+        waiter.run("SET innodb_lock_wait_timeout = 0", "UPDATE d_same SET n = 7 WHERE id = 7")
+        check("the first is still stuck", not job.done())
+        relay.released.set()
+        job.result()
+    relayed.stop()
+
+
 CASES = [
     a_branch_goes_on_while_ddl_waits_for_it,
     an_expired_description_is_checked_while_ddl_waits,
     a_branch_behind_ddl_locks_no_gap,
     a_check_that_ddl_blocks_is_a_conflict,
+    a_batch_that_meets_a_rivals_insert_is_a_conflict,
+    connections_that_start_together_share_their_checks,
+    shared_checks_notice_ddl,
+    a_wait_for_a_stuck_check_ends_at_a_cancel_or_by_itself,
     second_connections_are_reused_and_then_closed,
 ]
 for case in select_cases(CASES, sys.argv[5:]):

@@ -132,6 +132,8 @@ type connection struct {
 	proxied  bool // a proxy has answered
 	direct   *scope.Direct
 	prepared map[string]string
+	mode     pgx.QueryExecMode
+	encoder  scope.Encoder
 }
 
 type callKind int
@@ -156,6 +158,7 @@ func (h hook) connection(c *pgx.Conn) *connection {
 	found, ok := pg.CustomData()[dataKey].(*connection)
 	if !ok {
 		found = &connection{conn: c, pg: pg, wire: takeWire(pg), direct: scope.NewDirect(h.target), prepared: map[string]string{}}
+		found.mode, found.encoder = c.Config().DefaultQueryExecMode, scope.PgxEncoder(c.TypeMap())
 		pg.CustomData()[dataKey] = found
 	}
 	return found
@@ -180,7 +183,7 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 	} else if c.wire == nil {
 		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
 	}
-	statement, err := c.direct.Start(ctx, explainer{c, args}, c.texts(queries)...)
+	statement, err := c.direct.Start(ctx, explainer{c, kind, args}, c.texts(queries)...)
 	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Kind == scope.TextCommit && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
 		c.wire.refuse(pgErr, scope.Idle)
@@ -199,7 +202,37 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 // explainer is a connection with the arguments of each query of a call.
 type explainer struct {
 	*connection
+	kind callKind
 	args [][]any
+}
+
+func (e explainer) Binding(ctx context.Context, query string) scope.Binding {
+	args, mode := e.args[0], e.mode
+	var rewriter pgx.QueryRewriter
+options:
+	for ; len(args) > 0; args = args[1:] {
+		switch option := args[0].(type) {
+		case pgx.QueryResultFormatsByOID:
+		case pgx.QueryExecMode:
+			mode = option
+		case pgx.NamedArgs, pgx.StrictNamedArgs:
+			rewriter = option.(pgx.QueryRewriter)
+		default:
+			break options
+		}
+	}
+	if len(args) > 0 && !scope.Reusable(args[0]) {
+		return scope.Binding{}
+	} else if rewriter != nil {
+		var err error
+		if query, args, err = rewriter.RewriteQuery(ctx, e.conn, query, args); err != nil {
+			return scope.Binding{}
+		}
+	}
+	return scope.Binding{
+		Query: query, Values: args, Encoder: e.encoder, Inlines: mode == pgx.QueryExecModeSimpleProtocol,
+		Rereads: e.kind == single && mode != pgx.QueryExecModeDescribeExec, // see isReplayable
+	}
 }
 
 func (e explainer) Explain(ctx context.Context, index int, sql string) (plan string, err error) {
@@ -273,13 +306,31 @@ func finish(ctx context.Context, changed bool, err error) {
 	}
 }
 
-// Query uses the simple protocol, which leaves nothing in the statement cache.
-func (c *connection) Query(ctx context.Context, sql string) (string, error) {
+// Query leaves nothing in the statement cache.
+func (c *connection) Query(ctx context.Context, sql string, arguments ...any) (string, error) {
+	if len(arguments) > 0 {
+		result := c.pg.ExecParams(ctx, sql, textParameters(arguments), nil, nil, nil).Read()
+		if result.Err != nil || len(result.Rows) == 0 {
+			return "", result.Err
+		}
+		return string(result.Rows[0][0]), nil
+	}
 	results, err := c.pg.Exec(ctx, sql).ReadAll()
 	if err != nil || len(results) == 0 || len(results[0].Rows) == 0 {
 		return "", err
 	}
 	return string(results[0].Rows[0][0]), nil
+}
+
+// textParameters takes strings and nils.
+func textParameters(arguments []any) [][]byte {
+	parameters := make([][]byte, len(arguments))
+	for i, argument := range arguments {
+		if argument != nil {
+			parameters[i] = []byte(argument.(string))
+		}
+	}
+	return parameters
 }
 
 func (c *connection) Exec(ctx context.Context, sql string) error { return c.pg.Exec(ctx, sql).Close() }

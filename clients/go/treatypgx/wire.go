@@ -218,7 +218,7 @@ func (w *wire) finish(s *watch) {
 		w.err = errors.New("treaty: the statement was abandoned")
 		return
 	}
-	again, err := s.statement.Finish(w, s.changed, !s.streaming && isReplayable(s.request), s.err)
+	again, err := s.statement.Finish(replayer{w, s.request}, s.changed, !s.streaming && isReplayable(s.request), s.err)
 	if again {
 		s.response = response{}
 		w.watch.Store(s)
@@ -256,9 +256,31 @@ func (w *wire) deliver(message pgproto3.BackendMessage) {
 }
 
 // Query needs no context, because pgx interrupts the socket when that of the statement ends.
-func (w *wire) Query(_ context.Context, sql string) (value string, err error) {
+func (w *wire) Query(_ context.Context, sql string, arguments ...any) (string, error) {
+	messages := []pgproto3.FrontendMessage{&pgproto3.Query{String: sql}}
+	if len(arguments) > 0 {
+		messages = []pgproto3.FrontendMessage{
+			&pgproto3.Parse{Query: sql}, &pgproto3.Bind{Parameters: textParameters(arguments)}, &pgproto3.Execute{}, &pgproto3.Sync{},
+		}
+	}
+	reply, err := w.exchange(messages...)
+	return reply.value, err
+}
+
+// reply is what the wire needs of the response to a request of its own.
+type reply struct {
+	value      string
+	parameters pgproto3.ParameterDescription
+}
+
+func (w *wire) exchange(messages ...pgproto3.FrontendMessage) (r reply, err error) {
+	var request []byte
+	for _, message := range messages {
+		if request, err = message.Encode(request); err != nil {
+			return reply{}, err
+		}
+	}
 	if w.err == nil {
-		request, _ := (&pgproto3.Query{String: sql}).Encode(nil)
 		_, w.err = w.socket.Write(request)
 	}
 	for w.err == nil {
@@ -268,18 +290,20 @@ func (w *wire) Query(_ context.Context, sql string) (value string, err error) {
 		case 'D':
 			var row pgproto3.DataRow
 			if w.err = row.Decode(message[headerSize:]); len(row.Values) > 0 {
-				value = string(row.Values[0])
+				r.value = string(row.Values[0])
 			}
+		case 't':
+			w.err = r.parameters.Decode(message[headerSize:])
 		case 'E':
 			err = decodeError(message)
 		case 'Z':
-			return value, err
+			return r, err
 		}
 	}
 	if err == nil {
 		err = w.err
 	}
-	return "", err
+	return reply{}, err
 }
 
 func (w *wire) Exec(ctx context.Context, sql string) error {

@@ -19,10 +19,11 @@ type conn struct {
 	inner   driver.Conn
 	session scope.Session
 	direct  *scope.Direct
-	proxied bool // a proxy has answered on this connection
-	broken  bool // a ROLLBACK of the hook has failed
-	tx      *tx  // the open sql.Tx
-	begun   bool // a local transaction is open, perhaps through a BEGIN statement
+	binding *scope.Binding // without a query; nil until it is needed
+	proxied bool           // a proxy has answered on this connection
+	broken  bool           // a ROLLBACK of the hook has failed
+	tx      *tx            // the open sql.Tx
+	begun   bool           // a local transaction is open, perhaps through a BEGIN statement
 }
 
 // validatingConn is the conn of a driver that can both reset and validate a

@@ -104,8 +104,12 @@ func (c ownConn) Exec(ctx context.Context, query string) error {
 	return err
 }
 
-func (c ownConn) Query(ctx context.Context, query string) (string, error) {
-	return c.queryValue(ctx, query, unpreparedMode(c.inner))
+func (c ownConn) Query(ctx context.Context, query string, arguments ...any) (string, error) {
+	args := unpreparedMode(c.inner)
+	for _, argument := range arguments {
+		args = append(args, driver.NamedValue{Ordinal: len(args) + 1, Value: argument})
+	}
+	return c.queryValue(ctx, query, args)
 }
 
 func (c ownConn) Explain(ctx context.Context, _ int, query string) (string, error) {

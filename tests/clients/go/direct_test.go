@@ -534,7 +534,7 @@ func TestRowsAndStatementsOfDatabaseSQLBehaveAsWithoutTheHook(t *testing.T) {
 			same(t, items(t, captured, p), "a b c plain")
 		})
 		same(t, items(t, captured, p), "plain")
-		same(t, value(db, "SELECT count(*) FROM pg_prepared_statements WHERE statement ~ 'treaty[_.]'"), "0")
+		same(t, value(db, "SELECT count(*) FROM pg_prepared_statements WHERE NOT from_sql AND statement ~ 'treaty[_.]'"), "0")
 	})
 }
 

@@ -28,17 +28,21 @@ var waitingURL = serverURL + "?sslmode=disable"
 // itemReader reads the n of one item.
 type itemReader func(ctx context.Context, id string, n *int) error
 
-// twoItems returns ids whose n is 7. They have the characters that could end a plan's literal.
+// twoItems returns ids whose n is 7. They have the characters that could end a literal.
 func twoItems(t *testing.T) (held, free string) {
 	p := rand.Text() + `'\"$plan$é`
 	must(connect(t, waitingURL).Exec(background, "INSERT INTO items VALUES ($1, 7), ($2, 7)", p+"held", p+"free"))
 	return p + "held", p + "free"
 }
 
-// holdItem changes an item in a new transaction, and returns the function that undoes that.
 func holdItem(t *testing.T, id string) func() {
+	return hold(t, "UPDATE items SET n = 50 WHERE id = $1", id)
+}
+
+// hold writes in a new transaction, and returns the function that undoes that.
+func hold(t *testing.T, write string, args ...any) func() {
 	holder := must(newClient().Begin(background, "holder", treaty.TxOptions{}))
-	must(connect(t, waitingURL).Exec(treaty.WithXID(background, holder), "UPDATE items SET n = 50 WHERE id = $1", id))
+	must(connect(t, waitingURL).Exec(treaty.WithXID(background, holder), write, args...))
 	return func() {
 		must(0, newClient().Rollback(background, holder, "test"))
 		awaitEnd(t, holder)
@@ -97,9 +101,10 @@ func itemReaders(t *testing.T, dsn string) map[string]itemReader {
 func TestEachKindOfReadWaitsOnlyForItsOwnRow(t *testing.T) {
 	held, free := twoItems(t)
 	defer holdItem(t, held)()
+	migrate(t, "")
 	for name, read := range itemReaders(t, waitingURL+impatient) {
 		rolledBack(t, func(ctx context.Context) {
-			for _, id := range []string{held, free} {
+			for _, id := range []string{held, free, free, free, held, free} { // the last three are compiled
 				n, waits := 0, id == held || strings.Contains(name, "wide")
 				if err := read(ctx, id, &n); waits && (n != 0 || !treaty.IsConflict(err)) || !waits && (n != 7 || err != nil) {
 					t.Errorf("%s of %s: got %d and %v", name, id, n, err)

@@ -83,8 +83,8 @@ const (
 // Conn sends a hook's own statements, none of which may leave a prepared statement.
 type Conn interface {
 	Exec(ctx context.Context, sql string) error
-	// Query returns a single text, or "" for NULL.
-	Query(ctx context.Context, sql string) (string, error)
+	// Query returns a single text, or "" for NULL. An argument is a string, or a result of the hook's Encoder.
+	Query(ctx context.Context, sql string, arguments ...any) (string, error)
 	// Rollback ends the local transaction, or else makes the connection unusable.
 	Rollback()
 	// Status is Unknown if the driver does not tell.
@@ -96,6 +96,8 @@ type Target struct {
 	direct  atomic.Bool
 	canWait atomic.Bool // capture has wait_for_locked_rows()
 	warned  atomic.Bool // that it has not
+
+	compiled probeCache
 }
 
 // Direct does the proxy's job for one connection to a PostgreSQL server with
@@ -112,6 +114,9 @@ type Direct struct {
 	probes  string // likewise, whether treaty.reads has a value
 	local   local
 	current *Statement
+
+	login      string              // the database and the role, if capture has compile_text()
+	firstTypes map[string][]uint32 // see keepsTypes
 }
 
 // local is the state of one local transaction.
@@ -180,9 +185,11 @@ type Statement struct {
 	ctx             context.Context
 	scope           *Scope
 	queries         []string
-	plans           []string // as literals; nil waits for whole tables
-	probesAgain     bool     // Finish calls after_read()
-	awaitsLocks     bool     // Finish calls wait_for_locked_rows()
+	plans           []any    // nil waits for whole tables
+	key             probeKey // zero if the call cannot have a compiled probe
+	compiled        *boundProbe
+	probesAgain     bool // Finish calls after_read()
+	awaitsLocks     bool // Finish calls wait_for_locked_rows()
 	inFlight        *Work
 	mayBeFirstWrite bool // in the application's own local transaction
 	backoff         time.Duration
@@ -334,11 +341,13 @@ func (st *Statement) planWait(conn Conn) error {
 	return nil
 }
 
-func (st *Statement) waitForHolders(conn Conn) (err error) {
+func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err error) {
 	if st.awaitsLocks {
 		err = conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
 	}
-	if err == nil && st.probesAgain {
+	if err == nil && st.compiled != nil && st.compiled.follows {
+		again, err = st.checkPlainRead(conn, repeatable)
+	} else if err == nil && st.probesAgain {
 		err = conn.Exec(st.ctx, "SELECT treaty_at.after_read()")
 	}
 	if state := SQLState(err); state == "3F000" || state == "42883" {
@@ -348,7 +357,7 @@ func (st *Statement) waitForHolders(conn Conn) (err error) {
 		// The server may not have failed the transaction, although the statement has failed for the application.
 		st.direct.local.refusal = fmt.Errorf("treaty: the wait for undecided rows was interrupted, so the local transaction cannot commit: %v", err)
 	}
-	return err
+	return again, err
 }
 
 func (l *local) adopt(ctx context.Context, s *Scope) {
@@ -519,7 +528,9 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		return false, err
 	}
 	if err == nil && st.Waits {
-		err = st.waitForHolders(conn)
+		if again, err = st.waitForHolders(conn, repeatable); again {
+			return true, nil
+		}
 	}
 	if st.Wrapped {
 		err = st.commit(conn, err)

@@ -16,11 +16,20 @@ const (
 	explainedMax  = 100 // statements of a batch
 )
 
-// Explainer is a Conn that has the parameters of the application's call. Without one, the call waits for whole tables.
+// Explainer is a Conn that has the parameters of the application's call.
 type Explainer interface {
+	Conn
+	// Binding describes the call's only query.
+	Binding(ctx context.Context, query string) Binding
 	// Explain runs sql with the parameters of the call's query at that index, and returns its only value.
 	// It returns "" unless they are all Reusable.
 	Explain(ctx context.Context, index int, sql string) (string, error)
+}
+
+// Replayer is a Conn that repeats a call below its driver. It uses the earlier plans, but a compiled probe has left none.
+type Replayer interface {
+	// ExplainRequest runs the call's only query behind a prefix, and returns its only value, or "" if it cannot.
+	ExplainRequest(prefix, query string) (string, error)
 }
 
 // Reusable reports whether an EXPLAIN can take an argument before its statement does.
@@ -46,42 +55,89 @@ func (d *Direct) learnReads(ctx context.Context, conn Conn, s *Scope) error {
 		return nil
 	}
 	probes, err := conn.Query(ctx, "SELECT CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'"+
+		" WHEN pg_catalog.to_regprocedure('treaty_at.compile_text(text, oid[])') IS NOT NULL"+
+		" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user)"+
 		" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NOT NULL THEN 'on' END")
 	if err == nil && probes == "" {
 		err = errors.New(`treaty: refused: the connection has treaty.reads, but capture's functions in its database are too old for that;` +
 			` run "treaty at install --wait-reads"`)
 		s.drop(err)
 	} else if err == nil {
-		d.probes = probes
+		d.probes, d.login, _ = strings.Cut(probes, " ")
 	}
 	return err
 }
 
-// probe shows the statement's plans to capture, which waits for the present holders.
-func (st *Statement) probe(conn Conn) error {
+// probe waits for the present holders, or leaves that to Finish for a plain SELECT.
+func (st *Statement) probe(conn Conn) (err error) {
 	if st.direct.probes != "on" || st.Scans == NoScan {
 		return nil
 	}
 	st.Probes = true
-	// treatypgx repeats a statement below its driver, with the earlier plans.
+	explainer, ok := conn.(Explainer)
+	if !ok {
+		return st.probePlans(conn)
+	}
+	if st.compiled, err = st.bindProbe(explainer); err != nil {
+		return err
+	} else if st.compiled == nil {
+		return st.probePlans(conn)
+	}
+	if !st.compiled.follows {
+		if isClear, err := st.isClear(conn, "before_text"); err != nil {
+			return err
+		} else if !isClear {
+			return st.probePlans(conn)
+		}
+	}
+	st.Watched, st.Waits, st.probesAgain = true, true, true
+	return nil
+}
+
+// probePlans shows the statement's plans to capture, which waits for the present holders.
+func (st *Statement) probePlans(conn Conn) error {
 	if explainer, ok := conn.(Explainer); ok {
 		if err := st.explain(explainer); err != nil {
 			return err
 		}
+	} else if replayer, ok := conn.(Replayer); ok && st.plans == nil && st.compiled != nil {
+		if plan, err := replayer.ExplainRequest(explainPrefix, st.key.text); err != nil {
+			return err
+		} else if plan != "" {
+			st.plans = []any{plan}
+		}
 	}
-	arguments := st.plans
-	if arguments == nil {
-		arguments = []string{"NULL"}
+	if st.compiled != nil {
+		st.compiled.follows = false
 	}
-	const call = "treaty_at.before_read("
-	waits, err := conn.Query(st.ctx, "SELECT (true = ANY (ARRAY["+call+strings.Join(arguments, "), "+call)+")]))::text")
+	calls := "treaty_at.before_read(NULL)"
+	if st.plans != nil {
+		// A plan has the application's values, and the server logs the text of a statement that fails.
+		calls = listParameters("treaty_at.before_read(", ")", 1, len(st.plans))
+	}
+	waits, err := st.callProbe(conn, "SELECT (true = ANY (ARRAY["+calls+"]))::text", st.plans...)
+	if st.probesAgain = waits == "true"; st.probesAgain {
+		st.Watched, st.Waits = true, true
+		// A text that never waits is not compiled, because its result would then be held in memory.
+		if st.key.text != "" {
+			st.direct.target.compiled.count(st.key)
+		}
+	}
+	return err
+}
+
+// callProbe queries a function that the next join must look for again if it is gone.
+func (st *Statement) callProbe(conn Conn, sql string, arguments ...any) (string, error) {
+	result, err := conn.Query(st.ctx, sql, arguments...)
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		st.direct.probes = ""
 	}
-	if st.probesAgain = waits == "true"; st.probesAgain {
-		st.Watched, st.Waits = true, true
-	}
-	return err
+	return result, err
+}
+
+// hasPlan reports whether EXPLAIN takes the query, whatever a backslash means.
+func hasPlan(text Text, query string) bool {
+	return text.Scans == ScansPlan && (!strings.Contains(query, `\`) || Describe(true, query).Scans == ScansPlan)
 }
 
 // explain sets the plans, unless the call has a statement whose plan it cannot get.
@@ -89,35 +145,51 @@ func (st *Statement) explain(conn Explainer) error {
 	if st.plans = nil; len(st.queries) > explainedMax {
 		return nil
 	}
-	var plans []string
+	var plans []any
+	var unsettled bool // an earlier statement of the batch can change what this one means
 	for i, query := range st.queries {
 		text := Describe(false, query)
-		if text.Scans == NoScan && text.Writes {
-			continue
+		if text.Scans != NoScan || !text.Writes {
+			if unsettled || !hasPlan(text, query) {
+				return nil
+			}
+			plan, err := conn.Explain(st.ctx, i, explainPrefix+query)
+			if SQLState(err) != "" {
+				return err
+			} else if err != nil || plan == "" {
+				return nil // the driver may still encode the parameters for the statement itself
+			}
+			plans = append(plans, plan)
 		}
-		// In a batch, DDL or a SET can change what the later statements mean.
-		if text.Scans != ScansPlan || strings.Contains(query, `\`) && Describe(true, query).Scans != ScansPlan {
-			return nil
-		}
-		plan, err := conn.Explain(st.ctx, i, explainPrefix+query)
-		if SQLState(err) != "" {
-			return err
-		} else if err != nil || plan == "" {
-			return nil // the driver may still encode the parameters for the statement itself
-		}
-		plans = append(plans, dollarQuote(plan))
+		unsettled = unsettled || i+1 < len(st.queries) && mayChangeSession(text, query)
 	}
 	st.plans = plans
 	return nil
 }
 
-// dollarQuote returns a literal that depends on no setting and no client encoding.
-func dollarQuote(text string) string {
-	tag := "$plan"
-	for strings.Contains(text, tag) {
-		tag = randomID("$plan")
+// harmlessCalls are the keywords and common built-in functions that precede a parenthesis.
+var harmlessCalls = strings.Fields(`ALL AND ANY ARRAY AS BETWEEN BY CASE CAST DISTINCT ELSE EXCEPT EXISTS FILTER FROM GROUP HAVING ILIKE IN
+	INTERSECT JOIN LATERAL LIKE LIMIT MATERIALIZED NOT OFFSET ON OR OVER ROW SELECT SOME THEN UNION USING VALUES WHEN WHERE
+	abs array_agg avg bool_and bool_or coalesce concat count date_trunc extract generate_series greatest json_agg json_build_object
+	jsonb_agg jsonb_build_object least length lower max min nextval now nullif numeric pg_advisory_xact_lock rank round row_number
+	string_agg substring sum to_char to_json to_jsonb trim unnest upper varchar`)
+
+// mayChangeSession reports whether a read or write may change a setting or create a table. A read's
+// unknown function counts, such as set_tenant(). A write's functions and triggers do not.
+func mayChangeSession(text Text, query string) bool {
+	if lower := strings.ToLower(query); strings.Contains(lower, "set_config") || strings.Contains(lower, "pg_settings") {
+		return true
 	}
-	return tag + "$" + text + tag + "$"
+	l, previous := lexer{rest: query}, ""
+	for token := l.next(); token != ""; previous, token = token, l.next() {
+		switch {
+		case previous == ";", previous == "" && oneOf(token, "EXECUTE"), oneOf(token, "INTO") && !oneOf(previous, "INSERT", "MERGE"):
+			return true
+		case token == "(" && !text.Writes && (previous == `"` || nameLength(previous, true) > 0) && !oneOf(previous, harmlessCalls...):
+			return true
+		}
+	}
+	return false
 }
 
 // probeWrapped is probe in a wrapper, which it repeats if a holder rolls back.

@@ -1,0 +1,146 @@
+package scope
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// This file replaces a repeated text's EXPLAIN. clients/README.md has the steps, under "Compiled probes".
+
+const (
+	compiledBytesMax = 16 << 10 // of a text, and of its values
+	// rereadBytesMax keeps a request small enough for treatypgx to replay. A binary array has six times the size of its text.
+	rereadBytesMax = 4 << 10
+)
+
+var placeholder = regexp.MustCompile(`\$[0-9]`)
+
+// Binding is a single query as its driver will send it.
+type Binding struct {
+	Query   string
+	Values  []any
+	Encoder Encoder // nil if the hook does not know the driver
+	// Inlines is true if the driver may replace each placeholder with a literal.
+	Inlines bool
+	// Rereads is true if the hook can drop the result and send the query again.
+	Rereads bool
+}
+
+// compiledProbe is a result of treaty_at.compile_text().
+type compiledProbe struct {
+	Types []uint32
+	Plain bool
+
+	source       string
+	values       string // an SQL array of $2, $3…
+	placeholders int    // at least as many as the text has
+}
+
+// boundProbe is a compiled probe with the values of one statement.
+type boundProbe struct {
+	*compiledProbe
+	arguments []any
+	follows   bool // after_text() is the only probe
+}
+
+// bindProbe returns nil if the statement takes the four steps.
+func (st *Statement) bindProbe(conn Explainer) (*boundProbe, error) {
+	d := st.direct
+	if d.login == "" || len(st.queries) != 1 || !hasPlan(st.Text, st.queries[0]) {
+		return nil, nil
+	}
+	binding := conn.Binding(st.ctx, st.queries[0])
+	if binding.Encoder == nil || len(binding.Query) > compiledBytesMax {
+		return nil, nil
+	}
+	st.key = probeKey{d.login, binding.Query}
+	probe, due := d.target.compiled.lookUp(st.key, time.Now())
+	if due {
+		source, err := st.callProbe(conn, "SELECT treaty_at.compile_text($1)", binding.Query)
+		if err != nil {
+			return nil, err
+		}
+		probe = parseProbe(source, binding.Query)
+		d.target.compiled.store(st.key, probe, time.Now())
+	}
+	// A parameter has one type, but each of its literals would get its own.
+	if probe == nil || len(probe.Types) != len(binding.Values) || binding.Inlines && probe.placeholders != len(probe.Types) ||
+		!d.keepsTypes(binding.Query, probe.Types) {
+		return nil, nil
+	}
+	arguments, size := []any{probe.source}, 0
+	for i, value := range binding.Values {
+		argument, ok := binding.Encoder(probe.Types[i], value)
+		text, _ := argument.(string)
+		// The server's error for an invalid string must be about the application's own parameter.
+		if size += len(text); !ok || size > compiledBytesMax || !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+			return nil, nil
+		}
+		arguments = append(arguments, argument)
+	}
+	return &boundProbe{probe, arguments, probe.Plain && binding.Rereads && size <= rereadBytesMax}, nil
+}
+
+// parseProbe returns nil for NULL.
+func parseProbe(source, query string) *compiledProbe {
+	probe := &compiledProbe{source: source, placeholders: len(placeholder.FindAllString(query, -1))}
+	if json.Unmarshal([]byte(source), probe) != nil {
+		return nil
+	}
+	probe.values = "ARRAY[" + listParameters("", "", 2, len(probe.Types)) + "]::pg_catalog.text[]"
+	return probe
+}
+
+func listParameters(prefix, suffix string, first, count int) string {
+	items := make([]string, count)
+	for i := range items {
+		items[i] = prefix + "$" + strconv.Itoa(first+i) + suffix
+	}
+	return strings.Join(items, ", ")
+}
+
+// keepsTypes guards against DDL that changes what a value means, as from timestamp to timestamptz.
+// A statement in pgx's cache then keeps its old types, and so does an EXPLAIN of the same age.
+// So each connection explains a text with such a type once, and always after the types have changed.
+func (d *Direct) keepsTypes(query string, types []uint32) bool {
+	if first, ok := d.firstTypes[query]; ok {
+		return reflect.DeepEqual(first, types)
+	}
+	for _, oid := range types {
+		if lossyTypes[oid] {
+			if d.firstTypes == nil || len(d.firstTypes) >= cachedTextsMax {
+				d.firstTypes = map[string][]uint32{}
+			}
+			d.firstTypes[query] = types
+			return false
+		}
+	}
+	return true
+}
+
+// isClear runs before_text() or after_text().
+func (st *Statement) isClear(conn Conn, function string) (bool, error) {
+	answer, err := st.callProbe(conn, "SELECT treaty_at."+function+"($1, "+st.compiled.values+")", st.compiled.arguments...)
+	if err == nil {
+		st.direct.target.compiled.noteAnswer(st.key, answer, time.Now())
+	}
+	return answer == "clear", err
+}
+
+// checkPlainRead is the only probe of a plain SELECT, which has run. Unless that is clear,
+// it waits for the holders, and the hook must drop the rows and read again.
+func (st *Statement) checkPlainRead(conn Conn, repeatable bool) (again bool, _ error) {
+	if isClear, err := st.isClear(conn, "after_text"); isClear || err != nil {
+		return false, err
+	} else if !repeatable {
+		return false, fmt.Errorf("%w: a read of %s may have seen an undecided row; roll back and try again", ErrConflict, st.scope.XID)
+	}
+	err := st.probePlans(conn)
+	return err == nil, err
+}

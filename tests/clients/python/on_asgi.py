@@ -32,13 +32,14 @@ def engine(variable, driver, **options):
 
 
 def psycopg_hook(pool):
-    async def run(statements, local):
+    async def run(statements, local, values=None):
         async with pool.connection() as db:
             await db.set_autocommit(local == "auto")
             for statement in statements:
-                await db.execute(statement)
+                cursor = await db.execute(statement, values)
             if local == "rollback":
                 await db.rollback()
+            return None if values is None else (await cursor.fetchone())[0]
 
     return "postgresql", run
 
@@ -46,14 +47,15 @@ def psycopg_hook(pool):
 def sqlalchemy_hook(db, driver):
     pool = treaty.sqlalchemy.install(engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0))
 
-    async def run(statements, local):
+    async def run(statements, local, values=None):
         async with pool.connect() as connection:
             if local == "auto":
                 await connection.execution_options(isolation_level="AUTOCOMMIT")
             for statement in statements:
-                await connection.execute(sqlalchemy.text(statement))
+                result = await connection.execute(steps.clause_of(statement), values)
             if local == "commit":
                 await connection.commit()
+            return None if values is None else result.scalar()
 
     return db, run
 
@@ -137,6 +139,8 @@ class Service(steps.Service):
                     results.append(steps.result_of(step, response))
                 case "sql":
                     await self.hooks[step["hook"]][1](step["statements"], step["local"])
+                case "query":
+                    results.append(await self.hooks[step["hook"]][1](*steps.query_of(step)))
                 case "tcc":
                     results.append(await client.tcc(step["url"], step["data"], lock_keys=step.get("lock_keys")))
                 case "saga":

@@ -54,18 +54,20 @@ app = get_wsgi_application()
 workers = ThreadPoolExecutor(2)
 
 
-def execute(db, sql):
+def execute(db, sql, values=None):
     with db.cursor() as cursor:
-        cursor.execute(sql)
+        cursor.execute(sql, values)
+        return None if values is None else cursor.fetchone()[0]
 
 
-def run_sql(alias, statements, local):
+def run_sql(alias, statements, local, values=None):
     try:
         with nullcontext() if local == "auto" else transaction.atomic(alias):
             for statement in statements:
-                execute(connections[alias], statement)
+                result = execute(connections[alias], statement, values)
             if local == "rollback":
                 transaction.set_rollback(True, alias)
+        return None if values is None else result
     finally:
         connections[alias].close_if_unusable_or_obsolete()  # as at the end of a request, which a thread has not
 

@@ -27,13 +27,14 @@ def psycopg_hook():
         check=ConnectionPool.check_connection,
     )
 
-    def run(statements, local):
+    def run(statements, local, values=None):
         with pool.connection() as db:
             db.autocommit = local == "auto"
             for statement in statements:
-                db.execute(statement)
+                cursor = db.execute(statement, values)
             if local == "rollback":
                 db.rollback()
+            return None if values is None else cursor.fetchone()[0]
 
     return "postgresql", run
 

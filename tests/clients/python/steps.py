@@ -11,6 +11,8 @@ import urllib.request
 import uuid
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import datetime
+from decimal import Decimal
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
@@ -76,6 +78,17 @@ def effect_sql(xid, op, note):
     return f"INSERT INTO effects VALUES ('{xid}', '{op}', '{note}', '{treaty.current_xid() or ''}')"
 
 
+def query_of(step: dict[str, Any]) -> tuple[list[str], str, dict[str, Any]]:
+    """A hook's arguments for a query step. The marks are %(v0)s, %(v1)s…"""
+    parsers = {"int": int, "decimal": Decimal, "uuid": uuid.UUID, "time": datetime.fromisoformat, "bool": json.loads}
+    values = {f"v{n}": parsers.get(kind, str)(text) for n, (kind, text) in enumerate(step["values"])}
+    return [step["text"].replace("?", "%({})s").format(*values)], step["local"], values
+
+
+def clause_of(statement: str) -> sqlalchemy.TextClause:
+    return sqlalchemy.text(re.sub(r"%\((v\d+)\)s", r":\1", statement))
+
+
 def post(url):
     OPENER.open(url, b"{}").close()
 
@@ -102,7 +115,7 @@ def finish_call(call):
 
 
 class Service:
-    """`hooks` maps a name to (database, function that runs an sql step)."""
+    """`hooks` maps a name to (database, function that runs an sql step, or with values a query step)."""
 
     def __init__(self, hooks, barriers, callers, execute):
         self.hooks, self.barriers, self.callers, self.execute = hooks, barriers, callers, execute
@@ -203,6 +216,8 @@ class Service:
                     results.append(result_of(step, caller.request(**request_of(step))))
                 case "sql":
                     self.hooks[step["hook"]][1](step["statements"], step["local"])
+                case "query":
+                    results.append(self.hooks[step["hook"]][1](*query_of(step)))
                 case "tcc":
                     results.append(client.tcc(step["url"], step["data"], lock_keys=step.get("lock_keys")))
                 case "saga":
@@ -265,14 +280,15 @@ def sqlalchemy_hook(db, driver):
         engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True)
     )
 
-    def run(statements, local):
+    def run(statements, local, values=None):
         with pool.connect() as connection:
             if local == "auto":
                 connection.execution_options(isolation_level="AUTOCOMMIT")
             for statement in statements:
-                connection.execute(sqlalchemy.text(statement))
+                result = connection.execute(clause_of(statement), values)
             if local == "commit":
                 connection.commit()
+            return None if values is None else result.scalar()
 
     return db, run
 

@@ -15,6 +15,7 @@ from .._errors import sqlstate
 from .._io import AsyncIO, BlockingIO
 from .._hook.private import require
 from .sql import Kind
+from .values import SIZE_MAX, TEXT, Bound, Doubt, bind_literals, inferred_text, wire_text
 
 T = TypeVar("T")
 
@@ -32,6 +33,7 @@ _STATUSES = (Status.IDLE, Status.OPEN, Status.OPEN, Status.FAILED, Status.GONE)
 
 _EXPLAIN = "EXPLAIN (VERBOSE, FORMAT JSON) "
 _JSON_OID = 114
+_CALL = "SELECT treaty_at.{}($1, $2::pg_catalog.text::pg_catalog.{}[])"
 
 
 class Query(NamedTuple):
@@ -49,6 +51,13 @@ def query_of(cursor: Any, method: str, args: Sequence[Any], keywords: Mapping[st
     if "executemany" in method:
         return Query(cursor, text, values)
     return None if "copy" in method or method == "callproc" else Query(cursor, text, [values])
+
+
+def _sql_of(query: Query, context: Any) -> str:
+    text = query.text.as_string(context) if hasattr(query.text, "as_string") else query.text
+    if not isinstance(text, (str, bytes)) or len(text) > SIZE_MAX:
+        raise Doubt
+    return text if isinstance(text, str) else text.decode()
 
 
 class Link(ABC):
@@ -96,6 +105,14 @@ class Link(ABC):
     @abstractmethod
     async def before_read(self, query: Query, values: Any) -> bool:
         """Passes the statement's plan to capture's function of that name. The application's cursor stays as it is."""
+
+    @abstractmethod
+    def bind(self, query: Query, values: Any) -> Bound:
+        """The statement for a compiled probe, given UTF-8 and standard strings. Raises on any doubt."""
+
+    @abstractmethod
+    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+        """Calls a function of capture with a text and an array, which are bound if the driver can."""
 
     async def rollback(self) -> None:
         await self.command("ROLLBACK")
@@ -204,6 +221,20 @@ class PsycopgLink(Link):
         plan = await self._wait(self._exchange(send, _EXPLAIN.encode() + bound.query, *params))
         return bool(await self._wait(self._exchange(send, b"SELECT treaty_at.before_read($1)", [plan])) == b"t")
 
+    def bind(self, query: Query, values: Any) -> Bound:
+        psycopg, cursor = import_module("psycopg"), getattr(query.cursor, "_cursor", query.cursor)
+        sql, transformer = _sql_of(query, cursor), psycopg.adapt.Transformer(cursor)
+        if cursor._query_cls is psycopg.ClientCursor._query_cls:
+            return bind_literals(sql, values, transformer.as_literal)
+        bound = cursor._query_cls(transformer)
+        bound.convert(sql, values)
+        texts = list(map(wire_text, bound.params or (), bound.types, bound.formats or ()))
+        return Bound(bound.query.decode(), bound.types, lambda _: texts)
+
+    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+        sql, values = _CALL.format(function, element_type).encode(), [text.encode(), array.encode()]
+        return decode(self._connection, await self._wait(self._exchange(self._pgconn.send_query_params, sql, values)))
+
     async def flush(self) -> None:
         if self._connection._pipeline and not self._connection.closed:
             await self._wait(self._connection._pipeline._sync_gen())
@@ -242,9 +273,9 @@ class Psycopg2Link(Link):
     def kill(self) -> None:
         self._connection.close()
 
-    def _query(self, sql: str) -> str | None:
+    def _query(self, sql: str, *values: Any) -> str | None:
         with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
-            cursor.execute(sql)
+            cursor.execute(sql, values or None)
             value: str | None = cursor.fetchone()[0] if cursor.description else None
             return value
 
@@ -264,6 +295,15 @@ class Psycopg2Link(Link):
             cursor.execute(_EXPLAIN.encode() + cursor.mogrify(query.text, values))
             cursor.execute("SELECT WHERE treaty_at.before_read(%s)", cursor.fetchone())
             return bool(cursor.rowcount)
+
+    def bind(self, query: Query, values: Any) -> Bound:
+        with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
+            # With empty values, psycopg2 leaves %% as it is.
+            return bind_literals(_sql_of(query, cursor), values or None, lambda value: cursor.mogrify("%s", (value,)))
+
+    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+        quoted = self._extensions.QuotedString  # the application may have its own adapter for str
+        return self._query(f"SELECT treaty_at.{function}(%s, %s)", quoted(text), quoted(array))
 
     async def rollback(self) -> None:
         if self.driver_has_begun():
@@ -368,6 +408,25 @@ class AsyncpgLink(Link):
                 plan = json.dumps(plan, default=float)
             cursor.execute("SELECT 1 WHERE treaty_at.before_read($1)", (plan,))
             return cursor.fetchone() is not None
+
+    def _has_custom_codec(self, oid: int) -> bool:
+        codec = self._connection.get_settings().get_data_codec
+        return codec(oid) is not codec(oid, ignore_custom_codec=True)
+
+    def bind(self, query: Query, values: Any) -> Bound:
+        def texts(types: Sequence[int]) -> list[str | None]:
+            pairs = zip(values or (), types, strict=True)
+            return [inferred_text(value, oid, self._has_custom_codec) for value, oid in pairs]
+
+        if self._has_custom_codec(TEXT):  # it would also get the arguments of call()
+            raise Doubt
+        return Bound(_sql_of(query, None), (), texts)
+
+    async def call(self, function: str, text: str, array: str, element_type: str) -> str | None:
+        with closing(self._adapter.cursor()) as cursor:
+            cursor.execute(_CALL.format(function, element_type), (text, array))
+            result: str | None = cursor.fetchone()[0]
+            return result
 
     async def rollback(self) -> None:
         if self.driver_has_begun():

@@ -13,6 +13,7 @@ that scans a table also waits for the undecided changes that fit its plan.
 
 import logging
 import os
+import re
 import time
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
@@ -27,6 +28,7 @@ from .._context import WRITE, Binding, current_binding
 from .._errors import Conflict, Error, can_repeat, conflict_row, sqlstate
 from .._io import BlockingContext, run
 from .links import Link, Query, Status
+from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import NO_CONTROL, Kind, Lock, Scans, Text, classify
 from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
@@ -40,6 +42,8 @@ Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
 STRICT_REUSE_TIME = 1.0
 PLANS_MAX = 100  # a larger batch waits for its whole tables
+# So does a batch that changes a setting, because all its plans are made before it runs.
+_SETS = re.compile(r"\b(?:set_config|pg_settings)\b", re.IGNORECASE)
 NEITHER = (
     'this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent",'
     " or connect through treaty-proxy"
@@ -57,7 +61,7 @@ METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY", "copy_to": "COPY 
 _NO_WORK: AbstractContextManager[None] = nullcontext()
 
 
-@dataclass
+@dataclass(eq=False)
 class Target:
     """What this process has learnt about one address."""
 
@@ -68,6 +72,7 @@ class Target:
     probes_until: float = 0.0  # as strict_until
     can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
     can_pipeline: bool | None = None  # capture has seal_wrapped()
+    can_compile: bool = False  # capture has compile_text(); new connections ask again
 
 
 _targets: dict[object, Target] = {}
@@ -203,10 +208,16 @@ class Session:
         if self._probes is None:
             # A join follows, so the driver may begin.
             probes = await link.test("pg_catalog.current_setting('treaty.reads', true) <> ''")
-            if probes and await link.test("pg_catalog.to_regproc('treaty_at.before_read') IS NULL"):
-                raise link.error(
-                    "0A000", 'refused: treaty.reads needs "treaty at install --wait-reads" of 0.7.0 or later'
+            if probes:
+                functions = await link.value(
+                    "pg_catalog.concat(pg_catalog.to_regproc('treaty_at.before_read'),"
+                    " pg_catalog.to_regproc('treaty_at.compile_text'))"
                 )
+                if not functions or "before_read" not in functions:
+                    raise link.error(
+                        "0A000", 'refused: treaty.reads needs "treaty at install --wait-reads" of 0.7.0 or later'
+                    )
+                target.can_compile = "compile_text" in functions
             self._probes = target.probes = probes
             target.probes_until = time.monotonic() + STRICT_REUSE_TIME
         return self._probes
@@ -285,6 +296,8 @@ class Session:
             return await send()
         if declares:
             text = text._replace(cursor_lock=text.lock)
+        if text.scans and query and isinstance(query.rows, Sequence) and len(query.rows) > 1 and _SETS.search(sql):
+            text = text._replace(scans=Scans.TABLES)
         repeatable = repeatable and bool(binding.xid) and self._needs_wrapper(text)
         pause, deadline = REPEAT_FIRST, time.monotonic() + REPEAT_TIME
         with _in_flight(binding, text):
@@ -479,8 +492,18 @@ class Session:
     async def _before_read(self, text: Text, query: Query | None) -> bool:
         """True if after_read() must follow the statement."""
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
-            return any([await self.link.before_read(query, values) for values in query.rows])
+            return any([await self._probe(query, values) for values in query.rows])
         return await self.link.test("treaty_at.before_read(NULL)")
+
+    async def _probe(self, query: Query, values: Any) -> bool:
+        try:
+            if self._target.can_compile and await is_clear(self.link, self._target, query, values):
+                return True
+        except Exception as error:
+            if sqlstate(error) == "42883":  # capture is older now
+                self._target.can_compile = False
+            raise
+        return await self.link.before_read(query, values)
 
     async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None) -> None:
         try:

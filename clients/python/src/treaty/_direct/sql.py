@@ -65,6 +65,8 @@ _RUNS = frozenset("CALL DO EXECUTE COPY FETCH MOVE TRUNCATE".split())
 _READS = frozenset("SELECT WITH VALUES TABLE DECLARE EXPLAIN".split())
 _SCANS = frozenset("SELECT WITH VALUES TABLE UPDATE DELETE MERGE DECLARE EXECUTE".split())
 _SUBQUERY = re.compile(r"(?<![\w$])(?:SELECT|TABLE)(?![\w$])", re.IGNORECASE)
+# A placeholder's parenthesis calls nothing. Right after a name it may, because psycopg2 puts a tuple in parentheses.
+_NAMED_MARK = re.compile(r"(?<![\w%])%\(\w+\)[sbt]")
 _CACHED_LENGTH_MAX = 2000
 
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
@@ -110,6 +112,11 @@ def _split(sql: str, backslash_escapes: bool) -> Iterator[str]:
     yield "".join(parts) + sql[position:]
 
 
+def code_of(sql: str) -> str:
+    """The text without its comments, strings and quoted names."""
+    return ";".join(_split(sql, backslash_escapes=False))
+
+
 def _classify_statement(sql: str, source: str) -> Text:
     """`source` is the whole text, with its strings."""
     words = _WORDS.match(sql)
@@ -134,7 +141,7 @@ def _classify_statement(sql: str, source: str) -> Text:
     return Text(
         kind,
         writes,
-        may_write=runs or "(" in sql,
+        may_write=runs or "(" in _NAMED_MARK.sub("", sql),
         changes_rows=runs or "(" in sql and first in _READS,
         lock=lock,
         cursor_lock=lock if first == "DECLARE" else Lock.NONE,

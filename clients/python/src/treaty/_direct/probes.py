@@ -1,0 +1,76 @@
+"""The process's cache of compiled probes, and their use. clients/README.md has the rules."""
+
+import json
+import re
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from time import monotonic
+from typing import Any
+
+from .links import Link, Query
+from .values import SIZE_MAX, array_text, is_plain
+
+ENTRIES_MAX = 1000
+USES_MIN = 3
+FINDS_MAX = 3
+REUSE_TIME, REST_TIME = 60.0, 5.0
+_UTF8 = re.compile("'?utf[-_]?8'?", re.IGNORECASE)  # PgBouncer reports the client's own spelling
+
+
+@dataclass(slots=True)
+class _Entry:
+    """Threads share it without a lock. The server checks each probe, so a race costs only a round trip."""
+
+    uses: int = 0
+    finds: int = 0  # in a row
+    probe: tuple[str, list[int]] | None = None  # the result of compile_text(), and its types
+    expires_at: float = 0.0
+    rests_until: float = 0.0
+
+
+@lru_cache(ENTRIES_MAX)
+def _entry(target: Hashable, text: str, declared: tuple[int, ...]) -> _Entry:
+    return _Entry()
+
+
+async def is_clear(link: Link, target: Hashable, query: Query, values: Any) -> bool:
+    """True if a compiled probe has taken the place of EXPLAIN and before_read()."""
+    encoding = link.setting("client_encoding") or ""
+    if not _UTF8.fullmatch(encoding) or link.setting("standard_conforming_strings") != "on":
+        return False
+    try:
+        if not is_plain(list(values.values()) if isinstance(values, Mapping) else values):
+            return False
+        bound = link.bind(query, values)
+        if len(bound.text.encode()) > SIZE_MAX or "\0" in bound.text:
+            return False
+    except Exception:  # a Doubt, or an error that the driver will raise again
+        return False
+
+    entry, now = _entry(target, bound.text, bound.declared), monotonic()
+    entry.uses += 1
+    if entry.uses < USES_MIN or now < entry.rests_until:
+        return False
+    probe = entry.probe
+    if not probe or now >= entry.expires_at:
+        entry.rests_until = now + REST_TIME  # meanwhile, no other connection compiles it
+        compiled = await link.call("compile_text", bound.text, array_text(map(str, bound.declared)), "oid")
+        if not compiled:
+            return False
+        probe = entry.probe = compiled, json.loads(compiled)["types"]
+        entry.expires_at, entry.rests_until = now + REUSE_TIME, 0
+
+    try:
+        texts = array_text(bound.texts(probe[1]))
+        if len(texts.encode()) > SIZE_MAX or "\0" in texts:
+            return False
+    except Exception:  # likewise
+        return False
+    verdict = await link.call("before_text", probe[0], texts, "text")
+    entry.finds = entry.finds + 1 if verdict == "found" else 0
+    if verdict == "outdated":
+        entry.probe = None
+    if verdict == "outdated" or entry.finds >= FINDS_MAX:
+        entry.finds, entry.rests_until = 0, now + REST_TIME
+    return verdict == "clear"

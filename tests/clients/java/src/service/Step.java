@@ -34,7 +34,7 @@ record Step(Map<?, ?> members) {
         return list(name).stream().map(item -> new Step((Map<?, ?>) item)).toList();
     }
 
-    private List<?> list(String name) {
+    List<?> list(String name) {
         return get(name) instanceof List<?> items ? items : List.of();
     }
 }

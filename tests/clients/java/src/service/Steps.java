@@ -1,10 +1,12 @@
 package service;
 
 import jakarta.servlet.http.HttpServletResponse;
+import java.math.BigDecimal;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
@@ -12,9 +14,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
+import java.util.UUID;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -197,6 +201,7 @@ class Steps {
                 case "sleep" -> Thread.sleep(step.time("wait_ms").toMillis());
                 case "call" -> results.add(call(step));
                 case "sql" -> sql(step);
+                case "query" -> results.add(query(step));
                 case "tcc" -> {
                     Tcc branch = treaty.tcc(step.text("url")).data(step.get("data"));
                     step.objects("lock_keys").forEach(
@@ -286,6 +291,24 @@ class Steps {
                     status.setRollbackOnly();
                 }
             });
+        }
+
+        private String query(Step step) {
+            Object[] values = step.list("values").stream().map(pair -> {
+                String text = (String) ((List<?>) pair).get(1);
+                return switch ((String) ((List<?>) pair).get(0)) {
+                    case "int" -> Integer.valueOf(text);
+                    case "decimal" -> new BigDecimal(text);
+                    case "uuid" -> UUID.fromString(text);
+                    case "time" -> OffsetDateTime.parse(text);
+                    case "bool" -> Boolean.valueOf(text);
+                    default -> text;
+                };
+            }).toArray();
+            DataSource pool = beans.getBean(step.text("hook"), DataSource.class);
+            Supplier<String> query = () -> new JdbcTemplate(pool).queryForObject(step.text("text"), String.class, values);
+            return step.text("local").equals("auto") ? query.get()
+                    : new TransactionTemplate(new JdbcTransactionManager(pool)).execute(status -> query.get());
         }
 
         private Message message(Step step) {

@@ -56,6 +56,11 @@ public final class WaitingReads {
             "a batch that reuses its value", (connection, id) -> batch(connection, id, 2));
     private static final Map<String, Use> WITHOUT_PLAN = Map.of(
             "a long batch", (connection, id) -> batch(connection, id, 101),
+            "a batch that sets the search_path", (connection, id) -> batchAfter(connection, "SET LOCAL search_path = public"),
+            "a batch that calls set_config()", (connection, id) -> batchAfter(connection,
+                    "INSERT INTO public.items VALUES ('java-' || Set_Config('search_path', 'public', true))"),
+            "a batch that creates what it uses", (connection, id) ->
+                    batchAfter(connection, "CREATE TEMP VIEW items AS TABLE public.items"),
             "a stream", (connection, id) -> {
                 PreparedStatement read = connection.prepareStatement(READ);
                 read.setCharacterStream(1, new StringReader(id));
@@ -83,6 +88,7 @@ public final class WaitingReads {
                 WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), "40001"));
             });
         }
+        CompiledProbes.run();
         System.out.println("ok reads that wait");
     }
 
@@ -111,6 +117,15 @@ public final class WaitingReads {
         return write.executeBatch()[0];
     }
 
+    /** The batch's second statement finds its table only once the first has run. */
+    private static int batchAfter(Connection connection, String first) throws SQLException {
+        Statement write = connection.createStatement();
+        write.execute("SET LOCAL search_path = pg_catalog");
+        write.addBatch(first);
+        write.addBatch(WRITE.replace("?", "'" + FREE + "'"));
+        return write.executeBatch()[1];
+    }
+
     private static void update(DataSource db, String sql, String id) throws SQLException {
         try (Connection connection = db.getConnection()) {
             with(connection.prepareStatement(sql), id).executeUpdate();
@@ -122,7 +137,7 @@ public final class WaitingReads {
         return statement;
     }
 
-    private static int count(ResultSet rows) throws SQLException {
+    static int count(ResultSet rows) throws SQLException {
         int count = 0;
         while (rows.next()) {
             count++;
@@ -130,7 +145,7 @@ public final class WaitingReads {
         return count;
     }
 
-    private static void same(String name, Object got, Object expected) {
+    static void same(String name, Object got, Object expected) {
         if (!got.equals(expected)) {
             throw new AssertionError(name + ": got " + got + ", expected " + expected);
         }

@@ -27,6 +27,8 @@ final class DirectSession extends Session {
     private Membership membership = Membership.NONE;
     /** Whether the last join has found treaty.reads. */
     private boolean probes;
+    /** Null unless it has also found compile_text(). */
+    private ProbeCache compiledProbes;
     /** Of the cursors that the local transaction has declared. */
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
@@ -76,10 +78,10 @@ final class DirectSession extends Session {
         }
         boolean autocommit = postgres.isIdle() && connection.getAutoCommit();
         if (autocommit && text.kind() == Kind.QUERY && (xid != null || text.changesRows())) {
-            return runWrapped(context, repeatable, () -> callAndWait(context, text, call));
+            return runWrapped(context, repeatable, () -> callAndWait(context, text, repeatable, call));
         }
         try {
-            return autocommit ? call.call() : runInTransaction(context, text, call);
+            return autocommit ? call.call() : runInTransaction(context, text, repeatable, call);
         } finally {
             if (postgres.isIdle() || connection.isClosed()) {
                 abandon(new SQLException("a local transaction has ended in the middle of a statement"));
@@ -89,8 +91,8 @@ final class DirectSession extends Session {
         }
     }
 
-    private Object runInTransaction(Context context, SqlText text, Computation<Object, SQLException> call)
-            throws SQLException {
+    private Object runInTransaction(Context context, SqlText text, boolean repeatable,
+            Computation<Object, SQLException> call) throws SQLException {
         if (text.kind() == Kind.ROLLBACK_TO || text.kind() == Kind.ESCAPE) {
             membership = membership == Membership.JOINED ? Membership.MUST_REJOIN : membership;
             strictMark = null;
@@ -99,7 +101,7 @@ final class DirectSession extends Session {
             return call.call();
         }
         enter(context, "");
-        Object result = callAndWait(context, text, call);
+        Object result = callAndWait(context, text, repeatable, call);
         boolean wrote = text.writes() && mayHaveChanged(result);
         if (context.scope().xid() == null) {
             membership = wrote && membership == Membership.NONE ? Membership.WROTE_OUTSIDE : membership;
@@ -109,20 +111,39 @@ final class DirectSession extends Session {
         return result;
     }
 
-    private Object callAndWait(Context context, SqlText text, Computation<Object, SQLException> call)
-            throws SQLException {
+    private Object callAndWait(Context context, SqlText text, boolean repeatable,
+            Computation<Object, SQLException> call) throws SQLException {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
         boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
-        boolean probed = probes && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE
-                && new ReadProbe(connection, postgres).before(call);
-        Object result = call.call();
-        if (probed) {
-            waitAfter(context.scope(), "after_read()");
-        }
+        boolean probed = probes && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
+        Object result = probed ? callWithProbe(context.scope(), repeatable, call) : call.call();
         if (waits) {
             lockWait = () -> waitAfter(context.scope(), "wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
             lockWait.call();
+        }
+        return result;
+    }
+
+    private Object callWithProbe(Scope scope, boolean repeatable, Computation<Object, SQLException> call)
+            throws SQLException {
+        var probe = new ReadProbe(connection, postgres, url, compiledProbes, call);
+        ReadProbe.Next next = probe.before(repeatable);
+        Object result = call.call();
+        if (next == ReadProbe.Next.AFTER_TEXT) {
+            try {
+                if (probe.afterText()) {
+                    return result;
+                }
+                next = probe.before(false);
+            } catch (SQLException e) {
+                waitFailed = true;
+                throw e;
+            }
+            result = call.call(); // it closes the earlier rows
+        }
+        if (next == ReadProbe.Next.AFTER_READ) {
+            waitAfter(scope, "after_read()");
         }
         return result;
     }
@@ -197,7 +218,8 @@ final class DirectSession extends Session {
                         + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");
                 throw refusal;
             }
-            probes = reads.equals("on");
+            probes = !reads.equals("off");
+            compiledProbes = reads.equals("on, compiled") ? hook.compiledProbes() : null;
             membership = Membership.JOINED;
         } catch (SQLException e) {
             if (isMissing(e)) {

@@ -23,6 +23,7 @@ public final class Hook {
     private final Set<String> direct = ConcurrentHashMap.newKeySet();
     /** For those URLs, whether capture has wait_for_locked_rows(). Only true is trusted. */
     private final Map<String, Boolean> canWait = new ConcurrentHashMap<>();
+    private final ProbeCache compiledProbes = new ProbeCache();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
     /** Marks a hooked connection, so that a second hook around it leaves it alone. */
@@ -81,6 +82,10 @@ public final class Hook {
 
     Map<String, Boolean> canWait() {
         return canWait;
+    }
+
+    ProbeCache compiledProbes() {
+        return compiledProbes;
     }
 
     /** Returns the thread's context, with this hook's defaults. */

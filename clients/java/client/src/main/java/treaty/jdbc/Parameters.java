@@ -1,17 +1,40 @@
 package treaty.jdbc;
 
 import java.lang.reflect.Method;
+import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.sql.Array;
+import java.sql.Date;
 import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.sql.Time;
+import java.sql.Timestamp;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.LocalTime;
+import java.time.OffsetDateTime;
+import java.time.OffsetTime;
 import java.time.temporal.Temporal;
 import java.util.Arrays;
+import java.util.Calendar;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
 import java.util.UUID;
 import java.util.stream.Stream;
 
-/** Records the parameters of a PreparedStatement, so that a probe's EXPLAIN can have the same. JDBC has no getters. */
+/** Records the parameters of a PreparedStatement, so that a probe can have the same. JDBC has no getters. */
 final class Parameters {
+    /** Of a compiled probe's text, and of its values together. */
+    static final int COMPILED_LENGTH_MAX = 16 * 1024;
+    /** Capture compiles no text with more parameters. */
+    private static final int COMPILED_COUNT_MAX = 100;
+    /** For these exact classes, the type that pgJDBC declares does not depend on the value. */
+    private static final Set<Class<?>> COMPILED_CLASSES = Set.of(String.class, Character.class, Boolean.class, Byte.class,
+            Short.class, Integer.class, Long.class, Float.class, Double.class, BigInteger.class, BigDecimal.class,
+            UUID.class, Date.class, Time.class, Timestamp.class, LocalDate.class, LocalTime.class, LocalDateTime.class,
+            OffsetTime.class, OffsetDateTime.class, byte[].class, String[].class, Short[].class, Integer[].class,
+            Long[].class, UUID[].class);
     private static final int COPIED_BYTES_MAX = 4096;
     private static final Setter UNKNOWN = new Setter(null, null);
 
@@ -55,6 +78,42 @@ final class Parameters {
         var copy = new Parameters();
         copy.setters.putAll(setters);
         return copy;
+    }
+
+    int count() {
+        return setters.size();
+    }
+
+    /** Returns all that decides which types the driver declares, or null if a compiled probe cannot serve the values. */
+    String signature() throws SQLException {
+        var signature = new StringBuilder();
+        long length = 0;
+        for (int index = 1; index <= count(); index++) {
+            Setter setter = setters.getOrDefault(index, UNKNOWN);
+            if (setter == UNKNOWN || index > COMPILED_COUNT_MAX) {
+                return null;
+            }
+            Object[] arguments = setter.arguments();
+            Object value = arguments[1];
+            signature.append(';').append(setter.method().getName()).append(' ');
+            if (value == null || setter.method().getName().equals("setNull")) {
+                signature.append(value);
+            } else if (COMPILED_CLASSES.contains(value.getClass()) || value instanceof Enum) {
+                signature.append(value.getClass().getName());
+            } else if (value.getClass().getName().equals("org.postgresql.jdbc.PgArray") && value.toString() != null) {
+                signature.append(((Array) value).getBaseTypeName()).append("[]");
+            } else {
+                return null;
+            }
+            if (arguments.length > 2 && arguments[2] instanceof Integer targetType) {
+                signature.append(' ').append(targetType);
+            } else if (arguments.length > 2 && arguments[2] != null && !(arguments[2] instanceof Calendar)) {
+                return null; // the name of a type
+            }
+            length += value instanceof byte[] bytes ? 2 * bytes.length
+                    : (value instanceof Object[] items ? Arrays.toString(items) : String.valueOf(value)).length();
+        }
+        return length <= COMPILED_LENGTH_MAX ? signature.toString() : null;
     }
 
     /** Returns false unless all parameters are set. */

@@ -4,43 +4,155 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Collections;
 import java.util.List;
+import java.util.Locale;
+import java.util.Map;
 import treaty.Computation;
+import treaty.internal.Json;
+import treaty.jdbc.ProbeCache.Probe;
 import treaty.jdbc.SqlText.Scans;
 
 /**
- * Passes statements' plans to capture, which waits for the undecided changes that fit them. It uses statements of its
- * own, so the application's results, warnings and generated keys stay as they are.
+ * Makes capture look for the undecided changes that fit one call, by its statements' plans or compiled probes. It uses
+ * statements of its own, so the application's results, warnings and generated keys stay as they are.
+ *
+ * <p>A compiled probe needs the parameters' types and texts. Its queries repeat the application's setters, and the
+ * server reads both off what arrives. So they are right for any stringtype, preferQueryMode, Calendar and target type.
  */
-record ReadProbe(Connection connection, Postgres postgres) {
+final class ReadProbe {
     /** A longer batch has no plans. */
     static final int STATEMENTS_MAX = 100;
     /** Precedes the join in its SELECT, so it costs no round trip, and holds behind PgBouncer. */
     static final String START = "CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'"
+            + " WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL"
+            + " THEN pg_catalog.set_config('treaty.probes', 'on', true) || ', compiled'"
             + " WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing'"
             + " ELSE pg_catalog.set_config('treaty.probes', 'on', true) END";
+    /** COALESCE makes a parameter without a type a text (25), which no setter with a signature declares. */
+    private static final String DECLARED_TYPE = "coalesce(nullif(pg_catalog.pg_typeof(coalesce(?))::pg_catalog.oid, 25), 0)";
+
+    private final Connection connection;
+    private final Postgres postgres;
+    private final String url;
+    /** Null if capture cannot compile, and once a compiled probe has followed the call in vain. */
+    private ProbeCache cache;
+    /** Null if the call has no plans. */
+    private final StatementCall call;
+    private final int timeout;
+    /** The compiled probe that must follow the call. */
+    private Computation<Boolean, SQLException> afterText;
 
     /** One statement of a call. The parameters are null unless it is prepared. */
     record Query(String sql, Parameters parameters) { }
 
-    /** Waits before a call that scans, and returns whether after_read() must follow it. */
-    boolean before(Computation<Object, SQLException> call) throws SQLException {
-        if (!(call instanceof StatementCall own) || own.queries().size() > STATEMENTS_MAX) {
-            return await(null, 0);
+    /** What must follow the call. */
+    enum Next { NOTHING, AFTER_READ, AFTER_TEXT }
+
+    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache,
+            Computation<Object, SQLException> code) throws SQLException {
+        this.connection = connection;
+        this.postgres = postgres;
+        this.url = url;
+        this.cache = cache;
+        call = code instanceof StatementCall own && canPlanAhead(own.queries()) ? own : null;
+        timeout = call == null ? 0 : call.statement().getQueryTimeout();
+    }
+
+    /** A batch's plans are made before it runs, so no statement may change what a later one means. */
+    private boolean canPlanAhead(List<Query> queries) {
+        return queries.size() <= 1 || queries.size() <= STATEMENTS_MAX
+                && queries.stream().limit(queries.size() - 1).map(Query::sql).distinct().allMatch(sql -> {
+                    SqlText text = classify(sql);
+                    return (text.isPlainWrite() || text.writes() && text.scans() == Scans.PLAN)
+                            && !sql.toLowerCase(Locale.ROOT).matches("(?s).*(set_config|pg_settings).*");
+                });
+    }
+
+    private SqlText classify(String sql) {
+        return new SqlText(List.of(sql), true, postgres.backslashesEscape());
+    }
+
+    /** Waits before the call. Only one that is `repeatable` gets AFTER_TEXT. */
+    Next before(boolean repeatable) throws SQLException {
+        if (call == null) {
+            return await(null) ? Next.AFTER_READ : Next.NOTHING;
         }
-        int timeout = own.statement().getQueryTimeout();
         boolean again = false;
-        for (Query query : own.queries()) {
-            Scans scans = new SqlText(List.of(query.sql()), true, postgres.backslashesEscape()).scans();
-            if (scans != Scans.NONE) {
-                again |= await(scans == Scans.PLAN ? planOf(query, timeout) : null, timeout);
+        for (Query query : call.queries()) {
+            Scans scans = classify(query.sql()).scans();
+            ProbeCache.Entry entry = scans == Scans.PLAN ? entryOf(query) : null;
+            Probe probe = entry == null ? null : entry.use(() -> compile(query), System.nanoTime());
+            if (probe != null && probe.plain() && repeatable && !call.statement().isCloseOnCompletion()) {
+                afterText = () -> entry.note(select(probe.after(), query.parameters(), probe.json()), System.nanoTime());
+                return Next.AFTER_TEXT;
+            } else if (probe != null
+                    && entry.note(select(probe.before(), query.parameters(), probe.json()), System.nanoTime())) {
+                again = true;
+            } else if (scans != Scans.NONE) {
+                again |= await(scans == Scans.PLAN ? planOf(query) : null);
             }
         }
-        return again;
+        return again ? Next.AFTER_READ : Next.NOTHING;
+    }
+
+    /** Returns whether the call's rows are valid. If not, before() and the call must be repeated. */
+    boolean afterText() throws SQLException {
+        cache = null;
+        return afterText.call();
+    }
+
+    private ProbeCache.Entry entryOf(Query query) throws SQLException {
+        if (cache == null || query.sql().length() > Parameters.COMPILED_LENGTH_MAX) {
+            return null;
+        }
+        String signature = query.parameters() == null ? "not prepared" : query.parameters().signature();
+        return signature == null ? null
+                : cache.entryOf(new ProbeCache.Key(url, connection.getMetaData().getUserName(), query.sql(), signature));
+    }
+
+    private Probe compile(Query query) throws SQLException {
+        int count = query.parameters() == null ? 0 : query.parameters().count();
+        String text = serverText(query.sql(), query.parameters() != null, postgres.backslashesEscape());
+        // With fewer digits, a float's text is rounded. A change of that setting outdates the probe.
+        String json = text == null ? null : select(
+                "SELECT CASE WHEN pg_catalog.current_setting('extra_float_digits')::int > 0 THEN treaty_at.compile_text("
+                + "declared => " + arrayOf(DECLARED_TYPE, count, "oid") + ", statement => ?) END",
+                query.parameters(), text);
+        Map<String, Object> members = json == null ? Map.of() : Json.parseObject(json);
+        if (!(members.get("types") instanceof List<?> types) || types.size() != count) {
+            return null;
+        }
+        // pgJDBC prepares a text anew whenever its parameters' types change, so each list of types gets its own.
+        String arguments = "(texts => " + arrayOf("?::pg_catalog.text", count, "text") + ", compiled => ?) -- " + types;
+        return new Probe(json, Boolean.TRUE.equals(members.get("plain")), "SELECT treaty_at.before_text" + arguments,
+                "SELECT treaty_at.after_text" + arguments);
+    }
+
+    private static String arrayOf(String element, int count, String type) {
+        return "ARRAY[" + String.join(", ", Collections.nCopies(count, element)) + "]::pg_catalog." + type + "[]";
+    }
+
+    /** Returns the text as pgJDBC sends it, or null if it has a JDBC escape, or depends on the driver's mode. */
+    static String serverText(String sql, boolean prepared, boolean backslashes) {
+        var text = new StringBuilder();
+        int copied = 0;
+        int count = 0;
+        for (var lexer = new SqlLexer(sql, true, backslashes); !lexer.atEnd();) {
+            String token = lexer.next();
+            boolean doubled = token.equals("?") && sql.startsWith("?", lexer.position());
+            if (token.equals("{") || doubled && !prepared) {
+                return null;
+            } else if (token.equals("?") && prepared) {
+                text.append(sql, copied, lexer.position() - 1).append(doubled ? lexer.next() : "$" + ++count);
+                copied = lexer.position();
+            }
+        }
+        return text.append(sql, copied, sql.length()).toString();
     }
 
     /** Returns null if a parameter is unknown. */
-    private String planOf(Query query, int timeout) throws SQLException {
+    private String planOf(Query query) throws SQLException {
         String sql = "EXPLAIN (VERBOSE, FORMAT JSON) " + query.sql();
         try (Statement explain = query.parameters() == null ? connection.createStatement() : connection.prepareStatement(sql)) {
             explain.setQueryTimeout(timeout);
@@ -55,12 +167,20 @@ record ReadProbe(Connection connection, Postgres postgres) {
         }
     }
 
-    private boolean await(String plan, int timeout) throws SQLException {
-        try (PreparedStatement wait = connection.prepareStatement("SELECT treaty_at.before_read(?)::text")) {
-            wait.setQueryTimeout(timeout);
-            wait.setString(1, plan);
-            wait.execute();
-            return Session.firstValue(wait).equals("true");
+    private boolean await(String plan) throws SQLException {
+        return select("SELECT treaty_at.before_read(?)::text", null, plan).equals("true");
+    }
+
+    /** Binds the application's parameters, if any, and then `last`. Returns null if one of them is unknown. */
+    private String select(String sql, Parameters parameters, String last) throws SQLException {
+        try (PreparedStatement select = connection.prepareStatement(sql)) {
+            if (parameters != null && !parameters.applyTo(select)) {
+                return null;
+            }
+            select.setString(parameters == null ? 1 : parameters.count() + 1, last);
+            select.setQueryTimeout(timeout);
+            select.execute();
+            return Session.firstValue(select);
         }
     }
 }

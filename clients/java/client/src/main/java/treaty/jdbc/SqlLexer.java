@@ -19,6 +19,11 @@ final class SqlLexer {
         return at >= text.length();
     }
 
+    /** The index after the last token. */
+    int position() {
+        return at;
+    }
+
     String text() {
         return text;
     }

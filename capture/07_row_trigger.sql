@@ -83,6 +83,7 @@ DECLARE
     THEN treaty_at.planned_locks_sql({table_names}, {known_indexes})
     ELSE treaty_at.unknown_locks_sql(TG_RELID, {known_indexes}) END;
   needs bigint[];
+  deferred_needs bigint[];
   holds bigint[];
   ignored boolean;
 BEGIN
@@ -100,12 +101,12 @@ BEGIN
     END IF;
   ELSIF unknown_locks IS NOT NULL THEN
     EXECUTE unknown_locks INTO needs, holds USING OLD, NEW, TG_OP;
-  END IF;
+  END IF;{apart}
 
   -- Wait for the locks that this write needs.
   ignored := treaty_at.guard_all(me, TG_RELID, ARRAY[
       CASE WHEN TG_OP <> 'INSERT' THEN {old_row_lock} END{needs}
-    ] || needs, deferred_needs => ARRAY[NULL::bigint{deferred_needs}]);
+    ] || needs, deferred_needs || ARRAY[NULL::bigint{deferred_needs}]);
 
   -- Store the images, and the locks that it holds. The row's own lock without an image marks a
   -- possible duplicate.
@@ -122,9 +123,17 @@ END$sql$;
   one_lock CONSTANT text := $sql$,
       CASE WHEN TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed}
            THEN {lock} END$sql$;
+  -- For a lock that can name a collation, function or type. A writer from the time of its rename has
+  -- the old name, and must not parse that unless it needs the lock.
+  lock_apart CONSTANT text := $sql$
+  IF {if_global}(TG_OP = '{operation}' OR TG_OP = 'UPDATE' AND {changed}) THEN
+    {list} := {list} || ({lock});
+  END IF;$sql$;
   key name[] := treaty_at.key_columns(rel);
   rule record;
+  is_apart boolean;
   code text;
+  apart text := '';
   needs text := '';
   deferred_needs text := '';
   holds text := '';
@@ -137,11 +146,16 @@ BEGIN
     SELECT * FROM treaty_at.lock_rules(rel) r
     ORDER BY r.side DESC, r.lock_sql COLLATE "C", r.columns
   LOOP
-    code := treaty_at.fill(one_lock,
+    is_apart := rule.lock_sql ~ 'SELECT |COLLATE (?!"default")';
+    code := treaty_at.fill(CASE WHEN is_apart THEN lock_apart ELSE one_lock END,
+      'if_global', CASE WHEN rule.held THEN $sql$me <> '' AND $sql$ END,
+      'list', CASE WHEN rule.held THEN 'holds' WHEN rule.is_deferrable THEN 'deferred_needs' ELSE 'needs' END,
       'operation', CASE rule.side WHEN 'OLD' THEN 'DELETE' ELSE 'INSERT' END,
       'changed', treaty_at.changed_sql(rule.columns),
       'lock', rule.lock_sql);
-    IF rule.held THEN
+    IF is_apart THEN
+      apart := apart || code;
+    ELSIF rule.held THEN
       holds := holds || code;
     ELSIF rule.is_deferrable THEN
       deferred_needs := deferred_needs || code;
@@ -164,6 +178,7 @@ BEGIN
     'constraint_changed', treaty_at.changed_sql(constrained),
     'unique_changed', treaty_at.changed_sql(indexed),
     'settings_fit', treaty_at.settings_fit_sql(rel),
+    'apart', apart,
     'needs', needs,
     'deferred_needs', deferred_needs,
     'holds', holds,

@@ -98,5 +98,8 @@ def reads_of_random_repeated_texts_are_right(s, hook):
             same((step, write, result), (step, write, alone))
             until("phase two", lambda: not admin(held))
     assert waits[True] and waits[False], waits
-    prepared = query(hook, "auto", "SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ '^treaty_at_probe'")
-    assert any(s.run(prepared) != ["0"] for _ in range(30)), "no session has a compiled probe"
+    # A hook may reconnect, and psycopg deallocates everything after a rollback. This text then finds its own probe.
+    admin(AGENTS_ROUND)
+    text = "SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ ?"
+    prepared = block(query(hook, "auto", text, [["text", "^treaty_at_probe"]]))
+    assert any(s.run(prepared)[-1] != "0" for _ in range(30)), "no session has a compiled probe"

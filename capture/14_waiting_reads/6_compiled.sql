@@ -37,7 +37,7 @@ BEGIN
   RETURN NULL;
 END $$;
 
--- What the client's EXPLAIN would give, or NULL if DDL has left a doubt about the values.
+-- For after_read(): what the client's EXPLAIN would give, or NULL if DDL has left a doubt about the values.
 CREATE OR REPLACE FUNCTION treaty_at.plan_with_values(probe jsonb, arguments text) RETURNS jsonb
 LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
@@ -52,10 +52,9 @@ EXCEPTION
 END $$;
 
 -- Takes the place of EXPLAIN and before_read() if it says 'clear'. After 'found' or 'outdated', the
--- client sends those two. With `pipelined` the statement is already on its way, so this function does
--- their work itself.
-CREATE OR REPLACE FUNCTION treaty_at.before_text(compiled text, texts text[], pipelined boolean DEFAULT false)
-RETURNS text LANGUAGE plpgsql AS $$
+-- client sends those two.
+CREATE OR REPLACE FUNCTION treaty_at.before_text(compiled text, texts text[]) RETURNS text
+LANGUAGE plpgsql AS $$
 DECLARE
   probe jsonb := compiled;
   arguments text := treaty_at.arguments_sql(texts);
@@ -72,8 +71,6 @@ BEGIN
     ignored := treaty_at.note_read(probe - 'query' || pg_catalog.jsonb_build_object('arguments', arguments),
                                    pg_catalog.statement_timestamp(), seen);
     RETURN 'clear';
-  ELSIF pipelined THEN
-    ignored := treaty_at.before_read(treaty_at.plan_with_values(probe, arguments)::text);
   END IF;
   RETURN CASE WHEN is_clear IS NULL THEN 'outdated' ELSE 'found' END;
 END $$;

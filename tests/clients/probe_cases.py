@@ -100,6 +100,6 @@ def reads_of_random_repeated_texts_are_right(s, hook):
     assert waits[True] and waits[False], waits
     # A hook may reconnect, and psycopg deallocates everything after a rollback. This text then finds its own probe.
     admin(AGENTS_ROUND)
-    text = "SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ ?"
+    text = f"SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ ? /* {hook} */"
     prepared = block(query(hook, "auto", text, [["text", "^treaty_at_probe"]]))
-    assert any(s.run(prepared)[-1] != "0" for _ in range(30)), "no session has a compiled probe"
+    until("a session has a compiled probe", lambda: s.run(prepared)[-1] != "0")

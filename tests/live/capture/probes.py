@@ -133,8 +133,9 @@ def test_a_compiled_probe_is_as_narrow_with_typed_parameters(w):
         check_equal(condition, [verdict(reader, probe, values) for values in (rival, stranger)], ["found", "clear"])
 
     # Its generic plan is wider, and must cause no wait.
-    probe = compiled(db, reader, "SELECT FROM buyer WHERE id = $1 + 1")
-    check_equal("the verdict", join(reader).sql(call("before_text", probe, ["0"], ", true")), "found")
+    probe = compiled(db, reader, "SELECT FROM item WHERE id = $1 + 1")
+    check_equal("the verdict", join(reader).sql(call("before_text", probe, ["0"])), "clear")
+    hold(db, "DELETE FROM item WHERE id = 2")
     reader.sql(f"{AFTER}; ROLLBACK")
 
     for text in (

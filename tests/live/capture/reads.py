@@ -103,10 +103,12 @@ class Arena:
         self.ways[way] += 1
         first, last = {
             "explained": (before(reader, text), AFTER),
-            "compiled": (call("before_text", compiled, literals, ", pipelined => true"), AFTER),
+            "compiled": (call("before_text", compiled, literals), AFTER),
             "plain": ("SELECT", call("after_text", compiled, literals)),
         }[way]
         answer = probed = send(first)
+        if probed.rows in ("found", "outdated"):
+            answer = probed = send(before(reader, text))
         if is_late:
             db.root.sql(rows)
             holder = hold(db, write)

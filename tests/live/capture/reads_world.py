@@ -44,8 +44,8 @@ def compile_text(session, text, types=()):
     return session.sql(f"SELECT treaty_at.compile_text($text${text}$text$, ARRAY{list(types)}::regtype[]::oid[])")
 
 
-def call(function, compiled, literals, more=""):
-    return f"SELECT treaty_at.{function}($probe${compiled}$probe$, ARRAY[{', '.join(literals)}]::text[]{more})"
+def call(function, compiled, literals):
+    return f"SELECT treaty_at.{function}($probe${compiled}$probe$, ARRAY[{', '.join(literals)}]::text[])"
 
 
 def with_parameters(text):

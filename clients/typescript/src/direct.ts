@@ -18,6 +18,8 @@ import { currentScope, currentXid, isUnbound } from './context.js';
 import { conflictRow, isConflict, warn } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
+import { ProbeCache } from './probe-cache.js';
+import { type BoundText, isCompilable } from './probe-values.js';
 import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
@@ -28,7 +30,7 @@ export interface Wire {
 	/** Resolves once the status is not `busy`. */
 	ready(): Promise<void>;
 	/** Sends statements of the hook in one message, and returns the last one's first value as text. */
-	query(sql: string): Promise<string | null>;
+	query(sql: string, values?: unknown[]): Promise<string | null>;
 	destroy(): void;
 }
 
@@ -41,6 +43,8 @@ export interface Call {
 	send(wait?: string): Promise<string | undefined>;
 	/** Sends `prefix` and its text `sql` with its parameters, unseen by the application, and returns the first value as text. */
 	explain(prefix: string, sql: string): Promise<string | null>;
+	/** Its text `sql` with its parameters, unless the driver does not show them. */
+	bound(sql: string): BoundText | undefined;
 	/** The application gets its rows at once, in spite of `wait`. */
 	readonly leaksRows?: boolean;
 	/** The wait has succeeded. A driver whose callbacks can fail the statement runs them now, and not in `deliver()`. */
@@ -57,6 +61,7 @@ export interface Call {
 export interface Target {
 	/** Capture has wait_for_locked_rows(). Only `true` is trusted. */
 	canWait?: boolean | undefined;
+	compiledProbes?: ProbeCache;
 }
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
@@ -66,8 +71,11 @@ const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
 /** It comes before the join in the same statement, so it costs no round trip, and holds behind PgBouncer. */
 const START_PROBES =
 	"CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'" +
+	" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL" +
+	" THEN pg_catalog.set_config('treaty.probes', 'on', true) || ', compiled'" +
 	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing'" +
 	" ELSE pg_catalog.set_config('treaty.probes', 'on', true) END";
+const AFTER_READ = 'treaty_at.after_read()';
 const UNWRITTEN = 'nothing written';
 const REPEATABLE_HINT = 'Repeating the local transaction can succeed.';
 const REPEAT_MS = { first: 5, max: 200, total: 10_000 };
@@ -170,6 +178,8 @@ export class DirectSession {
 	#local: Local | undefined;
 	/** The last join has found a value of treaty.reads. */
 	#probes = false;
+	/** Undefined unless it has also found compile_text(). */
+	#compiledProbes: ProbeCache | undefined;
 
 	/** `onUninstalled` runs when capture turns out to be gone. Sessions of one pool may share `role`. */
 	constructor(
@@ -260,8 +270,7 @@ export class DirectSession {
 			let step: 'statement' | 'seal' | 'commit' = 'statement';
 			try {
 				await this.#join(xid, issued, 'BEGIN; ');
-				const wait = await this.#waitFor(issued, call, issued.text.lock);
-				const tag = await call.send(wait);
+				const { tag, wait } = await this.#send(issued, call, issued.text.lock);
 				step = 'seal';
 				if (tag !== undefined && wait) await this.#wait(wait, call);
 				const registered = await this.#seal(xid, issued, issued);
@@ -306,8 +315,11 @@ export class DirectSession {
 		if (!local.joined) await this.#join(xid, issued);
 		local.joined = true;
 		local.cursorLock = Math.max(local.cursorLock ?? Lock.NONE, text.cursorLock);
-		const wait = await this.#waitFor(issued, call, text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock);
-		const tag = await call.send(wait);
+		const { tag, wait } = await this.#send(
+			issued,
+			call,
+			text.fetches ? Math.max(text.lock, local.cursorLock) : text.lock,
+		);
 		if (tag !== undefined && wait) await this.#wait(wait, call);
 		if (tag === undefined || !(issued.writes || text.mayWrite)) return;
 		try {
@@ -322,16 +334,54 @@ export class DirectSession {
 		}
 	}
 
-	/** Returns the statement that must succeed before the application gets any row. */
-	async #waitFor({ sql = '' }: Issued, call: Call, lock: number): Promise<string | undefined> {
-		const waits = [await this.#lockWait(lock), this.#probes && (await this.#probe(sql, call))].filter(Boolean);
-		return waits.length > 0 ? `SELECT ${waits.join(', ')}` : undefined;
+	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
+	async #send(
+		{ sql = '' }: Issued,
+		call: Call,
+		lock: number,
+	): Promise<{ tag: string | undefined; wait?: string | undefined }> {
+		const lockWait = await this.#lockWait(lock);
+		const scans = this.#probes ? scansOf(sql) : 'none';
+		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
+		let readWait: string | undefined;
+		if (compiled?.canFollow && !lockWait) {
+			const tag = await call.send(`SELECT ${AFTER_READ}`); // holds the rows back
+			if (tag === undefined) return { tag };
+			if (await compiled.isClear('after_text')) {
+				await call.releaseRows?.();
+				return { tag };
+			}
+		} else if (await compiled?.isClear('before_text')) {
+			readWait = AFTER_READ;
+		}
+		if (scans !== 'none') readWait ??= await this.#probe(sql, scans, call);
+		const waits = [lockWait, readWait].filter(Boolean);
+		const wait = waits.length > 0 ? `SELECT ${waits.join(', ')}` : undefined;
+		return { tag: await call.send(wait), wait };
+	}
+
+	/** Returns the statement's compiled probe with its values, or undefined on any doubt. */
+	async #compiledProbe(sql: string, call: Call) {
+		const cache = this.#compiledProbes;
+		const bound = cache && call.bound(sql);
+		if (!bound || !isCompilable(bound)) return undefined;
+		const { text, declared, values } = bound;
+		const entry = cache.entryOf(text, declared);
+		const probe = await entry.use(() =>
+			this.wire.query('SELECT treaty_at.compile_text($1, $2)', [text, `{${declared.join()}}`]),
+		);
+		if (probe?.types.length !== values.length) return undefined;
+		const texts = bound.textsAs(probe.types);
+		if (texts === undefined) return undefined;
+		return {
+			canFollow: probe.plain && bound.canDropRows,
+			isClear: async (step: 'before_text' | 'after_text') =>
+				entry.note(await this.wire.query(`SELECT treaty_at.${step}($1, $2)`, [probe.json, texts])),
+		};
 	}
 
 	/** Waits for the undecided changes that fit the statement, and returns the call that waits for later ones. */
-	async #probe(sql: string, call: Call): Promise<string | undefined> {
-		const scans = scansOf(sql);
-		if (scans === 'none') return undefined;
+	async #probe(sql: string, scans: 'plan' | 'tables', call: Call): Promise<string | undefined> {
 		let plan: string | null = null;
 		try {
 			if (scans === 'plan' && !call.leaksRows) plan = await call.explain(EXPLAIN, sql);
@@ -342,13 +392,13 @@ export class DirectSession {
 				Object.assign(error as Error, { position: String(Number(position) - EXPLAIN.length) });
 			throw error;
 		}
-		const literal = plan === null ? 'NULL' : `E'${plan.replace(/['\\]/g, '$&$&')}'`;
-		if ((await this.wire.query(`SELECT treaty_at.before_read(${literal})`)) === 'f') return undefined;
+		// The plan has the application's values, and the server logs the text of a statement that fails.
+		if ((await this.wire.query('SELECT treaty_at.before_read($1)::text', [plan])) === 'false') return undefined;
 		if (call.leaksRows)
 			throw unsupported(
 				"the hook cannot make a custom submittable wait for undecided rows; use a query or pg-cursor, or SET LOCAL treaty.reads = 'undecided'",
 			);
-		return 'treaty_at.after_read()';
+		return AFTER_READ;
 	}
 
 	/** Returns the call that waits for locked rows, unless capture lacks its function, whose call would abort the transaction. */
@@ -417,6 +467,7 @@ export class DirectSession {
 					`a session of ${xid} has treaty.reads, but capture in the database ${this.wire.database} cannot make reads wait; run "treaty at install --wait-reads"`,
 				);
 			this.#probes = probes !== 'off';
+			this.#compiledProbes = probes === 'on, compiled' ? (this.target.compiledProbes ??= new ProbeCache()) : undefined;
 		} catch (error) {
 			if (!isMissing(error)) throw error;
 			this.onUninstalled();

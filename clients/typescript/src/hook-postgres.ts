@@ -37,7 +37,7 @@ type Route = (query: Query) => void;
 type Work = (sql: Sql) => unknown;
 
 interface Pool extends Target {
-	sql: Sql;
+	sql: PoolSql;
 	reserve(): Promise<Sql>;
 	database: string | undefined;
 	peer: 'proxy' | 'capture' | undefined;
@@ -308,7 +308,7 @@ class Lease {
 			onError(error as Error);
 			return query.reject(error);
 		}
-		const call = new PostgresCall(query, text, currentXid() !== undefined, this.pool.sql.CLOSE, onError);
+		const call = new PostgresCall(query, text, currentXid() !== undefined, this.pool.sql, onError);
 		const set = setStatementFor(text);
 		const inCaller = bindCallback(<T>(work: () => T) => work());
 		// The statement is work of its scope while it waits, too.

@@ -3,6 +3,7 @@ import type { EventEmitter } from 'node:events';
 import { Readable, Writable } from 'node:stream';
 import type { Call, Wire } from './direct.js';
 import { hasMethod, requireMembers, unsupportedDriver } from './hook.js';
+import type { BoundText } from './probe-values.js';
 
 export type Callback = (error?: Error | null, result?: unknown) => void;
 
@@ -48,6 +49,7 @@ type Rows = { rows: (string | null)[][] };
 const STATUSES: Record<string, Wire['status']> = { T: 'open', E: 'failed' };
 /** The application's type parsers must not touch the hook's values. */
 const AS_TEXT = { getTypeParser: () => String };
+const BYTEA = 17;
 
 export class PgWire implements Wire {
 	/** The timeout of the application's statement, which also limits each of the hook's. */
@@ -100,7 +102,7 @@ export class PgWire implements Wire {
 		while (this.status === 'busy') await new Promise<void>((resolve) => this.#waiting.push(resolve));
 	}
 
-	async query(text: string, { values, types }: Pick<Submittable, 'values' | 'types'> = {}): Promise<string | null> {
+	async query(text: string, values?: unknown, types?: unknown): Promise<string | null> {
 		try {
 			const results = (await this.submit({
 				text,
@@ -177,7 +179,28 @@ export class PgCall implements Call {
 	}
 
 	explain(prefix: string, sql: string): Promise<string | null> {
-		return this.wire.query(prefix + sql, this.#cursor ?? this.query);
+		const { values, types } = this.#cursor ?? this.query;
+		return this.wire.query(prefix + sql, values, types);
+	}
+
+	bound(text: string): BoundText | undefined {
+		const source = this.#cursor ?? this.query;
+		const values: unknown = source.values ?? [];
+		if (!Array.isArray(values)) return undefined;
+		// An element gets the same text as a parameter, but a list would become a further dimension.
+		const asElement = (value: unknown) =>
+			Array.isArray(value) ? { toPostgres: (prepare: (list: unknown) => unknown) => prepare(value) } : value;
+		return {
+			text,
+			values,
+			declared: Array.isArray(source.types) ? (source.types as number[]) : [],
+			canDropRows: this.repeatable,
+			// node-pg sends bytes as the binary format of whatever type the parameter has.
+			textsAs: (types) =>
+				values.some((value, i) => value instanceof Uint8Array && types[i] !== BYTEA)
+					? undefined
+					: values.map(asElement),
+		};
 	}
 
 	/** A Query that sends all of its messages at once. */

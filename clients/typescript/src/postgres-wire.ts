@@ -7,6 +7,7 @@ import { bindCallback } from './context.js';
 import type { Call, Wire } from './direct.js';
 import { hasMethod } from './hook.js';
 import { classify } from './pg-text.js';
+import type { BoundText } from './probe-values.js';
 
 type Result = unknown[] & { command?: string | null; count?: number | null };
 type DriverError = Error & { code?: string; severity?: string };
@@ -43,8 +44,23 @@ export interface Query extends PromiseLike<unknown> {
 export interface Sql {
 	(...args: unknown[]): unknown;
 	unsafe(text: string, ...rest: unknown[]): Query;
+	typed(value: unknown, oid: number): unknown;
 	release(): void;
+	/** With it a callback ends its cursor. */
 	CLOSE?: unknown;
+}
+
+/** What `sql(rows, ...columns)` returns in version 3. */
+interface Helper {
+	first: unknown;
+	rest: (string | string[])[];
+	build(before: string, values: unknown[], oids: number[], options: object): string;
+}
+
+interface Built {
+	text: string;
+	values: unknown[];
+	oids: number[];
 }
 
 const COPIED = [
@@ -59,6 +75,8 @@ const COPIED = [
 	'cursorRows',
 	'streaming',
 ];
+/** The server infers the type of such a parameter, and none of the application's serializers applies to it. */
+const UNKNOWN_OID = 705;
 /** True only in a transaction's first statement. */
 const IS_IDLE = 'SELECT pg_catalog.now() = pg_catalog.statement_timestamp()';
 
@@ -66,18 +84,71 @@ export function driverError(code: string, message: string): Error {
 	return Object.assign(new Error(`${code}: ${message}`), { code });
 }
 
-/** Returns a query's SQL, with that of its fragments. */
+function isHelper(value: unknown): value is Helper {
+	return hasMethod(value, 'build') && Array.isArray((value as Helper).rest);
+}
+
+/** The members of a helper's object, list or rows, any of which may be a fragment. */
+function membersOf({ first, rest }: Helper, isSql: (value: unknown) => boolean): unknown[] {
+	const columns = rest.flat();
+	return [first].flat().flatMap((row): unknown[] => {
+		if (isSql(row)) return [row];
+		if (typeof row !== 'object' || row === null || ArrayBuffer.isView(row)) return [];
+		return columns.length > 0 ? columns.map((name): unknown => Reflect.get(row, name)) : Object.values(row);
+	});
+}
+
+/** Returns a query's SQL, with that of its fragments. In version 3 it has the keywords, but is not exact. */
 export function textOf(query: Query): string {
 	const argument = (value: unknown): string => {
 		if (value instanceof query.constructor) return textOf(value as Query);
+		if (isHelper(value)) {
+			const members = membersOf(value, (member) => member instanceof query.constructor || isHelper(member));
+			const fragments = members.map(argument).filter((text) => text !== '$1');
+			if (fragments.length > 0) return `(${fragments.join(', ')})`;
+		}
 		return Array.isArray(value) && value[0] instanceof query.constructor ? value.map(argument).join(' ') : '$1';
 	};
 	return query.text ?? query.strings.map((part, i) => (i ? argument(query.args[i - 1]) : '') + part).join('');
 }
 
+/** Returns what the driver will send. Version 3 builds it only then, or as a part of a VALUES list. */
+function builtOf(query: Query, sql: PoolSql): Built | undefined {
+	if ('built' in query) return (query.built as Built | null) ?? undefined;
+	const isTagged = Boolean(Reflect.get(query, 'tagged'));
+	const values: unknown[] = [];
+	const oids: number[] = [];
+	try {
+		const row = (sql([isTagged ? [query] : query.args]) as Helper).build('values', values, oids, sql.options);
+		return { text: isTagged ? row.slice(1, -1) : query.strings.join(''), values, oids };
+	} catch {
+		return undefined; // the driver reports it for the statement
+	}
+}
+
+/** Returns the literal of a text[] with the texts that the driver will send for these types. */
+function serialize(values: unknown[], types: number[], { options }: PoolSql): string | undefined {
+	const elements: string[] = [];
+	try {
+		for (const [i, value] of values.entries()) {
+			const text = value === null ? null : (options.serializers[types[i]!] ?? String)(value);
+			if (value !== null && typeof text !== 'string') return undefined;
+			elements.push(typeof text === 'string' ? `"${text.replace(/["\\]/g, '\\$&')}"` : 'NULL');
+		}
+	} catch {
+		return undefined; // the driver reports it for the statement
+	}
+	return `{${elements.join()}}`;
+}
+
 export interface PoolSql extends Sql {
 	reserve(): Promise<Sql>;
-	options: { database?: string; fetch_types?: boolean; onclose?: ((id: number) => void) | undefined };
+	options: {
+		database?: string;
+		fetch_types?: boolean;
+		serializers: Record<number, (value: unknown) => unknown>;
+		onclose?: ((id: number) => void) | undefined;
+	};
 }
 
 /** Returns the pool's own `reserve()`. Version 3 forgets a waiting call when a connection closes, so there it is called again. */
@@ -118,7 +189,11 @@ export class PostgresWire implements Wire {
 		return Promise.resolve();
 	}
 
-	query(text: string): Promise<string | null> {
+	query(text: string, values?: unknown[]): Promise<string | null> {
+		if (values) {
+			const args = values.map((value) => this.sql.typed(value, UNKNOWN_OID));
+			return this.track(text, () => this.#value(Object.assign(this.create({ simple: false }, text), { args })));
+		}
 		// The hook's only texts with several statements begin a transaction.
 		return this.track(text.startsWith('BEGIN;') ? 'BEGIN' : text, () => this.#value(text));
 	}
@@ -246,8 +321,7 @@ export class PostgresCall implements Call {
 		readonly query: Query,
 		readonly text: string,
 		private readonly inXid: boolean,
-		/** The driver's `sql.CLOSE`, with which a callback ends its cursor. */
-		private readonly close: unknown,
+		private readonly pool: PoolSql,
 		private readonly onError: (error: Error) => void,
 	) {
 		query.active = true;
@@ -262,6 +336,25 @@ export class PostgresCall implements Call {
 		return Reflect.get(this.query, 'onlyDescribe')
 			? this.wire.query(prefix + sql)
 			: this.wire.explain(prefix, this.query);
+	}
+
+	bound(): BoundText | undefined {
+		const { query, pool } = this;
+		const built = Reflect.get(query, 'onlyDescribe') ? undefined : builtOf(query, pool);
+		return (
+			built && {
+				text: built.text,
+				values: built.values,
+				declared: built.oids,
+				canDropRows: !query.cursorFn && !query.streaming,
+				textsAs: (types) =>
+					serialize(
+						built.values,
+						types.map((type, i) => built.oids[i] || type),
+						pool,
+					),
+			}
+		);
 	}
 
 	/** No statement can run between a cursor's pages, so with `wait` it is read to its end. */
@@ -297,7 +390,7 @@ export class PostgresCall implements Call {
 		for (const [row, result] of rows) this.#giveRow(row, result);
 		for (const page of pages) {
 			if (this.query.cancelled) throw cancelled();
-			if ((this.detached = (await this.#givePage(page)) === this.close)) break;
+			if ((this.detached = (await this.#givePage(page)) === this.pool.CLOSE)) break;
 		}
 		if (chunks) await this.#relay(Readable.from(chunks, { objectMode: false }));
 	}

@@ -56,6 +56,16 @@ const readers: Record<string, Reader> = {
 for (const [version, sql] of Object.entries(drivers)) {
 	const read = (id: string) => sql<Row[]>`SELECT ${sql(['n'])} FROM items WHERE ${sql`id IN ${sql([id])}`}`;
 	readers[`postgres.js ${version}, helpers`] = async (id, see) => (await read(id)).forEach(see);
+	const copied = (id: string) => ({ id: randomUUID(), n: sql`(SELECT n FROM items WHERE id = ${id})` });
+	const helper = sql as unknown as (...args: unknown[]) => never; // the driver's types omit fragments
+	const inserts = {
+		object: (id: string) => sql<Row[]>`INSERT INTO items ${helper(copied(id))} RETURNING n`,
+		rows: (id: string) => sql<Row[]>`INSERT INTO items ${helper([copied(id)], 'id', 'n')} RETURNING n`,
+		list: (id: string) => sql<Row[]>`INSERT INTO items VALUES ${helper(Object.values(copied(id)))} RETURNING n`,
+	};
+	for (const [shape, insert] of Object.entries(inserts))
+		readers[`postgres.js ${version}, a fragment in a helper's ${shape}`] = async (id, see) =>
+			(await insert(id)).forEach(see);
 	readers[`postgres.js ${version}, unsafe`] = async (id, see) => sql.unsafe<Row[]>(READ, [id]).forEach(see);
 	readers[`postgres.js ${version}, cursor`] = async (id, see) => read(id).cursor(1, (rows) => rows.forEach(see));
 	readers[`postgres.js ${version}, COPY, whole table`] = async (id, see) =>
@@ -68,16 +78,21 @@ for (const [name, read] of Object.entries(readers)) {
 		await outside(() => pool.query('INSERT INTO items VALUES ($1, 1), ($2, 2)', [held, free]));
 		await withXid(holder, () => pool.query('UPDATE items SET n = 0 WHERE id = $1', [held]));
 		const seen: number[] = [];
-		const run = (id: string) => treaty.retry('reader', () => read(id, ({ n }) => seen.push(Number(n))));
+		// After a short wait in the database, an attempt ends, and the next one queues at the coordinator.
+		const ended = new Set<string>();
+		const run = (id: string) =>
+			treaty.retry('reader', () => read(id, ({ n }) => seen.push(Number(n))).finally(() => ended.add(id)));
 		const hasPlan = !name.includes('whole table');
 		if (hasPlan) await run(free);
-		const reader = { hasEnded: false };
-		const reading = run(held).finally(() => (reader.hasEnded = true));
+		const reading = run(held).finally(() => ended.add(held));
 		const waiters =
 			"SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type IN ('Lock', 'Timeout')";
-		while (!reader.hasEnded && !(await pool.query(waiters)).rowCount) await sleep(5);
+		while (!ended.has(held) && !(await pool.query(waiters)).rowCount) await sleep(5);
+		// The server logs the text of a statement that fails.
+		const { rows: texts } = await pool.query<{ query: string }>('SELECT query FROM pg_stat_activity');
 		await Promise.all([treaty.rollback(holder, { waitMs: 60_000 }), reading]);
 		assert.deepEqual(seen, hasPlan ? [2, 1] : [1]);
+		if (hasPlan) assert.ok(!texts.some(({ query }) => query.includes(held.slice(0, 36))));
 	});
 }
 

@@ -36,6 +36,8 @@ interface Step {
 	data: unknown;
 	hook: string;
 	statements: string[];
+	text: string;
+	values: [kind: string, text: string][];
 	local: Local;
 	lock_keys?: { table: string; key: string[] }[];
 	definition: object;
@@ -178,6 +180,21 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			);
 		case 'sql':
 			return (await (hooks[step.hook] ??= openers[step.hook]())).run(step.statements, step.local);
+		case 'query': {
+			let count = 0;
+			const query = {
+				text: step.text.replaceAll('?', () => `$${++count}`),
+				values: step.values.map(([kind, text]) =>
+					kind === 'time'
+						? new Date(text)
+						: kind === 'text' || kind === 'uuid'
+							? text
+							: (JSON.parse(text) as number | boolean),
+				),
+				onRows: ([row]: object[]) => void results.push(Object.values(row)[0]),
+			};
+			return (await (hooks[step.hook] ??= openers[step.hook]())).run([query], step.local);
+		}
 		case 'tcc':
 			return results.push(await treaty.tcc(step.url, step.data, { lockKeys: step.lock_keys }));
 		case 'saga': {

@@ -8,19 +8,33 @@ import postgres3 from 'postgres3';
 import { hookMysql2, hookPg, hookPostgres } from 'treaty';
 
 export type Local = 'auto' | 'commit' | 'rollback';
+/** Only the styles for PostgreSQL take values and report rows. */
+type Statement = string | { text: string; values: (string | number | boolean | Date)[]; onRows(rows: object[]): void };
 export interface Style {
 	db: 'postgresql' | 'mysql';
-	run(statements: string[], local: Local): Promise<void>;
+	run(statements: Statement[], local: Local): Promise<void>;
 	end(): Promise<unknown>;
 }
 type Done = (error?: Error | null) => void;
-type Send = (sql: string, done: Done) => void;
+type Send = (sql: Statement, done: Done) => void;
 
-function wrap(statements: string[], local: Local): string[] {
+const textOf = (sql: Statement) => (typeof sql === 'string' ? sql : sql.text);
+const valuesOf = (sql: Statement) => (typeof sql === 'string' ? [] : sql.values);
+const report = (sql: Statement, rows: object[]) => (typeof sql === 'string' ? undefined : sql.onRows(rows));
+const sendPg = async (target: pg.Pool | pg.ClientBase, sql: Statement) =>
+	report(sql, (await target.query<object>(textOf(sql), valuesOf(sql))).rows);
+const sendPostgres = async (target: Pick<postgres.Sql, 'unsafe'>, sql: Statement) =>
+	report(sql, await target.unsafe(textOf(sql), valuesOf(sql)));
+
+function wrap(statements: Statement[], local: Local): Statement[] {
 	return local === 'auto' ? statements : ['BEGIN', ...statements, local.toUpperCase()];
 }
 
-async function awaitEach(send: (sql: string) => Promise<unknown>, statements: string[], local: Local): Promise<void> {
+async function awaitEach(
+	send: (sql: Statement) => Promise<unknown>,
+	statements: Statement[],
+	local: Local,
+): Promise<void> {
 	try {
 		for (const sql of wrap(statements, local)) await send(sql);
 	} catch (error) {
@@ -29,7 +43,7 @@ async function awaitEach(send: (sql: string) => Promise<unknown>, statements: st
 	}
 }
 
-function chain(send: Send, statements: string[], local: Local, done: Done): void {
+function chain(send: Send, statements: Statement[], local: Local, done: Done): void {
 	const queue = [...wrap(statements, local)];
 	const next: Done = (error) => {
 		const sql = queue.shift();
@@ -45,7 +59,7 @@ function promised(start: (done: Done) => void): Promise<void> {
 }
 
 /** Callers share one connection: autocommit statements at any time, a local transaction by itself. */
-function sharing(send: (sql: string) => Promise<unknown>): Style['run'] {
+function sharing(send: (sql: Statement) => Promise<unknown>): Style['run'] {
 	let transaction: Promise<unknown> = Promise.resolve();
 	let all: Promise<unknown> = transaction;
 	return (statements, local) => {
@@ -82,18 +96,28 @@ function pgStyles(connectionString: string): Record<string, () => Style | Promis
 		'pg-promise': () => {
 			const pool = newPool();
 			const run: Style['run'] = async (statements, local) => {
-				if (local === 'auto') return awaitEach((sql) => pool.query(sql), statements, local);
+				if (local === 'auto') return awaitEach((sql) => sendPg(pool, sql), statements, local);
 				const client = await pool.connect();
-				await awaitEach((sql) => client.query(sql), statements, local).finally(() => client.release());
+				await awaitEach((sql) => sendPg(client, sql), statements, local).finally(() => client.release());
 			};
 			return { db: 'postgresql', run, end: () => pool.end() };
 		},
-		'pg-callback': withCallbacks(true, (client) => (sql, done) => client.query(sql, done)),
+		'pg-callback': withCallbacks(
+			true,
+			(client) => (sql, done) =>
+				client.query<object>(textOf(sql), valuesOf(sql), (error, result) => {
+					if (!error) report(sql, result.rows);
+					done(error);
+				}),
+		),
 		'pg-submittable': withCallbacks(false, (client) => (sql, done) => {
 			client
-				.query(new pg.Query(sql))
+				.query(new pg.Query<object>(textOf(sql), valuesOf(sql)))
 				.on('error', done)
-				.on('end', () => done());
+				.on('end', ({ rows }) => {
+					report(sql, rows);
+					done();
+				});
 		}),
 		'pg-shared-client': async () => {
 			let client: pg.Client;
@@ -104,7 +128,7 @@ function pgStyles(connectionString: string): Record<string, () => Style | Promis
 				return client.connect();
 			};
 			await connect();
-			return { db: 'postgresql', run: sharing((sql) => client.query(sql)), end: () => client.end() };
+			return { db: 'postgresql', run: sharing((sql) => sendPg(client, sql)), end: () => client.end() };
 		},
 	};
 }
@@ -118,7 +142,9 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 				pool.getConnection((error, connection) => {
 					if (error) return done(error);
 					const send: Send = (sql, next) =>
-						/^(BEGIN|COMMIT|ROLLBACK)$/.test(sql) ? connection.query(sql, next) : sender(connection)(sql, next);
+						/^(BEGIN|COMMIT|ROLLBACK)$/.test(textOf(sql))
+							? connection.query(textOf(sql), next)
+							: sender(connection)(sql, next);
 					chain(send, statements, local, (failure) => {
 						connection.release();
 						done(failure);
@@ -129,8 +155,8 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 	};
 	const withPromises = (method: 'query' | 'execute') => (): Style => {
 		const pool = hookMysql2(mysqlPromise.createPool({ uri, connectionLimit: 2 }));
-		const send = (target: mysqlPromise.Connection, sql: string) =>
-			method === 'query' || sql === 'BEGIN' ? target.query(sql) : target.execute(sql);
+		const send = (target: mysqlPromise.Connection, sql: Statement) =>
+			method === 'query' || sql === 'BEGIN' ? target.query(textOf(sql)) : target.execute(textOf(sql));
 		const run: Style['run'] = async (statements, local) => {
 			if (local === 'auto') return awaitEach((sql) => send(pool, sql), statements, local);
 			const connection = await pool.getConnection();
@@ -141,46 +167,51 @@ function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> 
 	return {
 		'mysql2-promise-query': withPromises('query'),
 		'mysql2-promise-execute': withPromises('execute'),
-		'mysql2-callback-query': withCallbacks(true, (connection) => (sql, done) => connection.query(sql, done)),
-		'mysql2-callback-execute': withCallbacks(true, (connection) => (sql, done) => connection.execute(sql, done)),
+		'mysql2-callback-query': withCallbacks(true, (connection) => (sql, done) => connection.query(textOf(sql), done)),
+		'mysql2-callback-execute': withCallbacks(
+			true,
+			(connection) => (sql, done) => connection.execute(textOf(sql), done),
+		),
 		'mysql2-prepared': withCallbacks(false, (connection) => (sql, done) => {
-			(connection as mysql.Connection).prepare(sql, (error, statement) =>
+			(connection as mysql.Connection).prepare(textOf(sql), (error, statement) =>
 				error ? done(error) : statement.execute([], done),
 			);
 		}),
 		'mysql2-events': withCallbacks(true, (connection) => (sql, done) => {
 			let failure: Error | undefined;
 			connection
-				.query(sql)
+				.query(textOf(sql))
 				.on('error', (error) => (failure = error))
 				.on('end', () => done(failure));
 		}),
 		'mysql2-shared-connection': async () => {
 			const connection = hookMysql2(await mysqlPromise.createConnection(uri));
-			return { db: 'mysql', run: sharing((sql) => connection.query(sql)), end: () => connection.end() };
+			return { db: 'mysql', run: sharing((sql) => connection.query(textOf(sql))), end: () => connection.end() };
 		},
 	};
 }
 
 function postgresStyles(name: string, connect: typeof postgres, url: string): Record<string, () => Style> {
-	const style = (inLocal: (sql: postgres.Sql, statements: string[], local: Local) => Promise<void>) => (): Style => {
+	const style = (inLocal: (sql: postgres.Sql, statements: Statement[], local: Local) => Promise<void>) => (): Style => {
 		const sql = hookPostgres(connect(url, { max: 2, prepare: !process.env.POOLER, onnotice() {} }));
 		const run: Style['run'] = (statements, local) =>
-			local === 'auto' ? awaitEach((text) => sql.unsafe(text), statements, local) : inLocal(sql, statements, local);
+			local === 'auto'
+				? awaitEach((text) => sendPostgres(sql, text), statements, local)
+				: inLocal(sql, statements, local);
 		return { db: 'postgresql', run, end: () => sql.end() };
 	};
 	return {
 		[name]: style(async (sql, statements, local) => {
 			const wanted = new Error('roll back');
 			const work = async (tx: postgres.TransactionSql) => {
-				for (const text of statements) await tx.unsafe(text);
+				for (const text of statements) await sendPostgres(tx, text);
 				if (local === 'rollback') throw wanted;
 			};
 			await sql.begin(work).catch((error: Error) => (error === wanted ? undefined : Promise.reject(error)));
 		}),
 		[`${name}-reserved`]: style(async (sql, statements, local) => {
 			const reserved = await sql.reserve();
-			await awaitEach((text) => reserved.unsafe(text), statements, local).finally(() => reserved.release());
+			await awaitEach((text) => sendPostgres(reserved, text), statements, local).finally(() => reserved.release());
 		}),
 	};
 }

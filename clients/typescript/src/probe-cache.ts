@@ -1,0 +1,59 @@
+// Keeps the compiled probes of one database and role. clients/README.md has the rules.
+
+const ENTRIES_MAX = 1000;
+const USES_MIN = 3;
+const FINDS_MAX = 3;
+const LIFE_MS = 60_000;
+const PAUSE_MS = 5000;
+
+/** A result of compile_text(). */
+export interface CompiledProbe {
+	json: string;
+	/** The oids of the parameters' types. */
+	types: number[];
+	/** after_text() alone will do. */
+	plain: boolean;
+}
+
+/** The state of one text with its declared types. */
+export class ProbeEntry {
+	#uses = 0;
+	#findsInRow = 0;
+	#compileAtMs = 0;
+	#probe: CompiledProbe | undefined;
+
+	/** Counts a use, and compiles the probe if that is due. */
+	async use(compile: () => Promise<string | null>, nowMs = performance.now()): Promise<CompiledProbe | undefined> {
+		if (++this.#uses < USES_MIN || nowMs < this.#compileAtMs) return this.#probe;
+		this.#compileAtMs = nowMs + PAUSE_MS; // other connections do not compile meanwhile
+		const json = await compile();
+		if (json === null) return (this.#probe = undefined);
+		const { types, plain } = JSON.parse(json) as CompiledProbe;
+		this.#compileAtMs = nowMs + LIFE_MS;
+		return (this.#probe = { json, types, plain });
+	}
+
+	/** Records the answer of before_text() or after_text(), and returns whether it is `clear`. */
+	note(answer: string | null, nowMs = performance.now()): boolean {
+		if (answer === 'found' && ++this.#findsInRow < FINDS_MAX) return false;
+		this.#findsInRow = 0;
+		if (answer === 'clear') return true;
+		this.#probe = undefined;
+		this.#compileAtMs = nowMs + PAUSE_MS;
+		return false;
+	}
+}
+
+export class ProbeCache {
+	/** The least recently used one is first. */
+	readonly #entries = new Map<string, ProbeEntry>();
+
+	entryOf(text: string, declared: number[]): ProbeEntry {
+		const key = `${declared.join()} ${text}`;
+		const entry = this.#entries.get(key) ?? new ProbeEntry();
+		this.#entries.delete(key);
+		this.#entries.set(key, entry);
+		if (this.#entries.size > ENTRIES_MAX) this.#entries.delete(this.#entries.keys().next().value!);
+		return entry;
+	}
+}

@@ -1,0 +1,39 @@
+// Decides which statements a compiled probe can serve. The values' texts are always the driver's own.
+
+/** For the text, and for all values together. */
+const BYTES_MAX = 16 * 1024;
+/** PostgreSQL's limit for an array. */
+const DIMENSIONS_MAX = 6;
+
+/** A statement as its driver sends it. */
+export interface BoundText {
+	text: string;
+	values: unknown[];
+	/** The oids that the driver declares, with 0 for none. */
+	declared: number[];
+	/** A further `send()` drops the rows that the last one has held back. */
+	canDropRows: boolean;
+	/** Returns a text[] for `Wire.query()`, or undefined if a value has no sure text as its type. */
+	textsAs(types: number[]): unknown;
+}
+
+/** Roughly the size of a value's text. It is infinite if making that text could run the value's own code, or fail. */
+function bytesOf(value: unknown, depth: number): number {
+	if (typeof value === 'string') return value.includes('\0') ? Infinity : Buffer.byteLength(value) + 1;
+	if (typeof value === 'number' || typeof value === 'bigint' || typeof value === 'boolean') return `${value},`.length;
+	if (value === null || value === undefined) return 'NULL,'.length;
+	if (value instanceof Uint8Array) return 2 * value.length + 1;
+	if (value instanceof Date && value.constructor === Date && !isNaN(value.getTime())) return value.toISOString().length;
+	if (!Array.isArray(value) || depth > DIMENSIONS_MAX) return Infinity;
+	let sum = 0;
+	for (const item of value) if ((sum += bytesOf(item, depth + 1)) > BYTES_MAX) break;
+	return sum;
+}
+
+export function isCompilable({ text, values, declared }: BoundText): boolean {
+	return (
+		bytesOf(text, 0) <= BYTES_MAX &&
+		bytesOf(values, 0) <= BYTES_MAX &&
+		Array.from(declared).every((oid) => oid === oid >>> 0)
+	);
+}

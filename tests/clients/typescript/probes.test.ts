@@ -1,0 +1,173 @@
+// Compiled probes, on node-pg and postgres.js. A holder has deleted the first of two rows, whose values are close.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import pg from 'pg';
+import Cursor from 'pg-cursor';
+import postgres from 'postgres';
+import postgres3 from 'postgres3';
+import { hookPg, hookPostgres, outside, Treaty, withXid } from 'treaty';
+
+process.env.TZ = 'Asia/Kolkata'; // node-pg sends local times, and postgres.js UTC
+const url = process.env.POSTGRESQL_DIRECT_URL!;
+const treaty = new Treaty();
+const admin = new pg.Pool({ connectionString: process.env.POSTGRESQL_ADMIN_URL, max: 1 });
+const client = hookPg(new pg.Client(url));
+await client.connect();
+// This serializer must apply to the application's values, and not to the hook's.
+const types = { shout: { to: 25, from: [], serialize: (text: string) => text.toUpperCase(), parse: String } };
+const pools = [postgres, postgres3 as unknown as typeof postgres].map((open) => hookPostgres(open(url, { types })));
+const [sql4, sql3] = await Promise.all(pools.map((pool) => pool.reserve()));
+
+type Send = (text: string, values?: unknown[]) => Promise<Record<string, unknown>[]>;
+const drivers: Record<string, Send> = {
+	'node-pg': async (text, values) => (await client.query<Record<string, unknown>>(text, values)).rows,
+	'postgres.js 4': async (text, values = []) => await sql4.unsafe(text, values as never[]),
+	'postgres.js 3': async (text, values = []) => await sql3.unsafe(text, values as never[]),
+};
+
+const COLUMNS: [type: string, held: unknown, free: unknown][] = [
+	['int', 1, 2],
+	['bigint', 2n ** 53n + 1n, 2n ** 53n],
+	['numeric', 1.5, '2.00'],
+	['real', 0.1, 0.2],
+	['text', `it's "é\\,{`, 'NULL'],
+	['uuid', randomUUID(), randomUUID()],
+	['boolean', true, false],
+	['timestamptz', new Date(1e12 + 1), new Date(1e12)],
+	['timestamp', new Date(1e12 + 1), new Date(1e12)],
+	['date', '2020-01-02', '2020-01-01'],
+	['bytea', Buffer.from([0, 92]), Buffer.from([0])],
+];
+const PASSES = { result: 1, compiled: true };
+const WAITS = { result: '40001', compiled: true };
+
+/** Runs DDL, and the agent's round after which probes are compiled again. */
+async function migrate(ddl: string): Promise<void> {
+	await admin.query(ddl);
+	await admin.query('SELECT pg_advisory_xact_lock(treaty_at.listing_lock(), 0), treaty_at.list_uncovered()');
+}
+
+async function inTransaction<T>(work: () => Promise<T>): Promise<T> {
+	const xid = await treaty.begin('probes', { timeoutMs: 600_000 });
+	return withXid(xid, work).finally(() => treaty.rollback(xid, { waitMs: 60_000 }));
+}
+
+/** Returns the last use's row count or SQLSTATE, and whether the session has run a compiled probe. */
+async function outcome(send: Send, read: () => PromiseLike<unknown[]>, uses = 1, setting = '') {
+	const runs = "SELECT sum(generic_plans) AS n FROM pg_prepared_statements WHERE name ~ '^treaty_at_probe'";
+	const count = async () => (await outside(() => send(runs)))[0].n;
+	const before = await count();
+	const result = await inTransaction(async () => {
+		await send('BEGIN');
+		try {
+			await send(`SET LOCAL treaty.lock_wait = 0; ${setting}`);
+			for (let use = 1; use < uses; use++) await read();
+			return (await read()).length;
+		} catch (error) {
+			return (error as { code?: string }).code ?? error;
+		} finally {
+			await send('ROLLBACK');
+		}
+	});
+	return { result, compiled: (await count()) !== before };
+}
+
+async function onlyRivalWaits<T>(send: Send, read: (value: T) => PromiseLike<unknown[]>, held: T, free: T) {
+	assert.deepEqual(await outcome(send, () => read(free), 3), PASSES);
+	assert.deepEqual(await outcome(send, () => read(held)), WAITS);
+}
+
+for (const [name, send] of Object.entries(drivers)) {
+	await migrate(`SET ROLE shop; CREATE TYPE mood AS ENUM ('held', 'free');
+		CREATE TABLE typed (${COLUMNS.map(([type]) => `a_${type} ${type}`).join()}, mood mood, PRIMARY KEY (a_int));
+		CREATE VIEW typed_view AS SELECT a_int AS n FROM typed; RESET ROLE`);
+	const insert = `INSERT INTO typed VALUES (${[...COLUMNS, 'mood'].map((_, i) => `$${i + 1}`).join()})`;
+	await outside(async () => {
+		await send(insert, [...COLUMNS.map(([, held]) => held), 'held']);
+		await send(insert, [...COLUMNS.map(([, , free]) => free), 'free']);
+	});
+	const besideHolder = (work: () => Promise<unknown>) =>
+		inTransaction(() => send('DELETE FROM typed WHERE a_int = 1').then(work));
+	const reader = (text: string) => (value: unknown) => send(text, [value]);
+
+	await besideHolder(async () => {
+		for (const [i, [type, held, free]] of COLUMNS.entries()) {
+			// A probe follows a plain SELECT, and precedes one that computes.
+			const read = reader(`SELECT a_int ${i % 2 ? '+ 1' : ''} FROM typed WHERE a_${type} = $1`);
+			await test(`${name}: only a rival waits, by ${type}`, () => onlyRivalWaits(send, read, held, free));
+		}
+		await test(`${name}: only a rival waits, by a list and a NULL`, () => {
+			const text = 'UPDATE typed SET a_real = $1 WHERE a_text = ANY ($2) RETURNING 1';
+			return onlyRivalWaits(send, (item) => send(text, [null, ['', null, item]]), COLUMNS[4][1], 'NULL');
+		});
+		await test(`${name}: only a rival waits, with helpers and cursors, and gets no row`, async () => {
+			const [sql, text] = [name.endsWith('3') ? sql3 : sql4, 'SELECT 1 FROM typed WHERE a_int = $1'];
+			const tagged = (id: number) => sql`SELECT ${sql(['mood'])} FROM typed WHERE ${sql`a_int IN ${sql([id, 9])}`}`;
+			const fetch = async (id: number) => {
+				if (name === 'node-pg') return client.query(new Cursor<unknown>(text, [id])).read(9);
+				const rows: unknown[] = [];
+				await tagged(id).cursor(1, (page) => void rows.push(...page));
+				return rows;
+			};
+			await onlyRivalWaits(send, fetch, 1, 2);
+			const [seen, count] = [[] as unknown[], 'SELECT count(*) FROM typed WHERE a_int = $1'];
+			const stream = async (id: number) => {
+				const see = (row: object) => void seen.push(Object.values(row)[0]);
+				if (name !== 'node-pg') await sql.unsafe(count, [id]).forEach(see);
+				else await once(client.query(new pg.Query<object>(count, [id])).on('row', see), 'end');
+				return [id];
+			};
+			await onlyRivalWaits(send, stream, 1, 2);
+			assert.deepEqual(seen, ['1', '1', '1']);
+		});
+		await test(`${name}: a doubtful value, and treaty.compiled_probes = off, take the plan`, async () => {
+			const read = reader('SELECT 2 FROM typed WHERE a_int = $1');
+			const planned = async (free: unknown, held: unknown, setting?: string) => {
+				assert.deepEqual(await outcome(send, () => read(free), 3, setting), { ...PASSES, compiled: false });
+				assert.deepEqual(await outcome(send, () => read(held), 1, setting), { ...WAITS, compiled: false });
+			};
+			await planned('2'.padEnd(17_000), '1'.padEnd(17_000));
+			if (name === 'node-pg') {
+				await planned({ toPostgres: () => 2 }, { toPostgres: () => 1 });
+				await planned(Buffer.from([0, 0, 0, 2]), Buffer.from([0, 0, 0, 1]));
+			}
+			await onlyRivalWaits(send, read, 1, 2);
+			await planned(2, 1, 'SET LOCAL treaty.compiled_probes = off');
+			assert.equal(
+				(await outcome(send, () => send('SELECT a_int + 1 FROM typed WHERE a_bigint = $1', [1.5]))).result,
+				'22P02',
+			);
+		});
+	});
+
+	await test(`${name}: a type may change or be renamed between two uses`, async () => {
+		const [byMood, byNumber] = [
+			reader('SELECT 1 FROM typed WHERE mood = $1'),
+			reader('SELECT -n FROM typed_view WHERE n = $1'),
+		];
+		assert.deepEqual(await outcome(send, () => byMood('free'), 3), PASSES);
+		assert.deepEqual(await outcome(send, () => byNumber(2), 3), PASSES);
+		await migrate(`SET ROLE shop; ALTER TYPE mood RENAME TO temper; DROP VIEW typed_view;
+			CREATE VIEW typed_view AS SELECT a_numeric AS n FROM typed; RESET ROLE`);
+		await besideHolder(async () => {
+			assert.equal((await outcome(send, () => byMood('free'))).result, 1);
+			assert.equal((await outcome(send, () => byNumber(1.5))).result, '40001');
+		});
+	});
+	await admin.query('DROP TABLE typed CASCADE; DROP TYPE IF EXISTS mood, temper');
+}
+
+await test('capture without compile_text() gets plans', async (context) => {
+	await migrate('ALTER FUNCTION treaty_at.compile_text RENAME TO hidden');
+	context.after(() => migrate('ALTER FUNCTION treaty_at.hidden RENAME TO compile_text'));
+	for (const send of Object.values(drivers))
+		assert.deepEqual(await outcome(send, () => send("SELECT FROM items WHERE id = ''"), 3), {
+			result: 0,
+			compiled: false,
+		});
+});
+
+for (const sql of [sql3, sql4]) sql.release();
+await Promise.all([admin.end(), client.end(), ...pools.map((pool) => pool.end({ timeout: 0 }))]);

@@ -230,6 +230,9 @@ static void print_holders(struct cli *c, const struct db_result *holders)
 			   decimal_prefix(db_value(holders, i, IDLE_MS).data));
 	}
 	table_print(&t);
+	buf_put_text(
+		&c->out,
+		"If one stays, see \"treaty status\"; \"treaty at resolve\" ends an orphan, as after a restore.\n");
 }
 
 static void print_drain(struct cli *c, const struct db_result *drains, size_t i)

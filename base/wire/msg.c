@@ -80,6 +80,8 @@ static const struct field fields[] = {
 	[64] = { KIND_U64, offsetof(struct msg, intervention) },
 	[65] = { KIND_FLAG, offsetof(struct msg, holder_hung) },
 	[66] = { KIND_FLAG, offsetof(struct msg, has_sibling) },
+	[67] = { KIND_U64, offsetof(struct msg, undo_age_us) },
+	[68] = { KIND_FLAG, offsetof(struct msg, undo_precedes_begin) },
 };
 
 static const char *const names[] = {

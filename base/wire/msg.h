@@ -181,6 +181,8 @@ struct msg {
 	uint64_t lock_keys_max;
 	/* WELCOME: so many bytes of application data it may have; 0: not said */
 	uint64_t application_data_max;
+	uint64_t undo_age_us;
+	bool undo_precedes_begin;
 	struct bytes leader; /* BYE of a standby: the address to go to */
 
 	const uint64_t *schedule_ms; /* one field of 8 bytes for each */

@@ -132,6 +132,8 @@ static int emit(struct core *c, const struct answer *a)
 		.holder_age_ms = a->holder_age_ms,
 		.holder_hung = a->holder_hung,
 		.has_sibling = a->has_sibling,
+		.undo_age_us = a->undo_age_us,
+		.undo_precedes_begin = a->undo_precedes_begin,
 		.detail = a->detail,
 		.existed = a->existed,
 		.maybe_crash = a->maybe_crash,

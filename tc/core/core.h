@@ -342,6 +342,9 @@ struct event {
 	/* Since 1970; for people. What it decides is how much of a message's
 	 * delay was over at a restart, and where the clock of sagas goes on. */
 	uint64_t wall_ms;
+	/* The clock of .now_ms, read after the event arrived, whereas .now_ms may be the
+	 * start of the loop iteration. 0: as .now_ms. */
+	uint64_t arrived_us;
 	union {
 		struct row row;           /* LOADED */
 		struct core_start start;  /* READY */

@@ -409,6 +409,10 @@ struct reply {
 	uint64_t holder_age_ms;
 	bool holder_hung; /* it waits for an operator */
 	bool has_sibling; /* REGISTER: see branch_has_sibling() */
+	/* LOCK_CHECK of shared keys only: no rollback has released one of them since the
+	 * transaction began; and 1 + for how long none has, at least. */
+	bool undo_precedes_begin;
+	uint64_t undo_age_us;
 	/* A sentence for people; empty if OK, but for STATUS of one that is
 	 * not END_CONFIRMED. */
 	struct bytes text;

@@ -112,6 +112,7 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	if (!g)
 		return E_NOMEM;
 	lock_party_init(&g->party, number);
+	g->party.began_us = c->undo_times.now_us;
 	g->backlog.number = number;
 	g->rest_cancelled = r->rest_cancelled;
 	list_init(&g->decision.node);

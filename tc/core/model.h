@@ -75,7 +75,8 @@ struct answer {
 	uint64_t count;
 	uint64_t holder; /* transaction; 0: none */
 	uint64_t holder_age_ms;
-	bool holder_hung, has_sibling;
+	uint64_t undo_age_us;
+	bool holder_hung, has_sibling, undo_precedes_begin;
 	struct bytes key; /* borrowed; only in answers that leave at once */
 	/* An ask owns copies of all these. */
 	const char *what; /* is wrong, or which limit */
@@ -328,6 +329,7 @@ struct core {
 	struct roll roll;       /* of struct gtx */
 	struct map branches;    /* by id */
 	struct map client_keys; /* see branch_of_key() */
+	struct undo_times undo_times;
 	struct lock_table locks;
 	struct peers peers;
 	struct tombs tombs;

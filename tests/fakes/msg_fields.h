@@ -16,7 +16,8 @@
 			&(m)->heartbeat_ms, &(m)->level, &(m)->kind,           \
 			&(m)->call_timeout_ms, &(m)->deliver_after_ms,         \
 			&(m)->move, &(m)->task, &(m)->lock_keys_max,           \
-			&(m)->application_data_max, &(m)->intervention         \
+			&(m)->application_data_max, &(m)->intervention,        \
+			&(m)->undo_age_us                                      \
 	}
 #define MSG_TEXTS(m)                                                           \
 	{                                                                      \
@@ -35,9 +36,9 @@
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
 			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung, \
-			&(m)->has_sibling                                      \
+			&(m)->has_sibling, &(m)->undo_precedes_begin           \
 	}
-#define MSG_N_NUMBERS 23
+#define MSG_N_NUMBERS 24
 #define MSG_N_TEXTS   29
 
 #endif

@@ -217,6 +217,8 @@ struct msg msg_of_reply(const struct reply *r)
 		.holder_age_ms = r->holder_age_ms,
 		.holder_hung = r->holder_hung,
 		.has_sibling = r->has_sibling,
+		.undo_age_us = r->undo_age_us,
+		.undo_precedes_begin = r->undo_precedes_begin,
 		.text = r->text,
 		.detail = r->detail,
 		.name = r->name,

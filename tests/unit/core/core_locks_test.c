@@ -618,11 +618,50 @@ static void test_a_row_with_keys_in_two_resources_counts_once(void **state)
 		buf_fini(&b[i]);
 }
 
+static void expect_last_undo(struct desk *d, struct bytes xid, const char *key,
+			     uint64_t age_ms, bool precedes_begin)
+{
+	const struct bytes k = bytes_of(key);
+	const struct request rq = { .type = RQ_LOCK_CHECK,
+				    .xid = xid,
+				    .lock_keys = &k,
+				    .n_lock_keys = 1,
+				    .n_shared_keys = 1 };
+	const struct reply *r = desk_reply(d, desk_ask(d, rq));
+
+	assert_int_equal(r->err, OK);
+	assert_int_equal(r->undo_age_us, 1 + 1000 * age_ms);
+	assert_int_equal(r->undo_precedes_begin, precedes_begin);
+}
+
+static void test_a_reader_learns_when_its_key_was_undone(void **state)
+{
+	struct desk *d = *state;
+	const struct bytes undone = desk_begin(d), kept = desk_begin(d);
+	const uint64_t branch = desk_register(d, undone, 1, MODE_AT, "R", "a");
+	struct bytes reader;
+
+	desk_register(d, kept, 1, MODE_AT, "R", "b");
+	desk_pass(d, 10);
+	reader = desk_begin(d);
+	desk_ask_end(d, kept, true, 0);
+	desk_ask_end(d, undone, false, 0);
+	desk_pass(d, 5);
+	desk_done(d, desk_command(d, branch), BRANCH_ROLLBACKED, NULL);
+	desk_pass(d, 2);
+	expect_last_undo(d, reader, "a", 2, false);
+	expect_last_undo(d, reader, "b", 17, true);
+	expect_last_undo(d, desk_begin(d), "a", 2, true);
+	assert_int_equal(desk_reply(d, look(d, reader, "a", 0))->undo_age_us,
+			 0);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 	const struct CMUnitTest tests[] = {
 		T(test_a_conflict_names_the_holder),
+		T(test_a_reader_learns_when_its_key_was_undone),
 		T(test_who_waits_is_served_when_the_holder_commits),
 		T(test_a_wait_ends_at_its_deadline),
 		T(test_a_row_freed_at_the_deadline_is_granted),

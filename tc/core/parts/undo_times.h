@@ -1,0 +1,41 @@
+#ifndef TC_CORE_PARTS_UNDO_TIMES_H
+#define TC_CORE_PARTS_UNDO_TIMES_H
+
+/*
+ * Remembers when a rollback last released each lock key, so that a reader can tell whether
+ * its snapshot may hold a change that has been undone since.
+ *
+ * It has a fixed size. A key's hash selects two slots, and the older one counts, so a
+ * collision can make a time later, but never earlier.
+ *
+ * Pure. All zero is empty.
+ */
+
+#include "base/base.h"
+
+#define UNDO_TIME_SLOTS 32768
+
+struct undo_times {
+	uint64_t now_us;   /* the owner sets both, and never lowers them */
+	uint64_t since_us; /* any key may have been released until then */
+	uint64_t slots[UNDO_TIME_SLOTS];
+};
+
+static inline void undo_times_note(struct undo_times *u, uint64_t hash)
+{
+	u->slots[hash % UNDO_TIME_SLOTS] = u->now_us;
+	u->slots[(hash >> 32) % UNDO_TIME_SLOTS] = u->now_us;
+}
+
+/* No rollback has released the key after this time. */
+static inline uint64_t undo_times_last_us(const struct undo_times *u,
+					  uint64_t hash)
+{
+	const uint64_t a = u->slots[hash % UNDO_TIME_SLOTS];
+	const uint64_t b = u->slots[(hash >> 32) % UNDO_TIME_SLOTS];
+	const uint64_t older = a < b ? a : b;
+
+	return older > u->since_us ? older : u->since_us;
+}
+
+#endif

@@ -38,7 +38,7 @@ struct proxy_config {
 		*coordinator_key_file;
 	uint32_t request_timeout_ms;
 	bool require_xid, require_tls;
-	bool strict;
+	bool strict, wait_keys;
 	const char *socket_mode;
 	const char *tls_cert_file, *tls_key_file;
 	uint64_t connections_max, message_max;

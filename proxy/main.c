@@ -35,6 +35,8 @@ static const char usage[] =
 	"  --require-xid          refuse writes unless the connection has set an xid or ''\n"
 	"  --strict               that, and refuse writes of unbound code; writes outside a\n"
 	"                         global transaction wait for global locks\n"
+	"  --wait-keys            MySQL: a statement that names a row by its key waits\n"
+	"                         until that row is decided\n"
 	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"

@@ -197,6 +197,19 @@ static int read_listeners(struct proxy *p, struct buf *why)
 	return rc;
 }
 
+static int check_wait_keys(const struct proxy *p, struct buf *why)
+{
+	if (!p->config->wait_keys)
+		return OK;
+	for (size_t i = 0; i < p->n_databases; i++)
+		if (p->databases[i].upstream->dialect == DIALECT_MYSQL)
+			return OK;
+	buf_put_text(
+		why,
+		"wait_keys needs a MySQL or MariaDB database; on PostgreSQL, install capture with --wait-reads");
+	return E_INVALID;
+}
+
 int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 {
 	int rc;
@@ -215,6 +228,8 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 		return E_IO;
 	}
 	rc = read_databases(p, why);
+	if (rc == OK)
+		rc = check_wait_keys(p, why);
 	if (rc == OK)
 		rc = phase_two_check_resources(p, why);
 	if (rc == OK)

@@ -365,9 +365,10 @@ static int trust_names(struct treaty_at *at, const char *list,
 	return rc;
 }
 
-static int trust_configured_names(void *session, struct treaty_at *at)
+static int configure_engine(void *session, struct treaty_at *at)
 {
-	struct proxy *p = ((struct session *)session)->proxy;
+	const struct session *s = session;
+	struct proxy *p = s->proxy;
 	const char *tables, *functions;
 	int rc;
 
@@ -375,7 +376,11 @@ static int trust_configured_names(void *session, struct treaty_at *at)
 	tables = p->config->trust_tables;
 	functions = p->config->trust_functions;
 	(void)pthread_mutex_unlock(&p->lock);
-	rc = trust_names(at, tables, treaty_at_trust_table);
+	rc = treaty_at_wait_keys(at,
+				 p->config->wait_keys &&
+					 s->upstream->dialect == DIALECT_MYSQL);
+	if (rc == OK)
+		rc = trust_names(at, tables, treaty_at_trust_table);
 	return rc == OK ? trust_names(at, functions, treaty_at_trust_function)
 			: rc;
 }
@@ -389,7 +394,7 @@ int session_open_gate(struct session *s,
 		.dialect = s->upstream->dialect,
 		.open = open_session_db,
 		.abandoned = client_has_gone,
-		.wrapped = trust_configured_names,
+		.wrapped = configure_engine,
 		.trust_version = &s->proxy->trust_version,
 		.ctx = s,
 		.client = &s->login,

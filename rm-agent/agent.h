@@ -130,6 +130,10 @@ struct agent_conflict {
 	bool holder_hung; /* it waits for an operator */
 	/* With OK: the transaction has an earlier, open XA branch on this resource. */
 	bool has_sibling;
+	/* With OK, after a check of shared keys: see struct reply in tc/core/core_request.h.
+	 * A coordinator before 0.8.0 leaves both zero. */
+	bool undo_precedes_begin;
+	uint64_t undo_age_us;
 };
 
 struct agent_branch {

@@ -40,6 +40,8 @@ static void keep_conflict(struct agent_conflict *out, const struct msg *reply)
 	}
 	out->holder_age_ms = reply->holder_age_ms;
 	out->holder_hung = reply->holder_hung;
+	out->undo_age_us = reply->undo_age_us;
+	out->undo_precedes_begin = reply->undo_precedes_begin;
 }
 
 static const char *advice(int err, bool hung)

@@ -12,6 +12,7 @@ data:
   TREATY_PROXY_APPLICATION: order
   TREATY_PROXY_KEY_FILE: /run/treaty/key/order.key
   TREATY_PROXY_STRICT: "yes"
+  TREATY_PROXY_WAIT_KEYS: "no" # "yes" for MySQL and MariaDB
   TREATY_PROXY_METRICS_LISTEN: ":7093" # the kubelet probes the pod's address
   TREATY_PROXY_STOP_DELAY: 5s
   TREATY_PROXY_STOP_TIMEOUT: 10s

@@ -922,6 +922,8 @@ static const struct {
 	  "  --password-file FILE  password for each URL that has none\n"
 	  "  --capture           install capture in each PostgreSQL database that lacks it;\n"
 	  "                      it stays until `treaty at uninstall`\n"
+	  "  --wait-keys         MySQL: a statement that names a row by its key waits until\n"
+	  "                      that row is decided\n"
 	  "  --data-dir DIR      keep the store there (default: a throw-away directory)\n"
 	  "  --port N            agents on port N, HTTP on N+1, and the database servers\n"
 	  "                      from N+2 on (default: free ports)\n"

@@ -3,6 +3,14 @@
 #include "base/os/clock.h"
 #include "rm-agent/at/text/bypass.h"
 #include "rm-agent/at/text/glance.h"
+#include "sqlparse/sql.h"
+
+/* Whether the text only begins a transaction, and so starts no snapshot. */
+static bool only_begins(struct bytes sql)
+{
+	return sql_same_name(SQL_MYSQL, sql, BYTES("BEGIN")) ||
+	       sql_same_name(SQL_MYSQL, sql, BYTES("START TRANSACTION"));
+}
 
 void isolation_note(struct isolation *i, struct bytes sql, bool idle)
 {
@@ -16,8 +24,12 @@ void isolation_note(struct isolation *i, struct bytes sql, bool idle)
 	};
 	bool first = true;
 
-	if (idle)
+	if (idle) {
 		i->idle_ms = clock_ms();
+		i->n_texts = i->snapshot_serial = 0;
+	}
+	if (!(idle && only_begins(sql)) && i->n_texts++ == 0)
+		i->snapshot_us = clock_us();
 	if (idle && (i->level == ISOLATION_LOWER || i->ended))
 		i->level = ISOLATION_SESSION;
 	/* A semicolon may be in a string, so only the first part can remove a doubt. */

@@ -20,6 +20,10 @@ struct isolation {
 	enum isolation_level level;
 	bool ended;       /* the last text was COMMIT or ROLLBACK */
 	uint64_t idle_ms; /* the open transaction began no earlier */
+	/* Its texts that may have started the snapshot, and the time of the first. */
+	uint64_t n_texts, snapshot_us;
+	/* A global transaction that had begun by then, or 0; see wait_keys.h. */
+	uint64_t snapshot_serial;
 };
 
 /* Call it once before each text runs. `idle`: certainly no transaction is open. */

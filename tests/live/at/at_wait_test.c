@@ -533,6 +533,50 @@ static void test_a_harmless_statement_keeps_what_is_known(void **state)
 	app_close(&a, 1);
 }
 
+static void test_a_read_by_key_waits_if_asked_to(void **state)
+{
+	static const char held[] = "SELECT n FROM pen WHERE id = ?";
+	const struct treaty_value one = treaty_int(1);
+	struct treaty_result *r;
+	struct app a;
+
+	(void)state;
+	app_open(&a, MY, 50);
+	assert_int_equal(treaty_at_exec(a.at, held, &one, 1, NULL), TREATY_OK);
+	assert_int_equal(treaty_at_wait_keys(a.at, true), TREATY_OK);
+	assert_int_equal(treaty_at_exec(a.at, held, &one, 1, NULL),
+			 TREATY_E_TIMEOUT);
+	assert_string_equal(treaty_at_error(a.at)->holder,
+			    treaty_xid(a.holder));
+	expect(&a, "SELECT n FROM pen WHERE id = 1", "40001");
+	expect(&a, "INSERT INTO pen VALUES (1, 0)", "40001");
+	expect(&a, "BEGIN", "");
+	expect(&a, "INSERT INTO pen VALUES (2.0, 0)", "23000 1062");
+	expect(&a, "UPDATE pen SET n = 1 WHERE id = 1 AND n = 0", "40001");
+	expect(&a, "ROLLBACK", "");
+	assert_int_equal(
+		treaty_mysql_query(a.conn,
+				   "SELECT n FROM pen WHERE id IN (2.0, 3)"),
+		0);
+	{
+		MYSQL_RES *rows = treaty_mysql_store_result(a.conn);
+
+		assert_int_equal(mysql_num_rows(rows), 2);
+		mysql_free_result(rows);
+	}
+	treaty_unbind(handle);
+	treaty_bind(a.holder);
+	assert_int_equal(treaty_at_exec(a.at, held, &one, 1, &r), TREATY_OK);
+	assert_int_equal(treaty_result_int(r, 0, 0), 1);
+	treaty_result_free(r);
+	treaty_unbind(handle);
+	app_close(&a, 1);
+
+	app_open(&a, PG, 50);
+	assert_int_equal(treaty_at_wait_keys(a.at, true), TREATY_E_UNSUPPORTED);
+	app_close(&a, 1);
+}
+
 static int start(void **state)
 {
 	struct treaty_options o;
@@ -564,6 +608,7 @@ int main(void)
 		cmocka_unit_test(test_the_sessions_timeouts_end_a_wait),
 		cmocka_unit_test(test_the_busy_timeout_does_not_end_a_wait),
 		cmocka_unit_test(test_a_cancel_ends_a_wait),
+		cmocka_unit_test(test_a_read_by_key_waits_if_asked_to),
 		cmocka_unit_test(test_a_long_wait_ends_when_the_lock_is_free),
 		cmocka_unit_test(test_a_harmless_statement_keeps_what_is_known),
 		cmocka_unit_test(test_the_servers_errors_are_unchanged),

@@ -204,7 +204,7 @@ class Client:
     def query_packet(self, sql):
         """With the query attribute who = 'me' where that is possible."""
         attributes = b"\1\1\0\1\xfe\0\3who\2me" * bool(self.capabilities & QUERY_ATTRIBUTES)
-        return b"\3" + attributes + sql.encode()
+        return b"\3" + attributes + sql.encode(errors="surrogateescape")
 
     def results(self, sql):
         self.send(self.query_packet(sql))
@@ -279,7 +279,7 @@ class Client:
 def binary_value(value):
     if isinstance(value, int):
         return struct.pack("<q", value)
-    return lenenc(value.encode()) if isinstance(value, str) else b""
+    return lenenc(value.encode(errors="surrogateescape")) if isinstance(value, str) else b""
 
 
 class Recording:

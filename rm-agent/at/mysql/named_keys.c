@@ -1,0 +1,519 @@
+#include "rm-agent/at/mysql/named_keys.h"
+
+#include "base/bytes.h"
+#include "rm-agent/at/image/side_read.h"
+#include "rm-agent/at/image/value_key.h"
+#include "rm-agent/at/mysql/snapshot.h"
+#include "rm-agent/at/text/equalities.h"
+#include "rm-agent/db/driver.h"
+#include "undo/quote.h"
+
+#define NAMED_ROWS_MAX 30000 /* each may take two of a message's keys */
+#define LOOKUP_ROWS    500   /* of one query */
+#define KEY_PARTS_MAX  32    /* MariaDB's limit; MySQL's is 16 */
+
+/* A key of work.target, and the values that the statement gives it. */
+struct named_key {
+	size_t index; /* 0: the primary key; else 1 + its place in cat.uniques */
+	const size_t *columns;
+	size_t n_columns;
+	struct buf values; /* of struct value, row after row */
+	size_t n_rows;
+};
+
+/* ---- the named values ---- */
+
+static void named_key_init(struct named_key *k, const struct work *w,
+			   size_t index)
+{
+	const struct catalog_table *c = &w->target->cat;
+
+	*k = (struct named_key){
+		.index = index,
+		.columns =
+			index ? c->uniques[index - 1].columns : c->table->key,
+		.n_columns = index ? c->uniques[index - 1].n : c->table->n_key,
+	};
+	buf_init(&k->values, &w->arena->as_mem);
+}
+
+static void add_named_row(struct named_key *k, const struct value *row)
+{
+	buf_put(&k->values, (struct bytes){ (const uint8_t *)row,
+					    k->n_columns * sizeof *row });
+	k->n_rows++;
+}
+
+static const struct value *named_row(const struct named_key *k, size_t i)
+{
+	return (const struct value *)(const void *)k->values.data +
+	       i * k->n_columns;
+}
+
+/* Without work.run, parameters are NULL. */
+static struct value given_value(const struct work *w, const struct equality *e)
+{
+	struct value v = { VALUE_BYTES, e->text };
+
+	if (e->simple == SQL_PARAM)
+		return w->run && e->param < w->run->n_params
+			       ? w->run->params[e->param]
+			       : (struct value){ 0 };
+	/* The statement's text has been converted as a whole. */
+	if (e->simple != SQL_BYTES &&
+	    (!e->is_binary || charset_from_utf8(&w->at->db->charset, w->arena,
+						e->text, &v.data) != OK))
+		return (struct value){ VALUE_TEXT, e->text };
+	return v;
+}
+
+/* Adds each combination of the columns' values. Values of one (a, b) row go together. */
+static int combine_values(const struct work *w, const struct equalities *e,
+			  struct named_key *k)
+{
+	const struct equality **given[KEY_PARTS_MAX];
+	size_t n[KEY_PARTS_MAX] = { 0 }, step[KEY_PARTS_MAX], total = 1;
+
+	for (size_t c = 0; c < k->n_columns; c++) {
+		bool paired = false;
+
+		given[c] = arena_array(w->arena, e->n, sizeof(void *));
+		if (!given[c])
+			return at_no_memory(w->at);
+		for (size_t i = 0; i < e->n; i++)
+			if (work_find_column(w, e->items[i].column) ==
+			    k->columns[c])
+				given[c][n[c]++] = &e->items[i];
+		if (n[c] == 0)
+			return OK;
+		step[c] = total;
+		for (size_t p = 0; !paired && p < c; p++) {
+			paired = n[p] == n[c];
+			for (size_t i = 0; paired && i < n[c]; i++)
+				paired = given[c][i]->row &&
+					 given[c][i]->row == given[p][i]->row;
+			if (paired)
+				step[c] = step[p];
+		}
+		if (!paired && total <= NAMED_ROWS_MAX)
+			total *= n[c];
+	}
+	if (total > NAMED_ROWS_MAX)
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: with wait_keys, a statement may name at most %d rows of %.*s; split its list",
+			NAMED_ROWS_MAX, SPAN(w->target->name));
+	for (size_t i = 0; i < total; i++) {
+		struct value row[KEY_PARTS_MAX];
+
+		for (size_t c = 0; c < k->n_columns; c++)
+			row[c] = given_value(w, given[c][i / step[c] % n[c]]);
+		add_named_row(k, row);
+	}
+	return OK;
+}
+
+/* Leaves work.target NULL if no global transaction can hold a row of the table by its key. */
+static int load_keyed_target(struct work *w, const struct sql_table *table)
+{
+	struct treaty_at *at = w->at;
+	bool same;
+	int rc = at_attach(at);
+
+	w->target = NULL;
+	if (rc == E_UNSUPPORTED) { /* the proxy does not serve this database */
+		at_error_clear(at);
+		return OK;
+	}
+	if (rc == OK && at->targets.unverified)
+		rc = at_verify_settings(at, &same);
+	if (rc != OK)
+		return rc;
+	do {
+		w->target = NULL;
+		rc = targets_get(&at->targets, at->db, table->schema.text,
+				 table->name.text, &w->target);
+		/* It is a WITH query, or the server will reject the statement. */
+		if (rc == E_NOTFOUND)
+			return OK;
+		if (rc != OK)
+			return at_fail_db(at, rc, "reading the catalog");
+	} while ((rc = description_check_expiry(w)) == E_AGAIN);
+	if (rc != OK || w->target->cat.temporary ||
+	    w->target->table->n_key == 0)
+		w->target = NULL;
+	return rc;
+}
+
+/* Finds the first key of the table that its conditions give in full; else .n_rows is 0. */
+static int find_named_key(struct work *w, struct equalities *e,
+			  const struct sql_table *table, struct named_key *k)
+{
+	int rc;
+
+	k->n_rows = 0;
+	equalities_find(e, table);
+	if (e->error != OK)
+		return at_no_memory(w->at);
+	if (e->n == 0 || sql_same_name(SQL_MYSQL, table->schema.text,
+				       BYTES("information_schema")))
+		return OK;
+	rc = load_keyed_target(w, table);
+	for (size_t i = 0; rc == OK && w->target && k->n_rows == 0 &&
+			   i <= w->target->cat.n_uniques;
+	     i++) {
+		named_key_init(k, w, i);
+		if (k->n_columns <= KEY_PARTS_MAX)
+			rc = combine_values(w, e, k);
+	}
+	return rc;
+}
+
+int named_keys_detect(struct treaty_at *at, const struct sql_statement *st,
+		      bool *names)
+{
+	struct work w = { .at = at,
+			  .tx = at->link.current(at->link.ctx),
+			  .script = st->script,
+			  .st = st,
+			  .arena = &at->call_arena };
+	struct named_key k = { 0 };
+	struct equalities e;
+	int rc = OK;
+
+	equalities_init(&e, st, &at->scripts.options, w.arena);
+	for (size_t i = 0; rc == OK && k.n_rows == 0 && i < st->n_reads; i++)
+		rc = find_named_key(&w, &e, &st->reads[i], &k);
+	equalities_fini(&e);
+	*names |= k.n_rows > 0;
+	return rc;
+}
+
+/* ---- their lock keys ---- */
+
+/* Integers for an integer primary key are their own lock texts. */
+static bool needs_lookup(const struct table *t, const struct named_key *k)
+{
+	for (size_t i = 0; i < k->n_rows * k->n_columns; i++) {
+		const struct column *c =
+			&t->columns[k->columns[i % k->n_columns]];
+		const struct value v = named_row(k, 0)[i];
+		const size_t sign = bytes_starts(v.data, "-");
+
+		if (k->index > 0 || c->class != VALUE_INT ||
+		    v.type == VALUE_BYTES || v.data.len == sign)
+			return true;
+		for (size_t b = sign; b < v.data.len; b++)
+			if (v.data.data[b] < '0' || v.data.data[b] > '9')
+				return true;
+	}
+	return false;
+}
+
+/* A parameter, converted to the column's type. */
+static void put_converted(struct buf *sql, const struct target *t,
+			  size_t column, struct value v)
+{
+	const struct column *c = &t->table->columns[column];
+	const struct bytes collation = t->collations[column];
+	const uint8_t *end =
+		collation.len ? memchr(collation.data, '_', collation.len)
+			      : NULL;
+
+	if (end)
+		buf_printf(sql, "CONVERT(? USING %.*s) COLLATE %.*s",
+			   (int)(end - collation.data),
+			   (const char *)collation.data, SPAN(collation));
+	else if (c->class == VALUE_BIT && v.type == VALUE_BYTES)
+		buf_put_text(sql, "CAST(CONV(HEX(?), 16, 10) AS UNSIGNED)");
+	else if (c->class == VALUE_BIT)
+		buf_put_text(sql, "CAST(? AS UNSIGNED)");
+	else if (c->class == VALUE_INT || c->class == VALUE_NUMBER)
+		buf_put_text(sql, "CAST(? AS DECIMAL(65, 30))");
+	else if (c->class == VALUE_FLOAT)
+		buf_printf(sql, "CAST(? AS %s)",
+			   bytes_starts(c->type, "float") ? "FLOAT" : "DOUBLE");
+	else if (c->class == VALUE_TIMESTAMPTZ)
+		buf_printf(sql, "CAST(? AS DATETIME%.*s)",
+			   SPAN(bytes_from(c->type, strlen("timestamp"))));
+	else if (c->class == VALUE_BYTES || c->class == VALUE_TEXT)
+		buf_put_text(sql, "CAST(? AS BINARY)");
+	else
+		buf_printf(sql, "CAST(? AS %.*s)", SPAN(c->type));
+}
+
+static void put_lock_texts(struct buf *sql, const struct target *t,
+			   const struct named_key *k, struct bytes qualifier)
+{
+	for (size_t i = 0; i < k->n_columns; i++) {
+		const size_t place = k->columns[i];
+		const struct catalog_column *c = &t->cat.columns[place];
+		const struct column *column = &t->table->columns[place];
+
+		buf_put_text(sql, sql->len ? ", " : "SELECT ");
+		if (column->class == VALUE_BIT) {
+			image_sql_column(sql, t, place, BYTES("LPAD(BIN(%C), "),
+					 qualifier);
+			buf_printf(
+				sql, "%.*s, '0')",
+				SPAN(bytes_from(column->type, strlen("bit"))));
+		} else if (bytes_starts(column->type, "enum(") &&
+			   bytes_equal(qualifier, BYTES("g"))) {
+			/* Writers lock the label's position. */
+			image_sql_column(sql, t, place, BYTES("FIELD(%C, "),
+					 qualifier);
+			buf_put(sql, bytes_from(column->type, strlen("enum(")));
+		} else {
+			image_sql_column(sql, t, place,
+					 c->lock.len ? c->lock : c->read,
+					 qualifier);
+		}
+	}
+}
+
+/* Gives the lock texts of each of the values from `first` on, and then those of its row's
+ * primary key, or NULLs. A change of another column locks only the primary key. */
+static int look_up_rows(struct work *w, const struct named_key *k,
+			const struct named_key *primary, size_t first,
+			bool aside, struct db_result *out)
+{
+	const struct table *t = w->target->table;
+	const size_t n = k->n_rows - first < LOOKUP_ROWS ? k->n_rows - first
+							 : LOOKUP_ROWS;
+	struct side_read read = {
+		.stmt = { .params = named_row(k, first),
+			  .n_params = n * k->n_columns,
+			  .keep = n == 1 },
+		.insists = true,
+	};
+	struct buf sql;
+	int rc = target_load_unique(w->target, w->at->db);
+
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the catalog");
+	buf_init(&sql, &w->arena->as_mem);
+	put_lock_texts(&sql, w->target, k, BYTES("g"));
+	if (k->index > 0)
+		put_lock_texts(&sql, w->target, primary, BYTES("t"));
+	for (size_t i = 0; i < read.stmt.n_params; i++) {
+		const size_t c = i % k->n_columns;
+
+		buf_put_text(&sql, c   ? ", "
+				   : i ? " UNION ALL SELECT "
+				       : " FROM (SELECT ");
+		put_converted(&sql, w->target, k->columns[c],
+			      read.stmt.params[i]);
+		buf_put_text(&sql, " AS ");
+		quote_name(&sql, t->dialect, t->columns[k->columns[c]].name);
+	}
+	buf_put_text(&sql, ") g");
+	if (k->index > 0) {
+		buf_put_text(&sql, " NATURAL LEFT JOIN ");
+		quote_table(&sql, t->dialect, t->schema, t->name);
+		buf_put_text(&sql, " t");
+	}
+	buf_put_text(&sql, MY_ALL_ROWS);
+	if (buf_error(&sql) != OK)
+		return at_no_memory(w->at);
+	read.stmt.sql = buf_bytes(&sql);
+	if (!aside || k->index == 0) {
+		/* It reads no table, or the snapshot that the statement has read. */
+		snapshot_of(w->at)->comparing = true;
+		rc = db_exec(w->at->db, &read.stmt, w->arena, out);
+		snapshot_of(w->at)->comparing = false;
+		return at_db_code(w->at, rc, "looking up a key");
+	}
+	rc = side_read_run(w, &read, out);
+	return rc == OK
+		       ? OK
+		       : at_fail(w->at, rc, "looking up a key of %.*s: %s",
+				 SPAN(t->name),
+				 rc == E_AGAIN
+					 ? "DDL waits for the table; run the transaction again"
+					 : read.error.message);
+}
+
+/* Adds the key of a row, or of a unique value, as writers take it. */
+static int add_lock_key(struct work *w, const struct named_key *k,
+			const struct value *texts, struct lock_keys *keys)
+{
+	const struct target *t = w->target;
+	const struct table *table = t->table;
+	struct value *values =
+		arena_array(w->arena, table->n_columns, sizeof *values);
+	struct bytes *locks =
+		arena_array(w->arena, table->n_key + t->n_more, sizeof *locks);
+	const struct row row = { values, locks };
+	struct buf key;
+	int rc = values && locks ? value_keys_load(w->target) : E_NOMEM;
+
+	for (size_t i = 0; rc == OK && i < k->n_columns; i++) {
+		const size_t c = k->columns[i];
+
+		if (texts[i].type == VALUE_NULL)
+			return OK;
+		values[c] = (struct value){ table->columns[c].class,
+					    texts[i].data };
+		for (size_t p = 0; p < table->n_key; p++)
+			if (table->key[p] == c && table->columns[c].folds)
+				locks[p] = texts[i].data;
+		for (size_t p = 0; p < t->n_more; p++)
+			if (t->more[p] == c)
+				locks[table->n_key + p] = texts[i].data;
+	}
+	buf_init(&key, &w->arena->as_mem);
+	if (rc == OK)
+		rc = k->index == 0
+			     ? lock_keys_put(&key, keys->resource, table, &row)
+			     : value_key_put(
+				       &key, keys->resource, t,
+				       &t->values[t->cat.unseen + k->index - 1],
+				       &row);
+	/* Shared, so that the new children of a row are no obstacle. */
+	if (rc == OK)
+		rc = lock_keys_add_in(keys, table->schema, buf_bytes(&key),
+				      true);
+	return rc == OK ? OK
+			: at_fail(w->at, rc, "making a lock key of %.*s: %s",
+				  SPAN(table->name), err_name(rc));
+}
+
+static int add_named_key(struct work *w, const struct named_key *k,
+			 struct lock_keys *keys)
+{
+	/* There a lookup would start or use the snapshot, and with a locking clause lock a gap. */
+	const bool aside =
+		local_is_open(w->at) &&
+		(w->st->kind != SQL_READ || !snapshot_of(w->at)->harmless);
+	struct named_key primary;
+	int rc = OK;
+
+	if (buf_error(&k->values) != OK)
+		return at_no_memory(w->at);
+	if (!needs_lookup(w->target->table, k)) {
+		for (size_t i = 0; rc == OK && i < k->n_rows; i++)
+			rc = add_lock_key(w, k, named_row(k, i), keys);
+		return rc;
+	}
+	named_key_init(&primary, w, 0);
+	for (size_t first = 0; rc == OK && first < k->n_rows;
+	     first += LOOKUP_ROWS) {
+		struct db_result r = { 0 };
+
+		rc = look_up_rows(w, k, &primary, first, aside, &r);
+		for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
+			const struct value *texts = &r.values[i * r.n_columns];
+
+			rc = add_lock_key(w, k, texts, keys);
+			if (rc == OK && k->index > 0)
+				rc = add_lock_key(w, &primary,
+						  texts + k->n_columns, keys);
+		}
+	}
+	return rc;
+}
+
+/* The expression that an INSERT's i-th row gives the column; empty if none. */
+static struct sql_span inserted_span(const struct work *w, size_t i,
+				     size_t column)
+{
+	const struct sql_statement *st = w->st;
+	size_t place = 0;
+
+	if (st->source == SQL_FROM_SET) {
+		for (size_t a = 0; a < st->n_assigns; a++)
+			if (work_find_column(
+				    w, st->assigns[a].columns->name.text) ==
+			    column)
+				return st->assigns[a].value.span;
+		return (struct sql_span){ 0 };
+	}
+	while (place < st->n_columns &&
+	       work_find_column(w, st->columns[place].name.text) != column)
+		place++;
+	for (size_t c = 0; st->n_columns == 0 && c < column; c++)
+		place += !w->target->cat.columns[c].invisible;
+	if (place >= st->rows[i].n_values ||
+	    (st->n_columns == 0 && w->target->cat.columns[column].invisible))
+		return (struct sql_span){ 0 };
+	return st->rows[i].values[place].span;
+}
+
+/* Every key that a row of the INSERT gives in full. */
+static int add_inserted_keys(struct work *w, struct equalities *e,
+			     struct lock_keys *keys)
+{
+	const size_t n_rows = w->st->source == SQL_FROM_SET ? 1 : w->st->n_rows;
+	int rc = load_keyed_target(w, &w->st->target);
+
+	for (size_t u = 0;
+	     rc == OK && w->target && u <= w->target->cat.n_uniques; u++) {
+		struct named_key k;
+
+		named_key_init(&k, w, u);
+		for (size_t i = 0; i < n_rows; i++) {
+			struct value row[KEY_PARTS_MAX];
+			struct equality given = { 0 };
+			size_t c = 0;
+
+			while (c < k.n_columns && c < KEY_PARTS_MAX &&
+			       equalities_read_value(
+				       e, inserted_span(w, i, k.columns[c]),
+				       &given))
+				row[c++] = given_value(w, &given);
+			if (c == k.n_columns)
+				add_named_row(&k, row);
+		}
+		rc = e->error == OK ? add_named_key(w, &k, keys)
+				    : at_no_memory(w->at);
+	}
+	return rc;
+}
+
+int named_keys_collect(const struct work *statement, uint64_t n_locked)
+{
+	struct treaty_at *at = statement->at;
+	const struct sql_statement *st = statement->st;
+	struct work w = { .at = at,
+			  .tx = statement->tx,
+			  .script = statement->script,
+			  .st = st,
+			  .run = statement->run,
+			  .arena = &at->call_arena };
+	const size_t n_tables = st->n_reads + (st->kind == SQL_UPDATE ||
+					       st->kind == SQL_DELETE);
+	/* In autocommit, the branch locks the rows of a conflict clause before the answer. */
+	const bool met_rows =
+		st->kind == SQL_INSERT &&
+		(statement->failed ||
+		 (statement->before.n_rows > 0 && local_is_open(at)) ||
+		 (st->on_conflict == SQL_CONFLICT_IGNORE &&
+		  statement->done.warnings > 0));
+	struct lock_keys keys = { 0 };
+	struct equalities e;
+	int rc;
+
+	at->local.n_keys = 0;
+	if (n_tables == 0 && !met_rows)
+		return OK;
+	if (n_tables > 1 || st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
+		n_locked = 0;
+	equalities_init(&e, st, &at->scripts.options, w.arena);
+	rc = local_lock_keys(at, w.arena, &keys) == OK ? OK : at_no_memory(at);
+	if (rc == OK && met_rows)
+		rc = add_inserted_keys(&w, &e, &keys);
+	for (size_t i = 0; rc == OK && i < n_tables; i++) {
+		struct named_key k;
+
+		rc = find_named_key(
+			&w, &e, i < st->n_reads ? &st->reads[i] : &st->target,
+			&k);
+		if (rc == OK && k.n_rows > n_locked)
+			rc = add_named_key(&w, &k, &keys);
+	}
+	if (rc == OK && local_keep_keys(at, &keys) != OK)
+		rc = at_no_memory(at);
+	lock_keys_fini(&keys);
+	equalities_fini(&e);
+	return rc;
+}

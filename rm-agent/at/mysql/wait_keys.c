@@ -1,0 +1,265 @@
+#include "rm-agent/at/mysql/wait_keys.h"
+
+#include "base/os/clock.h"
+#include "rm-agent/at/mysql/named_keys.h"
+#include "rm-agent/at/mysql/snapshot.h"
+#include "rm-agent/at/read/lock_rows.h"
+#include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/wait.h"
+#include "rm-agent/at/text/scan.h"
+#include "sqlparse/traits.h"
+
+#define CLOCK_DRIFT 1000 /* two clocks' rates differ by one part in so many */
+#define ROUNDING_US 3
+
+int treaty_at_wait_keys(struct treaty_at *at, bool on)
+{
+	if (!at)
+		return agent_fail(E_INVALID,
+				  "treaty_at_wait_keys: no connection");
+	if (on && at->dialect != DIALECT_MYSQL)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"treaty_at_wait_keys() is for MySQL and MariaDB; on PostgreSQL, install capture with --wait-reads");
+	at->wait_keys = on;
+	at->names_keys = false;
+	return OK;
+}
+
+/* ---- which statements ---- */
+
+static bool keys_must_wait(const struct treaty_at *at,
+			   const struct treaty_tx *tx)
+{
+	const struct mysql_state *state = at->backend_state;
+
+	return tx && !at->outside &&
+	       (!local_is_open(at) || state->opted_out != at->link.serial(tx));
+}
+
+/* SET @treaty_reads = 'undecided'. As a user variable, it is harmless without the option. */
+static void note_opt_out(struct treaty_at *at, const struct treaty_tx *tx,
+			 struct bytes sql)
+{
+	struct mysql_state *state = at->backend_state;
+	struct scan scan;
+
+	if (scan_init(&scan, &at->scripts.options, sql) == OK &&
+	    scan_next(&scan) && scan_is(&scan, 1, "@treaty_reads")) {
+		state->opt_out_is_new =
+			scan.n == 4 && scan_is(&scan, 3, "'undecided'");
+		state->opted_out =
+			state->opt_out_is_new ? at->link.serial(tx) : 0;
+	}
+	scan_fini(&scan);
+}
+
+/* Whether the coordinator has begun it. */
+static bool has_begun(const struct treaty_at *at, const struct treaty_tx *tx)
+{
+	return tx && at->link.xid(tx)[0];
+}
+
+int wait_keys_admit(struct treaty_at *at, const struct sql_script *script)
+{
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	struct mysql_state *state = at->backend_state;
+	const struct sql_statement *first = script->statements;
+	int rc = OK;
+
+	if (isolation_of(at)->n_texts == 1 && has_begun(at, tx))
+		isolation_of(at)->snapshot_serial = at->link.serial(tx);
+	if (first->kind != SQL_SESSION)
+		state->opt_out_is_new = false;
+	else if (tx && local_is_open(at))
+		note_opt_out(at, tx, sql_text(script, first->span));
+	state->has_row_locks |=
+		local_is_open(at) && first->verdict == SQL_PROTECT;
+	at->names_keys = false;
+	for (size_t i = 0;
+	     rc == OK && !at->names_keys && i < script->n_statements; i++) {
+		const struct sql_statement *st = &first[i];
+
+		if (keys_must_wait(at, tx) && st->n_reads > 0 &&
+		    st->verdict != SQL_REFUSE &&
+		    (st->kind == SQL_READ ||
+		     (st->kind == SQL_SELECT_LOCK && !lock_rows_skips(st))))
+			rc = named_keys_detect(at, st, &at->names_keys);
+	}
+	return rc;
+}
+
+/* ---- the check ---- */
+
+/* Waits up to max_ms for at->local.keys. E_AGAIN: their holder is rolling back. */
+static int await_keys(struct at_wait *wait, uint64_t max_ms,
+		      struct agent_conflict *c)
+{
+	struct treaty_at *at = wait->at;
+	const struct local *l = &at->local;
+	int rc = at->link.lock_check(at->link.ctx, wait->tx,
+				     bytes_of(at_resource_id(at->resource)),
+				     l->keys, l->n_keys, l->n_shared, 0, c);
+
+	wait->undo_age_us = c->undo_age_us;
+	wait->undo_precedes_begin = c->undo_precedes_begin;
+	if (rc != OK && (!c->holder[0] || max_ms == 0))
+		return at_fail_conflict(at, rc, c);
+	if (rc != OK) {
+		rc = at_wait_for_keys(wait, max_ms, 0, c);
+		if (rc != OK || !wait->granted)
+			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
+	}
+	if (wait->undo_age_us > 0)
+		return OK;
+	c->holder[0] = '\0';
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: wait_keys needs treatyd 0.8.0 or later as the coordinator of %s; upgrade it, or turn the option off",
+		at->link.xid(wait->tx));
+}
+
+/* `had_begun`: the global transaction is older than that time. */
+static bool undo_precedes(const struct at_wait *wait, uint64_t time_us,
+			  bool had_begun)
+{
+	const uint64_t age_us = clock_us() - time_us;
+
+	return (had_begun && wait->undo_precedes_begin) ||
+	       wait->undo_age_us > age_us + age_us / CLOCK_DRIFT + ROUNDING_US;
+}
+
+static int fail_undone(const struct work *w)
+{
+	return at_fail(
+		w->at, E_AGAIN,
+		"the statement of %s may have seen a change that has since been rolled back, or the coordinator has restarted; the local transaction is rolled back, run it again",
+		w->at->link.xid(w->tx));
+}
+
+/* Row locks may be in the way of the holder, so the wait is short with them. */
+static uint64_t wait_limit_ms(const struct treaty_at *at, bool has_row_locks)
+{
+	const uint64_t ms = at_lock_wait_ms(at);
+
+	return has_row_locks && ms > EXPLICIT_WAIT_MS ? EXPLICIT_WAIT_MS : ms;
+}
+
+int wait_keys_check_write(struct work *w, uint64_t began_us,
+			  struct agent_conflict *conflict)
+{
+	struct treaty_at *at = w->at;
+	struct at_wait wait = { .at = at,
+				.tx = w->tx,
+				.began_ms = began_us / 1000 };
+	const bool had_begun = has_begun(at, w->tx);
+	int rc;
+
+	if (!keys_must_wait(at, w->tx))
+		return OK;
+	/* Changed rows are checked at the local commit. */
+	rc = named_keys_collect(w, w->failed ? 0 : w->done.changed);
+	if (rc != OK || at->local.n_keys == 0)
+		return rc;
+	/* In autocommit the caller gives the rows back first, and then waits. */
+	rc = await_keys(&wait, local_is_open(at) ? wait_limit_ms(at, true) : 0,
+			conflict);
+	if (rc != OK)
+		return rc;
+	return undo_precedes(&wait, began_us, had_begun) ? OK : fail_undone(w);
+}
+
+/* Judges a read that has run. *is_stale: its transaction's snapshot rules out a repeat. */
+static int check_read(struct work *w, struct at_wait *wait, uint64_t began_us,
+		      bool had_begun, uint64_t max_ms, bool *is_stale)
+{
+	struct treaty_at *at = w->at;
+	const struct isolation *i = isolation_of(at);
+	const bool locks = w->st->kind == SQL_SELECT_LOCK && w->st->one_table &&
+			   w->st->n_reads == 1;
+	struct agent_conflict c = { 0 };
+	int rc = named_keys_collect(w, locks ? w->done.affected : 0);
+
+	*is_stale = rc == E_AGAIN;
+	if (rc != OK || at->local.n_keys == 0)
+		return rc;
+	rc = await_keys(wait, max_ms, &c);
+	if (rc == E_CONFLICT && lock_rows_nowait(w->st) && local_is_open(at))
+		return at_fail_conflict_only(at, rc, &c);
+	if (rc != OK && rc != E_AGAIN)
+		return rc;
+	if (local_is_open(at) && !locks) {
+		int known;
+
+		if (rc == OK &&
+		    undo_precedes(wait, i->snapshot_us,
+				  i->snapshot_serial == at->link.serial(w->tx)))
+			return OK;
+		known = snapshot_may_lock_gaps(w, is_stale);
+		if (known != OK)
+			return known;
+	}
+	return rc == OK && (*is_stale ||
+			    !undo_precedes(wait, began_us, had_begun))
+		       ? fail_undone(w)
+		       : rc;
+}
+
+int wait_keys_read(struct work *w, int (*run)(struct work *w))
+{
+	struct treaty_at *at = w->at;
+	const struct mysql_state *state = at->backend_state;
+	const struct work fresh = *w;
+	struct at_wait wait = {
+		.at = at, .tx = w->tx, .reads = true, .began_ms = clock_ms()
+	};
+	const bool holds = local_is_open(at) && state->has_row_locks;
+	const uint64_t limit_ms =
+		lock_rows_nowait(w->st) ? 0 : wait_limit_ms(at, holds);
+	const unsigned effects =
+		SQL_IRREVERSIBLE | SQL_SETS_VARIABLE | SQL_WRITES;
+	uint64_t until_ms = 0;
+	int rc = home_enter(at, w->tx);
+
+	for (size_t i = 0; w->run->elsewhere && i < w->st->n_reads; i++)
+		if (w->st->reads[i].schema.text.len == 0)
+			return at_fail_elsewhere(at,
+						 bytes_of(w->run->elsewhere));
+	if (rc != OK)
+		return rc;
+	for (;;) {
+		const bool had_begun = has_begun(at, w->tx);
+		const uint64_t began_us = clock_us();
+		uint64_t now_ms;
+		bool is_stale;
+
+		at_error_clear(at);
+		*w = fresh;
+		w->arena = &at->call_arena;
+		rc = run(w);
+		if (rc != OK)
+			return rc;
+		w->arena = &at->call_arena;
+		now_ms = clock_ms();
+		until_ms = until_ms ? until_ms : now_ms + limit_ms;
+		rc = check_read(w, &wait, began_us, had_begun,
+				until_ms > now_ms ? until_ms - now_ms : 0,
+				&is_stale);
+		if (rc == OK)
+			return OK;
+		w->run->drop(w->run);
+		/* An undo that is under way may need this transaction's rows. */
+		if (rc != E_AGAIN || is_stale ||
+		    (holds && at->error.holder[0]) || now_ms >= until_ms ||
+		    w->st->n_into > 0 ||
+		    (work_traits(w, w->st->span) & effects))
+			break;
+		clock_sleep_ms(1 + (now_ms - wait.began_ms) / 50);
+	}
+	if (local_is_open(at) && !wait.interrupted &&
+	    !at->error.statement_only && (rc == E_AGAIN || at->error.holder[0]))
+		local_fail(at);
+	if (rc == E_AGAIN)
+		at->error.shown.code = rc = E_CONFLICT;
+	return rc;
+}

@@ -1,0 +1,32 @@
+#ifndef RM_AGENT_AT_MYSQL_WAIT_KEYS_H
+#define RM_AGENT_AT_MYSQL_WAIT_KEYS_H
+
+/*
+ * The option wait_keys: a statement that names rows by a key (named_keys.h) gives no answer
+ * that rests on a change which is, or may yet be, rolled back.
+ *
+ * The statement runs unchanged, and its answer is held. One lock check then waits until the
+ * keys are free, and tells when a rollback last released one. A writer locks before its local
+ * commit and unlocks after its undo. So if that release precedes the statement's snapshot, all
+ * that the statement saw of those rows is committed. No lock is taken.
+ *
+ * The release precedes the snapshot in two cases, and neither needs clocks that agree:
+ *
+ *  - It is older. A slow answer only makes that test stricter.
+ *  - It precedes the global transaction, and that precedes the snapshot. This test is exact,
+ *    so a retry never fails for the rollback of its previous attempt.
+ */
+
+#include "rm-agent/at/image/work.h"
+
+/* Notes a text that is about to run, and sets at->names_keys. It may read the catalog. */
+MUST_CHECK int wait_keys_admit(struct treaty_at *at,
+			       const struct sql_script *script);
+/* Runs a read that names keys by `run`, which must hold the result back; perhaps several times. */
+MUST_CHECK int wait_keys_read(struct work *w, int (*run)(struct work *w));
+/* backend.check_named_keys. After a failure the caller must take the write back. E_AGAIN, or a
+ * holder in *conflict: it may then repeat it. */
+MUST_CHECK int wait_keys_check_write(struct work *w, uint64_t began_us,
+				     struct agent_conflict *conflict);
+
+#endif

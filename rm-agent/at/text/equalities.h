@@ -1,0 +1,47 @@
+#ifndef RM_AGENT_AT_TEXT_EQUALITIES_H
+#define RM_AGENT_AT_TEXT_EQUALITIES_H
+
+/*
+ * Finds the values with which a MySQL statement compares a table's columns: by =, <=> or IN,
+ * also as rows, under AND in the WHERE of the table's own query. Unlike sql_statement.equals,
+ * it covers subqueries, and literals with an introducer.
+ *
+ * Pure.
+ */
+
+#include "base/arena.h"
+#include "rm-agent/at/text/scan.h"
+
+struct equality {
+	struct bytes column;
+	enum sql_simple
+		simple; /* SQL_NUMBER, SQL_STRING, SQL_BYTES or SQL_PARAM */
+	struct bytes text;
+	size_t param;
+	bool is_binary; /* SQL_STRING behind _binary */
+	/* The first token of its (a, b) row of values, or 0. Only values of one row go together. */
+	size_t row;
+};
+
+struct equalities {
+	const struct sql_statement *st;
+	const struct sql_options *options;
+	struct arena *arena;
+	struct scan scan;
+	struct bytes table; /* as the statement calls it */
+	struct equality *items;
+	size_t n;
+	int error; /* OK or E_NOMEM, after any call */
+};
+
+/* Results live in the arena. Call equalities_fini() also after an error. */
+void equalities_init(struct equalities *e, const struct sql_statement *st,
+		     const struct sql_options *options, struct arena *arena);
+void equalities_fini(struct equalities *e);
+/* Replaces .items by those of one of the statement's tables, in the order of the text. */
+void equalities_find(struct equalities *e, const struct sql_table *table);
+/* Whether the span is one constant other than NULL, or one parameter. */
+bool equalities_read_value(struct equalities *e, struct sql_span span,
+			   struct equality *out);
+
+#endif

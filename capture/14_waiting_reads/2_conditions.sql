@@ -96,24 +96,50 @@ BEGIN
   name := whole.name;
 END $$;
 
--- False only if no deterministic collation lets a value match a pattern, whatever lower(), upper()
--- or ILIKE do to either side. Collations agree on the case of ASCII, except that an i may leave it.
--- So a pattern's other characters count as wildcards, and a value counts only up to its first one.
-CREATE OR REPLACE FUNCTION treaty_at.may_match(value text, patterns text[], has_escapes boolean)
-RETURNS boolean LANGUAGE plpgsql IMMUTABLE STRICT SET search_path = pg_catalog, pg_temp AS $$
+-- What no collation's lower() or upper() changes about a text in UTF-8: its ASCII, and the letters of
+-- the common scripts, without case and accents. Other characters are left out, and so is the backslash.
+CREATE OR REPLACE FUNCTION treaty_at.without_case(value text) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  start text COLLATE "C" := lower(substring(value COLLATE "C", '^[[:ascii:]]*'));
-  pattern text COLLATE "C";
+  -- Cyrillic, Greek, the final sigma, the dotless i, and old forms of Cyrillic letters.
+  variants CONSTANT text := unistr(
+    $u$\0410\0411\0412\0413\0414\0415\0416\0417\0418\0419\041A\041B\041C\041D\041E\041F\0420$u$
+    || $u$\0421\0422\0423\0424\0425\0426\0427\0428\0429\042A\042B\042C\042D\042E\042F\0391\0392$u$
+    || $u$\0393\0394\0395\0396\0397\0398\0399\039A\039B\039C\039D\039E\039F\03A0\03A1\03A3\03A4$u$
+    || $u$\03A5\03A6\03A7\03A8\03A9\03C2\0131\1C80\1C81\1C82\1C83\1C84\1C85\1C86$u$);
+  letters CONSTANT text := unistr(
+    $u$\0430\0431\0432\0433\0434\0435\0436\0437\0438\0439\043A\043B\043C\043D\043E\043F\0440$u$
+    || $u$\0441\0442\0443\0444\0445\0446\0447\0448\0449\044A\044B\044C\044D\044E\044F\03B1\03B2$u$
+    || $u$\03B3\03B4\03B5\03B6\03B7\03B8\03B9\03BA\03BB\03BC\03BD\03BE\03BF\03C0\03C1\03C3\03C4$u$
+    || $u$\03C5\03C6\03C7\03C8\03C9\03C3\0069\0432\0434\043E\0441\0442\0442\044A$u$);
+  -- Iota is left out, because it is also the capital of an accent.
+  others CONSTANT text := $re$[^ -\u005B\u005D-~\u03B1-\u03B8\u03BA-\u03C9\u0430-\u044F\u05D0-\u05EA$re$
+    || $re$\u0621-\u064A\u0905-\u0939\u0E01-\u0E30\u1100-\u11FF\u3041-\u3096\u30A1-\u30FA\u3400-\u9FFF]$re$;
 BEGIN
-  FOREACH pattern IN ARRAY patterns LOOP
-    IF NOT has_escapes THEN
-      pattern := regexp_replace(pattern, E'[%_\\\\]', E'\\\\\\&', 'g');
+  value := regexp_replace(normalize(value, NFKD) COLLATE "C", $re$[\u00DF\u1E9E]$re$, 'ss', 'g');
+  RETURN regexp_replace(translate(lower(value COLLATE "C"), variants, letters), others, '', 'g');
+END $$;
+
+-- False only if no deterministic collation lets a value match a pattern, whatever lower(), upper()
+-- or ILIKE do to either side. Without `has_wildcards`, the two must be equal.
+CREATE OR REPLACE FUNCTION treaty_at.may_match(value text, patterns text[], has_wildcards boolean)
+RETURNS boolean LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  pattern text COLLATE "C";
+  subject text COLLATE "C";
+BEGIN
+  FOREACH pattern IN ARRAY array_remove(patterns, NULL) LOOP
+    subject := value;
+    IF subject || pattern ~ '[^[:ascii:]]' THEN
+      IF getdatabaseencoding() <> 'UTF8' THEN
+        RETURN true;
+      END IF;
+      subject := translate(treaty_at.without_case(subject), '%_', '');
+      -- A change of case can change the number of characters, so _ stands for any number.
+      pattern := CASE WHEN has_wildcards
+        THEN replace(treaty_at.without_case(regexp_replace(pattern, $re$\\[%_\\]$re$, '', 'g')), '_', '%')
+        ELSE translate(treaty_at.without_case(pattern), '%_', '') END;
     END IF;
-    pattern := lower(regexp_replace(pattern, E'\\\\*[^[:ascii:]]+', '%', 'g'));
-    IF length(start) < length(value) THEN
-      pattern := left(substring(pattern, E'^[^%_\\\\]*'), length(start)) || '%';
-    END IF;
-    IF start LIKE pattern THEN
+    IF (CASE WHEN has_wildcards THEN subject ILIKE pattern ELSE lower(subject) = lower(pattern) END) THEN
       RETURN true;
     END IF;
   END LOOP;
@@ -178,7 +204,8 @@ BEGIN
     RETURN;
   END IF;
 
-  IF cardinality(parts) = 1 OR parts[2:] IN ('{IS,"NULL"}', '{IS,NOT NULL}') THEN
+  IF cardinality(parts) = 1 OR cardinality(parts) = 3 AND parts[2] = 'IS'
+                               AND parts[3] ~ '^(?:NOT )?(?:NULL|TRUE|FALSE)$' THEN
     own := treaty_at.column_of(regexp_replace(parts[1], '^NOT ', ''), scans);
     test := CASE WHEN own.alias = alias THEN condition END;
     RETURN;

@@ -22,17 +22,28 @@ def test_a_pattern_holds_under_each_collation(w):
     )
     for collation in '"C"', '"default"', '"tr-x-icu"', '"lt-x-icu"', '"und-x-icu"':
         value, pattern = (f"{side}.x COLLATE {collation}" for side in "vp")
-        for operator, has_escapes in ("=", False), ("LIKE", True):
-            matches = [f"{value} ILIKE p.x"] * has_escapes + [
+        for operator, has_wildcards in ("=", False), ("LIKE", True):
+            matches = [f"{value} ILIKE p.x"] * has_wildcards + [
                 f"{f}({value}) {operator} {g}({pattern})"
                 for f in ("lower", "upper", "")
                 for g in ("lower", "upper", "")
             ]
             missed = db.root.sql(
                 f"SELECT count(*) > 200, array_agg((v.x, p.x)) FILTER (WHERE NOT treaty_at.may_match(v.x, ARRAY[p.x],"
-                f" {has_escapes})) FROM word v, word p WHERE {' OR '.join(matches)}"
+                f" {has_wildcards})) FROM word v, word p WHERE {' OR '.join(matches)}"
             )
             check_equal(f"the missed pairs of {operator} under {collation}", missed, "t|")
+
+    # Each character that has a case, also under the C library's rules and those for Greek.
+    for collation in "C.utf8", "tr-x-icu", "lt-x-icu", "el-x-icu", "und-x-icu":
+        missed = db.root.sql(
+            f"""SELECT count(*) > 2000, array_agg(to_hex(n)) FILTER (WHERE NOT treaty_at.may_match(c, ARRAY[other], false))
+            FROM generate_series(1, 125300) n, chr(CASE WHEN n NOT BETWEEN 55296 AND 57343 THEN n END) c,
+              LATERAL (VALUES (lower(c COLLATE "{collation}")), (upper(c COLLATE "{collation}"))) v (other) WHERE other <> c"""
+        )
+        check_equal(f"the missed characters under {collation}", missed, "t|")
+    for value, pattern in ("Émile", "bob"), ("José", "%bob%"), ("Jose", "李四"), ("张三", "李四"), ("Иван", "пётр%"):
+        check_equal(value, db.root.sql(f"SELECT treaty_at.may_match('{value}', ARRAY['{pattern}'], true)"), "f")
 
     hold(db, "UPDATE buyer SET name = 'I' WHERE id = 1")
     check("Turkish", would_wait(db.direct(), r"""SELECT FROM buyer WHERE lower(name COLLATE "tr-x-icu") = U&'\0131'"""))

@@ -61,7 +61,14 @@ class Draw:
             return self.pick((f"({a} AND {b})", f"({a} OR {b})", f"NOT ({a} OR {b})", f"(({a}) = ({b}))"))
         n, m, name = self.number(), self.number(), self.pick(NAMES)
         own = {
-            "buyer": [f"{t}.vip", f"NOT {t}.vip", f"{t}.mood = 'keen'", f"{t}.seen < '2020-01-0{n}'"]
+            "buyer": [
+                f"{t}.vip",
+                f"NOT {t}.vip",
+                f"{t}.vip IS FALSE",
+                f"{t}.vip IS NOT TRUE",
+                f"{t}.mood = 'keen'",
+                f"{t}.seen < '2020-01-0{n}'",
+            ]
             + [f"{t}.doc -> 'n' = '{n}'", f"({t}.doc ->> 'n')::int < {n}", f"{t}.doc['tags'] ->> 0 = {name}"]
             + [f"({t}.doc #>> '{{tags,0}}') COLLATE loose = {name}"],
             "item": [f"{t}.twice = {n}", f"{t}.n >= {n}.0"],

@@ -147,7 +147,7 @@ def test_random(w):
 
 def test_usual_statements_wait_only_for_their_rows(w):
     db = shop(w)
-    db.root.sql("UPDATE buyer SET doc = jsonb_build_object('n', id)")
+    db.root.sql("UPDATE buyer SET doc = jsonb_build_object('n', id), vip = id = 1")
     reader = db.direct()
     for table, text in (
         ("item", "SELECT * FROM item WHERE id = {}"),
@@ -168,6 +168,7 @@ def test_usual_statements_wait_only_for_their_rows(w):
         ("buyer", "SELECT * FROM buyer WHERE doc ->> 'n' = '{}'"),
         ("buyer", "SELECT * FROM buyer WHERE (doc #> ARRAY['n'])::jsonb = '{}'"),
         ("buyer", "SELECT * FROM buyer WHERE CAST(doc ->> 'n' AS varchar) = '{}'"),
+        ("buyer", "SELECT * FROM buyer WHERE vip IS FALSE OR vip IS TRUE AND {} = 1"),
         ("part", "DECLARE c CURSOR FOR SELECT * FROM part WHERE id = {} AND name IN ('a', 'b')"),
     ):
         holder = hold(db, f"DELETE FROM {table} WHERE id = 1")

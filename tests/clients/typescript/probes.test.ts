@@ -51,7 +51,11 @@ async function migrate(ddl: string): Promise<void> {
 
 async function inTransaction<T>(work: () => Promise<T>): Promise<T> {
 	const xid = await treaty.begin('probes', { timeoutMs: 600_000 });
-	return withXid(xid, work).finally(() => treaty.rollback(xid, { waitMs: 60_000 }));
+	try {
+		return await withXid(xid, work);
+	} finally {
+		await treaty.rollback(xid, { waitMs: 60_000 });
+	}
 }
 
 /** Returns the last use's row count or SQLSTATE, and whether the session has run a compiled probe. */

@@ -104,6 +104,8 @@ static bool read_constant(struct equalities *e, size_t from, size_t to,
 	struct bytes text;
 	struct buf number;
 
+	if (is_bracketed(e, from, to))
+		return read_constant(e, from + 1, to - 1, out);
 	if (to != from + 1 && !prefixed)
 		return false;
 	text = text_at(e, to - 1);
@@ -200,8 +202,6 @@ static void add_pair(struct equalities *e, size_t column, size_t column_end,
 	}
 	for (; is_bracketed(e, column, column_end); column_end--)
 		column++;
-	for (; is_bracketed(e, value, value_end); value_end--)
-		value++;
 	if (read_own_column(e, column, column_end, &found.column) &&
 	    read_constant(e, value, value_end, &found))
 		e->items[e->n++] = found;

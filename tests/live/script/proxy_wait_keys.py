@@ -188,7 +188,8 @@ def play(site: Site, number: int, outage: Callable[[], None] | None = None) -> s
         site.end(holder, decision)
     got, outcome = answer.result(), "answered"
     if got.error == CONFLICT:
-        may_be_stale = decision == "rollback" and level == "REPEATABLE READ" and form in READS
+        # If treatyd answers slowly, a rollback just before a write cannot be told from one during it.
+        may_be_stale = decision == "rollback" and (level == "REPEATABLE READ" or form in LOCKING)
         has_waited = moment in ("undecided", "racing") and form in LOCKING
         is_due = start and moment not in ("later", "stranger") and (may_be_stale or has_waited)
         check(f"{what}: the conflict has a cause", is_due or outage, got)
@@ -271,6 +272,7 @@ def the_wait_is_the_usual_one() -> None:
         got = reader.query(text)
         check(f"{text} names the holder", got.error == CONFLICT and holder in got.message, got)
         check_equal("the row to queue for", got.message.split()[-1], refused.split()[-1])
+    check_equal("a duplicate in brackets", reader.query("INSERT INTO orders VALUES ((7), 'q', 0)").error, CONFLICT)
     xid = alone.begin(reader, "BEGIN")
     check_equal("NOWAIT", reader.query(READ + " AND paid = 0 FOR UPDATE NOWAIT").error, 1205)
     reader.run("ROLLBACK")

@@ -18,8 +18,8 @@ import { currentScope, currentXid, isUnbound } from './context.js';
 import { conflictRow, isConflict, warn } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
-import { ProbeCache } from './probe-cache.js';
-import { type BoundText, isCompilable } from './probe-values.js';
+import { ProbeCache } from './probes/cache.js';
+import { type BoundText, isCompilable } from './probes/values.js';
 import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */

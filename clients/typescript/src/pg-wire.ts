@@ -3,7 +3,7 @@ import type { EventEmitter } from 'node:events';
 import { Readable, Writable } from 'node:stream';
 import type { Call, Wire } from './direct.js';
 import { hasMethod, requireMembers, unsupportedDriver } from './hook.js';
-import type { BoundText } from './probe-values.js';
+import type { BoundText } from './probes/values.js';
 
 export type Callback = (error?: Error | null, result?: unknown) => void;
 

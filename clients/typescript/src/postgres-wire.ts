@@ -7,7 +7,7 @@ import { bindCallback } from './context.js';
 import type { Call, Wire } from './direct.js';
 import { hasMethod } from './hook.js';
 import { classify } from './pg-text.js';
-import type { BoundText } from './probe-values.js';
+import type { BoundText } from './probes/values.js';
 
 type Result = unknown[] & { command?: string | null; count?: number | null };
 type DriverError = Error & { code?: string; severity?: string };

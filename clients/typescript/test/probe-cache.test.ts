@@ -1,7 +1,7 @@
 // The cache of compiled probes, against the rules in clients/README.md.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ProbeCache, ProbeEntry } from '../src/probe-cache.js';
+import { ProbeCache, ProbeEntry } from '../src/probes/cache.js';
 
 void test('the cache keeps the 1,000 most recently used texts, apart by their types', () => {
 	const cache = new ProbeCache();

@@ -101,7 +101,7 @@ static int combine_values(const struct work *w, const struct equalities *e,
 	if (total > NAMED_ROWS_MAX)
 		return at_fail(
 			w->at, E_UNSUPPORTED,
-			"refused: with wait_keys, a statement may name at most %d rows of %.*s; split its list",
+			"refused: with wait_keys, a statement may name at most %d rows of %.*s, and at most lock_keys_max; split its list",
 			NAMED_ROWS_MAX, SPAN(w->target->name));
 	for (size_t i = 0; i < total; i++) {
 		struct value row[KEY_PARTS_MAX];

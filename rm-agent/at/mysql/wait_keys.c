@@ -103,6 +103,11 @@ static int await_keys(struct at_wait *wait, uint64_t max_ms,
 
 	wait->undo_age_us = c->undo_age_us;
 	wait->undo_precedes_begin = c->undo_precedes_begin;
+	if (rc == E_LIMIT && !c->holder[0])
+		return at_fail(
+			at, rc,
+			"with wait_keys, the statement of %s checks %zu keys, which exceeds a limit of treatyd, such as lock_keys_max; split its list, or raise that setting",
+			at->link.xid(wait->tx), l->n_keys);
 	if (rc != OK && (!c->holder[0] || max_ms == 0))
 		return at_fail_conflict(at, rc, c);
 	if (rc != OK) {

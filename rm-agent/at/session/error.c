@@ -192,6 +192,8 @@ static const char *conflict_word(int code)
 		return "waiting for it would never end";
 	if (code == E_TIMEOUT)
 		return "it was not given up in the time to wait";
+	if (code == E_AGAIN)
+		return "that transaction is rolling back";
 	return "it is refused at once";
 }
 

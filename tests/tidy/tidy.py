@@ -78,7 +78,7 @@ ARROW = {
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "rm-agent/at/resource/capture_state.h", "rm-agent/at/resource/capture_steps.h", "capture",
-               "rm-agent/at/resource/capture_drains.h",
+               "rm-agent/at/resource/capture_drains.h", "rm-agent/at/resource/capture_vacuum.h",
                "tc/door/seata/decompress.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol
@@ -112,6 +112,7 @@ AT_STAGES = ["text", "previous", "resource", "session", "image", "lookup", "read
 # All that the proxy sees of the engine. None of them shows a connection's members.
 AT_FOR_PROXY = {AT + h + ".h" for h in (
     "check/check", "dispatch/engine", "gate/gate", "previous/previous", "resource/capture_state",
+    "resource/capture_vacuum",
     "resource/link", "resource/resource", "session/error", "session/registry", "session/run",
     "shape/mysql_shape", "shape/pq_call", "shape/shape", "text/glance")}
 # The members of struct local that only its owner assigns.

@@ -13,9 +13,9 @@ from cases import block, pooled_case, same, since, with_waiting_reads
 from queue_cases import QueueRelay
 from world import fetch, until
 
-SCHEMA = """SET client_min_messages = warning; DROP TABLE IF EXISTS card, spare CASCADE; SET ROLE shop;
-CREATE TABLE card (id int PRIMARY KEY, name varchar(9), n int, code uuid, at timestamptz, ok boolean);
-CREATE TABLE spare (LIKE card INCLUDING ALL); CREATE VIEW shown AS SELECT id, ok FROM card; RESET ROLE"""
+SCHEMA = """SET client_min_messages = warning; DROP TABLE IF EXISTS badge, spare CASCADE; SET ROLE shop;
+CREATE TABLE badge (id int PRIMARY KEY, name varchar(9), n int, code uuid, at timestamptz, ok boolean);
+CREATE TABLE spare (LIKE badge INCLUDING ALL); CREATE VIEW shown AS SELECT id, ok FROM badge; RESET ROLE"""
 # For each kind of value, its type in SQL and three texts.
 VALUES = {
     "int": ("int", ["1", "2", "3"]),
@@ -27,19 +27,19 @@ VALUES = {
 }
 COLUMNS = {"id": "int", "name": "text", "n": "int", "code": "uuid", "at": "time", "ok": "bool"}
 TEXTS = [
-    ("SELECT name FROM card WHERE id = ?", ["int"]),
-    ("SELECT count(*)::text FROM card WHERE name IN (?, ?)", ["text", "text"]),
-    ("SELECT count(*)::text FROM card WHERE lower(name) = lower(?)", ["text"]),
-    ("SELECT sum(n)::text FROM card WHERE n > CAST(? AS numeric)", ["decimal"]),
-    ("SELECT sum(n)::text FROM card WHERE code = ? OR at = ?", ["uuid", "time"]),
+    ("SELECT name FROM badge WHERE id = ?", ["int"]),
+    ("SELECT count(*)::text FROM badge WHERE name IN (?, ?)", ["text", "text"]),
+    ("SELECT count(*)::text FROM badge WHERE lower(name) = lower(?)", ["text"]),
+    ("SELECT sum(n)::text FROM badge WHERE n > CAST(? AS numeric)", ["decimal"]),
+    ("SELECT sum(n)::text FROM badge WHERE code = ? OR at = ?", ["uuid", "time"]),
     ("SELECT count(*)::text FROM shown WHERE ok = ? AND id <= ?", ["bool", "int"]),
-    ("SELECT a.name FROM card a JOIN spare b ON a.id = b.n WHERE b.id = ?", ["int"]),
-    ("UPDATE card SET ok = ok WHERE n = ? RETURNING name", ["int"]),
+    ("SELECT a.name FROM badge a JOIN spare b ON a.id = b.n WHERE b.id = ?", ["int"]),
+    ("UPDATE badge SET ok = ok WHERE n = ? RETURNING name", ["int"]),
 ]
 DDL = [
-    *(f"ALTER TABLE card ALTER n TYPE {type}" for type in ("bigint", "numeric", "int")),
-    *(f"CREATE OR REPLACE VIEW shown AS SELECT id, ok FROM {table}" for table in ("spare", "card")),
-    "ALTER TABLE card DROP IF EXISTS note, ADD note text",
+    *(f"ALTER TABLE badge ALTER n TYPE {type}" for type in ("bigint", "numeric", "int")),
+    *(f"CREATE OR REPLACE VIEW shown AS SELECT id, ok FROM {table}" for table in ("spare", "badge")),
+    "ALTER TABLE badge DROP IF EXISTS note, ADD note text",
 ]
 AGENTS_ROUND = "SELECT pg_advisory_xact_lock(treaty_at.listing_lock(), 0), treaty_at.list_uncovered()"
 
@@ -76,9 +76,9 @@ def beside_holder(s, relay, write, step):
 def reads_of_random_repeated_texts_are_right(s, hook):
     admin, relay, waits = s.world.admin, QueueRelay(s), Counter()
     draw = random.Random(f"{os.environ.get('SEED', '1')} {hook}")
-    held = "SELECT 1 FROM treaty_at.change WHERE rel IN ('card'::regclass, 'spare'::regclass)"
+    held = "SELECT 1 FROM treaty_at.change WHERE rel IN ('badge'::regclass, 'spare'::regclass)"
     rows = ", ".join(f"({', '.join(literal(kind, VALUES[kind][1][n]) for kind in COLUMNS.values())})" for n in range(3))
-    admin(f"{SCHEMA}; INSERT INTO card VALUES {rows}; INSERT INTO spare TABLE card")
+    admin(f"{SCHEMA}; INSERT INTO badge VALUES {rows}; INSERT INTO spare TABLE badge")
     for text, kinds in draw.sample(TEXTS, len(TEXTS)) * 3 if os.environ.get("LONG") else draw.sample(TEXTS, 4):
         admin(AGENTS_ROUND)
         for use in range(9):
@@ -87,7 +87,7 @@ def reads_of_random_repeated_texts_are_right(s, hook):
                 admin(draw.choice(DDL))
             alone = admin(text.replace("?", "{}").format(*(literal(*value) for value in values)))[0][0]
             step = query(hook, draw.choice(("auto", "commit")), text, values)
-            table, (column, kind) = draw.choice(("card", "card", "spare")), draw.choice([*COLUMNS.items()][1:])
+            table, (column, kind) = draw.choice(("badge", "badge", "spare")), draw.choice([*COLUMNS.items()][1:])
             change = f"UPDATE {table} SET {column} = {literal(kind, draw.choice(VALUES[kind][1]))}"
             write = f"{draw.choice((change, f'DELETE FROM {table}'))} WHERE id = {draw.randint(1, 3)}"
             if use < 3:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 
@@ -77,6 +78,9 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 				return nil, errors.New(item.Bug)
 			}
 			if item.Race != nil {
+				// On one thread, the second goroutine runs as soon as the first waits for the database.
+				runtime.GOMAXPROCS(1)
+				defer runtime.GOMAXPROCS(runtime.NumCPU())
 				ended := make(chan error)
 				for range 2 {
 					go func() {

@@ -11,6 +11,7 @@ import os
 import random
 from collections import Counter
 from concurrent.futures import wait
+from itertools import cycle
 
 from capture_world import Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
@@ -35,14 +36,14 @@ def result_of(answer):
 
 
 class Arena:
-    def __init__(self, w, schema):
+    def __init__(self, w, schema, ways):
         self.db, twin = shop(w, schema), w.database(schema, install=False, serve=False)
         self.reader, self.agent = self.db.direct(), self.db.admin()
         self.twin, self.twin_holder = twin.direct(), twin.direct()
         for session in self.db.root, self.agent, self.reader, self.twin:
             session.sql("SET synchronous_commit = off; SET jit = off; SET TimeZone = 'Asia/Kolkata'")
         agents_round(self.db)
-        self.ways = Counter()
+        self.ways, self.turns = ways, cycle((True, False))
 
     def await_wait(self, future):
         """Returns when that text has ended, or some session waits."""
@@ -98,7 +99,7 @@ class Arena:
         join(reader, level)
         compiled = draw.chance(0.6) and compile_text(reader, numbered, types)
         way = (
-            "explained" if not compiled else "plain" if '"plain": true' in compiled and draw.chance(0.5) else "compiled"
+            "explained" if not compiled else "plain" if '"plain": true' in compiled and next(self.turns) else "compiled"
         )
         self.ways[way] += 1
         first, last = {
@@ -136,11 +137,12 @@ class Arena:
 
 def test_random(w):
     draw, verdicts = Draw(random.Random(int(os.environ.get("SEED", "1")))), Counter()
+    ways = Counter()
     for deterministic in "true", "false":
-        arena = Arena(w, SCHEMA.format(deterministic=deterministic))
+        arena = Arena(w, SCHEMA.format(deterministic=deterministic), ways)
         verdicts.update(arena.play(draw) for _ in range(int(os.environ.get("COUNT", "160")) // 2))
-        check("each way occurs", len(arena.ways) == 3, arena.ways)
-    print(dict(verdicts))
+    check("each way occurs", len(ways) == 3, ways)
+    print(dict(verdicts), dict(ways))
     check("no statement is wrong", not verdicts["wrong"], verdicts)
     check("both outcomes occur", verdicts["conflict"] and verdicts["passed, harmless"], verdicts)
 

@@ -141,6 +141,7 @@ def test_random(w):
     for deterministic in "true", "false":
         arena = Arena(w, SCHEMA.format(deterministic=deterministic), ways)
         verdicts.update(arena.play(draw) for _ in range(int(os.environ.get("COUNT", "160")) // 2))
+    verdicts.update(arena.play(draw) for _ in range(300) if len(ways) < 3)  # few statements are plain
     check("each way occurs", len(ways) == 3, ways)
     print(dict(verdicts), dict(ways))
     check("no statement is wrong", not verdicts["wrong"], verdicts)

@@ -206,6 +206,8 @@ PROBES: dict[str, Callable[[Service], bool]] = {
 }
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "change its session": ("tests/clients/go/compiled_test.go", "TestABatchThatChangesItsSessionStillWaits"),
+    "behind waiting DDL": ("tests/live/script/proxy_ddl.py", "a_check_that_ddl_blocks_is_a_conflict"),
     "`treaty_xa_connect()`": (XA_TESTS, "test_a_connection_has_the_settings_of_a_plain_one"),
     "second XA branch": (XA_TESTS, "test_a_second_branch_of_another_agent_is_told"),
     "XA branch that is still open": (XA_TESTS, "test_a_stalled_branch_loses_its_locks_or_is_named"),
@@ -258,6 +260,7 @@ ELSEWHERE = {
 }
 # The name of each row in the packages, which spell it in their own case.
 NAMES = {
+    "change its session": "widens_batches_after_calls",
     "asks for receipts": "asks_for_receipts",
     "a route that does not join": "refuses_unjoined_writes",
     "An independent call": "refuses_independent_calls",

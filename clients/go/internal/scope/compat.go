@@ -22,6 +22,7 @@ const (
 type Behaviour Compat
 
 const (
+	WidensBatchesAfterCalls    = Behaviour(Compat08)
 	AsksForReceipts            = Behaviour(Compat07)
 	RefusesUnjoinedWrites      = Behaviour(Compat07)
 	RefusesIndependentCalls    = Behaviour(Compat07)

@@ -161,7 +161,7 @@ func (st *Statement) explain(conn Explainer) error {
 			}
 			plans = append(plans, plan)
 		}
-		unsettled = unsettled || i+1 < len(st.queries) && mayChangeSession(text, query)
+		unsettled = unsettled || i+1 < len(st.queries) && mayChangeSession(text, query, st.scope.Has(WidensBatchesAfterCalls))
 	}
 	st.plans = plans
 	return nil
@@ -174,16 +174,19 @@ var harmlessCalls = strings.Fields(`ALL AND ANY ARRAY AS BETWEEN BY CASE CAST DI
 	jsonb_agg jsonb_build_object least length lower max min nextval now nullif numeric pg_advisory_xact_lock rank round row_number
 	string_agg substring sum to_char to_json to_jsonb trim unnest upper varchar`)
 
-// mayChangeSession reports whether a read or write may change a setting or create a table. A read's
-// unknown function counts, such as set_tenant(). A write's functions and triggers do not.
-func mayChangeSession(text Text, query string) bool {
+// mayChangeSession reports whether a read or write may change a setting or create a table. With countsCalls,
+// EXECUTE and a read's unknown function count, such as set_tenant(). A write's functions and triggers never do.
+func mayChangeSession(text Text, query string, countsCalls bool) bool {
 	if lower := strings.ToLower(query); strings.Contains(lower, "set_config") || strings.Contains(lower, "pg_settings") {
 		return true
 	}
 	l, previous := lexer{rest: query}, ""
 	for token := l.next(); token != ""; previous, token = token, l.next() {
 		switch {
-		case previous == ";", previous == "" && oneOf(token, "EXECUTE"), oneOf(token, "INTO") && !oneOf(previous, "INSERT", "MERGE"):
+		case previous == ";", oneOf(token, "INTO") && !oneOf(previous, "INSERT", "MERGE"):
+			return true
+		case !countsCalls:
+		case previous == "" && oneOf(token, "EXECUTE"):
 			return true
 		case token == "(" && !text.Writes && (previous == `"` || nameLength(previous, true) > 0) && !oneOf(previous, harmlessCalls...):
 			return true

@@ -86,16 +86,35 @@ public final class WaitingReads {
                 WITH_PLAN.forEach((name, use) ->
                         same(name, List.of(outcome(db, use, FREE), outcome(db, use, HELD)), List.of("1", "40001")));
                 WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), "40001"));
+                aCallWidensItsBatchOnlyWithTheLevel(db);
             });
         }
         CompiledProbes.run();
         System.out.println("ok reads that wait");
     }
 
-    /** Returns the row count or the SQLSTATE, in a transaction that fails instead of waiting. */
+    private static void aCallWidensItsBatchOnlyWithTheLevel(DataSource db) {
+        Use afterCall = (connection, id) -> {
+            Statement write = connection.createStatement();
+            write.addBatch("DO 'BEGIN END'");
+            write.addBatch(WRITE.replace("?", "'" + id + "'"));
+            return write.executeBatch()[1];
+        };
+        same("after a call", outcome(db, afterCall, FREE), "40001");
+        try (Treaty older = Treaty.builder().compat("0.7").build()) {
+            same("after a call, with 0.7", outcome(older, db, afterCall, FREE), "1");
+            WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(older, db, use, FREE), "40001"));
+        }
+    }
+
     private static String outcome(DataSource db, Use use, String id) {
-        return CLIENT.transaction("reader").requiresNew(true).call(() -> {
-            CLIENT.setRollbackOnly();
+        return outcome(CLIENT, db, use, id);
+    }
+
+    /** Returns the row count or the SQLSTATE, in a transaction that fails instead of waiting. */
+    private static String outcome(Treaty client, DataSource db, Use use, String id) {
+        return client.transaction("reader").requiresNew(true).call(() -> {
+            client.setRollbackOnly();
             try (Connection connection = db.getConnection()) {
                 connection.setAutoCommit(false);
                 connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0");

@@ -2,6 +2,7 @@ package treaty.internal;
 
 /** The rows of the table in docs/operate/upgrade.md, each with the first level that has it. */
 public enum Behaviour {
+    WIDENS_BATCHES_AFTER_CALLS(Compat.V0_8),
     ASKS_FOR_RECEIPTS(Compat.V0_7),
     REFUSES_UNJOINED_WRITES(Compat.V0_7),
     REFUSES_INDEPENDENT_CALLS(Compat.V0_7),

@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.UUID;
 import treaty.Computation;
 import treaty.internal.Backoff;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -127,7 +128,8 @@ final class DirectSession extends Session {
 
     private Object callWithProbe(Scope scope, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
-        var probe = new ReadProbe(connection, postgres, url, compiledProbes, call);
+        boolean countsCalls = hook.coordinator(Context.current()).compat().has(Behaviour.WIDENS_BATCHES_AFTER_CALLS);
+        var probe = new ReadProbe(connection, postgres, url, compiledProbes, countsCalls, call);
         ReadProbe.Next next = probe.before(repeatable);
         Object result = call.call();
         if (next == ReadProbe.Next.AFTER_TEXT) {

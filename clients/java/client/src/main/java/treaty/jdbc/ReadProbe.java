@@ -49,23 +49,28 @@ final class ReadProbe {
     /** What must follow the call. */
     enum Next { NOTHING, AFTER_READ, AFTER_TEXT }
 
-    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache,
+    ReadProbe(Connection connection, Postgres postgres, String url, ProbeCache cache, boolean countsCalls,
             Computation<Object, SQLException> code) throws SQLException {
         this.connection = connection;
         this.postgres = postgres;
         this.url = url;
         this.cache = cache;
-        call = code instanceof StatementCall own && canPlanAhead(own.queries()) ? own : null;
+        call = code instanceof StatementCall own && canPlanAhead(own.queries(), countsCalls) ? own : null;
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
     }
 
-    /** A batch's plans are made before it runs, so no statement may change what a later one means. */
-    private boolean canPlanAhead(List<Query> queries) {
+    /**
+     * A batch's plans are made before it runs, so no statement may change what a later one means.
+     * With `countsCalls`, any statement but a write might, such as a CALL.
+     */
+    private boolean canPlanAhead(List<Query> queries, boolean countsCalls) {
         return queries.size() <= 1 || queries.size() <= STATEMENTS_MAX
                 && queries.stream().limit(queries.size() - 1).map(Query::sql).distinct().allMatch(sql -> {
                     SqlText text = classify(sql);
-                    return (text.isPlainWrite() || text.writes() && text.scans() == Scans.PLAN)
-                            && !sql.toLowerCase(Locale.ROOT).matches("(?s).*(set_config|pg_settings).*");
+                    String lower = sql.toLowerCase(Locale.ROOT);
+                    return (text.isPlainWrite() || text.writes() && text.scans() == Scans.PLAN
+                            || !countsCalls && !lower.matches("(?s).*\\b(set|reset|discard|create|alter|drop)\\s.*"))
+                            && !lower.matches("(?s).*(set_config|pg_settings).*");
                 });
     }
 

@@ -105,7 +105,7 @@ groups:
       # From the metrics of proxies and of `treaty agent`. It needs no waiting transaction.
       - alert: TreatyDatabaseWithoutAgent
         expr: >-
-          max by (server, database) (max_over_time(treaty_proxy_database_served[1d]))
+          max by (server, database) (max_over_time(treaty_proxy_database_served[1h]))
           unless on (server, database)
           (treaty_proxy_database_reachable == 1 and on (job, instance) treaty_proxy_coordinator_connected == 1)
         for: 2m
@@ -115,8 +115,8 @@ groups:
           description: >-
             Rollbacks wait, and under capture so do writers of committed rows.
             Start `treaty agent` for this database, or read its /readyz.
-            The alert ends a day after the last agent's metrics, even if none is
-            back. Silence it for that day if you have retired the database.
+            The alert ends an hour after the last agent's metrics, even if none
+            is back. `treaty at check` tells whether one runs.
 
       # Raise `for` above the duration of your nightly dump, if the database copes with that.
       - alert: TreatyVacuumBlocked

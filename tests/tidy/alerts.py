@@ -175,16 +175,13 @@ def unit_test(name, series, *alerts):
 
 
 def lasting_test():
-    """After more than an hour these alerts still fire, once for all agents, and name their cause."""
+    """After more than an hour one alert has ended. The other fires once for all agents, and names its cause."""
     series = agent("x", steps(1, 5, None)) | vacuum("y", steps(200000)) | vacuum("z", steps(200000))
-    firing = (
-        '{alertname="TreatyDatabaseWithoutAgent"}',
-        '{alertname="TreatyVacuumBlocked",blocker="replication slot old"}',
-    )
+    firing = '{alertname="TreatyVacuumBlocked",blocker="replication slot old"}'
     query = {
         "expr": 'count by (alertname, blocker) (ALERTS{alertstate="firing"})',
         "eval_time": f"{MINUTES}m",
-        "exp_samples": [{"labels": labels, "value": 1} for labels in firing],
+        "exp_samples": [{"labels": firing, "value": 1}],
     }
     return unit_test("lasting faults", series) | {"promql_expr_test": [query]}
 

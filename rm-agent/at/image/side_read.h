@@ -5,7 +5,7 @@
  * Reads a statement's table on a connection of phase two, on MariaDB and MySQL. That takes no
  * row lock, and neither uses nor starts the application's snapshot.
  *
- * Such a read never queues behind DDL; see at_resource_read_tables(). DDL that waits for the
+ * Such a read does not queue behind DDL; see at_resource_read_tables(). DDL that waits for the
  * local transaction does so until that ends, so the same read is not tried again before.
  */
 
@@ -17,6 +17,7 @@ struct side_read {
 		*link;    /* a second table that it reads, or NULL */
 	bool uncommitted; /* it sees the latest rows of all sessions */
 	bool insists;     /* it is tried even if DDL has blocked it before */
+	bool may_queue;   /* behind DDL after all, until E_TIMEOUT */
 	struct db_error error;
 };
 

@@ -1,5 +1,6 @@
 #include "rm-agent/at/lookup/inserted.h"
 
+#include "base/conf/compat.h"
 #include "base/decimal.h"
 #include "rm-agent/at/image/image_read.h"
 #include "rm-agent/at/image/lift.h"
@@ -256,6 +257,7 @@ static int read_committed(struct work *w, const struct image *of,
 	struct side_read read = {
 		.stmt = { .as = w->target->as, .n_as = w->target->n_select },
 		.insists = true,
+		.may_queue = compat_from_env() < COMPAT_0_8,
 	};
 	struct db_result r;
 	struct buf sql;

@@ -69,7 +69,7 @@ static int begin_with_tables(struct db *db, const struct table_read *read,
 		buf_put_text(lock, "SELECT /*+ MAX_EXECUTION_TIME(20) */");
 	buf_printf(lock, " 1 FROM %.*s LIMIT 0", SPAN(read->tables));
 	rc = my_query_all(db, texts, ARRAY_LEN(texts), arena, results, &done);
-	if (&texts[done] != lock)
+	if (&texts[done] != lock || read->may_queue)
 		return rc;
 	for (int i = 1;
 	     rc == E_TIMEOUT && db_error(db)->class == DB_CANCELLED &&

@@ -1,6 +1,7 @@
 #include "rm-agent/at/session/trust.h"
 
 #include "base/bytes.h"
+#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -347,13 +348,20 @@ static int await_view(struct treaty_at *at, struct bytes view,
 	return at_db_code(at, rc, "waiting for DDL on a view's tables");
 }
 
+static bool is_blocked(int rc)
+{
+	return rc == E_AGAIN || rc == E_TIMEOUT || rc == E_DEADLOCK;
+}
+
 /* MySQL opens the tables of all functions that a query may call before it runs the query, and
  * refuses to open one for writing in a read-only transaction. That takes no privilege but SELECT
  * on the view. E_UNSUPPORTED, which sets no error: the view may write. */
 static int check_suspect_view(struct treaty_at *at, struct bytes view,
 			      const struct function_search *s)
 {
-	struct table_read read = { .may_queue = !local_is_open(at) };
+	const bool conflicts = compat_from_env() >= COMPAT_0_8;
+	struct table_read read = { .may_queue =
+					   !conflicts || !local_is_open(at) };
 	struct db_error error;
 	struct buf name;
 	int rc;
@@ -367,14 +375,14 @@ static int check_suspect_view(struct treaty_at *at, struct bytes view,
 	read.tables = buf_bytes(&name);
 	rc = at_resource_read_tables(at->resource, &read, s->arena, NULL,
 				     &error);
-	if (rc == E_AGAIN) {
+	if (conflicts && is_blocked(rc)) {
 		rc = await_view(at, read.tables, s->arena);
 		if (rc != OK)
 			return rc;
 		rc = at_resource_read_tables(at->resource, &read, s->arena,
 					     NULL, &error);
 	}
-	if (rc != E_AGAIN || at->opt.triggers == TREATY_WARN)
+	if (!conflicts || !is_blocked(rc) || at->opt.triggers == TREATY_WARN)
 		return rc == OK ? OK : E_UNSUPPORTED;
 	return at_fail(
 		at, E_CONFLICT,

@@ -15,6 +15,12 @@ from typing import Any, NamedTuple
 
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
 from escape_cases import independent_call, unbound_call, write_beside_barrier
+from mark_cases import (
+    calls_read_only,
+    hands_over_a_decline,
+    keeps_a_conflict_after_another_write,
+    refuses_an_unjoined_read,
+)
 from queue_cases import service_with
 from saga_cases import Order, Script, hanging_at, hasty_coordinator, undoable
 from swallowed_cases import swallowed_conflict
@@ -203,9 +209,16 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "An independent call": independent_call,
     "beside a barrier": write_beside_barrier,
     "has lost its context": unbound_call,
+    "its callee has thrown": hands_over_a_decline,
+    "refuses reads": refuses_an_unjoined_read,
+    "swallows or replaces": keeps_a_conflict_after_another_write,
+    "listed service cannot write": calls_read_only,
 }
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "a bare `false`": ("tests/clients/java/neighbours/run.py", "a_participant_that_returns_false_has_failed"),
+    "load balancer resolves": ("tests/clients/java/neighbours/run.py", "a_balanced_name_must_be_listed"),
+    "`@Scheduled`": ("tests/clients/java/neighbours/run.py", "listeners_and_scheduled_methods_start_outside"),
     "change its session": ("tests/clients/go/compiled_test.go", "TestABatchThatChangesItsSessionStillWaits"),
     "behind waiting DDL": ("tests/live/script/proxy_ddl.py", "a_check_that_ddl_blocks_is_a_conflict"),
     "`treaty_xa_connect()`": (XA_TESTS, "test_a_connection_has_the_settings_of_a_plain_one"),
@@ -260,6 +273,13 @@ ELSEWHERE = {
 }
 # The name of each row in the packages, which spell it in their own case.
 NAMES = {
+    "its callee has thrown": "hands_over_declines",
+    "refuses reads": "refuses_unjoined_reads",
+    "swallows or replaces": "fails_swallowed_conflicts",
+    "listed service cannot write": "refuses_participant_writes",
+    "a bare `false`": "fails_false_results",
+    "load balancer resolves": "refuses_unlisted_names",
+    "`@Scheduled`": "starts_listeners_outside",
     "change its session": "widens_batches_after_calls",
     "asks for receipts": "asks_for_receipts",
     "a route that does not join": "refuses_unjoined_writes",

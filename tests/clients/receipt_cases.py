@@ -24,13 +24,14 @@ from cases import (
     cut_response,
     insert,
     needs,
+    outside,
     problem,
     same,
     sql,
     unique,
 )
 from receipt_world import BAD_GATEWAY, Fault, Response, exchange, services_of
-from world import LONG, fetch, until
+from world import LONG, fetch, has_level, until
 
 Step = dict[str, Any]
 PAGE: Response = 200, {}, b'{"page": "please log in"}'
@@ -54,6 +55,10 @@ class Order:
 
     def read(self, local: str = "auto") -> Step:
         return sql(self.hook, local, f"SELECT count(*) FROM items WHERE id = '{self.id}'")
+
+    def unjoined_read(self) -> Step:
+        """From 0.8 on, a route that does not join needs `outside` for it."""
+        return outside(self.read()) if has_level("0.8") else self.read()
 
     def books(self) -> dict[str, int]:
         rows = self.sql(f"SELECT id, n FROM items WHERE id LIKE '{self.id}%' AND n <> 0")
@@ -115,15 +120,25 @@ def page(_forward: Any) -> Response:
 class Asked:
     """A request of the harness that asks for a receipt. `keys` is None without one."""
 
-    def __init__(self, url: str, xid: str | None, *steps: Step, token: str = "", **body: Any) -> None:
+    def __init__(
+        self,
+        url: str,
+        xid: str | None,
+        *steps: Step,
+        token: str = "",
+        headers: dict[str, str] | None = None,
+        **body: Any,
+    ) -> None:
         token = token or "w" + unique()[:16]
-        headers = {"TX-Call": token} | ({"TX-XID": xid, "TX-Queue": xid} if xid else {})
+        headers = {"TX-Call": token} | ({"TX-XID": xid, "TX-Queue": xid} if xid else {}) | (headers or {})
         self.status, self.headers, self.body = exchange(
             url, json.dumps(call(url, *steps, **body)["body"]).encode(), headers
         )
         receipt = self.headers.get("tx-receipt")
         assert receipt is None or re.fullmatch(token + r"( tx-call\.[0-9a-f]{16}){0,32}", receipt), receipt
         self.keys = None if receipt is None else receipt.split()[1:]
+        self.marks = [mark for mark in ("thrown", "refused") if "tx-" + mark in self.headers]
+        assert all(self.headers["tx-" + mark] == token for mark in self.marks), self.headers
 
 
 def commits(s: Service, xid: str, keys: list[str] | None = None) -> bool:
@@ -187,7 +202,7 @@ def receipt_needs_a_handler_and_a_valid_token(s: Service) -> None:
     xid, order = s.tc.begin(), Order(s)
     same(Asked(s.url + "/run", xid).keys, [])
     same(Asked(s.url + "/run", None).keys, [])
-    same(Asked(s.url + "/public/run", xid, order.read()).keys, [])
+    same(Asked(s.url + "/public/run", xid, order.unjoined_read()).keys, [])
     same(Asked(s.url + "/run", xid, status=303).keys, None)
     for token in "w123", "x" + "0" * 16, "w" + "A" * 16, "w" + "0" * 17:
         same(Asked(s.url + "/run", xid, order.add(), token=token).keys, None)
@@ -238,10 +253,11 @@ def receipt_gives_way_to_a_conflict_until_it_is_overcome(s: Service) -> None:
         same((asked.keys, asked.headers.get("tx-conflict")), (None, xid))
     s.tc.decide(xid, "rollback")
     xid = s.tc.begin()
-    asked = Asked(s.url + "/run", xid, catch(order.add()), order.add("fee"), status=402)
+    release = s.meanwhile(lambda _: s.tc.decide(holder, "rollback") and None)
+    later = "paid" if has_level("0.8") else "fee"  # before 0.8, any write overcomes it
+    asked = Asked(s.url + "/run", xid, catch(order.add()), release, order.add(later), status=402)
     same((asked.headers.get("tx-conflict"), commits(s, xid, asked.keys)), (None, True))
-    s.tc.decide(holder, "rollback")
-    same(order.books(), {"fee": 1})
+    same(order.books(), {later: 1})
 
 
 @receipts
@@ -305,7 +321,7 @@ def receipt_lets_right_programs_commit(s: Service) -> None:
     (o := Order(s)).commits(catch(call(wallet(s), o.decline(), FAIL)), call(wallet(s), o.add()), paid=1)
     (o := Order(s)).commits(catch(call(wallet(s), o.add("fee"), status=402)), call(wallet(s), o.add()), paid=1, fee=1)
     (o := Order(s)).commits(catch(call(wallet(s, lambda _: BAD_GATEWAY))), call(wallet(s), o.add()), paid=1)
-    (o := Order(s)).commits(call(wallet(s, route="/public/run"), o.read()), call(wallet(s, repeat), o.read()))
+    (o := Order(s)).commits(call(wallet(s, route="/public/run"), o.unjoined_read()), call(wallet(s, repeat), o.read()))
     Order(s).commits(*(call(url) | {"method": "GET"} for url in (wallet(s, route="/info"), wallet(s, page))))
     (o := Order(s)).commits(call(wallet(s, route="/stream/run"), o.add(), call(bank(s), o.add("fee"))), paid=1, fee=1)
     (o := Order(s)).commits(call(services.gateway.to(services.shop.url + "/run"), o.add(local="commit")), paid=1)
@@ -480,7 +496,7 @@ def audit(s: Service, placed: list[tuple[Order, str, Any]], books: dict[str, int
 @receipts
 @also_direct
 def receipt_keeps_the_books_behind_a_faulty_relay(s: Service) -> None:
-    """The shop calls the wallet, which calls the bank. After an error, a caller may try another card."""
+    """The shop calls the wallet, which calls the bank. After an error or a decline, a caller may try another card."""
     seed = int(os.environ.get("SEED", random.randrange(10**6) if LONG else 1))
     rng, late, cached = random.Random(seed), [], [PAGE]
 
@@ -508,6 +524,9 @@ def receipt_keeps_the_books_behind_a_faulty_relay(s: Service) -> None:
         return rng.choice(faults) if rng.random() < 0.4 else remember
 
     def pay(target: Any, *steps: Step) -> list[Step]:
+        if rng.random() < 0.15:  # the callee throws a decline, and its caller ignores the response
+            declined = call(target(s, fault()), *rng.choice([(), steps]), FAIL, declines=True)
+            return [declined] + [call(target(s), *steps)] * rng.randrange(2)
         first: Fault = rng.choice([lose, lambda _: BAD_GATEWAY, lambda forward: later(forward, 0.02) or BAD_GATEWAY])
         return [catch(call(target(s, first), *steps))] * (rng.random() < 0.2) + [call(target(s, fault()), *steps)]
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from cases import READ, Service, adapter_case, also_direct, catch, insert, problem, same, since, sql, unique
 from queue_cases import service_with
-from world import LIMIT_S, LONG, Relay, until
+from world import LIMIT_S, LONG, Relay, has_level, until
 
 
 def call(s: Service, *steps: Any) -> tuple[int, bool]:
@@ -37,7 +37,9 @@ def swallowed_conflict(s: Service, hook: str | None = None, local: str = "auto")
     assert answer in ((200, False), (500, True)), answer
     repeated = call(s, catch(take), s.meanwhile(lambda _: s.tc.decide(holder, "commit") and None), take)
     # The proxy reports the conflict at the COMMIT, whose failure is lost work for SQLAlchemy's hook at every level.
-    may_be_lost = local == "commit" and hook.startswith("sqlalchemy") and not hasattr(s.world, "admin")
+    # From 0.8 on, nothing overcomes such a conflict.
+    is_final = hook.startswith("sqlalchemy") or has_level("0.8")
+    may_be_lost = local == "commit" and is_final and not hasattr(s.world, "admin")
     assert repeated == (200, False) or may_be_lost and repeated == (500, True), (hook, local, repeated)
     left = [("98" if repeated[0] == 200 else "99",)]
     until("the row matches the response", lambda: rows(f"SELECT n FROM items WHERE id = '{item}'") == left)

@@ -19,6 +19,10 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+sys.dont_write_bytecode = True
+sys.path.append(str(ROOT / "tests/live/script"))
+from level import NEWEST  # noqa: E402
+
 RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7"}
 # A release's tests choose their own levels and libraries.
 DROPPED_VARIABLES = "LEVEL", "READS", "TREATY_COMPAT", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST"
@@ -73,6 +77,12 @@ REPLACEMENTS = {
         # It lists the private classifier's fields, which have grown by one.
         "python/spec_test.py": ('name != "kind"', 'name not in ("kind", "scans")'),
     },
+}
+# These tests find a hint for people by its level, and each hint names the newest one.
+HINTS = {
+    "escape_cases.py": 'sum("TREATY_COMPAT=0.7',
+    "queue_cases.py": "set TREATY_COMPAT=0.6",
+    "tcc_cases.py": '"TREATY_COMPAT=0.7',
 }
 
 
@@ -129,6 +139,9 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     for path, (old, new) in REPLACEMENTS.get(release, {}).items():
         script = tree / "tests/clients" / path
         script.write_text(script.read_text().replace(old, new))
+    for path, hint in HINTS.items():
+        if (script := tree / "tests/clients" / path).exists():
+            script.write_text(script.read_text().replace(hint, hint.rpartition("=")[0] + "=" + NEWEST))
     allow_source_folders(tree)
     if language == "java":
         upgrade_guides_pom(tree, release)

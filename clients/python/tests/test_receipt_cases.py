@@ -76,7 +76,9 @@ async def call(case: SimpleNamespace) -> None:
         assert outgoing
         token = sent.get("TX-Call", "")
         events.append(token[:1] or "unasked")
-        headers = {name.lower(): value for name, value in case.headers.items()}
+        if sent.get("TX-Read-Only") == token:
+            events.append("read_only")
+        headers = {name.lower(): value.replace("TOKEN", token) for name, value in case.headers.items()}
         keys = "".join(f" tx-call.{secrets.token_hex(8)}" for _ in range(case.keys))
         if case.receipts:
             headers["tx-receipt"] = ", ".join(receipt.replace("TOKEN", token) + keys for receipt in case.receipts)
@@ -100,7 +102,8 @@ def serve(case: SimpleNamespace) -> None:
         start_response(f"{case.responds} Status", [])
         return []
 
-    request = {"REQUEST_METHOD": case.request, "PATH_INFO": f"/{case.kind}", "HTTP_TX_XID": XID}
+    request = {"REQUEST_METHOD": case.request, "PATH_INFO": f"/{case.kind}"}
+    request |= {"HTTP_TX_READ_ONLY": case.read_only} if case.read_only else {"HTTP_TX_XID": XID}
     if case.tokens:
         request["HTTP_TX_CALL"] = ",".join(case.tokens)
     start_response = Mock()
@@ -110,6 +113,7 @@ def serve(case: SimpleNamespace) -> None:
         token, *keys = receipt.split(" ")
         assert token == case.tokens[0]
         events.extend(["receipt"] + ["passed"] * len(keys))
+    events.extend(mark for mark in ("thrown", "refused") if headers["TX-" + mark] in case.tokens)
     if "TX-Conflict" in headers:
         events.append("conflict")
 

@@ -26,7 +26,7 @@ orders = async_sessionmaker(
         )
     )
 )
-once = treaty.Once(treaty.sqlalchemy.Barrier(wallets))
+once = treaty.Once(treaty.sqlalchemy.Barrier(wallets), optional=True)
 http = treaty.httpx.install(httpx.AsyncClient(trust_env=False, timeout=60, headers={"Connection": "close"}), [URL])
 router = APIRouter(prefix="/shop")
 

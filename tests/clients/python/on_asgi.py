@@ -89,6 +89,8 @@ class Service(steps.Service):
         try:
             await self.steps(steps.client_of(request, treaty.AsyncClient, treaty.aio), request["steps"], results)
         except Exception as error:
+            if request.get("declines"):
+                raise steps.Decline from error
             if request.get("throws"):
                 raise
             return {"results": results, "error": steps.describe(error)}
@@ -186,13 +188,14 @@ def application(service):
     app = FastAPI()
     app.add_middleware(
         treaty.asgi.Middleware,
-        join=["/shop/pay"],
+        join=["/shop/pay", "/once/"],
         once=fastapi_shop.once,
         may_join=["/run", "/stream/run", "/shop/reserve"],
-        require=["/required"],
+        require=["/required", "/shop/pay"],
     )
     app.include_router(fastapi_shop.router)
     app.add_exception_handler(sqlalchemy.exc.DBAPIError, fastapi_shop.database_error)
+    app.add_exception_handler(steps.Decline, lambda request, error: JSONResponse({"declined": True}))
     for path, endpoint in service.endpoints.items():
         app.add_route("/" + path, treaty.asgi.App(endpoint))
 
@@ -200,6 +203,7 @@ def application(service):
     def info():
         return service.info | {
             "shop": "postgresql",
+            "once": "postgresql",
             "shares_connections": True,
             "cancels": True,
             "hooked_barriers": True,
@@ -210,6 +214,7 @@ def application(service):
         return {"xid": treaty.current_xid()}
 
     @app.post("/run")
+    @app.post("/once/run")
     @app.post("/public/run")
     async def run(request: dict):
         return JSONResponse(await service.run(request), request.get("status", 200))

@@ -14,10 +14,17 @@ from django.core.wsgi import get_wsgi_application
 from django.db import connections, transaction
 from django.http import HttpRequest, JsonResponse, StreamingHttpResponse
 from django.urls import include, path
-from steps import ENV, PEERS, Service, database, sqlalchemy_hook, wsgi_server
+from django.utils.deprecation import MiddlewareMixin
+from steps import ENV, PEERS, Decline, Service, database, sqlalchemy_hook, wsgi_server
 
 import treaty.django
 import treaty.requests
+
+
+class Declines(MiddlewareMixin):
+    def process_exception(self, request: HttpRequest, error: Exception) -> JsonResponse | None:
+        return JsonResponse({"declined": True}) if isinstance(error, Decline) else None
+
 
 C_DRIVERS = sys.argv[1:] == ["c-drivers"]
 if C_DRIVERS:
@@ -30,7 +37,7 @@ settings.configure(
     ROOT_URLCONF=__name__,
     ALLOWED_HOSTS=["127.0.0.1"],
     INSTALLED_APPS=["treaty.django.Hook"],
-    MIDDLEWARE=["treaty.django.route_middleware"],
+    MIDDLEWARE=["treaty.django.route_middleware", __name__ + ".Declines"],
     LOGGING={
         "version": 1,
         "handlers": {"stderr": {"class": "logging.StreamHandler"}},
@@ -111,10 +118,16 @@ def stream(request: HttpRequest) -> StreamingHttpResponse:
     return StreamingHttpResponse(service.stream(json.loads(request.body)), content_type="application/json")
 
 
+def handler500(request: HttpRequest) -> JsonResponse:
+    """Once stores its response before process_exception() could run."""
+    return JsonResponse({"declined": True}) if isinstance(sys.exception(), Decline) else JsonResponse({}, status=500)
+
+
 urlpatterns = [
-    path("info", lambda request: JsonResponse(service.info | {"shop": "mysql"})),
+    path("info", lambda request: JsonResponse(service.info | {"shop": "mysql", "once": "mysql"})),
     path("run", treaty.django.may_join(run)),
     path("public/run", run),
+    path("once/run", treaty.django.Once("shop", optional=True)(run)),
     path("stream/run", treaty.django.may_join(stream)),
     path("shop/", include("django_shop")),
     path("required", treaty.django.require_xid(lambda request: JsonResponse({"xid": treaty.current_xid()}))),

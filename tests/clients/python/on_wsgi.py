@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import httpx
 from psycopg_pool import ConnectionPool
-from steps import ENV, PEERS, Service, connect_args, engine, sqlalchemy_hook, wsgi_server
+from steps import ENV, PEERS, Decline, Service, connect_args, engine, sqlalchemy_hook, wsgi_server
 
 import treaty.httpx
 import treaty.psycopg
@@ -78,10 +78,16 @@ def app(environ, start_response):
         start_response("200 OK", headers)
         yield from service.stream(request)
         return
-    if path in ("run", "public/run"):
-        answer, status = service.run(request), request.get("status", 200)
+    if path in ("run", "public/run", "once/run"):
+        try:
+            answer, status = service.run(request), request.get("status", 200)
+        except Decline:
+            body = b'{"declined": true}'
+            start_response("200 OK", [*headers, ("Content-Length", str(len(body)))])
+            yield body
+            return
     elif path in ("info", "required"):
-        answer = service.info if path == "info" else {"xid": treaty.current_xid()}
+        answer = service.info | {"once": "postgresql"} if path == "info" else {"xid": treaty.current_xid()}
     else:
         treaty.withhold_receipt()
         answer, status = {}, 404
@@ -92,8 +98,14 @@ def app(environ, start_response):
 
 for barrier in service.barriers.values():
     barrier.create_table()
+calls = treaty.sqlalchemy.install(engine("POSTGRESQL_PROXY_URL", "psycopg"))
+once = treaty.Once(treaty.sqlalchemy.Barrier(calls), optional=True)
 wsgi_server(
     treaty.wsgi.Middleware(
-        app, may_join=["/run", "/stream/", "/participant/", "/saga/", "/check/"], require=["/required"]
+        app,
+        join=["/once/"],
+        once=once,
+        may_join=["/run", "/stream/", "/participant/", "/saga/", "/check/"],
+        require=["/required"],
     )
 ).serve_forever()

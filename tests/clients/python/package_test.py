@@ -70,6 +70,12 @@ class Hooks(Case):
     def psycopg(self, **options):
         return self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"], **options))
 
+    def test_a_hook_on_sqlite_names_treaty(self):
+        engine = treaty.sqlalchemy.install(sqlalchemy.create_engine("sqlite://"))
+        self.addCleanup(engine.dispose)
+        with self.assertRaisesRegex(sqlalchemy.exc.OperationalError, "Treaty's hook needs"), engine.connect() as db:
+            db.exec_driver_sql("SELECT 1")
+
     def test_a_barrier_on_a_hooked_pool_is_outside(self):
         for db in ("postgresql", "mysql"):
             barrier = treaty.sqlalchemy.Barrier(self.engine(db), "b" + self.prefix)

@@ -1,4 +1,4 @@
-"""Receipts with the real frameworks and clients, at compat 0.7. The oracle is the table of payments.
+"""Receipts with the real frameworks and clients. The oracle is the table of payments.
 
 Each wallet has a login check and a catch-all exception handler that answer 200. Its route's last part says what it does.
 """
@@ -27,6 +27,7 @@ from django.test import override_settings
 from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 from opentelemetry.instrumentation.grpc import GrpcInstrumentorClient, client_interceptor, intercept_channel
+from psycopg.errors import SerializationFailure
 from psycopg_pool import ConnectionPool
 from steps import ENV, wsgi_server
 from support import URL, outcome, until
@@ -71,6 +72,8 @@ def act(how: str) -> str:
         raise ValueError
     if how == "withhold":
         treaty.withhold_receipt()
+    if how == "read-outside":
+        return treaty.outside()(act)("read")
     with pool.connection() as db:
         db.execute({"read": "SELECT count(*) FROM payment", "function": "SELECT pay()"}.get(how, PAY))
         if how == "decline":
@@ -168,11 +171,20 @@ class Receipts(unittest.TestCase):
     def post(self, *routes: str) -> tuple[str, int]:
         return self.order(*(partial(self.http.post, URL + route, timeout=LIMIT_S) for route in routes))
 
+    def mark_of(self, route: str) -> str:
+        headers = {"TX-XID": treaty.begin("order"), "TX-Call": "w0123456789abcdef"}
+        self.addCleanup(treaty.rollback, headers["TX-XID"])
+        found = httpx.post(URL + route, headers=headers, trust_env=False, timeout=LIMIT_S).headers
+        return " ".join(name for name in ("TX-Receipt", "TX-Thrown", "TX-Refused") if name in found)
+
     def check_wallet(self, has_public_routes: bool = True) -> None:
-        self.assertEqual(self.post("/public/read", "/joined/decline", "/joined/pay"), ("Committed", 1))
+        self.assertEqual(self.post("/public/read-outside", "/joined/decline", "/joined/pay"), ("Committed", 1))
         routes = [f"/joined/{how}" for how in ("login", "throw", "no/route", "withhold", "late-decline")]
         for route in routes + ["/public/pay", "/public/login"] * has_public_routes:
             self.assertEqual(self.post(route), ("Rollbacked", 0), route)
+        for route, mark in [("/joined/throw", "TX-Thrown"), ("/joined/no/route", ""), ("/joined/withhold", "")]:
+            self.assertEqual(self.mark_of(route), mark, route)
+        self.assertEqual(self.mark_of("/public/read"), "TX-Refused" if has_public_routes else "TX-Receipt")
 
     def test_flask(self) -> None:
         self.serve_wsgi(flask_wallet())
@@ -217,6 +229,31 @@ class Receipts(unittest.TestCase):
         self.serve_wsgi(get_wsgi_application())
         self.check_wallet()
         self.assertEqual(self.post("/joined/guarded"), ("Rollbacked", 0))
+
+    def test_django_lets_a_login_check_read_before_the_view_joins(self) -> None:
+        joined = treaty.django.require_xid(django_view)
+        self.configure_django("route_middleware", lambda request, how: act("read") and joined(request, how))
+        self.serve_wsgi(get_wsgi_application())
+        self.assertEqual(self.post("/joined/pay"), ("Committed", 1))
+
+    def test_starlettes_catch_all_handler_answers_a_decline(self) -> None:
+        app = fastapi_wallet("inside")
+        del app.exception_handlers[ValueError]
+        self.serve_asgi(app)
+        self.assertEqual([self.mark_of("/joined/throw"), self.mark_of("/joined/login")], ["TX-Thrown", ""])
+
+    def test_a_conflict_stays_if_the_same_list_is_sent_with_other_values(self) -> None:
+        admin(
+            "CREATE FUNCTION conflict_if(b bool) RETURNS void LANGUAGE plpgsql"
+            " AS 'BEGIN IF b THEN RAISE serialization_failure; END IF; END'"
+        )
+        self.addCleanup(admin, "DROP FUNCTION conflict_if")
+        values: list[bool] = []
+        with self.assertRaises(treaty.Conflict), treaty.transaction("order"):
+            for fails in True, False:
+                values[:] = [fails]
+                with suppress(SerializationFailure), pool.connection() as db:
+                    db.execute("SELECT conflict_if(%s)", values)
 
     def test_django_on_asgi_where_every_view_joins(self) -> None:
         async def view(request: Any, how: str) -> HttpResponse:

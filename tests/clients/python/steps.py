@@ -44,6 +44,10 @@ class ApplicationError(Exception):
     pass
 
 
+class Decline(Exception):
+    """The service's exception handler answers it with 200."""
+
+
 def describe(error):
     found = {
         "kind": KINDS.get(type(error), "other"),
@@ -155,6 +159,8 @@ class Service:
         try:
             self.steps(client_of(request, treaty.Client, treaty), request["steps"], results)
         except Exception as error:
+            if request.get("declines"):
+                raise Decline from error
             if request.get("throws"):
                 raise
             return {"results": results, "error": describe(error)}

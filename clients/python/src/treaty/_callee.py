@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from ._calls.execution import issue_receipt
-from ._calls.wire import RECEIPT_HEADER
+from ._calls.wire import RECEIPT_HEADER, REFUSED_HEADER, RESULT_KEYS, THROWN_HEADER
 from ._context import CONFLICT_HEADER, MISSING, ROW_HEADER, Binding, inherited_xid, request_binding
 from ._errors import InvalidXid, is_conflict
 from ._participant import error_response
@@ -30,11 +30,15 @@ def error_answer(status: int, error: str, message: str) -> Answer:
 
 
 def marked(binding: Binding, status: int, headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """The headers of a response, with the request's receipt or its lock conflict."""
-    if binding.execution:
-        headers = [header for header in headers if header[0].lower() != RECEIPT_HEADER.lower()]
+    """The headers of a response, with the request's receipt, its mark or its lock conflict."""
+    if execution := binding.execution:
+        headers = [header for header in headers if header[0].lower() not in RESULT_KEYS]
         if receipt := issue_receipt(binding, status):
             return [*headers, (RECEIPT_HEADER.lower(), receipt)]
+        if execution.refusal:
+            return [*headers, (REFUSED_HEADER.lower(), execution.token)]
+        if (execution.has_thrown or binding.decline) and not binding.has_open_conflict:
+            return [*headers, (THROWN_HEADER.lower(), execution.token)]
     reports_conflict = binding.has_open_conflict if binding.execution else status >= 400 and binding.conflicted
     if not reports_conflict or not binding.xid:
         return headers
@@ -56,8 +60,11 @@ def refuse_success(binding: Binding, why: str) -> Answer:
     return marked_answer(binding, error_answer(500, "Unfinished", message))
 
 
-def conflict_answer(binding: Binding, error: Exception) -> Answer:
-    """The response to an exception after a lock conflict, which the server's own 500 would not report."""
+def exception_answer(binding: Binding, error: Exception) -> Answer:
+    """The response to an exception after a lock conflict or a refusal, which the server's own 500 would not report."""
+    if binding.refusal:
+        log.error("a request failed after a refusal", exc_info=error)
+        return marked_answer(binding, error_answer(500, "Refused", binding.refusal))
     log.log(
         logging.INFO if is_conflict(error) else logging.WARNING,
         "a request of %s met a lock conflict, and ended with %r; its caller retries",
@@ -82,12 +89,14 @@ class Routes(NamedTuple):
     join: Sequence[str] | None
     may_join: Sequence[str] | None
     require: Sequence[str]
+    is_join_optional: bool
 
     def binding(self, paths: Sequence[str], read_xid: Callable[[], str | None], queue_header: str | None) -> Binding:
         """Raises InvalidXid. `paths` are the spellings of one request's path."""
-        required = matches(paths, self.join) or matches(paths, self.require)
+        joins = matches(paths, self.join)
+        required = joins and not self.is_join_optional or matches(paths, self.require)
         every_route = self.join is None and self.may_join is None
-        xid = read_xid() if required or every_route or matches(paths, self.may_join) else inherited_xid()
+        xid = read_xid() if required or joins or every_route or matches(paths, self.may_join) else inherited_xid()
         if required and not xid:
             raise InvalidXid(MISSING)
         return request_binding(xid, queue_header)

@@ -36,7 +36,7 @@ from ._context import (
     outside,
     xid_headers,
 )
-from ._coordinator import Coordinator, Settings
+from ._coordinator import NEWEST_LEVEL, Coordinator, Settings
 from ._dependency import in_dependency
 from ._errors import (
     Conflict,
@@ -349,7 +349,7 @@ class AsyncClient:
                 async with self._join(outer, outer.xid):
                     yield Transaction(outer.xid, outer)
             return
-        if new and not outer.barrier:
+        if new and not outer.barrier and not outer.is_read_only:
             xid = await self._begin(name, timeout, ordered, business_key)
         else:
             xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
@@ -412,7 +412,7 @@ class AsyncClient:
         finally:
             binding.ended = True
         if not binding.failed:  # else a try has already rolled it back
-            binding.check_callee_conflict()
+            binding.check_conflicts()
         if why := why or binding.unfinished() or ("a part of it failed" if binding.failed else ""):
             raise RolledBack(f"{binding.xid} is rolled back, because {why}", xid=binding.xid)
 
@@ -422,7 +422,8 @@ class AsyncClient:
         """Runs `work` in a block, and again in a new transaction after each lock conflict.
 
         Any failure of a block whose callee has reported a conflict counts as one, except with
-        compat 0.3 or 0.4. A block that only joins is not repeated.
+        compat 0.3 or 0.4. With 0.8, so does a conflict whose error `work` swallows or replaces.
+        A block that only joins is not repeated.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
@@ -452,8 +453,8 @@ class AsyncClient:
                 pass
             except Exception as error:
                 failures, conflict = failures + 1, error
-                callee_conflict = block.conflicted and block.failed
-                conflicted = is_conflict(error) or (callee_conflict and block.compat.retries_callee_conflicts)
+                hidden_conflict = block.conflicts or block.conflicted and block.compat.retries_callee_conflicts
+                conflicted = is_conflict(error) or block.failed and hidden_conflict
                 if (
                     joins
                     or failures >= attempts
@@ -576,9 +577,7 @@ class AsyncClient:
             if reply.status >= 400 and said.get("conflict") is True:
                 why = f"{subject} returned {reply.status} after a lock conflict"
                 if not self._coordinator.compat.retries_try_conflicts:
-                    raise Unknown(
-                        f"{why}; with TREATY_COMPAT=0.7, retry repeats the block", xid=xid, status=reply.status
-                    )
+                    raise Unknown(f"{why}; with {NEWEST_LEVEL}, retry repeats the block", xid=xid, status=reply.status)
                 binding.conflicted = binding.callee_conflicted = True
                 raise Conflict(f"{why}; run the transaction again", xid=xid, code="lock_conflict", status=reply.status)
             if not 200 <= reply.status < 300:

@@ -5,16 +5,17 @@ import logging
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
+from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import cache, wraps
 from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
-from ._coordinator import Compat, Coordinator, process_compat
+from ._coordinator import NEWEST_LEVEL, Compat, Coordinator, process_compat, warn_if_level_is_unset
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
-from ._errors import Conflict, Error, InvalidXid, conflict_row, is_conflict, is_refusal
+from ._errors import Conflict, Error, InvalidXid, conflict_key, conflict_row, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
@@ -40,12 +41,13 @@ _NEEDS_MIDDLEWARE = (
     " treaty.asgi.Middleware; add that to the application"
 )
 _CALLEE_CONFLICT = "a called service met a lock conflict; run the transaction again"
+_SWALLOWED = "a statement met a lock conflict, and was not repeated; run the transaction again"
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
 
 
 @cache
 def _warn_of_dropped_work() -> None:
-    log.warning("a joined request reports no error, although %s; set TREATY_COMPAT=0.6, so that it fails", _DROPPED)
+    log.warning("a joined request reports no error, although %s; set %s, so that it fails", _DROPPED, NEWEST_LEVEL)
 
 
 class Outcome:
@@ -89,16 +91,23 @@ class Execution:
     token: str
     key: str
     resource: str  # the service and the route
+    caller_has_xid: bool = False
+    is_read_only: bool = False  # the call comes from a participant
+    may_still_join: bool = False  # so a read is only noted, as `has_read`
+    has_read: bool = False
     is_open: bool = False  # the coordinator has the key
     is_streaming: bool = False  # the receipt has left before the handler's end
     has_attempted: bool = False  # a write, a branch or a message
     has_escaped: bool = False  # it has attempted work without joining
+    has_thrown: bool = False  # a response without a receipt then has TX-Thrown
+    refusal: str | None = None  # why the response has TX-Refused
+    is_withheld: bool = False  # it gives no receipt
     has_ended: bool = False
     effects: set[object] = field(default_factory=set)  # the work that may have left something in the transaction
     unreturned: set[object] = field(default_factory=set)  # the layers that have not seen the handler return
 
     def withhold(self) -> None:
-        self.unreturned.add(self.key)
+        self.is_withheld = True
 
 
 @dataclass(eq=False)
@@ -113,6 +122,21 @@ class BarrierWork:
 @dataclass(eq=False)
 class Binding:
     """The part of one block or request in a global transaction, or in none.
+
+    1. It starts. A block sets `outcome` and `pid`. A middleware sets `is_request`, and
+       `execution` if the caller asks for a receipt.
+    2. Its code runs. Work registers in `calls`, `streams` or watch(), and receipts fill `keys`.
+       Each of these then prevents a success:
+       - `failed`: a nested block or a try has rolled the transaction back.
+       - lose(): work has failed without the application's knowledge.
+       - `decline`: a callee has thrown. An execution's response still passes, with TX-Thrown.
+       - `callee_conflicted`, for good, and `conflicts`, until the same statement succeeds.
+       - `dropped`, until the request's next write succeeds.
+       - An execution's `has_escaped`, `refusal` and `is_withheld`, which cost only the receipt.
+    3. Its code returns. A block or an RPC sets `closing`, and waits for `calls`.
+    4. `ended` refuses further work. unfinished() decides between success and failure,
+       and lacks_result() whether a success has a receipt.
+    5. After a rollback, `hung` and `undone` tell retry() whether it may start again.
 
     Threads share it without a lock: work registers before it reads `ended`, and a
     block sets `ended` before it looks at the work.
@@ -132,6 +156,8 @@ class Binding:
     callee_conflicted: bool = False  # no later write overcomes that
     dropped_conflict: bool = False  # the dropped work has met a conflict
     conflict_row: str | None = None  # of the last conflict that named one
+    conflicts: dict[object, object] = field(default_factory=dict)  # each one's statement, if that is comparable
+    decline: str | None = None  # names the first call whose thrown decline the code has received
     is_request: bool = False
     dropped: object = None  # identifies the last failure that Treaty caused, until the request writes again
     queues: bool = False  # retry() will queue for a held row, so a statement waits only briefly
@@ -156,23 +182,41 @@ class Binding:
         return self.client.compat
 
     @property
+    def is_callee(self) -> bool:
+        """True unless a block of this process decides the transaction."""
+        return self.pid != os.getpid()
+
+    @property
+    def is_read_only(self) -> bool:
+        return bool(self.execution and self.execution.is_read_only)
+
+    @property
+    def refusal(self) -> str | None:
+        return self.execution.refusal if self.execution else None
+
+    @property
     def must_not_write(self) -> bool:
         """True if a strict role or proxy should refuse its writes, including those inside a function."""
-        return self.unbound or bool(self.execution and not self.xid and process_compat().refuses_unjoined_writes)
+        is_unjoined = bool(self.execution and not self.xid)
+        return self.unbound or is_unjoined and (self.is_read_only or process_compat().refuses_unjoined_writes)
 
     @property
     def has_open_conflict(self) -> bool:
-        return self.callee_conflicted or self.dropped_conflict
+        return self.callee_conflicted or self.dropped_conflict or bool(self.conflicts)
 
-    def check_callee_conflict(self) -> None:
+    def check_conflicts(self) -> None:
+        if self.conflicts:
+            raise Conflict(f"{self.xid} cannot commit, because {_SWALLOWED}", xid=self.xid, code="lock_conflict")
         if self.callee_conflicted and self.compat.asks_for_receipts:
             raise Conflict(f"{self.xid} cannot commit, because {_CALLEE_CONFLICT}", xid=self.xid, code="lock_conflict")
 
     def lacks_result(self) -> str | None:
         """The reason, apart from unfinished work, why an execution must have no receipt at any level."""
+        if why := self.refusal or self.decline:
+            return why
         if self.execution and self.execution.has_escaped:
             return "it has attempted a write on a route that does not join"
-        return _CALLEE_CONFLICT if self.callee_conflicted else _DROPPED if self.dropped else None
+        return _CALLEE_CONFLICT if self.callee_conflicted else _DROPPED if self.dropped or self.conflicts else None
 
     def _depends_on(self, subject: str) -> bool:
         """False for a call in flight that a block waits for, but whose failure it ignores."""
@@ -195,9 +239,31 @@ class Binding:
             self.conflict_row = conflict_row(error) or self.conflict_row
         if self.xid and self.pid is None and is_conflict(error):
             self.conflicted = True
+        if self.execution and self.is_read_only and is_refusal(error):  # a write inside a function
+            self.execution.refusal = "the database has refused a write for a participant's call"
+        if conflict_key(error) in self.conflicts:  # a write does not overcome that one, and a read may
+            return
         if self.xid and self.is_request and (is_conflict(error) or is_refusal(error)):
             self.dropped = object()
             self.dropped_conflict |= is_conflict(error)
+
+    def note_statement_error(self, error: BaseException, statement: object = None) -> None:
+        """As note_error(), for a hook. If several layers see one conflict, the innermost names its statement."""
+        if (
+            self.xid
+            and (self.pid or self.is_request)
+            and self.compat.fails_swallowed_conflicts
+            and is_conflict(error)
+            and conflict_key(error) not in self.conflicts
+        ):
+            key = vars(error)["treaty_conflict"] = object()
+            self.conflicts[key] = None
+            with suppress(Exception):  # the values may be a generator
+                self.conflicts[key] = deepcopy(statement)  # the application may fill the same list anew
+        self.note_error(error)
+
+    def lose(self, why: str) -> None:
+        self.watch(why, lambda: True, why)
 
     def watch(self, key: object, is_unfinished: Callable[[], bool], why: str) -> None:
         self._work[key] = is_unfinished, why
@@ -212,9 +278,7 @@ class Binding:
             yield
         except BaseException as error:
             if self.closing and self._depends_on(subject):
-                self.watch(
-                    key, lambda: True, f"{subject} that the block did not wait for failed with {type(error).__name__}"
-                )
+                self.lose(f"{subject} that the block did not wait for failed with {type(error).__name__}")
             raise
         finally:
             del self.calls[key]
@@ -241,6 +305,10 @@ class Binding:
             return why
         if self.callee_conflicted and reports_success and self.compat.asks_for_receipts:
             return _CALLEE_CONFLICT
+        if self.conflicts and reports_success:
+            return _SWALLOWED
+        if self.decline and not self.execution:
+            return self.decline
         if self.dropped and reports_success:
             if self.compat.fails_dropped_work:
                 return _DROPPED
@@ -427,7 +495,7 @@ def _bind_xid(xid: str) -> Iterator[None]:
     with enter(binding := owner or Binding(xid)):
         yield
     if not owner:
-        binding.check_callee_conflict()
+        binding.check_conflicts()
 
 
 @overload
@@ -484,6 +552,8 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
 
 
 def request_binding(xid: str | None, queue_header: str | None) -> Binding:
+    if xid:
+        warn_if_level_is_unset()
     return Binding(xid, is_request=True, queues=bool(xid) and queue_header == xid)
 
 

@@ -1,10 +1,12 @@
 """Requests to the coordinator: settings, retries, failover, and the meaning of a failure."""
 
+import logging
 import os
 import random
 import re
 import ssl
 import sys
+import threading
 import time
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
@@ -35,6 +37,10 @@ class _Since:
 class _Behaviours:
     """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
 
+    hands_over_declines = _Since(8)
+    refuses_unjoined_reads = _Since(8)
+    fails_swallowed_conflicts = _Since(8)
+    refuses_participant_writes = _Since(8)
     asks_for_receipts = _Since(7)
     refuses_unjoined_writes = _Since(7)
     refuses_independent_calls = _Since(7)
@@ -69,6 +75,19 @@ class Compat(_Behaviours, IntEnum):
 
     def __str__(self) -> str:
         return f"0.{self.value}"
+
+
+NEWEST_LEVEL = f"TREATY_COMPAT={max(Compat)!s} (see docs/operate/upgrade.md)"  # for hints
+_unset_warning = threading.Lock()  # taken for good by the warning, or by a client that has the option
+
+
+def warn_if_level_is_unset() -> None:
+    if _unset_warning.acquire(blocking=False) and not os.environ.get("TREATY_COMPAT"):
+        logging.getLogger("treaty").warning(
+            "TREATY_COMPAT is not set, so Treaty's newer safeguards are off, and a repeated call can commit twice;"
+            " set %s, or 0.5 to keep this behaviour without the warning",
+            NEWEST_LEVEL,
+        )
 
 
 def parse_compat(option: str | None) -> Compat:
@@ -137,6 +156,8 @@ class Coordinator:
         self._leader: str | None = None
         self.application = settings.get("application")
         _ = self.no_receipts  # a malformed entry fails at startup
+        if settings.get("compat"):
+            _unset_warning.acquire(blocking=False)
         for level in Compat:
             if settings.get("compat") == str(level) and level > (Coordinator.opted_in or Compat.V0_5):
                 Coordinator.opted_in = level
@@ -204,6 +225,7 @@ class Coordinator:
         `action` is the subject of error messages. A request is `harmless` if it
         does not matter whether it was applied; it then never raises Unknown.
         """
+        warn_if_level_is_unset()
         members = {} if isinstance(body, bytes) else {k: v for k, v in (body or {}).items() if v is not None}
         payload = body if body is None or isinstance(body, bytes) else encode(members)
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000

@@ -14,12 +14,13 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, current_binding, noting_errors, outside
+from ._context import Binding, current_binding, outside
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import conflict_row, sqlstate
 from ._io import BlockingIO, run
 from ._direct.links import Query, blocking_link, query_of
 from ._hook import django_on_commit
+from ._hook.conflicts import noting_statement
 from ._hook.private import require_call
 from ._hook.proxied import ProxiedWrites
 from ._hook.statements import (
@@ -34,7 +35,7 @@ from ._hook.statements import (
     set_xid_sql,
     text_of,
 )
-from ._hook.unbound import lacks_context, refuse_stray_write
+from ._hook.unbound import lacks_context, refuse_stray_sql
 
 log = logging.getLogger("treaty")
 
@@ -127,8 +128,12 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
     return result
 
 
-@noting_errors()
 def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+    with noting_statement((sql, params)):
+        return _execute_hooked(execute, sql, params, many, context)
+
+
+def _execute_hooked(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
     connection = context["connection"]
     text = text_of(sql, connection.connection) if _session(connection) else ""
     if session := _direct(connection, text):
@@ -143,7 +148,7 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, con
                 session.execute, text, partial(execute, sql, params, many, context), repeatable, cursor, query=query
             ),
         )
-    refuse_stray_write(text or str(sql), connection)
+    refuse_stray_sql(text or str(sql), connection)
     return _execute_proxied(execute, sql, params, many, context)
 
 
@@ -183,7 +188,7 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
         return result
 
 
-@noting_errors()
+@noting_statement()
 def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """The hook for the cursor methods that bypass Django's execute wrappers."""
     send = partial(method, *args, **kwargs)
@@ -198,7 +203,7 @@ def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., A
     if name in FETCH_METHODS:
         return send()
     # On PostgreSQL, callproc() is a SELECT.
-    refuse_stray_write(METHOD_TEXTS.get(name, text) if connection.vendor == "postgresql" else "CALL", connection)
+    refuse_stray_sql(METHOD_TEXTS.get(name, text) if connection.vendor == "postgresql" else "CALL", connection)
     sql = query if name == "stream" else "" if connection.vendor == "postgresql" else "CALL"
     with keeping_xid(cursor) if name == "callproc" else nullcontext():
         return _execute_proxied(lambda *_: send(), sql, None, False, {"connection": connection})
@@ -246,7 +251,7 @@ def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> Non
         raise
 
 
-@noting_errors()
+@noting_statement()
 def _commit(commit: Callable[..., None], connection: Any) -> None:
     if local := _local(connection):
         local.before_commit()

@@ -179,6 +179,11 @@ def is_mysql_duplicate(error: BaseException) -> bool:
     return any(cause.args[:1] == (1062,) for cause in _causes(error))
 
 
+def conflict_key(error: BaseException) -> object:
+    """The key under which a scope has noted the conflict of the error or its cause, or None."""
+    return next(filter(None, (vars(cause).get("treaty_conflict") for cause in _causes(error))), None)
+
+
 def rollback_hung(error: BaseException) -> bool:
     """True if changes of the error's block remain: its rollback is hung, or retry() gave up waiting for it."""
     return any("treaty_hung" in vars(cause) for cause in _causes(error))

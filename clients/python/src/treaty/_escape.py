@@ -1,23 +1,48 @@
-"""Refuses work that would not share the fate of the transaction around it. Levels below 0.7 warn once."""
+"""Refuses work that would not share the fate of the transaction around it. Lower levels warn once."""
 
-from ._context import Binding, current_binding, log
-from ._coordinator import Compat, process_compat
+from ._context import Binding, Execution, current_binding, log
+from ._coordinator import NEWEST_LEVEL, Compat, process_compat
 from ._errors import Diagnosis
 
+PARTICIPANT_REMEDY = (
+    "a participant runs again after a failure, and its barrier cannot undo another service's write;"
+    " make the participant's call in treaty.outside(), with an idempotency key"
+)
+
 _warned: set[str] = set()
+
+
+def warn_once(kind: str, message: str) -> None:
+    if kind not in _warned:
+        _warned.add(kind)
+        log.warning("%s", message)
 
 
 def _refuse(refuses: bool, kind: str, subject: str, why: str, xid: str | None = None) -> None:
     if refuses:
         raise Diagnosis(f"{subject} is refused, because {why}", xid=xid)
-    if kind not in _warned:
-        _warned.add(kind)
-        log.warning("with TREATY_COMPAT=0.7, %s is refused, because %s", subject, why)
+    warn_once(kind, f"with {NEWEST_LEVEL}, {subject} is refused, because {why}")
+
+
+def check_unjoined_read(execution: Execution) -> None:
+    if execution.may_still_join:
+        execution.has_read = True
+        return
+    why = (
+        f"{execution.resource} does not join its caller's global transaction, so it may read a value that is then"
+        " rolled back; let that route join, or use treaty.outside() if such a value does no harm"
+    )
+    if refuses := process_compat().refuses_unjoined_reads:
+        execution.refusal = why
+    _refuse(refuses, "unjoined read", "a read", why)
 
 
 def check_unjoined(binding: Binding, subject: str) -> None:
     if (execution := binding.execution) and not binding.xid:
         execution.has_escaped = True
+        if execution.is_read_only:
+            execution.refusal = f"a participant has called {execution.resource}: {PARTICIPANT_REMEDY}"
+            raise Diagnosis(f"{subject} is refused, because {execution.refusal}")
         _refuse(
             process_compat().refuses_unjoined_writes,
             "unjoined",

@@ -15,7 +15,7 @@ from typing import Any
 from ._barrier import AsyncBarrier, Barrier, Result, select_table
 from ._callee import Answer, error_answer, marked_answer
 from ._calls.execution import end_execution
-from ._calls.wire import RECEIPT_HEADER, parse_receipt
+from ._calls.wire import RECEIPT_HEADER, THROWN_HEADER, parse_receipt
 from ._context import Binding, use
 from ._errors import Error, is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
@@ -38,10 +38,13 @@ FAILED = error_answer(500, "Failed", "the call failed; see the service's log")
 
 class Once:
     """The table treaty_calls. `database` is a barrier on a hooked pool; only its
-    connections are used, not its table."""
+    connections are used, not its table.
 
-    def __init__(self, database: Barrier[Any] | AsyncBarrier[Any]) -> None:
-        self._database = database
+    With `optional`, a request without an xid runs outside, each time, instead of getting 400.
+    """
+
+    def __init__(self, database: Barrier[Any] | AsyncBarrier[Any], *, optional: bool = False) -> None:
+        self._database, self.optional = database, optional
         self._mysql = database.dialect == "mysql"
 
     def ddl(self) -> list[str]:
@@ -139,10 +142,12 @@ class OnceCall:
         answer, binding = await self._claim(), self._binding
         if not answer or not (execution := binding.execution):
             return answer
-        keys = parse_receipt({name.lower(): value for name, value in answer.headers}.get(RECEIPT_HEADER.lower()))
+        headers = {name.lower(): value for name, value in answer.headers}
+        execution.has_thrown = THROWN_HEADER.lower() in headers
+        keys = parse_receipt(headers.get(RECEIPT_HEADER.lower()))
         if keys is not None:  # the first execution's receipt, which gets this request's token
             binding.keys += keys
-            execution.has_attempted = True
+            execution.has_attempted, execution.is_withheld = True, False
             execution.unreturned.clear()
         await end_execution(binding, self._io, failed=keys is None)
         return marked_answer(binding, answer)

@@ -14,7 +14,7 @@ from typing import TypeVar
 from urllib.parse import quote
 
 from ._context import Binding
-from ._coordinator import Coordinator
+from ._coordinator import NEWEST_LEVEL, Coordinator
 from ._errors import Error, conflict_row
 from ._io import AsyncIO, BlockingIO
 
@@ -47,7 +47,8 @@ class _OwnThreadIO(AsyncIO):
 @cache
 def _suggest_queue() -> None:
     log.warning(
-        "retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection"
+        "retry has met repeated lock conflicts; set %s, so that it queues for a hot row without holding a connection",
+        NEWEST_LEVEL,
     )
 
 

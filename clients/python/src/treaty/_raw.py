@@ -12,12 +12,13 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
-from ._context import current_binding, current_xid, noting_errors
+from ._context import current_binding, current_xid
 from ._direct.rows import is_server_side
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, iterate
 from ._errors import Error
 from ._io import AsyncIO, BlockingIO, run
 from ._direct.links import AsyncpgLink, Link, PsycopgLink, blocking_link, query_of
+from ._hook.conflicts import noting_statement
 from ._hook.proxied import ProxiedWrites
 from ._hook.statements import (
     FETCH_METHODS,
@@ -30,7 +31,7 @@ from ._hook.statements import (
     set_xid_sql,
     text_of,
 )
-from ._hook.unbound import refuse_stray_write
+from ._hook.unbound import refuse_stray_sql
 
 T = TypeVar("T")
 
@@ -118,6 +119,11 @@ class ConnectionLock:
         except Exception as error:
             if self.session:
                 self.session.core.note_proxy_error(error)
+            if dialect.name not in ("postgresql", "mysql", "mariadb"):
+                error.args = (
+                    f"Treaty's hook needs PostgreSQL or MySQL, but this engine is for {dialect.name};"
+                    f" use one of those, or do not call treaty.sqlalchemy.install() on this engine ({error})",
+                )
             raise
 
     def fetch(self, cursor: Any, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
@@ -125,7 +131,7 @@ class ConnectionLock:
         send = partial(method, *args, **kwargs)
         if not self.session or not self.session.core.is_direct:
             return send()
-        with self.statement():
+        with noting_statement(), self.statement():
             return self.session.fetch(send, cursor)
 
     @contextmanager
@@ -256,7 +262,7 @@ class _Checkout:
         return cursor if result is None else result
 
     def end(self, verb: str) -> None:
-        with self.lock.held(), noting_errors():
+        with self.lock.held(), noting_statement():
             self.lock.proxied.note(verb)
             if self.local and verb == "commit":
                 self.local.before_commit()
@@ -278,7 +284,6 @@ class _Checkout:
         return None if status is None else bool(status & 1)
 
     def _hooked(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
-        @noting_errors()
         def call(cursor: Any, *args: Any, **kwargs: Any) -> Any:
             sql = text_of(args[0] if args else kwargs.get("query", kwargs.get("operation")), cursor)
             sets_xid = bool(_SETS_XID.match(sql))
@@ -300,7 +305,7 @@ class _Checkout:
                     )
             if not self._manual:
                 is_call = name == "callproc" and self._dialect.name != "postgresql"
-                refuse_stray_write("CALL" if is_call else METHOD_TEXTS.get(name, sql), self.lock)
+                refuse_stray_sql("CALL" if is_call else METHOD_TEXTS.get(name, sql), self.lock)
             if name in UNTRACKED_METHODS:
                 sql = ""
             if self.local and (end := _ENDS.match(sql)):
@@ -322,7 +327,11 @@ class _Checkout:
             self._manual |= sets_xid  # only a proxy accepts it
             return result
 
-        return call
+        def noting(cursor: Any, *args: Any, **kwargs: Any) -> Any:
+            with noting_statement((name, args, kwargs)):
+                return call(cursor, *args, **kwargs)
+
+        return noting
 
     @contextmanager
     def _statement(self, sql: str, many: bool) -> Iterator[None]:

@@ -14,15 +14,15 @@ from ._callee import (
     HOLD_TIME,
     Answer,
     Routes,
-    conflict_answer,
     declared_length,
+    exception_answer,
     marked,
     matches,
     refuse_success,
 )
 from ._calls.execution import end_execution, start_execution
-from ._calls.frameworks import DROPPED, enter_starlette, is_handling_exception, watch_asgi, watch_starlette
-from ._calls.wire import CALL_HEADER, SAFE_METHODS
+from ._calls.frameworks import DROPPED, enter_starlette, note_handled_exception, watch_asgi, watch_starlette
+from ._calls.wire import SAFE_METHODS
 from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
 from ._errors import Error, InvalidXid
 from ._io import AsyncIO
@@ -67,7 +67,11 @@ def _marking(send: Send, joined: list[Binding], is_outermost: bool = False) -> S
         if event["type"] == "http.response.start" and joined:
             binding = joined[-1]
             # A response that an outer middleware has made must get no receipt.
-            if (not is_outermost or binding.has_open_conflict) if binding.execution else binding.conflicted:
+            if execution := binding.execution:
+                marks = not is_outermost or binding.has_open_conflict or execution.is_withheld
+            else:
+                marks = binding.conflicted
+            if marks:
                 event = {**event, "headers": _encoded(marked(binding, event["status"], _headers(event)))}
         await send(event)
 
@@ -95,7 +99,7 @@ async def _answer(send: Send, answer: Answer) -> None:
 
 
 async def _answer_conflict(binding: Binding, serve: Callable[[Send], Awaitable[None]], send: Send) -> None:
-    """Keeps the exception of a routine conflict from the server.
+    """Keeps the exception of a routine conflict, or of a refusal, from the server.
 
     uvicorn would close the connection without notice, and so fail the caller's next request.
     """
@@ -111,9 +115,9 @@ async def _answer_conflict(binding: Binding, serve: Callable[[Send], Awaitable[N
         await serve(send_noting)
     except Exception as error:
         conflicted = binding.has_open_conflict if binding.execution else binding.conflicted
-        if not conflicted or status and not (status >= 400 and is_complete):
+        if not (conflicted or binding.refusal) or status and not (status >= 400 and is_complete):
             raise
-        answer = conflict_answer(binding, error)
+        answer = exception_answer(binding, error)
         if not status:
             await _answer(send, answer)
 
@@ -154,8 +158,8 @@ class _HeldResponse:
             if event["type"] == "http.response.start":
                 event["headers"] = list(event.get("headers", ()))
                 self._status, self._length = event["status"], declared_length(_headers(event))
-                if (execution := self._binding.execution) and is_handling_exception(self._at_entry):
-                    execution.withhold()
+                if execution := self._binding.execution:
+                    note_handled_exception(execution, self._at_entry)
                 self._passes = not self._binding.xid and not execution and not self._unfinished()
                 if self._status in (204, 304):
                     self._length = 0
@@ -273,7 +277,7 @@ class Middleware:
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
-        self._routes = Routes(join, may_join, require)
+        self._routes = Routes(join, may_join, require, bool(once and once.optional))
         if errors := sys.modules.get("starlette.middleware.errors"):
             _mark_outermost(errors.ServerErrorMiddleware)
         watch_starlette()
@@ -290,8 +294,7 @@ class Middleware:
             binding = self._routes.binding(paths, lambda: scope_xid(scope), headers.get(QUEUE_HEADER.lower()))
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
-        if token := headers.get(CALL_HEADER.lower()):
-            start_execution(binding, token, scope["method"], scope["path"], headers.get("host"))
+        start_execution(binding, headers.get, scope.get("method", ""), scope["path"])
         if binding.execution:
             watch_asgi(scope, binding.execution)
         if binding.xid or binding.execution:
@@ -301,7 +304,7 @@ class Middleware:
         await (_answer_conflict(binding, serve, send) if binding.queues or binding.execution else serve(send))
 
     async def _serve(self, paths: Sequence[str], binding: Binding, scope: Scope, receive: Receive, send: Send) -> None:
-        if self._once and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:
+        if self._once and binding.xid and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:
             return await self._call_once(self._once, binding, scope, receive, send)
         await _HeldResponse(scope, send, binding, self._hold).run(self._app, receive)
 

@@ -22,9 +22,9 @@ from django.utils.decorators import sync_and_async_middleware
 from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
-from ._callee import Answer, marked, refuse_success
-from ._calls.execution import end_execution, start_execution, withhold_receipt
-from ._calls.wire import RECEIPT_HEADER, SAFE_METHODS, parse_token
+from ._callee import Answer, exception_answer, marked, refuse_success
+from ._calls.execution import end_execution, start_execution
+from ._calls.wire import RESULT_KEYS, SAFE_METHODS, parse_token
 from ._context import (
     MISSING,
     Binding,
@@ -37,11 +37,12 @@ from ._context import (
     use,
 )
 from ._errors import Error, InvalidXid
+from ._escape import check_unjoined_read
 from ._hook.private import require_call
 from ._io import AsyncIO, BlockingIO, run
 from ._participant import Endpoint, Response, error_response
 from .asgi import scope_xid
-from .wsgi import BoundBody, environ_xid, read_limited
+from .wsgi import BoundBody, environ_header, environ_xid, read_limited
 
 __all__ = ["Barrier", "Hook", "Once", "may_join", "middleware", "require_xid", "route_middleware", "view"]
 
@@ -91,7 +92,9 @@ class _Request:
         http = self.http
         if xid != self.binding.xid or self.token and not self.binding.execution:
             self.binding = request_binding(xid, http.META.get("HTTP_TX_QUEUE"))
-            start_execution(self.binding, self.token, http.method or "", http.path, http.META.get("HTTP_HOST"))
+            start_execution(self.binding, partial(environ_header, http.META), http.method or "", http.path)
+            if self.binding.execution:  # _joins() cannot see a decorator below another, such as @api_view
+                self.binding.execution.may_still_join = not xid
 
     def join(self) -> None:
         # Under ASGI, Django leaves headers with an underscore out of META.
@@ -143,15 +146,24 @@ async def _bound_chunks_async(chunks: AsyncIterator[bytes], binding: Binding) ->
 
 
 async def _checked(response: Any, binding: Binding, io: AsyncIO) -> Any:
+    if execution := binding.execution:
+        execution.may_still_join = False
+        try:
+            if execution.has_read:
+                check_unjoined_read(execution)
+        except Error as error:
+            await end_execution(binding, io, failed=True)
+            return _answer(exception_answer(binding, error))
     status = response.status_code
     streams = response.streaming and (getattr(response, "file_to_stream", None) is None or binding.streams)
     if status < 400 and (why := binding.unfinished(final=not response.streaming)):
         await end_execution(binding, io, failed=True)
         return _answer(refuse_success(binding, why))
-    if binding.execution:
-        del response[RECEIPT_HEADER]
+    if execution:
+        for name in RESULT_KEYS:
+            del response[name]
         if getattr(response, "exception", False):  # REST framework's exception handler has made it
-            binding.execution.withhold()
+            execution.is_withheld = execution.has_thrown = True
         if not streams or status >= 300:  # the caller counts such a status at once
             await end_execution(binding, io)
     for name, value in marked(binding, status, []):
@@ -172,6 +184,8 @@ def _running_view(binding: Binding, layer: object) -> Iterator[None]:
             yield
     except BaseException:
         unreturned.add(layer)
+        if binding.execution:
+            binding.execution.has_thrown = True
         raise
 
 
@@ -313,10 +327,10 @@ def _finalized(request: Any, run_view: Callable[[], Any]) -> Any:
 
 
 class Once(_once.Once):
-    """A decorator like require_xid, whose view applies a repeated call once."""
+    """A decorator like require_xid, whose view applies a repeated call once. With `optional`, it is like may_join."""
 
-    def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
-        super().__init__(Barrier(using))
+    def __init__(self, using: str = DEFAULT_DB_ALIAS, *, optional: bool = False) -> None:
+        super().__init__(Barrier(using), optional=optional)
         self._using = using
 
     def create_table(self) -> None:
@@ -338,9 +352,9 @@ class Once(_once.Once):
 
         def call_once(*args: Any, **kwargs: Any) -> Any:
             request = next(arg for arg in (*args, *kwargs.values()) if hasattr(arg, "META"))  # a method has self first
-            if request.method in SAFE_METHODS:
-                return run_view(*args, **kwargs)
             binding = current_binding()
+            if request.method in SAFE_METHODS or not binding.xid:
+                return run_view(*args, **kwargs)
             call = _once.OnceCall(
                 self,
                 BlockingIO(),
@@ -361,7 +375,8 @@ class Once(_once.Once):
                 body = read_limited(response)
             except Exception as error:
                 binding.note_error(error)
-                withhold_receipt()
+                if binding.execution:
+                    binding.execution.is_withheld = binding.execution.has_thrown = True
                 response = response_for_exception(getattr(request, "_request", request), error)
                 body = response.content
             cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]
@@ -370,7 +385,7 @@ class Once(_once.Once):
         async def call_once_async(*args: Any, **kwargs: Any) -> Any:
             return await sync_to_async(call_once)(*args, **kwargs)
 
-        wrapper: Any = require_xid(wraps(function)(call_once_async if is_async else call_once))
+        wrapper: Any = _joining(wraps(function)(call_once_async if is_async else call_once), required=not self.optional)
         wrapper._non_atomic_requests = set(connections)
         return cast(View, wrapper)
 

@@ -19,7 +19,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import Row
 
 from . import _barrier
-from ._context import Binding, current_binding, log, noting_errors, use
+from ._context import Binding, current_binding, log, use
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -27,10 +27,11 @@ from ._direct.links import PsycopgLink, Status, decode, query_of
 from ._direct import pipeline
 from ._direct.rows import replay_copy
 from ._direct.sql import NO_CONTROL, Kind, classify
+from ._hook.conflicts import noting_statement
 from ._hook.private import require, require_call, unsupported
 from ._hook.proxied import ProxiedWrites
 from ._hook.statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
-from ._hook.unbound import refuse_stray_write
+from ._hook.unbound import refuse_stray_sql
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -122,6 +123,13 @@ class _Hook(psycopg.BaseConnection[Any]):
     @cached_property
     def _proxied(self) -> ProxiedWrites:
         return ProxiedWrites()
+
+    def _statement_of(self, gen: _Gen[Any]) -> object:
+        """For noting_statement(). In a pipeline, an error may be that of an earlier statement."""
+        if self._pipeline or getattr(gen, "__name__", "") != "_execute_gen":
+            return None
+        arguments = gen.gi_frame.f_locals  # type: ignore[attr-defined]
+        return (arguments["query"], arguments["params"]) if "params" in arguments else None
 
     async def _send_proxied(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
         """Tells an execution of its writes. _start_query() can neither await nor see a statement's result."""
@@ -340,7 +348,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         query = sys._getframe(1).f_locals.get("query")
         sql = None if query is None else text_of(query, self)
         copy = sys._getframe(2).f_locals.get("statement") if query is None else None
-        refuse_stray_write(sql if copy is None else text_of(copy, self), self._treaty)
+        refuse_stray_sql(sql if copy is None else text_of(copy, self), self._treaty)
         self._proxied.note(sql or "")
         self._note_result(sql)
         if self.pgconn.transaction_status == TransactionStatus.INERROR:
@@ -382,7 +390,7 @@ class Connection(psycopg.Connection[Row], _Hook):
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
     def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
-        with noting_errors():
+        with noting_statement(self._statement_of(gen)):
             if self._treaty.is_direct is False:
                 return run(self._send_proxied(gen, *args, **kwargs))
             return run(self._dispatch(gen, *args, **kwargs))
@@ -400,7 +408,7 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
     async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
-        with noting_errors():
+        with noting_statement(self._statement_of(gen)):
             if self._treaty.is_direct is False:
                 return await self._send_proxied(gen, *args, **kwargs)
             return await self._dispatch(gen, *args, **kwargs)

@@ -14,6 +14,7 @@ from ._context import current_binding
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
+from ._hook.conflicts import noting_statement
 from ._hook.private import require
 from ._hook.statements import (
     FETCH_METHODS,
@@ -22,7 +23,7 @@ from ._hook.statements import (
     ends_transaction,
     may_write,
 )
-from ._hook.unbound import refuse_stray_write
+from ._hook.unbound import refuse_stray_sql
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -91,6 +92,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
     lock = _raw.lock_of(dialect, connection.connection)
     listeners = list(getattr(dialect.dispatch, method))
     later = listeners[listeners.index(_EXECUTORS[method]) + 1 :]
+    noting = noting_statement((statement, rest[:-1]))
 
     def send() -> None:
         if not any(listener(cursor, statement, *rest) for listener in later):
@@ -98,14 +100,14 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
 
     if session := lock.direct(statement):
         query = query_of(cursor, method, (statement, *rest[:-1]), {})
-        with lock.statement():
+        with noting, lock.statement():
             session.execute(
                 statement, send, repeatable=not context._is_server_side, declares=context._is_server_side, query=query
             )
         if context._is_server_side and context.cursor is cursor:
             context.cursor = _ServerCursor(cursor, lock)
         return True
-    refuse_stray_write(statement, lock)
+    refuse_stray_sql(statement, lock)
     if needs_xid and binding.xid and may_write(statement):
         # _after_execute() or _on_error() ends it.
         context.treaty_write = ExitStack()
@@ -115,7 +117,7 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
     # In autocommit, the first row would use the xid up. asyncpg's executemany() is one transaction already.
     needs_begin = method == "do_executemany" and dialect.driver != "asyncpg" and _in_autocommit(connection)
-    with lock.statement(), lock.tracking(dialect, statement, None if method == "do_executemany" else cursor):
+    with noting, lock.statement(), lock.tracking(dialect, statement, None if method == "do_executemany" else cursor):
         if needs_xid:
             lock.set_xid(dialect)
         with _raw.one_transaction(dialect, dbapi) if needs_begin else nullcontext():
@@ -141,7 +143,7 @@ def _after_execute(
 
 def _on_error(failure: Any) -> None:
     error = failure.original_exception
-    current_binding().note_error(error)
+    current_binding().note_statement_error(error)
     if (local := _local(failure.connection)) and isinstance(error, failure.dialect.loaded_dbapi.Error):
         local.aborted |= aborts_transaction(failure.dialect.name, error)
         if local.committing:  # another task's COMMIT is queued behind this statement

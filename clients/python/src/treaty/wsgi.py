@@ -4,6 +4,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
+from functools import partial
 from http import HTTPStatus
 from http.client import responses
 from io import BytesIO
@@ -15,15 +16,15 @@ from ._callee import (
     HOLD_TIME,
     Answer,
     Routes,
-    conflict_answer,
     declared_length,
     error_answer,
+    exception_answer,
     marked,
     matches,
     refuse_success,
 )
 from ._calls.execution import end_execution, start_execution
-from ._calls.frameworks import EXECUTION, is_handling_exception, watch_flask
+from ._calls.frameworks import EXECUTION, note_handled_exception, watch_flask
 from ._calls.wire import SAFE_METHODS
 from ._context import Binding, current_binding, incoming_xid, use
 from ._errors import Error, InvalidXid
@@ -40,6 +41,10 @@ def _respond(start_response: StartResponse, response: Response) -> list[bytes]:
         [*response.headers.items(), ("Content-Length", str(len(response.body)))],
     )
     return [response.body]
+
+
+def environ_header(environ: WSGIEnvironment, name: str) -> str | None:
+    return environ.get("HTTP_" + name.upper().replace("-", "_"))
 
 
 def environ_xid(environ: WSGIEnvironment) -> str | None:
@@ -105,17 +110,19 @@ class _HeldResponse:
         run(end_execution(self._binding, BlockingIO(), failed))
 
     def _answer_exception(self, error: Exception) -> Answer:
-        """Raises the error again, unless the caller must learn of a lock conflict."""
+        """Raises the error again, unless the caller must learn of a lock conflict or a refusal."""
         binding = self._binding
         binding.note_error(error)
         self._end(failed=True)
-        if self._started or not (binding.execution and binding.has_open_conflict):
+        if self._started or not (binding.execution and binding.has_open_conflict or binding.refusal):
             raise error
-        return conflict_answer(binding, error)
+        return exception_answer(binding, error)
 
     def _start(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], object]:
-        if self._binding.execution and (exc_info or is_handling_exception(self._at_entry)):
-            self._binding.execution.withhold()
+        if execution := self._binding.execution:
+            note_handled_exception(execution, self._at_entry)
+            if exc_info:
+                execution.withhold()
         if self._started:
             self._start_response(status, marked(self._binding, int(status[:3]), headers), exc_info)
         self._status, self._headers = status, headers
@@ -211,7 +218,7 @@ class Middleware:
         if once and not join:
             raise ValueError("once applies to the routes in join, so name those")
         self._app, self._once, self._hold = app, once, hold
-        self._routes = Routes(join, may_join, require)
+        self._routes = Routes(join, may_join, require, bool(once and once.optional))
         watch_flask()
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
@@ -220,10 +227,15 @@ class Middleware:
             binding = self._routes.binding(paths, lambda: environ_xid(environ), environ.get("HTTP_TX_QUEUE"))
         except InvalidXid as error:
             return _respond(start_response, error_response(400, "InvalidXid", str(error)))
-        if token := environ.get("HTTP_TX_CALL"):
-            start_execution(binding, token, environ["REQUEST_METHOD"], paths[0], environ.get("HTTP_HOST"))
+        if "HTTP_TX_CALL" in environ:
+            start_execution(binding, partial(environ_header, environ), environ["REQUEST_METHOD"], paths[0])
             environ[EXECUTION] = binding.execution
-        if self._once and matches(paths, self._routes.join) and environ["REQUEST_METHOD"] not in SAFE_METHODS:
+        if (
+            self._once
+            and binding.xid
+            and matches(paths, self._routes.join)
+            and environ["REQUEST_METHOD"] not in SAFE_METHODS
+        ):
             return _answer(start_response, self._call_once(self._once, binding, environ))
         if binding.xid or binding.execution:
             return _HeldResponse(self._app, environ, start_response, binding, self._hold)

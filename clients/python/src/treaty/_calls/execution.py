@@ -1,22 +1,28 @@
 """The callee's side of receipts: opens an execution's key, withdraws it, and issues the receipt."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from urllib.parse import quote
 
-from .._context import Binding, Execution, current_binding, log
+from .._context import HEADERS, Binding, Execution, current_binding, log
 from .._errors import Error, RolledBack
 from .._io import AsyncIO
-from .wire import SAFE_METHODS, new_key, parse_token
+from .wire import CALL_HEADER, READ_ONLY_HEADER, SAFE_METHODS, new_key, parse_token
 
 RESOURCE_MAX = 128
 
 
-def start_execution(binding: Binding, header: str | None, method: str, path: str, host: str | None = None) -> None:
-    """Does nothing unless the request's TX-Call `header` asks for a receipt."""
-    if token := parse_token(header):
-        route = " ".join(filter(None, (binding.client.application or host, method, path)))
+def start_execution(binding: Binding, header: Callable[[str], str | None], method: str, path: str) -> None:
+    """Does nothing unless the request's TX-Call asks for a receipt. `header` takes a name in lower case."""
+    if token := parse_token(header(CALL_HEADER.lower())):
+        route = " ".join(filter(None, (binding.client.application or header("host"), method, path)))
         resource = quote(route, safe=" /:[]", errors="replace")[:RESOURCE_MAX]
-        binding.execution = Execution(token, new_key(), resource)
+        binding.execution = Execution(
+            token,
+            new_key(),
+            resource,
+            caller_has_xid=any(header(name.lower()) for name in HEADERS),
+            is_read_only=not binding.xid and header(READ_ONLY_HEADER.lower()) == token,
+        )
         if token[0] == "w" and method in SAFE_METHODS:  # a redirect has changed the method
             binding.execution.withhold()
 
@@ -37,14 +43,16 @@ async def post_work(binding: Binding, io: AsyncIO, action: str, work: Mapping[st
     )
 
 
-async def report_failure(binding: Binding, io: AsyncIO, resource: str) -> None:
-    """Makes the commit roll back, whichever caller swallows the error."""
+async def report_failure(binding: Binding, io: AsyncIO, resource: str) -> bool:
+    """Makes the commit roll back, whichever caller swallows the error. False if that is not certain."""
     try:
         work = {"key": new_key(), "status": "failed", "resource": resource[:RESOURCE_MAX]}
         await post_work(binding, io, f"reporting the failure of {resource}", work)
     except Error as error:
         if not isinstance(error, RolledBack):
             log.error("%s", error)
+            return False
+    return True
 
 
 async def open_key(binding: Binding, io: AsyncIO, effect: object = None) -> None:
@@ -116,6 +124,7 @@ def issue_receipt(binding: Binding, status: int) -> str | None:
     streams = not execution.has_ended
     if (
         status >= 500
+        or execution.is_withheld
         or execution.unreturned
         or binding.lacks_result()
         or binding.unfinished(final=not streams)

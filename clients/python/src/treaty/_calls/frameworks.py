@@ -3,6 +3,7 @@
 import sys
 from collections.abc import MutableMapping
 from functools import cache, wraps
+from traceback import walk_tb
 from typing import Any
 
 from .._context import Execution
@@ -32,8 +33,14 @@ def _on_flask_request(app: Any, **signal: Any) -> None:
 
     @wraps(inner)
     def dispatch_request(*args: Any, **kwargs: Any) -> Any:
-        result = inner(*args, **kwargs)
-        if current := request.environ.get(EXECUTION):
+        current = request.environ.get(EXECUTION)
+        try:
+            result = inner(*args, **kwargs)
+        except Exception:
+            if current and not request.routing_exception:
+                current.has_thrown = True
+            raise
+        if current:
             current.unreturned.discard(id(app))
         return result
 
@@ -59,12 +66,21 @@ def watch_asgi(scope: MutableMapping[str, Any], execution: Execution) -> None:
         execution.unreturned.add(scope[_UNROUTED])
 
 
-def is_handling_exception(at_entry: BaseException | None) -> bool:
+def note_thrown(execution: Execution, error: BaseException) -> None:
+    """An error of the framework itself, as for a missing route, means that the handler was never reached."""
+    modules = ["", *(frame.f_globals.get("__name__", "") for frame, _ in walk_tb(error.__traceback__))]
+    execution.has_thrown |= not modules[-1].startswith(("starlette.", "fastapi.", "litestar."))
+
+
+def note_handled_exception(execution: Execution, at_entry: BaseException | None) -> None:
     """Starlette and Litestar send an exception handler's response from their `except` clause.
 
     `at_entry` is the exception that a caller in the same process was already handling.
     """
-    return (error := sys.exception()) is not None and error is not at_entry
+    if (error := sys.exception()) is not None and error is not at_entry:
+        execution.withhold()
+        if not execution.unreturned:  # else a middleware has raised it, or the router's layer has seen it
+            note_thrown(execution, error)
 
 
 def _drops_late_exceptions() -> bool:
@@ -87,13 +103,14 @@ def _watch_router(layer: Any) -> None:
             is_complete = event["type"] == "http.response.body" and not event.get("more_body")
             if execution and event["type"] == "http.response.start":
                 execution.unreturned.discard(app)
-                if is_handling_exception(at_entry):
-                    execution.withhold()
+                note_handled_exception(execution, at_entry)
             await send(event)
 
         try:
             await inner(self, scope, receive, send_noting)
         except Exception as error:
+            if execution and not is_complete:
+                note_thrown(execution, error)
             if is_complete and _drops_late_exceptions():
                 scope.get(DROPPED, []).append(error)
             raise

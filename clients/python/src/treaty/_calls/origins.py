@@ -46,9 +46,7 @@ class Origins:
         def responded(response: Any) -> Binding | None:
             status = response.status_code
             if status >= 400 and binding.closing:
-                binding.watch(
-                    responded,
-                    lambda: True,
+                binding.lose(
                     f"a call to a service that the block did not wait for failed with status {status}",
                 )
             return binding if _has_result_body(status) else None

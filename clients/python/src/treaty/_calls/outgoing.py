@@ -1,18 +1,27 @@
 """The caller's side of one request, over any transport: its token, its receipt, and the callee's conflict."""
 
-import os
 import threading
 from collections.abc import Mapping
 
 from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding
-from .._coordinator import process_compat
-from .._errors import Conflict, Error, RolledBack, row_token
-from .._escape import check_unbound_call
+from .._coordinator import NEWEST_LEVEL, process_compat
+from .._errors import Conflict, Diagnosis, Error, RolledBack, row_token
+from .._escape import PARTICIPANT_REMEDY, check_unbound_call, warn_once
 from .._io import AsyncIO
 from .execution import open_key, post_work, report_failure
-from .wire import CALL_HEADER, COMMIT_KEYS_MAX, KEYS_MAX, RECEIPT_HEADER, new_token, parse_receipt
+from .wire import (
+    CALL_HEADER,
+    COMMIT_KEYS_MAX,
+    KEYS_MAX,
+    READ_ONLY_HEADER,
+    RECEIPT_HEADER,
+    REFUSED_HEADER,
+    THROWN_HEADER,
+    new_token,
+    parse_receipt,
+)
 
-OWN_HEADERS = (*HEADERS, QUEUE_HEADER, CALL_HEADER)
+OWN_HEADERS = (*HEADERS, QUEUE_HEADER, CALL_HEADER, READ_ONLY_HEADER)
 
 _keys_lock = threading.Lock()  # never held across I/O, so it is safe with asyncio and gevent
 
@@ -28,8 +37,10 @@ class Outgoing:
         self.binding = binding = current_binding()
         self._name, self._may_write = name, may_write and target is not None
         self.keys: list[str] = []
+        self._compat = binding.compat if binding.xid else process_compat()
+        self._is_read_only = binding.is_read_only or bool(binding.barrier) and self._compat.refuses_participant_writes
         # An execution that has not joined asks too, so that its callees cannot write either.
-        asks = binding.compat.asks_for_receipts if binding.xid else binding.execution
+        asks = self._compat.asks_for_receipts if binding.xid else binding.execution or self._is_read_only
         self.token = new_token(may_write) if asks and target and target not in binding.client.no_receipts else None
 
     async def start(self, io: AsyncIO) -> dict[str, str]:
@@ -42,6 +53,8 @@ class Outgoing:
             elif binding.xid:
                 binding.check_open(self._name)
         headers = dict.fromkeys(HEADERS + (QUEUE_HEADER,) * binding.queues, binding.xid) if binding.xid else {}
+        if self.token and self._is_read_only:
+            headers[READ_ONLY_HEADER] = self.token
         return headers | {CALL_HEADER: self.token} if self.token else headers
 
     def note_conflict(self, headers: Mapping[str, str]) -> bool:
@@ -52,35 +65,70 @@ class Outgoing:
         binding.conflict_row = row_token(headers.get(ROW_HEADER.lower())) or binding.conflict_row
         return True
 
+    def note_refusal(self, headers: Mapping[str, str]) -> str | None:
+        """The reason, if the call must fail for its response's TX-Refused."""
+        if not self.token or headers.get(REFUSED_HEADER.lower()) != self.token:
+            return None
+        if self._is_read_only:
+            why = f"{self._name} has refused a write: {PARTICIPANT_REMEDY}"
+            if self.binding.execution:
+                self.binding.execution.refusal = why
+            return why
+        if not self._compat.refuses_unjoined_reads:
+            return None
+        return (
+            f"{self._name} has refused a read: that route does not join, so it may read a value that is then rolled"
+            " back; let it join, or make the call in treaty.outside() if such a value does no harm"
+        )
+
     async def check(self, io: AsyncIO, headers: Mapping[str, str], success: str | None, cause: str = "") -> None:
-        """Raises for a success without its receipt. `success` is the status of one, and None for any other."""
+        """Raises for a refusal, or a success without its receipt. `success` is the status of a success, or None."""
         binding, xid = self.binding, self.binding.xid
         conflicted = (not success or binding.compat.asks_for_receipts) and self.note_conflict(headers)
         if not self.token:
             return
         keys = parse_receipt(headers.get(RECEIPT_HEADER.lower()), self.token)
         self.keys = keys or []
+        refusal = self.note_refusal(headers)
         if keys is not None or not success or not self._may_write:
+            if refusal:
+                raise Diagnosis(refusal, xid=xid)
             return
         if conflicted:
             raise Conflict(
                 f"{self._name} met a lock conflict; run the transaction again", xid=xid, code="lock_conflict"
             )
-        cause = cause or "a gateway, a login check or an exception handler may have answered in the handler's place"
-        why = (
-            f"{self._name} answered {success} without a receipt: {cause}."
-            " If that service gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS"
-        )
+        has_thrown = not refusal and headers.get(THROWN_HEADER.lower()) == self.token
+        why = refusal or self._explain_missing_receipt(success, has_thrown, cause)
         if not xid:
-            assert binding.execution
-            binding.execution.has_escaped = True
-            if process_compat().asks_for_receipts:
-                raise Error(why)
+            if binding.execution:
+                binding.execution.has_escaped = True
+            if not self._is_read_only:
+                if self._compat.asks_for_receipts:
+                    raise Error(why)
+            elif refusal or has_thrown:
+                raise Diagnosis(why)
+            else:  # an older callee may have kept a write, which each redelivery would repeat
+                warn_once("participant's call", f"a participant's call may have written, or done nothing: {why}")
             return
-        binding.watch(self, lambda: True, why)
-        if binding.pid != os.getpid():
-            await report_failure(binding, io, self._name)
-        raise RolledBack(f"{xid} cannot commit, because {why}", xid=xid)
+        cannot_commit = False
+        try:
+            cannot_commit = not binding.is_callee or await report_failure(binding, io, self._name)
+        finally:  # also after a cancellation
+            if hands_over := has_thrown and cannot_commit and self._compat.hands_over_declines:
+                binding.decline = binding.decline or why
+            else:
+                binding.lose(why)
+        if not hands_over:
+            raise RolledBack(f"{xid} cannot commit, because {why}", xid=xid)
+
+    def _explain_missing_receipt(self, status: str, has_thrown: bool, cause: str) -> str:
+        start = f"{self._name} answered {status} without a receipt"
+        if has_thrown:
+            hint = "" if self._compat.hands_over_declines else f"; with {NEWEST_LEVEL}, a block gets that response"
+            return f"{start}: its handler has thrown, and an exception handler has answered{hint}"
+        cause = cause or "a gateway, a login check or an exception handler may have answered in the handler's place"
+        return f"{start}: {cause}. If that service gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS"
 
     async def hold_keys(self, io: AsyncIO) -> None:
         """Keeps the keys for the commit or the scope's own receipt, and closes those that it cannot pass on."""
@@ -90,7 +138,7 @@ class Outgoing:
             return
         with _keys_lock:
             keys = [key for key in dict.fromkeys(received) if key not in binding.keys]  # Once replays a key
-            passes_on = not execution.is_streaming if execution else binding.pid == os.getpid()
+            passes_on = not execution.is_streaming if execution else not binding.is_callee
             limit = KEYS_MAX - 1 if execution else COMMIT_KEYS_MAX
             room = limit - len(binding.keys) if passes_on else 0
             binding.keys += keys[:room]

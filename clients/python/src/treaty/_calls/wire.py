@@ -8,6 +8,13 @@ from urllib.parse import urlsplit
 
 CALL_HEADER = "TX-Call"
 RECEIPT_HEADER = "TX-Receipt"
+# The marks. Each counts only if its value is the call's token.
+THROWN_HEADER = "TX-Thrown"
+REFUSED_HEADER = "TX-Refused"
+READ_ONLY_HEADER = "TX-Read-Only"
+RESULT_KEYS = tuple(
+    name.lower() for name in (RECEIPT_HEADER, THROWN_HEADER, REFUSED_HEADER)
+)  # a response has at most one
 PARTICIPANT = "participant"  # the receipt of a participant or a check-back
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 KEYS_MAX = 32  # in a receipt

@@ -12,7 +12,6 @@ that scans a table also waits for the undecided changes that fit its plan.
 """
 
 import logging
-import os
 import re
 import time
 import uuid
@@ -31,8 +30,9 @@ from .links import Link, Query, Status
 from .probes import is_clear
 from .rows import discard_rows, is_server_side, replay_copy, spool_copy
 from .sql import NO_CONTROL, Kind, Lock, Scans, Text, classify
+from .._hook.conflicts import noting_statement
 from .._hook.statements import LOST_WRITES, STILL_OPEN, ends_transaction, statement_binding
-from .._hook.unbound import refuse_stray_write
+from .._hook.unbound import refuse_stray_sql
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
@@ -122,10 +122,6 @@ class _Local:
 class Stream:
     is_dropped = False  # before its end, so that the application sees no further error
     holds_rows = False  # the application must get no row until the statement's context has ended
-
-
-def _is_callee(binding: Binding) -> bool:
-    return binding.pid != os.getpid()
 
 
 def _in_flight(binding: Binding, text: Text) -> AbstractContextManager[None]:
@@ -252,7 +248,7 @@ class Session:
         if link.has_own_hook:
             return None
         if not binding.xid:
-            refuse_stray_write(sql, self)
+            refuse_stray_sql(sql, self)
         if "treaty.reads" in sql and classify(sql).kind is Kind.PASSIVE:  # the application's own SET
             self._forget_probes()
         if binding.xid or self._local:
@@ -358,16 +354,14 @@ class Session:
         if not (text := await self._inspect(binding, sql)):
             yield stream
             return
-        with _in_flight(binding, text):
+        with noting_statement(), _in_flight(binding, text):
             try:
                 async with self._step(binding, text, query=query) as stream.holds_rows:
                     yield stream
                     succeeded = True
             except BaseException:
                 if stream.is_dropped and binding.xid and (succeeded or text.writes):
-                    binding.watch(
-                        stream, lambda: True, "a statement failed after its stream was dropped; read it to its end"
-                    )
+                    binding.lose("a statement failed after its stream was dropped; read it to its end")
                 raise
 
     @asynccontextmanager
@@ -538,7 +532,7 @@ class Session:
             if binding.execution:
                 with self._as_driver_error():
                     await open_key(binding, self.link.io, local)
-            elif _is_callee(binding) and not local.work_key:
+            elif binding.is_callee and not local.work_key:
                 local.work_key = uuid.uuid4().hex
                 await self._post(
                     binding, "work", {"key": local.work_key, "status": "open", "resource": self.link.database()}
@@ -609,7 +603,7 @@ class Session:
                 )
                 if body and not (is_refused and local.is_wrapper):
                     local.failure = "the COMMIT of a local transaction failed, or its result is unknown"
-                    local.work_key = local.work_key or (uuid.uuid4().hex if _is_callee(local.binding) else None)
+                    local.work_key = local.work_key or (uuid.uuid4().hex if local.binding.is_callee else None)
                 await self._abort(error)
                 raise
             await self._end("committed")
@@ -653,9 +647,9 @@ class Session:
             elif binding.execution and not (local.is_registered and status == "committed"):
                 binding.execution.effects.discard(local)
             if local.failure:
-                binding.watch(object(), lambda: True, local.failure)
+                binding.lose(local.failure)
             elif local.writes and status != "committed" and binding.closing:
-                binding.watch(object(), lambda: True, "a local transaction that it did not wait for was rolled back")
+                binding.lose("a local transaction that it did not wait for was rolled back")
         local.is_open = False
         if local.work_key:
             await self.link.io.shield(self._report(local.binding, local, "failed" if local.failure else status))

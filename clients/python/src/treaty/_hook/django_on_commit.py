@@ -70,7 +70,7 @@ def _check_early(binding: Binding, name: str, refuses: bool, remedy: str) -> Non
         return
     if refuses:
         why = f"on_commit() refuses {name}, which would run although {binding.xid} may still roll back"
-        binding.watch(name, lambda: True, why)  # a signal's send_robust() swallows the error
+        binding.lose(why)  # a signal's send_robust() swallows the error
         raise Error(
             f"{why}; use treaty.send() or {remedy}. If the callback only writes to the database"
             " or does no harm after a rollback, list its name in the setting TREATY_EARLY_ON_COMMIT",

@@ -114,7 +114,7 @@ class LocalTransaction:
         binding.watch(self, is_open, STILL_OPEN)
 
     def report_lost_writes(self) -> None:
-        self.binding.watch(object(), lambda: True, LOST_WRITES)
+        self.binding.lose(LOST_WRITES)
 
     def before_commit(self) -> None:
         self.committing = True

@@ -59,9 +59,10 @@ class _Rpc:
                 return
             if code != grpc.StatusCode.OK:
                 self.outgoing.note_conflict(marks)
+                self.outgoing.note_refusal(marks)
                 if binding.xid and (is_stream or binding.closing):
                     subject = "the stream" if is_stream else "an unawaited call to"
-                    binding.watch(self, lambda: True, f"{subject} {self._method} ended with {code.name}")
+                    binding.lose(f"{subject} {self._method} ended with {code.name}")
             elif self.outgoing.token:
                 binding.calls[self] = f"a call to {self._method}"
                 if isinstance(self._io, BlockingIO):

@@ -14,7 +14,6 @@ import grpc.aio
 
 from .._callee import HOLD_TIME, marked
 from .._calls.execution import end_execution, start_execution
-from .._calls.wire import CALL_HEADER
 from .._context import Binding, current_binding, incoming_xid, inherited_xid, log, request_binding, use
 from .._errors import InvalidXid
 from .._io import AsyncIO, BlockingContext, BlockingIO
@@ -86,6 +85,8 @@ class _Incoming:
             yield joined
         except BaseException as error:
             self._binding.note_error(error)
+            if self._binding.execution and not joined.has_failed:  # an outer interceptor may answer it with OK
+                self._binding.execution.has_thrown = True
             joined.has_failed = True
             raise
         finally:
@@ -200,8 +201,7 @@ class _Methods:
             binding, inner = Binding(None), _refusal(inner, str(error))
         if not binding.xid and getattr(inner, "experimental_non_blocking", False):
             return handler  # such as the health service's Watch, which would otherwise occupy a thread
-        token = dict(tuple(details.invocation_metadata or ())).get(CALL_HEADER.lower())
-        start_execution(binding, token, "", details.method)
+        start_execution(binding, dict(tuple(details.invocation_metadata or ())).get, "", details.method)
         call = _Incoming(inner, binding, self._hold)
         wrapper = (
             call.coroutine

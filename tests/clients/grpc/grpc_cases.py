@@ -233,11 +233,12 @@ def the_status_waits_for_a_write(p, kind, fate):
 @case(KINDS)
 def only_an_error_after_a_conflict_is_marked(p, kind):
     row, rival = p.held_row()
+    after_another_write = ("INTERNAL", {"tx-conflict", "tx-conflict-row"}) if p.old else ("OK", set())
     for steps, code, keys in (
         ([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
         ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
         ([catch(add(row, 1))], "INTERNAL", {"tx-conflict", "tx-conflict-row"}),
-        ([catch(add(row, 1)), insert(next(numbers))], "OK", set()),
+        ([catch(add(row, 1)), insert(next(numbers))], *after_another_write),
         ([FAIL], "OUT_OF_RANGE", {"own"}),
     ):
         xid = p.tc.begin()

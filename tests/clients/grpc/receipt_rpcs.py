@@ -66,11 +66,37 @@ def receipts_never_come_with_an_error(p, kind):
 @case(["Unary", "Download"], cases=CASES)
 def receipts_of_a_method_that_does_not_join_admit_no_write(p, kind):
     xid, row = p.tc.begin(), new_row(p)
-    same(ask(p, "Public", kind, xid, READ), ("OK", []))
+    same(ask(p, "Public", kind, xid, outside(READ)), ("OK", []))
     for step in add(row, 1), catch(add(row, 1)), block(add(row, 1)):
         same((ask(p, "Public", kind, xid, step)[1], p.value(row)), (None, 0))
     same((ask(p, "Public", kind, xid, outside(add(row, 1))), p.value(row)), (("OK", []), 1))
     same((ask(p.old, "Public", kind, xid, add(row, 1)), p.value(row)), (("OK", None), 2))
+
+
+@case(["Unary", "Download"], cases=CASES)
+def marks_report_a_refused_read_and_a_participants_write(p, kind):
+    row, of_block, of_participant = new_row(p), ("tx-xid", p.tc.begin()), ("tx-read-only", TOKEN)
+    for callee, origin, step, mark in (
+        (p, of_block, READ, "tx-refused"),
+        (p, of_block, catch(READ), "tx-refused"),
+        (p.old, of_block, READ, "tx-receipt"),
+        (p.old, of_participant, READ, "tx-receipt"),
+        (p.old, of_participant, add(row, 1), "tx-refused"),
+        (p, of_participant, catch(call(p.address, "/May/Unary", requests_of("Unary", [add(row, 1)]))), "tx-refused"),
+    ):
+        trailers = callee.ask("Public", kind, [step], [origin, ("tx-call", TOKEN)]).trailers
+        same((step, {key: value for key, value in trailers.items() if key[:3] == "tx-"}), (step, {mark: TOKEN}))
+    same(p.value(row), 0)
+
+
+@case(["Unary", "Chat"], cases=CASES)
+def marks_hand_a_thrown_decline_over(p, kind):
+    def thrown(context):
+        context.set_trailing_metadata([("tx-thrown", dict(context.invocation_metadata())["tx-call"])])
+
+    for step in p.mock.step(thrown, kind), p.step(kind, p.mock.step(thrown)):
+        went_on = []
+        same((p.transact(step, p.mock.noting_xid(went_on)), len(went_on)), (False, 1))
 
 
 @case(KINDS, cases=CASES)
@@ -110,7 +136,7 @@ def receipts_rules_refuse_a_call_that_has_lost_its_context(p, kind):
 def receipts_let_right_programs_commit_with(p, callee, kind):
     row = new_row(p)
     pay = callee.step(kind, p.old.step(kind, add(row, 1)), add(row, 10))
-    read = call(callee.address, "/Public/" + kind, requests_of(kind, [READ]))
+    read = call(callee.address, "/Public/" + kind, requests_of(kind, [outside(READ)]))
     assert p.transact(catch(callee.step("Unary", decline(row), FAIL)), pay, pay, read)
     same(p.value(row), 22)
 

@@ -12,7 +12,7 @@ import (
 var (
 	// ErrRolledBack means that the transaction or message did not commit and
 	// never will. It is safe to start again.
-	ErrRolledBack = errors.New("rolled back")
+	ErrRolledBack = scope.ErrRolledBack
 	// ErrUnknown means that the request may have been applied. Do not start the
 	// operation again; each method says how to learn the outcome.
 	ErrUnknown = errors.New("outcome unknown")

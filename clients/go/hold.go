@@ -41,6 +41,7 @@ type heldResponse struct {
 	sent     bool  // inner has its status
 	failure  error // the caller got this error instead of the response
 	receipt  string
+	sentMark string
 }
 
 func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *scope.Scope, limit time.Duration) {
@@ -52,10 +53,17 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 		if h.released = true; h.timer != nil {
 			h.timer.Stop()
 		}
+		if !finished {
+			s.NoteThrown()
+			_ = s.CannotJoin() // only the mark can tell the caller
+		}
 		if s.EndExecution(limit); !finished && h.receipt != "" {
 			s.Revoke(r.Context()) // a recovery middleware further out may end the body whole
 		}
 		if !h.sent {
+			if !finished && s.Mark(h.header.Values) == scope.RefusedMark {
+				w.Header().Set(scope.RefusedMark, s.Execution.Token) // it may be an inner middleware's
+			}
 			h.mark(w.Header(), true) // for the response of outer code, such as a recovery middleware
 		}
 	}()
@@ -71,6 +79,7 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 		s.EndExecution(limit)
 	}
 	switch {
+	case !h.released && h.refuseReads():
 	case h.status == 0 && err == nil:
 		// The status is left to outer code, such as chi's Timeout or Echo's error handler.
 		h.receipt = s.Receipt(http.StatusOK, h.header.Get(receiptHeader))
@@ -80,7 +89,8 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 	case !h.released:
 		h.receipt = s.Receipt(h.status, h.snapshot.Get(receiptHeader))
 		h.release(err)
-	case err == nil && h.receipt != "" && (s.XID != "" || mayWrite(r.Method)) && s.Receipt(h.status, h.snapshot.Get(receiptHeader)) == "":
+	case err == nil && h.failure == nil && h.sentMark != scope.RefusedMark && s.Mark(nil) == scope.RefusedMark,
+		err == nil && h.receipt != "" && (s.XID != "" || mayWrite(r.Method)) && s.Receipt(h.status, h.snapshot.Get(receiptHeader)) == "":
 		err = errors.New("the handler has failed after its receipt was sent")
 		fallthrough
 	case err != nil:
@@ -96,7 +106,8 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 // mark adds the headers for the caller's package.
 func (h *heldResponse) mark(header http.Header, isError bool) {
 	markConflict(header, h.scope, isError)
-	if h.receipt != "" {
+	h.sentMark = setMark(header, h.scope)
+	if h.receipt != "" && h.sentMark == "" {
 		header.Set(receiptHeader, h.receipt)
 	} else if h.scope.Execution != nil {
 		header.Del(receiptHeader)
@@ -115,8 +126,8 @@ func replaceHeader(to, from http.Header) {
 // start sets the status, unless it is set.
 func (h *heldResponse) start(status int) {
 	asked := h.scope.Execution != nil
-	if asked && isRecovering() {
-		h.scope.Withhold()
+	if asked && (isRecovering() || h.released && h.status == 0) { // the latter is Echo's error handler
+		h.scope.NoteThrown()
 	}
 	if h.status != 0 {
 		return
@@ -159,8 +170,24 @@ func (h *heldResponse) stream(failure error) {
 	h.release(failure)
 }
 
+// refuseReads answers in the handler's place, and returns true, if the request has read without joining.
+func (h *heldResponse) refuseReads() bool {
+	refusal := h.scope.CannotJoin()
+	if refusal == nil {
+		return false
+	}
+	h.status, h.released, h.sent, h.failure, h.receipt = http.StatusInternalServerError, true, true, refusal, ""
+	h.mark(h.inner.Header(), true)
+	logf(nil, "%v", refusal)
+	answerError(h.inner, h.status, "Refused", refusal.Error())
+	return true
+}
+
 // release sends the response so far, or else the failure.
 func (h *heldResponse) release(failure error) {
+	if h.refuseReads() {
+		return
+	}
 	h.released, h.sent, h.failure = true, true, failure
 	if failure != nil {
 		h.receipt = ""

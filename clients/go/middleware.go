@@ -44,7 +44,7 @@ func markConflict(header http.Header, s *scope.Scope, isError bool) {
 // caller's transaction in [RequireXID].
 //
 // With [Config.Compat] 0.7, a request from a global transaction cannot write on
-// such a route, except in [Outside].
+// such a route, except in [Outside]. With 0.8, it gets a 500 if it has read there.
 func Public(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		serveIn(&scope.Scope{Kind: scope.Request, Execution: executionOf(r)}, next, w, r, holdTime)
@@ -54,11 +54,12 @@ func Public(next http.Handler) http.Handler {
 // serveIn runs next in a request's new scope.
 func serveIn(s *scope.Scope, next http.Handler, w http.ResponseWriter, r *http.Request, hold time.Duration) {
 	if outer := scope.Of(r.Context()); outer.Serves(s.Execution) {
-		outer.Delegate()
+		outer.DelegateTo(s)
 	}
 	r = r.WithContext(scope.With(r.Context(), s))
 	switch {
 	case s.XID != "" || s.Execution != nil:
+		scope.WarnIfUnset()
 		serveHeld(next, w, r, s, hold)
 	case s.Has(scope.WatchesPublicResponses):
 		next.ServeHTTP(&writer.Watched{ResponseWriter: w, OnSuccess: func() { s.NoteAnswer(routeOf(r)) }}, r)
@@ -142,6 +143,8 @@ func RequireXID(next http.Handler) http.Handler {
 //
 // With [Config.Compat] 0.7, a request with any other method fails if its success comes without a
 // receipt, and is refused if its context is neither in a global transaction nor outside.
+// With 0.8, the response to a thrown decline is returned, and the transaction rolls back.
+// A participant's request then cannot write, except in [Outside].
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
@@ -175,6 +178,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	status := response.StatusCode
 	marks := scope.Response{
+		Marks:     response.Header.Values,
 		Conflict:  response.Header.Get(conflictHeader) == s.XID,
 		Row:       response.Header.Get(rowHeader),
 		Succeeded: status >= 200 && status < 400 && !isResent(r, response),
@@ -213,7 +217,7 @@ func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error)
 	if target := scope.TargetOf(r.URL); err == nil && r.Context().Value(tryKey{}) == nil {
 		call, err = scope.StartCall(r.Context(), r.Method+" "+target, target, mayWrite(r.Method))
 	}
-	if err != nil || s.XID == "" && s.Execution == nil {
+	if err != nil || s.XID == "" && s.Execution == nil && !call.ReadOnly {
 		return nil, nil, err
 	} else if !listed {
 		return r, call, nil // it gets no token, so its success cannot pass for the callee's
@@ -221,6 +225,9 @@ func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error)
 	r = r.Clone(r.Context())
 	if r.Header.Del(callHeader); call.Token != "" {
 		r.Header.Set(callHeader, call.Token)
+	}
+	if r.Header.Del(scope.ReadOnlyMark); call.ReadOnly {
+		r.Header.Set(scope.ReadOnlyMark, call.Token)
 	}
 	if s.XID != "" {
 		for _, name := range xidHeaders {

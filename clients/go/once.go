@@ -105,10 +105,23 @@ func (o *Once) Purge(ctx context.Context, age time.Duration) (deleted int64, err
 // key was used for a different request, and 503 if the first call's result is
 // unknown. A panic or a response over 1 MiB becomes a 500. The context of next
 // is not cancelled when the caller disconnects, since a retry needs the result.
-func (o *Once) Handler(next http.Handler) http.Handler {
+func (o *Once) Handler(next http.Handler) http.Handler { return o.HandlerWith(next, OnceOptions{}) }
+
+// OnceOptions configures [Once.HandlerWith].
+type OnceOptions struct {
+	// Optional lets a request without an xid pass, for callers that use no global
+	// transaction yet. Each repeat of such a request runs again.
+	Optional bool
+}
+
+// HandlerWith is [Once.Handler] with options.
+func (o *Once) HandlerWith(next http.Handler, options OnceOptions) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		xid, key := XID(r.Context()), r.Header.Get("Idempotency-Key")
-		if xid == "" || key == "" {
+		if options.Optional && xid == "" && r.Header.Get(xidHeaders[0]) == "" && r.Header.Get(xidHeaders[1]) == "" {
+			next.ServeHTTP(w, r)
+			return
+		} else if xid == "" || key == "" {
 			answerError(w, http.StatusBadRequest, "BadRequest", "this route needs a global transaction and an Idempotency-Key header")
 			return
 		}
@@ -170,7 +183,9 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 			return
 		}
 		for _, header := range response.Headers {
-			if token, keys := scope.ParseReceipt(header[1]); token == "" || !strings.EqualFold(header[0], receiptHeader) {
+			if outer.Execution != nil && strings.EqualFold(header[0], scope.ThrownMark) {
+				w.Header().Set(scope.ThrownMark, outer.Execution.Token)
+			} else if token, keys := scope.ParseReceipt(header[1]); token == "" || !strings.EqualFold(header[0], receiptHeader) {
 				w.Header().Add(header[0], header[1])
 			} else if outer.Execution != nil {
 				w.Header().Set(receiptHeader, scope.FormatReceipt(outer.Execution.Token, keys))
@@ -264,6 +279,9 @@ func (w *responseRecorder) WriteHeader(status int) {
 			failed := errorResponse(status, "Failed", "the first call failed; roll back")
 			if xid := w.header.Get(conflictHeader); xid != "" {
 				failed.Headers = append(failed.Headers, conflictMarks(xid, w.header.Get(rowHeader))...)
+			}
+			if token := w.header.Get(scope.ThrownMark); token != "" {
+				failed.Headers = append(failed.Headers, [2]string{scope.ThrownMark, token})
 			}
 			if err := w.store(failed); err != nil {
 				logf(nil, "treaty: treaty_calls keeps a success for a call that failed: %v", err)

@@ -35,7 +35,7 @@ func (q *queue) noteConflict(block *scope.Scope, err error) bool {
 	block.NoteError(err)
 	if block.Row() != "" && q.previous != "" && !q.client.compat.Has(scope.QueuesForRows) {
 		suggestQueue.Do(func() {
-			logf(q.client.errorLog, "treaty: retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection")
+			logf(q.client.errorLog, "treaty: retry has met repeated lock conflicts; set %s, so that it queues for a hot row without holding a connection", scope.NewestSetting)
 		})
 	}
 	q.previous = block.XID

@@ -28,11 +28,24 @@ func routeOf(r *http.Request) string { return r.Method + " " + r.URL.EscapedPath
 
 // executionOf returns nil unless the request asks for a receipt.
 func executionOf(r *http.Request) *scope.Execution {
-	values := r.Header.Values(callHeader)
-	if values == nil {
+	if r.Header.Values(callHeader) == nil {
 		return nil
 	}
-	return scope.NewExecution(values, routeOf(r), mayWrite(r.Method))
+	return scope.NewExecution(r.Header.Values, routeOf(r), mayWrite(r.Method))
+}
+
+// setMark replaces the marks in a response's header with the scope's own, and returns its name or "".
+func setMark(header http.Header, s *scope.Scope) string {
+	if s.Execution == nil {
+		return ""
+	}
+	name := s.Mark(header.Values)
+	header.Del(scope.ThrownMark)
+	header.Del(scope.RefusedMark)
+	if name != "" {
+		header.Set(name, s.Execution.Token)
+	}
+	return name
 }
 
 // isRecovering reports whether a panic has run the caller, in a deferred function. That is where

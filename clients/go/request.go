@@ -91,6 +91,7 @@ func (a attempt) maybeApplied() bool {
 // into out. Once an attempt may have been applied, only an answer that states
 // the outcome prevents ErrUnknown.
 func (c *Client) do(ctx context.Context, r request, out any) error {
+	scope.WarnIfUnset()
 	path, body, err := r.encode()
 	if err != nil {
 		return err

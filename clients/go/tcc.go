@@ -122,7 +122,7 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 		_ = json.Unmarshal(a.body, &refusal) // a refusal needs no body
 		failure.Kind, failure.Code, failure.Detail = ErrRefused, refusal.Name, refusal.Message
 	} else if a.status >= 400 && json.Unmarshal(a.body, &members) == nil && members["conflict"] == true {
-		failure.Detail = "the try met a lock conflict; with TREATY_COMPAT=0.7, retry repeats the block"
+		failure.Detail = "the try met a lock conflict; with " + scope.NewestSetting + ", retry repeats the block"
 		if c.compat.Has(scope.RetriesTryConflicts) {
 			failure.Kind, failure.Code, failure.Detail = ErrConflict, "lock_conflict", "run the transaction again"
 			scope.Of(ctx).NoteError(failure)

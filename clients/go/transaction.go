@@ -74,6 +74,7 @@ type TxOptions struct {
 //
 // With [Config.Compat] 0.7, it also rolls back unless it has the receipt of each call
 // that has left work, and returns [ErrConflict] if body has ignored a callee's conflict.
+// With 0.8, so it does after a statement's conflict, unless the same statement has succeeded since.
 //
 // If ctx is in a global transaction already, body joins it: the block commits
 // nothing, and a failure rolls the whole transaction back.
@@ -143,9 +144,12 @@ func (c *Client) runBlock(ctx context.Context, endBlock func(), options TxOption
 		return err
 	}
 	if began && !s.Failed.Load() {
-		if unfinished := s.Settle(settleTime); unfinished == scope.ErrCalleeConflict {
+		if unfinished := s.Settle(settleTime); unfinished == scope.ErrCalleeConflict || unfinished == scope.ErrSwallowedConflict {
 			why = unfinished.Error()
 			return &Error{Kind: ErrConflict, Op: "commit", XID: xid, Code: "lock_conflict", Detail: why + ", and its error was ignored; run the transaction again"}
+		} else if errors.Is(unfinished, scope.ErrDeclined) {
+			why = "a callee has declined"
+			return &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: unfinished.Error()}
 		} else if unfinished != nil {
 			why = "the block's work was unfinished"
 			failure := &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: unfinished.Error() + "; finish all work inside the block"}
@@ -234,7 +238,8 @@ type RetryOptions struct {
 // [IsConflict]) it runs body again in a new transaction, with exponential
 // backoff. So it does after any failure of a block whose callee has reported a
 // conflict, except with [Config.Compat] 0.3 or 0.4. It never retries after an
-// unknown outcome, or if the block only joined a transaction.
+// unknown outcome, or if the block only joined a transaction. With 0.8, a
+// statement's conflict counts even if body ignores or replaces its error.
 //
 // An attempt starts once the last one's AT branches are undone. If they hang or
 // outlast its timeout, Retry returns that attempt's error with the reason, and
@@ -287,8 +292,8 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 // mayRetry reports whether another attempt may follow one that ended with err, once that is undone.
 // Otherwise it returns Retry's result. block is nil if the attempt's transaction did not begin.
 func (c *Client) mayRetry(ctx context.Context, block *scope.Scope, err error, attempts int) (again bool, final error) {
-	calleeConflict := err != nil && block != nil && block.Conflicted.Load() && block.Failed.Load()
-	conflicted := IsConflict(err) || calleeConflict && c.compat.Has(scope.RetriesCalleeConflicts)
+	rolledBack := err != nil && block != nil && block.Failed.Load()
+	conflicted := IsConflict(err) || rolledBack && (block.HasNotedConflict() || block.Conflicted.Load() && c.compat.Has(scope.RetriesCalleeConflicts))
 	if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
 		return false, err
 	}
@@ -353,7 +358,7 @@ func (c *Client) awaitUndo(ctx context.Context, xid string) string {
 // Begin begins a global transaction and returns its xid, for [WithXID].
 // Prefer [Client.Transaction], which always ends the transaction.
 func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid string, err error) {
-	if s := scope.Of(ctx); !options.New || s.BehindBarrier {
+	if s := scope.Of(ctx); !options.New || s.BehindBarrier || s.IsReadOnly() {
 		if err := s.RefuseLocalWork(c.compat, "a transaction"); err != nil {
 			return "", err
 		}

@@ -69,7 +69,7 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 		md = metadata.MD{}
 	}
 	// Metadata that is forwarded from another call may name another transaction.
-	for _, key := range []string{xidKey, seataKey, queueKey, callKey} {
+	for _, key := range []string{xidKey, seataKey, queueKey, callKey, scope.ReadOnlyMark} {
 		md.Delete(key)
 	}
 	if s.XID != "" {
@@ -89,6 +89,9 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 		} else if call.receipt.Token != "" {
 			md.Set(callKey, call.receipt.Token)
 		}
+		if call.receipt.ReadOnly {
+			md.Set(scope.ReadOnlyMark, call.receipt.Token)
+		}
 	}
 	if s.XID != "" {
 		// Both fail after the block has ended. The callee can then register no write.
@@ -104,7 +107,7 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 // finish takes the call's status, and returns the application's.
 func (c *outgoing) finish(err error, trailer metadata.MD) error {
 	c.finished.Do(func() {
-		marks := scope.Response{Conflict: slices.Contains(trailer.Get(conflictKey), c.scope.XID), Succeeded: err == nil, Failed: err != nil}
+		marks := scope.Response{Marks: trailer.Get, Conflict: slices.Contains(trailer.Get(conflictKey), c.scope.XID), Succeeded: err == nil, Failed: err != nil}
 		for _, row := range trailer.Get(rowKey) {
 			marks.Row = row
 		}
@@ -120,7 +123,9 @@ func (c *outgoing) finish(err error, trailer metadata.MD) error {
 		}
 		c.work.Finish(err)
 	})
-	if err != nil {
+	if err != nil && c.failure != nil {
+		return fmt.Errorf("%v: %w", c.failure, err)
+	} else if err != nil {
 		return err
 	}
 	return c.failure
@@ -169,7 +174,7 @@ func (s *clientStream) RecvMsg(message any) error {
 // Config lists the methods that run in their caller's global transaction. A name
 // is "/package.Service/Method", or "/package.Service/" for all of its methods.
 // All other methods ignore the xid, and run outside. With TREATY_COMPAT=0.7 they
-// cannot write for a caller that is in a transaction, except in treaty.Outside.
+// cannot write for a caller that is in a transaction, except in treaty.Outside. With 0.8 they cannot read for it either.
 type Config struct {
 	// Join lists the methods that answer FailedPrecondition to a call without an xid.
 	Join []string
@@ -223,7 +228,7 @@ func lists(names []string, method string) bool {
 func (c *callee) scopeOf(ctx context.Context, method string) (*scope.Scope, error) {
 	s := &scope.Scope{Kind: scope.Request, Compat: c.compat, HasOption: c.Compat != ""}
 	md, _ := metadata.FromIncomingContext(ctx)
-	s.Execution = scope.NewExecution(md.Get(callKey), method, true)
+	s.Execution = scope.NewExecution(md.Get, method, true)
 	values, required := slices.Concat(md.Get(xidKey), md.Get(seataKey)), lists(c.Join, method)
 	switch {
 	case len(values) == 0 && required:
@@ -264,9 +269,17 @@ func (c *callee) serve(ctx context.Context, method string, handle func(context.C
 	} else if s.XID == "" && s.Execution == nil {
 		return handle(scope.With(ctx, s))
 	}
+	scope.WarnIfUnset()
+	_ = s.CannotJoin() // it has not read yet
 	succeeded := false
 	defer func() { // also after a panic, for the status of a recovery interceptor
 		s.EndExecution(c.Hold)
+		if !succeeded {
+			s.NoteThrown() // an outer interceptor may answer with OK
+		}
+		if mark := s.Mark(nil); mark != "" {
+			_ = grpc.SetTrailer(ctx, metadata.Pairs(mark, s.Execution.Token))
+		}
 		if receipt := s.Receipt(http.StatusOK, ""); succeeded && receipt != "" {
 			_ = grpc.SetTrailer(ctx, metadata.Pairs(receiptKey, receipt))
 		} else if s.ReportsConflict(!succeeded) {

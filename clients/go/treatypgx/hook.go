@@ -10,6 +10,7 @@ package treatypgx
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -89,7 +90,11 @@ func (hook) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryE
 	finish(ctx, data.CommandTag.RowsAffected() != 0 || data.CommandTag.Select(), data.Err)
 }
 
-func (hook) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
+func (hook) TraceBatchQuery(ctx context.Context, _ *pgx.Conn, data pgx.TraceBatchQueryData) {
+	if c, _ := ctx.Value(callKey{}).(*call); c != nil && data.Err != nil {
+		c.scope.NoteResult(c.issued, data.Err)
+	}
+}
 
 func (hook) TraceBatchEnd(ctx context.Context, _ *pgx.Conn, data pgx.TraceBatchEndData) {
 	finish(ctx, true, data.Err)
@@ -148,6 +153,8 @@ const (
 type call struct {
 	*connection
 	statement *scope.Statement // nil through a proxy
+	scope     *scope.Scope
+	issued    scope.Issued
 	kind      callKind
 	finished  bool
 }
@@ -169,11 +176,13 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 	if ctx.Value(scope.HandledKey{}) != nil {
 		return ctx
 	}
+	texts := c.texts(queries)
+	issued := scope.Issue(args, texts...)
 	if c.proxied || !c.direct.Active() {
 		err := c.tellProxy(ctx, queries)
 		if err == nil {
 			c.proxied = true
-			return context.WithValue(ctx, callKey{}, &call{connection: c, kind: kind})
+			return context.WithValue(ctx, callKey{}, &call{connection: c, scope: c.session.Scope(), issued: issued, kind: kind})
 		} else if err = c.direct.Detect(ctx, c, err); err != nil {
 			return refuse(ctx, err)
 		}
@@ -183,7 +192,7 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 	} else if c.wire == nil {
 		return refuse(ctx, errors.New("treaty: config.BuildFrontend was replaced after treatypgx.Configure; call Configure last"))
 	}
-	statement, err := c.direct.Start(ctx, explainer{c, kind, args}, c.texts(queries)...)
+	statement, err := c.direct.Start(ctx, explainer{c, kind, args}, texts...)
 	if pgErr, ok := err.(*pgconn.PgError); ok && kind == single && statement.Kind == scope.TextCommit && c.Status() == scope.Idle {
 		// A deferred constraint must look as it does without the hook.
 		c.wire.refuse(pgErr, scope.Idle)
@@ -192,11 +201,12 @@ func (c *connection) start(ctx context.Context, kind callKind, args [][]any, que
 		_, _ = c.conn.Exec(unhooked(ctx), ";")
 		c.wire.refuse(pgErr, c.Status())
 	} else if err != nil {
+		statement.Scope().NoteResult(issued, err)
 		return refuse(ctx, err)
 	} else if statement.Watched {
 		c.wire.watch.Store(&watch{statement: statement, copies: kind == copyFrom})
 	}
-	return context.WithValue(ctx, callKey{}, &call{connection: c, statement: statement, kind: kind})
+	return context.WithValue(ctx, callKey{}, &call{connection: c, statement: statement, scope: statement.Scope(), issued: issued, kind: kind})
 }
 
 // explainer is a connection with the arguments of each query of a call.
@@ -293,6 +303,7 @@ func finish(ctx context.Context, changed bool, err error) {
 	if c == nil || c.finished {
 		return
 	}
+	c.scope.NoteResult(c.issued, err)
 	if c.finished = true; c.statement == nil {
 		c.session.After(changed, !c.pg.IsClosed() && c.pg.TxStatus() != 'I', err)
 		return
@@ -352,6 +363,11 @@ func (c *connection) Status() scope.Status {
 
 // refuse also hides the call that ctx may be nested in, which the refused one must not finish.
 func refuse(ctx context.Context, err error) context.Context {
+	if ctx.Err() == nil && !pgconn.Timeout(err) {
+		// pgx puts "timeout: context already done" in front. Its only other errors are a
+		// PgError, which wraps nothing, and a socket's, which closes the connection.
+		err = fmt.Errorf("(not a timeout: Treaty's hook has stopped the statement) %w", err)
+	}
 	return failedContext{context.WithValue(ctx, callKey{}, nil), err}
 }
 

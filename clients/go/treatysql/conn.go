@@ -14,7 +14,7 @@ import (
 //
 // Where the driver lacks an optional interface, conn does what database/sql
 // would do. Through a proxy, rows and results are the driver's own, except for the rows of
-// a write for which a caller awaits a receipt. Without one, direct.go takes over.
+// a write for which a caller awaits a receipt, or whose scope notes conflicts. Without one, direct.go takes over.
 type conn struct {
 	inner   driver.Conn
 	session scope.Session
@@ -50,7 +50,7 @@ func joined[R any](ctx context.Context, c *conn, query string, args []driver.Nam
 	if c.isDirect() {
 		return runDirect(ctx, c, query, args, run)
 	}
-	verb := scope.VerbOf(query)
+	verb, issued := scope.VerbOf(query), scope.Issue(args, query)
 	err = c.session.Before(ctx, verb, c.tx != nil, []string{query}, func(set string) error { return ownConn{conn: c}.Exec(ctx, set) })
 	if err != nil {
 		if unfit := c.refuseDriver(err); unfit != nil {
@@ -77,7 +77,25 @@ func joined[R any](ctx context.Context, c *conn, query string, args []driver.Nam
 	}
 	c.begun = verb == scope.Begin && err == nil || c.begun && verb != scope.Commit && verb != scope.Rollback
 	c.session.After(changed, c.begun, err)
+	noteResult(c.session.Scope(), issued, &result, err)
 	return result, err
+}
+
+// noteResult shows a statement's result to its scope. Open rows do so at their end, because a conflict can follow a row.
+func noteResult(s *scope.Scope, issued scope.Issued, result any, err error) {
+	if returned, ok := result.(*driver.Rows); ok && err == nil && s.NotesConflicts() {
+		watched, ok := (*returned).(*rows)
+		if !ok {
+			watched = &rows{inner: *returned}
+			watched.describe()
+			*returned = watched
+		}
+		if watched.inner != nil {
+			watched.scope, watched.issued = s, issued
+			return
+		}
+	}
+	s.NoteResult(issued, err)
 }
 
 func (c *conn) execPrepared(ctx context.Context, query string) error {
@@ -229,6 +247,7 @@ func (t *tx) end(query string, run func() error) error {
 	}
 	err := run()
 	t.conn.session.End(scope.VerbOf(query), err)
+	t.conn.session.Scope().NoteResult(scope.Issue(nil, query), err)
 	return err
 }
 

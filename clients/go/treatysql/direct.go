@@ -38,12 +38,9 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 	if c.tx != nil {
 		ctx = c.direct.Continue(ctx, c.tx.ctx)
 	}
-	own := ownConn{conn: c, args: args}
+	own, issued := ownConn{conn: c, args: args}, scope.Issue(args, query)
 	st, err := c.direct.Start(ctx, own, query)
-	if err != nil {
-		return result, err
-	}
-	for again := true; again; {
+	for again := err == nil; again; {
 		changed := true
 		if result, err = run(handled(ctx)); err == nil {
 			switch r := any(&result).(type) {
@@ -55,6 +52,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 					ahead := &rows{inner: *r, conn: own, statement: st}
 					*r = ahead
 					if err = ahead.readAhead(); ahead.inner != nil {
+						noteResult(st.Scope(), issued, &result, nil)
 						return result, nil // the rows finish the statement
 					}
 				}
@@ -62,6 +60,7 @@ func runDirect[R any](ctx context.Context, c *conn, query string, args []driver.
 		}
 		again, err = st.Finish(own, changed, true, err)
 	}
+	noteResult(st.Scope(), issued, &result, err)
 	return result, err
 }
 
@@ -75,6 +74,7 @@ func (t *tx) endDirect(query string, run func() error) error {
 		t.conn.discard()
 		t.conn.direct.Abandon(err)
 	}
+	st.Scope().NoteResult(scope.Issue(nil, query), err)
 	return err
 }
 
@@ -188,6 +188,7 @@ func (c *conn) startCopy(ctx context.Context, query string) (driver.Stmt, error)
 
 func (s copyStmt) finish(err error) error {
 	_, err = s.statement.Finish(ownConn{conn: s.conn}, true, false, err)
+	s.statement.Scope().NoteResult(scope.Issue(nil, "COPY FROM STDIN"), err)
 	return err
 }
 

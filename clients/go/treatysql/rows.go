@@ -15,7 +15,9 @@ import (
 type rows struct {
 	inner     driver.Rows // nil once it is closed
 	conn      ownConn
-	statement *scope.Statement // nil through a proxy, where the hook only counts the rows
+	statement *scope.Statement // nil if the hook only counts the rows, or awaits their end
+	scope     *scope.Scope     // set if it awaits the result of issued
+	issued    scope.Issued
 
 	resultSet
 	later []resultSet // that were read ahead
@@ -125,6 +127,7 @@ func (r *rows) closeInner(cause error) {
 
 // finish ends a statement of which the application may have seen rows.
 func (r *rows) finish() {
+	defer func() { r.scope.NoteResult(r.issued, r.err) }()
 	if r.statement == nil {
 		return
 	}
@@ -176,6 +179,8 @@ func (r *rows) NextResultSet() error {
 	if err == nil {
 		r.ahead, r.atEnd = nil, false
 		r.describe()
+	} else {
+		r.scope.NoteResult(r.issued, err)
 	}
 	return err
 }

@@ -186,7 +186,7 @@ func main() {
 	for name, h := range serviceHooks() {
 		databases[name] = h.database
 	}
-	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "receipts": true, "unbound": true, "cancels": true, "hooked_barriers": true}
+	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}, "once": "mysql", "receipts": true, "unbound": true, "cancels": true, "hooked_barriers": true}
 	handle("/info", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { reply(w, info) }))
 	if slices.Contains(os.Args, "gin") {
 		info["shop"] = "mysql"
@@ -197,6 +197,7 @@ func main() {
 	})))
 	run := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveRun(r.Context(), w, r) })
 	http.Handle("/run", run)
+	http.Handle("/once/run", treatysql.NewOnce(openSQL("mysql"), treaty.MySQL).HandlerWith(run, treaty.OnceOptions{Optional: true}))
 	http.Handle("/stream/run", run)
 	http.Handle("/public/run", treaty.Public(run))
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), treaty.Middleware(http.DefaultServeMux)))

@@ -42,7 +42,7 @@ func ginService() http.Handler {
 	db.SetMaxOpenConns(40)
 	db.SetMaxIdleConns(40)
 
-	for _, path := range []string{"/run", "/stream/run", "/public/run"} {
+	for _, path := range []string{"/run", "/stream/run", "/public/run", "/once/run"} {
 		router.POST(path, func(c *gin.Context) { serveRun(c, c.Writer, c.Request) })
 	}
 	router.POST("/required", func(c *gin.Context) { c.JSON(http.StatusOK, gin.H{"xid": treaty.XID(c)}) })
@@ -79,6 +79,7 @@ func ginService() http.Handler {
 	mux.Handle("/", router)
 	mux.Handle("/run", treaty.Middleware(router))
 	mux.Handle("/stream/run", treaty.Middleware(router))
+	mux.Handle("/once/run", treaty.Middleware(treatysql.NewOnce(db, treaty.MySQL).HandlerWith(router, treaty.OnceOptions{Optional: true})))
 	mux.Handle("/required", treaty.RequireXID(router))
 	mux.Handle("/shop/pay", treaty.RequireXID(treatysql.NewOnce(db, treaty.MySQL).Handler(router)))
 	mux.Handle("/shop/reserve", treaty.RequireXID(router))

@@ -134,7 +134,11 @@ func TestAFailureThatARouterAnswersWith200RollsBack(t *testing.T) {
 			for _, end := range []string{"body", "nothing", "error", "panic", "stream-panic"} {
 				committed := commits(t, func(ctx context.Context) {
 					for range 1 + strings.Count(name, "once") {
-						_ = call(ctx, "POST", "/pay?id="+prefix+end+"&end="+end)
+						err := call(ctx, "POST", "/pay?id="+prefix+end+"&end="+end)
+						// Around Echo, the middleware cannot tell the error handler from a login check.
+						if isDecline := end == "panic" || end == "error" && name != "around echo"; isDecline && err != nil {
+							t.Errorf("the response after the handler's %s was not handed over: %v", end, err)
+						}
 					}
 				})
 				same(t, fmt.Sprint(end, committed), fmt.Sprint(end, end == "body" || end == "nothing"))
@@ -276,4 +280,41 @@ func TestASuccessInsideABlockWarnsOnce(t *testing.T) {
 		})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/buy", nil))
 		same(t, strings.Count(logged.String(), "POST /buy answers before"), c.warnings)
 	}
+}
+
+func TestALoginCheckMayReadBeforeItsRouteJoins(t *testing.T) {
+	db, mux := openSQL("postgresql"), http.NewServeMux()
+	defer db.Close()
+	read := func(r *http.Request) { _, _ = db.ExecContext(r.Context(), "SELECT n FROM items WHERE id = 'nobody'") }
+	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if w.(http.Flusher).Flush(); r.URL.RawQuery == "late" {
+			read(r)
+		}
+	})
+	mux.Handle("/joined", treaty.RequireXID(page))
+	mux.Handle("/nested", treaty.Public(page))
+	mux.Handle("/public", page)
+	call := receiptCallee(t, treaty.Public(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == "login" {
+			read(r)
+		}
+		mux.ServeHTTP(w, r)
+	})))
+	commits(t, func(ctx context.Context) {
+		for path, expected := range map[string]string{
+			"/joined?login": "<nil>", "/joined?late": "<nil>", "/public": "<nil>",
+			"/public?login": "refused a read", "/nested?login": "refused a read", "/public?late": "unexpected EOF",
+		} {
+			if err := call(ctx, "GET", path); !strings.Contains(fmt.Sprint(err), expected) {
+				t.Errorf("%s: got %v, expected %s", path, err, expected)
+			}
+		}
+	})
+}
+
+func TestARefusalInPgxSaysThatItIsNoTimeout(t *testing.T) {
+	pool := openPool()
+	defer pool.Close()
+	_, err := pool.Exec(treaty.WithXID(background, "malformed"), "SELECT 1")
+	same(t, errors.Is(err, treaty.ErrInvalidXID) && strings.Contains(err.Error(), "not a timeout"), true)
 }

@@ -57,11 +57,19 @@ type run struct {
 }
 
 func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request) {
+	defer func() { // as a router's recovery middleware does
+		if cause := recover(); cause == errDeclined {
+			reply(w, object{"declined": true})
+		} else if cause != nil {
+			panic(cause)
+		}
+	}()
 	var request struct {
-		Steps  []step
-		Status int
-		Throws bool
-		Client struct {
+		Steps    []step
+		Status   int
+		Throws   bool
+		Declines bool
+		Client   struct {
 			Servers []string
 			Token   string
 			Compat  string
@@ -82,6 +90,8 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil && request.Throws && streams:
 		panic(http.ErrAbortHandler)
+	case err != nil && request.Declines:
+		panic(errDeclined)
 	case err != nil && request.Throws:
 		w.WriteHeader(http.StatusInternalServerError)
 	case request.Status != 0:

@@ -2,7 +2,10 @@ package scope
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log"
+	"sync"
 )
 
 const (
@@ -13,9 +16,15 @@ const (
 // ErrCalleeConflict is the result of Settle after a conflict that the scope's code has swallowed.
 var ErrCalleeConflict = fmt.Errorf("a callee has met a %w", ErrConflict)
 
+// ErrDeclined is in the result of Settle after a callee's thrown decline.
+var ErrDeclined = errors.New("its handler failed, and an error handler answered without a receipt")
+
+var olderCalleeWarning sync.Once
+
 // Call is the caller's side of a receipt, for one request to a listed service.
 type Call struct {
-	Token string // "" if it asks for none
+	Token    string // "" if it asks for none
+	ReadOnly bool   // it carries the ReadOnlyMark
 
 	scope       *Scope
 	coordinator Coordinator // nil for the default one
@@ -32,7 +41,8 @@ func StartCall(ctx context.Context, name, target string, mayWrite bool) (*Call, 
 			return nil, err
 		}
 	}
-	asks := s.Execution != nil // a route that does not join passes its ban on writes on
+	readOnly := s.IsReadOnly() || s.BehindBarrier && s.Has(RefusesParticipantWrites)
+	asks := readOnly || s.Execution != nil // a route that does not join passes its ban on writes on
 	if s.XID != "" {
 		asks = s.Has(AsksForReceipts)
 	}
@@ -43,6 +53,7 @@ func StartCall(ctx context.Context, name, target string, mayWrite bool) (*Call, 
 		}
 		asks = !exempt.Has(target)
 	}
+	c.ReadOnly = asks && readOnly
 	var err error
 	switch {
 	case asks && mayWrite:
@@ -66,6 +77,7 @@ func ExemptCall(ctx context.Context) *Call { return &Call{scope: Of(ctx)} }
 // Response is what a transport has read from a callee's headers or trailers.
 type Response struct {
 	Receipts  []string
+	Marks     Headers
 	Conflict  bool // it names the scope's xid
 	Row       string
 	Succeeded bool // the application would take it for a success
@@ -86,22 +98,74 @@ func (c *Call) Check(r Response) ([]string, error) {
 	if c.Token == "" {
 		return nil, nil
 	}
+	needsReceipt := c.mayWrite && r.Succeeded
+	refused, thrown := r.Marks.hasMark(RefusedMark, c.Token), r.Marks.hasMark(ThrownMark, c.Token)
+	if refused && c.ReadOnly {
+		s.changeExecution(func(e *Execution) { e.refused = true })
+		return nil, fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
+	} else if refused && s.Has(RefusesUnjoinedReads) {
+		err := fmt.Errorf("treaty: %s has refused a read, because its route does not join the transaction;"+
+			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm", c.name)
+		if needsReceipt {
+			err = c.failScope(err)
+		}
+		return nil, err
+	}
 	for _, receipt := range r.Receipts {
 		if token, keys := ParseReceipt(receipt); token == c.Token {
 			return keys, nil
 		}
 	}
-	if !c.mayWrite || !r.Succeeded {
+	if !needsReceipt {
 		return nil, nil
 	} else if conflict {
 		return nil, fmt.Errorf("treaty: %s in %s: %w; run the transaction again", c.name, s.XID, ErrCalleeConflict)
 	}
-	err := fmt.Errorf("treaty: %s", MissingReceipt(c.name))
+	switch {
+	case thrown && (c.ReadOnly || s.Has(HandsOverDeclines)):
+		return nil, c.decline()
+	case c.ReadOnly:
+		olderCalleeWarning.Do(func() {
+			log.Printf("treaty: %s answered a participant without a receipt, so it may have kept a write that each redelivery repeats;"+
+				" upgrade that service, or call it with treaty.Outside(ctx) and an idempotency key", c.name)
+		})
+		return nil, nil
+	case s.XID == "" && !s.Has(AsksForReceipts):
+		s.Withhold()
+		return nil, nil
+	}
+	return nil, c.failScope(fmt.Errorf("treaty: %s", MissingReceipt(c.name)))
+}
+
+// decline returns nil once the transaction certainly cannot commit, so that the code may have the response.
+func (c *Call) decline() error {
+	s, err := c.scope, fmt.Errorf("treaty: %s was declined: %w", c.name, ErrDeclined)
 	if s.XID == "" {
-		if s.Withhold(); !s.Has(AsksForReceipts) {
-			return nil, nil
+		if c.ReadOnly {
+			s.NoteThrown() // a missing receipt alone would not fail the participant's call
 		}
-		return nil, err
+		return c.failScope(err)
+	}
+	if s.Kind != Block {
+		if failure := c.report("failed", randomID(keyPrefix)); failure != nil && !errors.Is(failure, ErrRolledBack) {
+			s.Lose(err)
+			return fmt.Errorf("%w (%v)", err, failure)
+		}
+	}
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.declined == nil {
+		s.declined = err
+	}
+	return nil
+}
+
+// failScope keeps the scope from reporting success, and returns the call's error.
+func (c *Call) failScope(err error) error {
+	s := c.scope
+	if s.XID == "" {
+		s.Withhold()
+		return err
 	}
 	if s.Lose(err); s.Kind != Block {
 		// The block may be in a process that swallows this scope's failure.
@@ -109,7 +173,7 @@ func (c *Call) Check(r Response) ([]string, error) {
 			err = fmt.Errorf("%w (%v)", err, failure)
 		}
 	}
-	return nil, err
+	return err
 }
 
 // MissingReceipt returns the text for a success that proves nothing.

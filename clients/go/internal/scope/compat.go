@@ -2,6 +2,7 @@ package scope
 
 import (
 	"fmt"
+	"log"
 	"os"
 	"sync/atomic"
 )
@@ -16,13 +17,22 @@ const (
 	Compat06
 	Compat07
 	Compat08
+
+	newestCompat = Compat08
 )
+
+// NewestSetting is what every hint advises.
+var NewestSetting = "TREATY_COMPAT=" + newestCompat.String() + " (see docs/operate/upgrade.md)"
 
 // Behaviour is a row of the table in docs/operate/upgrade.md. Its value is the first level that has it.
 type Behaviour Compat
 
 const (
 	WidensBatchesAfterCalls    = Behaviour(Compat08)
+	HandsOverDeclines          = Behaviour(Compat08)
+	RefusesUnjoinedReads       = Behaviour(Compat08)
+	FailsSwallowedConflicts    = Behaviour(Compat08)
+	RefusesParticipantWrites   = Behaviour(Compat08)
 	AsksForReceipts            = Behaviour(Compat07)
 	RefusesUnjoinedWrites      = Behaviour(Compat07)
 	RefusesIndependentCalls    = Behaviour(Compat07)
@@ -64,11 +74,23 @@ func (c Compat) String() string { return fmt.Sprint("0.", 5+int(c)) }
 // optedIn is the highest option among the clients and middlewares of this process, and at least 0.5.
 var optedIn atomic.Int32
 
+// skipsUnsetWarning is set by any option, and by the first use of the package.
+var skipsUnsetWarning atomic.Bool
+
+// WarnIfUnset warns once if the process has chosen no level.
+func WarnIfUnset() {
+	if !skipsUnsetWarning.Load() && !skipsUnsetWarning.Swap(true) && os.Getenv("TREATY_COMPAT") == "" {
+		log.Printf("treaty: TREATY_COMPAT is unset, so a repeated call can commit twice; set %s, or 0.5 to keep this behaviour without the warning", NewestSetting)
+	}
+}
+
 // SelectCompat returns the level of a client or a middleware, whose option overrides TREATY_COMPAT.
 func SelectCompat(option string) (Compat, error) {
 	value := option
 	if value == "" {
 		value = os.Getenv("TREATY_COMPAT")
+	} else {
+		skipsUnsetWarning.Store(true)
 	}
 	level, ok := compatLevels[value]
 	if !ok {

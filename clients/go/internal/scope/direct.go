@@ -196,6 +196,14 @@ type Statement struct {
 	deadline        time.Time // for repeats
 }
 
+// Scope returns the scope in which the statement runs. It accepts a nil receiver.
+func (st *Statement) Scope() *Scope {
+	if st == nil {
+		return nil
+	}
+	return st.scope
+}
+
 // Start prepares the connection for the application's queries. Unless it fails,
 // the hook runs them and calls Finish. If it fails for a COMMIT, it has rolled back,
 // unless the result is nil because the previous statement has not ended.
@@ -237,7 +245,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 		if err := st.refuseEscape(conn, queries); err != nil {
 			return err
 		}
-	} else if err := s.refuseWrite(queries); err != nil {
+	} else if err := s.refuseWithoutXID(queries); err != nil {
 		return err
 	}
 	switch {

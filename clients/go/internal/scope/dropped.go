@@ -28,7 +28,11 @@ func (s *Scope) drop(err error) {
 	defer s.mutex.Unlock()
 	s.dropped = fmt.Errorf("%s: %w", droppedText, err)
 	s.droppedConflict = s.droppedConflict || IsConflict(err)
+	s.droppedRefusal = s.droppedRefusal || !IsConflict(err)
 }
+
+// forgetDropped records a successful repeat. The caller holds the mutex.
+func (s *Scope) forgetDropped() { s.dropped, s.droppedConflict, s.droppedRefusal = nil, false, false }
 
 // checkDropped fails a request that has not written since such a failure. The caller holds the mutex.
 func (s *Scope) checkDropped() error {
@@ -36,7 +40,7 @@ func (s *Scope) checkDropped() error {
 		return s.dropped
 	}
 	droppedWarning.Do(func() {
-		log.Printf("treaty: a joined request reports no error, although %s; set TREATY_COMPAT=0.6, so that it fails", droppedText)
+		log.Printf("treaty: a joined request reports no error, although %s; set %s, so that it fails", droppedText, NewestSetting)
 	})
 	return nil
 }

@@ -14,6 +14,7 @@ type rule struct {
 
 var (
 	unjoinedWork      = rule{behaviour: RefusesUnjoinedWrites}
+	unjoinedReads     = rule{behaviour: RefusesUnjoinedReads}
 	independentCalls  = rule{behaviour: RefusesIndependentCalls}
 	workBesideBarrier = rule{behaviour: RefusesWritesBesideBarrier}
 	unboundCalls      = rule{behaviour: RefusesUnboundCalls}
@@ -26,7 +27,7 @@ func (r *rule) apply(s *Scope, client Compat, work, reason string) error {
 	if s.Has(r.behaviour) || client.Has(r.behaviour) {
 		return errors.New("treaty: " + work + " is refused, because " + reason)
 	}
-	r.warning.Do(func() { log.Printf("treaty: TREATY_COMPAT=0.7 would refuse %s, because %s", work, reason) })
+	r.warning.Do(func() { log.Printf("treaty: %s would refuse %s, because %s", NewestSetting, work, reason) })
 	return nil
 }
 
@@ -37,6 +38,8 @@ func (s *Scope) RefuseLocalWork(client Compat, work string) error {
 			"it would stay if that rolls back, and run again with each retry; write through the barrier's tx, or use treaty.Outside(ctx)")
 	} else if s.XID != "" || s.Execution == nil {
 		return nil
+	} else if s.IsReadOnly() {
+		return s.refuseForParticipant(work)
 	}
 	s.changeExecution(func(e *Execution) { e.attempted = true })
 	return unjoinedWork.apply(s, client, work, s.Execution.route+" was called in a global transaction, but does not join it;"+

@@ -48,6 +48,9 @@ type Execution struct {
 	route string
 	key   string
 
+	callerHasXID bool
+	readOnly     bool // a participant has called it
+
 	opening sync.Mutex // held during the request that opens the key
 	opened  bool
 
@@ -58,15 +61,23 @@ type Execution struct {
 	streaming   bool // the receipt has left, so it takes no more keys
 	withheld    bool
 	delegated   bool
+	thrown      bool
+	refused     bool // see RefusedMark
+	hasRead     bool // a table, without having joined
+	cannotJoin  bool
 }
 
 // NewExecution returns nil unless the values of TX-Call are one token.
-func NewExecution(values []string, route string, mayWrite bool) *Execution {
+func NewExecution(request Headers, route string, mayWrite bool) *Execution {
+	values := request("TX-Call")
 	if len(values) != 1 || !tokenPattern.MatchString(values[0]) {
 		return nil
 	}
 	redirected := values[0][0] == 'w' && !mayWrite
-	return &Execution{Token: values[0], route: route, key: randomID(keyPrefix), withheld: redirected}
+	return &Execution{
+		Token: values[0], route: route, key: randomID(keyPrefix), withheld: redirected,
+		callerHasXID: len(request("TX-XID"))+len(request("TX_XID")) > 0, readOnly: request.hasMark(ReadOnlyMark, values[0]),
+	}
 }
 
 // Serves reports whether the scope belongs to the same request as e.
@@ -87,6 +98,12 @@ func (s *Scope) Withhold() { s.changeExecution(func(e *Execution) { e.withheld =
 
 // Delegate records that an inner middleware runs the handler, so the scope gives a receipt only if that does.
 func (s *Scope) Delegate() { s.changeExecution(func(e *Execution) { e.delegated = true }) }
+
+// DelegateTo is Delegate for a new scope. Unless that joins, it takes over the earlier reads.
+func (s *Scope) DelegateTo(inner *Scope) {
+	s.Delegate()
+	s.changeExecution(func(e *Execution) { inner.Execution.hasRead = e.hasRead && inner.XID == "" })
+}
 
 // Effect is something that an execution may have left in its transaction. It counts unless it is undone.
 type Effect struct {
@@ -151,10 +168,11 @@ func (s *Scope) EndExecution(limit time.Duration) {
 	s.mutex.Lock()
 	var withdrawAt Coordinator
 	if !s.ended {
-		s.await(limit, true)
+		s.await(limit, withStreams)
 		// Only the response to a read may be abandoned.
-		e.withheld = e.withheld || s.unfinished(true, false) != nil || s.unfinished(false, true) != nil
-		if s.ended = true; e.effects == 0 {
+		e.withheld = e.withheld || s.unfinished(withStreams) != nil || s.unfinished(withOptional) != nil
+		s.ended = true
+		if e.effects == 0 {
 			withdrawAt, e.coordinator = e.coordinator, nil
 		}
 	}
@@ -174,7 +192,9 @@ func (s *Scope) Receipt(status int, inner string) string {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	escaped := s.XID == "" && e.attempted && !e.delegated
-	if status >= http.StatusInternalServerError || e.withheld || escaped || s.lost != nil || s.dropped != nil || s.calleeConflict {
+	marked := e.thrown || e.refused || s.declined != nil
+	failed := s.lost != nil || s.dropped != nil || s.calleeConflict || len(s.conflicts) > 0
+	if status >= http.StatusInternalServerError || e.withheld || escaped || marked || failed {
 		return ""
 	}
 	var keys []string
@@ -186,7 +206,8 @@ func (s *Scope) Receipt(status int, inner string) string {
 	} else if status/100 == 3 && status != http.StatusNotModified && !e.attempted && len(s.keys) == 0 {
 		return "" // a login check inside the handler looks the same
 	}
-	if e.streaming = !s.ended; e.coordinator != nil || e.streaming && s.XID != "" {
+	e.streaming = !s.ended
+	if e.coordinator != nil || e.streaming && s.XID != "" {
 		keys = append(keys, e.key)
 	}
 	return FormatReceipt(e.Token, append(keys, s.keys...))
@@ -211,5 +232,5 @@ func (s *Scope) ReportsConflict(isError bool) bool {
 	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	return s.XID != "" && (s.calleeConflict || s.droppedConflict || IsConflict(s.lost))
+	return s.XID != "" && (s.calleeConflict || s.droppedConflict || len(s.conflicts) > 0 || IsConflict(s.lost))
 }

@@ -29,6 +29,7 @@ type receiptCase struct {
 
 	Compat, Method, Request, To   string
 	NoReceipts                    string `json:"no_receipts"`
+	ReadOnly                      string `json:"read_only"`
 	Calls, Status, Keys, Responds int
 	Receipts, Tokens              []string
 	Headers                       map[string]string
@@ -110,6 +111,9 @@ func (c *receiptRun) RoundTrip(r *http.Request) (*http.Response, error) {
 		c.note("unasked", 1)
 	} else {
 		c.note(token[:1], 1)
+		if r.Header.Get("TX-Read-Only") == token {
+			c.note("read_only", 1)
+		}
 	}
 	for i := 0; i < c.Keys; i++ {
 		keys += fmt.Sprintf(" tx-call.%016x", rand.Uint64())
@@ -118,7 +122,7 @@ func (c *receiptRun) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.Header().Add("TX-Receipt", strings.ReplaceAll(receipt, "TOKEN", token)+keys)
 	}
 	for name, value := range c.Headers {
-		w.Header().Set(name, value)
+		w.Header().Set(name, strings.ReplaceAll(value, "TOKEN", token))
 	}
 	w.WriteHeader(c.Status)
 	return w.Result(), nil
@@ -140,7 +144,11 @@ func (c *receiptRun) makeCalls(ctx context.Context) {
 
 func (c *receiptRun) serve(t *testing.T, middleware func(http.Handler) http.Handler) {
 	w, r := httptest.NewRecorder(), httptest.NewRequest(c.Request, "/", nil)
-	r.Header.Set("TX-XID", caseXID)
+	if c.ReadOnly != "" {
+		r.Header.Set("TX-Read-Only", c.ReadOnly)
+	} else {
+		r.Header.Set("TX-XID", caseXID)
+	}
 	for _, token := range c.Tokens {
 		r.Header.Add("TX-Call", token)
 	}
@@ -155,6 +163,11 @@ func (c *receiptRun) serve(t *testing.T, middleware func(http.Handler) http.Hand
 		}
 		c.note("receipt", 1)
 		c.note("passed", len(words)-1)
+	}
+	for _, mark := range []string{"thrown", "refused"} {
+		if token := w.Result().Header.Get("TX-" + mark); token != "" && token == c.Tokens[0] {
+			c.note(mark, 1)
+		}
 	}
 	c.note("conflict", len(w.Result().Header.Values("TX-Conflict")))
 }

@@ -19,6 +19,7 @@ import (
 var (
 	ErrInvalidXID = errors.New("treaty: invalid xid")
 	ErrEnded      = errors.New("treaty: the block has ended")
+	ErrRolledBack = errors.New("rolled back")
 	ErrConflict   = errors.New("lock conflict")
 )
 
@@ -52,9 +53,17 @@ const (
 
 // Scope is a context's global transaction, or its lack of one.
 //
-// A scope closes when its code reports success: the block's body returns, or
-// the handler starts its response. That report cannot cover work that fails
-// afterwards, so such work is lost, and Settle fails.
+// The scope of a block or a request takes these steps:
+//
+//  1. Its block or middleware sets XID, Kind, the level and Execution, which never change.
+//  2. Its code runs. Work enters and leaves pending, and callees' receipts add keys.
+//     Failed, lost, declined and calleeConflict each prevent a success for good. So does dropped until
+//     a later write succeeds, and each of conflicts until its own statement does.
+//  3. Its code reports success, which sets closed: the body returns, or the handler starts its
+//     response. That report cannot cover work that fails afterwards, so such work sets lost.
+//  4. Settle waits for pending, and returns the reason against a success.
+//  5. A block's Settle or End, or EndExecution, sets ended, which refuses further work.
+//     The commit or the receipt takes the keys. A rollback sets Failed, and perhaps Undone.
 type Scope struct {
 	XID  string
 	Kind Kind
@@ -86,8 +95,11 @@ type Scope struct {
 	pending         map[*Work]struct{}
 	progress        chan struct{} // closed and replaced whenever work finishes
 	lost            error
-	dropped         error // see drop
-	droppedConflict bool  // a lock conflict is among the dropped work
+	dropped         error                   // see drop
+	droppedConflict bool                    // a lock conflict is among the dropped work
+	droppedRefusal  bool                    // so is another failure
+	conflicts       map[statementKey]uint64 // with the conflictClock of each
+	declined        error                   // the code has received a callee's thrown decline
 	calleeConflict  bool
 	keys            []string // of the callees' receipts
 	closed, ended   bool
@@ -236,7 +248,7 @@ func (w *Work) Finish(err error) {
 		s.Execution.withheld = true
 	}
 	if err == nil && s.dropped == w.repeats {
-		s.dropped, s.droppedConflict = nil, false
+		s.forgetDropped()
 	}
 	delete(s.pending, w)
 	close(s.progress)
@@ -276,32 +288,37 @@ func (s *Scope) Close() {
 // Settle closes the scope, waits for its work for at most limit, and fails if
 // any is unfinished or lost. A block's scope ends in the same critical section,
 // so that no work can start between the check and the commit.
-func (s *Scope) Settle(limit time.Duration) error { return s.settle(limit, true) }
+func (s *Scope) Settle(limit time.Duration) error { return s.settle(limit, withStreams) }
 
 // SettleLocal is Settle for the start of a streamed response. It ignores
 // callees' streams, which that response may be relaying.
-func (s *Scope) SettleLocal(limit time.Duration) error { return s.settle(limit, false) }
+func (s *Scope) SettleLocal(limit time.Duration) error { return s.settle(limit, localWork) }
 
-func (s *Scope) settle(limit time.Duration, streams bool) error {
+func (s *Scope) settle(limit time.Duration, counted workFilter) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	s.await(limit, streams)
+	s.await(limit, counted)
 	s.ended = s.ended || s.Kind == Block
 	if s.calleeConflict && s.Has(AsksForReceipts) {
 		return ErrCalleeConflict
+	} else if len(s.conflicts) > 0 {
+		return ErrSwallowedConflict
 	} else if s.lost != nil {
 		return s.lost
 	}
 	if err := s.checkDropped(); err != nil {
 		return err
 	}
-	return s.unfinished(streams, false)
+	if s.declined != nil && s.Execution == nil { // an execution's response passes, with its mark
+		return s.declined
+	}
+	return s.unfinished(counted)
 }
 
 // await closes the scope, and waits for its work. The caller holds the mutex.
-func (s *Scope) await(limit time.Duration, streams bool) {
+func (s *Scope) await(limit time.Duration, counted workFilter) {
 	s.closed = true
-	for deadline := time.Now().Add(limit); s.unfinished(streams, true) != nil && s.lost == nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(limit); s.unfinished(counted|withOptional) != nil && s.lost == nil && time.Now().Before(deadline); {
 		progress, timer := s.progress, time.NewTimer(time.Until(deadline))
 		s.mutex.Unlock()
 		select {
@@ -313,9 +330,18 @@ func (s *Scope) await(limit time.Duration, streams bool) {
 	}
 }
 
-func (s *Scope) unfinished(streams, optional bool) error {
+// workFilter selects pending work.
+type workFilter int
+
+const (
+	localWork    workFilter = 0
+	withStreams  workFilter = 1
+	withOptional workFilter = 2
+)
+
+func (s *Scope) unfinished(counted workFilter) error {
 	for w := range s.pending {
-		if (streams || !w.stream) && (optional || !w.optional) {
+		if (counted&withStreams != 0 || !w.stream) && (counted&withOptional != 0 || !w.optional) {
 			return errors.New(w.state)
 		}
 	}

@@ -76,7 +76,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, que
 	}
 	set, err := s.SetStatement()
 	if err == nil {
-		err = s.refuseWrite(queries)
+		err = s.refuseWithoutXID(queries)
 	}
 	if err != nil {
 		return err
@@ -134,6 +134,9 @@ func (c *Session) After(changed, inTransaction bool, err error) {
 	}
 	c.verb = Other
 }
+
+// Scope returns the scope of the last statement, or nil.
+func (c *Session) Scope() *Scope { return c.scope }
 
 // CountsRows reports whether After needs to know if a statement that returns rows has returned any.
 func (c *Session) CountsRows() bool { return c.effects.statement != nil && c.effects.counted }

@@ -12,9 +12,9 @@ var (
 	mysqlComments = regexp.MustCompile(`^(?:\s|#.*)*`)
 )
 
-// refuseWrite applies the compat levels from 0.6 on to statements that run in s without an xid. It goes by
+// refuseWithoutXID applies the compat levels from 0.6 on to statements that run in s without an xid. It goes by
 // keywords, so a read costs no round trip. A strict role or proxy also stops an unbound write inside a function.
-func (s *Scope) refuseWrite(queries []string) error {
+func (s *Scope) refuseWithoutXID(queries []string) error {
 	if s.XID != "" {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (s *Scope) refuseWrite(queries []string) error {
 	if (s.BehindBarrier || s.Execution != nil) && statesWrite(queries) {
 		return s.RefuseLocalWork(Compat05, "a write")
 	}
-	return nil
+	return s.refuseRead(queries)
 }
 
 func statesWrite(queries []string) bool {

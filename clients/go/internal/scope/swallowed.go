@@ -1,0 +1,144 @@
+package scope
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"reflect"
+	"sort"
+	"sync/atomic"
+	"time"
+)
+
+// This file keeps a scope's lock conflicts until the same statement succeeds.
+// clients/README.md has the rules, under "Swallowed conflicts".
+
+const valueDepthMax = 16
+
+// ErrSwallowedConflict is the result of Settle while a statement's conflict is noted.
+var ErrSwallowedConflict = fmt.Errorf("a statement has met a %w", ErrConflict)
+
+// conflictClock counts the conflicts of the process, because a hook learns a statement's scope only after its start.
+var conflictClock atomic.Uint64
+
+// statementKey is the digest of a call's queries and values. It is zero if no later call can equal it.
+type statementKey [sha256.Size]byte
+
+// Issued is a call of the application to its driver.
+type Issued struct {
+	queries []string
+	values  any
+	started uint64
+}
+
+// Issue records the start of a call.
+func Issue(values any, queries ...string) Issued {
+	return Issued{queries, values, conflictClock.Load()}
+}
+
+// NotesConflicts reports whether NoteResult has any effect. It accepts a nil receiver.
+func (s *Scope) NotesConflicts() bool {
+	return s != nil && s.XID != "" && (s.Kind == Block || s.Kind == Request) && s.Has(FailsSwallowedConflicts)
+}
+
+// HasNotedConflict reports whether a statement has met a lock conflict, and has not succeeded since.
+func (s *Scope) HasNotedConflict() bool {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	return len(s.conflicts) > 0
+}
+
+// NoteResult takes the result that the application gets for a call. It accepts a nil receiver.
+func (s *Scope) NoteResult(call Issued, err error) {
+	if s == nil || err == nil && !s.HasNotedConflict() || err != nil && !(IsConflict(err) && s.NotesConflicts()) {
+		return
+	}
+	s.NoteError(err)
+	key := call.key()
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if err != nil {
+		if s.conflicts == nil {
+			s.conflicts = map[statementKey]uint64{}
+		}
+		s.conflicts[key] = conflictClock.Add(1)
+	} else if noted, ok := s.conflicts[key]; ok && noted <= call.started && key != (statementKey{}) {
+		delete(s.conflicts, key)
+		if len(s.conflicts) == 0 && !s.droppedRefusal {
+			s.forgetDropped()
+		}
+	}
+}
+
+func (call Issued) key() (key statementKey) {
+	text, digest := Describe(false, call.queries...), sha256.New()
+	fmt.Fprintf(digest, "%q", call.queries)
+	// The effect of these depends on more than their text and values.
+	if text.Kind <= TextQuery && !text.CopiesIn && !text.Fetches && writeValue(digest, reflect.ValueOf(call.values), 0) {
+		digest.Sum(key[:0])
+	}
+	return key
+}
+
+// writeValue writes a text that only equal values share, or returns false. It calls none of the application's methods.
+func writeValue(w io.Writer, v reflect.Value, depth int) bool {
+	if depth > valueDepthMax {
+		return false
+	} else if !v.IsValid() {
+		fmt.Fprint(w, "nil;")
+		return true
+	}
+	fmt.Fprintf(w, "%s(", v.Type())
+	defer fmt.Fprint(w, ")")
+	if v.CanInterface() {
+		switch value := v.Interface().(type) {
+		case io.Reader:
+			return false
+		case time.Time:
+			fmt.Fprint(w, value.Format(time.RFC3339Nano))
+			return true
+		case []byte:
+			fmt.Fprintf(w, "%t %x", value == nil, value)
+			return true
+		}
+	}
+	var parts []reflect.Value
+	switch kind := v.Kind(); {
+	case kind == reflect.Bool:
+		fmt.Fprint(w, v.Bool())
+	case kind == reflect.String:
+		fmt.Fprintf(w, "%q", v.String())
+	case v.CanInt():
+		fmt.Fprint(w, v.Int())
+	case v.CanUint():
+		fmt.Fprint(w, v.Uint())
+	case v.CanFloat():
+		fmt.Fprint(w, v.Float())
+	case kind == reflect.Pointer || kind == reflect.Interface:
+		parts = append(parts, v.Elem())
+	case (kind == reflect.Slice || kind == reflect.Map) && v.IsNil():
+		fmt.Fprint(w, "nil")
+	case kind == reflect.Slice || kind == reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			parts = append(parts, v.Index(i))
+		}
+	case kind == reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			parts = append(parts, v.Field(i))
+		}
+	case kind == reflect.Map && v.CanInterface() && v.Type().Key().Kind() == reflect.String: // a private map may have a lock
+		names := v.MapKeys()
+		sort.Slice(names, func(a, b int) bool { return names[a].String() < names[b].String() })
+		for _, name := range names {
+			parts = append(parts, name, v.MapIndex(name))
+		}
+	default:
+		return false
+	}
+	for _, part := range parts {
+		if !writeValue(w, part, depth+1) {
+			return false
+		}
+	}
+	return true
+}

@@ -4,12 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
 import { Coordinator, lendTransport } from './branch.js';
-import { type CompatLevel, has } from './compat.js';
+import { type CompatLevel, has, NEWEST_SETTING } from './compat.js';
 import { noteError, Queue, QueueError } from './conflict.js';
 import {
 	checkXid,
 	currentPlace,
 	currentScope,
+	currentUnjoined,
 	currentXid,
 	openBlocks,
 	outside,
@@ -113,7 +114,7 @@ export class Treaty {
 			).finally(takeBack);
 		}
 
-		const place = independent ? undefined : currentPlace();
+		const place = independent && !currentUnjoined()?.request.readOnly ? undefined : currentPlace();
 		const refusal = place && placeRefusal(place, `the block ${JSON.stringify(name)}`, this.#transport.compat);
 		if (refusal) throw refusal;
 		const xid = await this.begin(name, begin);
@@ -126,7 +127,7 @@ export class Treaty {
 			// run() awaits inside the scope, because query builders such as Knex's start only when they are awaited.
 			const result = await withScope(block, () => run(xid));
 			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
-			if (unfinished && block.calleeConflicted && has(block.compat, 'asksForReceipts'))
+			if (unfinished && block.hasConflict && has(block.compat, 'asksForReceipts'))
 				throw new ConflictError(`${xid} is rolled back, because ${unfinished.message}; run it again, as retry() does`, {
 					xid,
 					code: 'lock_conflict',
@@ -172,6 +173,7 @@ export class Treaty {
 	 * Like `transaction()`, but after a lock conflict (see `isConflict()`) it runs `work` again in a new transaction,
 	 * with exponential backoff. So it does after any failure of a block whose callee has reported a conflict, except
 	 * with compat 0.3 or 0.4. It never retries after an unknown outcome, or if it only joined.
+	 * With compat 0.8, a statement's conflict counts even if `work` swallows or replaces its error.
 	 *
 	 * An attempt starts once the last one's AT branches are undone. If they hang or outlast its timeout, this throws that
 	 * attempt's error, with the reason at the end of its `message` and `stack`, and `rollbackHung()` is true for it.
@@ -208,7 +210,9 @@ export class Treaty {
 				}
 				conflict = error;
 				const conflicted =
-					isConflict(error) || (block?.conflicted && block.failed && has(block.compat, 'retriesCalleeConflicts'));
+					isConflict(error) ||
+					(block?.failed && block.conflicts?.any && !options.signal?.aborted) ||
+					(block?.conflicted && block.failed && has(block.compat, 'retriesCalleeConflicts'));
 				if (
 					!(begins && ++failures < attempts && conflicted) ||
 					error instanceof UnknownOutcomeError ||
@@ -598,7 +602,7 @@ async function callTry(
 	if (response.status >= 400 && parseObject(text)?.['conflict'] === true) {
 		const httpStatus = response.status;
 		if (!has(compat, 'retriesTryConflicts'))
-			throw unknown(`HTTP ${httpStatus} after a lock conflict; with TREATY_COMPAT=0.7, retry repeats the block`, {
+			throw unknown(`HTTP ${httpStatus} after a lock conflict; with ${NEWEST_SETTING}, retry repeats the block`, {
 				httpStatus,
 			});
 		const scope = currentScope();

@@ -1,10 +1,18 @@
 // TREATY_COMPAT and the option `compat`, which select the release whose behaviour a program gets.
+import { warn } from './errors.js';
 
 export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7, '0.8': 8 } as const;
 export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 
+/** What every hint advises. */
+export const NEWEST_SETTING = `TREATY_COMPAT=${Object.keys(COMPAT).at(-1)} (see docs/operate/upgrade.md)`;
+
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
 const SINCE = {
+	handsOverDeclines: COMPAT['0.8'],
+	refusesUnjoinedReads: COMPAT['0.8'],
+	failsSwallowedConflicts: COMPAT['0.8'],
+	refusesParticipantWrites: COMPAT['0.8'],
 	asksForReceipts: COMPAT['0.7'],
 	refusesUnjoinedWrites: COMPAT['0.7'],
 	refusesIndependentCalls: COMPAT['0.7'],
@@ -38,6 +46,17 @@ const OPT_INS = Object.values(COMPAT)
 	.map((level) => ({ level, flag: Symbol.for(`treaty.compat0${level}`) }))
 	.reverse();
 const shared = globalThis as Record<symbol, true | undefined>;
+/** Any option sets it, and so does the first use of the package. */
+const SKIPS_WARNING = Symbol.for('treaty.skipsUnsetWarning');
+
+/** Warns once if the process has chosen no level. */
+export function warnIfUnset(): void {
+	if (!shared[SKIPS_WARNING] && !process.env['TREATY_COMPAT'])
+		warn(
+			`TREATY_COMPAT is unset, so a repeated call can commit twice; set ${NEWEST_SETTING}, or 0.5 to keep this behaviour without the warning`,
+		);
+	shared[SKIPS_WARNING] = true;
+}
 
 /** Returns the level of a client or a middleware. The option overrides the environment; with neither, it is 0.5 in every release. */
 export function selectCompat(option: string | undefined): CompatLevel {
@@ -48,6 +67,7 @@ export function selectCompat(option: string | undefined): CompatLevel {
 			`compat (TREATY_COMPAT) must be ${Object.keys(COMPAT).join(' or ')}, not ${JSON.stringify(value)}`,
 		);
 	for (const optIn of OPT_INS) if (option && optIn.level <= level) shared[optIn.flag] = true;
+	if (option) shared[SKIPS_WARNING] = true;
 	return level;
 }
 

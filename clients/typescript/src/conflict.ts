@@ -3,7 +3,7 @@
 // Frameworks turn a handler's error into a response before any middleware sees it. So the hooks note the conflict in
 // the request's scope, and the middleware adds `conflictHeaders()` to whatever error response follows.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { has } from './compat.js';
+import { has, NEWEST_SETTING } from './compat.js';
 import { conflictRow, isConflict, rowToken, TreatyError, warn } from './errors.js';
 import type { Scope } from './scope.js';
 import type { Transport } from './transport.js';
@@ -84,7 +84,7 @@ export class Queue {
 		) {
 			Queue.#isSuggested = true;
 			warn(
-				'retry has met repeated lock conflicts; set TREATY_COMPAT=0.6, so that it queues for a hot row without holding a connection',
+				`retry has met repeated lock conflicts; set ${NEWEST_SETTING}, so that it queues for a hot row without holding a connection`,
 			);
 		}
 		this.#previous = block?.xid ?? this.#previous;

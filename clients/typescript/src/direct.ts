@@ -20,6 +20,7 @@ import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, ve
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
 import { type BoundText, isCompilable } from './probes/values.js';
+import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
 /** One connection of a driver. Errors from the server have its `code`, `hint` and `severity`. */
@@ -122,6 +123,8 @@ export class Issued {
 	readonly writes: boolean;
 	/** With this error it must not be sent. */
 	readonly refusal: Error | undefined;
+	/** Takes the result that the application gets from a direct session. */
+	readonly noteResult: Finish | undefined;
 	#text: Text | undefined;
 	#work: Finish | undefined;
 	readonly #finishRepeat: Finish | undefined;
@@ -129,8 +132,10 @@ export class Issued {
 	/** `sql` is undefined if the driver does not show it. */
 	constructor(
 		readonly sql: string | undefined,
+		valuesOf: ValuesOf,
 		connection?: object,
 	) {
+		this.noteResult = this.scope?.conflicts?.start(sql, valuesOf);
 		this.writes = this.xid !== undefined && this.text.writes;
 		this.refusal = this.writes ? this.scope?.refusal() : escapeRefusal(sql, connection);
 		if (this.writes && this.scope?.execution) this.scope.execution.hasWorked = true;
@@ -219,6 +224,7 @@ export class DirectSession {
 		// After a timeout the server may take any time, and a failed stream ends only once it has its error.
 		const early = this.wire.status === 'busy';
 		if (!early) await settle();
+		issued.noteResult?.(failure);
 		issued.finish(failure);
 		call.deliver(failure);
 		if (!early) return;

@@ -3,9 +3,10 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { conflictHeaders } from './conflict.js';
 import { warn } from './errors.js';
+import { cannotJoin } from './receipts/escape.js';
 import type { Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
-import { RECEIPT_HEADER } from './receipts/wire.js';
+import { RECEIPT_HEADER, RESULT_HEADERS } from './receipts/wire.js';
 import type { Scope } from './scope.js';
 
 export const HOLD_MS = 10_000;
@@ -110,29 +111,64 @@ function applyHead(response: ServerResponse, args: unknown[]): void {
 	}
 }
 
-/** Adds the receipt of a route that does not join, and cuts a stream whose receipt turns out to be wrong. */
+/** Call it at the start of a response. Returns the one to send instead, if the request has read without joining. */
+export function refusedResponse(unjoined: Unjoined): StoredResponse | undefined {
+	const refusal = cannotJoin(unjoined);
+	if (refusal) warn(refusal);
+	return refusal && errorResponse(500, 'Refused', refusal.message);
+}
+
+/** Adds the receipt or the mark of a route that does not join, and cuts a stream whose receipt turns out to be wrong. */
 export function giveEmptyReceipt(response: ServerResponse, unjoined: Unjoined): void {
-	const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => unknown;
-	const end = response.end.bind(response) as (...args: unknown[]) => unknown;
-	let receipt: string | undefined;
-	Reflect.set(response, 'writeHead', (status: number, ...rest: unknown[]) => {
-		if (unjoined.superseded) return writeHead(status, ...rest);
-		applyHead(response, rest);
-		receipt = unjoined.receipt(status);
-		if (receipt) response.setHeader(RECEIPT_HEADER, receipt);
-		else response.removeHeader(RECEIPT_HEADER);
-		return writeHead(status);
-	});
-	Reflect.set(response, 'end', (...args: unknown[]) =>
-		receipt && !response.writableEnded && unjoined.hasFailed ? response.destroy() : end(...args),
-	);
+	const inner = {} as Record<Method, (...args: unknown[]) => unknown>;
+	let sent: [string, string][] | undefined;
+	let replacement: StoredResponse | undefined;
+
+	function intercept(method: Method, args: unknown[]): unknown {
+		if (unjoined.superseded) return inner[method](...args);
+		if (!replacement && !response.headersSent && (replacement = refusedResponse(unjoined))) {
+			for (const name of response.getHeaderNames()) response.removeHeader(name);
+			response.statusMessage &&= '';
+			sendStored(response, replacement, inner.end);
+		}
+		if (method === 'end') unjoined.stage = 'responded';
+		// Node calls writeHead() itself when it sends the first bytes.
+		if (method === 'writeHead' && !(replacement && response.headersSent)) {
+			const status = replacement?.status ?? Number(args[0]);
+			if (!replacement) applyHead(response, args);
+			for (const name of RESULT_HEADERS) response.removeHeader(name);
+			setHeaders(response, (sent = unjoined.headers(status)));
+			return inner.writeHead(status);
+		}
+		if (replacement) {
+			const callback = args.at(-1);
+			if (typeof callback === 'function') process.nextTick(callback);
+			return method === 'write' || response;
+		}
+		const isCut = method === 'end' && sent && !response.writableEnded && unjoined.contradicts(sent);
+		return isCut ? response.destroy() : inner[method](...args);
+	}
+
+	interceptMethods(response, inner, intercept);
+}
+
+/** Routes the response's methods to `intercept`, and keeps the present ones in `inner`. */
+function interceptMethods(
+	response: ServerResponse,
+	inner: Record<Method, unknown>,
+	intercept: (method: Method, args: unknown[]) => unknown,
+): void {
+	for (const method of METHODS) {
+		inner[method] = (response[method] as (...args: unknown[]) => unknown).bind(response);
+		Reflect.set(response, method, (...args: unknown[]) => intercept(method, args));
+	}
 }
 
 /** What a callee may send. */
 export interface Verdict {
 	/** Why a success must become an error, or a stream must be cut. */
 	failure: Error | undefined;
-	/** An execution's receipt, or its conflict. */
+	/** An execution's receipt, its mark or its conflict. */
 	headers: [string, string][];
 }
 
@@ -151,12 +187,15 @@ export async function conclude(
 	if (execution.isStreaming && !receipt) failure = unfinished ?? new Error('its handler or its work has failed');
 	if (failure) await execution.abort();
 	else if (isComplete() || status >= 500) await execution.end();
-	return { failure, headers: receipt ? [[RECEIPT_HEADER, receipt]] : conflictHeaders(scope, status) };
+	return {
+		failure,
+		headers: receipt ? [[RECEIPT_HEADER, receipt]] : [...execution.marks(), ...conflictHeaders(scope, status)],
+	};
 }
 
 /** Replaces the application's headers with the verdict's. It may have copied a receipt from its own callee. */
 export function withVerdict(headers: [string, string][], verdict: Verdict): [string, string][] {
-	const replaced = [RECEIPT_HEADER, ...verdict.headers.map(([name]) => name.toLowerCase())];
+	const replaced = [...RESULT_HEADERS, ...verdict.headers.map(([name]) => name.toLowerCase())];
 	return [...headers.filter(([name]) => !replaced.includes(name.toLowerCase())), ...verdict.headers];
 }
 
@@ -190,7 +229,7 @@ export function holdResponse(
 		if (failure && streamed) return void response.destroy();
 		if (scope.execution && !streamed) {
 			head.headers = withVerdict(head.headers, verdict);
-			response.removeHeader(RECEIPT_HEADER);
+			for (const name of RESULT_HEADERS) response.removeHeader(name);
 			if (scope.execution.isStreaming) {
 				if (head.status < 400) response.once('close', () => void scope.execution?.abort());
 				// With a length, the caller would not wait for the end.
@@ -272,8 +311,5 @@ export function holdResponse(
 		return method === 'write' ? store !== undefined || state === 'replaced' || size <= HOLD_MAX_BYTES : response;
 	}
 
-	for (const method of METHODS) {
-		inner[method] = (response[method] as (...args: unknown[]) => unknown).bind(response);
-		Reflect.set(response, method, (...args: unknown[]) => intercept(method, args));
-	}
+	interceptMethods(response, inner, intercept);
 }

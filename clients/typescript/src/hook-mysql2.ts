@@ -99,7 +99,9 @@ function hookConnection(connection: Connection): void {
 
 	/** Reports the command to the tracker. */
 	const track = (command: Command) => {
-		const { refusal, opened, done } = tracker.issue(command.sql ?? command.statement?.query);
+		// query() has put its values into the text.
+		const valuesOf = () => ('parameters' in command ? (command.parameters ?? []) : command.statement ? undefined : []);
+		const { refusal, opened, done } = tracker.issue(command.sql ?? command.statement?.query, valuesOf);
 		const fail: Callback = (error) => error && done({ error, inTransaction });
 		const { onResult } = command;
 		if (onResult) command.onResult = (...args) => (fail(args[0]), onResult.apply(command, args));

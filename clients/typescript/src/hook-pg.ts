@@ -77,7 +77,7 @@ function hookClient(client: Client): void {
 		query: Submittable,
 		isAbandoned: () => boolean,
 	): { refusal: Error | undefined; send(set: string | undefined): Promise<void> } {
-		const { refusal, opened, done } = tracker.issue(query.text, textOf(query));
+		const { refusal, opened, done } = tracker.issue(query.text, () => valuesOf(query), textOf(query));
 		watchResult(query, (error, tag) =>
 			done({
 				error,
@@ -131,7 +131,7 @@ function hookClient(client: Client): void {
 
 	/** Returns the turn of a query whose peer is not known to be a proxy. */
 	function issue(query: Submittable, set: string | undefined, isAbandoned: () => boolean): () => Promise<void> {
-		const issued = new Issued(textOf(query), client);
+		const issued = new Issued(textOf(query), () => valuesOf(query), client);
 		const forProxy = bindCallback(() => trackForProxy(query, isAbandoned));
 		// As in node-pg's own queue, the timeout also limits the wait for earlier queries.
 		const timeoutMs = query.query_timeout || client.connectionParameters?.query_timeout;
@@ -195,6 +195,11 @@ function hookClient(client: Client): void {
 			.catch((error: Error) => process.nextTick(() => query.handleError(error, client.connection)));
 		return result;
 	};
+}
+
+/** A cursor or a stream has none to compare, because it may end early or carry other data. */
+function valuesOf(query: Submittable): unknown {
+	return query.close || 'pipe' in query ? undefined : (query.values ?? []);
 }
 
 /** Does what Client.query() does with its arguments: returns the query, and the result for the caller. */

@@ -26,6 +26,7 @@ import {
 	reserveOf,
 	type Sql,
 	textOf,
+	valuesOf,
 } from './postgres-wire.js';
 
 /** A query whose handler has this member goes there instead of to the driver. */
@@ -309,17 +310,19 @@ class Lease {
 			return query.reject(error);
 		}
 		const call = new PostgresCall(query, text, currentXid() !== undefined, this.pool.sql, onError);
+		const values = () => valuesOf(query, this.pool.sql);
 		const set = setStatementFor(text);
 		const inCaller = bindCallback(<T>(work: () => T) => work());
 		// The statement is work of its scope while it waits, too.
-		let issued = this.pool.peer === 'proxy' ? undefined : new Issued(text);
+		let issued = this.pool.peer === 'proxy' ? undefined : new Issued(text, values);
 		const waiting = issued ? undefined : startStatement(verbOf(text));
 		const turn = async () => {
 			if (issued?.refusal) throw issued.refusal;
 			const { wire, session } = await this.connected;
 			call.wire = wire;
-			if (await this.#findsCapture(wire, set)) return session.run((issued ??= inCaller(() => new Issued(text))), call);
-			const { refusal, opened, done } = inCaller(() => this.#tracker.issue(text));
+			if (await this.#findsCapture(wire, set))
+				return session.run((issued ??= inCaller(() => new Issued(text, values))), call);
+			const { refusal, opened, done } = inCaller(() => this.#tracker.issue(text, values));
 			try {
 				const mismatch = refusal ?? (set === undefined ? undefined : this.#guard(set, wire.inTransaction));
 				if (mismatch) throw mismatch;

@@ -9,9 +9,10 @@ import { readFileSync } from 'node:fs';
 import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { bindCallback, currentPlace, currentScope, currentXid, isUnbound } from './context.js';
-import { classify } from './pg-text.js';
-import { placeRefusal } from './receipts/escape.js';
+import { classify, readsTable } from './pg-text.js';
+import { placeRefusal, readRefusal } from './receipts/escape.js';
 import { LocalClaims, mayWriteUnseen, type Outcome, withoutLead } from './receipts/proxied.js';
+import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
 const ENDS_TRANSACTION =
@@ -49,7 +50,7 @@ export function mismatchError(xid = 'no global transaction', atBegin = 'no globa
 /**
  * Returns the refusal of a write without an xid: from a caller that has no context, on a route that does not join, or
  * beside a barrier's connection. It goes by keywords, so a read costs no round trip. For a caller without a context, a
- * strict role or proxy also stops a write inside a function.
+ * strict role or proxy also stops a write inside a function. A route that does not join may refuse a read too.
  */
 export function escapeRefusal(sql: unknown, connection: object | undefined): Error | undefined {
 	const place = currentPlace();
@@ -57,7 +58,8 @@ export function escapeRefusal(sql: unknown, connection: object | undefined): Err
 	if (!place && !(isUnbound() && has(processCompat(), 'refusesUnboundWrites'))) return undefined;
 	const text = sql.replace(/^(?:\s|#.*)*/, '');
 	// Whether a backslash escapes depends on the server, and a string must not pass for a write.
-	if (!classify(text).statesWrite || (text.includes('\\') && !classify(text, true).statesWrite)) return undefined;
+	if (!classify(text).statesWrite || (text.includes('\\') && !classify(text, true).statesWrite))
+		return place?.kind === 'unjoined' && place.request.hasXid && readsTable(text) ? readRefusal(place) : undefined;
 	if (place) return placeRefusal(place, 'this write');
 	const message =
 		'refused: this code writes, but is neither in a global transaction nor deliberately outside; ' +
@@ -105,19 +107,21 @@ export class WorkTracker {
 	constructor(private readonly connection?: object) {}
 
 	/** Call it in the caller's context. */
-	issue(sql: unknown, text = sql): Tracked {
+	issue(sql: unknown, valuesOf: ValuesOf, text = sql): Tracked {
 		const verb = verbOf(sql);
 		const caller = currentScope();
 		const scope = verb === 'write' ? caller : undefined;
 		const claim = caller?.execution && (scope || mayWriteUnseen(text)) ? caller.execution.claim() : undefined;
 		const finish = startStatement(claim ? 'write' : verb);
 		const finishRepeat = scope?.startRepeat();
+		const noteResult = caller?.conflicts?.start(text, valuesOf);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
 			isDone = true;
 			this.#claims.note(text, verb, claim, { error, inTransaction, changed, rolledBack });
 			noteError(caller, error);
+			noteResult?.(error);
 			finishRepeat?.(error);
 			const writer = claim ? caller : scope;
 			if (writer && inTransaction && changed && !error)

@@ -15,9 +15,11 @@ import {
 	type StoredResponse,
 } from './hold.js';
 import { stringifyJson } from './json.js';
+import { readXid } from './propagation.js';
 import type { AskedRequest } from './receipts/execution.js';
-import { RECEIPT_HEADER } from './receipts/wire.js';
+import { RECEIPT_HEADER, THROWN_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import type { OnceOptions } from './types.js';
 import { isUpload, uploadDigest } from './upload.js';
 
 /** How long a repeated call waits for the first call's response. */
@@ -113,13 +115,14 @@ export class Once {
 	 * It answers 400 without an xid or a key, 415 to a body that no parser has read, 422 if the key was used for
 	 * a different request, and 503 if the first call's result is unknown. A response over 1 MiB becomes a 500.
 	 */
-	middleware(): Middleware {
+	middleware({ optional = false }: OnceOptions = {}): Middleware {
 		return middleware('web.once()', (request, response, next, body) => {
 			const answer = (stored: StoredResponse) => {
 				// A timeout middleware may have responded already.
 				if (!response.headersSent) sendStored(response, stored);
 			};
 			const xid = currentXid();
+			if (optional && xid === undefined && !readXid((name) => request.headers[name])) return next();
 			const key = request.headers['idempotency-key'];
 			if (xid === undefined || typeof key !== 'string' || key === '') return answer(NO_KEY);
 			const hasBody = Number(request.headers['content-length']) > 0 || 'transfer-encoding' in request.headers;
@@ -175,7 +178,7 @@ export class Once {
 		const replay = (stored: StoredResponse) => {
 			const get = (wanted: string) =>
 				stored.headers.find(([name]) => name.toLowerCase() === wanted.toLowerCase())?.[1] ?? null;
-			execution?.replay(get(RECEIPT_HEADER));
+			execution?.replay(get(RECEIPT_HEADER), get(THROWN_HEADER) !== null);
 			if (execution) noteResponse(outer, { status: stored.status, headers: { get } });
 			return stored;
 		};

@@ -45,6 +45,8 @@ interface Statement {
 	hasTo: boolean;
 	/** It has the word SELECT or TABLE. */
 	selects: boolean;
+	/** It has a FROM, or calls a function that may read a table. */
+	hasSource: boolean;
 	lock: number;
 }
 
@@ -64,6 +66,8 @@ const RUNS = /^(?:INSERT|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|EXECUTE|COPY|FETCH
 const STATED_WRITE = /^(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|CALL|TRUNCATE|LOAD DATA) /;
 const READS = /^(?:SELECT|WITH|VALUES|TABLE|DECLARE|EXPLAIN) /;
 const SCANS = /^(?:SELECT|WITH|VALUES|TABLE|UPDATE|DELETE|MERGE|DECLARE|EXECUTE) /;
+/** The functions with which pools and ORMs test or set up a connection. */
+const TABLELESS_CALL = /^(?:(?:pg_|current_).*|select|cast|now|version|database|set_config)$/i;
 const KINDS: [RegExp, Kind][] = [
 	[/^(?:COMMIT|ROLLBACK) PREPARED /, 'query'],
 	[/^(?:BEGIN|START) /, 'begin'],
@@ -128,6 +132,7 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 		hasInnerWrite: false,
 		hasTo: false,
 		selects: false,
+		hasSource: false,
 		lock: Lock.NONE,
 	});
 	let last = empty();
@@ -138,6 +143,8 @@ function split(sql: string, backslashEscapes: boolean): Statement[] {
 		if (token.startsWith('--')) continue;
 		last.hasInnerWrite ||=
 			(previous === '(' || previous === ')') && /^(?:INSERT|UPDATE|DELETE|MERGE)$/i.test(token) && sql[next] !== '(';
+		last.hasSource ||=
+			token === '(' ? !TABLELESS_CALL.test(previous) : /^FROM$/i.test(previous) && !/^DUAL$/i.test(token);
 		if (token !== '/*') previous = token;
 		if (token === ')' || token.startsWith('"')) continue;
 		if (token === ';') statements.push((last = empty()));
@@ -160,6 +167,16 @@ export function scansOf(sql: string): 'plan' | 'tables' | 'none' {
 	if (readings.every(([first, ...rest]) => hasPlan(first!) && rest.every(({ head }) => head === ''))) return 'plan';
 	const copies = ({ head, hasTo }: Statement) => head.startsWith('CREATE ') || (head.startsWith('COPY ') && hasTo);
 	return readings.flat().some((one) => hasPlan(one) || copies(one)) ? 'tables' : 'none';
+}
+
+/** Tells whether a text names a table, or calls a function that may read one. */
+export function readsTable(sql: string): boolean {
+	if (scansOf(sql) === 'none') return false;
+	// MySQL's strings and comments can hide the rest of the text from the lexer.
+	return (
+		/[\\#]/.test(sql) ||
+		split(sql, false).some(({ head, hasSource }) => hasSource || /\b(?:TABLE|EXECUTE|COPY) /.test(head))
+	);
 }
 
 /** `backslashEscapes` reads plain strings as a session with `standard_conforming_strings = off` does. */

@@ -126,6 +126,12 @@ function builtOf(query: Query, sql: PoolSql): Built | undefined {
 	}
 }
 
+/** Returns what tells two queries with the same `textOf()` apart. A cursor or a stream may end early, or carry other data. */
+export function valuesOf(query: Query, sql: PoolSql): unknown {
+	const built = query.streaming || query.cursorFn ? undefined : builtOf(query, sql);
+	return built && [built.text, built.values];
+}
+
 /** Returns the literal of a text[] with the texts that the driver will send for these types. */
 function serialize(values: unknown[], types: number[], { options }: PoolSql): string | undefined {
 	const elements: string[] = [];

@@ -15,10 +15,10 @@ import {
 	sendStored,
 	type StoredResponse,
 } from './hold.js';
-import { ServiceCall } from './receipts/call.js';
+import { callsAsParticipant, ServiceCall } from './receipts/call.js';
 import { type AskedRequest, Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
-import { CALL_HEADER, changesMethod, listNoReceipts } from './receipts/wire.js';
+import { CALL_HEADER, changesMethod, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
 import { watchBody } from './stream.js';
 import type { Compat } from './types.js';
@@ -212,7 +212,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 		if (xid === undefined) {
 			// `baseFetch` may take relative URLs.
 			const text = original?.url ?? (input as string | URL).toString();
-			const target = (isUnbound() || currentUnjoined()) && /^https?:/i.test(text) && new URL(text);
+			const target =
+				(isUnbound() || currentUnjoined() || callsAsParticipant()) && /^https?:/i.test(text) && new URL(text);
 			if (!target || !allowed.has(target.origin)) return send(input, init);
 			if (isUnbound())
 				return trackCall(new ServiceCall(method, target.origin + target.pathname), () => send(input, init));
@@ -236,6 +237,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 			for (const name of XID_HEADERS) set(name, call?.xid);
 			set(QUEUE_HEADER, call?.scope?.queues ? xid : undefined);
 			set(CALL_HEADER, call?.token);
+			set(READ_ONLY_HEADER, call?.readOnly);
 			const sendHop = () =>
 				send(url, {
 					...init,

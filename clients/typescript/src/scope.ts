@@ -1,8 +1,9 @@
 // The unfinished work of a block, or of a request that joined a transaction.
 import { setImmediate } from 'node:timers/promises';
-import { COMPAT, has, type CompatLevel } from './compat.js';
+import { COMPAT, has, type CompatLevel, NEWEST_SETTING, warnIfUnset } from './compat.js';
 import { isConflict, RejectedError, warn } from './errors.js';
 import { type AskedRequest, Execution } from './receipts/execution.js';
+import { NotedConflicts } from './receipts/swallowed.js';
 
 /** Ends a piece of work, with its error if it failed. Only the first call counts. */
 export type Finish = (error?: unknown) => void;
@@ -11,8 +12,17 @@ const DROPPED = 'a statement met a lock conflict, a refusal or a failed registra
 let hasWarnedOfDropped = false;
 
 /**
- * A scope closes when its code reports success: the block's function resolves, or the handler starts its
- * response. That report cannot cover work that fails afterwards, so such work is lost.
+ * A scope takes these steps:
+ *
+ * 1. Its block or middleware creates it, and sets `queues`.
+ * 2. Its code runs. Work enters and leaves `#pending`, and callees' receipts add `keys`.
+ *    `failed`, `lost`, `declined` and `calleeConflicted` each prevent a success for good. So does `#dropped` until
+ *    a later write succeeds, and each of `conflicts` until its own statement does.
+ * 3. Its code reports success, which sets `closed`: the block's function resolves, or the handler starts its
+ *    response. That report cannot cover work that fails afterwards, so such work sets `lost`.
+ * 4. `settle()` waits for `#pending`, and returns the reason against a success.
+ * 5. The block or the execution sets `ended`, which refuses further work. The commit or the receipt takes the keys.
+ *    A rollback sets `failed`, and perhaps `undone`.
  */
 export class Scope {
 	/** A part of the transaction failed. This stops the commit even if the rollback request was lost. */
@@ -32,6 +42,10 @@ export class Scope {
 	ended = false;
 	/** A failure that the application's report does not cover. */
 	lost: Error | undefined;
+	/** Its code has received a callee's thrown decline. */
+	declined: Error | undefined;
+	/** Undefined below compat 0.8. */
+	readonly conflicts: NotedConflicts | undefined;
 	/** The keys from its callees' receipts. */
 	readonly keys = new Set<string>();
 	/** Set if the request asks for a receipt. */
@@ -41,6 +55,7 @@ export class Scope {
 	readonly #streams = new WeakSet<Finish>();
 	#dropped: Error | undefined;
 	#droppedByConflict = false;
+	#droppedByRefusal = false;
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -51,6 +66,11 @@ export class Scope {
 		asked?: AskedRequest,
 	) {
 		this.execution = asked && new Execution(this, asked);
+		if (has(compat, 'failsSwallowedConflicts'))
+			this.conflicts = new NotedConflicts(() => {
+				if (!this.#droppedByRefusal) this.#dropped = undefined;
+			});
+		warnIfUnset();
 	}
 
 	get hasDropped(): boolean {
@@ -59,7 +79,7 @@ export class Scope {
 
 	/** Tells whether it has met a lock conflict, and has not overcome it. */
 	get hasConflict(): boolean {
-		return this.calleeConflicted || (this.hasDropped && this.#droppedByConflict);
+		return this.calleeConflicted || this.conflicts?.any || (this.hasDropped && this.#droppedByConflict);
 	}
 
 	/** The error for new work, once the scope has ended. */
@@ -92,6 +112,7 @@ export class Scope {
 	drop(error: unknown): void {
 		if (this.kind !== 'request') return;
 		this.#droppedByConflict = (this.hasDropped && this.#droppedByConflict) || isConflict(error);
+		this.#droppedByRefusal = (this.hasDropped && this.#droppedByRefusal) || !isConflict(error);
 		this.#dropped = new Error(`${DROPPED}${error instanceof Error ? `: ${error.message}` : ''}`);
 	}
 
@@ -107,7 +128,7 @@ export class Scope {
 	#checkDropped(): Error | undefined {
 		if (!this.#dropped || has(this.compat, 'failsDroppedWork')) return this.#dropped;
 		if (!hasWarnedOfDropped)
-			warn(`a joined request reports no error, although ${DROPPED}; set TREATY_COMPAT=0.6, so that it fails`);
+			warn(`a joined request reports no error, although ${DROPPED}; set ${NEWEST_SETTING}, so that it fails`);
 		hasWarnedOfDropped = true;
 		return undefined;
 	}
@@ -141,7 +162,10 @@ export class Scope {
 		}
 		this.ended ||= this.kind === 'block';
 		if (this.calleeConflicted && has(this.compat, 'asksForReceipts')) return new Error('a callee met a lock conflict');
+		if (this.conflicts?.any) return new Error('a statement met a lock conflict, and was not repeated');
+		// An execution's response passes, with its mark.
+		const declined = this.execution ? undefined : this.declined;
 		const state = pending().find(Boolean);
-		return this.lost ?? this.#checkDropped() ?? (state === undefined ? undefined : new Error(state));
+		return this.lost ?? this.#checkDropped() ?? declined ?? (state === undefined ? undefined : new Error(state));
 	}
 }

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { has, type CompatLevel, selectCompat } from './compat.js';
+import { has, type CompatLevel, selectCompat, warnIfUnset } from './compat.js';
 import {
 	ConflictError,
 	type ErrorDetails,
@@ -156,6 +156,7 @@ export class Transport {
 	/** Repeats the request until a node answers it or the retry time is over. Every success has an xid and a status. */
 	async request<T extends { xid: string; status: string }>(request: ApiRequest): Promise<T> {
 		request.signal?.throwIfAborted();
+		warnIfUnset();
 		const payload = typeof request.body === 'object' ? stringifyJson(request.body) : request.body;
 		const deadline = performance.now() + this.#retryMs;
 		let origin = this.#leader ?? this.#servers[0]!;

@@ -128,3 +128,8 @@ export interface SagaState extends TransactionState {
 		message: string | null;
 	} | null;
 }
+
+export interface OnceOptions {
+	/** Lets a request without an xid pass, for callers that use no global transaction yet. Each repeat of it runs again. */
+	optional?: boolean | undefined;
+}

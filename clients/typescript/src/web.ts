@@ -2,11 +2,12 @@
 // propagation.ts, hold.ts, once.ts and participant.ts, and two more:
 //
 // - A handler that throws, or returns no Response, never gets a status below 400, whatever the framework's error handler returns.
+//   With compat 0.8, a call that may write and asks for a receipt gets that response, with the mark of a thrown decline.
 // - A route that joins always requires an xid.
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
-import { middlewareCompat, processCompat } from './compat.js';
+import { has, middlewareCompat, processCompat } from './compat.js';
 import { conflictHeaders, noteError, QUEUE_HEADER } from './conflict.js';
 import { currentScope, currentUnjoined, currentXid, withScope } from './context.js';
 import {
@@ -14,6 +15,7 @@ import {
 	errorResponse,
 	HOLD_MAX_BYTES,
 	HOLD_MS,
+	refusedResponse,
 	type StoredResponse,
 	TOO_LARGE,
 	unfinishedResponse,
@@ -22,12 +24,12 @@ import {
 import { NO_KEY, type Once } from './once.js';
 import * as node from './participant.js';
 import { batchRefusal, NO_XID, readXid } from './propagation.js';
-import { AskedRequest, Unjoined } from './receipts/execution.js';
+import { AskedRequest, noteThrown, Unjoined } from './receipts/execution.js';
 import { reachedHonoHandler } from './receipts/frameworks.js';
-import { CALL_HEADER, RECEIPT_HEADER } from './receipts/wire.js';
+import { CALL_HEADER } from './receipts/wire.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
-import type { Compat } from './types.js';
+import type { Compat, OnceOptions } from './types.js';
 
 /** The part of Hono's `Context` that the adapter uses. */
 export interface Context {
@@ -77,7 +79,7 @@ function takeAsked(source: Source): AskedRequest | undefined {
 	const { headers, method, url } = requestOf(source);
 	if (!headers.has(CALL_HEADER)) return undefined;
 	const { host, pathname } = new URL(url);
-	const asked = AskedRequest.parse(headers.get(CALL_HEADER), host, method, pathname);
+	const asked = AskedRequest.parse((name) => headers.get(name), host, method, pathname);
 	if (asked && 'req' in source) asked.reached = () => reachedHonoHandler(source.req);
 	const outer = currentUnjoined();
 	if (outer && outer.request.token === asked?.token) outer.superseded = true;
@@ -164,8 +166,10 @@ async function respondIn(
 		const caught = 'req' in source ? source.error : undefined;
 		if (caught === undefined || caught === earlier) return response;
 		noteError(scope, caught);
-		if (scope.execution) scope.execution.request.failed = true;
-		if (response.status >= 400) return response;
+		const asked = scope.execution?.request;
+		if (asked) noteThrown(asked);
+		const isDecline = asked?.thrown && asked.token.startsWith('w') && has(scope.compat, 'handsOverDeclines');
+		if (response.status >= 400 || isDecline) return response;
 		discard(response);
 	} catch (error) {
 		// The framework's own response would lack a conflict's mark, and Next.js turns some errors into redirects.
@@ -242,15 +246,23 @@ async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 	const asked = joined.has(source) ? undefined : takeAsked(source);
 	if (!asked) return passOn(source, next);
 	const unjoined = new Unjoined(asked, processCompat());
-	const response = (await withScope(unjoined, next)) as Response;
+	const outer = currentUnjoined();
+	if (outer?.superseded) Object.assign(unjoined, { hasRead: outer.hasRead, refused: outer.refused });
+	let response = (await withScope(unjoined, next)) as Response;
 	if (unjoined.superseded || joined.has(source) || !response?.status) return response;
-	asked.failed ||= 'req' in source && source.error !== undefined;
+	if ('req' in source && source.error !== undefined) noteThrown(asked);
+	const replacement = refusedResponse(unjoined);
+	if (replacement) {
+		discard(response);
+		response = toResponse(replacement);
+	}
 	const { status, statusText } = response;
-	const [receipt, headers] = [unjoined.receipt(status), new Headers(response.headers)];
-	if (receipt) headers.set(RECEIPT_HEADER, receipt);
-	else headers.delete(RECEIPT_HEADER);
+	const sent = unjoined.headers(status);
+	const headers = withVerdict([...response.headers], { failure: undefined, headers: sent });
+	if (!response.body) unjoined.stage = 'responded';
 	const flush = async () => {
-		if (!receipt || !unjoined.hasFailed) return;
+		unjoined.stage = 'responded';
+		if (!unjoined.contradicts(sent)) return;
 		await setImmediate();
 		throw new Error(`the response of ${asked.route} is cut, because its handler or its work has failed`);
 	};
@@ -304,10 +316,12 @@ async function toStored(response: Response): Promise<StoredResponse> {
 }
 
 /** What `Once.middleware()` does. It goes inside `join()` and authentication. */
-export function once(calls: Once, options: RouteOptions = {}): Middleware {
+export function once(calls: Once, options: RouteOptions & OnceOptions = {}): Middleware {
 	return middleware('web.once()', async (source, next) => {
 		const { method, url, headers } = requestOf(source);
 		const [xid, key] = [currentXid(), headers.get('idempotency-key')];
+		if (options.optional && xid === undefined && !readXid((name) => headers.get(name)))
+			return next() as Promise<Response>;
 		if (xid === undefined || !key) return toResponse(NO_KEY);
 		const { pathname, search } = new URL(url);
 		const call = await calls.enter(xid, key, method, pathname + search, await bodyDigest(source));

@@ -13,7 +13,10 @@ import { givesReceipts, listNoReceipts } from '../src/receipts/wire.js';
 
 const XID = 'tc:1:5';
 
-type Case = Record<'name' | 'kind' | 'expected' | 'compat' | 'no_receipts' | 'method' | 'request' | 'to', string> &
+type Case = Record<
+	'name' | 'kind' | 'expected' | 'compat' | 'no_receipts' | 'method' | 'request' | 'read_only' | 'to',
+	string
+> &
 	Record<'calls' | 'status' | 'keys' | 'responds', number> &
 	Record<'receipts' | 'tokens', string[]> & { headers: Record<string, string> };
 
@@ -56,7 +59,9 @@ async function makeCalls(c: Case): Promise<void> {
 		const token = new Headers(init?.headers).get('TX-Call') ?? '';
 		note(token[0] ?? 'unasked');
 		const keys = Array.from({ length: c.keys }, () => ` tx-call.${randomBytes(8).toString('hex')}`).join('');
-		const headers = new Headers(c.headers);
+		if (new Headers(init?.headers).get('TX-Read-Only') === token) note('read_only');
+		const headers = new Headers();
+		for (const [name, value] of Object.entries(c.headers)) headers.set(name, value.replace('TOKEN', token));
 		for (const receipt of c.receipts) headers.append('TX-Receipt', receipt.replace('TOKEN', token) + keys);
 		return Promise.resolve(new Response(null, { status: c.status, headers }));
 	});
@@ -74,7 +79,8 @@ async function serve(t: TestContext, c: Case): Promise<void> {
 	const url = await listen(t, (incoming, outgoing) =>
 		middleware(incoming, outgoing, () => void makeCalls(c).then(() => outgoing.writeHead(c.responds).end())),
 	);
-	const sent = request(url, { method: c.request, headers: { 'TX-XID': XID, 'TX-Call': c.tokens } }).end();
+	const caller = c.read_only ? { 'TX-Read-Only': c.read_only } : { 'TX-XID': XID };
+	const sent = request(url, { method: c.request, headers: { ...caller, 'TX-Call': c.tokens } }).end();
 	const [response] = (await once(sent, 'response')) as [IncomingMessage];
 	await text(response);
 	const [token, ...keys] = response.headers['tx-receipt']?.toString().split(' ') ?? [];
@@ -84,6 +90,7 @@ async function serve(t: TestContext, c: Case): Promise<void> {
 		keys.forEach(() => note('passed'));
 	}
 	if (response.headers['tx-conflict']) note('conflict');
+	for (const mark of ['thrown', 'refused']) if (c.tokens.includes(String(response.headers[`tx-${mark}`]))) note(mark);
 }
 
 function lookUpTarget(to: string): string {

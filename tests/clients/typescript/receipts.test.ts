@@ -17,8 +17,10 @@ import { Hono } from 'hono';
 import Koa from 'koa';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
+import postgres from 'postgres';
+import postgres3 from 'postgres3';
 import { hookMysql2, hookNest, hookPg, type Middleware, Once, outside, publicMiddleware, Treaty, web } from 'treaty';
-import { withholdReceipt, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
+import { hookPostgres, isConflict, withholdReceipt, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 
 type Listener = (request: http.IncomingMessage, response: http.ServerResponse) => unknown;
 
@@ -59,6 +61,7 @@ async function outcome(work: () => Promise<unknown>): Promise<string> {
 async function handle(url: string): Promise<string> {
 	const id = /write=([\w-]+)/.exec(url)?.[1];
 	if (id) await insert(id);
+	if (url.includes('read')) await count('nobody');
 	if (url.includes('crash')) throw new Error('crashed');
 	return 'done';
 }
@@ -171,14 +174,69 @@ for (const [name, [create, ...pages]] of Object.entries(frameworks)) {
 				const order = treaty.transaction('order', async () => assert.notEqual((await post(area + path)).status, 500));
 				await assert.rejects(order, name === 'Hono' ? /without a receipt|500/ : /without a receipt/, area + path);
 			}
+			let answer = '';
+			const declined = await outcome(async () => (answer = await (await post(`${area}/pay?crash`)).text()));
+			assert.deepEqual([answer, declined.includes('was declined')], ['fine', true], area);
+			// Koa's withholdReceipt() cannot tell a login check from a handler.
+			if (name !== 'Koa') assert.doesNotMatch(await pay(`${area}/pay?stranger`), /was declined/, area);
 			assert.equal(await pay(`${area}/pay`), 'committed');
 			assert.match(await pay(`${area}/pay?write=${id}&crash`), /receipt/);
 		}
 		assert.match(await pay(`/public/pay?write=${id}`), /without a receipt/);
 		assert.deepEqual([await pay(`/joined/pay?write=${id}`), await count(id)], ['committed', 1]);
+		await assert.rejects(
+			treaty.transaction('read', () => post('/public/pay?read')),
+			/refused a read/,
+		);
 		if (name.startsWith('Express')) assert.equal(await pay('/graphql'), 'committed');
 	});
 }
+
+await test('a login check may read before its route joins, and a late read cuts a stream', async (t) => {
+	const app = express().use(publicMiddleware());
+	app.get('/stream', async (_request, response) => {
+		response.write(' ');
+		response.end(await handle('read').catch(String));
+	});
+	app.use((_request, _response, next) => count('nobody').then(() => next())).use('/joined', join);
+	app.get('/:area', (_request, response) => response.writeHead(200).end('done'));
+	const { origin } = await listen(t, app);
+	const get = (path: string) =>
+		treaty.transaction('read', async () => (await xidFetch([origin])(origin + path)).text());
+	assert.equal(await get('/joined'), 'done');
+	await assert.rejects(get('/public'), /refused a read/);
+	await assert.rejects(get('/stream'), TypeError);
+});
+
+await test('each driver tells the repeat of a statement from one with other values', async (t) => {
+	const drivers = [postgres, postgres3 as unknown as typeof postgres].map((open) =>
+		hookPostgres(open(process.env.POSTGRESQL_DIRECT_URL!)),
+	);
+	t.after(() => Promise.all(drivers.map((sql) => sql.end())));
+	const text = 'UPDATE items SET n = 7 - coalesce(n, 0) WHERE id = ';
+	const updates = [
+		(id: string) => proxied.query(`${text}?`, [id]),
+		(id: string) => proxied.execute(`${text}?`, [id]),
+		...drivers.map((sql) => (id: string) => sql`UPDATE items SET n = 7 - coalesce(n, 0) WHERE id IN ${sql([id])}`),
+		...drivers.map((sql) => (id: string) => sql.unsafe(`${text}$1`, [id])),
+	];
+	for (const update of updates) {
+		for (const repeats of [true, false]) {
+			const [id, holder] = [randomUUID(), await treaty.begin('holder')];
+			const create = `INSERT INTO items (id) VALUES ('${id}')`;
+			await outside(() => Promise.all([pool.query(create), proxied.query(create)]));
+			await withXid(holder, async () => await update(id));
+			let attempts = 0;
+			await treaty.retry('swallows', async () => {
+				if (++attempts > 1) return;
+				await assert.rejects(async () => await update(id), isConflict);
+				await treaty.commit(holder, { waitMs: 30_000 });
+				await update(repeats ? id : 'nobody');
+			});
+			assert.equal(attempts, repeats ? 1 : 2, String(update));
+		}
+	}
+});
 
 await test('Once replays a receipt, and the lack of one', async (t) => {
 	const calls = Once.postgresql(pool);

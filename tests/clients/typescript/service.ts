@@ -261,6 +261,7 @@ function info() {
 		barriers: Object.keys(barriers),
 		callers: ['fetch', 'axios'],
 		shop: 'postgresql',
+		once: 'postgresql',
 		shares_connections: true,
 		unbound: true,
 		cancels: true,
@@ -285,6 +286,8 @@ async function run(body: unknown) {
 	return { results, error };
 }
 
+const DECLINED = { declined: true };
+const declines = (body: unknown) => (body as { declines?: boolean } | undefined)?.declines;
 const statusOf = (body: unknown) => (body as { status?: number }).status ?? 200;
 
 async function* runStreamed(body: unknown) {
@@ -336,6 +339,12 @@ if (onHono) {
 	app.post('/required', join, (c) => c.json({ xid: currentXid() }));
 	const runRoute = async (c: Context) =>
 		Response.json(await run(await c.req.json()), { status: statusOf(await c.req.json()) });
+	app.onError(async (error, c) => {
+		if (declines(await c.req.json())) return c.json(DECLINED);
+		console.error(error);
+		return c.text('Internal Server Error', 500);
+	});
+	app.post('/once/run', mayJoin, web.once(once, { optional: true }), runRoute);
 	app.post('/run', mayJoin, runRoute).post('/public/run', runRoute);
 	app.post(
 		'/stream/run',
@@ -358,6 +367,10 @@ if (onHono) {
 	app.get('/info', info);
 	app.post('/required', { onRequest: xidMiddleware({ required: true }) }, () => ({ xid: currentXid() }));
 	const runRoute: RouteHandler = async ({ body }, reply) => reply.code(statusOf(body)).send(await run(body));
+	app.setErrorHandler((error, { body }, reply) =>
+		declines(body) ? reply.code(200).send(DECLINED) : reply.send(error),
+	);
+	app.post('/once/run', { onRequest: xidMiddleware(), preHandler: once.middleware({ optional: true }) }, runRoute);
 	app.post('/run', { onRequest: xidMiddleware() }, runRoute).post('/public/run', runRoute);
 	app.post('/stream/run', { onRequest: xidMiddleware() }, ({ body }) => Readable.from(runStreamed(body)));
 	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
@@ -392,5 +405,8 @@ if (onHono) {
 	app.post('/shop/order', shop(order)).post('/shop/reserve', xidMiddleware(), shop(reserve));
 	app.post('/shop/pay/reserve', xidMiddleware(), once.middleware(), shop(reserve));
 	app.post('/shop/pay', xidMiddleware({ required: true }), once.middleware(), shop(pay));
-	app.listen(Number(env('PORT')), '127.0.0.1');
+	app.post('/once/run', xidMiddleware(), once.middleware({ optional: true }), runRoute);
+	const decline: express.ErrorRequestHandler = (error, { body }, response, next) =>
+		declines(body) ? response.json(DECLINED) : next(error);
+	app.use(decline).listen(Number(env('PORT')), '127.0.0.1');
 }

@@ -1,11 +1,16 @@
 // The caller's side of receipts, for any transport. "Receipts" in clients/README.md has the rules.
 import { Coordinator } from '../branch.js';
-import { has, processCompat } from '../compat.js';
+import { type CompatLevel, has, processCompat } from '../compat.js';
 import { CONFLICT_HEADER } from '../conflict.js';
-import { currentScope, currentUnjoined, currentXid } from '../context.js';
-import { ConflictError, RejectedError, RolledBackError } from '../errors.js';
+import { currentPlace, currentScope, currentUnjoined, currentXid } from '../context.js';
+import { ConflictError, RejectedError, RolledBackError, warnOnce } from '../errors.js';
 import { unboundCallRefusal } from './escape.js';
+import { noteThrown } from './execution.js';
 import * as wire from './wire.js';
+
+export function callsAsParticipant(): boolean {
+	return currentPlace()?.kind === 'barrier' && has(processCompat(), 'refusesParticipantWrites');
+}
 
 /** One request to a listed service. Create it in its caller's context. */
 export class ServiceCall {
@@ -18,6 +23,8 @@ export class ServiceCall {
 	/** It must not be sent until this has resolved. */
 	readonly opened: Promise<void> | undefined;
 	readonly writes: boolean;
+	/** The value of TX-Read-Only, if it is a participant's. */
+	readonly readOnly: string | undefined;
 	readonly #unjoined = currentUnjoined();
 	readonly #name: string;
 
@@ -26,14 +33,20 @@ export class ServiceCall {
 		const { xid, scope } = this;
 		this.#name = `${method.toUpperCase()} ${target}`;
 		this.writes = wire.mayWrite(method);
-		const asks = xid === undefined ? this.#unjoined : has(scope?.compat ?? processCompat(), 'asksForReceipts');
+		const isReadOnly = this.#unjoined?.request.readOnly || callsAsParticipant();
+		const asks = xid === undefined ? isReadOnly || this.#unjoined : has(this.#level, 'asksForReceipts');
 		if (asks && wire.givesReceipts(target)) this.token = wire.newToken(this.writes);
+		if (isReadOnly) this.readOnly = this.token;
 		if (!this.writes) return;
 		this.refusal = scope?.execution ? scope.refusal() : unboundCallRefusal(this.#name);
 		if (!this.token && !this.refusal) this.opened = scope?.execution?.claim().opened;
 	}
 
-	/** Returns the keys of the response's receipt. Throws if a success needs one and has none. */
+	get #level(): CompatLevel {
+		return (this.scope ?? this.#unjoined)?.compat ?? processCompat();
+	}
+
+	/** Returns the keys of the response's receipt. Throws if the application must not get the response. */
 	async check(isSuccess: boolean, headers: Pick<Headers, 'get'>): Promise<string[]> {
 		const { xid, scope, token } = this;
 		if (!token) return [];
@@ -45,20 +58,72 @@ export class ServiceCall {
 			const message = `${this.#name} in ${xid} met a lock conflict; run the transaction again`;
 			throw new ConflictError(message, { xid, code: 'lock_conflict' });
 		}
+		const isRefused = headers.get(wire.REFUSED_HEADER) === token;
+		if (isRefused && this.readOnly) {
+			if (this.#unjoined) this.#unjoined.refused = true;
+			throw new RejectedError(`${this.#name} has refused a write, because ${wire.READ_ONLY_ADVICE}`, {
+				code: 'would_escape',
+			});
+		}
+		if (isRefused && has(this.#level, 'refusesUnjoinedReads')) {
+			const why =
+				`${this.#name} has refused a read: its route does not join the transaction; ` +
+				'make that route join, or call it in outside() if a row that is then rolled back does no harm';
+			throw needsReceipt ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
+		}
 		const receipt = wire.parseReceipt(headers.get(wire.RECEIPT_HEADER));
 		if (receipt?.token === token) return xid === undefined ? [] : receipt.keys;
 		if (!needsReceipt) return [];
 
-		const why = `${this.#name} succeeded without a receipt: ${wire.MISSING_ADVICE}`;
+		if (headers.get(wire.THROWN_HEADER) === token && (this.readOnly || has(this.#level, 'handsOverDeclines'))) {
+			await this.#decline();
+		} else if (this.readOnly) {
+			warnOnce(
+				'older callee',
+				`${this.#name} answered a participant without a receipt, so it may have kept a write that each redelivery repeats; ` +
+					'upgrade that service, or call it in outside() with an idempotency key',
+			);
+		} else {
+			const error = await this.#failScope(`${this.#name} succeeded without a receipt: ${wire.MISSING_ADVICE}`);
+			if (xid !== undefined || has(this.#level, 'asksForReceipts')) throw error;
+		}
+		return [];
+	}
+
+	/** Resolves once the transaction certainly cannot commit, so that the application may have the response. */
+	async #decline(): Promise<void> {
+		const { xid, scope } = this;
+		const why = `${this.#name} was declined: its handler threw, and an error handler answered without a receipt`;
 		if (xid === undefined) {
-			this.#unjoined!.escaped = true;
-			if (!has(this.#unjoined!.compat, 'asksForReceipts')) return [];
-			throw new RejectedError(why, { code: 'no_receipt' });
+			// A missing receipt alone would not fail the participant's call.
+			if (this.#unjoined && this.readOnly) noteThrown(this.#unjoined.request);
+			throw await this.#failScope(why);
+		}
+		const error = new RolledBackError(`${xid} rolls back, because ${why}`, { xid, code: 'no_receipt' });
+		try {
+			if (scope?.kind !== 'block' || scope.ended)
+				await new Coordinator(xid).reportWork(wire.newKey(), 'failed', this.#name.slice(0, wire.RESOURCE_MAX_CHARS));
+		} catch (cause) {
+			if (!(cause instanceof RolledBackError)) {
+				if (scope) scope.lost ??= error;
+				const message = `${why}; roll ${xid} back, because the coordinator has not recorded that (${String(cause)})`;
+				throw new RejectedError(message, { xid, code: 'no_receipt' });
+			}
+		}
+		if (scope) scope.declined ??= error;
+	}
+
+	/** Keeps the scope from reporting success, and returns the call's error. */
+	async #failScope(why: string): Promise<Error> {
+		const { xid, scope } = this;
+		if (xid === undefined) {
+			if (this.#unjoined) this.#unjoined.escaped = true;
+			return new RejectedError(why, { code: 'no_receipt' });
 		}
 		const error = new RolledBackError(`${xid} rolls back, because ${why}`, { xid, code: 'no_receipt' });
 		if (scope) scope.lost ??= error;
 		if (scope?.kind !== 'block') await this.#failTransaction(xid);
-		throw error;
+		return error;
 	}
 
 	#failTransaction(xid: string): Promise<void> {

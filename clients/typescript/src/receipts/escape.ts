@@ -1,13 +1,15 @@
 // Refuses work that would not share the fate of the transaction around it. clients/README.md has the table.
-import { type Behaviour, type CompatLevel, has, processCompat } from '../compat.js';
+import { type Behaviour, type CompatLevel, has, NEWEST_SETTING, processCompat } from '../compat.js';
 import { currentPlace, currentScope, currentXid, isUnbound, type Place } from '../context.js';
 import { RejectedError, warnOnce } from '../errors.js';
+import type { Unjoined } from './execution.js';
+import { READ_ONLY_ADVICE } from './wire.js';
 
 /** Returns the refusal, or below the behaviour's level warns once. */
 function refuse(level: CompatLevel, behaviour: Behaviour, work: string, why: string): Error | undefined {
 	if (has(level, behaviour))
 		return new RejectedError(`${work} is refused, because ${why}`, { xid: currentXid(), code: 'would_escape' });
-	return warnOnce(behaviour, `TREATY_COMPAT=0.7 refuses ${work}, because ${why}`);
+	return warnOnce(behaviour, `${NEWEST_SETTING} refuses ${work}, because ${why}`);
 }
 
 /** Returns the refusal of a write or a block on a route that does not join, or beside a barrier's transaction. */
@@ -17,8 +19,32 @@ export function placeRefusal(place: Place, work: string, level = processCompat()
 		return refuse(level, 'refusesWritesBesideBarrier', work, why);
 	}
 	place.escaped = true;
+	if (place.request.readOnly) {
+		place.refused = true;
+		const message = `${work} is refused, because a participant has called ${place.request.route}; ${READ_ONLY_ADVICE}`;
+		return new RejectedError(message, { code: 'would_escape' });
+	}
 	const why = `${place.request.route} does not join its caller's transaction; make the route join and pass the xid on, or use outside()`;
 	return refuse(place.compat, 'refusesUnjoinedWrites', work, why);
+}
+
+/** Returns the refusal of a read for a caller that is in a transaction. While the request may still join, it only notes the read. */
+export function readRefusal(place: Unjoined): Error | undefined {
+	place.hasRead = true;
+	if (place.stage !== 'cannot join' || place.superseded) return undefined;
+	const why =
+		`${place.request.route} does not join its caller's transaction, so it can return a row that is then rolled back; ` +
+		'make the route join, or use outside() if such a row does no harm';
+	const refusal = refuse(place.compat, 'refusesUnjoinedReads', 'a read', why);
+	place.refused ||= refusal !== undefined;
+	return refusal;
+}
+
+/** Records that the request will not join any more. Returns the refusal of its reads until then, once. */
+export function cannotJoin(place: Unjoined): Error | undefined {
+	if (place.stage !== 'may join') return undefined;
+	place.stage = 'cannot join';
+	return place.hasRead ? readRefusal(place) : undefined;
 }
 
 /** Throws if the client's method, which takes effect whatever the outcome, is called inside a transaction. */

@@ -4,12 +4,18 @@ import type { CompatLevel } from '../compat.js';
 import { TreatyError, UnavailableError } from '../errors.js';
 import type { Scope } from '../scope.js';
 import type { Transport } from '../transport.js';
+import { CALL_HEADER, READ_ONLY_HEADER, RECEIPT_HEADER, REFUSED_HEADER, THROWN_HEADER } from './wire.js';
 import { changesMethod, mayWrite, newKey, parseReceipt, parseToken, RESOURCE_MAX_CHARS } from './wire.js';
 
 /** A request that asks for a receipt, and what its framework has shown of its handler. */
 export class AskedRequest {
 	/** An error has left the handler, or the code before it. */
 	failed = false;
+	/** That error is the handler's. */
+	thrown = false;
+	/** Its caller is a participant. */
+	readOnly = false;
+	hasXid = false;
 	/** Tells whether the response comes from a handler, and not from a middleware in front of it. */
 	reached = () => true;
 
@@ -19,14 +25,21 @@ export class AskedRequest {
 		readonly route: string,
 	) {}
 
-	/** Returns undefined unless the header is a token. */
-	static parse(header: unknown, host: string, method: string, target: string): AskedRequest | undefined {
-		const token = parseToken(header);
+	/** Returns undefined unless TX-Call is a token. */
+	static parse(
+		header: (name: string) => unknown,
+		host: string,
+		method: string,
+		target: string,
+	): AskedRequest | undefined {
+		const token = parseToken(header(CALL_HEADER));
 		if (!token) return undefined;
 		const route = `${host} ${method} ${target.replace(/\?.*/, '')}`.trim();
 		const request = new AskedRequest(token, route.replace(/[^ -~]/g, '?').slice(0, RESOURCE_MAX_CHARS));
 		// A redirect has changed the method.
 		request.failed = token.startsWith('w') && !mayWrite(method);
+		request.readOnly = header(READ_ONLY_HEADER) === token;
+		request.hasXid = Boolean(header('tx-xid') || header('tx_xid'));
 		return request;
 	}
 
@@ -36,6 +49,12 @@ export class AskedRequest {
 	}
 }
 
+/** Records that an error handler responds. The request may belong to an older copy of the package, so this is no method. */
+export function noteThrown(request: AskedRequest): void {
+	request.thrown ||= !request.failed && request.reached();
+	request.failed = true;
+}
+
 /** An execution on a route that does not join, or without an xid. */
 export class Unjoined {
 	readonly kind = 'unjoined';
@@ -43,18 +62,30 @@ export class Unjoined {
 	escaped = false;
 	/** An inner middleware gives the receipt. */
 	superseded = false;
+	/** Once it has responded, no row can reach the caller. */
+	stage: 'may join' | 'cannot join' | 'responded' = 'may join';
+	/** It has read a table for a caller that is in a transaction. */
+	hasRead = false;
+	/** It has refused such a read, or a participant's write. */
+	refused = false;
 
 	constructor(
 		readonly request: AskedRequest,
 		readonly compat: CompatLevel,
 	) {}
 
-	get hasFailed(): boolean {
-		return this.escaped || this.request.failed;
+	/** Returns the response's receipt or mark, if it has one. */
+	headers(status: number): [string, string][] {
+		const { request } = this;
+		if (this.refused || request.thrown) return [[this.refused ? REFUSED_HEADER : THROWN_HEADER, request.token]];
+		return !this.escaped && request.isHandled(status, false) ? [[RECEIPT_HEADER, request.token]] : [];
 	}
 
-	receipt(status: number): string | undefined {
-		return !this.escaped && this.request.isHandled(status, false) ? this.request.token : undefined;
+	/** Tells whether a stream that has started with those headers must be cut. */
+	contradicts(sent: [string, string][]): boolean {
+		const name = sent[0]?.[0];
+		if (this.refused) return name !== REFUSED_HEADER;
+		return name === RECEIPT_HEADER && (this.escaped || this.request.failed);
 	}
 }
 
@@ -120,8 +151,9 @@ export class Execution {
 		return status < 500 || this.#claims.size > 0;
 	}
 
-	/** Takes over the receipt that `Once` has stored for the first call. */
-	replay(header: string | null): void {
+	/** Takes over the receipt or the mark that `Once` has stored for the first call. */
+	replay(header: string | null, isThrown: boolean): void {
+		this.request.thrown ||= isThrown;
 		const receipt = parseReceipt(header);
 		for (const key of receipt?.keys ?? []) this.scope.keys.add(key);
 		this.request.failed ||= !receipt;
@@ -131,10 +163,16 @@ export class Execution {
 	/** Returns the header's value for a scope that has settled without a failure. */
 	receipt(status: number, isComplete: boolean): string | undefined {
 		const { scope, request } = this;
-		if (scope.hasDropped || scope.hasConflict) return undefined;
+		if (scope.hasDropped || scope.hasConflict || scope.declined) return undefined;
 		if (!request.isHandled(status, this.hasWorked || scope.keys.size > 0)) return undefined;
 		this.isStreaming ||= !isComplete;
 		return [request.token, ...(this.isStreaming || this.#claims.size > 0 ? [this.#key] : []), ...scope.keys].join(' ');
+	}
+
+	/** Returns the mark of a response without a receipt. */
+	marks(): [string, string][] {
+		const { scope, request } = this;
+		return (request.thrown || scope.declined) && !scope.hasConflict ? [[THROWN_HEADER, request.token]] : [];
 	}
 
 	/** Ends a stream that has failed. A gateway with HTTP/1.0 hides the cut from the caller, so the coordinator hears of it too. */

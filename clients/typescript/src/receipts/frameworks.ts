@@ -3,8 +3,7 @@
 import * as diagnostics from 'node:diagnostics_channel';
 import type { IncomingMessage } from 'node:http';
 import { currentScope, currentUnjoined } from '../context.js';
-import { AskedRequest } from './execution.js';
-import { CALL_HEADER } from './wire.js';
+import { AskedRequest, noteThrown } from './execution.js';
 
 /** The adapters of these protocols are middleware that stands for the handlers. */
 const ADAPTER_PATH = /graphql|trpc/i;
@@ -39,7 +38,7 @@ function note(request: AnyRequest, news: Partial<Watch>): void {
  */
 export function withholdReceipt(request?: AnyRequest): void {
 	const asked = request ? watchRequest(request) : (currentScope()?.execution ?? currentUnjoined())?.request;
-	if (asked) asked.failed = true;
+	if (asked) noteThrown(asked);
 }
 
 /** Returns a request's state if it asks for a receipt. The first call starts to watch its framework. */
@@ -47,7 +46,7 @@ export function watchRequest(request: AnyRequest, response?: object): AskedReque
 	const raw = rawOf(request);
 	if (raw[WATCH]) return raw[WATCH].asked;
 	const { headers, method = '', originalUrl = raw.url ?? '' } = raw;
-	const asked = AskedRequest.parse(headers[CALL_HEADER], headers.host ?? '', method, originalUrl);
+	const asked = AskedRequest.parse((name) => headers[name], headers.host ?? '', method, originalUrl);
 	if (!asked) return undefined;
 	const watch: Watch = (raw[WATCH] = { asked, inHandler: true });
 	asked.reached = () => (watch.inController ?? watch.inHandler) || ADAPTER_PATH.test(raw.baseUrl ?? '');
@@ -90,7 +89,7 @@ function watchExpress(request: NodeRequest, watch: Watch): void {
 function onExpressLayer(message: unknown): void {
 	const { req, handler, errorHandler } = message as { req: NodeRequest; handler: unknown; errorHandler?: boolean };
 	const { [WATCH]: watch, route, method = '' } = req;
-	if (watch && errorHandler) watch.asked.failed = true;
+	if (watch && errorHandler) noteThrown(watch.asked);
 	if (!watch || !route?.stack || method === 'HEAD') return;
 	const own = route.stack.filter(
 		(layer) =>
@@ -113,7 +112,7 @@ function watchFastify(request: { is404: unknown }, reply: FastifyReply, watch: W
 	watch.inHandler = !announces && !request.is404;
 	const { send } = reply;
 	reply.send = (payload) => {
-		watch.asked.failed ||= payload instanceof Error;
+		if (payload instanceof Error) noteThrown(watch.asked);
 		return send.call(reply, payload);
 	};
 }

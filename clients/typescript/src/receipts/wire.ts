@@ -3,6 +3,12 @@ import { randomBytes } from 'node:crypto';
 
 export const CALL_HEADER = 'tx-call';
 export const RECEIPT_HEADER = 'tx-receipt';
+// The value of each of these marks is the call's token.
+export const READ_ONLY_HEADER = 'tx-read-only';
+export const THROWN_HEADER = 'tx-thrown';
+export const REFUSED_HEADER = 'tx-refused';
+/** A response has at most one of these. The application may have copied them from its own callee. */
+export const RESULT_HEADERS = [RECEIPT_HEADER, THROWN_HEADER, REFUSED_HEADER];
 export const PARTICIPANT_RECEIPT = 'participant';
 export const RECEIPT_KEYS_MAX = 32;
 export const COMMIT_KEYS_MAX = 256;
@@ -59,3 +65,7 @@ export function givesReceipts(target: string): boolean {
 export const MISSING_ADVICE =
 	"a gateway, a login check or an error handler may have answered in the handler's place; " +
 	'if that service gives no receipts, list it in TREATY_NO_RECEIPTS';
+
+export const READ_ONLY_ADVICE =
+	"a participant can run again, and its barrier cannot undo another service's write; " +
+	'make that service a participant too, or call it in outside() with an idempotency key';

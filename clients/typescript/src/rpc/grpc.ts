@@ -9,7 +9,7 @@ import { conclude, HOLD_MS } from '../hold.js';
 import { readXid } from '../propagation.js';
 import { ServiceCall } from '../receipts/call.js';
 import { AskedRequest, Unjoined } from '../receipts/execution.js';
-import { CALL_HEADER, listNoReceipts, RECEIPT_HEADER } from '../receipts/wire.js';
+import { CALL_HEADER, listNoReceipts, READ_ONLY_HEADER, RESULT_HEADERS } from '../receipts/wire.js';
 import { Scope } from '../scope.js';
 import type { Compat } from '../types.js';
 
@@ -62,6 +62,8 @@ class OutgoingCall extends grpc.InterceptingCall {
 		}
 		if (call?.token) metadata.set(CALL_HEADER, call.token);
 		else metadata.remove(CALL_HEADER);
+		if (call?.readOnly) metadata.set(READ_ONLY_HEADER, call.readOnly);
+		else metadata.remove(READ_ONLY_HEADER);
 		const { path, requestStream, responseStream } = this.method;
 		const isStream = requestStream || responseStream;
 		// After the block's end there is no work, and the callee can register no write.
@@ -89,7 +91,7 @@ class OutgoingCall extends grpc.InterceptingCall {
 					.then((keys) => call.accept(isOk ? keys : []))
 					.then(
 						() => status,
-						(error: Error) => ({ ...status, code: grpc.status.ABORTED, details: error.message }),
+						(error: Error) => ({ ...status, code: isOk ? grpc.status.ABORTED : status.code, details: error.message }),
 					)
 					// An exception in the application's callback stays an uncaught one.
 					.then((checked) => process.nextTick(end, checked));
@@ -164,8 +166,8 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 		checkAnswer(this.#sender ?? currentScope());
 		if (!scope) return super.sendStatus(status);
 		if (scope.kind === 'unjoined') {
-			const receipt = scope.receipt(httpStatus(status.code));
-			return this.#send(status, receipt ? [[RECEIPT_HEADER, receipt]] : []);
+			scope.stage = 'responded';
+			return this.#send(status, scope.headers(httpStatus(status.code)));
 		}
 		if (status.code !== grpc.status.OK) return this.#fail(scope, status);
 		if (this.#isHeld) return;
@@ -192,7 +194,7 @@ class IncomingCall extends grpc.ServerInterceptingCall {
 	#send(status: ServerStatus, trailers: [string, string][]): void {
 		const metadata = status.metadata?.clone() ?? new grpc.Metadata();
 		// The application may forward the trailers of its own callee.
-		metadata.remove(RECEIPT_HEADER);
+		for (const key of RESULT_HEADERS) metadata.remove(key);
 		for (const [key, value] of trailers) metadata.set(key, value);
 		super.sendStatus({ ...status, metadata });
 	}
@@ -229,8 +231,9 @@ export function serverInterceptor({
 	const warned = new Set<string>();
 
 	function admit(path: string, metadata: grpc.Metadata): Scope | Unjoined | string | undefined {
-		const asked = AskedRequest.parse(metadata.get(CALL_HEADER).join(), '', 'RPC', path);
+		const asked = AskedRequest.parse((key) => metadata.get(key).join(), '', 'RPC', path);
 		const unjoined = asked && new Unjoined(asked, level());
+		if (unjoined) unjoined.stage = 'cannot join';
 		const isIn = (names: readonly string[]) => names.includes(path) || names.includes(path.replace(/[^/]*$/, ''));
 		const xid = readXid((key) => metadata.get(key).map(String));
 		if (xid === undefined) {

@@ -44,6 +44,11 @@ foreach(language python go typescript)
 endforeach()
 set_tests_properties(clients/released_python clients/released_typescript PROPERTIES LABELS extra)
 
+# `make soak PARTS=released` runs it for the other packages.
+add_test(NAME clients/mixed_go
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/mixed.py ${treaty_BINARY_DIR} go)
+set_tests_properties(clients/mixed_go PROPERTIES LABELS clients TIMEOUT 1500)
+
 # A part of clients/python_direct, for `make test`.
 add_test(NAME clients/python_short
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}

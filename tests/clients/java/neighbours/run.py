@@ -16,6 +16,7 @@ import sys
 import traceback
 from functools import cache
 from pathlib import Path
+from uuid import uuid4
 from zipfile import ZipFile
 
 HERE = Path(__file__).resolve().parent
@@ -29,6 +30,8 @@ from world import LONG, NEWEST, ROOT, Process, World, command_for, fetch, free_p
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
 TRY = "gid=127.0.0.1:1:1&trans_type=tcc&branch_id=1&op=try"
+FORWARD = [("tcc", "try"), ("saga", "action")]
+DECIDED = [("tcc", "confirm"), ("tcc", "cancel"), ("saga", "compensate"), ("msg", "action")]
 SAFEGUARDS = ("inside-retries", "join-circuit-breakers", "refuse-deferred", "roll-back-handled")
 
 
@@ -186,7 +189,7 @@ def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
         "CircuitBreakerFactory",
         "BulkheadRegistry",
     ):
-        assert bank.logged(f"WARN.*{name}.*treaty.compat=0.6"), name
+        assert bank.logged(f"WARN.*{name}.*treaty.compat={NEWEST}"), name
     assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
     bank.expect("retry", 200, [80, 110])
     bank.expect("feign?to=credit-any&fails=true", 500, CREDITED)
@@ -274,16 +277,75 @@ def each_kind_of_handler_gives_a_receipt(bank: Bank) -> None:
             bank.expect(f"checkout/{client}/{route}", 200, MOVED)
     for route in "rest/later", "rest/sized", "rest/large", "get/credit":
         bank.expect("checkout/" + route, 200, MOVED)
-    for route in "page", "login-listed":
+    for route in "page", "outside-read", "login-listed":
         bank.expect("checkout/rest/" + route, 200, DEBITED)
 
 
 def an_answer_in_the_handlers_place_has_no_receipt(bank: Bank) -> None:
     routes = [f"{client}/login-{how}" for client in ("rest", "feign", "web") for how in ("throws", "redirects")]
-    for route in "login-writes", "login-forwards", "missing", "throws", "hidden-write", "forward", "own-block":
+    for route in "login-writes", "login-forwards", "missing":
         routes.append("rest/" + route)
     for route in routes:
         bank.expect("checkout/" + route, 500, UNTOUCHED, "without a receipt")
+    for route in "read", "hidden-write", "forward":
+        bank.expect("checkout/rest/" + route, 500, UNTOUCHED, "does not join")
+
+
+def a_thrown_decline_passes_breakers_and_fallbacks(bank: Bank) -> None:
+    bank.expect("hot-declined", 500, UNTOUCHED, "the balance is too low / null, 0 fallbacks, 0 failures")
+    for route in "rest/too-low", "feign/too-low", "web/too-low", "rest/throws", "rest/own-block":
+        bank.expect("checkout/" + route, 500, UNTOUCHED, "was declined")
+
+
+def operation(bank: Bank, mode: str, op: str) -> str:
+    """Returns the query for a new branch, on which any earlier operation has succeeded."""
+    query = f"?gid={uuid4()}&trans_type={mode}&branch_id=1&op="
+    if first := {"confirm": "try", "cancel": "try", "compensate": "action"}.get(op):
+        bank.expect("says/true" + query + first, 200, CREDITED)
+    return query + op
+
+
+def a_participant_that_returns_false_has_failed(bank: Bank) -> None:
+    for mode, op in FORWARD + DECIDED:
+        query = operation(bank, mode, op)
+        bank.expect("says/false" + query, 500, UNTOUCHED, "RefusedException")
+        bank.expect("says/true" + query, 200, CREDITED)
+    bank.expect("try/false", 500, UNTOUCHED, "throw RefusedException")
+
+
+def a_listed_exception_refuses_only_a_forward_step(bank: Bank) -> None:
+    for mode, op in FORWARD:
+        for how, status in ("declined", 409), ("conflict", 500), ("other", 500):
+            bank.expect(f"says/{how}" + operation(bank, mode, op), status, UNTOUCHED)
+    for mode, op in DECIDED:
+        bank.expect("says/declined" + operation(bank, mode, op), 500, UNTOUCHED)
+    bank.expect("try/declined", 500, UNTOUCHED, "RefusedException: too low")
+
+
+def a_balanced_name_must_be_listed(bank: Bank) -> None:
+    for client in "feign", "rest", "web":
+        bank.expect(f"balanced/{client}/listed", 200, MOVED)
+        bank.expect(f"balanced/{client}/unlisted", 500, UNTOUCHED, "Add http://unlisted:80 to treaty.origins")
+    bank.expect("balanced/outside/unlisted", 200, MOVED)
+    bank.expect("balanced/get/unlisted", 200, DEBITED, "answered")
+
+
+def listeners_and_scheduled_methods_start_outside(bank: Bank) -> None:
+    for route in "scheduled", "record/plain":
+        bank.expect(route, 200, DEBITED)
+    bank.expect("listener-in-block", 500, UNTOUCHED, "declined")
+    bank.expect("record/private", 500, UNTOUCHED)
+    assert bank.logged("WARN.*Private do not start outside") and bank.logged("refused: the thread consumer-private")
+
+
+def listeners_names_and_results_are_as_before_below_0_8(bank: Bank) -> None:
+    bank.expect("scheduled", 500, UNTOUCHED, "@Outside")
+    bank.expect("record/plain", 500, UNTOUCHED)
+    assert bank.logged("refused: the thread consumer-plain")
+    bank.expect("balanced/feign/unlisted", 200, MOVED)
+    for mode, op in FORWARD:
+        bank.expect("says/false" + operation(bank, mode, op), 200, CREDITED, "false")
+    same(len(bank.logged("WARN.*has returned false")), 1)
 
 
 def a_participants_call_fails_in_an_exception_handler(bank: Bank) -> None:
@@ -312,7 +374,7 @@ def escaping_work_only_warns_below_0_7(bank: Bank) -> None:
     bank.expect("wallet-missing?" + TRY, 200, UNTOUCHED)
     until("the warning that follows the response", lambda: bank.logged("WARN.*a participant's call"))
     for hazard in "Shipment.afterCommit", "publish", "a participant's call":
-        same(len(bank.logged("WARN.*TREATY_COMPAT=0.7.*" + hazard)), 1)
+        same(len(bank.logged(f"WARN.*TREATY_COMPAT={NEWEST}.*{hazard}")), 1)
     bank.expect("early-response", 200, UNTOUCHED)
     assert bank.logged("WARN.*earlyResponse has sent its response")
 
@@ -325,7 +387,10 @@ def dubbo_passes_receipts(bank: Bank) -> None:
         for how in "quote", "declined":
             bank.expect(route + how, 200, DEBITED)
         bank.expect(route + "half-done", 500, UNTOUCHED, "Provider.credit")
-        bank.expect(route + "coded-error", 500, UNTOUCHED, "without a receipt")
+        bank.expect(route + "coded-error", 500, UNTOUCHED, "was declined")
+        bank.expect(route + "read", 500, UNTOUCHED, "reads, but does not join")
+        bank.expect(route + "behind-barrier", 200, CREDITED)
+        bank.expect(route + "behind-barrier?writes=true", 500, UNTOUCHED, "idempotency key")
         bank.expect(route + "unjoined", 500, UNTOUCHED, "does not join")
         bank.expect(route + "chained", 500, UNTOUCHED, "lost its transaction's context")
     bank.expect("dubbo/tri/quotes", 200, DEBITED, "10")
@@ -375,6 +440,7 @@ def main(build: str, *words: str) -> int:
         threads_of_libraries_may_write,
         layered_data_sources_work_or_say_what_to_hook,
         log_lines_have_the_xid,
+        a_listed_exception_refuses_only_a_forward_step,
     ]
     runs = [
         (
@@ -393,6 +459,10 @@ def main(build: str, *words: str) -> int:
                 a_participants_call_fails_in_an_exception_handler,
                 a_local_transaction_refuses_independent_calls,
                 a_synchronization_waits_for_the_global_commit,
+                a_thrown_decline_passes_breakers_and_fallbacks,
+                a_participant_that_returns_false_has_failed,
+                a_balanced_name_must_be_listed,
+                listeners_and_scheduled_methods_start_outside,
                 dubbo_passes_receipts,
                 dubbo_follows_the_rules_of_http,
                 the_jars_serve_an_ide,
@@ -409,6 +479,7 @@ def main(build: str, *words: str) -> int:
                 *guarded,
                 a_callee_refuses_a_listener_unless_it_is_listed,
                 escaping_work_only_warns_below_0_7,
+                listeners_names_and_results_are_as_before_below_0_8,
                 *[dubbo_follows_the_rules_of_http] * LONG,
             ],
         ),

@@ -26,6 +26,8 @@ import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
+import treaty.Barrier;
+import treaty.Delivery;
 import treaty.Treaty;
 import treaty.spring.JoinsTransaction;
 
@@ -38,6 +40,7 @@ public class Dubbo {
     @Autowired JdbcTemplate db;
     @Autowired TransactionTemplate local;
     @Autowired Treaty treaty;
+    @Autowired Barrier barrier;
     @Autowired Environment environment;
 
     public interface Credits {
@@ -52,6 +55,8 @@ public class Dubbo {
         String optional();
 
         void unjoined();
+
+        void read();
 
         CompletableFuture<String> quote();
 
@@ -132,6 +137,11 @@ public class Dubbo {
         }
 
         @Override
+        public void read() {
+            db.execute("SELECT balance FROM account");
+        }
+
+        @Override
         public void unjoined() {
             db.update(Bank.CREDIT);
         }
@@ -190,6 +200,15 @@ public class Dubbo {
         }
     }
 
+    @PostMapping("/dubbo/{protocol}/behind-barrier")
+    public void behindBarrier(@PathVariable String protocol, boolean writes) {
+        String url = environment.getProperty("bank.url");
+        Credits credits = references.get(protocol);
+        Runnable call = writes ? credits::optional : credits::read;
+        treaty.message("credit").add(Delivery.to(url + "/wallet-participant", null))
+                .send(barrier, url + "/check", message -> call.run());
+    }
+
     /** The debit comes last, so it shows that the thread is still in its transaction. */
     @PostMapping("/dubbo/{protocol}/{how}")
     public String transfer(@PathVariable String protocol, @PathVariable String how, boolean fails) {
@@ -212,6 +231,7 @@ public class Dubbo {
                     case "slow" -> credits.slow();
                     case "one-way" -> credits.oneWay();
                     case "unjoined" -> credits.unjoined();
+                    case "read" -> credits.read();
                     case "optional" -> answer = Treaty.callOutside(credits::optional);
                     case "no-xid" -> Treaty.outside(() -> credits.credit(protocol, "plain"));
                     default -> credits.credit(protocol, how);

@@ -49,7 +49,21 @@ class HotRow {
                 default -> guarded.future().join();
             }
         });
-        return "paid, " + FALLBACKS + " fallbacks, " + breakers.getAllCircuitBreakers().stream()
+        return "paid, " + counts();
+    }
+
+    @PostMapping("/hot-declined")
+    public void declined() {
+        FALLBACKS.set(0);
+        breakers.getAllCircuitBreakers().forEach(breaker -> breaker.reset());
+        treaty.transaction("declined").attempts(2).run(() -> {
+            db.update(Bank.DEBIT);
+            throw new IllegalStateException(feign.tooLow() + ", " + counts());
+        });
+    }
+
+    private String counts() {
+        return FALLBACKS + " fallbacks, " + breakers.getAllCircuitBreakers().stream()
                 .mapToInt(breaker -> breaker.getMetrics().getNumberOfFailedCalls()).sum() + " failures";
     }
 
@@ -65,10 +79,18 @@ class HotRow {
     interface Client {
         @PostMapping("/credit-hot")
         void credit();
+
+        @PostMapping("/wallet-too-low")
+        String tooLow();
     }
 
     @Component
     static class Unpaid implements Client {
+        @Override
+        public String tooLow() {
+            return "fallback " + FALLBACKS.incrementAndGet();
+        }
+
         @Override
         public void credit() {
             FALLBACKS.incrementAndGet();

@@ -29,6 +29,7 @@ import treaty.Barrier;
 import treaty.ConflictException;
 import treaty.spring.GlobalTransaction;
 import treaty.spring.JoinsTransaction;
+import treaty.spring.Outside;
 import treaty.spring.TreatyRoutes;
 
 /** A callee with each kind of Spring's handlers and login checks. Bank.Errors answers its exceptions with 200. */
@@ -103,12 +104,27 @@ class Wallet {
 
     @RequestMapping("/wallet-page")
     public String page() {
+        return "welcome";
+    }
+
+    @RequestMapping("/wallet-outside-read") @Outside
+    public String outsideRead() {
+        return read();
+    }
+
+    @RequestMapping("/wallet-read")
+    public String read() {
         return "accounts: " + db.queryForObject("SELECT count(*) FROM account", Integer.class);
     }
 
     @RequestMapping("/wallet-throws")
     public void fail() {
         Bank.decline();
+    }
+
+    @RequestMapping("/wallet-too-low") @JoinsTransaction
+    public void tooLow() {
+        throw new IllegalStateException("the balance is too low");
     }
 
     @RequestMapping("/wallet-hidden-write")

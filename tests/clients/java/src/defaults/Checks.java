@@ -122,11 +122,11 @@ final class Checks {
         rows("way=0");
     }
 
-    public void aScheduledJobWritesOnlyIfItIsMarkedOutside() throws Exception {
+    public void aScheduledJobWritesOutside() throws Exception {
         prefix = App.RUN + "job-";
         Work.MARKED_JOB.get(LIMIT_S, TimeUnit.SECONDS);
-        same(has(Work.UNMARKED_JOB.get(LIMIT_S, TimeUnit.SECONDS), Checks::isRefusal), true);
-        rows("marked=0");
+        same(Work.UNMARKED_JOB.get(LIMIT_S, TimeUnit.SECONDS), null);
+        rows("marked=0", "unmarked=0");
     }
 
     public void openInViewKeepsNoXidOnItsConnection() {
@@ -260,6 +260,50 @@ final class Checks {
     public void aGlobalTransactionCannotBeginInsideALocalOne() {
         fails(IllegalTransactionStateException.class,
                 () -> work.local(() -> work.global(() -> entities.persist(new Item(prefix + "a")))));
+        rows();
+    }
+
+    public void aBlockRunsInAListenerOfACommittedLocalTransaction() throws Exception {
+        for (String place : List.of("job", "request")) {
+            var event = new Listeners.Placed(() -> {
+                work.both(() -> entities.persist(new Item(prefix + place + "-paid")));
+                declined(() -> work.local(() -> entities.persist(new Item(prefix + "undone"))));
+                fails(IllegalTransactionStateException.class, () -> work.newLocal(() -> work.global(() -> { })));
+                work.local(() -> entities.find(Item.class, prefix + place)); // it joins the committed one
+                work.global(() -> work.insert(prefix + place + "-sent"));
+            }, new CompletableFuture<>());
+            Action<Exception> order = () -> work.local(() -> {
+                entities.persist(new Item(prefix + place));
+                context.publishEvent(event);
+            });
+            if (place.equals("job")) {
+                Treaty.outside(order);
+            } else {
+                visit(order); // with open-in-view
+            }
+            event.done().get(LIMIT_S, TimeUnit.SECONDS);
+        }
+        fails(IllegalTransactionStateException.class, () -> work.local(() -> work.global(() -> { })));
+        rows("job-paid=0", "job-sent=0", "job=0", "request-paid=0", "request-sent=0", "request=0");
+    }
+
+    /** A callee below 0.8 rolls the transaction back at once, so the caller's local commit fails. */
+    public void anIgnoredDeclineNamesItsCallDespiteJpa() {
+        for (boolean atOnce : List.of(false, true)) {
+            Throwable error = errorOf(() -> work.both(() -> {
+                entities.persist(new Item(prefix + "order"));
+                entities.flush();
+                same(post("/joins", () -> {
+                    if (atOnce) {
+                        treaty.setRollbackOnly();
+                    }
+                    throw new ArithmeticException("too low");
+                }), "too low");
+            }));
+            if (!(error instanceof RolledBackException) || !error.getMessage().contains("/joins was declined")) {
+                throw new AssertionError("the error does not name the decline", error);
+            }
+        }
         rows();
     }
 

@@ -27,6 +27,18 @@ class Listeners {
 
     record Mailed(Action<Exception> code, CompletableFuture<Void> done) { }
 
+    record Placed(Action<Exception> code, CompletableFuture<Void> done) { }
+
+    @TransactionalEventListener
+    public void placed(Placed event) {
+        try {
+            event.code().run();
+            event.done().complete(null);
+        } catch (Exception | AssertionError e) { // Spring would only log it
+            event.done().completeExceptionally(e);
+        }
+    }
+
     @TransactionalEventListener(phase = TransactionPhase.BEFORE_COMMIT)
     public void before(Ordered event) {
         event.see("before");

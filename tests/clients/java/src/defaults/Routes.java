@@ -6,6 +6,7 @@ import java.io.IOException;
 import java.net.URI;
 import java.util.concurrent.Callable;
 import org.springframework.http.ResponseEntity;
+import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RequestMapping;
@@ -36,6 +37,11 @@ class Routes {
     @JoinsTransaction
     String joins(HttpServletRequest request) throws Exception {
         return open(request);
+    }
+
+    @ExceptionHandler
+    String envelope(ArithmeticException decline) {
+        return decline.getMessage();
     }
 
     @PostMapping("/callable")

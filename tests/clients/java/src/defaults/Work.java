@@ -8,6 +8,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Service;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 import treaty.Action;
 import treaty.spring.GlobalTransaction;
@@ -38,6 +39,11 @@ class Work {
 
     @Transactional
     public void local(Action<Exception> code) throws Exception {
+        code.run();
+    }
+
+    @Transactional(propagation = Propagation.REQUIRES_NEW)
+    public void newLocal(Action<Exception> code) throws Exception {
         code.run();
     }
 

@@ -1,5 +1,6 @@
 package service;
 
+import feign.FeignException;
 import jakarta.servlet.http.HttpServletResponse;
 import java.math.BigDecimal;
 import java.net.URI;
@@ -24,11 +25,13 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
+import org.springframework.web.client.RestClientResponseException;
 import org.springframework.web.client.RestTemplate;
 import treaty.Action;
 import treaty.ConflictException;
@@ -65,11 +68,13 @@ class Steps {
 
     @GetMapping("/info")
     Map<String, Object> info() {
-        return Map.of("hooks", Map.of("postgresql", "postgresql", "mysql", "mysql"),
+        Map<String, Object> info = new HashMap<>(Map.of("hooks", Map.of("postgresql", "postgresql", "mysql", "mysql"),
                 "barriers", List.of("postgresql", "mysql"), "variants", Service.VARIANTS,
                 "callers", List.of("RestClient", "RestTemplate", "Feign"), "unbound", true, "cancels", true,
                 "shop", Service.SHOP_DATABASE, "lacks", List.of("saga_code"), "hooked_barriers", true,
-                "receipts", true);
+                "receipts", true));
+        info.put("once", Service.SHOP_DATABASE);
+        return info;
     }
 
     @PostMapping("/required")
@@ -91,6 +96,17 @@ class Steps {
     @PostMapping("/public/run")
     Map<String, Object> runInPublic(@RequestBody Map<String, Object> body, HttpServletResponse response) throws Exception {
         return run(body, response);
+    }
+
+    @PostMapping("/once/run")
+    @JoinsTransaction(once = true, optional = true)
+    Map<String, Object> runOnce(@RequestBody Map<String, Object> body, HttpServletResponse response) throws Exception {
+        return run(body, response);
+    }
+
+    @ExceptionHandler(DeclinedException.class)
+    Map<String, Object> declined() {
+        return Map.of("declined", true);
     }
 
     @PostMapping("/stream/run")
@@ -119,7 +135,7 @@ class Steps {
             run.all(request);
         } catch (Exception e) {
             if (request.flag("throws")) {
-                throw e;
+                throw request.flag("declines") ? new DeclinedException(e) : e;
             }
             answer.put("error", describe(e));
         }
@@ -157,6 +173,14 @@ class Steps {
 
     private static final class ApplicationException extends Exception {
         private static final long serialVersionUID = 1L;
+    }
+
+    private static final class DeclinedException extends Exception {
+        private static final long serialVersionUID = 1L;
+
+        DeclinedException(Exception cause) {
+            super(cause);
+        }
     }
 
     private final class Run {
@@ -199,7 +223,7 @@ class Steps {
                 }
                 case "unbound" -> inThread(() -> all(step), Duration.ofDays(1));
                 case "sleep" -> Thread.sleep(step.time("wait_ms").toMillis());
-                case "call" -> results.add(call(step));
+                case "call" -> results.add(Boolean.FALSE.equals(step.get("checks")) ? callUnchecked(step) : call(step));
                 case "sql" -> sql(step);
                 case "query" -> results.add(query(step));
                 case "tcc" -> {
@@ -257,6 +281,16 @@ class Steps {
                 task.get();
             } catch (ExecutionException e) {
                 throw (Exception) e.getCause();
+            }
+        }
+
+        private Object callUnchecked(Step step) {
+            try {
+                return call(step);
+            } catch (RestClientResponseException e) {
+                return treaty.json().read(e.getResponseBodyAsString(), Object.class);
+            } catch (FeignException e) {
+                return treaty.json().read(e.contentUTF8(), Object.class);
             }
         }
 

@@ -174,22 +174,25 @@ record CompiledProbes(Connection admin, Connection connection, String mode) {
     /** Returns the last use's row count or SQLSTATE, and whether the session has run a compiled probe. */
     private String outcome(String setting, int uses, Computation<Integer, SQLException> read) throws SQLException {
         double before = probeRuns();
-        String result = CLIENT.transaction("reader").requiresNew(true).call(() -> {
-            CLIENT.setRollbackOnly();
-            connection.setAutoCommit(false);
-            try {
-                connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0; " + setting);
-                for (int use = 1; use < uses; use++) {
-                    read.call();
+        String result;
+        try {
+            result = CLIENT.transaction("reader").requiresNew(true).call(() -> {
+                CLIENT.setRollbackOnly();
+                connection.setAutoCommit(false);
+                try {
+                    connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0; " + setting);
+                    for (int use = 1; use < uses; use++) {
+                        read.call();
+                    }
+                    return read.call().toString();
+                } finally {
+                    connection.rollback();
+                    connection.setAutoCommit(true);
                 }
-                return read.call().toString();
-            } catch (SQLException e) {
-                return Treaty.isConflict(e) ? e.getSQLState() : e.toString();
-            } finally {
-                connection.rollback();
-                connection.setAutoCommit(true);
-            }
-        });
+            });
+        } catch (SQLException e) {
+            result = Treaty.isConflict(e) ? e.getSQLState() : e.toString();
+        }
         return result + (probeRuns() > before ? " compiled" : " planned");
     }
 

@@ -9,6 +9,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import org.postgresql.PGConnection;
 import org.postgresql.util.PGobject;
@@ -81,6 +82,7 @@ public final class WaitingReads {
             }
             WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), "1"));
             same("unwrap", outcome(db, (connection, id) -> connection.unwrap(PGConnection.class).getBackendPID(), FREE), "0A000");
+            aFallbackThatRollsBackHidesNoConflict(db);
             CLIENT.transaction("holder").run(() -> {
                 update(db, "DELETE FROM items WHERE id = ?", HELD);
                 WITH_PLAN.forEach((name, use) ->
@@ -113,16 +115,32 @@ public final class WaitingReads {
 
     /** Returns the row count or the SQLSTATE, in a transaction that fails instead of waiting. */
     private static String outcome(Treaty client, DataSource db, Use use, String id) {
-        return client.transaction("reader").requiresNew(true).call(() -> {
-            client.setRollbackOnly();
+        try {
+            return client.transaction("reader").requiresNew(true).call(() -> {
+                client.setRollbackOnly();
+                try (Connection connection = db.getConnection()) {
+                    connection.setAutoCommit(false);
+                    connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0");
+                    return String.valueOf(use.run(connection, id));
+                }
+            });
+        } catch (SQLException e) {
+            return e.getSQLState();
+        }
+    }
+
+    private static void aFallbackThatRollsBackHidesNoConflict(DataSource db) {
+        var attempts = new AtomicInteger();
+        same("the second attempt's result", CLIENT.transaction("fallback").requiresNew(true).attempts(2).call(() -> {
             try (Connection connection = db.getConnection()) {
-                connection.setAutoCommit(false);
-                connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0");
-                return String.valueOf(use.run(connection, id));
+                connection.createStatement().execute(
+                        attempts.incrementAndGet() == 1 ? "DO 'BEGIN RAISE serialization_failure; END'" : "SELECT 1");
+                return "done";
             } catch (SQLException e) {
-                return e.getSQLState();
+                CLIENT.setRollbackOnly();
+                return "sorry";
             }
-        });
+        }), "done");
     }
 
     private static int batch(Connection connection, String first, int size) throws SQLException {

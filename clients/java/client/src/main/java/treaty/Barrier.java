@@ -7,12 +7,16 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
 import treaty.BarrierTables.Key;
 import treaty.BarrierTables.Verdict;
 import treaty.internal.Backoff;
+import treaty.internal.Behaviour;
+import treaty.internal.Clients;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.Escapes;
 import treaty.internal.Http;
 import treaty.internal.Json;
 import treaty.internal.Scope;
@@ -22,6 +26,9 @@ import treaty.internal.Scope;
  * which messages were committed. The database is PostgreSQL, MySQL or MariaDB.
  */
 public final class Barrier {
+    /** The name of the error for an operation that has returned false. */
+    static final String RETURNED_FALSE = "ReturnedFalse";
+
     /** A repeat waits for a call that is younger than this, so duplicates of quick work get its result. */
     private static final Duration QUICK_CALL = Duration.ofSeconds(1);
 
@@ -137,7 +144,20 @@ public final class Barrier {
     }
 
     private Response run(Local local, Key key, Participant.Work work, boolean keepsResults) throws Exception {
-        Object result = local.behind(() -> work.run(local.transaction.connection(), json));
+        Object result;
+        try {
+            result = local.behind(() -> work.run(local.transaction.connection(), json));
+        } catch (Exception e) {
+            String name = e.getClass().getSimpleName();
+            throw isDecline(key, e) ? new RefusedException(Objects.toString(e.getMessage(), name), null, name, e) : e;
+        }
+        if (Boolean.FALSE.equals(result)) {
+            String text = "the participant's " + key.op() + " has returned false, which counts as a failure; throw"
+                    + " RefusedException to refuse a try or a saga's action, or return null or an object for a success";
+            if (Escapes.covers(Clients.coordinator().compat(), Behaviour.FAILS_FALSE_RESULTS, text)) {
+                throw new FalseResultException(text);
+            }
+        }
         Response response = Response.ok(result == null ? null : json.write(result));
         local.confirmIntact(key);
         if (keepsResults && !response.json().equals("{}")) {
@@ -147,6 +167,13 @@ public final class Barrier {
             });
         }
         return response;
+    }
+
+    /** A confirm, cancel, compensation or consumer must not decline, because its transaction is already decided. */
+    private static boolean isDecline(Key key, Exception error) {
+        boolean mayRefuse = key.op().equals("try") || key.op().equals("action") && key.type().equals("saga");
+        return mayRefuse && !(error instanceof TreatyException) && !Treaty.isConflict(error)
+                && Clients.coordinator().options().declines().stream().anyMatch(type -> type.isInstance(error));
     }
 
     <E extends Exception> void send(Message.Prepared message, Message.Work<E> work) throws E {
@@ -182,6 +209,8 @@ public final class Barrier {
             }
             if (e instanceof PartialWorkException) {
                 return Response.error(500, "Internal", e.getMessage());
+            } else if (e instanceof FalseResultException) {
+                return Response.error(500, RETURNED_FALSE, e.getMessage());
             }
             String message = key.op() + " failed with " + e.getClass().getName() + "; see the participant's log";
             return Response.error(500, "Internal", message, key.op().equals("try") && Treaty.isConflict(e));
@@ -341,6 +370,14 @@ public final class Barrier {
             } catch (SQLException e) {
                 throw new DatabaseException(what, e);
             }
+        }
+    }
+
+    private static final class FalseResultException extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        FalseResultException(String message) {
+            super(message);
         }
     }
 

@@ -1,11 +1,13 @@
 package treaty;
 
 import java.lang.System.Logger.Level;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
 import treaty.internal.Behaviour;
@@ -118,6 +120,10 @@ public final class Block {
         if (!requiresNew) {
             Escapes.checkWrite(outer.scope(), treaty.coordinator().compat(), "the global transaction " + name);
         }
+        return treaty.framework().aroundBlock(() -> runAttempts(code));
+    }
+
+    private <T, E extends Throwable> T runAttempts(Computation<T, E> code) throws E {
         treaty.framework().beforeBegin();
         var backoff = new Backoff(50, 2000);
         var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
@@ -146,7 +152,8 @@ public final class Block {
             } catch (Throwable error) {
                 scope.decision().complete(error);
                 boolean conflict = Treaty.isConflict(error) || scope.hasConflict();
-                boolean repeatable = conflict && scope.hasFailed() && !isUnsettled(error);
+                boolean repeatable = conflict && scope.hasFailed() && !isUnsettled(error)
+                        && !(scope.statementConflict() != null && isCancelled(error));
                 if (repeatable && scope.hasAnswered()) {
                     error.addSuppressed(new NotRetried(name + " cannot be repeated, because it has answered its gRPC call;"
                             + " answer after the transaction, from the method that calls it"));
@@ -242,6 +249,11 @@ public final class Block {
                 || Arrays.stream(cause.getSuppressed()).anyMatch(RollbackHungException.class::isInstance));
     }
 
+    private static boolean isCancelled(Throwable error) {
+        return Thread.currentThread().isInterrupted() || Treaty.causes(error)
+                .anyMatch(cause -> cause instanceof InterruptedException || cause instanceof CancellationException);
+    }
+
     private String begin() {
         // An orphan that a lost attempt began is empty, and times out.
         return Json.text(treaty.coordinator().send(new Request("begin", "transactions", null, Json.object(
@@ -301,25 +313,38 @@ public final class Block {
             // Whatever became of that branch, this transaction will never commit.
             throw new RolledBackException(scope.xid() + " is rolled back after this: " + error.getMessage(),
                     scope.xid(), null, error.getCause());
+        } catch (RuntimeException error) {
+            // The code has ignored a decline, and a write has met the rollback. JPA would only say "Unable to commit".
+            if (scope.declined() != null && Treaty.causes(error)
+                    .anyMatch(cause -> cause instanceof SQLException e && "25000".equals(e.getSQLState()))) {
+                throw new RolledBackException(scope.xid() + " is rolled back, because " + scope.declined().text(),
+                        scope.xid(), null, error);
+            }
+            throw error;
         }
         if (!hadResponded && treaty.framework().hasResponded() && !WARNED_OF_RESPONSE.getAndSet(true)) {
             Coordinator.LOG.log(Level.WARNING, name + " has sent its response's status before " + scope.xid() + " is"
                     + " decided, so a client can see a success that rolls back; respond after the transaction");
         }
-        if (scope.isRollbackOnly()) {
+        // A fallback may have answered a conflict with setRollbackOnly().
+        if (scope.isRollbackOnly() && (scope.statementConflict() == null || scope.hasAnswered())) {
             return result;
         }
-        Scope.Problem problem = scope.hasFailed() ? null : scope.settle(SETTLE_TIME, true);
-        if (problem != null && scope.hasConflict() && treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)) {
+        Scope.Problem problem = scope.hasFailed() || scope.isRollbackOnly() ? null : scope.settle(SETTLE_TIME, true);
+        Scope.Problem swallowed = scope.statementConflict();
+        if (swallowed != null) {
+            throw new ConflictException(scope.xid() + " is rolled back, because " + swallowed.text()
+                    + "; run the transaction again", scope.xid(), "lock_conflict", swallowed.cause());
+        } else if (problem != null && scope.hasConflict()
+                && treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)) {
             throw new ConflictException(scope.xid() + " is rolled back, because a callee met a lock conflict, and its"
                     + " error was ignored; run the transaction again", scope.xid(), "lock_conflict",
                     Treaty.isConflict(problem.cause()) ? problem.cause() : null);
         } else if (problem != null) {
             // An unknown outcome among the causes would blur this one.
             Throwable cause = isUnsettled(problem.cause()) ? null : problem.cause();
-            throw new RolledBackException(scope.xid() + " is rolled back, because " + problem.text()
-                    + (cause instanceof RolledBackException ? "" : "; finish all work inside the block"),
-                    scope.xid(), null, cause);
+            throw new RolledBackException(scope.xid() + " is rolled back, because "
+                    + problem.withAdvice("finish all work inside the block"), scope.xid(), null, cause);
         }
         requireNoIgnoredFailure(scope);
         if (Thread.currentThread().isInterrupted()) {

@@ -4,6 +4,11 @@ import java.util.List;
 
 /** Connects blocks to a framework that keeps transactions or data of its own on the thread. The starter has one. */
 public interface Framework {
+    /** Runs all attempts of a block that begins a transaction. It may first set the thread's own state aside. */
+    default <T, E extends Throwable> T aroundBlock(Computation<T, E> block) throws E {
+        return block.call();
+    }
+
     /** Is called before a block begins a transaction, and throws if the thread must not. */
     default void beforeBegin() { }
 

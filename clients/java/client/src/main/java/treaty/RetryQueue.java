@@ -9,6 +9,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
 import treaty.internal.Behaviour;
+import treaty.internal.Compat;
 import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
 import treaty.internal.Json;
@@ -56,8 +57,8 @@ final class RetryQueue {
         block.note(error);
         if (block.conflictRow() != null && previous != null && !coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS)
                 && !SUGGESTED.getAndSet(true)) {
-            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT=0.6,"
-                    + " so that it queues for a hot row without holding a connection");
+            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT=" + Compat.ADVISED
+                    + ", so that it queues for a hot row without holding a connection");
         }
         previous = block.xid();
         if (block.conflictRow() == null || !block.queues()) {

@@ -14,6 +14,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import treaty.internal.Behaviour;
+import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Http;
 import treaty.internal.Json;
@@ -132,7 +133,7 @@ public final class Tcc {
                 && Boolean.TRUE.equals(Json.parseObject(response.body()).get("conflict"))) {
             if (!treaty.coordinator().compat().has(Behaviour.RETRIES_TRY_CONFLICTS)) {
                 throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + " after a lock conflict;"
-                        + " with TREATY_COMPAT=0.7, attempts repeats the block", xid, null, null, null);
+                        + " with TREATY_COMPAT=" + Compat.ADVISED + ", attempts repeats the block", xid, null, null, null);
             }
             var conflict = new ConflictException("try of " + xid + " met a lock conflict; run the transaction again",
                     xid, "lock_conflict", null);
@@ -142,7 +143,9 @@ public final class Tcc {
             }
             throw conflict;
         } else if (response.statusCode() / 100 != 2) {
-            throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode(), xid, null, null, null);
+            Map<String, Object> failure = Json.parseObject(response.body());
+            String why = Barrier.RETURNED_FALSE.equals(failure.get("error")) ? ": " + failure.get("message") : "";
+            throw new UnknownOutcomeException(unknown + "HTTP " + response.statusCode() + why, xid, null, null, null);
         } else if (treaty.coordinator().compat().has(Behaviour.ASKS_FOR_RECEIPTS)
                 && !response.headers().allValues(Http.RECEIPT_HEADER).contains(Http.PARTICIPANT_RECEIPT)
                 && !treaty.coordinator().options().noReceipts().lists(Origins.withPath(url))) {

@@ -367,6 +367,7 @@ public final class Treaty implements AutoCloseable {
         private boolean outside;
         private String compat;
         private List<String> noReceipts;
+        private List<Class<? extends Exception>> declines = List.of();
 
         private Builder() { }
 
@@ -425,7 +426,7 @@ public final class Treaty implements AutoCloseable {
         }
 
         /**
-         * Names the release whose behaviour applies; new programs should set "0.7". The default is
+         * Names the release whose behaviour applies; new programs should set "0.8". The default is
          * {@code TREATY_COMPAT}, or else "0.5". In Java, "0.3" and "0.4" mean "0.5".
          */
         public Builder compat(String release) {
@@ -442,13 +443,24 @@ public final class Treaty implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Lists the application's exceptions that mean "no", with their subclasses. In a try or a saga's action they
+         * count as a {@link RefusedException}, unless they wrap a lock conflict. Barriers use the list of the
+         * starter's client, or else that of the process's first one.
+         */
+        public Builder declines(List<Class<? extends Exception>> types) {
+            declines = types == null ? List.of() : List.copyOf(types);
+            return this;
+        }
+
         /** Returns the client, which does not connect yet. */
         public Treaty build() {
             List<String> urls = servers != null && !servers.isEmpty() ? servers
                     : List.of(Objects.requireNonNullElse(variable("TREATY_SERVER"), "http://127.0.0.1:7091").split(","));
             boolean given = token != null || tokenFile != null;
             var options = new Coordinator.Options(application, outside, new NoReceipts(noReceipts != null ? noReceipts
-                    : List.of(Objects.toString(variable("TREATY_NO_RECEIPTS"), "").split(","))));
+                    : List.of(Objects.toString(variable("TREATY_NO_RECEIPTS"), "").split(","))), declines,
+                    compat != null && !compat.isEmpty() || variable("TREATY_COMPAT") != null);
             var client = new Treaty(this, new Coordinator(Origins.parse("the coordinator's servers", urls),
                     given ? token : variable("TREATY_TOKEN"), given ? tokenFile : file("TREATY_TOKEN_FILE"),
                     tls != null ? tls : Tls.context(file("TREATY_CA_FILE"), file("TREATY_CERT"), file("TREATY_KEY")),

@@ -11,7 +11,9 @@ final class Keys {
     static final Metadata.Key<String> CONFLICT = of(Http.CONFLICT_HEADER);
     static final Metadata.Key<String> ROW = of(Http.ROW_HEADER);
     static final Metadata.Key<String> CALL = of(Http.CALL_HEADER);
+    static final Metadata.Key<String> READ_ONLY = of(Http.READ_ONLY_HEADER);
     static final Metadata.Key<String> RECEIPT = of(Http.RECEIPT_HEADER);
+    static final List<Metadata.Key<String>> VERDICTS = Http.VERDICT_HEADERS.stream().map(Keys::of).toList();
 
     private Keys() { }
 

@@ -12,6 +12,7 @@ import java.util.regex.Pattern;
 import treaty.Computation;
 import treaty.TreatyException;
 import treaty.internal.Context;
+import treaty.internal.Http;
 import treaty.internal.OutgoingCall;
 import treaty.internal.Scope;
 
@@ -39,6 +40,7 @@ public final class TreatyClientInterceptor implements ClientInterceptor {
                 Keys.XIDS.forEach(key -> Keys.set(headers, key, scope.xid()));
                 Keys.set(headers, Keys.QUEUE, scope.queues() ? scope.xid() : null);
                 Keys.set(headers, Keys.CALL, call.token());
+                Keys.set(headers, Keys.READ_ONLY, call.headers().get(Http.READ_ONLY_HEADER));
                 var outgoing = new Outgoing<>(listener, caller, method, call);
                 try {
                     super.start(outgoing, headers);

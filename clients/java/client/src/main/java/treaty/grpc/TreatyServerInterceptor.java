@@ -20,6 +20,7 @@ import treaty.Computation;
 import treaty.Treaty;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.IncomingCall;
 import treaty.internal.Scope;
 
 /**
@@ -88,7 +89,8 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
         String method = "/" + call.getMethodDescriptor().getFullMethodName();
         List<String> xids = Keys.XIDS.stream().map(headers::getAll).filter(Objects::nonNull)
                 .flatMap(values -> Stream.of(String.join(",", values).split(",", -1))).map(String::strip).distinct().toList();
-        Scope scope = Scope.ofRequest(null, headers.get(Keys.CALL), method);
+        IncomingCall request = IncomingCall.of(method, name -> headers.get(Keys.of(name)));
+        Scope scope = Scope.ofRequest(null, request);
         if (xids.isEmpty()) {
             if (lists(required, method)) {
                 return refuse(call, method + " needs a global transaction, but the call has no tx-xid metadata;"
@@ -98,7 +100,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
             if (xids.size() > 1 || !Scope.isXid(xids.get(0))) {
                 return refuse(call, "the metadata tx-xid and tx_xid must name one xid, as host:port:number");
             }
-            scope = Scope.ofRequest(xids.get(0), headers.get(Keys.CALL), method);
+            scope = Scope.ofRequest(xids.get(0), request);
             scope.setQueues(scope.xid().equals(headers.get(Keys.QUEUE)));
         } else if (!scope.isUnjoined() && warned.size() < WARNINGS_MAX && warned.add(method)) {
             Coordinator.LOG.log(Level.WARNING,
@@ -181,7 +183,12 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 threw = true;
                 scope.note(error);
                 scope.receipts().end();
-                if (!scope.hasConflict() || error instanceof Error) {
+                if (scope.receipts().isRefused() && !(error instanceof Error)) {
+                    String why = scope.receipts().route() + " has refused a read or write";
+                    Coordinator.LOG.log(Level.WARNING, why, error);
+                    answer(Status.UNKNOWN.withDescription(why + "; see the service's log").withCause(error), new Metadata());
+                    return;
+                } else if (!scope.hasConflict() || error instanceof Error) {
                     answered.set(true); // by gRPC, or by an earlier interceptor
                     throw error;
                 }
@@ -204,7 +211,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 return;
             }
             scope.note(status.getCause());
-            Keys.set(trailers, Keys.RECEIPT, null);
+            Keys.VERDICTS.forEach(trailers::discardAll);
             if (!status.isOk() && !scope.receipts().isAsked()) {
                 answer(status, trailers);
             } else {
@@ -224,7 +231,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
             String why = "the call's work" + (scope.xid() == null ? "" : " in " + scope.xid())
                     + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
-            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before responding", problem.cause());
+            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.withAdvice("commit before responding"), problem.cause());
             answer(Status.INTERNAL.withDescription(why + "; roll back, and see the service's log"), new Metadata());
         }
 
@@ -236,6 +243,7 @@ public final class TreatyServerInterceptor implements ServerInterceptor {
                 Keys.set(trailers, Keys.CONFLICT, scope.xid());
                 Keys.set(trailers, Keys.ROW, scope.conflictRow());
             }
+            scope.receipts().setMark((name, token) -> Keys.set(trailers, Keys.of(name), token));
             super.close(status, trailers);
         }
     }

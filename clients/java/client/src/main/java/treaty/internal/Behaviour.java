@@ -2,6 +2,13 @@ package treaty.internal;
 
 /** The rows of the table in docs/operate/upgrade.md, each with the first level that has it. */
 public enum Behaviour {
+    HANDS_OVER_DECLINES(Compat.V0_8),
+    REFUSES_UNJOINED_READS(Compat.V0_8),
+    FAILS_SWALLOWED_CONFLICTS(Compat.V0_8),
+    REFUSES_PARTICIPANT_WRITES(Compat.V0_8),
+    FAILS_FALSE_RESULTS(Compat.V0_8),
+    REFUSES_UNLISTED_NAMES(Compat.V0_8),
+    STARTS_LISTENERS_OUTSIDE(Compat.V0_8),
     WIDENS_BATCHES_AFTER_CALLS(Compat.V0_8),
     ASKS_FOR_RECEIPTS(Compat.V0_7),
     REFUSES_UNJOINED_WRITES(Compat.V0_7),

@@ -6,6 +6,10 @@ import java.lang.System.Logger.Level;
 public enum Compat {
     V0_5, V0_6, V0_7, V0_8;
 
+    public static final Compat NEWEST = V0_8;
+    /** Follows the setting's name in each hint. */
+    public static final String ADVISED = NEWEST + " (see docs/operate/upgrade.md)";
+
     public boolean has(Behaviour behaviour) {
         return compareTo(behaviour.since()) >= 0;
     }

@@ -48,7 +48,7 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
     /** Returns the context for a task on another thread. The scope waits until the caller finishes its `task`. */
     public Context forTask() {
         return new Context(scope, coordinator, scope.xid() == null ? null
-                : scope.tryStart("a task is still running (start an independent one after the commit, or outside)"));
+                : scope.tryStart("a task is still running (start an independent one after the commit, or mark it @Outside)"));
     }
 
     /** Binds the thread, and returns its previous context, which the caller must bind again. */

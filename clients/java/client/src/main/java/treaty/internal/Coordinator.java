@@ -21,6 +21,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
@@ -42,6 +43,7 @@ public final class Coordinator {
     private static final Duration CLEANUP_TIME = Duration.ofSeconds(15);
     private static final Set<String> CONFLICTS = Set.of("lock_conflict", "lock_timeout", "deadlock");
     private static final Set<String> BEGIN_PATHS = Set.of("transactions", "sagas", "messages");
+    private static final AtomicBoolean WARNED_OF_LEVEL = new AtomicBoolean();
 
     private final List<String> servers;
     private final String token;
@@ -58,7 +60,8 @@ public final class Coordinator {
     private volatile String answeredLast;
 
     /** The client's options that its transports need. The application may be null. */
-    public record Options(String application, boolean outside, NoReceipts noReceipts) { }
+    public record Options(String application, boolean outside, NoReceipts noReceipts,
+            List<Class<? extends Exception>> declines, boolean hasLevel) { }
 
     /** A request that is safe to repeat. */
     public static final class Request {
@@ -134,6 +137,15 @@ public final class Coordinator {
         return options;
     }
 
+    /** Warns once in a process, if neither the option nor the variable names a level. */
+    public void warnIfLevelIsUnset() {
+        if (!options.hasLevel() && !WARNED_OF_LEVEL.get() && !WARNED_OF_LEVEL.getAndSet(true)) {
+            LOG.log(Level.WARNING, "TREATY_COMPAT (treaty.compat) is not set, so Treaty's newer safeguards are off, and a"
+                    + " repeated call can commit twice; set TREATY_COMPAT=" + Compat.ADVISED
+                    + ", or 0.5 to keep this behaviour without the warning");
+        }
+    }
+
     /** The last answer may have come from a leader that only a redirect has named. */
     public boolean isReady() {
         return Stream.concat(Stream.of(answeredLast), servers.stream()).distinct().anyMatch(server -> {
@@ -155,6 +167,7 @@ public final class Coordinator {
     }
 
     private Map<String, Object> send(Request request, Duration limit) {
+        warnIfLevelIsUnset();
         long deadline = System.nanoTime() + limit.toNanos();
         var backoff = new Backoff(50, 1000);
         String server = answeredLast;
@@ -269,13 +282,20 @@ public final class Coordinator {
 
     /** Sends a request even if the thread is interrupted. After a failure, it logs `otherwise` and returns null. */
     public Map<String, Object> cleanUp(Request request, String otherwise) {
-        boolean interrupted = Thread.interrupted();
         try {
-            return send(request, retryTime.compareTo(CLEANUP_TIME) < 0 ? retryTime : CLEANUP_TIME);
+            return sendUninterrupted(request);
         } catch (TreatyException e) {
             boolean alreadyDecided = request.harmless && "wrong_state".equals(e.code());
             LOG.log(alreadyDecided ? Level.DEBUG : Level.WARNING, e.getMessage() + "; " + otherwise);
             return null;
+        }
+    }
+
+    /** Is {@link #cleanUp}, but throws after a failure. */
+    Map<String, Object> sendUninterrupted(Request request) {
+        boolean interrupted = Thread.interrupted();
+        try {
+            return send(request, retryTime.compareTo(CLEANUP_TIME) < 0 ? retryTime : CLEANUP_TIME);
         } finally {
             if (interrupted) {
                 Thread.currentThread().interrupt();

@@ -5,8 +5,11 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import treaty.RejectedException;
 
-/** The rules for work that would escape its transaction. Each check throws RejectedException, or below 0.7 warns once. */
+/** The rules for work that would escape its transaction. Each check throws RejectedException, or below its level warns once. */
 public final class Escapes {
+    static final String PARTICIPANT_REMEDY = "a participant runs again after a failure, and its barrier cannot undo another"
+            + " service's write. Make that service a participant too, or call it in Treaty.outside with an idempotency key";
+
     private static final Set<Behaviour> WARNED = ConcurrentHashMap.newKeySet();
 
     private Escapes() { }
@@ -14,7 +17,7 @@ public final class Escapes {
     /** Returns whether the level has the behaviour. If not, it logs the behaviour's first hazard. */
     public static boolean covers(Compat compat, Behaviour behaviour, String hazard) {
         if (!compat.has(behaviour) && WARNED.add(behaviour)) {
-            Coordinator.LOG.log(Level.WARNING, "with TREATY_COMPAT=" + behaviour.since() + ", " + hazard);
+            Coordinator.LOG.log(Level.WARNING, "with TREATY_COMPAT=" + Compat.ADVISED + ", " + hazard);
         }
         return compat.has(behaviour);
     }
@@ -63,16 +66,35 @@ public final class Escapes {
 
     /** Returns whether {@link #checkWrite} would throw. */
     public static boolean refusesWrites(Scope scope, Compat compat) {
-        return scope.isUnjoined() && compat.has(Behaviour.REFUSES_UNJOINED_WRITES)
+        return scope.isReadOnly() || scope.isUnjoined() && compat.has(Behaviour.REFUSES_UNJOINED_WRITES)
                 || scope.isBehindBarrier() && compat.has(Behaviour.REFUSES_WRITES_BESIDE_BARRIER);
     }
 
     private static void checkUnjoined(Scope scope, Compat compat, String work) {
-        if (scope.isUnjoined()) {
+        if (scope.isReadOnly()) {
+            scope.receipts().markRefused();
+            throw new RejectedException(work + " is refused, because a participant has called " + scope.receipts().route()
+                    + ": " + PARTICIPANT_REMEDY + ". Work that may repeat, such as an audit log, needs @Outside here",
+                    null, null, null);
+        } else if (scope.isUnjoined()) {
             scope.receipts().withhold();
             refuse(scope, compat, Behaviour.REFUSES_UNJOINED_WRITES, work, scope.receipts().route() + " does not join"
                     + " its caller's transaction; add @JoinsTransaction here and on any route in between (for gRPC,"
-                    + " list the method), or use Treaty.outside for work that a rollback should leave");
+                    + " list the method), or use Treaty.outside for work that a rollback should leave, as @Outside"
+                    + " on an audit log's method");
+        }
+    }
+
+    /** Checks a statement that can read a table. After the response, its rows cannot reach the caller. */
+    public static void checkRead(Scope scope, Compat compat) {
+        if (scope.ignoresXid() && !scope.hasEnded()) {
+            if (compat.has(Behaviour.REFUSES_UNJOINED_READS)) {
+                scope.receipts().markRefused();
+            }
+            refuse(scope, compat, Behaviour.REFUSES_UNJOINED_READS, "a read", scope.receipts().route() + " does not join"
+                    + " its caller's transaction, which could commit a value that is then rolled back; add"
+                    + " @JoinsTransaction(required = false) (for gRPC, mayJoin), or use @Outside or Treaty.outside if an"
+                    + " undecided value does no harm");
         }
     }
 

@@ -30,6 +30,14 @@ public final class Http {
     /** Has that token and the callee's keys, or else PARTICIPANT_RECEIPT. */
     public static final String RECEIPT_HEADER = "TX-Receipt";
     public static final String PARTICIPANT_RECEIPT = "participant";
+    /** Marks a participant's request, which must not write. Like the next two, its value is the call's token. */
+    public static final String READ_ONLY_HEADER = "TX-Read-Only";
+    /** Marks the response of an exception handler. */
+    public static final String THROWN_HEADER = "TX-Thrown";
+    /** Marks a response after a refused read, or after a refused write for a participant. */
+    public static final String REFUSED_HEADER = "TX-Refused";
+    /** A response has at most one of these, and only the transport sets it. */
+    public static final List<String> VERDICT_HEADERS = List.of(RECEIPT_HEADER, THROWN_HEADER, REFUSED_HEADER);
     public static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS");
     public static final int BODY_MAX = 64 << 20;
 

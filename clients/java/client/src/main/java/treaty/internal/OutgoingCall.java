@@ -1,20 +1,30 @@
 package treaty.internal;
 
+import java.lang.System.Logger.Level;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.UnaryOperator;
 import treaty.ConflictException;
+import treaty.RejectedException;
 import treaty.RolledBackException;
 import treaty.TreatyException;
 
 /** The caller's side of receipts and conflicts, for one request to a listed service over any transport. */
 public final class OutgoingCall {
+    private static final String OUTSIDE_REMEDY =
+            "A call that is no part of the transaction, such as an audit log's, needs @Outside or Treaty.outside";
+    private static final AtomicBoolean WARNED_OF_OLD_CALLEE = new AtomicBoolean();
+
     private final Scope scope;
     private final String name;
     private final boolean mayWrite;
-    /** Whether the caller's level fails a call without a receipt, and a swallowed conflict. */
-    private final boolean strict;
+    /** Null if the code is in no transaction, execution or participant. */
+    private final Compat compat;
+    /** Whether the call is a participant's, directly or through other services. */
+    private final boolean readOnly;
     private final String token;
     private final AtomicReference<List<String>> keys = new AtomicReference<>(List.of());
 
@@ -31,14 +41,17 @@ public final class OutgoingCall {
         if (mayWrite) {
             Escapes.checkCall(scope, name);
         }
-        if (scope.xid() == null && !scope.isUnjoined()) {
-            strict = false;
+        if (scope.xid() == null && !scope.isUnjoined() && !scope.isBehindBarrier()) {
+            compat = null;
+            readOnly = false;
             token = null;
             return;
         }
         Coordinator coordinator = scope.coordinator();
-        strict = coordinator.compat().has(Behaviour.ASKS_FOR_RECEIPTS);
-        boolean asks = (strict || scope.isUnjoined()) && !coordinator.options().noReceipts().lists(target);
+        compat = coordinator.compat();
+        readOnly = scope.isReadOnly() || scope.isBehindBarrier() && compat.has(Behaviour.REFUSES_PARTICIPANT_WRITES);
+        boolean asks = (readOnly || scope.isUnjoined() || scope.xid() != null && compat.has(Behaviour.ASKS_FOR_RECEIPTS))
+                && !coordinator.options().noReceipts().lists(target);
         token = asks ? Receipts.newToken(mayWrite) : null;
         if (mayWrite && (!asks || scope.hasEnded())) { // an execution that has ended refuses the effect
             scope.receipts().addEffect(coordinator);
@@ -50,19 +63,31 @@ public final class OutgoingCall {
         return token;
     }
 
-    /** Reads the response's headers or trailers. Returns the error that must replace a success, or null. */
+    /** Returns the request's TX-Call and TX-Read-Only, if it has them. */
+    public Map<String, String> headers() {
+        return token == null ? Map.of()
+                : readOnly ? Map.of(Http.CALL_HEADER, token, Http.READ_ONLY_HEADER, token) : Map.of(Http.CALL_HEADER, token);
+    }
+
+    /** Reads the response's headers or trailers. Returns the error that must replace the response, or null. */
     public TreatyException responded(boolean success, UnaryOperator<String> header) {
         String xid = scope.xid();
         if (xid != null && xid.equals(header.apply(Http.CONFLICT_HEADER))) {
             scope.markConflict(header.apply(Http.ROW_HEADER));
-            if (strict) {
+            if (compat.has(Behaviour.ASKS_FOR_RECEIPTS)) {
                 var conflict = new ConflictException(name + " met a lock conflict in " + xid
                         + "; run the transaction again", xid, "lock_conflict", null);
                 scope.lose(name + " met a lock conflict", conflict);
                 return success ? conflict : null;
             }
         }
-        List<String> found = token == null ? List.of() : Receipts.keysOf(header.apply(Http.RECEIPT_HEADER), token);
+        if (token == null) {
+            return null;
+        } else if (token.equals(header.apply(Http.REFUSED_HEADER))
+                && (readOnly || compat.has(Behaviour.REFUSES_UNJOINED_READS))) {
+            return refused(success);
+        }
+        List<String> found = Receipts.keysOf(header.apply(Http.RECEIPT_HEADER), token);
         if (found != null) {
             keys.set(xid == null ? List.of() : found);
             return null;
@@ -70,23 +95,70 @@ public final class OutgoingCall {
             return null;
         }
         scope.receipts().withhold();
-        if (!strict) {
+        boolean thrown = token.equals(header.apply(Http.THROWN_HEADER));
+        if (readOnly && thrown) {
+            return new RejectedException(name + " has failed: its handler has thrown, and an exception handler has answered"
+                    + " with a success; see that service's log", null, null, null);
+        } else if (readOnly) {
+            if (!WARNED_OF_OLD_CALLEE.getAndSet(true)) {
+                Coordinator.LOG.log(Level.WARNING, "a participant's call, " + name + ", succeeded without a receipt. An"
+                        + " older service may have kept a write, which each redelivery repeats; upgrade that service, or call"
+                        + " it in Treaty.outside with an idempotency key");
+            }
             return null;
+        } else if (thrown && compat.has(Behaviour.HANDS_OVER_DECLINES)) {
+            return declined();
         }
-        String text = missingReceipt(name);
-        var error = new RolledBackException(Objects.toString(xid, "the caller's transaction") + " cannot commit, because "
-                + text, xid, null, null);
+        return compat.has(Behaviour.ASKS_FOR_RECEIPTS) ? fail(missingReceipt(name)) : null;
+    }
+
+    private TreatyException refused(boolean success) {
+        if (readOnly) {
+            scope.receipts().markRefused();
+            return new RejectedException(name + " is refused, because it writes: " + Escapes.PARTICIPANT_REMEDY,
+                    null, null, null);
+        }
+        String text = name + " is refused: its route reads, but does not join the transaction. Let it join (in Spring,"
+                + " @JoinsTransaction(required = false)), or call it in Treaty.outside if an undecided value does no harm";
+        return success && mayWrite ? fail(text) : new RejectedException(text, scope.xid(), null, null);
+    }
+
+    /** Returns null once the transaction certainly cannot commit, so that the code gets the response. */
+    private TreatyException declined() {
+        String text = name + " was declined: its handler or a further callee has thrown, and an exception handler has"
+                + " answered with a success. Check the response, or that service's log. " + OUTSIDE_REMEDY;
+        RolledBackException error = cannotCommit(text);
+        if (scope.xid() == null || (scope.isBlock() ? scope.hasEnded() : !scope.receipts().reportFailure())) {
+            scope.lose(text, error);
+            return error;
+        }
+        scope.decline(new Scope.Problem(text, error));
+        if (Context.current().task() != null && !scope.isBlock()) { // the handler's own response may show no sign of it
+            Coordinator.LOG.log(Level.WARNING, error.getMessage());
+        }
+        return null;
+    }
+
+    /** Fails the scope too, so that no caller can swallow the error. */
+    private TreatyException fail(String text) {
+        RolledBackException error = cannotCommit(text);
+        scope.receipts().withhold();
         scope.lose(text, error);
-        if (xid != null && !scope.isBlock()) {
+        if (scope.xid() != null && !scope.isBlock()) {
             scope.receipts().reportFailure();
         }
         return error;
     }
 
+    private RolledBackException cannotCommit(String text) {
+        return new RolledBackException(Objects.toString(scope.xid(), "the caller's transaction")
+                + " cannot commit, because " + text, scope.xid(), null, null);
+    }
+
     public static String missingReceipt(String call) {
         return call + " succeeded without a receipt: a gateway, a login check or an exception handler may have answered,"
-                + " or the route writes and does not join. If the service gives no receipts, as an older one or one in C,"
-                + " list it in TREATY_NO_RECEIPTS (treaty.no-receipts)";
+                + " or the route writes and does not join. " + OUTSIDE_REMEDY + ". Only if the service gives no receipts,"
+                + " as an older one or one in C, list it in TREATY_NO_RECEIPTS (treaty.no-receipts)";
     }
 
     /** Returns whether {@link #ended} has keys to pass on. */

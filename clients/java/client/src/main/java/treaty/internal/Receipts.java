@@ -1,5 +1,6 @@
 package treaty.internal;
 
+import java.lang.System.Logger.Level;
 import java.security.SecureRandom;
 import java.util.HexFormat;
 import java.util.LinkedHashSet;
@@ -7,9 +8,11 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BiConsumer;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import treaty.RejectedException;
+import treaty.RolledBackException;
 import treaty.TreatyException;
 import treaty.UnavailableException;
 
@@ -31,6 +34,8 @@ public final class Receipts {
     private final String key;
     private volatile boolean attempted;
     private volatile boolean withheld;
+    private volatile boolean thrown;
+    private volatile boolean refused;
 
     /** Is held during requests about the own key, so that no write overtakes its opening or follows its withdrawal. */
     private final ReentrantLock lock = new ReentrantLock();
@@ -44,7 +49,7 @@ public final class Receipts {
 
     Receipts(Scope scope, String token, String route) {
         this.scope = scope;
-        this.token = isToken(token) ? token : null;
+        this.token = token;
         this.route = route;
         this.key = this.token == null ? null : newKey();
     }
@@ -83,6 +88,31 @@ public final class Receipts {
     /** Records that the execution gives no receipt. */
     public void withhold() {
         withheld = true;
+    }
+
+    /** Records that the handler has thrown, or has got a callee's thrown decline. */
+    public void markThrown() {
+        withheld = true;
+        thrown = true;
+    }
+
+    /** Records a refusal that must fail the call, whatever the handler answers. */
+    void markRefused() {
+        withheld = true;
+        refused = true;
+    }
+
+    public boolean isRefused() {
+        return token != null && refused;
+    }
+
+    /** Sets the response's TX-Refused or TX-Thrown, if one is due. */
+    public void setMark(BiConsumer<String, String> header) {
+        if (isRefused()) {
+            header.accept(Http.REFUSED_HEADER, token);
+        } else if (token != null && thrown && !scope.hasConflict()) {
+            header.accept(Http.THROWN_HEADER, token);
+        }
     }
 
     /** Opens the own key before a write, branch or call can leave something. Throws TreatyException if it cannot. */
@@ -162,10 +192,19 @@ public final class Receipts {
         return attempted || !held().isEmpty();
     }
 
-    /** Keeps the transaction from committing, whatever a caller swallows. */
-    public void reportFailure() {
+    /** Keeps the transaction from committing, whatever a caller swallows. Returns whether that is certain. */
+    public boolean reportFailure() {
         Coordinator coordinator = scope.coordinator();
-        coordinator.cleanUp(request(coordinator, newKey(), "failed"), "the request fails all the same");
+        try {
+            coordinator.sendUninterrupted(request(coordinator, newKey(), "failed"));
+            return true;
+        } catch (RolledBackException alreadyDecided) {
+            return true;
+        } catch (TreatyException e) {
+            Coordinator.LOG.log("wrong_state".equals(e.code()) ? Level.DEBUG : Level.WARNING,
+                    e.getMessage() + "; the request fails all the same");
+            return false;
+        }
     }
 
     /** Returns the receipt, or null, for a response that starts while the handler still runs. */
@@ -208,7 +247,7 @@ public final class Receipts {
         return (token + (withOwnKey ? " " + key : "") + " " + String.join(" ", held)).strip();
     }
 
-    /** Returns the keys of an earlier execution's receipt with this one's token, or null. */
+    /** Returns an earlier execution's receipt or mark with this one's token, or null. */
     public String replay(String stored) {
         return token != null && !withheld && RECEIPT.matcher(stored).matches() ? token + stored.substring(token.length())
                 : null;

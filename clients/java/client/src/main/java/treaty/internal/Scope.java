@@ -12,14 +12,31 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 import java.util.regex.Pattern;
+import treaty.RolledBackException;
 import treaty.Treaty;
 
 /**
  * A global transaction as one block or request sees it, with its unfinished work.
  *
- * <p>A scope closes when its code reports success. That report cannot cover work that fails afterwards, so such
- * work is lost, and {@link #settle} reports it. A block's scope then also ends, and takes no more work.
+ * <ol>
+ * <li>It starts with its {@code xid}. A block then sets {@code owner}, and {@code queues} tells statements to wait briefly.
+ * <li>Its code runs. Writes, calls and tasks are {@code pending} until they end. These fields prevent a success:
+ *     <ul>
+ *     <li>{@code lost}: work has failed, and the code may not know. It is final.
+ *     <li>{@code declined}: the code has got a callee's thrown decline. It is final, but an execution's response passes.
+ *     <li>{@code statementConflicts}: a statement has met a lock conflict, and has not succeeded since.
+ *     <li>{@code dropped}: Treaty has failed a callee's statement, and no write has succeeded since.
+ *     <li>{@code rollbackOnly}, {@code failed}: the block's code wants a rollback; a rollback has been requested.
+ *     </ul>
+ *     {@code conflicted} and {@code openConflict} say that a failure is worth another attempt, and {@code answered}
+ *     that none is possible.
+ * <li>The code reports success, and {@link #settle} sets {@code closed}. Pending work that fails from then on is lost.
+ * <li>{@code ended} refuses further work. A block sets it in {@link #settle}, and an execution in {@link Receipts#end}.
+ * <li>A block commits or rolls back, which may set {@code undone}. It runs its {@code callbacks}, and completes
+ *     {@code decision}.
+ * </ol>
  *
  * <p>Two kinds of code have a scope of their own but no xid, and {@link Escapes} restricts them: an execution that does
  * not join, and work behind a barrier.
@@ -43,6 +60,9 @@ public final class Scope {
     private final AtomicReference<Dropped> dropped = new AtomicReference<>();
     /** The last own conflict that no later write has overcome. */
     private final AtomicReference<Throwable> openConflict = new AtomicReference<>();
+    private final StatementConflicts statementConflicts = new StatementConflicts();
+    private final AtomicReference<Problem> declined = new AtomicReference<>();
+    private final IncomingCall request;
     private final Receipts receipts;
     private final CompletableFuture<Throwable> decision = new CompletableFuture<>();
     /** The hooks' sessions that belong to a barrier's local transaction, or null without a barrier. */
@@ -70,18 +90,24 @@ public final class Scope {
     public record Callback(boolean onCommit, Runnable action) { }
 
     /** Why a scope cannot succeed. The cause may be null. */
-    public record Problem(String text, Throwable cause) { }
+    public record Problem(String text, Throwable cause) {
+        /** Adds advice on unfinished work, unless the problem is a call's failure, whose text has its own remedy. */
+        public String withAdvice(String advice) {
+            return cause instanceof RolledBackException ? text : text + "; " + advice;
+        }
+    }
 
     private record Dropped(Throwable cause, Compat compat) { }
 
     private Scope(String xid, boolean block) {
-        this(xid, block, null, null);
+        this(xid, block, IncomingCall.NONE);
     }
 
-    private Scope(String xid, boolean block, String token, String route) {
+    private Scope(String xid, boolean block, IncomingCall request) {
         this.xid = xid;
         this.block = block;
-        this.receipts = new Receipts(this, token, route);
+        this.request = request;
+        this.receipts = new Receipts(this, request.token(), request.route());
     }
 
     /** Returns the scope of the block that began the transaction. */
@@ -94,10 +120,10 @@ public final class Scope {
         return new Scope(requireXid(xid), false);
     }
 
-    /** Returns a request's scope. The xid is null unless its route joins, and the token is its TX-Call or null. */
-    public static Scope ofRequest(String xid, String token, String route) {
-        return xid == null && !Receipts.isToken(token) ? PUBLIC
-                : new Scope(xid == null ? null : requireXid(xid), false, token, route);
+    /** Returns a request's scope. The xid is null unless its route joins. */
+    public static Scope ofRequest(String xid, IncomingCall request) {
+        return xid == null && request.token() == null ? PUBLIC
+                : new Scope(xid == null ? null : requireXid(xid), false, request);
     }
 
     /** Returns the scope of a barrier's own statements. They reveal its session, through any wrapper. */
@@ -130,6 +156,16 @@ public final class Scope {
     /** Returns whether this is an execution that does not join. */
     public boolean isUnjoined() {
         return xid == null && receipts.isAsked();
+    }
+
+    /** Returns whether this is an execution of a participant's call. */
+    boolean isReadOnly() {
+        return isUnjoined() && request.isReadOnly();
+    }
+
+    /** Returns whether this is an execution that has got an xid, and does not join. */
+    boolean ignoresXid() {
+        return isUnjoined() && request.hasXid() && !request.isReadOnly();
     }
 
     public Receipts receipts() {
@@ -221,7 +257,7 @@ public final class Scope {
 
     /** An execution does not count an own conflict that it has overcome. */
     public boolean hasConflict() {
-        return conflicted || openConflict.get() != null;
+        return conflicted || openConflict.get() != null || !statementConflicts.open().isEmpty();
     }
 
     /** Returns the row of the last conflict that named one, or null. */
@@ -261,14 +297,45 @@ public final class Scope {
         dropped.set(new Dropped(cause, compat));
     }
 
-    /** Call it before a write, and run the result after its success, which counts as the repeat of dropped work. */
-    public Runnable startRepeat() {
+    /** Records a statement's lock conflict. The statement is its texts and values, or null if nothing can repeat it. */
+    public void noteStatementConflict(Object[] statement, Throwable error) {
+        statementConflicts.add(statement, error);
+    }
+
+    /** Returns a statement's lock conflict that still stands, or null. */
+    public Problem statementConflict() {
+        List<StatementConflicts.Conflict> open = statementConflicts.open();
+        return open.isEmpty() ? null
+                : new Problem("a statement met a lock conflict, and its error was ignored", open.get(0).error());
+    }
+
+    /** Call it before a statement, and run the result after its success. Any write is the repeat of dropped work. */
+    public Runnable startRepeat(boolean writes, Supplier<Object[]> statement) {
         Dropped repeats = dropped.get();
         Throwable overcomes = openConflict.get();
+        List<StatementConflicts.Conflict> noted = statementConflicts.open();
         return () -> {
-            dropped.compareAndSet(repeats, null);
-            openConflict.compareAndSet(overcomes, null);
+            if (!noted.isEmpty()) {
+                statementConflicts.overcome(statement.get(), noted);
+            }
+            if (writes) {
+                dropped.compareAndSet(repeats, null);
+            }
+            if (writes || !noted.isEmpty() && statementConflicts.open().isEmpty()) {
+                openConflict.compareAndSet(overcomes, null);
+            }
         };
+    }
+
+    /** Records a callee's thrown decline, whose response the code gets. */
+    void decline(Problem problem) {
+        declined.compareAndSet(null, problem);
+        receipts.markThrown();
+    }
+
+    /** Returns the first such decline, or null. */
+    public Problem declined() {
+        return declined.get();
     }
 
     boolean hasDropped() {
@@ -281,7 +348,7 @@ public final class Scope {
             return new Problem(DROPPED, last.cause());
         } else if (last != null && !WARNED_OF_DROPPED.getAndSet(true)) {
             Coordinator.LOG.log(Level.WARNING, "a joined request reports no error, although " + DROPPED
-                    + "; set TREATY_COMPAT=0.6, so that it fails");
+                    + "; set TREATY_COMPAT=" + Compat.ADVISED + ", so that it fails");
         }
         return null;
     }
@@ -352,7 +419,9 @@ public final class Scope {
                 left = progress.awaitNanos(left);
             }
             Problem problem = lost != null ? lost : unfinished(streams, own);
-            return problem != null ? problem : checkDropped();
+            problem = problem != null ? problem : statementConflict();
+            problem = problem != null ? problem : checkDropped();
+            return problem != null || receipts.isAsked() ? problem : declined(); // an execution sends TX-Thrown instead
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             return new Problem("the wait for its work was interrupted", e);

@@ -120,7 +120,7 @@ final class DirectSession extends Session {
         boolean probed = probes && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
         Object result = probed ? callWithProbe(context.scope(), repeatable, call) : call.call();
         if (waits) {
-            lockWait = () -> waitAfter(context.scope(), "wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
+            lockWait = () -> waitAfter("wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
             lockWait.call();
         }
         return result;
@@ -145,7 +145,7 @@ final class DirectSession extends Session {
             result = call.call(); // it closes the earlier rows
         }
         if (next == ReadProbe.Next.AFTER_READ) {
-            waitAfter(scope, "after_read()");
+            waitAfter("after_read()");
         }
         return result;
     }
@@ -164,7 +164,7 @@ final class DirectSession extends Session {
         return found;
     }
 
-    private Object waitAfter(Scope scope, String function) throws SQLException {
+    private Object waitAfter(String function) throws SQLException {
         try {
             send("SELECT treaty_at." + function);
             return null;
@@ -176,7 +176,6 @@ final class DirectSession extends Session {
             if (!postgres.isAborted()) { // the driver's autosave has undone the wait, but not the statement
                 refusal = e;
             }
-            scope.note(e);
             throw e;
         }
     }

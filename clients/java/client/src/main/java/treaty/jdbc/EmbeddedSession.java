@@ -22,8 +22,8 @@ final class EmbeddedSession extends Session {
             throws SQLException {
         if (context.scope().xid() != null && text.statesWrite()) {
             throw new SQLException("refused: " + context.scope().xid() + " could not undo a write on " + product
-                    + "; test on PostgreSQL or MySQL under treaty dev, or set treaty.data-sources= (empty) to write"
-                    + " without undo", "0A000");
+                    + ", which Treaty does not support; test on PostgreSQL or MySQL under treaty dev, or set"
+                    + " treaty.data-sources= (empty) to write without undo", "0A000");
         }
         return call.call();
     }

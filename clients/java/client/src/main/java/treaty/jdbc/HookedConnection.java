@@ -166,7 +166,7 @@ final class HookedConnection extends Forwarder {
                         () -> forward(method, arguments));
             } else {
                 result = super.call(proxy, method, arguments);
-                parameters.note(method, arguments, !(session instanceof ProxySession));
+                parameters.note(method, arguments);
             }
             if (name.equals("addBatch") && batchQueries.size() <= ReadProbe.STATEMENTS_MAX) {
                 batchQueries.add(queryOf(arguments, parameters.copy()));
@@ -272,7 +272,14 @@ final class HookedConnection extends Forwarder {
             if (ROW_WRITES.contains(method.getName())) {
                 return run(List.of("UPDATE"), false, () -> forward(method, arguments));
             } else if (lockWait != null && method.getName().equals("next")) {
-                return next();
+                try {
+                    return next();
+                } catch (SQLException e) {
+                    if (session != null) {
+                        session.fetchFailed(e);
+                    }
+                    throw e;
+                }
             }
             return method.getName().equals("getStatement") ? statement : forward(method, arguments);
         }

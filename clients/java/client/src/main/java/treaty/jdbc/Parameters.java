@@ -20,10 +20,10 @@ import java.util.Calendar;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.UUID;
-import java.util.stream.Stream;
 
-/** Records the parameters of a PreparedStatement, so that a probe can have the same. JDBC has no getters. */
+/** Records the parameters of a PreparedStatement, for probes and to recognize a repeat. JDBC has no getters. */
 final class Parameters {
     /** Of a compiled probe's text, and of its values together. */
     static final int COMPILED_LENGTH_MAX = 16 * 1024;
@@ -42,17 +42,18 @@ final class Parameters {
 
     private record Setter(Method method, Object[] arguments) { }
 
-    /** Notes any successful call to the statement. Unless it `keeps` a parameter, that is unknown. */
-    void note(Method method, Object[] arguments, boolean keeps) {
+    /** Notes any successful call to the statement. */
+    void note(Method method, Object[] arguments) {
         String name = method.getName();
         if (name.equals("clearParameters")) {
             setters.clear();
         } else if (name.equals("registerOutParameter")) {
             setters.put(0, UNKNOWN);
         } else if (method.getDeclaringClass() == PreparedStatement.class && name.startsWith("set")) {
-            Object[] copies = keeps ? Stream.of(arguments).map(Parameters::copyOf).toArray() : null;
+            var copies = new Object[arguments.length];
+            Arrays.setAll(copies, index -> copyOf(arguments[index]));
             setters.put((Integer) arguments[0],
-                    keeps && !Arrays.asList(copies).contains(UNKNOWN) ? new Setter(method, copies) : UNKNOWN);
+                    Arrays.asList(copies).contains(UNKNOWN) ? UNKNOWN : new Setter(method, copies));
         }
     }
 
@@ -78,6 +79,12 @@ final class Parameters {
         var copy = new Parameters();
         copy.setters.putAll(setters);
         return copy;
+    }
+
+    /** Returns the setters' arguments in order, or null if one is unknown. */
+    Object[] values() {
+        return setters.containsValue(UNKNOWN) ? null
+                : new TreeMap<>(setters).values().stream().map(Setter::arguments).toArray();
     }
 
     int count() {

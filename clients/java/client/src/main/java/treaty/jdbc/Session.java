@@ -7,12 +7,14 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
+import java.util.function.Supplier;
 import treaty.Computation;
 import treaty.ConflictException;
 import treaty.RejectedException;
 import treaty.Treaty;
 import treaty.TreatyException;
 import treaty.UnavailableException;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Escapes;
@@ -115,26 +117,42 @@ abstract class Session {
         }
         if (scope.xid() != null && text.statesWrite()) {
             scope.receipts().noteAttempt();
+            hook.coordinator(context).warnIfLevelIsUnset();
         }
         Context allowed = scope.xid() == null ? restrict(context, text) : context;
-        Runnable finishRepeat = scope.startRepeat();
+        Supplier<Object[]> identity = () -> call instanceof StatementCall own && !text.ends() ? own.identity() : null;
+        Runnable finishRepeat = scope.startRepeat(text.writes(), identity);
         try {
             return Context.asWork(inFlight, () -> {
                 Object result = execute(allowed, text, repeatable, call);
-                if (text.writes()) {
-                    finishRepeat.run();
-                }
+                finishRepeat.run();
                 return result;
             });
         } catch (SQLException e) {
             scope.note(e);
-            if (scope.xid() != null && !scope.isBlock()
+            if (failsAttempt(context, e)) {
+                scope.noteStatementConflict(identity.get(), e);
+            } else if (scope.xid() != null && !scope.isBlock()
                     && (Treaty.isConflict(e) || REFUSAL_STATES.contains(String.valueOf(e.getSQLState())))) {
                 scope.drop(e, hook.coordinator(context).compat());
             } else if (allowed != context && REFUSAL_STATES.contains(String.valueOf(e.getSQLState()))) {
                 checkWrite(context, "a statement that may write", e);
             }
             throw e;
+        }
+    }
+
+    private boolean failsAttempt(Context context, SQLException error) {
+        return context.scope().xid() != null && Treaty.isConflict(error)
+                && hook.coordinator(context).compat().has(Behaviour.FAILS_SWALLOWED_CONFLICTS);
+    }
+
+    /** Records the failure of a further fetch. A repeat of the statement may not fetch as far, so none overcomes it. */
+    final void fetchFailed(SQLException error) {
+        Context context = local != null ? local : hook.context();
+        context.scope().note(error);
+        if (failsAttempt(context, error)) {
+            context.scope().noteStatementConflict(null, error);
         }
     }
 
@@ -145,6 +163,12 @@ abstract class Session {
             return context;
         } else if (text.statesWrite()) {
             checkWrite(context, "a write", null);
+        } else if (text.mayRead()) {
+            try {
+                Escapes.checkRead(scope, hook.coordinator(context).compat());
+            } catch (RejectedException e) {
+                throw new SQLException(e.getMessage(), "0A000");
+            }
         }
         return Escapes.refusesWrites(scope, hook.coordinator(context).compat())
                 ? new Context(Scope.UNBOUND, context.coordinator(), null) : context;

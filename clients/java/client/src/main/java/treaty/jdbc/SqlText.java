@@ -32,6 +32,7 @@ final class SqlText {
     private Lock lock = Lock.NONE;
     private Lock cursorLock = Lock.NONE;
     private boolean fetches;
+    private boolean namesTable;
     private Scans scans = Scans.NONE;
 
     /** What a probe can learn of the rows that a text reads. */
@@ -146,6 +147,11 @@ final class SqlText {
         return fetches;
     }
 
+    /** A statement names a table, or can run code that does. A ping such as SELECT 1 does neither. */
+    boolean mayRead() {
+        return mayWrite || namesTable && scans != Scans.NONE;
+    }
+
     Scans scans() {
         return scans;
     }
@@ -161,6 +167,7 @@ final class SqlText {
         Lock locks = Lock.NONE;
         for (String raw = lexer.next(); !raw.isEmpty() && !raw.equals(";"); raw = lexer.next()) {
             String token = raw.toUpperCase(Locale.ROOT);
+            namesTable |= token.equals("FROM") || token.equals("TABLE");
             if (token.equals("FOR")) {
                 clause = token;
             } else if (!clause.isEmpty()) {

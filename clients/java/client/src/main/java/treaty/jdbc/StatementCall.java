@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Arrays;
 import java.util.List;
+import java.util.stream.Stream;
 import treaty.Computation;
 
 /** A call to one of a Statement's execute methods, each of which reports its row count in another way. */
@@ -13,6 +14,13 @@ record StatementCall(Statement statement, List<ReadProbe.Query> queries, Computa
     @Override
     public Object call() throws SQLException {
         return code.call();
+    }
+
+    /** Returns its texts and values, or null if they are not all known. */
+    Object[] identity() {
+        Object[] parts = queries.stream().flatMap(query -> Stream.<Object>of(query.sql(),
+                query.parameters() == null ? new Object[0] : query.parameters().values())).toArray();
+        return queries.size() > ReadProbe.STATEMENTS_MAX || Arrays.asList(parts).contains(null) ? null : parts;
     }
 
     /** Returns false unless the driver says so. MyBatis uses execute(), whose result is a Boolean. */

@@ -35,6 +35,7 @@ public final class ConsumerFilter implements Filter {
         Attachments.XIDS.forEach(invocation.getObjectAttachments()::remove);
         invocation.getObjectAttachments().remove(Attachments.QUEUE);
         invocation.getObjectAttachments().remove(Attachments.CALL);
+        invocation.getObjectAttachments().remove(Attachments.READ_ONLY);
         Scope scope = Context.current().scope();
         String service = invoker.getUrl().getServiceInterface();
         String method = RpcUtils.getMethodName(invocation);
@@ -51,7 +52,7 @@ public final class ConsumerFilter implements Filter {
             throw new RpcException(RpcException.BIZ_EXCEPTION, refusal.getMessage(), refusal);
         }
         if (outgoing.token() != null) {
-            invocation.setAttachment(Attachments.CALL, outgoing.token());
+            outgoing.headers().forEach((name, value) -> invocation.setAttachment(Attachments.nameOf(name), value));
         } else if (scope.xid() == null) {
             return invoker.invoke(invocation);
         }
@@ -88,7 +89,7 @@ public final class ConsumerFilter implements Filter {
             if (response != null) { // Dubbo would copy them over those of the call that this thread serves
                 Attachments.OF_RESULTS.forEach(response.getObjectAttachments()::remove);
             }
-            if (refusal != null) {
+            if (refusal != null && response != null) {
                 response.setValue(null);
                 response.setException(refusal);
             } else if (error == null) {

@@ -24,8 +24,8 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.util.StringUtils;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
+import treaty.internal.IncomingCall;
 import treaty.internal.OutsideWrites;
-import treaty.internal.Receipts;
 import treaty.internal.Scope;
 import treaty.spring.JoinsTransaction;
 import treaty.spring.internal.Synchronizations;
@@ -44,22 +44,23 @@ public final class ProviderFilter implements Filter {
     public Result invoke(Invoker<?> invoker, Invocation invocation) {
         List<String> xids = Attachments.XIDS.stream().map(invocation::getAttachment).filter(Objects::nonNull).distinct()
                 .toList();
-        String token = invocation.getAttachment(Attachments.CALL);
-        // Dubbo would pass them on to every service that the method calls.
-        Attachments.XIDS.forEach(RpcContext.getServerAttachment()::removeAttachment);
-        RpcContext.getServerAttachment().removeAttachment(Attachments.CALL);
         Class<?> type = invoker.getUrl().getServiceModel() instanceof ProviderModel model
                 ? AopUtils.getTargetClass(model.getServiceInstance()) : invoker.getInterface();
         String name = type.getSimpleName() + "." + invocation.getMethodName();
+        IncomingCall request = IncomingCall.of(name, header -> invocation.getAttachment(Attachments.nameOf(header)));
+        // Dubbo would pass them on to every service that the method calls.
+        Attachments.XIDS.forEach(RpcContext.getServerAttachment()::removeAttachment);
+        RpcContext.getServerAttachment().removeAttachment(Attachments.CALL);
+        RpcContext.getServerAttachment().removeAttachment(Attachments.READ_ONLY);
         Method method = methodOf(type, invocation);
         if (method == null) { // its annotations are unknown, so it gets no permission to write
             return invoker.invoke(invocation);
         }
         JoinsTransaction own = AnnotatedElementUtils.findMergedAnnotation(method, JoinsTransaction.class);
         JoinsTransaction joins = own != null ? own : AnnotatedElementUtils.findMergedAnnotation(type, JoinsTransaction.class);
-        if (joins == null || xids.isEmpty() && !joins.required() && !joins.once()) {
-            if (Receipts.isToken(token)) {
-                return execute(name, Scope.ofRequest(null, token, name), invoker, invocation);
+        if (joins == null || xids.isEmpty() && (joins.optional() || !joins.required() && !joins.once())) {
+            if (request.token() != null) {
+                return execute(name, Scope.ofRequest(null, request), invoker, invocation);
             }
             long writes = OutsideWrites.count();
             Result result = Context.PUBLIC.call(() -> invoker.invoke(invocation));
@@ -73,7 +74,7 @@ public final class ProviderFilter implements Filter {
         if (refusal != null) {
             return AsyncRpcResult.newDefaultAsyncResult(new IllegalStateException(name + refusal), invocation);
         }
-        Scope scope = Scope.ofRequest(xids.get(0), token, name);
+        Scope scope = Scope.ofRequest(xids.get(0), request);
         scope.setQueues(scope.xid().equals(invocation.getAttachment(Attachments.QUEUE)));
         return execute(name, scope, invoker, invocation);
     }
@@ -123,12 +124,15 @@ public final class ProviderFilter implements Filter {
     }
 
     private static void settle(String name, Scope scope, Result response) {
+        if (response.hasException()) { // an application's filter may answer it with a result
+            scope.receipts().markThrown();
+        }
         Scope.Problem problem = response.hasException() ? null : scope.settle(HOLD_TIME, true);
         if (problem != null) {
             String why = "the work of " + name + (scope.xid() == null ? "" : " in " + scope.xid())
                     + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
-            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before returning", problem.cause());
+            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.withAdvice("commit before returning"), problem.cause());
             response.setValue(null);
             response.setException(new IllegalStateException(why + "; roll back, and see the service's log"));
         } else if (response.hasException() && scope.receipts().isAsked() && scope.receipts().hasWorked()) {
@@ -136,6 +140,7 @@ public final class ProviderFilter implements Filter {
         }
         scope.note(response.getException());
         String receipt = scope.receipts().end();
+        Attachments.mark(response, name, scope);
         if (receipt != null && !response.hasException()) {
             response.setAttachment(Attachments.RECEIPT, receipt);
         } else if (scope.hasConflict() && (response.hasException() || scope.receipts().isAsked())) {

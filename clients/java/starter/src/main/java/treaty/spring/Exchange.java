@@ -19,6 +19,7 @@ import treaty.Once;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Http;
+import treaty.internal.IncomingCall;
 import treaty.internal.Receipts;
 import treaty.internal.Scope;
 
@@ -36,7 +37,7 @@ final class Exchange {
     /** Null unless the request has reached a route that joins, or has asked for a receipt and reached any route. */
     private volatile Context handling;
     private volatile Once.Arrival first;
-    /** Of Once's statements, which open no key. */
+    /** Of Once's statements, which open no key, and repeat themselves after a conflict. */
     private volatile Context ofOnce;
     private volatile boolean returned;
     private volatile boolean threw;
@@ -75,8 +76,9 @@ final class Exchange {
 
     private Context newContext(String xid) {
         Object pattern = request.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
-        Scope scope = Scope.ofRequest(xid, token, request.getMethod() + " " + Objects.toString(pattern, "/"));
-        boolean redirected = isAsked() && token.startsWith("w") && Http.SAFE_METHODS.contains(request.getMethod());
+        Scope scope = Scope.ofRequest(xid,
+                IncomingCall.of(request.getMethod() + " " + Objects.toString(pattern, "/"), request::getHeader));
+        boolean redirected = needsReceipt() && Http.SAFE_METHODS.contains(request.getMethod());
         // A route that does not join may have written, and then forwarded to this one.
         if (redirected || handling != null && handling.scope().receipts().end() == null) {
             scope.receipts().withhold();
@@ -100,7 +102,7 @@ final class Exchange {
             handling = null;
             context.scope().setQueues(xid.equals(request.getHeader(Http.QUEUE_HEADER)));
             if (once != null) {
-                ofOnce = isAsked() ? new Context(Scope.joined(xid), null, null) : context;
+                ofOnce = new Context(Scope.joined(xid), null, null);
                 ofOnce.scope().setQueues(context.scope().queues());
                 Once.Response replay = claim(ofOnce, once, dispatched);
                 if (replay != null) {
@@ -118,8 +120,7 @@ final class Exchange {
     private static Once.Response forRepeat(Once.Response stored, Receipts repeat) {
         List<List<String>> headers = new ArrayList<>();
         for (List<String> header : stored.headers()) {
-            String value = header.get(0).equalsIgnoreCase(Http.RECEIPT_HEADER) ? repeat.replay(header.get(1))
-                    : header.get(1);
+            String value = HeldResponse.isVerdict(header.get(0)) ? repeat.replay(header.get(1)) : header.get(1);
             if (value != null) {
                 headers.add(List.of(header.get(0), value));
             }
@@ -142,14 +143,22 @@ final class Exchange {
         beforeBody();
     }
 
-    /** Records an exception that an exception handler may answer with any status. */
-    void handlerThrew(Throwable error) {
+    /** Records an exception that an exception handler may answer with any status. A missing route is no decline. */
+    void handlerThrew(Throwable error, boolean hasRoute) {
         threw = true;
         if (isAsked() && handling != null) {
             handling.scope().note(error);
             handling.scope().receipts().withhold();
+            if (hasRoute) {
+                handling.scope().receipts().markThrown();
+            }
             beforeBody();
         }
+    }
+
+    /** Returns whether a success without a receipt keeps the caller from committing. */
+    boolean needsReceipt() {
+        return isAsked() && token.startsWith("w");
     }
 
     private Once.Response claim(Context context, Once once, HttpServletRequest dispatched)
@@ -208,7 +217,7 @@ final class Exchange {
             }
             return true;
         }
-        boolean counts = token.startsWith("w") || receipts.hasWorked();
+        boolean counts = needsReceipt() || receipts.hasWorked() || receipts.isRefused();
         if (!earned && counts && hasJoined()) { // a gateway that speaks HTTP/1.0 to this service hides the cut
             receipts.reportFailure();
         }
@@ -239,7 +248,8 @@ final class Exchange {
         if (problem != null) {
             String why = "the request's work" + (hasJoined() ? " in " + scope.xid() : "") + " is still open or has failed";
             // The cause stays in the log, because an SQL error may hold private data.
-            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.text() + "; commit before responding", problem.cause());
+            Coordinator.LOG.log(Level.ERROR, why + ": " + problem.withAdvice("commit before responding, or mark work that"
+                    + " is no part of the transaction, such as an audit log, @Outside"), problem.cause());
             if (wire.isCommitted()) {
                 throw new IOException(why + ", so its response is cut");
             }
@@ -287,6 +297,9 @@ final class Exchange {
             if (scope.conflictRow() != null) {
                 headers.add(List.of(Http.ROW_HEADER, scope.conflictRow()));
             }
+        }
+        if (scope.receipts().isRefused()) {
+            scope.receipts().setMark((header, value) -> headers.add(List.of(header, value)));
         }
         return new Once.Response(status, headers, plain.body());
     }

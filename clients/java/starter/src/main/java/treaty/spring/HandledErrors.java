@@ -8,7 +8,9 @@ import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 import org.springframework.web.servlet.HandlerExceptionResolver;
 import org.springframework.web.servlet.ModelAndView;
+import org.springframework.web.servlet.resource.ResourceHttpRequestHandler;
 import treaty.Treaty;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -39,16 +41,20 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
             if (safeguard.isOn()) { // the filter does not see an exception that a handler answers
                 Context.current().scope().note(error);
             }
-            exchange.handlerThrew(error);
-            exchange.beforeSuccess(() -> hidden(handler, error));
+            exchange.handlerThrew(error, !(handler instanceof ResourceHttpRequestHandler));
+            exchange.beforeSuccess(() -> hidden(exchange, handler, error));
         }
         return null;
     }
 
-    private void hidden(Object handler, Exception error) {
+    private void hidden(Exchange exchange, Object handler, Exception error) {
+        Scope scope = Context.current().scope();
+        if (exchange.needsReceipt() && !scope.hasConflict()
+                && scope.coordinator().compat().has(Behaviour.HANDS_OVER_DECLINES)) {
+            return; // the caller rolls back; an earlier rollback would fail its writes, and so hide the decline
+        }
         String what = handler + " threw " + error.getClass().getName() + ", but its response has a status below 400";
         if (safeguard.covers(what + ", so its caller can commit")) {
-            Scope scope = Context.current().scope();
             Coordinator.LOG.log(Level.WARNING, what + ", so " + scope.xid() + " is rolled back");
             treaty.getObject().setRollbackOnly();
             if (scope.hasConflict()) { // callers look for a conflict only in a failed response

@@ -51,17 +51,21 @@ final class HeldResponse extends HttpServletResponseWrapper {
         return sentReceipt;
     }
 
+    static boolean isVerdict(String header) {
+        return Http.VERDICT_HEADERS.stream().anyMatch(name -> name.equalsIgnoreCase(header));
+    }
+
     /** A handler may relay the headers of its own callee. */
     @Override
     public void setHeader(String name, String value) {
-        if (!asked || !Http.RECEIPT_HEADER.equalsIgnoreCase(name)) {
+        if (!asked || !isVerdict(name)) {
             super.setHeader(name, value);
         }
     }
 
     @Override
     public void addHeader(String name, String value) {
-        if (!asked || !Http.RECEIPT_HEADER.equalsIgnoreCase(name)) {
+        if (!asked || !isVerdict(name)) {
             super.addHeader(name, value);
         }
     }
@@ -109,7 +113,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
     }
 
     Once.Response snapshot() {
-        markConflict(getStatus());
+        setMarks(getStatus());
         List<List<String>> headers = new ArrayList<>();
         for (String name : new LinkedHashSet<>(getHeaderNames())) {
             if (!name.equalsIgnoreCase("Content-Type")) {
@@ -125,7 +129,7 @@ final class HeldResponse extends HttpServletResponseWrapper {
     void release() throws IOException {
         if (phase == Phase.HOLDING) {
             phase = Phase.PASSING;
-            markConflict(getStatus());
+            setMarks(getStatus());
             held.writeTo(super.getOutputStream());
             held.reset();
         }
@@ -150,11 +154,12 @@ final class HeldResponse extends HttpServletResponseWrapper {
 
     /** Drops the body, because the container answers with an error page. */
     void abandon() {
-        markConflict(SC_INTERNAL_SERVER_ERROR);
+        setMarks(SC_INTERNAL_SERVER_ERROR);
         phase = Phase.LEFT_TO_CONTAINER;
     }
 
-    private void markConflict(int status) {
+    private void setMarks(int status) {
+        scope.receipts().setMark(super::setHeader);
         if ((asked || status >= SC_BAD_REQUEST) && scope.hasConflict()) {
             setHeader(Http.CONFLICT_HEADER, scope.xid());
             if (scope.conflictRow() != null) {

@@ -79,7 +79,7 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         }
         List<String> xids = Http.XID_HEADERS.stream().flatMap(name -> Collections.list(request.getHeaders(name)).stream())
                 .flatMap(list -> List.of(list.split(",", -1)).stream()).map(String::strip).distinct().toList();
-        if (xids.isEmpty() && !joins.required() && !joins.once()) {
+        if (xids.isEmpty() && (joins.optional() || !joins.required() && !joins.once())) {
             enterUnjoined(request);
             return true;
         } else if (xids.isEmpty()) {

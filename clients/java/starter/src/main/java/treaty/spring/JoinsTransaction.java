@@ -25,4 +25,10 @@ public @interface JoinsTransaction {
 
     /** Whether to run once for each {@code Idempotency-Key}, and replay the response. See {@link treaty.Once}. */
     boolean once() default false;
+
+    /**
+     * Whether a request without an xid passes despite {@link #once}, whatever {@link #required} says. Such a request runs
+     * outside any global transaction, and runs again if it is repeated.
+     */
+    boolean optional() default false;
 }

@@ -7,6 +7,7 @@ import java.lang.System.Logger.Level;
 import java.net.URI;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BiConsumer;
@@ -90,7 +91,7 @@ final class OutgoingCalls {
         boolean keeps(String header) {
             return switch (header.toLowerCase(Locale.ROOT)) {
                 case "tx_xid", "tx-xid", "tx-queue" -> listed;
-                case "tx-call" -> false;
+                case "tx-call", "tx-read-only" -> false;
                 case "authorization", "cookie", "host" -> sameOrigin;
                 case "content-length", "content-type" -> !toGet;
                 default -> true;
@@ -118,20 +119,18 @@ final class OutgoingCalls {
             if (scope.queues()) {
                 set.accept(Http.QUEUE_HEADER, scope.xid());
             }
-            if (hop.token() != null) {
-                set.accept(Http.CALL_HEADER, hop.token());
-            }
+            hop.headers().forEach(set);
         }
 
         /**
-         * Records a redirect before it is followed, and returns the next request's token, or null. An unlisted origin
+         * Records a redirect before it is followed, and returns the headers with the next token. An unlisted origin
          * gets none, so a write that it answers fails.
          */
-        String redirected(int status, UnaryOperator<String> header, String method, Redirect next) {
+        Map<String, String> redirected(int status, UnaryOperator<String> header, String method, Redirect next) {
             check(status <= 303, header);
             hop.ended();
             hop = new OutgoingCall(scope, next.toGet() ? "GET" : method, Origins.withPath(next.url().toString()));
-            return next.listed() ? hop.token() : null;
+            return next.listed() ? hop.headers() : Map.of();
         }
 
         private void check(boolean success, UnaryOperator<String> header) {

@@ -7,7 +7,7 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * Runs a bean's method deliberately outside any global transaction, for a scheduled job or a listener. No transaction
+ * Runs a bean's method deliberately outside any global transaction, as for an audit log. No transaction
  * waits for an {@code @Async} method that has this annotation.
  */
 @Documented

@@ -5,6 +5,7 @@ import java.net.URI;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.http.HttpMethod;
@@ -19,7 +20,6 @@ import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 import treaty.Treaty;
-import treaty.internal.Http;
 import treaty.spring.internal.Proxies;
 
 /**
@@ -82,11 +82,11 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                 if (redirect == null) {
                     break;
                 }
-                String token;
+                Map<String, String> added;
                 try (ClientHttpResponse hop = response) {
-                    token = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
+                    added = first.getAttributes().get(OutgoingCalls.Call.class.getName()) instanceof OutgoingCalls.Call call
                             ? call.redirected(hop.getStatusCode().value(), hop.getHeaders()::getFirst,
-                                    request.getMethod().name(), redirect) : null;
+                                    request.getMethod().name(), redirect) : Map.of();
                 }
                 HttpMethod method = redirect.toGet() ? HttpMethod.GET : request.getMethod();
                 ClientHttpRequest next = direct.get().createRequest(redirect.url(), method);
@@ -95,9 +95,7 @@ final class RestClientPostProcessor implements BeanPostProcessor {
                         values.forEach(value -> next.getHeaders().add(name, value));
                     }
                 });
-                if (token != null) {
-                    next.getHeaders().set(Http.CALL_HEADER, token);
-                }
+                added.forEach(next.getHeaders()::set);
                 if (body.length > 0 && !method.equals(HttpMethod.GET)) {
                     next.getBody().write(body);
                 }

@@ -7,7 +7,9 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.util.ClassUtils;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
+import treaty.Computation;
 import treaty.Framework;
+import treaty.spring.internal.CommittedTransactions;
 import treaty.spring.internal.HibernateConnections;
 import treaty.spring.internal.HibernateNames;
 import treaty.spring.internal.HibernateSnapshot;
@@ -25,11 +27,16 @@ final class SpringFramework implements Framework {
     private final Snapshot unsupported = HAS_HIBERNATE ? HibernateNames.probe(getClass().getClassLoader()) : null;
 
     @Override
+    public <T, E extends Throwable> T aroundBlock(Computation<T, E> block) throws E {
+        return CommittedTransactions.suspendFor(block);
+    }
+
+    @Override
     public void beforeBegin() {
         if (TransactionSynchronizationManager.isActualTransactionActive()) {
             throw new IllegalTransactionStateException("a global transaction cannot begin inside the local transaction "
                     + TransactionSynchronizationManager.getCurrentTransactionName() + ", which would commit after it;"
-                    + " begin the global transaction first, or give a test or an AFTER_COMMIT listener"
+                    + " begin the global transaction first, or give a test or an AFTER_ROLLBACK listener"
                     + " @Transactional(propagation = NOT_SUPPORTED)");
         }
     }

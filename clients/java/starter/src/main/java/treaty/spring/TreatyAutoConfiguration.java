@@ -2,6 +2,8 @@ package treaty.spring;
 
 import static treaty.spring.TreatyProperties.path;
 
+import java.util.ArrayList;
+import java.util.List;
 import javax.sql.DataSource;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
@@ -26,6 +28,7 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.util.ClassUtils;
 import org.springframework.web.servlet.handler.MappedInterceptor;
 import treaty.Barrier;
 import treaty.Once;
@@ -37,6 +40,8 @@ import treaty.spring.internal.BulkheadPostProcessor;
 import treaty.spring.internal.CircuitBreakerPostProcessor;
 import treaty.spring.internal.DefaultClient;
 import treaty.spring.internal.HealthRegistrar;
+import treaty.spring.internal.ListenerAdvisor;
+import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
 
@@ -57,8 +62,21 @@ public class TreatyAutoConfiguration {
                 .tls(Tls.context(path(properties.caFile()), path(properties.cert()), path(properties.key())))
                 .retryTime(properties.retryTime()).outside(properties.outside()).compat(properties.compat())
                 .noReceipts(Binder.get(environment).bind("treaty.no-receipts", Bindable.listOf(String.class)).orElse(null))
-                .application(environment.getProperty("spring.application.name"))
+                .declines(declines(environment)).application(environment.getProperty("spring.application.name"))
                 .json(new JacksonMapper(beans)).framework(new SpringFramework()).build();
+    }
+
+    private static List<Class<? extends Exception>> declines(Environment environment) {
+        List<Class<? extends Exception>> types = new ArrayList<>();
+        for (String name : Binder.get(environment).bind("treaty.declines", Bindable.listOf(String.class)).orElse(List.of())) {
+            try {
+                types.add(ClassUtils.forName(name, ClassUtils.getDefaultClassLoader()).asSubclass(Exception.class));
+            } catch (ClassNotFoundException | ClassCastException e) {
+                throw new IllegalArgumentException("treaty.declines lists " + name + ", which is no exception class of"
+                        + " this application; give its qualified name", e);
+            }
+        }
+        return types;
     }
 
     /** Is lazy, like Once, because an application may have no single DataSource. */
@@ -81,6 +99,17 @@ public class TreatyAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor treatyAdvisor(ObjectProvider<Treaty> treaty, Environment environment) {
         return new AnnotationAdvice(treaty, environment).advisor();
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static Advisor treatyListenerAdvisor(Environment environment) {
+        return new ListenerAdvisor(environment);
+    }
+
+    @Bean
+    static ScheduledJobs treatyScheduledJobs(Environment environment) {
+        return new ScheduledJobs(environment);
     }
 
     @Bean
@@ -153,6 +182,15 @@ public class TreatyAutoConfiguration {
         @Bean
         TreatyCapability treatyCapability(Environment environment) {
             return new TreatyCapability(new OutgoingCalls(environment));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = "org.springframework.cloud.client.loadbalancer.LoadBalancerLifecycle")
+    static class LoadBalancers {
+        @Bean
+        UnlistedNames treatyUnlistedNames(Environment environment) {
+            return new UnlistedNames(new OutgoingCalls(environment));
         }
     }
 

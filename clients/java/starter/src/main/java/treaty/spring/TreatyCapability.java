@@ -12,7 +12,6 @@ import java.util.Map;
 import java.util.TreeMap;
 import treaty.TreatyException;
 import treaty.internal.Context;
-import treaty.internal.Http;
 
 /**
  * Does for Feign what {@link TreatyInterceptor} does for RestClient. Spring Cloud OpenFeign finds the bean; for a client
@@ -76,10 +75,8 @@ public final class TreatyCapability implements Capability {
             Map<String, Collection<String>> headers = new TreeMap<>(request.headers());
             headers.keySet().removeIf(name -> !redirect.keeps(name));
             try (Response hop = response) {
-                String token = call.redirected(hop.status(), name -> header(hop, name), request.httpMethod().name(), redirect);
-                if (token != null) {
-                    headers.put(Http.CALL_HEADER, List.of(token));
-                }
+                call.redirected(hop.status(), name -> header(hop, name), request.httpMethod().name(), redirect)
+                        .forEach((name, value) -> headers.put(name, List.of(value)));
             }
             request = Request.create(redirect.toGet() ? Request.HttpMethod.GET : request.httpMethod(),
                     redirect.url().toString(), headers, redirect.toGet() ? null : request.body(), request.charset(),

@@ -30,7 +30,6 @@ import reactor.core.publisher.Mono;
 import reactor.core.publisher.SignalType;
 import treaty.TreatyException;
 import treaty.internal.Context;
-import treaty.internal.Http;
 import treaty.internal.Scope;
 import treaty.spring.internal.Proxies;
 
@@ -82,9 +81,10 @@ final class WebClientPostProcessor implements BeanPostProcessor {
         @Override
         public Mono<ClientResponse> filter(ClientRequest request, ExchangeFunction next) {
             return Mono.deferContextual(context -> {
-                OutgoingCalls.Call call = calls.start(context.getOrDefault(Scope.class, Context.current().scope()),
-                        request.method().name(), request.url().toString());
-                return call == null ? next.exchange(request) : exchange(call, request, next);
+                Scope scope = context.getOrDefault(Scope.class, Context.current().scope());
+                OutgoingCalls.Call call = calls.start(scope, request.method().name(), request.url().toString());
+                return call != null ? exchange(call, request, next) // the attribute is for UnlistedNames
+                        : next.exchange(ClientRequest.from(request).attribute(Scope.class.getName(), scope).build());
             });
         }
 
@@ -157,10 +157,10 @@ final class WebClientPostProcessor implements BeanPostProcessor {
                     return Mono.just(response);
                 }
                 return response.getBody().doOnNext(DataBufferUtils::release).then(Mono.defer(() -> {
-                    String token = call.redirected(response.getStatusCode().value(), response.getHeaders()::getFirst,
-                            method.name(), redirect);
+                    Map<String, String> added = call.redirected(response.getStatusCode().value(),
+                            response.getHeaders()::getFirst, method.name(), redirect);
                     return follow(call, redirect.toGet() ? HttpMethod.GET : method, redirect.url(), next -> {
-                        next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect, token)));
+                        next.beforeCommit(() -> Mono.fromRunnable(() -> replaceHeaders(next, sent.get(), redirect, added)));
                         return redirect.toGet() ? next.setComplete() : writer.apply(next);
                     }, hops + 1);
                 }));
@@ -168,13 +168,11 @@ final class WebClientPostProcessor implements BeanPostProcessor {
         }
 
         private static void replaceHeaders(ClientHttpRequest next, ClientHttpRequest sent,
-                OutgoingCalls.Redirect redirect, String token) {
+                OutgoingCalls.Redirect redirect, Map<String, String> added) {
             Map<String, List<String>> kept = new LinkedHashMap<>();
             sent.getHeaders().forEach(kept::put);
             kept.keySet().removeIf(name -> !redirect.keeps(name));
-            if (token != null) {
-                kept.put(Http.CALL_HEADER, List.of(token));
-            }
+            added.forEach((name, value) -> kept.put(name, List.of(value)));
             next.getHeaders().clear();
             kept.forEach((name, values) -> values.forEach(value -> next.getHeaders().add(name, value)));
             next.getCookies().clear();

@@ -183,17 +183,25 @@ final class ReceiptCasesTest {
     private ClientHttpResponse respond(Case c, HttpRequest request) {
         String token = Objects.toString(request.getHeaders().getFirst("TX-Call"), "");
         note(token.isEmpty() ? "unasked" : token.substring(0, 1));
+        if (token.equals(request.getHeaders().getFirst("TX-Read-Only"))) {
+            note("read_only");
+        }
         String keys = new Random().longs(c.number("keys")).mapToObj(" tx-call.%016x"::formatted)
                 .collect(Collectors.joining());
         var response = new MockClientHttpResponse(new byte[0], c.number("status"));
         c.texts("receipts").forEach(text -> response.getHeaders().add("TX-Receipt", text.replace("TOKEN", token) + keys));
-        Json.members(c.inputs().get("headers")).forEach((name, value) -> response.getHeaders().add(name, (String) value));
+        Json.members(c.inputs().get("headers"))
+                .forEach((name, value) -> response.getHeaders().add(name, ((String) value).replace("TOKEN", token)));
         return response;
     }
 
     private void serve(Case c) throws IOException, ServletException, NoSuchMethodException {
         var request = new MockHttpServletRequest(c.text("request"), "/");
-        request.addHeader("TX-XID", XID);
+        if (c.text("read_only").isEmpty()) {
+            request.addHeader("TX-XID", XID);
+        } else {
+            request.addHeader("TX-Read-Only", c.text("read_only"));
+        }
         c.texts("tokens").forEach(token -> request.addHeader("TX-Call", token));
         var response = new MockHttpServletResponse();
         Object handler = c.kind().equals("public") ? this
@@ -216,5 +224,11 @@ final class ReceiptCasesTest {
             Stream.of(words).skip(1).forEach(key -> note("passed"));
         }
         response.getHeaders("TX-Conflict").forEach(xid -> note("conflict"));
+        for (String mark : List.of("thrown", "refused")) {
+            for (String token : response.getHeaders("TX-" + mark)) {
+                assertEquals(c.texts("tokens").get(0), token, c.name());
+                note(mark);
+            }
+        }
     }
 }

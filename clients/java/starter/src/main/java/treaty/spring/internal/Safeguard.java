@@ -41,7 +41,7 @@ public final class Safeguard {
     /** Returns whether the safeguard is on. If it is off by default, this logs the hazard once. */
     public boolean covers(String hazard) {
         if (!on && !chosen && warned.add(hazard)) {
-            Coordinator.LOG.log(Level.WARNING, hazard + "; set treaty.compat=" + BEHAVIOURS.get(property).since()
+            Coordinator.LOG.log(Level.WARNING, hazard + "; set treaty.compat=" + Compat.ADVISED
                     + " or " + property + "=true");
         }
         return on;

@@ -24,7 +24,8 @@ import treaty.internal.Scope;
  */
 public final class Synchronizations implements BeanPostProcessor {
     /** Their synchronizations manage the local transaction's resources. The first has the method's empty default. */
-    private static final String[] LIBRARIES = {"org.springframework.*", "org.mybatis.*", "com.baomidou.*"};
+    private static final String[] LIBRARIES = {"org.springframework.*", "org.mybatis.*", "com.baomidou.*",
+        "treaty.spring.internal.CommittedTransactions$*"};
     /** Marks a transaction whose work is over. Spring still calls it active during afterCommit. */
     private static final TransactionSynchronization COMMITTING = new TransactionSynchronization() { };
 
@@ -44,7 +45,7 @@ public final class Synchronizations implements BeanPostProcessor {
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
-        if (bean instanceof ConfigurableTransactionManager manager && bean instanceof PlatformTransactionManager) {
+        if (bean instanceof ConfigurableTransactionManager manager && bean instanceof PlatformTransactionManager platform) {
             List<TransactionExecutionListener> listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
             listeners.add(new TransactionExecutionListener() {
                 @Override
@@ -54,6 +55,7 @@ public final class Synchronizations implements BeanPostProcessor {
                     }
                 }
             });
+            listeners.add(new CommittedTransactions(platform));
             manager.setTransactionExecutionListeners(listeners);
         }
         return bean;

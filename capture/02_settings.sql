@@ -42,7 +42,7 @@ CREATE OR REPLACE FUNCTION treaty_at.is_in_use() RETURNS boolean LANGUAGE sql ST
   SELECT treaty_at.settings() ->> 'mode' IN ('on', 'stopping')
 $$;
 
--- Whether an install has run with TREATY_COMPAT=0.6.
+-- Whether an install has run with --service-role, or with a TREATY_COMPAT from 0.6 on.
 CREATE OR REPLACE FUNCTION treaty_at.has_compat_0_6() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT coalesce(treaty_at.settings() ->> 'compat' = '0.6', false)
 $$;

@@ -173,7 +173,8 @@ BEGIN
   END IF;
 
   IF me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
-    advice := '; with TREATY_COMPAT=0.6, retry queues for a hot row without holding a connection';
+    advice := concat('; retry queues for a hot row without holding a connection',
+                     ', under ' || (treaty_at.settings() ->> 'compat_hint'));
   ELSIF is_job AND clock_timestamp() > greatest(deadline, job_deadline) THEN
     advice := '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
   ELSIF is_job THEN

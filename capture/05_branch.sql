@@ -98,6 +98,8 @@ BEGIN
     IF pg_catalog.current_setting('treaty.reads', true) <> '' THEN
       ignored := CASE WHEN treaty_at.reads_wait() THEN -- for treaty_at.after_text()
         pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true) END;
+    ELSIF treaty_at.settings() -> 'service_roles' ? session_user::text THEN
+      PERFORM treaty_at.refuse_old_session(xid);
     END IF;
     IF treaty_at.has_compat_0_6() THEN
       ignored := treaty_at.note_ended_renames();

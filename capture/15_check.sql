@@ -202,6 +202,22 @@ BEGIN
   FROM treaty_at.uncovered HAVING coalesce(max(listed) < now() - interval '15s', true);
 END $$;
 
+-- The caller's tables in which at most a primary key narrows a read's wait.
+CREATE OR REPLACE FUNCTION treaty_at.wide_tables() RETURNS SETOF text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+  SELECT DISTINCT root::text
+  FROM pg_trigger g, coalesce(pg_partition_root(g.tgrelid), g.tgrelid::regclass) root
+  WHERE g.tgname = 'treaty_capture_needs_0_5'
+    AND has_any_column_privilege(treaty_at.caller(), root, 'SELECT')
+    AND NOT treaty_at.can_test_images(g.tgrelid) ORDER BY 1
+$$;
+
+-- The id under which the coordinator knows this database. Every registration has it too.
+CREATE OR REPLACE FUNCTION treaty_at.resource_id() RETURNS SETOF text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  SELECT resource FROM treaty_at.this_server()
+$$;
+
 -- What is wrong with the installation as a whole. A row that is not `fatal` is a warning.
 CREATE OR REPLACE FUNCTION treaty_at.problems()
 RETURNS TABLE (fatal boolean, problem text, remedy text)

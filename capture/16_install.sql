@@ -195,7 +195,7 @@ BEGIN
     -- Phase one, for the caller's own local transaction.
     treaty_at.join, treaty_at.enter, treaty_at.join_lock, treaty_at.check_pause, treaty_at.image,
     treaty_at.has_written, treaty_at.check_locked_tables,
-    treaty_at.has_compat_0_6, treaty_at.note_ended_renames,
+    treaty_at.has_compat_0_6, treaty_at.note_ended_renames, treaty_at.refuse_old_session,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
     -- Locking reads.
     treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,
@@ -213,6 +213,7 @@ BEGIN
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
+    treaty_at.wide_tables, treaty_at.resource_id, treaty_at.login_setting, treaty_at.old_sessions,
     -- These compute a text from their argument.
     treaty_at.is_large, treaty_at.digest, treaty_at.abbreviate,
     -- Each of these reaches require_phase_two() before it does anything.

@@ -1,5 +1,6 @@
 #include "proxy/refusals.h"
 
+#include "base/conf/proxy_report.h"
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "base/utf8.h"
@@ -110,6 +111,8 @@ void refusals_note(struct session *s, const char *sqlstate, const char *message,
 	struct buf database, statement;
 	uint64_t suppressed;
 
+	if (bytes_has_prefix(bytes_of(message), BYTES(PROXY_REPORT_PREFIX)))
+		return;
 	while (!bytes_has_prefix(bytes_of(sqlstate),
 				 bytes_of(reasons[reason].prefix)))
 		reason++;

@@ -1,5 +1,6 @@
 #include "proxy/session.h"
 
+#include "base/conf/proxy_report.h"
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "proxy/protocol.h"
@@ -440,8 +441,22 @@ struct at_gate_scope session_scope(const struct session *s)
 int session_set_xid(struct session *s, const struct xid_command *command,
 		    struct buf *why)
 {
-	int rc = xid_command_run(command, &s->xid, why);
+	const struct proxy_config *c = s->proxy->config;
+	const struct bytes value = { (const uint8_t *)command->value,
+				     command->len };
+	int rc;
 
+	if (command->kind == XID_COMMAND_SET &&
+	    bytes_equal(value, BYTES(PROXY_REPORT_XID))) {
+		xid_state_set_failed(&s->xid);
+		buf_printf(why,
+			   PROXY_REPORT_PREFIX
+			   "strict=%s wait_keys=%s version_columns=%s;",
+			   c->strict ? "yes" : "no",
+			   c->wait_keys ? "yes" : "no", c->version_columns);
+		return E_INVALID;
+	}
+	rc = xid_command_run(command, &s->xid, why);
 	if (rc != OK || !s->gate)
 		return rc;
 	rc = at_gate_check_xid(s->gate, s->xid.xid);

@@ -1,5 +1,6 @@
 #include "rm-agent/handle.h"
 
+#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "rm-agent/options.h"
@@ -49,6 +50,7 @@ static void after_fork_in_child(void)
 
 static void set_up_process(void)
 {
+	compat_log_ignored();
 	if (!log_chosen)
 		log_set_level(LOG_LEVEL_WARN);
 	(void)pthread_atfork(before_fork, after_fork_in_parent,

@@ -1,5 +1,7 @@
 #include "base/conf/compat.h"
 
+#include "base/log.h"
+
 #include <stdlib.h>
 
 enum compat compat_parse(struct bytes value)
@@ -21,4 +23,21 @@ enum compat compat_from_env(void)
 	const char *value = getenv("TREATY_COMPAT");
 
 	return compat_parse(bytes_of(value ? value : ""));
+}
+
+const char *compat_ignored_value(void)
+{
+	const char *value = getenv("TREATY_COMPAT");
+
+	if (!value || !*value || strcmp(value, "0.5") == 0)
+		return NULL;
+	return compat_parse(bytes_of(value)) == COMPAT_0_5 ? value : NULL;
+}
+
+void compat_log_ignored(void)
+{
+	const char *value = compat_ignored_value();
+
+	if (value)
+		LOG_WARN(COMPAT_IGNORED, LOG_S("value", value));
 }

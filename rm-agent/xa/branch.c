@@ -193,7 +193,8 @@ static int check_sibling(struct treaty_xa *xa, struct treaty_tx *tx,
 	if (compat_from_env() < COMPAT_0_7) {
 		if (!atomic_exchange(&xa->r->warned_of_sibling, true))
 			LOG_WARN(
-				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). TREATY_COMPAT=0.7 refuses it",
+				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). " COMPAT_HINT
+				" refuses it",
 				LOG_S("xid", treaty_xid(tx)),
 				LOG_U("branch", branch),
 				LOG_S("resource", xa->r->id));

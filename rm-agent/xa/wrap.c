@@ -139,7 +139,8 @@ static void warn_of_settings(struct treaty_xa *xa)
 	if (db_changed_settings(xa->db, &arena, &r) == OK)
 		for (size_t i = 0; i < r.n_rows; i++)
 			LOG_WARN(
-				"treaty_xa_connect() overrides a setting of the server; set TREATY_COMPAT=0.7 to keep it",
+				"treaty_xa_connect() overrides a setting of the server; set " COMPAT_HINT
+				" to keep it",
 				LOG_S("resource", xa->r->id),
 				LOG_B("setting", db_value(&r, i, 0).data),
 				LOG_B("value", db_value(&r, i, 1).data),

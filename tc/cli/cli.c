@@ -97,6 +97,7 @@ static const struct {
 	{ "store", "compact", command_store_compact },
 	{ "store", "copy", command_store_copy },
 	{ "store", "unseal", command_store_unseal },
+	{ "doctor", NULL, command_doctor },
 	{ "at", "check", command_at_check },
 	{ "at", "install", command_at_install },
 	{ "at", "uninstall", command_at_uninstall },

@@ -29,7 +29,7 @@ enum exit_code {
 	EXIT_ROLLED_BACK = 7, /* tx watch: how it ended */
 	EXIT_HUNG = 8, /* tx watch, tx resolve: it waits for an operator */
 	EXIT_NOT_READY =
-		9, /* at check: a write is refused, or a privilege missing */
+		9, /* at check, at install, doctor: the setup lacks a step */
 };
 
 struct cli {

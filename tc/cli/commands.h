@@ -27,6 +27,9 @@ command_fn command_at_drain;
 command_fn command_database_init, command_database_rename,
 	command_database_adopt;
 
+/* doctor/doctor.c */
+command_fn command_doctor;
+
 /* purge/purge.c */
 command_fn command_database_purge;
 

@@ -16,13 +16,13 @@ static const char *trim_dsn(struct buf *dsn)
 	return conf_skip_blanks(buf_text(dsn));
 }
 
-int database_open(struct cli *c, const char *given, const char *what,
-		  struct db **out)
+int database_connect(struct cli *c, const char *given, struct db **out,
+		     struct db_error *error)
 {
-	struct db_error error = { 0 };
 	struct buf dsn;
 	int rc = EXIT_OK;
 
+	*error = (struct db_error){ 0 };
 	buf_init(&dsn, &c->arena.as_mem);
 	if (*given == '@')
 		rc = read_file(given + 1, &dsn);
@@ -35,8 +35,18 @@ int database_open(struct cli *c, const char *given, const char *what,
 		dsn.len--;
 	if (db_open(out, &mem_heap,
 		    *given == '@' ? trim_dsn(&dsn) : buf_text(&dsn),
-		    &error) == OK)
+		    error) == OK)
 		return EXIT_OK;
-	complain("cannot open %s: %s", what, error.message);
 	return EXIT_FAILED;
+}
+
+int database_open(struct cli *c, const char *given, const char *what,
+		  struct db **out)
+{
+	struct db_error error;
+	const int rc = database_connect(c, given, out, &error);
+
+	if (rc != EXIT_OK && error.message[0])
+		complain("cannot open %s: %s", what, error.message);
+	return rc;
 }

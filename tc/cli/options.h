@@ -20,7 +20,7 @@ struct args {
 	const struct option *options;
 	size_t n_options;
 	size_t words_min, words_max;
-	const char *words[3]; /* what is no option */
+	const char *words[32]; /* what is no option */
 	size_t n_words;
 	/* The names of the options that take a list separated by commas, with blanks between
 	 * them; or NULL. Repeating such an option adds to its list. */

@@ -5,6 +5,7 @@
 #define NET "net:"
 
 struct entry {
+	struct bytes written;
 	struct url url;
 	struct bytes suffix;    /* ".svc.internal" of "*.svc.internal" */
 	struct address literal; /* of a URL with an address in numbers */
@@ -110,7 +111,8 @@ static int add_url(struct allow_list *l, struct bytes word, struct buf *why)
 	const char *wrong;
 	struct bytes text;
 
-	if (copy_url(l, word, star, &text) != OK)
+	if (copy_url(l, word, star, &text) != OK ||
+	    copy_url(l, word, 0, &e->written) != OK)
 		return E_NOMEM;
 	if (url_parse(&e->url, text, &wrong) != OK)
 		return refuse(l, why, word, wrong);
@@ -252,19 +254,22 @@ static bool same_host(const struct entry *e, const struct url *url)
 	return url_same_origin(&e->url, url);
 }
 
-static bool fits(const struct entry *e, const struct url *url)
+static bool fits_path(const struct entry *e, const struct url *url)
 {
 	struct bytes prefix = e->url.path;
 	size_t n = prefix.len;
 
-	if (!same_host(e, url))
-		return false;
 	if (e->any_path)
 		return true;
 	if (url->path.len < n || memcmp(url->path.data, prefix.data, n) != 0)
 		return false;
 	return prefix.data[n - 1] == '/' || url->path.len == n ||
 	       url->path.data[n] == '/';
+}
+
+static bool fits(const struct entry *e, const struct url *url)
+{
+	return same_host(e, url) && fits_path(e, url);
 }
 
 static const struct entry *find(const struct allow_list *l,
@@ -323,6 +328,64 @@ int allow_list_url(const struct allow_list *l, const struct url *url,
 	url_put_origin(why, url);
 	buf_put_text(why, "/ to it and send treatyd SIGHUP");
 	return E_DENIED;
+}
+
+/* ---- the two lists against each other ---- */
+
+/* Whether any URL fits both the entry and the list. */
+static bool overlaps(const struct allow_list *l, const struct entry *e)
+{
+	for (size_t i = 0; i < l->n_entries; i++) {
+		const struct entry *other = &l->entries[i];
+
+		if ((same_host(other, &e->url) || same_host(e, &other->url)) &&
+		    (fits_path(other, &e->url) || fits_path(e, &other->url)))
+			return true;
+	}
+	return fits_loopback(l, &e->url);
+}
+
+/* Whether every URL of the entry fits the list. */
+static bool covers(const struct allow_list *l, const struct entry *e)
+{
+	for (size_t i = 0; l && i < l->n_entries; i++)
+		if (fits(&l->entries[i], &e->url) &&
+		    (e->suffix.len == 0 || l->entries[i].suffix.len > 0))
+			return true;
+	return fits_loopback(l, &e->url);
+}
+
+void allow_list_unmatched_receipts(const struct allow_list *l,
+				   allow_list_entry_fn *each, void *ctx)
+{
+	bool calls_loopback;
+
+	if (!l || !l->receipts)
+		return;
+	for (size_t i = 0; i < l->receipts->n_entries; i++) {
+		const struct entry *e = &l->receipts->entries[i];
+		const struct bytes path = e->url.path;
+
+		if (memchr(path.data, '*', path.len) ||
+		    memchr(path.data, ';', path.len) || !overlaps(l, e))
+			each(ctx, e->written);
+	}
+	calls_loopback = l->loopback;
+	for (size_t i = 0; i < l->n_entries; i++)
+		calls_loopback |=
+			fits_loopback(l->receipts, &l->entries[i].url);
+	if (l->receipts->loopback && !calls_loopback)
+		each(ctx, BYTES("loopback"));
+}
+
+void allow_list_without_receipts(const struct allow_list *l,
+				 allow_list_entry_fn *each, void *ctx)
+{
+	for (size_t i = 0; l && i < l->n_entries; i++)
+		if (!covers(l->receipts, &l->entries[i]))
+			each(ctx, l->entries[i].written);
+	if (l && l->loopback && !(l->receipts && l->receipts->loopback))
+		each(ctx, BYTES("loopback"));
 }
 
 /* ---- addresses ---- */

@@ -66,6 +66,14 @@ MUST_CHECK int allow_list_url(const struct allow_list *l, const struct url *url,
 bool allow_list_needs_receipt(const struct allow_list *l,
 			      const struct url *url);
 
+typedef void allow_list_entry_fn(void *ctx, struct bytes entry);
+/* Each entry of receipt_targets that shares no URL with http_targets, or has * or ; in its path. */
+void allow_list_unmatched_receipts(const struct allow_list *l,
+				   allow_list_entry_fn *each, void *ctx);
+/* Each entry of http_targets that has a URL outside receipt_targets. */
+void allow_list_without_receipts(const struct allow_list *l,
+				 allow_list_entry_fn *each, void *ctx);
+
 /* May a connection for this URL, which is allowed, be made to this address?
  * OK, or E_DENIED with *why. */
 MUST_CHECK int allow_list_address(const struct allow_list *l,

@@ -185,6 +185,8 @@ struct door_port {
 	struct passwords *passwords;
 	/* Which URLs may be called; SIGHUP puts another one here. NULL: none. */
 	const struct allow_list *allow_list;
+	struct unlisted *unlisted; /* unlisted.h; may be NULL */
+	bool has_webhook;
 };
 
 /* What a door is to the loop. `self` is the door's own. */

@@ -116,6 +116,7 @@ int loop_open_outlets(struct loop *l, struct buf *error)
 
 	incidents_start(&o->incidents, l->core, &l->port,
 			l->config->outlets.webhook.url[0] != '\0');
+	l->port.has_webhook = l->config->outlets.webhook.url[0] != '\0';
 	rc = outlets_open(o, l->mem, &l->config->outlets, TREATY_VERSION,
 			  &l->port, &host, error);
 	if (rc == OK && o->otlp)

@@ -1,6 +1,7 @@
 #include "tc/host/server.h"
 
 #include "tc/core/core_view.h"
+#include "tc/door/unlisted.h"
 #include "tc/host/group/member.h"
 #include "tc/host/name.h"
 #include "tc/host/oidc/worker.h"
@@ -29,6 +30,7 @@ struct server {
 	struct loop *loop;
 	struct registrar *registrar; /* borrowed; NULL: no registry */
 	struct allow_list *allow_list;
+	struct unlisted unlisted;
 	struct people people;
 	struct oidc_worker *oidc; /* NULL: it is not configured */
 	struct name name;
@@ -80,6 +82,14 @@ static void log_changes(struct bytes lines)
 	}
 }
 
+static void warn_of_unmatched(void *ctx, struct bytes entry)
+{
+	(void)ctx;
+	LOG_WARN(
+		"an entry of receipt_targets matches no participant; use the scheme, host and port of http_targets, and a path without * or ;",
+		LOG_B("entry", entry));
+}
+
 /* What http_targets and receipt_targets say from now on. */
 static int allow_targets(struct server *s, const struct config *config,
 			 struct buf *error)
@@ -96,7 +106,9 @@ static int allow_targets(struct server *s, const struct config *config,
 		allow_list_free(list);
 		return rc;
 	}
+	allow_list_unmatched_receipts(list, warn_of_unmatched, NULL);
 	loop_port(s->loop)->allow_list = list;
+	loop_port(s->loop)->unlisted = &s->unlisted;
 	allow_list_free(s->allow_list);
 	s->allow_list = list;
 	return OK;

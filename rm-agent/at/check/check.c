@@ -311,7 +311,7 @@ static int trust_all(struct survey *s, enum trusted what,
 }
 
 /* Not on MySQL, where a read-only session cannot prepare the statements that show
- * the privileges. */
+ * the privileges. Nor behind a pooler, which would hand that session to a service. */
 static int forbid_writes(struct db *db)
 {
 	static const char *const sql[] = {
@@ -319,7 +319,9 @@ static int forbid_writes(struct db *db)
 		[DIALECT_SQLITE] = "PRAGMA query_only = ON",
 	};
 
-	return sql[db_dialect(db)] ? db_command(db, sql[db_dialect(db)]) : OK;
+	return sql[db_dialect(db)] && !db_facts(db).pooled
+		       ? db_command(db, sql[db_dialect(db)])
+		       : OK;
 }
 
 int at_check(struct db *db, const struct check_options *options,

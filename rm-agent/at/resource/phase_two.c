@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/undoing.h"
 
+#include "base/conf/table_list.h"
 #include "rm-agent/at/resource/capture_undo.h"
 #include "rm-agent/at/resource/migration.h"
 #include "rm-agent/at/text/server.h"
@@ -159,39 +160,10 @@ static int load_tables(struct undoing *u, const struct table ***out)
 	return OK;
 }
 
-/* Whether a setting names the table as "name", "schema.name" or "*", followed by ".column"
- * unless `column` is empty. */
-static bool list_names(const char *list, struct bytes schema, struct bytes name,
-		       struct bytes column)
-{
-	while (list && *(list += strspn(list, ", \t"))) {
-		struct bytes word = { (const uint8_t *)list,
-				      strcspn(list, ", \t") };
-
-		list += word.len;
-		if (column.len > 0) {
-			if (word.len <= column.len ||
-			    word.data[word.len - column.len - 1] != '.' ||
-			    strncasecmp(list - column.len,
-					(const char *)column.data,
-					column.len) != 0)
-				continue;
-			word.len -= column.len + 1;
-		}
-		if (word.len > schema.len && bytes_has_prefix(word, schema) &&
-		    word.data[schema.len] == '.' && !bytes_equal(word, name))
-			word = (struct bytes){ word.data + schema.len + 1,
-					       word.len - schema.len - 1 };
-		if (bytes_equal(word, BYTES("*")) || bytes_equal(word, name))
-			return true;
-	}
-	return false;
-}
-
 bool undoing_lists_table(const struct undoing *u, struct bytes schema,
 			 struct bytes name)
 {
-	return list_names(u->r->link.undo_columns, schema, name, BYTES(""));
+	return table_list_has(u->r->link.undo_columns, schema, name, BYTES(""));
 }
 
 /* A column that a trigger maintains keeps counting by itself. */
@@ -205,8 +177,8 @@ static int count_versions(struct undoing *u, size_t table)
 
 		if ((c->class == VALUE_INT || c->class == VALUE_NUMBER) &&
 		    !c->stamped && !c->generated && !table_is_key(t, i) &&
-		    list_names(u->r->link.version_columns, t->schema, t->name,
-			       c->name))
+		    table_list_has(u->r->link.version_columns, t->schema,
+				   t->name, c->name))
 			rc = plan_count_version(u->plan, table, i);
 	}
 	return rc;

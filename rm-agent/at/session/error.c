@@ -1,5 +1,6 @@
 #include "rm-agent/at/session/error.h"
 
+#include "base/conf/compat.h"
 #include "base/wire/msg.h"
 #include "base/wire/row_name.h"
 #include "rm-agent/at/session/wrapped.h"
@@ -233,7 +234,7 @@ static int fail_conflict(struct treaty_at *at, int code,
 		 at->link.current(at->link.ctx))
 		buf_put_text(
 			&e->text,
-			"; from TREATY_COMPAT=0.6 on, a block with several attempts queues for a hot row without holding a connection");
+			"; a block with several attempts queues for a hot row without holding a connection, under " COMPAT_HINT);
 	memcpy(e->holder, c->holder, sizeof e->holder);
 	e->shown.holder_age_ms = c->holder_age_ms;
 	return show(at, code);

@@ -4,6 +4,7 @@
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/capture/report.h"
+#include "tc/cli/capture/service_roles.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "undo/quote.h"
@@ -33,7 +34,8 @@ static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
-	"    After an install with TREATY_COMPAT=0.6, a write without an xid waits up to 2 min.\n"
+	"    At level " COMPAT_NEWEST_NAME
+	", a write without an xid waits up to 2 min.\n"
 	"  - A locking read in a function or view waits only with \"AND treaty_at.wait(alias)\".\n"
 	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
@@ -46,10 +48,32 @@ static const char changed_promises[] =
 
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
+	const char *const *service_roles;
 	bool allow_publication, wait_reads, no_wait_reads;
 };
 
 /* ---- the script ---- */
+
+static void put_literal(struct buf *sql, const char *text)
+{
+	buf_put_text(sql, "E'");
+	for (; *text; text++) {
+		if (*text == '\'' || *text == '\\')
+			buf_put_char(sql, *text);
+		buf_put_char(sql, *text);
+	}
+	buf_put_char(sql, '\'');
+}
+
+static void put_role_calls(struct buf *sql, const char *function,
+			   const char *const *roles)
+{
+	for (; roles && *roles; roles++) {
+		buf_printf(sql, "SELECT treaty_at.%s(", function);
+		put_literal(sql, *roles);
+		buf_put_text(sql, ");\n");
+	}
+}
 
 static void put_list(struct buf *sql, const char *member,
 		     const char *const *names)
@@ -65,24 +89,25 @@ static void put_list(struct buf *sql, const char *member,
 	for (; *names; names++) {
 		if (!**names)
 			continue;
-		buf_printf(sql, "%sE'", separator);
-		for (const char *p = *names; *p; p++) {
-			if (*p == '\'' || *p == '\\')
-				buf_put_char(sql, *p);
-			buf_put_char(sql, *p);
-		}
-		buf_put_char(sql, '\'');
+		buf_put_text(sql, separator);
+		put_literal(sql, *names);
 		separator = ", ";
 	}
 	buf_put_text(sql, "]::pg_catalog.text[]));\n");
 }
 
 /* Without a known value, an installation keeps its own, as it keeps its lists. */
-static void put_compat(struct buf *sql)
+static void put_compat(struct buf *sql, const struct install_options *o)
 {
 	const char *value = getenv("TREATY_COMPAT");
-	const enum compat compat = compat_from_env();
+	const enum compat compat =
+		o->service_roles ? compat_parse(BYTES(COMPAT_NEWEST_NAME))
+				 : compat_from_env();
 
+	buf_put_text(
+		sql,
+		"SELECT treaty_at.configure('{\"compat_hint\": \"" COMPAT_HINT
+		"\"}');\n");
 	if (compat != COMPAT_0_5 || (value && strcmp(value, "0.5") == 0))
 		buf_printf(
 			sql,
@@ -97,7 +122,8 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
 	put_list(sql, "version_columns", o->version_columns);
-	put_compat(sql);
+	put_compat(sql, o);
+	put_role_calls(sql, "require_login_role", o->service_roles);
 	for (const char *const *role = o->grant; role && *role; role++) {
 		buf_put_text(
 			sql,
@@ -135,6 +161,7 @@ static void print_script(struct cli *c, const struct install_options *o)
 		"SELECT pg_catalog.count(treaty_at.update_triggers(rel, upgrading => true)) FROM treaty_at.tables() rel;\n"
 		"SELECT treaty_at.switch('on');\n");
 	buf_put_text(&c->out, wait_reads_sql(o));
+	put_role_calls(&c->out, "add_service_role", o->service_roles);
 }
 
 /* ---- install ---- */
@@ -144,12 +171,15 @@ static int print_result(struct admin *a, const struct install_options *o)
 	struct cli *c = a->cli;
 	struct capture_report report;
 	struct check_report verdicts;
+	struct install_summary summary;
 	struct json j;
 	int rc = capture_report_read(&report, a->db, &c->arena);
 
 	if (rc == OK)
 		rc = capture_report_verdicts(&report, NULL, &c->arena,
 					     &verdicts);
+	if (rc == OK)
+		rc = install_summary_read(&summary, a, o->service_roles);
 	if (rc != OK) {
 		complain("capture is installed, but was not checked: %s",
 			 db_error(a->db)->message);
@@ -159,9 +189,10 @@ static int print_result(struct admin *a, const struct install_options *o)
 		json_init(&j, &c->out);
 		json_object(&j, NULL);
 		capture_report_put_json(&j, &report);
+		install_summary_put_json(&j, &summary);
 		json_end(&j);
 		buf_put_char(&c->out, '\n');
-		return EXIT_OK;
+		return install_summary_warn(c, &summary);
 	}
 	capture_report_print(c, &report, &verdicts);
 	if (!o->grant && a->state.mode == CAPTURE_ABSENT)
@@ -175,7 +206,9 @@ static int print_result(struct admin *a, const struct install_options *o)
 			"Its functions are upgraded from version %u to %d; the stored format is the same.\n",
 			a->state.version, CAPTURE_VERSION);
 	buf_put_text(&c->out, changed_promises);
-	return EXIT_OK;
+	install_summary_print(c, &summary);
+	rc = cli_flush(c);
+	return rc == EXIT_OK ? install_summary_warn(c, &summary) : rc;
 }
 
 /* An agent under capture needs no right to create tables, so it could not store the database's
@@ -214,12 +247,14 @@ static int install(struct admin *a, const struct install_options *o)
 {
 	/* A damaged installation cannot tell its state until the script has repaired it. */
 	const bool knows_state = capture_read_state(a->db, &a->state) == OK;
-	struct buf sql;
+	struct buf sql, roles_sql;
 	int rc;
 
 	buf_init(&sql, &a->cli->arena.as_mem);
 	put_schema(&sql, o);
-	if (buf_error(&sql) != OK) {
+	buf_init(&roles_sql, &a->cli->arena.as_mem);
+	put_role_calls(&roles_sql, "add_service_role", o->service_roles);
+	if (buf_error(&sql) != OK || buf_error(&roles_sql) != OK) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}
@@ -240,16 +275,20 @@ static int install(struct admin *a, const struct install_options *o)
 		admin_await_agents(a);
 		rc = admin_switch(a, true);
 	}
+	if (rc == EXIT_OK && o->service_roles)
+		rc = admin_run(a, buf_text(&roles_sql),
+			       "--service-role was not applied");
 	return rc == EXIT_OK ? print_result(a, o) : rc;
 }
 
 int command_at_install(struct cli *c, int argc, char **argv)
 {
 	const char *grant = NULL, *exclude = NULL, *versions = NULL;
-	const char *wait = "30s";
+	const char *roles = NULL, *wait = "30s";
 	struct install_options o = { .allow_publication = false };
 	bool print_sql = false;
 	const struct option options[] = {
+		{ "service-role", 0, &roles, NULL },
 		{ "grant", 0, &grant, NULL },
 		{ "exclude", 0, &exclude, NULL },
 		{ "version-columns", 0, &versions, NULL },
@@ -261,7 +300,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
-			  .lists = "grant exclude version-columns",
+			  .lists = "service-role grant exclude version-columns",
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
 			  .words_max = 1,
@@ -272,13 +311,16 @@ int command_at_install(struct cli *c, int argc, char **argv)
 	if (!args_begin(c, "at install", &a, &rc))
 		return rc;
 	if (!args_split(c, grant, &o.grant) ||
+	    !args_split(c, roles, &o.service_roles) ||
 	    !args_split(c, exclude, &o.exclude) ||
 	    !args_split(c, versions, &o.version_columns)) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}
+	o.wait_reads |= roles != NULL;
 	if (o.wait_reads && o.no_wait_reads) {
-		complain("give either --wait-reads or --no-wait-reads");
+		complain("give either %s or --no-wait-reads",
+			 roles ? "--service-role" : "--wait-reads");
 		return EXIT_USAGE;
 	}
 	if (print_sql) {
@@ -336,6 +378,8 @@ static int uninstall(struct admin *a)
 			" WHERE p.pronamespace = 'treaty_at'::regnamespace AND g.tgconstraint = 0"
 			" AND pg_catalog.pg_has_role((SELECT relowner FROM pg_catalog.pg_class WHERE oid = g.tgrelid), 'USAGE')"
 			" GROUP BY g.tgrelid");
+	if (rc == EXIT_OK)
+		rc = service_roles_reset(a);
 	return rc == EXIT_OK
 		       ? admin_run(
 				 a,

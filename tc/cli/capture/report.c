@@ -3,13 +3,11 @@
 #include "base/decimal.h"
 #include "base/wire/waiters.h"
 #include "rm-agent/at/resource/capture_drains.h"
-#include "rm-agent/at/resource/capture_vacuum.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
 
 enum { SCHEMA, NAME, TREATMENT, TABLE_PROBLEM, TABLE_REMEDY };
 enum { FATAL, PROBLEM, REMEDY };
-enum { UPKEEP_CODE, UPKEEP_PROBLEM, UPKEEP_REMEDY };
 enum { XID, ROWS, IDLE_MS };
 
 #define HOLDERS_SHOWN 20
@@ -23,13 +21,6 @@ enum { XID, ROWS, IDLE_MS };
 
 /* The first version of the functions with treaty_at.agent_problems(). */
 #define NO_AGENT_VERSION 4
-#define NO_AGENT         "SELECT 'no_agent', * FROM treaty_at.agent_problems()"
-#define VACUUM_BLOCKED                                                                               \
-	"SELECT 'vacuum_blocked', pg_catalog.format('%s has held vacuum back for %s transactions%s," \
-	" so the tables of treaty_at grow, and hot rows get slower', blocker, age,"                  \
-	" ', since ' || pg_catalog.date_trunc('second', since)), remedy"                             \
-	" FROM (" VACUUM_BLOCKERS                                                                    \
-	" LIMIT 5) oldest WHERE age >= " VACUUM_BLOCKER_AGE
 
 /* The treatments that leave a table out on purpose. */
 static const struct omission {

@@ -9,7 +9,18 @@
 #include "base/json.h"
 #include "rm-agent/at/check/check.h"
 #include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/resource/capture_vacuum.h"
 #include "tc/cli/cli.h"
+
+/* The queries of capture_report_read_upkeep(), and their columns. */
+#define NO_AGENT "SELECT 'no_agent', * FROM treaty_at.agent_problems()"
+#define VACUUM_BLOCKED                                                                               \
+	"SELECT 'vacuum_blocked', pg_catalog.format('%s has held vacuum back for %s transactions%s," \
+	" so the tables of treaty_at grow, and hot rows get slower', blocker, age,"                  \
+	" ', since ' || pg_catalog.date_trunc('second', since)), remedy"                             \
+	" FROM (" VACUUM_BLOCKERS                                                                    \
+	" LIMIT 5) oldest WHERE age >= " VACUUM_BLOCKER_AGE
+enum { UPKEEP_CODE, UPKEEP_PROBLEM, UPKEEP_REMEDY };
 
 struct capture_report {
 	struct capture_state state;

@@ -4,6 +4,7 @@
 #include "rm-agent/at/check/check.h"
 #include "tc/cli/capture/report.h"
 #include "tc/cli/database.h"
+#include "tc/cli/doctor/checks.h"
 #include "tc/cli/options.h"
 #include "tc/cli/table.h"
 
@@ -72,7 +73,8 @@ static void put_verdict(struct json *j, const char *member,
 
 static void print_json(struct cli *c, const struct check_report *r,
 		       const struct summary *s,
-		       const struct capture_report *capture)
+		       const struct capture_report *capture,
+		       const struct doctor *setup)
 {
 	struct json j;
 
@@ -113,6 +115,7 @@ static void print_json(struct cli *c, const struct check_report *r,
 	json_end(&j);
 	json_text_or_null(&j, "undo_table_exposed_to", r->exposed_roles);
 	capture_report_put_json(&j, capture);
+	doctor_put_warnings(&j, setup);
 	json_end(&j);
 	buf_put_char(&c->out, '\n');
 }
@@ -239,7 +242,8 @@ static void print_exposure(struct cli *c, const struct check_report *r)
 }
 
 static void print_text(struct cli *c, const struct check_report *r,
-		       const struct summary *s, enum dialect dialect)
+		       const struct summary *s, enum dialect dialect,
+		       const struct doctor *setup)
 {
 	print_tables(c, r);
 	for (const struct check_table *t = r->tables;
@@ -262,6 +266,7 @@ static void print_text(struct cli *c, const struct check_report *r,
 		buf_put_text(&c->out, "  ");
 		print_problem(c, p->what, p->remedy);
 	}
+	doctor_print_warnings(setup);
 	buf_printf(
 		&c->out,
 		"\n%s for AT mode. Tables: %zu protected, %zu partly, %zu with a refused write.\n",
@@ -280,7 +285,9 @@ static int check_database(struct cli *c, struct db *db,
 {
 	struct check_report report = { 0 };
 	struct capture_report capture;
+	struct doctor setup = { .cli = c };
 	struct summary summary;
+	struct exam exam;
 	int rc = capture_report_read(&capture, db, &c->arena);
 
 	if (rc == OK)
@@ -307,10 +314,15 @@ static int check_database(struct cli *c, struct db *db,
 		return EXIT_NOT_FOUND;
 	}
 	summary = sum_up(&report, strict);
+	exam_init(&exam, &setup, db);
+	exam.capture = &capture;
+	exam_safeguards(&exam);
+	exam_data(&exam);
 	if (c->json) {
-		print_json(c, &report, &summary, &capture);
+		print_json(c, &report, &summary, &capture, &setup);
 	} else if (capture.in_use) {
 		capture_report_print(c, &capture, &report);
+		doctor_print_warnings(&setup);
 		buf_printf(
 			&c->out, "\n%s for AT mode, with capture%s.\n",
 			summary.ready ? "Ready" : "Not ready",
@@ -318,7 +330,7 @@ static int check_database(struct cli *c, struct db *db,
 				? "; new global transactions fail until the drain ends"
 				: "");
 	} else {
-		print_text(c, &report, &summary, db_dialect(db));
+		print_text(c, &report, &summary, db_dialect(db), &setup);
 		if (capture.state.mode != CAPTURE_ABSENT)
 			buf_put_text(
 				&c->out,

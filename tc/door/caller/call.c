@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/log.h"
+#include "tc/door/unlisted.h"
 
 #include <strings.h>
 
@@ -458,16 +459,21 @@ static bool is_compressed(const struct call *call)
 	       bytes_starts_nocase(coding, "deflate");
 }
 
+/* Also notes a receipt that was not required. */
 static bool lacks_receipt(const struct call *call)
 {
+	const struct door_port *port = call->caller->port;
 	struct curl_header *header;
+	const bool has_receipt =
+		curl_easy_header(call->easy, "TX-Receipt", 0, CURLH_HEADER, -1,
+				 &header) == CURLHE_OK &&
+		strcmp(header->value, "participant") == 0;
 
-	if (!allow_list_needs_receipt(call->caller->port->allow_list,
-				      &call->request.target))
-		return false;
-	return curl_easy_header(call->easy, "TX-Receipt", 0, CURLH_HEADER, -1,
-				&header) != CURLHE_OK ||
-	       strcmp(header->value, "participant") != 0;
+	if (allow_list_needs_receipt(port->allow_list, &call->request.target))
+		return !has_receipt;
+	if (has_receipt && port->unlisted)
+		unlisted_note(port->unlisted, &call->request.target);
+	return false;
 }
 
 static void read_answer(struct call *call, struct caller_answer *a)

@@ -62,6 +62,8 @@ http_serve_fn http_openapi;
 http_serve_fn http_retry, http_resolve;
 /* http/route/agent.c */
 http_serve_fn http_agents;
+/* http/route/setup.c */
+http_serve_fn http_setup;
 /* http/route/audit.c */
 http_serve_fn http_audit;
 /* http/route/batch.c */

@@ -945,7 +945,7 @@ def events():
 
 
 def probes():
-    for name in ("health", "ready", "stats", "unfinished", "trend", "hold", "listIncidents"):
+    for name in ("health", "ready", "stats", "unfinished", "trend", "hold", "setup", "listIncidents"):
         call(name, expect=200)
     call("releaseHold", examples("releaseHold")["reason"], 200)
     call("releaseHold", {}, 200, query="?dry_run=1")

@@ -140,9 +140,9 @@ static void walk(struct visitor *v)
 #define TX "/api/v1/transactions"
 
 /* These, and what is below them, are for admins, and these for everybody. */
-static const char *const admins[] = { "/api/v1/users", "/api/v1/tokens",
-				      "/api/v1/applications", "/api/v1/webhook",
-				      "/api/v1/group/move" };
+static const char *const admins[] = { "/api/v1/setup",   "/api/v1/users",
+				      "/api/v1/tokens",  "/api/v1/applications",
+				      "/api/v1/webhook", "/api/v1/group/move" };
 static const char *const anybodys[] = { "/healthz", "/readyz",
 					"/api/v1/openapi.json", "/api/v1/login",
 					"/metadata/v1" };

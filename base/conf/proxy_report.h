@@ -1,0 +1,18 @@
+#ifndef BASE_CONF_PROXY_REPORT_H
+#define BASE_CONF_PROXY_REPORT_H
+
+/*
+ * How `treaty doctor` asks treaty-proxy for its safeguards, on a client's own connection.
+ *
+ * It sets treaty_xid to PROXY_REPORT_XID, which is no xid. A server does not know the variable,
+ * and an older proxy refuses the value. This one refuses it too, with a message such as:
+ *
+ *   treaty-proxy has strict=yes wait_keys=no version_columns=*.version;
+ *
+ * A message without the final semicolon was cut.
+ */
+
+#define PROXY_REPORT_XID    "settings?"
+#define PROXY_REPORT_PREFIX "treaty-proxy has "
+
+#endif

@@ -1,0 +1,173 @@
+#include "tc/cli/capture/service_roles.h"
+
+#include "base/conf/compat.h"
+#include "tc/cli/say.h"
+
+#define RESET_LOCK_MS 2000
+
+static int read_role(struct service_role *role, struct admin *a)
+{
+	struct arena *arena = &a->cli->arena;
+	struct db_result r;
+	int rc = capture_query(
+		a->db,
+		"SELECT treaty_at.missing_settings($1::pg_catalog.text::pg_catalog.name)",
+		role->name, arena, &role->missing);
+
+	if (rc != OK)
+		return rc;
+	rc = capture_query(
+		a->db,
+		"SELECT treaty_at.old_sessions($1::pg_catalog.text::pg_catalog.name, pg_catalog.pg_backend_pid())",
+		role->name, arena, &r);
+	if (rc != OK && rc != E_DENIED)
+		return rc;
+	role->old_sessions = rc == OK ? db_value(&r, 0, 0).data
+				      : BYTES("this admin may not list them");
+	return OK;
+}
+
+int install_summary_read(struct install_summary *out, struct admin *a,
+			 const char *const *roles)
+{
+	struct install_summary s = { .n_roles = 0 };
+	struct db_result r;
+	int rc = capture_query(
+		a->db,
+		"SELECT treaty_at.has_compat_0_6(), treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles'",
+		NULL, &a->cli->arena, &r);
+
+	if (rc != OK)
+		return rc;
+	s.is_newest = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
+	s.has_service_role = bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
+	while (roles && roles[s.n_roles])
+		s.n_roles++;
+	s.roles = arena_array(&a->cli->arena, s.n_roles + 1, sizeof *s.roles);
+	if (!s.roles)
+		return E_NOMEM;
+	for (size_t i = 0; rc == OK && i < s.n_roles; i++) {
+		s.roles[i].name = roles[i];
+		rc = read_role(&s.roles[i], a);
+	}
+	if (rc == OK)
+		*out = s;
+	return rc;
+}
+
+void install_summary_print(struct cli *c, const struct install_summary *s)
+{
+	buf_put_text(
+		&c->out,
+		s->is_newest
+			? "\nLevel: " COMPAT_NEWEST_NAME
+			  ", the newest. Capture behaves alike from 0.6 on.\n"
+			: "\nLevel: 0.5. The newest is " COMPAT_NEWEST_NAME
+			  "; see " COMPAT_PAGE ".\n");
+	for (size_t i = 0; i < s->n_roles; i++) {
+		if (s->roles[i].missing.n_rows > 0)
+			continue;
+		buf_put_text(&c->out, "New sessions of ");
+		put_safe(&c->out, bytes_of(s->roles[i].name));
+		buf_put_text(&c->out, " are strict, and their reads wait.\n");
+	}
+	buf_put_text(
+		&c->out,
+		s->is_newest && s->has_service_role
+			? "Next: start \"treaty agent\", and give each service TREATY_COMPAT=" COMPAT_NEWEST_NAME
+			  ".\n"
+			: "Next: install with --service-role ROLE for each service that connects directly.\n");
+	buf_put_text(
+		&c->out,
+		"Then run \"treaty doctor DSN\" with the service's URL and environment.\n");
+}
+
+void install_summary_put_json(struct json *j, const struct install_summary *s)
+{
+	json_text(j, "level",
+		  bytes_of(s->is_newest ? COMPAT_NEWEST_NAME : "0.5"));
+	json_array(j, "service_roles");
+	for (size_t i = 0; i < s->n_roles; i++) {
+		const struct service_role *role = &s->roles[i];
+
+		json_object(j, NULL);
+		json_text(j, "name", bytes_of(role->name));
+		json_array(j, "missing_statements");
+		for (size_t k = 0; k < role->missing.n_rows; k++)
+			json_text(j, NULL, db_value(&role->missing, k, 0).data);
+		json_end(j);
+		json_text_or_null(j, "old_sessions", role->old_sessions);
+		json_end(j);
+	}
+	json_end(j);
+}
+
+static const char *printable(struct cli *c, struct bytes text)
+{
+	struct buf safe;
+
+	buf_init(&safe, &c->arena.as_mem);
+	put_safe(&safe, text);
+	return buf_text(&safe);
+}
+
+static void pass_on(struct cli *c, struct bytes statement)
+{
+	complain("this admin lacks a right; ask a superuser to run: %s",
+		 printable(c, statement));
+}
+
+int install_summary_warn(struct cli *c, const struct install_summary *s)
+{
+	int rc = EXIT_OK;
+
+	for (size_t i = 0; i < s->n_roles; i++) {
+		const struct service_role *role = &s->roles[i];
+
+		for (size_t k = 0; k < role->missing.n_rows; k++)
+			pass_on(c, db_value(&role->missing, k, 0).data);
+		if (role->missing.n_rows > 0) {
+			complain(
+				"capture is installed, but %s is not ready until then; afterwards restart its services, and run RECONNECT in PgBouncer",
+				role->name);
+			rc = EXIT_NOT_READY;
+		} else if (role->old_sessions.len > 0) {
+			complain(
+				"warning: older sessions of %s may lack its settings, and then cannot join a global transaction: %s",
+				role->name, printable(c, role->old_sessions));
+			complain(
+				"restart its services, and run RECONNECT in PgBouncer; or give the services a new role");
+		}
+	}
+	return rc;
+}
+
+int service_roles_reset(struct admin *a)
+{
+	struct arena *arena = &a->cli->arena;
+	struct db_result r = { 0 };
+	int rc = capture_query(
+		a->db,
+		"SELECT 1 WHERE pg_catalog.to_regproc('treaty_at.service_role_resets') IS NOT NULL",
+		NULL, arena, &r);
+
+	if (rc == OK && r.n_rows > 0)
+		rc = capture_query(a->db,
+				   "SELECT treaty_at.service_role_resets()",
+				   NULL, arena, &r);
+	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
+		const char *sql = arena_text(arena, db_value(&r, i, 0).data);
+
+		rc = sql ? admin_attempt(a, sql, RESET_LOCK_MS) : E_NOMEM;
+		if (rc == E_DENIED) {
+			pass_on(a->cli, bytes_of(sql));
+			rc = OK;
+		}
+	}
+	if (rc == OK)
+		return EXIT_OK;
+	complain(
+		"the service roles keep their settings: %s; run the command again",
+		rc == E_NOMEM ? "out of memory" : db_error(a->db)->message);
+	return EXIT_FAILED;
+}

@@ -1,0 +1,38 @@
+#ifndef TC_CLI_CAPTURE_SERVICE_ROLES_H
+#define TC_CLI_CAPTURE_SERVICE_ROLES_H
+
+/*
+ * Reports an install's level and service roles, and resets those roles for an uninstall.
+ * capture/15_service_roles.sql does the work.
+ */
+
+#include "base/json.h"
+#include "tc/cli/capture/admin.h"
+
+struct service_role {
+	const char *name;
+	struct db_result
+		missing; /* the statements that the admin may not run */
+	struct bytes old_sessions; /* a text that names them, or empty */
+};
+
+struct install_summary {
+	bool is_newest, has_service_role;
+	struct service_role *roles; /* those of this install */
+	size_t n_roles;
+};
+
+/* `roles` may be NULL. *out lives in the command's arena. Codes as db_exec(). */
+MUST_CHECK int install_summary_read(struct install_summary *out,
+				    struct admin *a, const char *const *roles);
+void install_summary_print(struct cli *c, const struct install_summary *s);
+/* Adds the members "level" and "service_roles". */
+void install_summary_put_json(struct json *j, const struct install_summary *s);
+/* Writes what is left to do to standard error. EXIT_NOT_READY if a role lacks a setting. */
+MUST_CHECK int install_summary_warn(struct cli *c,
+				    const struct install_summary *s);
+
+/* EXIT_OK, also after naming a statement that the admin may not run. */
+MUST_CHECK int service_roles_reset(struct admin *a);
+
+#endif

@@ -1,0 +1,246 @@
+#include "tc/cli/doctor/checks.h"
+
+#include "tc/cli/options.h"
+
+#define FIX_RELOAD "add this to treatyd's configuration, and send it SIGHUP"
+
+static int get_path(struct cli *c, const char *path, struct answer *out)
+{
+	struct url u;
+
+	url_init(&u, c, path);
+	return ask(c, &u, NULL, out);
+}
+
+void doctor_select_server(struct cli *c)
+{
+	const char *const *servers = NULL;
+	int rc = EXIT_FAILED;
+
+	if (!strchr(c->server, ',') || !args_split(c, c->server, &servers))
+		return;
+	for (; rc != EXIT_OK && *servers; servers++) {
+		struct answer a;
+
+		cli_server(c, *servers + strspn(*servers, " "));
+		rc = get_path(c, "/healthz", &a);
+		answer_free(&a);
+	}
+}
+
+static void add_unanswered(struct doctor *d, enum finding_code code,
+			   const char *scope, const struct answer *a)
+{
+	if (a->status == 401 || a->status == 403)
+		doctor_add(
+			d, code, FOUND_UNCHECKED,
+			"it needs a token of scope %s; add --token-file or --data-dir",
+			scope);
+	else if (a->status == 404)
+		doctor_add(d, code, FOUND_UNCHECKED,
+			   "treatyd is too old to tell");
+	else if (a->status)
+		doctor_add(d, code, FOUND_UNCHECKED,
+			   "treatyd responded with HTTP %ld", a->status);
+	else
+		doctor_add(d, code, FOUND_UNCHECKED,
+			   "treatyd does not respond");
+}
+
+bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
+		const char *scope, struct answer *out)
+{
+	if (get_path(d->cli, path, out) == EXIT_OK)
+		return true;
+	add_unanswered(d, code, scope, out);
+	return false;
+}
+
+/* An array of texts, with blanks between them. */
+static const char *join_entries(struct doctor *d, const cJSON *setup,
+				const char *member)
+{
+	const char *all = "";
+	const cJSON *entry;
+
+	cJSON_ArrayForEach(entry, json_member(setup, member))
+	{
+		const struct bytes text = bytes_of(cJSON_GetStringValue(entry));
+
+		all = doctor_format(d, "%s%s%.*s", all, *all ? " " : "",
+				    SPAN(text));
+	}
+	return all;
+}
+
+static void check_receipts(struct doctor *d, const cJSON *setup)
+{
+	const char *known = join_entries(d, setup, "unlisted_participants");
+	const char *allowed =
+		join_entries(d, setup, "targets_without_receipts");
+	const char *unmatched =
+		join_entries(d, setup, "unmatched_receipt_targets");
+
+	if (*known) {
+		doctor_add(
+			d, DOCTOR_RECEIPT_TARGETS, FOUND_PROBLEM,
+			"treatyd does not require the receipts that these participants send, so a gateway's 200 would count as their success: %s",
+			known);
+		doctor_fix(d, FIX_RELOAD,
+			   doctor_format(d, "receipt_targets = %s", known));
+	} else if (*allowed) {
+		doctor_add(
+			d, DOCTOR_RECEIPT_TARGETS, FOUND_WARNING,
+			"any 200 counts as a success for URLs in these entries of http_targets: %s",
+			allowed);
+		doctor_fix(d, "for those that use a package, " FIX_RELOAD,
+			   doctor_format(d, "receipt_targets = %s", allowed));
+	} else {
+		doctor_add(d, DOCTOR_RECEIPT_TARGETS, FOUND_OK,
+			   "treatyd calls no URL without requiring a receipt");
+	}
+	if (*unmatched) {
+		doctor_add(
+			d, DOCTOR_UNMATCHED_RECEIPT_TARGET, FOUND_PROBLEM,
+			"these entries of receipt_targets match no participant: %s",
+			unmatched);
+		doctor_fix(
+			d,
+			"give them the scheme, host and port of http_targets and a path without * or ;, and send treatyd SIGHUP",
+			NULL);
+	}
+}
+
+static void check_settings(struct doctor *d)
+{
+	struct answer a;
+
+	if (get_path(d->cli, "/api/v1/setup", &a) != EXIT_OK ||
+	    !json_member(a.json, "targets_without_receipts")) {
+		add_unanswered(d, DOCTOR_RECEIPT_TARGETS, "admin", &a);
+		add_unanswered(d, DOCTOR_AGENTS_AUTH, "admin", &a);
+		add_unanswered(d, DOCTOR_WEBHOOK, "admin", &a);
+		answer_free(&a);
+		return;
+	}
+	check_receipts(d, a.json);
+	if (json_flag(a.json, "agents_auth_required")) {
+		doctor_add(d, DOCTOR_AGENTS_AUTH, FOUND_OK,
+			   "each agent needs a key");
+	} else {
+		doctor_add(
+			d, DOCTOR_AGENTS_AUTH, FOUND_WARNING,
+			"a program that reaches the agents' port can impersonate an application that has no key");
+		doctor_fix(
+			d,
+			"give each agent a key (treaty key create), and restart treatyd with",
+			"agents_auth = required");
+	}
+	if (json_flag(a.json, "has_webhook")) {
+		doctor_add(
+			d, DOCTOR_WEBHOOK, FOUND_OK,
+			"a webhook is set; \"treaty webhook test\" tries it");
+	} else {
+		doctor_add(d, DOCTOR_WEBHOOK, FOUND_WARNING,
+			   "treatyd sends no alert about a hung transaction");
+		doctor_fix(
+			d,
+			"set webhook_url, or load the alert rules of docs/operate/monitoring.md",
+			NULL);
+	}
+	answer_free(&a);
+}
+
+static void check_hold(struct doctor *d)
+{
+	struct answer a;
+
+	if (get_path(d->cli, "/api/v1/hold", &a) != EXIT_OK ||
+	    !json_member(a.json, "held")) {
+		add_unanswered(d, DOCTOR_HOLD, "read", &a);
+	} else if (json_flag(a.json, "held")) {
+		doctor_add(
+			d, DOCTOR_HOLD, FOUND_PROBLEM,
+			"treatyd is on hold after a restore, so no transaction begins");
+		doctor_fix(
+			d,
+			"settle the transactions in doubt, as docs/operate/backup.md says, and then run",
+			"treaty hold release");
+	} else {
+		doctor_add(d, DOCTOR_HOLD, FOUND_OK, "treatyd is not on hold");
+	}
+	answer_free(&a);
+}
+
+static void check_store(struct doctor *d)
+{
+	struct answer a;
+	const int rc = get_path(d->cli, "/api/v1/group", &a);
+	const struct bytes replication = json_string(a.json, "replication");
+
+	if (rc == EXIT_NOT_FOUND) {
+		doctor_add(
+			d, DOCTOR_STORE_REPLICATION, FOUND_UNCHECKED,
+			"a single treatyd cannot see whether its disk is mirrored");
+	} else if (rc != EXIT_OK) {
+		add_unanswered(d, DOCTOR_STORE_REPLICATION, "read", &a);
+	} else if (bytes_equal(replication, BYTES("synchronous"))) {
+		doctor_add(d, DOCTOR_STORE_REPLICATION, FOUND_OK,
+			   "the store replicates synchronously");
+	} else if (bytes_equal(replication, BYTES("unknown"))) {
+		doctor_add(d, DOCTOR_STORE_REPLICATION, FOUND_UNCHECKED,
+			   "the store's database does not tell");
+	} else {
+		doctor_add(
+			d, DOCTOR_STORE_REPLICATION, FOUND_WARNING,
+			"the store has no synchronous replica, so its failover can lose decisions");
+		doctor_fix(d, "see docs/operate/high-availability.md", NULL);
+	}
+	answer_free(&a);
+}
+
+static void check_tls(struct doctor *d)
+{
+	static const char *const local[] = {
+		"http://127.0.0.1:", "http://localhost:", "http://[::1]:"
+	};
+	const struct bytes server = bytes_of(d->cli->server);
+	bool is_private = bytes_has_prefix(server, BYTES("https://"));
+
+	for (size_t i = 0; i < ARRAY_LEN(local); i++)
+		is_private |= bytes_has_prefix(server, bytes_of(local[i]));
+	if (is_private) {
+		doctor_add(d, DOCTOR_TLS, FOUND_OK,
+			   "its URL uses HTTPS or loopback");
+		return;
+	}
+	doctor_add(d, DOCTOR_TLS, FOUND_WARNING,
+		   "tokens travel to this URL unencrypted");
+	doctor_fix(d, "serve HTTPS; see docs/operate/security.md", NULL);
+}
+
+void doctor_check_coordinator(struct doctor *d)
+{
+	struct answer a;
+	/* Unlike /readyz, a standby passes this request on to its leader. */
+	const bool responds =
+		get_path(d->cli, "/api/v1/login/methods", &a) == EXIT_OK;
+
+	answer_free(&a);
+	d->subject = "Coordinator";
+	if (!responds) {
+		doctor_add(
+			d, DOCTOR_COORDINATOR, FOUND_PROBLEM,
+			"treatyd does not serve requests, so its settings were not checked");
+		doctor_fix(
+			d,
+			"start it, or correct TREATY_SERVER; this shows the error",
+			"treaty ping");
+		return;
+	}
+	doctor_add(d, DOCTOR_COORDINATOR, FOUND_OK, "treatyd responds");
+	check_tls(d);
+	check_settings(d);
+	check_hold(d);
+	check_store(d);
+}

@@ -1,0 +1,222 @@
+#include "tc/cli/doctor/checks.h"
+
+#include "base/conf/table_list.h"
+#include "tc/cli/purge/tables.h"
+
+#include <inttypes.h>
+
+/* Twice the age that the manual's daily purge keeps. */
+#define OVERDUE_DAYS 60
+
+/* ---- version columns ---- */
+
+/* Without case and underscores: the usual names in JPA, Rails, SQLAlchemy, TypeORM and GORM. */
+#define COUNTER_NAMES                                                          \
+	"('version', 'lockversion', 'rowversion', 'versionid', 'optlock')"
+
+/* A column of a primary, unique or foreign key is no counter. */
+#define PG_COUNTERS                                                                           \
+	"SELECT n.nspname::text, c.relname::text, a.attname::text FROM pg_catalog.pg_class c" \
+	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"                           \
+	" JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid"                               \
+	" JOIN pg_catalog.pg_type t ON t.oid = a.atttypid"                                    \
+	" WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> 't'" \
+	" AND replace(lower(a.attname), '_', '') IN " COUNTER_NAMES                           \
+	" AND ARRAY[t.oid, t.typbasetype]::regtype[] && '{int2,int4,int8,numeric}'"           \
+	" AND has_column_privilege(c.oid, a.attnum, 'UPDATE')"                                \
+	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid"        \
+	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
+
+static const char undeclared_in_capture[] = PG_COUNTERS
+	" AND NOT EXISTS (SELECT FROM unnest(ARRAY[c.relname::text, '*', n.nspname || '.' || c.relname, n.nspname || '.*']) name"
+	" WHERE treaty_at.settings() -> 'exclude' ? name"
+	" OR treaty_at.settings() -> 'version_columns' ? (name || '.' || a.attname))";
+
+static const char my_counters[] =
+	"SELECT table_schema, table_name, column_name FROM information_schema.columns"
+	" WHERE table_schema = DATABASE() AND REPLACE(LOWER(column_name), '_', '') IN " COUNTER_NAMES
+	" AND data_type IN ('tinyint', 'smallint', 'mediumint', 'int', 'bigint', 'decimal')"
+	" AND table_name NOT IN (SELECT table_name FROM information_schema.views WHERE table_schema = DATABASE())"
+	" AND (table_name, column_name) NOT IN (SELECT table_name, column_name"
+	" FROM information_schema.key_column_usage WHERE table_schema = DATABASE())";
+
+/* The list of capture or of the proxy. NULL after a finding that says why it is unknown. */
+static const char *declared_counters(struct exam *e)
+{
+	static const char key[] = " version_columns=";
+	const char *list = strstr(e->proxy_report, key);
+	const char *end = list ? strrchr(list, ';') : NULL;
+	struct db_result r;
+
+	if (e->capture->in_use) {
+		if (!exam_query(
+			    e, DOCTOR_VERSION_COLUMNS,
+			    "SELECT string_agg(c, ',') FROM jsonb_array_elements_text(treaty_at.settings() -> 'version_columns') c",
+			    &r))
+			return NULL;
+		return doctor_format(e->doctor, "%.*s",
+				     SPAN(db_value(&r, 0, 0).data));
+	}
+	if (!exam_knows_proxy(e, DOCTOR_VERSION_COLUMNS))
+		return NULL;
+	if (!end) {
+		doctor_add(
+			e->doctor, DOCTOR_VERSION_COLUMNS, FOUND_UNCHECKED,
+			"the proxy's version_columns is too long for its report");
+		return NULL;
+	}
+	list += strlen(key);
+	return doctor_format(e->doctor, "%.*s", (int)(end - list), list);
+}
+
+static void check_version_columns(struct exam *e)
+{
+	const bool captured = e->capture->in_use;
+	const char *sql = db_pg(e->db) ? PG_COUNTERS : my_counters;
+	const char *declared, *missing = "", *list;
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query(e, DOCTOR_VERSION_COLUMNS,
+			doctor_format(d, "%s ORDER BY 1, 2, 3",
+				      captured ? undeclared_in_capture : sql),
+			&r))
+		return;
+	declared = r.n_rows > 0 ? declared_counters(e) : "";
+	if (!declared)
+		return;
+	for (size_t i = 0; i < r.n_rows; i++) {
+		const struct bytes schema = db_value(&r, i, 0).data;
+		const struct bytes table = db_value(&r, i, 1).data;
+		const struct bytes column = db_value(&r, i, 2).data;
+
+		if (captured ||
+		    !table_list_has(declared, schema, table, column))
+			missing = doctor_format(d, "%s%s%.*s.%.*s", missing,
+						*missing ? "," : "",
+						SPAN(table), SPAN(column));
+	}
+	if (!*missing) {
+		doctor_add(
+			d, DOCTOR_VERSION_COLUMNS, FOUND_OK, "%s",
+			r.n_rows > 0
+				? "this proxy declares each column that is named like a version counter; every agent needs the same list"
+				: "no undeclared column is named like a version counter");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_VERSION_COLUMNS, FOUND_WARNING,
+		"a rollback takes back what looks like a version counter, so optimistic locking can accept a stale write: %s",
+		missing);
+	list = doctor_format(d, "%s%s%s", declared, *declared ? "," : "",
+			     missing);
+	doctor_fix(d,
+		   captured
+			   ? FIX_AS_ADMIN
+			   : "start each proxy and agent of this database with",
+		   doctor_format(d, "%s--version-columns %s",
+				 captured ? FIX_INSTALL " " : "",
+				 doctor_shell_word(d, bytes_of(list))));
+}
+
+/* ---- durable commits ---- */
+
+/* Each query has a row for each unsafe setting, with its fix. reset_val is the service's value,
+ * which db_open() has overridden. */
+static const char pg_lossy_settings[] =
+	"SELECT name || ' is off', CASE name WHEN 'fsync' THEN 'ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()'"
+	" ELSE format('ALTER ROLE %I IN DATABASE %I SET %s = on', session_user, current_database(), name) END"
+	" FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'synchronous_commit') AND reset_val = 'off'";
+
+/* MariaDB's value 3 syncs more often than 1. */
+static const char my_lossy_settings[] =
+	"SELECT 'innodb_flush_log_at_trx_commit is not 1', 'SET GLOBAL innodb_flush_log_at_trx_commit = 1'"
+	" FROM DUAL WHERE @@innodb_flush_log_at_trx_commit NOT IN (1, 3)"
+	" UNION ALL SELECT 'sync_binlog is not 1', 'SET GLOBAL sync_binlog = 1'"
+	" FROM DUAL WHERE @@log_bin AND @@sync_binlog <> 1";
+
+static void check_durability(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query(e, DOCTOR_DURABLE_COMMITS,
+			db_pg(e->db) ? pg_lossy_settings : my_lossy_settings,
+			&r))
+		return;
+	if (r.n_rows == 0)
+		doctor_add(d, DOCTOR_DURABLE_COMMITS, FOUND_OK,
+			   "a commit waits for this server's disk");
+	for (size_t i = 0; i < r.n_rows; i++) {
+		doctor_add(
+			d, DOCTOR_DURABLE_COMMITS, FOUND_PROBLEM,
+			"%.*s, so a crash can keep half of a global transaction",
+			SPAN(db_value(&r, i, 0).data));
+		doctor_fix(
+			d,
+			db_pg(e->db)
+				? "unless the URL sets it, run this as a superuser, and reconnect"
+				: "correct the server's option file, and run this as its admin",
+			doctor_format(d, "%.*s",
+				      SPAN(db_value(&r, i, 1).data)));
+	}
+}
+
+/* ---- purges ---- */
+
+static void check_purges(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct arena *arena = &d->cli->arena;
+	const struct finding *before = d->last;
+	struct purge_tables tables = { 0 };
+	uint64_t now_s = 0;
+	int rc = purge_find_tables(e->db, false, arena, &tables);
+
+	if (rc == OK)
+		rc = purge_read_clock(e->db, arena, &now_s);
+	if (!exam_succeeded(e, DOCTOR_PURGE, rc))
+		return;
+	for (size_t i = 0; i < tables.n; i++) {
+		const struct purge_table *t = &tables.items[i];
+		const char *name = (t->barrier ? t->barrier : t)->full_name;
+		uint64_t n = 0;
+
+		rc = purge_count(e->db, t,
+				 now_s - OVERDUE_DAYS * UINT64_C(86400), arena,
+				 &n);
+		if (!exam_succeeded(e, DOCTOR_PURGE, rc) || n == 0)
+			continue;
+		doctor_add(d, DOCTOR_PURGE, FOUND_WARNING,
+			   "%s has %" PRIu64 " row%s older than %d days",
+			   t->full_name, n, n == 1 ? "" : "s", OVERDUE_DAYS);
+		doctor_fix(
+			d, "run this daily, with a token of scope read",
+			doctor_format(
+				d,
+				"treaty database purge \"$DSN\" --older-than 30d --tables %s",
+				doctor_shell_word(d, bytes_of(name))));
+	}
+	if (d->last == before)
+		doctor_add(
+			d, DOCTOR_PURGE, FOUND_OK,
+			"this user sees no row of a barrier or of Once that is older than %d days",
+			OVERDUE_DAYS);
+}
+
+void exam_data(struct exam *e)
+{
+	static const enum finding_code codes[] = { DOCTOR_VERSION_COLUMNS,
+						   DOCTOR_DURABLE_COMMITS,
+						   DOCTOR_PURGE };
+
+	if (db_dialect(e->db) == DIALECT_SQLITE) {
+		for (size_t i = 0; i < ARRAY_LEN(codes); i++)
+			doctor_add(e->doctor, codes[i], FOUND_UNCHECKED,
+				   "on SQLite, that is up to the program");
+		return;
+	}
+	check_version_columns(e);
+	check_durability(e);
+	check_purges(e);
+}

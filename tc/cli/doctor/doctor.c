@@ -1,0 +1,112 @@
+#include "tc/cli/commands.h"
+
+#include "tc/cli/database.h"
+#include "tc/cli/doctor/checks.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+#include "tc/cli/token.h"
+
+/*
+ * treaty doctor: runs every check of a service's setup.
+ */
+
+#define REQUEST_MS 15000
+
+static void examine_database(struct doctor *d, const char *dsn, size_t number)
+{
+	struct cli *c = d->cli;
+	struct capture_report capture;
+	struct db_client client;
+	struct db_error error;
+	struct db *db = NULL;
+	struct exam e;
+	struct buf name;
+
+	d->subject = doctor_format(d, "Database %zu", number);
+	if (database_connect(c, dsn, &db, &error) != EXIT_OK) {
+		doctor_add(
+			d, DOCTOR_DATABASE, FOUND_PROBLEM,
+			"it cannot be opened, so nothing in it was checked: %s",
+			error.message[0] ? error.message
+					 : "the DSN's file is unreadable");
+		doctor_fix(d, "start the database, or correct the URL", NULL);
+		return;
+	}
+	client = db_client(db);
+	buf_init(&name, &c->arena.as_mem);
+	db_client_put_database(&name, &client);
+	d->subject = doctor_format(d, "Database %s%s%s",
+				   client.user ? client.user : "",
+				   client.user ? "@" : "", buf_text(&name));
+	exam_init(&e, d, db);
+	e.capture = &capture;
+	if (db_dialect(db) == DIALECT_MYSQL && !*db_facts(db).database) {
+		doctor_add(d, DOCTOR_DATABASE, FOUND_PROBLEM,
+			   "the URL names no database, so nothing was checked");
+		doctor_fix(d, "append /NAME", NULL);
+	} else if (capture_report_read(&capture, db, &c->arena) != OK) {
+		doctor_add(
+			d, DOCTOR_DATABASE, FOUND_PROBLEM,
+			"capture's state is unreadable, so nothing was checked: %s",
+			db_error(db)->message);
+		doctor_fix(d, FIX_AS_ADMIN, FIX_INSTALL);
+	} else {
+		exam_safeguards(&e);
+		exam_data(&e);
+		exam_readiness(&e);
+		exam_agents(&e);
+	}
+	db_free(db);
+}
+
+int command_doctor(struct cli *c, int argc, char **argv)
+{
+	const char *ignore = NULL, *const *codes = NULL;
+	const struct option options[] = { { "ignore", 0, &ignore, NULL } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .lists = "ignore",
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_max = ARRAY_LEN(a.words),
+			  .anonymous = true };
+	struct doctor d = { .cli = c };
+	int rc;
+
+	if (!args_begin(c, "doctor", &a, &rc))
+		return rc;
+	if (!args_split(c, ignore, &codes)) {
+		complain("out of memory");
+		return EXIT_FAILED;
+	}
+	for (; codes && *codes; codes++) {
+		if (!doctor_ignore(&d, *codes)) {
+			complain(
+				"--ignore %s: no check has this code; see docs/operate/doctor.md",
+				*codes);
+			return EXIT_USAGE;
+		}
+	}
+	c->quiet = true;
+	c->timeout_ms = REQUEST_MS;
+	doctor_select_server(c);
+	/* A bad token in the environment is a finding, and one in an option is an error. */
+	rc = find_credentials(c);
+	if (rc != EXIT_OK && (c->token_file || c->data_dir))
+		return rc;
+
+	doctor_check_environment(&d);
+	doctor_check_coordinator(&d);
+	for (size_t i = 0; i < a.n_words; i++)
+		examine_database(&d, a.words[i], i + 1);
+	if (a.n_words == 0) {
+		d.subject = "Databases";
+		doctor_add(&d, DOCTOR_DATABASE, FOUND_UNCHECKED,
+			   "no DSN was given");
+	}
+	if (c->json)
+		doctor_print_json(&d);
+	else
+		doctor_print(&d);
+	return doctor_count(&d, FOUND_PROBLEM) > 0 ? EXIT_NOT_READY : EXIT_OK;
+}

@@ -1,0 +1,92 @@
+#ifndef TC_CLI_DOCTOR_FINDINGS_H
+#define TC_CLI_DOCTOR_FINDINGS_H
+
+/*
+ * The lines of `treaty doctor`, which `treaty at check` also prints as warnings.
+ *
+ * A check adds FOUND_OK only for what it has seen. If it could not look, it adds FOUND_UNCHECKED
+ * with the reason. All texts live in the command's arena; without memory, the command's output fails.
+ */
+
+#include "base/json.h"
+#include "tc/cli/cli.h"
+
+enum finding_status {
+	FOUND_OK,
+	FOUND_WARNING,
+	FOUND_PROBLEM,
+	FOUND_UNCHECKED,
+	FOUND_STATUSES
+};
+
+/* Their names are a released interface; docs/operate/doctor.md lists them. */
+enum finding_code {
+	DOCTOR_COMPAT,
+	DOCTOR_TOKEN,
+	DOCTOR_OUTSIDE,
+	DOCTOR_COORDINATOR,
+	DOCTOR_TLS,
+	DOCTOR_RECEIPT_TARGETS,
+	DOCTOR_UNMATCHED_RECEIPT_TARGET,
+	DOCTOR_AGENTS_AUTH,
+	DOCTOR_WEBHOOK,
+	DOCTOR_HOLD,
+	DOCTOR_STORE_REPLICATION,
+	DOCTOR_DATABASE,
+	DOCTOR_CAPTURE,
+	DOCTOR_CAPTURE_VERSION,
+	DOCTOR_CAPTURE_LEVEL,
+	DOCTOR_TABLES,
+	DOCTOR_SCHEMA,
+	DOCTOR_STRICT,
+	DOCTOR_WAITING_READS,
+	DOCTOR_OLD_SESSIONS,
+	DOCTOR_WIDE_WAITS,
+	DOCTOR_VERSION_COLUMNS,
+	DOCTOR_DURABLE_COMMITS,
+	DOCTOR_VACUUM_BLOCKED,
+	DOCTOR_PURGE,
+	DOCTOR_NO_AGENT,
+	DOCTOR_AGENTS,
+	DOCTOR_CODES,
+};
+
+struct finding {
+	struct finding *next;
+	enum finding_code code;
+	enum finding_status status;
+	const char *subject, *what;
+	const char *remedy, *command; /* either may be NULL */
+};
+
+struct doctor {
+	struct cli *cli;
+	const char *subject; /* of the next findings */
+	bool ignored[DOCTOR_CODES];
+	struct finding *first, *last;
+};
+
+/* False if no code has that name. */
+bool doctor_ignore(struct doctor *d, const char *name);
+
+const char *doctor_format(struct doctor *d, const char *fmt, ...)
+	PRINTF_LIKE(2, 3);
+/* The text as one word for a shell. */
+const char *doctor_shell_word(struct doctor *d, struct bytes text);
+
+void doctor_add(struct doctor *d, enum finding_code code,
+		enum finding_status status, const char *fmt, ...)
+	PRINTF_LIKE(4, 5);
+/* Completes the last finding. The remedy says where the command goes, if there is one. */
+void doctor_fix(struct doctor *d, const char *remedy, const char *command);
+
+/* Does not count ignored findings. */
+size_t doctor_count(const struct doctor *d, enum finding_status status);
+void doctor_print(const struct doctor *d);
+void doctor_print_json(const struct doctor *d);
+
+/* Only the warnings and problems, in the form of `treaty at check`. */
+void doctor_print_warnings(const struct doctor *d);
+void doctor_put_warnings(struct json *j, const struct doctor *d);
+
+#endif

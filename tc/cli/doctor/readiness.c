@@ -1,0 +1,223 @@
+#include "tc/cli/doctor/checks.h"
+
+#include "rm-agent/identity/lineage.h"
+
+#define FIX_AGENT                                                              \
+	"treaty agent --database \"$AGENT_DSN\" --coordinator \"$COORDINATOR\""
+
+static void add_reported(struct doctor *d, enum finding_code code,
+			 enum finding_status status, struct bytes what,
+			 struct bytes remedy)
+{
+	doctor_add(d, code, status, "%.*s", SPAN(what));
+	doctor_fix(d, doctor_format(d, "%.*s", SPAN(remedy)), NULL);
+}
+
+/* A refused write is loud, and the service may never make it, so it is only a warning. */
+static void check_tables(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct capture_report capture = *e->capture;
+	struct check_report r = { 0 };
+	size_t n_limited = 0;
+
+	capture.has_agent = true; /* no_agent reports that */
+	if (!exam_succeeded(
+		    e, DOCTOR_TABLES,
+		    capture.in_use
+			    ? capture_report_verdicts(&capture, NULL,
+						      &d->cli->arena, &r)
+			    : at_check(e->db, &(struct check_options){ 0 },
+				       &d->cli->arena, &r)))
+		return;
+	for (const struct check_privilege *p = r.missing; p; p = p->next)
+		add_reported(d, DOCTOR_TABLES, FOUND_PROBLEM, p->what,
+			     p->remedy);
+	for (size_t i = 0; i < r.n_tables; i++) {
+		const struct check_verdict *w = r.tables[i].writes;
+
+		n_limited += w[CHECK_INSERT].reasons ||
+			     w[CHECK_UPDATE].reasons || w[CHECK_DELETE].reasons;
+	}
+	if (n_limited > 0) {
+		doctor_add(
+			d, DOCTOR_TABLES, FOUND_WARNING,
+			"%zu of %zu tables are excluded, or refuse some writes",
+			n_limited, r.n_tables);
+		doctor_fix(d, "read the reasons", "treaty at check \"$DSN\"");
+	} else if (r.n_tables == 0) {
+		doctor_add(d, DOCTOR_TABLES, FOUND_UNCHECKED,
+			   "this user sees no table");
+	} else if (!r.missing) {
+		doctor_add(d, DOCTOR_TABLES, FOUND_OK,
+			   "AT mode protects each table (%zu)", r.n_tables);
+	}
+}
+
+static void check_version(struct exam *e)
+{
+	const unsigned version = e->capture->state.version;
+	struct doctor *d = e->doctor;
+
+	if (version == CAPTURE_VERSION) {
+		doctor_add(d, DOCTOR_CAPTURE_VERSION, FOUND_OK,
+			   "capture's functions are current");
+	} else if (version > CAPTURE_VERSION) {
+		doctor_add(d, DOCTOR_CAPTURE_VERSION, FOUND_UNCHECKED,
+			   "capture's functions are newer than this program");
+	} else {
+		doctor_add(
+			d, DOCTOR_CAPTURE_VERSION, FOUND_PROBLEM, "%s",
+			version ? "capture's functions are older than this program, and lack its fixes"
+				: "this role cannot use capture's schema");
+		doctor_fix(d, FIX_AS_ADMIN, FIX_INSTALL);
+	}
+}
+
+/* The query has the columns of an upkeep query, and a row for each warning. */
+static void check_warnings(struct exam *e, enum finding_code code,
+			   const char *sql, const char *if_none)
+{
+	struct db_result r;
+
+	if (!exam_query(e, code, sql, &r))
+		return;
+	if (r.n_rows == 0)
+		doctor_add(e->doctor, code, FOUND_OK, "%s", if_none);
+	for (size_t i = 0; i < r.n_rows; i++)
+		add_reported(e->doctor, code, FOUND_WARNING,
+			     db_value(&r, i, UPKEEP_PROBLEM).data,
+			     db_value(&r, i, UPKEEP_REMEDY).data);
+}
+
+static void check_heartbeat(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query_capture(e, DOCTOR_NO_AGENT, NO_AGENT, &r))
+		return;
+	if (r.n_rows > 0 || !e->capture->has_agent) {
+		const struct bytes what =
+			r.n_rows > 0
+				? db_value(&r, 0, UPKEEP_PROBLEM).data
+				: BYTES("no agent has accepted this server for writes");
+
+		doctor_add(d, DOCTOR_NO_AGENT, FOUND_PROBLEM, "%.*s",
+			   SPAN(what));
+		doctor_fix(d, "read the agent's log, or start one", FIX_AGENT);
+	} else if (
+		exam_query(
+			e, DOCTOR_NO_AGENT,
+			"SELECT 1 FROM pg_catalog.pg_trigger WHERE tgname = 'treaty_capture_needs_0_5' LIMIT 1",
+			&r)) {
+		doctor_add(
+			d, DOCTOR_NO_AGENT,
+			r.n_rows > 0 ? FOUND_OK : FOUND_UNCHECKED, "%s",
+			r.n_rows > 0
+				? "an agent has checked this database within 15 s"
+				: "capture covers no table yet");
+	}
+}
+
+void exam_readiness(struct exam *e)
+{
+	if (!e->capture->in_use && db_pg(e->db) && e->route == ROUTE_DIRECT) {
+		doctor_add(
+			e->doctor, DOCTOR_TABLES, FOUND_UNCHECKED,
+			"this URL has neither capture nor a proxy; for libtreaty, run \"treaty at check\"");
+		return;
+	}
+	check_tables(e);
+	if (!e->capture->in_use)
+		return;
+	check_version(e);
+	/* A service's role is not meant to run phase two. */
+	check_warnings(
+		e, DOCTOR_SCHEMA,
+		"SELECT * FROM treaty_at.problems() WHERE NOT fatal"
+		" AND problem NOT LIKE 'the role % can write on a direct connection, but %'",
+		"capture has no warning about the schema");
+	check_warnings(e, DOCTOR_VACUUM_BLOCKED, VACUUM_BLOCKED,
+		       "no old snapshot holds vacuum back");
+	check_heartbeat(e);
+}
+
+/* ---- agents ---- */
+
+/* Empty after a finding that says why it is unknown. */
+static struct bytes find_resource_id(struct exam *e)
+{
+	struct db_result r;
+	struct instance in;
+
+	if (e->capture->in_use) {
+		if (!exam_query_capture(e, DOCTOR_AGENTS,
+					"SELECT treaty_at.resource_id()", &r))
+			return BYTES("");
+		if (r.n_rows > 0)
+			return db_value(&r, 0, 0).data;
+	} else if (db_dialect(e->db) != DIALECT_SQLITE) {
+		struct lineage *l =
+			arena_alloc(&e->doctor->cli->arena, sizeof *l);
+		int rc = l ? instance_locate(e->db, &in) : E_NOMEM;
+
+		if (rc == OK)
+			rc = lineage_load(l, e->db, &in, NULL,
+					  LINEAGE_CREATE_NEVER);
+		if (rc == OK && l->n > 0)
+			return bytes_of(l->rows[0].resource);
+		if (!exam_succeeded(e, DOCTOR_AGENTS, rc))
+			return BYTES("");
+	}
+	doctor_add(e->doctor, DOCTOR_AGENTS, FOUND_UNCHECKED,
+		   "this user finds no resource id that an agent has stored");
+	return BYTES("");
+}
+
+static size_t count_agents(const cJSON *agents, struct bytes id)
+{
+	const cJSON *agent, *resource;
+	size_t n = 0;
+
+	cJSON_ArrayForEach(agent, agents)
+	{
+		if (json_flag(agent, "suspect"))
+			continue;
+		cJSON_ArrayForEach(resource, json_member(agent, "resources"))
+		{
+			n += bytes_equal(
+				bytes_of(cJSON_GetStringValue(resource)), id);
+		}
+	}
+	return n;
+}
+
+void exam_agents(struct exam *e)
+{
+	const struct bytes id = find_resource_id(e);
+	struct doctor *d = e->doctor;
+	struct answer a = { 0 };
+
+	if (id.len > 0 &&
+	    doctor_get(d, DOCTOR_AGENTS, "/api/v1/agents", "read", &a)) {
+		const size_t n =
+			count_agents(json_member(a.json, "agents"), id);
+
+		if (n == 0)
+			doctor_add(
+				d, DOCTOR_AGENTS, FOUND_PROBLEM,
+				"no agent of this coordinator serves %.*s, so its rollbacks cannot finish",
+				SPAN(id));
+		else if (n == 1)
+			doctor_add(
+				d, DOCTOR_AGENTS, FOUND_WARNING,
+				"only one agent serves this database, so rows stay locked while it is down");
+		else
+			doctor_add(d, DOCTOR_AGENTS, FOUND_OK,
+				   "%zu agents serve this database", n);
+		if (n < 2)
+			doctor_fix(d, "run agents on two machines", FIX_AGENT);
+	}
+	answer_free(&a);
+}

@@ -1,0 +1,241 @@
+#include "tc/cli/doctor/checks.h"
+
+#include "base/conf/compat.h"
+
+#define FIX_PROXY "start each proxy of this database with"
+#define FIX_RECONNECT                                                          \
+	"restart the role's services; behind PgBouncer, first run this in its console"
+
+enum { LOGIN, IS_ADMIN, IS_STRICT, READS, ALTER_ROLE };
+
+static const char session_sql[] =
+	"SELECT session_user::text, pg_catalog.pg_has_role(session_user,"
+	" (SELECT nspowner FROM pg_catalog.pg_namespace WHERE nspname = 'treaty_at'), 'USAGE'),"
+	" pg_catalog.lower(pg_catalog.current_setting('treaty.strict', true)) IN ('on', 'true', 'yes', 't', 'y', '1'),"
+	" pg_catalog.current_setting('treaty.reads', true),"
+	" pg_catalog.format('ALTER ROLE %I IN DATABASE %I', session_user, pg_catalog.current_database())";
+
+static bool column_is(const struct db_result *r, size_t column,
+		      const char *text)
+{
+	return r->n_rows > 0 &&
+	       bytes_equal(db_value(r, 0, column).data, bytes_of(text));
+}
+
+static void check_strict_proxy(struct exam *e)
+{
+	if (!exam_knows_proxy(e, DOCTOR_STRICT))
+		return;
+	if (strstr(e->proxy_report, " strict=yes ")) {
+		doctor_add(e->doctor, DOCTOR_STRICT, FOUND_OK,
+			   "the proxy is strict");
+		return;
+	}
+	doctor_add(
+		e->doctor, DOCTOR_STRICT, FOUND_PROBLEM,
+		"the proxy is not strict, so a write without the hook stays after a rollback");
+	doctor_fix(e->doctor, FIX_PROXY, "--strict");
+}
+
+static void check_parser_reads(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+
+	if (db_dialect(e->db) == DIALECT_POSTGRES) {
+		doctor_add(
+			d, DOCTOR_CAPTURE, FOUND_PROBLEM,
+			"capture is not in use, so plain reads do not wait%s",
+			e->route == ROUTE_DIRECT
+				? ", and a package cannot connect directly"
+				: "");
+		doctor_fix(
+			d, FIX_AS_ADMIN,
+			e->route == ROUTE_DIRECT ? FIX_INSTALL
+				" --grant \"$AGENT_ROLE\" --service-role \"$SERVICE_ROLE\""
+						 : FIX_INSTALL
+				" --grant \"$PROXY_ROLE\" --wait-reads");
+		return;
+	}
+	if (!exam_knows_proxy(e, DOCTOR_WAITING_READS))
+		return;
+	if (strstr(e->proxy_report, " wait_keys=yes ")) {
+		doctor_add(d, DOCTOR_WAITING_READS, FOUND_OK,
+			   "reads by key wait for undecided rows");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_WAITING_READS, FOUND_PROBLEM,
+		"reads by key do not wait, so a block can commit a value that was rolled back");
+	doctor_fix(d, FIX_PROXY, "--wait-keys");
+}
+
+/* ---- under capture ---- */
+
+static void check_level(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query(e, DOCTOR_CAPTURE_LEVEL,
+			"SELECT treaty_at.settings() ->> 'compat'", &r))
+		return;
+	if (column_is(&r, 0, "0.6")) { /* later levels store this too */
+		doctor_add(d, DOCTOR_CAPTURE_LEVEL, FOUND_OK,
+			   "capture has the behaviour of " COMPAT_NEWEST_NAME);
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_CAPTURE_LEVEL, FOUND_PROBLEM,
+		"capture has the behaviour of 0.5, so jobs fail after 10 s behind an undecided row, and renames block writers");
+	doctor_fix(d, FIX_AS_ADMIN,
+		   "TREATY_COMPAT=" COMPAT_NEWEST_NAME " " FIX_INSTALL);
+}
+
+/* Advises on a setting that this session lacks. */
+static void fix_role(struct exam *e, const struct db_result *session,
+		     const char *setting, const char *wanted)
+{
+	struct doctor *d = e->doctor;
+	struct db_result login;
+
+	if (e->capture->state.version >= CAPTURE_VERSION_DOCTOR &&
+	    capture_query(e->db,
+			  "SELECT treaty_at.login_setting(session_user, $1)",
+			  setting, &d->cli->arena, &login) == OK &&
+	    column_is(&login, 0, wanted))
+		doctor_fix(
+			d,
+			"the role has the setting, so remove it from the URL's options, or else " FIX_RECONNECT,
+			"RECONNECT");
+	else if (
+		e->route !=
+		ROUTE_DIRECT) /* a strict role would refuse a proxy's outside writes */
+		doctor_fix(d, "run this as a superuser, and reconnect",
+			   doctor_format(
+				   d, "%.*s SET %s = '%s'",
+				   SPAN(db_value(session, 0, ALTER_ROLE).data),
+				   setting, wanted));
+	else if (column_is(session, IS_ADMIN, "t"))
+		doctor_fix(
+			d,
+			"this role is an admin, so give the services another, and " FIX_AS_ADMIN,
+			FIX_INSTALL " --service-role \"$SERVICE_ROLE\"");
+	else
+		doctor_fix(
+			d, FIX_AS_ADMIN,
+			doctor_format(
+				d, FIX_INSTALL " --service-role %s",
+				doctor_shell_word(
+					d, db_value(session, 0, LOGIN).data)));
+}
+
+static void check_strict_role(struct exam *e)
+{
+	struct db_result session;
+
+	if (!exam_query(e, DOCTOR_STRICT, session_sql, &session))
+		return;
+	if (column_is(&session, IS_STRICT, "t")) {
+		doctor_add(e->doctor, DOCTOR_STRICT, FOUND_OK,
+			   "the session is strict");
+	} else if (e->route != ROUTE_DIRECT) {
+		check_strict_proxy(e);
+	} else {
+		doctor_add(
+			e->doctor, DOCTOR_STRICT, FOUND_PROBLEM,
+			"the session is not strict, so a write without the hook stays after a rollback");
+		fix_role(e, &session, "treaty.strict", "on");
+	}
+}
+
+static void check_captured_reads(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result session;
+	bool waits;
+
+	if (!exam_query(e, DOCTOR_WAITING_READS, session_sql, &session))
+		return;
+	waits = column_is(&session, READS, "wait");
+	if (waits && e->capture->state.wait_reads) {
+		doctor_add(d, DOCTOR_WAITING_READS, FOUND_OK,
+			   "reads wait for undecided rows");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_WAITING_READS, FOUND_PROBLEM, "%s",
+		waits ? "the session's reads must wait, but the database is not set up for that, so every block fails"
+		      : "reads do not wait, so a block can commit a value that was rolled back");
+	if (waits ||
+	    (e->route != ROUTE_DIRECT && !e->capture->state.wait_reads))
+		doctor_fix(d, FIX_AS_ADMIN, FIX_INSTALL " --wait-reads");
+	else
+		fix_role(e, &session, "treaty.reads", "wait");
+}
+
+/* This session proves nothing about the others of a pool. */
+static void check_old_sessions(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query_capture(
+		    e, DOCTOR_OLD_SESSIONS,
+		    "SELECT treaty_at.old_sessions(session_user)"
+		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'",
+		    &r))
+		return;
+	if (r.n_rows == 0) {
+		doctor_add(
+			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
+			"--service-role has not changed this role, so it is unknown whether its other sessions have the same settings");
+	} else if (column_is(&r, 0, "")) {
+		doctor_add(d, DOCTOR_OLD_SESSIONS, FOUND_OK,
+			   "no session is older than the role's settings");
+	} else {
+		doctor_add(d, DOCTOR_OLD_SESSIONS, FOUND_PROBLEM,
+			   "sessions are older than the role's settings: %.*s",
+			   SPAN(db_value(&r, 0, 0).data));
+		doctor_fix(d, FIX_RECONNECT, "RECONNECT");
+	}
+}
+
+static void check_wide_waits(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (!exam_query_capture(
+		    e, DOCTOR_WIDE_WAITS,
+		    "SELECT pg_catalog.string_agg(t, ', ') FROM treaty_at.wide_tables() t",
+		    &r))
+		return;
+	if (column_is(&r, 0, "")) {
+		doctor_add(d, DOCTOR_WIDE_WAITS, FOUND_OK,
+			   "conditions can narrow the waits in each table");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_WIDE_WAITS, FOUND_WARNING,
+		"a read that names no primary key waits for every writer of %.*s",
+		SPAN(db_value(&r, 0, 0).data));
+	doctor_fix(
+		d,
+		"read by primary key, or remove the cause: row-level security, column privileges, a money column or a volatile domain check",
+		NULL);
+}
+
+void exam_safeguards(struct exam *e)
+{
+	if (!e->capture->in_use) {
+		check_parser_reads(e);
+		check_strict_proxy(e);
+		return;
+	}
+	check_level(e);
+	check_strict_role(e);
+	check_captured_reads(e);
+	check_old_sessions(e);
+	if (e->capture->state.wait_reads)
+		check_wide_waits(e);
+}

@@ -1,0 +1,395 @@
+#!/usr/bin/env python3
+"""treaty doctor names each step that a setup leaves out, and its printed fix clears it.
+
+PostgreSQL is behind PgBouncer in transaction mode, and MySQL behind treaty-proxy. Each case starts
+from the safe setup, and returns to it. The last cases are about `treaty at install --service-role`.
+
+usage: cli_doctor.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
+"""
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import urlsplit
+
+sys.dont_write_bytecode = True
+sys.path.append(sys.argv[1] + "/clients/python/src")
+import treaty  # noqa: E402
+from fixture import Process, check, check_equal, free_port, select_cases, until  # noqa: E402
+from level import NEWEST  # noqa: E402
+from proxy_world import ProxyWorld, client_command  # noqa: E402
+
+USAGE, REFUSED, NOT_READY = 2, 5, 9
+ACCOUNT = "CREATE TABLE account (id int PRIMARY KEY, n int, version int); INSERT INTO account VALUES (1, 0, 1);"
+WRITE = "UPDATE account SET n = n + 1;"
+JOIN = "BEGIN; SET LOCAL treaty.probes = on; SELECT treaty_at.join('127.0.0.1:7090:1', true); ROLLBACK;"
+SAFE_PROXY = ("--strict", "--wait-keys", "--version-columns=account.version")
+
+w = ProxyWorld(*sys.argv[1:5])
+PG, MY = w.kinds
+PG_PORT, POOLER_PORT = urlsplit(w.dsn[PG]).port, free_port()
+CONFIG = Path(w.folder, "treaty.conf")
+
+
+class Participant(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response(200)
+        self.send_header("TX-Receipt", "participant")
+        self.end_headers()
+
+    def log_message(self, *args):
+        pass
+
+
+def url(role, port=PG_PORT, database="postgres"):
+    return f"postgresql://{role}@127.0.0.1:{port}/{database}"
+
+
+def admin(text):
+    return w.sql(w.dsn[PG], text)
+
+
+def reconnect(command="RECONNECT"):
+    w.sql(url("shop", POOLER_PORT, "pgbouncer"), command)
+    until("the old sessions end", lambda: not admin("SELECT pid FROM pg_stat_activity WHERE usename = 'shop'"))
+
+
+def shell(command, **variables):
+    done = subprocess.run(
+        ["sh", "-ec", command], env=ENV | variables, cwd=w.folder, capture_output=True, text=True, check=False
+    )
+    check(command, done.returncode == 0, done)
+    return done
+
+
+def doctor(*argv, **variables):
+    """Its findings. A --token-file in `argv` replaces the admin's token."""
+    done = w.tc.treaty("doctor", "--json", "--token-file", ADMIN_TOKEN, *argv, **ENV | variables)
+    found = json.loads(done.stdout)["findings"]
+    unsafe = any(f["status"] == "problem" and not f["ignored"] for f in found)
+    check_equal("the exit status", done.returncode, NOT_READY if unsafe else 0)
+    return found
+
+
+def not_ok(*argv, **variables):
+    """Without the codes that are never ok with this treatyd."""
+    standing = {"agents_auth": "warning", "webhook": "warning", "store_replication": "not_checked"}
+    standing |= {} if argv else {"database": "not_checked"}
+    return {f["code"]: f for f in doctor(*argv, **variables) if f["status"] not in ("ok", standing.get(f["code"]))}
+
+
+def expect(statuses, *argv, **variables):
+    """Returns the command that the first of these codes prints."""
+    found = not_ok(*argv, **variables)
+    check(f"the doctor finds only {statuses}", {code: f["status"] for code, f in found.items()} == statuses, found)
+    return found[next(iter(statuses))]["command"] if statuses else None
+
+
+def start_agent(dsn, command='treaty agent --database "$AGENT_DSN" --coordinator "$COORDINATOR"'):
+    return Process(["sh", "-c", "exec " + command], f"{w.folder}/agents.log", ENV | {"AGENT_DSN": dsn}).start()
+
+
+def await_agents(n):
+    until(f"{n} agents", lambda: sum(bool(a["resources"]) and not a["url"] for a in w.tc.api("agents")["agents"]) == n)
+
+
+@contextmanager
+def proxied(*options, kind=MY):
+    proxy = w.proxy(*options, databases=[w.dsn[kind]])
+    await_agents(len(agents) + 1)
+    yield proxy.dsn[kind]
+    check("the doctor causes no refusal", "refused" not in proxy.log(), proxy.log())
+    proxy.stop()
+    await_agents(len(agents))
+
+
+def configure(text):
+    log = Path(w.tc.folder, "log")
+    start = len(log.read_text())
+    CONFIG.write_text(text + "\n")
+    w.tc.process.send_signal(signal.SIGHUP)
+    until("treatyd reloads", lambda: "change=" in log.read_text()[start:])
+    return log.read_text()[start:]
+
+
+def the_safe_setup_passes_and_the_pool_stays_as_it_was():
+    state = "SELECT pg_backend_pid(), name, setting FROM pg_settings WHERE name <> 'application_name'"
+    before = w.sql(POOLED, state)
+    with proxied(*SAFE_PROXY) as dsn:
+        expect({}, POOLED, dsn, TREATY_SERVER=f"http://127.0.0.1:{free_port()},{ENV['TREATY_SERVER']}")
+        check("the verdict", "\nNo problem found." in shell(f"treaty doctor {POOLED} {dsn}").stdout)
+    check_equal("the pooled session", w.sql(POOLED, state), before)
+    check("a write without the hook", "treaty.strict" in w.attempt(POOLED, WRITE).stderr)
+
+
+def what_it_cannot_see_is_never_ok():
+    hidden = dict.fromkeys(("receipt_targets", "agents_auth", "webhook", "hold", "agents"), "not_checked")
+    expect(hidden, POOLED, "--token-file", ENV["TREATY_TOKEN_FILE"])
+    with proxied(*SAFE_PROXY):
+        expect(dict.fromkeys(("strict", "waiting_reads", "version_columns"), "not_checked"), w.dsn[MY])
+    admin("REVOKE SELECT ON pg_stat_activity FROM PUBLIC; REVOKE SELECT ON barrier FROM shop")
+    expect(dict.fromkeys(("old_sessions", "vacuum_blocked", "purge"), "not_checked"), POOLED)
+    admin("GRANT SELECT ON pg_stat_activity TO PUBLIC; GRANT SELECT ON barrier TO shop")
+    down = url("shop:hunter2", free_port())
+    expect({"database": "problem"}, down)
+    check("the password stays secret", "hunter2" not in str(doctor(down)))
+    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=f"http://127.0.0.1:{free_port()}")
+
+
+def each_variable_of_the_environment():
+    for code, wrong in (
+        ("compat", {"TREATY_COMPAT": ""}),
+        ("compat", {"TREATY_COMPAT": "0.7.0"}),
+        ("outside", {"TREATY_OUTSIDE": "yes"}),
+    ):
+        shell(expect({code: "problem"}, **wrong) + "; treaty doctor", **wrong)
+        said = shell(f"treaty doctor --ignore {code}", **wrong).stderr
+        check_equal("a warning of the ignored value", "is ignored" in said, "0.7.0" in wrong.values())
+    check_equal("an unknown code", w.tc.treaty("doctor", "--ignore", "compact").returncode, USAGE)
+    w.tc.good("token", "create", "viewer", "--scope", "read", "--out", f"{w.folder}/read.token")
+    for wrong in "", f"{w.folder}/none", f"{w.folder}/read.token":
+        fix = expect({"token": "problem"}, TREATY_TOKEN_FILE=wrong)
+    expect({"token": "problem"}, TREATY_TOKEN="revoked")
+    expect({"token": "warning"}, TREATY_TOKEN_FILE=ADMIN_TOKEN)
+    shell(fix, SERVICE="wallet", TREATY_TOKEN_FILE=ADMIN_TOKEN)
+    expect({}, TREATY_TOKEN_FILE=f"{w.folder}/service.token")
+
+
+def each_setting_of_the_role_and_then_the_reconnect():
+    for setting, code in ("strict", "strict"), ("reads", "waiting_reads"):
+        admin(f"ALTER ROLE shop IN DATABASE postgres RESET treaty.{setting}")
+        reconnect()
+        fix = expect({code: "problem"}, POOLED)
+        report = json.loads(w.tc.good("at", "check", POOLED, "--strict", "--json"))
+        check_equal("at check's warnings", [(f["code"], f["command"]) for f in report["warnings"]], [(code, fix)])
+        pid = w.sql(POOLED, "SELECT pg_backend_pid()")
+        said = shell(fix).stderr
+        check("the install names the old session", f"pid {pid} " in said and "RECONNECT" in said, said)
+        if setting == "reads":
+            # Without its ROLLBACK, PgBouncer would close the old session.
+            said = w.attempt(POOLED, "\\set ON_ERROR_STOP off\n" + JOIN).stderr
+            check("its join is refused", "lacks treaty.reads" in said, said)
+        else:
+            w.sql(POOLED, WRITE)
+        expect({"old_sessions": "problem"}, url("shop"))
+        reconnect(expect({code: "problem", "old_sessions": "problem"}, POOLED))
+        expect({}, POOLED)
+        w.sql(POOLED, JOIN)
+        check("a write without the hook", "treaty.strict" in w.attempt(POOLED, WRITE).stderr)
+
+
+def each_part_of_the_install():
+    admin("SELECT treaty_at.configure('{\"wait_reads\": false}')")
+    shell(expect({"waiting_reads": "problem"}, POOLED))
+    check("the level", "Level: 0.5" in shell('treaty at install "$ADMIN_DSN"', TREATY_COMPAT="0.5").stdout)
+    said = shell(expect({"capture_level": "problem"}, POOLED), TREATY_COMPAT="").stdout
+    check("the level", f"Level: {NEWEST}" in said, said)
+    admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
+    unknown = dict.fromkeys(("old_sessions", "wide_waits", "no_agent", "agents"), "not_checked")
+    shell(expect({"capture_version": "problem"} | unknown, POOLED))
+    admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "lockVersion" int)""")
+    shell(expect({"version_columns": "warning"}, POOLED))
+    expect({}, POOLED)
+
+
+def each_option_of_the_proxy():
+    for left_out, code in zip(SAFE_PROXY, ("strict", "waiting_reads", "version_columns"), strict=True):
+        options = [option for option in SAFE_PROXY if option != left_out]
+        with proxied(*options) as dsn:
+            fix = expect({code: "warning" if code == "version_columns" else "problem"}, dsn)
+            check("at check prints the fix", fix in w.tc.good("at", "check", dsn, "--tables", "account", "--strict"))
+        with proxied(*options, *shlex.split(fix)) as dsn:
+            expect({}, dsn)
+
+
+def a_proxy_under_capture():
+    unknown = {"old_sessions": "not_checked"}
+    with proxied(kind=PG) as dsn:
+        admin(expect({"waiting_reads": "problem", "strict": "problem"} | unknown, dsn))
+        fix = expect({"strict": "problem"} | unknown, dsn)
+    with proxied(fix, kind=PG) as dsn:
+        expect(unknown, dsn)
+
+
+def durable_commits():
+    admin("ALTER DATABASE postgres SET synchronous_commit = off")
+    reconnect()
+    expect({"durable_commits": "problem"}, url("shop"))
+    admin(expect({"durable_commits": "problem"}, POOLED))
+    reconnect()
+    w.sql(w.dsn[MY], "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
+    with proxied(*SAFE_PROXY) as dsn:
+        w.sql(w.dsn[MY], expect({"durable_commits": "problem"}, dsn))
+        expect({}, POOLED, dsn)
+
+
+def the_daily_purge():
+    with proxied(*SAFE_PROXY) as through_proxy:
+        for kind, dsn in (PG, POOLED), (MY, through_proxy):
+            w.sql(w.dsn[kind], "INSERT INTO barrier (gid, create_time) VALUES ('old', '2020-01-01')")
+            shell(expect({"purge": "warning"}, dsn), DSN=dsn, TREATY_TOKEN_FILE=ADMIN_TOKEN)
+            expect({}, dsn)
+
+
+def wide_waits_and_an_old_snapshot():
+    admin("ALTER TABLE account ENABLE ROW LEVEL SECURITY")
+    expect({"wide_waits": "warning"}, POOLED)
+    admin("ALTER TABLE account DISABLE ROW LEVEL SECURITY")
+    with subprocess.Popen(client_command(w.dsn[PG]), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as dump:
+        print("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_backend_pid();", file=dump.stdin, flush=True)
+        fix = f"SELECT pg_terminate_backend({dump.stdout.readline().strip()})"
+        admin("DO $$ BEGIN FOR i IN 1..10001 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+        check("the fix", fix in not_ok(POOLED)["vacuum_blocked"]["remedy"])
+        admin(fix)
+        until("vacuum is free", lambda: not not_ok(POOLED))
+
+
+def each_agent():
+    agents.pop().kill()
+    await_agents(2)
+    second = expect({"agents": "warning"}, POOLED)
+    agents.pop().kill()
+    await_agents(1)
+    until("their sessions end", lambda: not admin("SELECT pid FROM pg_stat_activity WHERE usename = 'agent'"))
+    admin("UPDATE treaty_at.uncovered SET listed = listed - interval '1min'")
+    first = expect({"no_agent": "problem", "agents": "problem"}, POOLED)
+    agents.extend(start_agent(url("agent"), fix) for fix in (first, second))
+    until("both serve the database", lambda: not not_ok(POOLED))
+
+
+def receipt_targets():
+    configure("")
+    expect({"receipt_targets": "warning"})
+    branch = {"mode": "TCC", "confirm": f"{WALLET}/pay/confirm?key=secret", "cancel": f"{WALLET}/pay/cancel"}
+    xid = w.begin()
+    w.tc.api(f"transactions/{xid}/branches", branch)
+    w.finish(xid, "commit")
+    fix = expect({"receipt_targets": "problem"})
+    for entry in (
+        f"{WALLET}/*",
+        f"{WALLET}/pay/**",
+        f"{WALLET}/pay/confirm;",
+        f"{WALLET}/payout",
+        "http://127.0.0.1/pay",
+        WALLET.replace("http", "https"),
+    ):
+        check(f"treatyd warns of {entry}", "matches no participant" in configure(f"receipt_targets = {entry}"))
+        expect({"unmatched_receipt_target": "problem", "receipt_targets": "problem"})
+    configure(f"receipt_targets = {WALLET}/pay/confirm/")
+    expect({"receipt_targets": "problem"})
+    for right in "receipt_targets = loopback", fix:
+        check(f"treatyd accepts {right}", "matches no participant" not in configure(right))
+        expect({})
+
+
+def settings_of(dsn):
+    return w.sql(dsn, "SELECT current_setting('treaty.strict', true), current_setting('treaty.reads', true)")
+
+
+def the_script_sets_a_role_up_and_the_uninstall_resets_only_that():
+    admin("""CREATE DATABASE fresh; CREATE ROLE team; CREATE ROLE "O'Web" LOGIN; CREATE ROLE own LOGIN;
+        ALTER ROLE own IN DATABASE fresh SET treaty.strict = on;
+        ALTER ROLE own IN DATABASE fresh SET treaty.reads = 'undecided'""")
+    root, web, own = (url(role, database="fresh") for role in ("treaty", "O%27Web", "own"))
+    for wrong in "team", "nobody", "":
+        check_equal(wrong, w.tc.treaty("at", "install", root, "--service-role", wrong).returncode, REFUSED)
+    shell(not_ok(own)["capture"]["command"], ADMIN_DSN=root, AGENT_ROLE="agent", SERVICE_ROLE="own", TREATY_COMPAT="")
+    found = not_ok(own)
+    check("the install clears it", not {"capture", "capture_level", "strict", "waiting_reads"} & set(found), found)
+    w.sql(root, "BEGIN;" + w.tc.good("at", "install", "--sql", "--service-role", "O'Web,own") + "COMMIT;")
+    check_equal("the roles", [settings_of(dsn) for dsn in (web, own, url("own"))], ["on|wait", "on|wait", "|"])
+    admin("""ALTER ROLE "O'Web" IN DATABASE fresh SET treaty.strict = off""")
+    w.tc.good("at", "uninstall", root)
+    check_equal("the roles", [settings_of(dsn) for dsn in (web, own)], ["off|", "on|undecided"])
+
+
+def an_admin_without_the_right_gets_the_statements():
+    admin("CREATE ROLE dba LOGIN SUPERUSER; CREATE ROLE web LOGIN; CREATE DATABASE managed OWNER dba")
+    dba, web = (url(role, database="managed") for role in ("dba", "web"))
+    w.tc.good("at", "install", dba, "--service-role", "shop")
+    admin("ALTER ROLE dba NOSUPERUSER")
+    done = w.tc.treaty("at", "install", dba, "--service-role", "web")
+    check("the install is incomplete", done.returncode == NOT_READY, done)
+    check("a join meanwhile", "lacks treaty.reads" in w.attempt(web, JOIN).stderr)
+    admin("".join(line.partition(" to run: ")[2] for line in done.stderr.splitlines()))
+    check_equal("the role", settings_of(web), "on|wait")
+    w.tc.good("at", "install", dba, "--service-role", "web")
+    said = shell(f"treaty at uninstall {dba}").stderr
+    admin("".join(line.partition(" to run: ")[2] for line in said.splitlines()))
+    check_equal("the first role", settings_of(url("shop", database="managed")), "|")
+
+
+def start_pooler():
+    users, path = Path(w.folder, "users"), Path(w.folder, "pgbouncer.ini")
+    users.write_text('"shop" ""\n')
+    path.write_text(
+        f"[databases]\n* = host=127.0.0.1 port={PG_PORT}\n"
+        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {POOLER_PORT}\nunix_socket_dir =\n"
+        f"auth_type = trust\nauth_file = {users}\nadmin_users = shop\npool_mode = transaction\ndefault_pool_size = 1\n"
+        + ("user = postgres\n" if os.geteuid() == 0 else "")
+    )
+    Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(POOLER_PORT)
+
+
+def at_check_leaves_a_pooled_session_writable():
+    admin("CREATE DATABASE parsed OWNER shop")
+    dsn = url("shop", POOLER_PORT, "parsed")
+    w.sql(dsn, ACCOUNT)
+    w.tc.good("at", "check", dsn)
+    w.sql(dsn, WRITE)
+
+
+CASES = (
+    the_safe_setup_passes_and_the_pool_stays_as_it_was,
+    what_it_cannot_see_is_never_ok,
+    each_variable_of_the_environment,
+    each_setting_of_the_role_and_then_the_reconnect,
+    each_part_of_the_install,
+    each_option_of_the_proxy,
+    a_proxy_under_capture,
+    durable_commits,
+    the_daily_purge,
+    wide_waits_and_an_old_snapshot,
+    each_agent,
+    receipt_targets,
+    at_check_leaves_a_pooled_session_writable,
+    the_script_sets_a_role_up_and_the_uninstall_resets_only_that,
+    an_admin_without_the_right_gets_the_statements,
+)
+
+wallet = ThreadingHTTPServer(("127.0.0.1", 0), Participant)
+threading.Thread(target=wallet.serve_forever, daemon=True).start()
+WALLET, POOLED = f"http://127.0.0.1:{wallet.server_port}", url("shop", POOLER_PORT)
+CONFIG.write_text(f"receipt_targets = {WALLET}/pay\n")
+w.tc.stop()
+w.tc.url = f"{WALLET}/pay"  # its http_targets
+w.tc.start("--config", str(CONFIG), "--log-level", "info")
+ADMIN_TOKEN = f"{w.tc.data}/token"
+ENV = w.tc.environment() | {
+    "TREATY_COMPAT": NEWEST,
+    "TREATY_TOKEN_FILE": f"{w.folder}/shop.token",
+    "ADMIN_DSN": w.dsn[PG],
+    "COORDINATOR": w.coordinator,
+}
+ENV["PATH"] = os.path.dirname(w.proxy_program) + os.pathsep + ENV["PATH"]
+w.tc.good("token", "create", "shop", "--scope", "service", "--out", ENV["TREATY_TOKEN_FILE"])
+admin(
+    "CREATE ROLE shop LOGIN; CREATE ROLE agent LOGIN; ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON TABLES TO shop"
+)
+for each in w.kinds:
+    w.sql(w.dsn[each], ACCOUNT + ";".join(treaty.DBAPIBarrier(None, each).ddl()))
+shell('treaty at install "$ADMIN_DSN" --grant agent --service-role shop --version-columns account.version')
+start_pooler()
+agents = [start_agent(dsn) for dsn in (w.dsn[MY], url("agent"), url("agent"))]
+await_agents(3)
+until("an agent has checked the database", lambda: "no_agent" not in not_ok(POOLED))
+for case in select_cases(CASES, sys.argv[5:]):
+    case()

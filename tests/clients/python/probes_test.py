@@ -155,6 +155,19 @@ class CompiledProbes(unittest.TestCase):
                 self.check(db, "id IN %s", (3, 1), (3, 2))
 
     @on_each_driver
+    def test_a_repeated_read_keeps_its_rows_and_its_own_error(self, db: Db) -> None:
+        sql = f"SELECT v FROM shift WHERE id = {'$1' if 'asyncpg' in db.name else '%s'}"
+        admin("INSERT INTO shift VALUES (1, 'one'), (2, 'two') ON CONFLICT DO NOTHING")
+        with self.reading(db), self.assertNoLogs("psycopg", "WARNING"):
+            for key, rows in [(1, [("one",)]), (2, [("two",)]), (3, [])] * 3:
+                self.assertEqual(list(map(tuple, db.execute(sql, (key,)).fetchall())), rows)
+            db.execute("SET LOCAL search_path = pg_catalog")
+            with self.assertRaisesRegex(Exception, '"shift" does not exist'):
+                db.execute(sql, (1,))
+            db.execute("ROLLBACK TO reading")
+            self.assertEqual(db.execute(sql, (2,)).fetchall()[0][0], "two")
+
+    @on_each_driver
     def test_a_setting_turns_them_off(self, db: Db) -> None:
         with self.reading(db):
             self.check(db, "id = %s", 1, 2)

@@ -23,7 +23,7 @@ from ._context import Binding, current_binding, log, use
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
-from ._direct.links import PsycopgLink, Status, decode, query_of
+from ._direct.links import PipelinedRead, PsycopgLink, Status, decode, query_of
 from ._direct import pipeline
 from ._direct.rows import replay_copy
 from ._direct.sql import NO_CONTROL, Kind, classify
@@ -189,6 +189,8 @@ class _Hook(psycopg.BaseConnection[Any]):
                         and ";" not in sql.rstrip("; \t\r\n")
                         and not isinstance(cursor, (psycopg.ClientCursor, psycopg.AsyncClientCursor))
                     )
+                    if query and fits_pipeline:
+                        query = query._replace(pipelined=PipelinedRead(partial(self._send_probed, cursor, start)))
                     result: T = await session.execute(
                         sql,
                         lambda: self._send(start()),
@@ -203,11 +205,20 @@ class _Hook(psycopg.BaseConnection[Any]):
                     self._in_statement = False
         return await self._send_proxied(gen, *args, **kwargs)
 
+    async def _send_probed(self, cursor: Any, start: Callable[[], _Gen[None]], *values: str) -> str | None:
+        verdict = None
+        try:
+            verdict = await self._send_between(start, (), [pipeline.AFTER_TEXT], values)
+            return verdict
+        finally:
+            if verdict != "clear":
+                cursor._reset()
+
     async def _send_between(
-        self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str]
+        self, start: Callable[[], _Gen[None]], before: Sequence[str], after: Sequence[str], values: Sequence[str] = ()
     ) -> str | None:
         try:
-            return decode(self, await self._send(pipeline.surround(self, before, start(), after)))
+            return decode(self, await self._send(pipeline.surround(self, before, start(), after, values)))
         finally:
             if not self.closed and self.pgconn.pipeline_status:  # the next statement would get the wrong results
                 self.pgconn.finish()

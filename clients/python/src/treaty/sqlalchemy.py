@@ -100,6 +100,10 @@ def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool
 
     if session := lock.direct(statement):
         query = query_of(cursor, method, (statement, *rest[:-1]), {})
+        if query and binding.xid and method == "do_execute" and dialect.driver == "psycopg" and not later:
+            from ._direct.pipeline import read_on
+
+            query = query._replace(pipelined=read_on(cursor, send))
         with noting, lock.statement():
             session.execute(
                 statement, send, repeatable=not context._is_server_side, declares=context._is_server_side, query=query

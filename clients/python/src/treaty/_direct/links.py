@@ -5,8 +5,9 @@ All of it but a read's probe uses the simple query protocol, so it leaves no pre
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from enum import Enum, auto
 from importlib import import_module
 from typing import Any, NamedTuple, TypeVar
@@ -36,12 +37,21 @@ _JSON_OID = 114
 _CALL = "SELECT treaty_at.{}($1, $2::pg_catalog.text::pg_catalog.{}[])"
 
 
+@dataclass
+class PipelinedRead:
+    """Lets a plain SELECT and its only probe share a round trip."""
+
+    send: Callable[[str, str], Awaitable[str | None]]  # runs the statement, and after_text() with these arguments
+    is_clear: bool = False  # the cursor has the statement's rows, and the application may see them
+
+
 class Query(NamedTuple):
     """A statement as the application has given it to the driver, for EXPLAIN."""
 
     cursor: Any
     text: Any
     rows: Any  # the parameters of each execution
+    pipelined: PipelinedRead | None = None
 
 
 def query_of(cursor: Any, method: str, args: Sequence[Any], keywords: Mapping[str, Any]) -> Query | None:

@@ -1,10 +1,10 @@
 """Sends a statement of psycopg between the hook's own commands, in one round trip.
 
-psycopg's Pipeline waits on the socket for each command, so this module only lets it queue the statement.
+psycopg's Pipeline waits on the socket for each command, so surround() only lets it queue the statement.
 """
 
 import re
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -12,6 +12,11 @@ import psycopg
 from psycopg import generators
 from psycopg.errors import error_from_result
 from psycopg.pq import ConnStatus, ExecStatus
+from psycopg.types.string import StrDumperUnknown
+
+from .links import PipelinedRead
+
+AFTER_TEXT = "SELECT treaty_at.after_text($1, $2::pg_catalog.text::pg_catalog.text[])"
 
 # psycopg must forget a statement that an aborted pipeline did not prepare. This is the oldest release tested for that.
 _VERSION_MIN = [3, 3, 11]
@@ -30,10 +35,15 @@ class _Queue(psycopg.Pipeline):
 
 
 def surround(
-    connection: Any, before: Sequence[str], statement: Generator[Any, Any, None], after: Sequence[str]
+    connection: Any,
+    before: Sequence[str],
+    statement: Generator[Any, Any, None],
+    after: Sequence[str],
+    values: Sequence[str] = (),
 ) -> Generator[Any, Any, bytes | None]:
     """Returns the last command's value, or raises the first error once the server has answered everything.
 
+    The commands of `after` get the `values`.
     After an interruption the connection may still be in pipeline mode, and must then be closed.
     """
     pgconn, queue = connection.pgconn, _Queue(connection)
@@ -53,7 +63,7 @@ def surround(
     finally:
         connection._pipeline = None
     for sql in after:
-        pgconn.send_query_params(sql.encode(), None)
+        pgconn.send_query_params(sql.encode(), [text.encode() for text in values])
     pgconn.pipeline_sync()
     yield from generators.send(pgconn)
 
@@ -79,3 +89,33 @@ def surround(
         raise failure
     pgconn.exit_pipeline_mode()
     return value
+
+
+def read_on(cursor: Any, execute: Callable[[], None]) -> PipelinedRead | None:
+    """For a connection without treaty.psycopg. A subclass of the cursor, such as a tracer's, would miss the result."""
+    if not IS_SUPPORTED or type(cursor) is not psycopg.Cursor or cursor.connection.pgconn.pipeline_status:
+        return None
+    connection = cursor.connection
+
+    async def send(compiled: str, texts: str) -> str | None:
+        probe = psycopg.RawCursor(connection)
+        probe.adapters.register_dumper(str, StrDumperUnknown)  # the application may have its own
+        failure: Exception | None = None
+        try:
+            with connection.pipeline():
+                try:
+                    execute()
+                    probe.execute(AFTER_TEXT, (compiled, texts), prepare=False)
+                except Exception as error:  # if it left the block, psycopg would log the aborted probe
+                    failure = error
+        except Exception as error:
+            failure = failure or error
+        finally:
+            if not connection.closed and connection.pgconn.pipeline_status:  # it was interrupted
+                connection.pgconn.finish()
+        if failure:
+            raise failure
+        assert probe.pgresult
+        return (probe.pgresult.get_value(0, 0) or b"").decode()
+
+    return PipelinedRead(send)

@@ -24,7 +24,7 @@ class _Entry:
 
     uses: int = 0
     finds: int = 0  # in a row
-    probe: tuple[str, list[int]] | None = None  # the result of compile_text(), and its types
+    probe: tuple[str, dict[str, Any]] | None = None  # the result of compile_text(), also parsed
     expires_at: float = 0.0
     rests_until: float = 0.0
 
@@ -35,7 +35,7 @@ def _entry(target: Hashable, text: str, declared: tuple[int, ...]) -> _Entry:
 
 
 async def is_clear(link: Link, target: Hashable, query: Query, values: Any) -> bool:
-    """True if a compiled probe has taken the place of EXPLAIN and before_read()."""
+    """True if a compiled probe has taken the place of EXPLAIN and before_read(). It may run a pipelined read."""
     encoding = link.setting("client_encoding") or ""
     if not _UTF8.fullmatch(encoding) or link.setting("standard_conforming_strings") != "on":
         return False
@@ -58,16 +58,20 @@ async def is_clear(link: Link, target: Hashable, query: Query, values: Any) -> b
         compiled = await link.call("compile_text", bound.text, array_text(map(str, bound.declared)), "oid")
         if not compiled:
             return False
-        probe = entry.probe = compiled, json.loads(compiled)["types"]
+        probe = entry.probe = compiled, json.loads(compiled)
         entry.expires_at, entry.rests_until = now + REUSE_TIME, 0
 
     try:
-        texts = array_text(bound.texts(probe[1]))
+        texts = array_text(bound.texts(probe[1]["types"]))
         if len(texts.encode()) > SIZE_MAX or "\0" in texts:
             return False
     except Exception:  # likewise
         return False
-    verdict = await link.call("before_text", probe[0], texts, "text")
+    if query.pipelined and probe[1]["plain"]:
+        verdict = await query.pipelined.send(probe[0], texts)
+        query.pipelined.is_clear = verdict == "clear"
+    else:
+        verdict = await link.call("before_text", probe[0], texts, "text")
     entry.finds = entry.finds + 1 if verdict == "found" else 0
     if verdict == "outdated":
         entry.probe = None

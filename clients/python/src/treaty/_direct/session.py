@@ -301,8 +301,10 @@ class Session:
                 try:
                     if pipeline and await self._run_pipelined(binding, text, pipeline):
                         return cast(T, None)
+                    if read := query.pipelined if query else None:
+                        read.is_clear = False
                     async with self._step(binding, text, discard, query):
-                        return await send()
+                        return cast(T, None) if read and read.is_clear else await send()
                 except Exception as error:
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
                         raise
@@ -492,7 +494,7 @@ class Session:
     async def _probe(self, query: Query, values: Any) -> bool:
         try:
             if self._target.can_compile and await is_clear(self.link, self._target, query, values):
-                return True
+                return not (query.pipelined and query.pipelined.is_clear)
         except Exception as error:
             if sqlstate(error) == "42883":  # capture is older now
                 self._target.can_compile = False

@@ -60,7 +60,9 @@ spec:
       containers:
         - name: order
           image: REGISTRY/order
-          env: [{name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}]
+          env:
+            - {name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}
+            - {name: TREATY_COMPAT, value: "0.8"}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumes:
         - name: database

@@ -21,10 +21,10 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(sys.argv[1] + "/clients/python/src")
-import treaty  # noqa: E402
-from fixture import Process, check, check_equal, free_port, select_cases, until  # noqa: E402
-from level import NEWEST  # noqa: E402
-from proxy_world import ProxyWorld, client_command  # noqa: E402
+import treaty
+from fixture import Process, check, check_equal, free_port, select_cases, until
+from level import NEWEST
+from proxy_world import ProxyWorld, client_command
 
 USAGE, REFUSED, NOT_READY = 2, 5, 9
 ACCOUNT = "CREATE TABLE account (id int PRIMARY KEY, n int, version int); INSERT INTO account VALUES (1, 0, 1);"

@@ -20,7 +20,7 @@ from level import environ_at
 from mysql_wire import Client, Recorder
 from proxy_world import ProxyWorld, with_port
 
-LOCK_TIMEOUT, CONFLICT, INTERRUPTED, REFUSED = 1205, 1213, 1317, 29999
+CONFLICT, INTERRUPTED, REFUSED = 1213, 1317, 29999
 EXPIRY_S = 1.05  # of a table's check
 IDLE_S = 10  # until a surplus connection is closed
 UPSERT = "INSERT INTO line VALUES ({}, 1, 1) ON DUPLICATE KEY UPDATE n = n + 1"
@@ -146,16 +146,15 @@ def a_check_that_ddl_blocks_is_a_conflict():
         "GRANT PROCESS ON *.* TO clerk@'127.0.0.1'",
     )
     w.sql(DIRECT.replace("treaty:treaty", "clerk:clerk"), "DO 0")  # fills MySQL's authentication cache
-    for level, errors in ("0.8", (CONFLICT, CONFLICT)), ("0.7", (LOCK_TIMEOUT, REFUSED)):
+    for level, error, causes in ("0.8", CONFLICT, ["DDL waits"] * 2), ("0.7", REFUSED, ["wait timeout", "refused"]):
         own = w.proxy(env=environ_at(level))
-        for sql, error in zip((UPSERT.format(100), "SELECT * FROM lines_seen"), errors, strict=True):
+        for sql, cause in zip((UPSERT.format(100), "SELECT * FROM lines_seen"), causes, strict=True):
             with rolled_back(dsn=own.dsn["mysql"].replace("treaty:treaty", "clerk:clerk")) as (c,):
                 c.run(READ_COMMITTED)
                 with ddl_waiting_for(c):
                     result = c.query(sql)
                     c.run("ROLLBACK")
-                check(f"{level}: {sql}", result.error == error, result)
-                check("a conflict names its cause", error != CONFLICT or "DDL waits" in result.message, result)
+                check(f"{level}: {sql}", result.error == error and cause in result.message, result)
                 c.run("BEGIN", sql, "COMMIT")
         own.stop()
 

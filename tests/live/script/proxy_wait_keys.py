@@ -11,6 +11,7 @@ import os
 import random
 import subprocess
 import sys
+import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -24,6 +25,7 @@ from proxy_world import Proxy, ProxyWorld
 
 SEED, COUNT = int(os.environ.get("SEED", "1")), int(os.environ.get("COUNT", "120"))
 CONFLICT = 1213
+GAP_S = 0.1  # between a decision and the statement, if the local transaction began before both
 
 
 class Key(NamedTuple):
@@ -180,6 +182,8 @@ def play(site: Site, number: int, outage: Callable[[], None] | None = None) -> s
         site.end(holder, decision)
         if outage:
             outage()
+        time.sleep(GAP_S)
+    sent = time.monotonic()
     answer = pool.submit(send, reader, text, parameters, bool(start))
     if moment not in ("later", "snapshot"):
         wait([answer], {"undecided": 0.04, "racing": 0, "stranger": None}[moment])
@@ -188,8 +192,9 @@ def play(site: Site, number: int, outage: Callable[[], None] | None = None) -> s
         site.end(holder, decision)
     got, outcome = answer.result(), "answered"
     if got.error == CONFLICT:
-        # If treatyd answers slowly, a rollback just before a write cannot be told from one during it.
-        may_be_stale = decision == "rollback" and (level == "REPEATABLE READ" or form in LOCKING)
+        # The proxy knows the time of a rollback only to within the latency of treatyd's answer.
+        is_in_doubt = form in LOCKING and time.monotonic() - sent >= GAP_S
+        may_be_stale = decision == "rollback" and (level == "REPEATABLE READ" or is_in_doubt)
         has_waited = moment in ("undecided", "racing") and form in LOCKING
         is_due = start and moment not in ("later", "stranger") and (may_be_stale or has_waited)
         check(f"{what}: the conflict has a cause", is_due or outage, got)

@@ -419,16 +419,24 @@ class LockingReads(Case):
                 [partial(session.execute, each) for each in (query, query.execution_options(yield_per=7))],
             )
 
-    def test_a_savepoint_recovers_from_the_conflict(self) -> None:
-        def check(case: Any, db: Db) -> None:
-            with treaty.transaction("rival"), db.transaction():
+    def test_a_savepoint_recovers_from_the_conflict_only_below_0_8(self) -> None:
+        def recover(db: Db, item: str) -> None:
+            with treaty.Client().transaction("rival"), db.transaction():
                 db.execute("SAVEPOINT one")
                 self.assertRaisesRegex(Exception, "is locked by", db.execute, self.sql)
                 self.assertRaisesRegex(Exception, "aborted", db.execute, "SELECT 1")
                 db.execute("ROLLBACK TO one")
-                db.execute(self.insert("x"))
+                db.execute(self.insert(item))
+
+        def check(case: Any, db: Db) -> None:
+            with self.assertRaises(treaty.Conflict) as raised:
+                recover(db, "y")
+            self.assertEqual(outcome(raised.exception.xid), "Rollbacked")
+            with mock.patch.dict(ENV, TREATY_COMPAT="0.7"):
+                recover(db, "x")
             treaty.rollback(self.holder)
             self.assertIn("x", self.items())
+            self.assertNotIn("y", self.items())
 
         on_each_hook("explicit")(check)(self)
 

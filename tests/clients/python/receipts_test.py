@@ -173,8 +173,9 @@ class Receipts(unittest.TestCase):
 
     def mark_of(self, route: str) -> str:
         headers = {"TX-XID": treaty.begin("order"), "TX-Call": "w0123456789abcdef"}
-        self.addCleanup(treaty.rollback, headers["TX-XID"])
         found = httpx.post(URL + route, headers=headers, trust_env=False, timeout=LIMIT_S).headers
+        treaty.rollback(headers["TX-XID"])
+        outcome(headers["TX-XID"])
         return " ".join(name for name in ("TX-Receipt", "TX-Thrown", "TX-Refused") if name in found)
 
     def check_wallet(self, has_public_routes: bool = True) -> None:

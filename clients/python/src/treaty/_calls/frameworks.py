@@ -72,14 +72,14 @@ def note_thrown(execution: Execution, error: BaseException) -> None:
     execution.has_thrown |= not modules[-1].startswith(("starlette.", "fastapi.", "litestar."))
 
 
-def note_handled_exception(execution: Execution, at_entry: BaseException | None) -> None:
+def note_handled_exception(execution: Execution, at_entry: BaseException | None, in_router: bool = False) -> None:
     """Starlette and Litestar send an exception handler's response from their `except` clause.
 
     `at_entry` is the exception that a caller in the same process was already handling.
     """
     if (error := sys.exception()) is not None and error is not at_entry:
         execution.withhold()
-        if not execution.unreturned:  # else a middleware has raised it, or the router's layer has seen it
+        if in_router or not execution.unreturned:  # else a middleware may have raised it
             note_thrown(execution, error)
 
 
@@ -103,7 +103,7 @@ def _watch_router(layer: Any) -> None:
             is_complete = event["type"] == "http.response.body" and not event.get("more_body")
             if execution and event["type"] == "http.response.start":
                 execution.unreturned.discard(app)
-                note_handled_exception(execution, at_entry)
+                note_handled_exception(execution, at_entry, in_router=True)
             await send(event)
 
         try:

@@ -111,16 +111,21 @@ CREATE OR REPLACE FUNCTION treaty_at.scans_in(plan jsonb) RETURNS jsonb LANGUAGE
       'strict $.** ? (@."Node Type" != "ModifyTable" && exists (@.Alias)).Alias'))
 $$;
 
+-- Conditions with AND between them, or none, as one operand for read_condition(). The last AND makes
+-- it a conjunction even then, and its empty operand counts as true.
+CREATE OR REPLACE FUNCTION treaty_at.as_conjunction(conditions text) RETURNS text
+LANGUAGE sql STABLE AS $$ SELECT pg_catalog.format('(%s AND )', conditions) $$;
+
 -- A scan's entry, with what read_condition() says. `aliases` gives its rows their names in a FROM.
 CREATE OR REPLACE FUNCTION treaty_at.read_scan(alias text, scans jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
   scan jsonb := scans -> alias;
-  own record := treaty_at.read_condition(format('(%s AND )', scan ->> 'own'), alias, scans);
+  own record := treaty_at.read_condition(treaty_at.as_conjunction(scan ->> 'own'), alias, scans);
   joins record;
 BEGIN
   IF scan ->> 'joins' <> '' THEN
-    joins := treaty_at.read_condition(format('(%s AND )', scan ->> 'joins'),
+    joins := treaty_at.read_condition(treaty_at.as_conjunction(scan ->> 'joins'),
                                       coalesce(scan ->> 'parent', alias), scans);
     own.ties := own.ties || joins.ties;
   END IF;

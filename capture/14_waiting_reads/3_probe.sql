@@ -103,13 +103,16 @@ BEGIN
     END IF;
   END LOOP;
 
-  -- A scan is narrowed only by an earlier one, so no two rely on each other. Those that have an
-  -- earlier partner come first, and otherwise the one that the statement itself narrows most.
+  -- A scan is narrowed only by an earlier one, so no two rely on each other. Each key's comment
+  -- says when a scan comes first.
   WHILE waiting <> '{}' LOOP
     SELECT key, value INTO alias, scan FROM jsonb_each(waiting)
     ORDER BY NOT EXISTS (SELECT FROM jsonb_array_elements(value -> 'ties') t
-                         WHERE anchors ? (t ->> 'alias')),
-             value -> 'keys' = '{}', value ->> 'test' IS NULL, value -> 'ties' <> '[]', value -> 'rows'
+                         WHERE anchors ? (t ->> 'alias')), -- it has an earlier partner
+             value -> 'keys' = '{}', -- it compares a column with constants
+             value ->> 'test' IS NULL, -- it has any test of its own
+             value -> 'ties' <> '[]', -- no later scan could narrow it
+             value -> 'rows' -- the planner expects fewer rows
     LIMIT 1;
     waiting := waiting - alias;
     scan := treaty_at.narrow(scan, anchors);
@@ -141,6 +144,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 DECLARE
   scan jsonb;
   rel regclass;
+  query text;
   queries text[];
 BEGIN
   IF NOT treaty_at.can_test_conditions() THEN
@@ -148,12 +152,15 @@ BEGIN
   END IF;
   FOR scan IN SELECT treaty_at.narrow_scans(treaty_at.scans_in(plan), tables) LOOP
     rel := (scan ->> 'rel')::oid;
-    queries := queries || concat(
-      format('SELECT treaty_i.holder, %1$s::pg_catalog.oid, treaty_i.lock'
-             ' FROM treaty_at.rival_images(%1$s, %2$s) treaty_i',
-             rel::oid, coalesce(treaty_at.keys_sql(rel, scan -> 'keys'), 'NULL')),
-      format(', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %s WHERE treaty_i.image IS NULL OR ',
-             rel, scan ->> 'aliases') || (scan ->> 'test'));
+    query := format('SELECT treaty_i.holder, %1$s::pg_catalog.oid, treaty_i.lock'
+                    ' FROM treaty_at.rival_images(%1$s, %2$s) treaty_i',
+                    rel::oid, coalesce(treaty_at.keys_sql(rel, scan -> 'keys'), 'NULL'));
+    IF scan ->> 'test' IS NOT NULL THEN -- otherwise every image fits
+      query := query || format(
+        ', pg_catalog.unnest(ARRAY[treaty_i.image::%s]) %s WHERE treaty_i.image IS NULL OR %s',
+        rel, scan ->> 'aliases', scan ->> 'test');
+    END IF;
+    queries := array_append(queries, query);
   END LOOP;
   IF cardinality(queries) > 16 THEN -- planning one UNION takes quadratic time
     queries := ARRAY(SELECT format('(%s OFFSET 0)', array_to_string(queries[n:n + 15], ' UNION ALL '))
@@ -186,10 +193,10 @@ BEGIN
         ELSE 'for a role that may not read the whole table' END;
     END IF;
     kind := coalesce(
-      treaty_at.kind_left_out(format('(%s AND )', scan ->> 'own'), scan ->> 'alias', scans),
-      treaty_at.kind_left_out(format('(%s AND )', scan ->> 'joins'),
+      treaty_at.kind_left_out(treaty_at.as_conjunction(scan ->> 'own'), scan ->> 'alias', scans),
+      treaty_at.kind_left_out(treaty_at.as_conjunction(scan ->> 'joins'),
                               coalesce(scan ->> 'parent', scan ->> 'alias'), scans),
-      treaty_at.kind_left_out(format('(%s AND )', scans -> (scan ->> 'partner') ->> 'own'),
+      treaty_at.kind_left_out(treaty_at.as_conjunction(scans -> (scan ->> 'partner') ->> 'own'),
                               scan ->> 'partner', scans),
       CASE WHEN scan ->> 'test' IS NOT NULL THEN NULL
            WHEN scan -> 'ties' <> '[]' THEN 'a join to a table that is not narrowed itself'

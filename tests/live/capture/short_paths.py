@@ -265,4 +265,17 @@ def test_the_readme_shows_the_real_trigger_and_functions(w):
     )
 
 
+def test_the_readme_shows_the_real_probe(w):
+    db = shared_database(w, False)
+    db.root.sql("CREATE TABLE cart (buyer int, item int); CREATE TABLE item (id int PRIMARY KEY, price int)")
+    section = Path(w.source, "capture/README.md").read_text().split("## A generated probe")[1]
+    statement, shown = section.split("`")[1], section.split("```")[1].removeprefix("sql")
+    plan = db.root.sql(f"SET LOCAL enable_nestloop = off; EXPLAIN (VERBOSE, FORMAT JSON) {statement}")
+    probe = db.root.sql(f"SELECT treaty_at.probe_sql($plan${plan}$plan$, '{{cart,item}}'::regclass[])")
+    probe = re.sub(r"\d{5,}", lambda oid: ":" + db.root.sql(f"SELECT {oid[0]}::regclass"), probe)
+    check_equal(
+        "the probe", re.sub(r"(pg_catalog|treaty_at|public)\.", "", probe).split(), re.sub("--.*", "", shown).split()
+    )
+
+
 main(globals())

@@ -12,7 +12,7 @@ import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres3';
 import { currentXid, hookPostgres, outside, Treaty, withXid } from 'treaty';
-import { under } from './support.js';
+import { clientWith, under } from './support.js';
 
 type Sql = postgres.Sql;
 const env = (name: string) => process.env[name]!;
@@ -128,12 +128,13 @@ for (const [version, connect] of [
 					read(db, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));
 				await admin.query(`INSERT INTO items SELECT '${p}' || i, i FROM generate_series(1, 3) i`);
 				await withXid(holder, () => sql`UPDATE items SET n = 1000 WHERE id = ${`${p}3`}`);
-				await treaty.transaction('impatient', () =>
+				const swallow = () =>
 					sql.begin(async (tx) => {
 						await tx`SET LOCAL treaty.lock_wait = '1ms'`;
 						await assert.rejects(tx.savepoint(lock), { code: '40001' });
-					}),
-				);
+					});
+				await clientWith('0.7').transaction('impatient', swallow);
+				await assert.rejects(clientWith('0.8').transaction('impatient', swallow), { kind: 'conflict' });
 				const rollback = async () => {
 					while (!(await admin.query("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")).rowCount)
 						await sleep(5);

@@ -177,8 +177,9 @@ for (const [name, [create, ...pages]] of Object.entries(frameworks)) {
 			let answer = '';
 			const declined = await outcome(async () => (answer = await (await post(`${area}/pay?crash`)).text()));
 			assert.deepEqual([answer, declined.includes('was declined')], ['fine', true], area);
-			// Koa's withholdReceipt() cannot tell a login check from a handler.
-			if (name !== 'Koa') assert.doesNotMatch(await pay(`${area}/pay?stranger`), /was declined/, area);
+			// Koa shows no handler, and Fastify announces a preHandler's error as the handler's.
+			const stranger = await pay(`${area}/pay?stranger`);
+			assert.equal(stranger.includes('was declined'), name === 'Koa' || name === 'Fastify', area);
 			assert.equal(await pay(`${area}/pay`), 'committed');
 			assert.match(await pay(`${area}/pay?write=${id}&crash`), /receipt/);
 		}

@@ -57,8 +57,8 @@ final class RetryQueue {
         block.note(error);
         if (block.conflictRow() != null && previous != null && !coordinator.compat().has(Behaviour.QUEUES_FOR_ROWS)
                 && !SUGGESTED.getAndSet(true)) {
-            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT=" + Compat.ADVISED
-                    + ", so that it queues for a hot row without holding a connection");
+            Coordinator.LOG.log(Level.WARNING, "retry has met repeated lock conflicts; set TREATY_COMPAT="
+                    + Compat.ADVISED + ", so that it queues for a hot row without holding a connection");
         }
         previous = block.xid();
         if (block.conflictRow() == null || !block.queues()) {

@@ -115,8 +115,9 @@ public final class OutgoingCall {
     private TreatyException refused(boolean success) {
         if (readOnly) {
             scope.receipts().markRefused();
-            return new RejectedException(name + " is refused, because it writes: " + Escapes.PARTICIPANT_REMEDY,
-                    null, null, null);
+            String refusal = name + " is refused, because it writes: " + Escapes.PARTICIPANT_REMEDY;
+            Coordinator.LOG.log(Level.WARNING, refusal); // a fallback may hide the error
+            return new RejectedException(refusal, null, null, null);
         }
         String text = name + " is refused: its route reads, but does not join the transaction. Let it join (in Spring,"
                 + " @JoinsTransaction(required = false)), or call it in Treaty.outside if an undecided value does no harm";

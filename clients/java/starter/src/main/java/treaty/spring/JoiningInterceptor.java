@@ -82,6 +82,9 @@ final class JoiningInterceptor implements HandlerInterceptor, WebMvcConfigurer {
         if (xids.isEmpty() && (joins.optional() || !joins.required() && !joins.once())) {
             enterUnjoined(request);
             return true;
+        } else if (xids.isEmpty() && request.getHeader(Http.READ_ONLY_HEADER) != null) {
+            return refuse(response, "this route needs a global transaction, but a participant's call has no xid; give a"
+                    + " route that only reads required = false, and make one that writes a participant too");
         } else if (xids.isEmpty()) {
             return refuse(response,
                     "this route needs a global transaction, but the request has no TX_XID or TX-XID header; the"

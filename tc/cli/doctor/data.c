@@ -23,7 +23,6 @@
 	" WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> 't'" \
 	" AND replace(lower(a.attname), '_', '') IN " COUNTER_NAMES                           \
 	" AND ARRAY[t.oid, t.typbasetype]::regtype[] && '{int2,int4,int8,numeric}'"           \
-	" AND has_column_privilege(c.oid, a.attnum, 'UPDATE')"                                \
 	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid"        \
 	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
 

@@ -35,9 +35,10 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 	client = db_client(db);
 	buf_init(&name, &c->arena.as_mem);
 	db_client_put_database(&name, &client);
-	d->subject = doctor_format(d, "Database %s%s%s",
-				   client.user ? client.user : "",
-				   client.user ? "@" : "", buf_text(&name));
+	if (name.len > 0)
+		d->subject = doctor_format(
+			d, "Database %s%s%s", client.user ? client.user : "",
+			client.user ? "@" : "", buf_text(&name));
 	exam_init(&e, d, db);
 	e.capture = &capture;
 	if (db_dialect(db) == DIALECT_MYSQL && !*db_facts(db).database) {

@@ -217,7 +217,12 @@ void exam_agents(struct exam *e)
 			doctor_add(d, DOCTOR_AGENTS, FOUND_OK,
 				   "%zu agents serve this database", n);
 		if (n < 2)
-			doctor_fix(d, "run agents on two machines", FIX_AGENT);
+			doctor_fix(
+				d,
+				e->capture->in_use
+					? "run agents on two machines"
+					: "run agents on two machines, each with any --version-columns of the proxy",
+				FIX_AGENT);
 	}
 	answer_free(&a);
 }

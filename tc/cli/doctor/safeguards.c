@@ -182,13 +182,14 @@ static void check_old_sessions(struct exam *e)
 	if (!exam_query_capture(
 		    e, DOCTOR_OLD_SESSIONS,
 		    "SELECT treaty_at.old_sessions(session_user)"
-		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'",
+		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'"
+		    " AND pg_catalog.pg_has_role(session_user, 'USAGE')",
 		    &r))
 		return;
 	if (r.n_rows == 0) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
-			"--service-role has not changed this role, so it is unknown whether its other sessions have the same settings");
+			"the role's other sessions may have other settings; that shows only if --service-role has made them, and without SET ROLE");
 	} else if (column_is(&r, 0, "")) {
 		doctor_add(d, DOCTOR_OLD_SESSIONS, FOUND_OK,
 			   "no session is older than the role's settings");

@@ -62,8 +62,6 @@ http_serve_fn http_openapi;
 http_serve_fn http_retry, http_resolve;
 /* http/route/agent.c */
 http_serve_fn http_agents;
-/* http/route/setup.c */
-http_serve_fn http_setup;
 /* http/route/audit.c */
 http_serve_fn http_audit;
 /* http/route/batch.c */
@@ -106,6 +104,7 @@ http_reply_fn http_message_said;
 /* http/route/operate.c */
 http_serve_fn http_stop, http_resume, http_forgo, http_delete, http_release;
 /* http/route/probe.c */
+http_serve_fn http_setup;
 http_serve_fn http_health, http_ready, http_stats, http_metrics, http_trend,
 	http_incidents, http_unfinished;
 /* http/route/queue.c */

@@ -44,6 +44,7 @@ import treaty.spring.internal.ListenerAdvisor;
 import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
+import treaty.spring.internal.UnlistedNames;
 
 /** Configures the client, the annotations, and the hooks for DataSources, executors, routes and HTTP clients. */
 @AutoConfiguration
@@ -190,7 +191,7 @@ public class TreatyAutoConfiguration {
     static class LoadBalancers {
         @Bean
         UnlistedNames treatyUnlistedNames(Environment environment) {
-            return new UnlistedNames(new OutgoingCalls(environment));
+            return new UnlistedNames(new OutgoingCalls(environment)::isListed);
         }
     }
 

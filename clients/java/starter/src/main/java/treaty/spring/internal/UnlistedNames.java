@@ -1,6 +1,7 @@
-package treaty.spring;
+package treaty.spring.internal;
 
 import java.util.Map;
+import java.util.function.Predicate;
 import org.springframework.cloud.client.loadbalancer.CompletionContext;
 import org.springframework.cloud.client.loadbalancer.LoadBalancerLifecycle;
 import org.springframework.cloud.client.loadbalancer.Request;
@@ -18,11 +19,12 @@ import treaty.internal.Scope;
  * Refuses a transaction's call that may write, if Spring's load balancer resolves its name and treaty.origins lacks it.
  * Such a name is one's own service, whose write would outlive a rollback.
  */
-final class UnlistedNames implements LoadBalancerLifecycle<Object, Object, Object> {
-    private final OutgoingCalls calls;
+public final class UnlistedNames implements LoadBalancerLifecycle<Object, Object, Object> {
+    private final Predicate<String> isListed;
 
-    UnlistedNames(OutgoingCalls calls) {
-        this.calls = calls;
+    /** The predicate takes a URL. */
+    public UnlistedNames(Predicate<String> isListed) {
+        this.isListed = isListed;
     }
 
     @Override
@@ -37,7 +39,7 @@ final class UnlistedNames implements LoadBalancerLifecycle<Object, Object, Objec
                 : Context.current().scope();
         String method = String.valueOf(call.getHttpMethod());
         String url = String.valueOf(call.getUrl());
-        if (scope.xid() == null || Http.SAFE_METHODS.contains(method) || calls.isListed(url)
+        if (scope.xid() == null || Http.SAFE_METHODS.contains(method) || isListed.test(url)
                 || !scope.coordinator().compat().has(Behaviour.REFUSES_UNLISTED_NAMES)) {
             return;
         }

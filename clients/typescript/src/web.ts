@@ -3,7 +3,7 @@
 //
 // - A handler that throws, or returns no Response, never gets a status below 400, whatever the framework's error handler returns.
 //   With compat 0.8, a call that may write and asks for a receipt gets that response, with the mark of a thrown decline.
-// - A route that joins always requires an xid.
+// - A route that joins requires an xid by default.
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import type { Barrier } from './barrier.js';
@@ -61,6 +61,8 @@ export interface RouteOptions {
 export interface JoinOptions extends RouteOptions {
 	/** How long a response waits for the request's writes. Default: 10,000. */
 	holdMs?: number | undefined;
+	/** Serves a request without an xid as a public route does. Default: false. */
+	optional?: boolean | undefined;
 	compat?: Compat | undefined;
 }
 
@@ -276,14 +278,15 @@ export function publicRoute(): Middleware {
 }
 
 /**
- * Runs a request in the transaction that its headers name, and responds with 400 if they name none.
+ * Runs a request in the transaction that its headers name, and by default responds with 400 if they name none.
  * It holds the response and marks a lock conflict as `xidMiddleware()` does.
  */
 export function join(options: JoinOptions = {}): Middleware {
 	const level = middlewareCompat(options.compat);
 	return middleware('web.join()', async (source, next) => {
 		if (joined.has(source)) return passOn(source, next);
-		const xid = readXid((name) => requestOf(source).headers.get(name)) ?? NO_XID;
+		const xid = readXid((name) => requestOf(source).headers.get(name));
+		if (xid === undefined) return options.optional ? respondUnjoined(source, next) : toResponse(NO_XID);
 		if (typeof xid === 'object') return toResponse(xid);
 		const refusal = batchRefusal(xid, level(), requestOf(source).url);
 		if (refusal) return toResponse(errorResponse(400, 'bad_request', refusal));

@@ -170,6 +170,23 @@ await test('a route that joins does not run without one valid xid, and a public 
 	);
 });
 
+await test('an optional route serves callers with and without an xid', async (t) => {
+	const optional = { optional: true };
+	const app = new Hono().use(web.publicRoute(), web.join(optional), web.once(calls, optional));
+	app.post('/:id', async (c) => (await insert(c.req.param('id')), c.text('ok')));
+	const [call, kept, undone] = [await listen(t, app), randomUUID(), randomUUID()];
+	assert.equal((await outside(() => call(`/${kept}`))).status, 200);
+	let wasStored = false;
+	const decline = async () => {
+		await (await call(`/${undone}`)).text();
+		wasStored = await isStored(undone);
+		throw new Error('declined');
+	};
+	assert.equal(await commits(decline), false);
+	assert.deepEqual([await isStored(kept), wasStored, await isStored(undone)], [true, true, false]);
+	assert.equal((await app.request('/x', { method: 'POST', headers: { TX_XID: "a:1'" } })).status, 400);
+});
+
 await test('a response waits for writes that were not awaited, and a stream for its own', async (t) => {
 	const late = (id: string) =>
 		sql`INSERT INTO items (id) SELECT ${id} FROM pg_sleep(0.05)`.execute().catch(() => undefined);

@@ -22,6 +22,6 @@ try:
         bank_a.execute("UPDATE demo_account SET balance = balance - 30 WHERE id = 'ann'")
         bank_b.execute("UPDATE demo_account SET balance = balance + 30 WHERE id = 'bob'")
         show("during")  # each database has committed: 70 and 130
-        raise RuntimeError("no receipt")  # Treaty restores both: 100 and 100
+        raise RuntimeError("payment declined")  # Treaty restores both: 100 and 100
 except RuntimeError:
     show("after ")

@@ -42,6 +42,12 @@ DDL = [
     "ALTER TABLE badge DROP IF EXISTS note, ADD note text",
 ]
 AGENTS_ROUND = "SELECT pg_advisory_xact_lock(treaty_at.listing_lock(), 0), treaty_at.list_uncovered()"
+COMPILED_RUNS = "SELECT coalesce(sum(calls), 0) FROM pg_stat_user_functions WHERE funcname ~ '^(before|after)_text$'"
+
+
+def count_calls(admin, kind):
+    admin(f"ALTER SYSTEM SET track_functions = '{kind}'")
+    admin("SELECT pg_reload_conf()")
 
 
 def literal(kind, text):
@@ -79,7 +85,10 @@ def reads_of_random_repeated_texts_are_right(s, hook):
     held = "SELECT 1 FROM treaty_at.change WHERE rel IN ('badge'::regclass, 'spare'::regclass)"
     rows = ", ".join(f"({', '.join(literal(kind, VALUES[kind][1][n]) for kind in COLUMNS.values())})" for n in range(3))
     admin(f"{SCHEMA}; INSERT INTO badge VALUES {rows}; INSERT INTO spare TABLE badge")
-    for text, kinds in draw.sample(TEXTS, len(TEXTS)) * 3 if os.environ.get("LONG") else draw.sample(TEXTS, 4):
+    count_calls(admin, "pl")
+    runs = int(admin(COMPILED_RUNS)[0][0])
+    texts = draw.sample(TEXTS, len(TEXTS)) * 3 if os.environ.get("LONG") else draw.sample(TEXTS, 4)
+    for text, kinds in texts:
         admin(AGENTS_ROUND)
         for use in range(9):
             values = [[kind, draw.choice(VALUES[kind][1])] for kind in kinds]
@@ -98,6 +107,8 @@ def reads_of_random_repeated_texts_are_right(s, hook):
             same((step, write, result), (step, write, alone))
             until("phase two", lambda: not admin(held))
     assert waits[True] and waits[False], waits
+    count_calls(admin, "none")
+    until("the drawn texts have used compiled probes", lambda: int(admin(COMPILED_RUNS)[0][0]) >= runs + len(texts))
     # A hook may reconnect, and psycopg deallocates everything after a rollback. This text then finds its own probe.
     admin(AGENTS_ROUND)
     text = f"SELECT count(*)::text FROM pg_prepared_statements WHERE name ~ ? /* {hook} */"

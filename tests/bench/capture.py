@@ -270,7 +270,7 @@ def main():
             return
         for work, compare in {
             "AT with libtreaty": lambda: b.transfers("at"),
-            "AT with 16 Python processes: the parser through the proxy, capture directly": lambda: b.transfers("python"),
+            "AT with 16 Python processes: the parser by the proxy, capture directly": lambda: b.transfers("python"),
             "AT with libtreaty, 10 % rolled back": lambda: b.transfers("declines"),
             "Baseline: PostgreSQL's two-phase commit in capture's place": lambda: b.transfers("2pc"),
             "AT with libtreaty, one hot row": lambda: b.transfers("at", 1),

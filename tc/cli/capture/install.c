@@ -29,7 +29,7 @@ static const char refuse_publication[] =
 	"  END IF;\n"
 	"END $$;\n\n";
 
-/* docs/guides/capture.md has the same list. */
+/* docs/reference/at-limits.md has the same list. */
 static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"

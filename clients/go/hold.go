@@ -172,6 +172,9 @@ func (h *heldResponse) stream(failure error) {
 
 // refuseReads answers in the handler's place, and returns true, if the request has read without joining.
 func (h *heldResponse) refuseReads() bool {
+	if h.status == http.StatusUnauthorized { // a login check has answered before the route could join
+		return false
+	}
 	refusal := h.scope.CannotJoin()
 	if refusal == nil {
 		return false

@@ -105,6 +105,14 @@ def mark_of_a_thrown_decline_hands_the_response_over(s: Service, caller: str) ->
 
 @since("0.8")
 @adapter_case
+def mark_of_a_declined_read_fails_nothing(s: Service) -> None:
+    xid = s.tc.begin()
+    asked = Asked(s.url + "/run", xid, Order(s).read(), FAIL, token="r" + unique()[:16], declines=True)
+    same((asked.marks, commits(s, xid)), (["thrown"], True))
+
+
+@since("0.8")
+@adapter_case
 def mark_of_a_thrown_decline_passes_two_hops(s: Service) -> None:
     services, order = services_of(s), Order(s)
     steps, relayed = [order.add(), call(bank(s), FAIL, declines=True)], {"results": [DECLINED], "error": None}

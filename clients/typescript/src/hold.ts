@@ -112,7 +112,8 @@ function applyHead(response: ServerResponse, args: unknown[]): void {
 }
 
 /** Call it at the start of a response. Returns the one to send instead, if the request has read without joining. */
-export function refusedResponse(unjoined: Unjoined): StoredResponse | undefined {
+export function refusedResponse(unjoined: Unjoined, status: number): StoredResponse | undefined {
+	if (status === 401) return undefined; // a login check has answered before the route could join
 	const refusal = cannotJoin(unjoined);
 	if (refusal) warn(refusal);
 	return refusal && errorResponse(500, 'Refused', refusal.message);
@@ -126,7 +127,8 @@ export function giveEmptyReceipt(response: ServerResponse, unjoined: Unjoined): 
 
 	function intercept(method: Method, args: unknown[]): unknown {
 		if (unjoined.superseded) return inner[method](...args);
-		if (!replacement && !response.headersSent && (replacement = refusedResponse(unjoined))) {
+		const ownStatus = method === 'writeHead' ? Number(args[0]) : response.statusCode;
+		if (!replacement && !response.headersSent && (replacement = refusedResponse(unjoined, ownStatus))) {
 			for (const name of response.getHeaderNames()) response.removeHeader(name);
 			response.statusMessage &&= '';
 			sendStored(response, replacement, inner.end);
@@ -134,7 +136,7 @@ export function giveEmptyReceipt(response: ServerResponse, unjoined: Unjoined): 
 		if (method === 'end') unjoined.stage = 'responded';
 		// Node calls writeHead() itself when it sends the first bytes.
 		if (method === 'writeHead' && !(replacement && response.headersSent)) {
-			const status = replacement?.status ?? Number(args[0]);
+			const status = replacement?.status ?? ownStatus;
 			if (!replacement) applyHead(response, args);
 			for (const name of RESULT_HEADERS) response.removeHeader(name);
 			setHeaders(response, (sent = unjoined.headers(status)));

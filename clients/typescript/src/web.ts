@@ -253,7 +253,7 @@ async function respondUnjoined(source: Source, next: Next): Promise<Response> {
 	let response = (await withScope(unjoined, next)) as Response;
 	if (unjoined.superseded || joined.has(source) || !response?.status) return response;
 	if ('req' in source && source.error !== undefined) noteThrown(asked);
-	const replacement = refusedResponse(unjoined);
+	const replacement = refusedResponse(unjoined, response.status);
 	if (replacement) {
 		discard(response);
 		response = toResponse(replacement);

@@ -294,6 +294,7 @@ func TestALoginCheckMayReadBeforeItsRouteJoins(t *testing.T) {
 	mux.Handle("/joined", treaty.RequireXID(page))
 	mux.Handle("/nested", treaty.Public(page))
 	mux.Handle("/public", page)
+	mux.HandleFunc("/stranger", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) })
 	call := receiptCallee(t, treaty.Public(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery == "login" {
 			read(r)
@@ -304,6 +305,7 @@ func TestALoginCheckMayReadBeforeItsRouteJoins(t *testing.T) {
 		for path, expected := range map[string]string{
 			"/joined?login": "<nil>", "/joined?late": "<nil>", "/public": "<nil>",
 			"/public?login": "refused a read", "/nested?login": "refused a read", "/public?late": "unexpected EOF",
+			"/stranger?login": "<nil>",
 		} {
 			if err := call(ctx, "GET", path); !strings.Contains(fmt.Sprint(err), expected) {
 				t.Errorf("%s: got %v, expected %s", path, err, expected)

@@ -233,8 +233,15 @@ class Receipts(unittest.TestCase):
 
     def test_django_lets_a_login_check_read_before_the_view_joins(self) -> None:
         joined = treaty.django.require_xid(django_view)
-        self.configure_django("route_middleware", lambda request, how: act("read") and joined(request, how))
+
+        def guarded(request: Any, how: str) -> HttpResponse:
+            act("read")
+            return HttpResponse(status=401) if how == "stranger" else joined(request, how)
+
+        self.configure_django("route_middleware", guarded)
         self.serve_wsgi(get_wsgi_application())
+        with treaty.transaction("order"):
+            self.assertEqual(self.http.post(URL + "/joined/stranger", timeout=LIMIT_S).status_code, 401)
         self.assertEqual(self.post("/joined/pay"), ("Committed", 1))
 
     def test_starlettes_catch_all_handler_answers_a_decline(self) -> None:

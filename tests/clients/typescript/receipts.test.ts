@@ -200,12 +200,14 @@ await test('a login check may read before its route joins, and a late read cuts 
 		response.end(await handle('read').catch(String));
 	});
 	app.use((_request, _response, next) => count('nobody').then(() => next())).use('/joined', join);
+	app.use('/stranger', (_request, response) => void response.sendStatus(401));
 	app.get('/:area', (_request, response) => response.writeHead(200).end('done'));
 	const { origin } = await listen(t, app);
 	const get = (path: string) =>
 		treaty.transaction('read', async () => (await xidFetch([origin])(origin + path)).text());
 	assert.equal(await get('/joined'), 'done');
-	await assert.rejects(get('/public'), /refused a read/);
+	assert.equal(await get('/stranger'), 'Unauthorized');
+	await assert.rejects(get('/public'), /refused a read.*login check/);
 	await assert.rejects(get('/stream'), TypeError);
 });
 

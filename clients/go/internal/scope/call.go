@@ -105,7 +105,8 @@ func (c *Call) Check(r Response) ([]string, error) {
 		return nil, fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
 	} else if refused && s.Has(RefusesUnjoinedReads) {
 		err := fmt.Errorf("treaty: %s has refused a read, because its route does not join the transaction;"+
-			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm", c.name)
+			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm."+
+			" A login check's read counts too, also before a 403 or 404", c.name)
 		if needsReceipt {
 			err = c.failScope(err)
 		}

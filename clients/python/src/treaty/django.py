@@ -149,7 +149,7 @@ async def _checked(response: Any, binding: Binding, io: AsyncIO) -> Any:
     if execution := binding.execution:
         execution.may_still_join = False
         try:
-            if execution.has_read:
+            if execution.has_read and response.status_code != 401:  # else a login check has kept it from joining
                 check_unjoined_read(execution)
         except Error as error:
             await end_execution(binding, io, failed=True)

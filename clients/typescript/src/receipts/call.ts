@@ -68,7 +68,8 @@ export class ServiceCall {
 		if (isRefused && has(this.#level, 'refusesUnjoinedReads')) {
 			const why =
 				`${this.#name} has refused a read: its route does not join the transaction; ` +
-				'make that route join, or call it in outside() if a row that is then rolled back does no harm';
+				'make that route join, or call it in outside() if a row that is then rolled back does no harm. ' +
+				"A login check's read counts too, also before a 403 or 404";
 			throw needsReceipt ? await this.#failScope(why) : new RejectedError(why, { xid, code: 'would_escape' });
 		}
 		const receipt = wire.parseReceipt(headers.get(wire.RECEIPT_HEADER));

@@ -78,7 +78,8 @@ class Outgoing:
             return None
         return (
             f"{self._name} has refused a read: that route does not join, so it may read a value that is then rolled"
-            " back; let it join, or make the call in treaty.outside() if such a value does no harm"
+            " back; let it join, or make the call in treaty.outside() if such a value does no harm."
+            " A login check's read counts too, also before a 403 or 404"
         )
 
     async def check(self, io: AsyncIO, headers: Mapping[str, str], success: str | None, cause: str = "") -> None:

@@ -120,7 +120,8 @@ public final class OutgoingCall {
             return new RejectedException(refusal, null, null, null);
         }
         String text = name + " is refused: its route reads, but does not join the transaction. Let it join (in Spring,"
-                + " @JoinsTransaction(required = false)), or call it in Treaty.outside if an undecided value does no harm";
+                + " @JoinsTransaction(required = false)), or call it in Treaty.outside if an undecided value does no harm."
+                + " A login check's read counts too, also before a 403 or 404";
         return success && mayWrite ? fail(text) : new RejectedException(text, scope.xid(), null, null);
     }
 

@@ -49,9 +49,10 @@ final class HandledErrors implements HandlerExceptionResolver, Ordered {
 
     private void hidden(Exchange exchange, Object handler, Exception error) {
         Scope scope = Context.current().scope();
-        if (exchange.needsReceipt() && !scope.hasConflict()
+        boolean onlyReads = exchange.isAsked() && !scope.receipts().hasWorked();
+        if ((exchange.needsReceipt() || onlyReads) && !scope.hasConflict()
                 && scope.coordinator().compat().has(Behaviour.HANDS_OVER_DECLINES)) {
-            return; // the caller rolls back; an earlier rollback would fail its writes, and so hide the decline
+            return; // the caller decides; an earlier rollback would fail its writes, and so hide the decline
         }
         String what = handler + " threw " + error.getClass().getName() + ", but its response has a status below 400";
         if (safeguard.covers(what + ", so its caller can commit")) {

@@ -36,7 +36,7 @@ from ._context import (
     outside,
     xid_headers,
 )
-from ._coordinator import NEWEST_LEVEL, Coordinator, Settings
+from ._coordinator import NEWEST_LEVEL, Coordinator, Settings, in_test_mode
 from ._dependency import in_dependency
 from ._errors import (
     Conflict,
@@ -433,6 +433,8 @@ class AsyncClient:
         """
         if attempts < 1:
             raise ValueError("attempts must be at least 1")
+        if in_test_mode():  # nothing would undo the first attempt
+            attempts = 1
         joins = current_binding().xid and not options.get("new")
         queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat.queues_for_rows)
         failures = 0

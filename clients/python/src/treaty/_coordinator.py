@@ -8,7 +8,7 @@ import ssl
 import sys
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from functools import cached_property, partial
 from typing import Any, ClassVar, TypedDict
@@ -147,6 +147,7 @@ def _traceparent() -> str | None:
 class Coordinator:
     default: ClassVar["Coordinator"]  # that of the module's functions
     opted_in: ClassVar[Compat | None] = None  # the highest option above 0.5 among the process's clients
+    stand_in: ClassVar[Callable[..., dict[str, Any]] | None] = None  # only treaty.testing sets it
 
     def __init__(self, settings: Settings) -> None:
         if unknown := settings.keys() - Settings.__annotations__.keys():
@@ -228,6 +229,8 @@ class Coordinator:
         warn_if_level_is_unset()
         members = {} if isinstance(body, bytes) else {k: v for k, v in (body or {}).items() if v is not None}
         payload = body if body is None or isinstance(body, bytes) else encode(members)
+        if stand_in := Coordinator.stand_in:
+            return stand_in(action, path, payload, xid, key)
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
         # With asyncio, _send() runs in a thread that lacks the caller's context.
@@ -277,6 +280,10 @@ class Coordinator:
                 )
             await io.sleep(pause)
             backoff = min(2 * backoff, BACKOFF_MAX)
+
+
+def in_test_mode() -> bool:
+    return Coordinator.stand_in is not None
 
 
 def process_compat() -> Compat:

@@ -15,6 +15,7 @@ from django.db.backends.base.base import NO_DB_ALIAS, BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ._context import Binding, current_binding, outside
+from ._coordinator import in_test_mode
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, iterate, target_of
 from ._errors import conflict_row, sqlstate
 from ._io import BlockingIO, run
@@ -129,6 +130,8 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
 
 
 def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+    if in_test_mode():
+        return execute(sql, params, many, context)
     with noting_statement((sql, params)):
         return _execute_hooked(execute, sql, params, many, context)
 
@@ -192,6 +195,8 @@ def _execute_proxied(execute: Callable[..., Any], sql: Any, params: Any, many: b
 def call_method(connection: Any, cursor: Any, name: str, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """The hook for the cursor methods that bypass Django's execute wrappers."""
     send = partial(method, *args, **kwargs)
+    if in_test_mode():
+        return send()
     query = args[0] if args else kwargs.get("query", "COPY" if name in UNTRACKED_METHODS else "")
     text = text_of(query, connection.connection) if _session(connection) and name not in FETCH_METHODS else ""
     if session := _direct(connection, text):

@@ -13,6 +13,7 @@ from sqlalchemy import Dialect
 from sqlalchemy.util.concurrency import in_greenlet
 
 from ._context import current_binding, current_xid
+from ._coordinator import in_test_mode
 from ._direct.rows import is_server_side
 from ._direct.session import METHOD_TEXTS, BlockingSession, Session, Target, iterate
 from ._errors import Error
@@ -122,14 +123,15 @@ class ConnectionLock:
             if dialect.name not in ("postgresql", "mysql", "mariadb"):
                 error.args = (
                     f"Treaty's hook needs PostgreSQL or MySQL, but this engine is for {dialect.name};"
-                    f" use one of those, or do not call treaty.sqlalchemy.install() on this engine ({error})",
+                    f" use one of those, or do not call treaty.sqlalchemy.install() on this engine."
+                    f" A unit test can use treaty.testing ({error})",
                 )
             raise
 
     def fetch(self, cursor: Any, method: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Reads from a server-side cursor."""
         send = partial(method, *args, **kwargs)
-        if not self.session or not self.session.core.is_direct:
+        if in_test_mode() or not self.session or not self.session.core.is_direct:
             return send()
         with noting_statement(), self.statement():
             return self.session.fetch(send, cursor)
@@ -219,6 +221,8 @@ class _Checkout:
         cursor = self._dbapi.cursor(*args, **kwargs)
         if sys._getframe(1).f_globals.get("__name__", "").startswith("sqlalchemy."):
             return cursor  # the engine's events cover it
+        if in_test_mode() and self._dialect.name == "sqlite":  # its cursor cannot change its class
+            return cursor
         # A subclass passes the type checks of the driver's helpers, which a wrapper would fail.
         base = type(cursor)
         members: dict[str, Any] = {
@@ -328,6 +332,8 @@ class _Checkout:
             return result
 
         def noting(cursor: Any, *args: Any, **kwargs: Any) -> Any:
+            if in_test_mode():
+                return method(cursor, *args, **kwargs)
             with noting_statement((name, args, kwargs)):
                 return call(cursor, *args, **kwargs)
 

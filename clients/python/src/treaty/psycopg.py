@@ -20,6 +20,7 @@ from psycopg.rows import Row
 
 from . import _barrier
 from ._context import Binding, current_binding, log, use
+from ._coordinator import in_test_mode
 from ._direct.session import Session, Stream, target_of
 from ._errors import Error
 from ._io import AsyncIO, run
@@ -336,6 +337,8 @@ class _Hook(psycopg.BaseConnection[Any]):
         self._writing = False
 
     def _exec_command(self, command: Any, *args: Any, **kwargs: Any) -> PQGen[Any]:
+        if in_test_mode():
+            return super()._exec_command(command, *args, **kwargs)
         if self._recorded is not None:
             self._recorded.append(
                 command.decode(self.info.encoding) if isinstance(command, bytes) else text_of(command, self)
@@ -351,7 +354,7 @@ class _Hook(psycopg.BaseConnection[Any]):
         return super()._exec_command(command, *args, **kwargs)
 
     def _start_query(self) -> PQGen[None]:
-        if self._in_statement:
+        if self._in_statement or in_test_mode():
             return (yield from super()._start_query())
         if self._treaty.is_direct:
             raise unsupported("psycopg", "it runs a statement in an operation that the hook does not know")
@@ -401,6 +404,8 @@ class Connection(psycopg.Connection[Row], _Hook):
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
     def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+        if in_test_mode():
+            return run(self._send(gen, *args, **kwargs))
         with noting_statement(self._statement_of(gen)):
             if self._treaty.is_direct is False:
                 return run(self._send_proxied(gen, *args, **kwargs))
@@ -419,6 +424,8 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
     async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+        if in_test_mode():
+            return await self._send(gen, *args, **kwargs)
         with noting_statement(self._statement_of(gen)):
             if self._treaty.is_direct is False:
                 return await self._send_proxied(gen, *args, **kwargs)

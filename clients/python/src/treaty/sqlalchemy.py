@@ -11,6 +11,7 @@ from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
 from ._context import current_binding
+from ._coordinator import in_test_mode
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
@@ -85,6 +86,8 @@ class _ServerCursor:
 
 def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool:
     """Replaces the dialect's `method`, so that the SET and the statement run under one lock."""
+    if in_test_mode():
+        return False
     context, binding = rest[-1], current_binding()
     connection: Connection = context.root_connection
     dialect: Any = connection.dialect

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Mapping
 
 from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding
-from .._coordinator import NEWEST_LEVEL, process_compat
+from .._coordinator import NEWEST_LEVEL, in_test_mode, process_compat
 from .._errors import Conflict, Diagnosis, Error, RolledBack, row_token
 from .._escape import PARTICIPANT_REMEDY, check_unbound_call, warn_once
 from .._io import AsyncIO
@@ -41,6 +41,7 @@ class Outgoing:
         self._is_read_only = binding.is_read_only or bool(binding.barrier) and self._compat.refuses_participant_writes
         # An execution that has not joined asks too, so that its callees cannot write either.
         asks = self._compat.asks_for_receipts if binding.xid else binding.execution or self._is_read_only
+        asks = asks and not in_test_mode()
         self.token = new_token(may_write) if asks and target and target not in binding.client.no_receipts else None
 
     async def start(self, io: AsyncIO) -> dict[str, str]:

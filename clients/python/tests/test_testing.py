@@ -1,0 +1,85 @@
+"""The test mode, as an application's unit tests use it."""
+
+import asyncio
+from unittest.mock import Mock
+
+import httpx
+import pytest
+from sqlalchemy import create_engine, text
+from sqlalchemy.exc import OperationalError
+
+import treaty
+import treaty.httpx
+import treaty.sqlalchemy
+from treaty._coordinator import Coordinator
+from treaty.testing import Recorder, without_coordinator
+
+pytest_plugins = ["treaty.testing.fixtures"]
+
+
+@pytest.fixture
+def client(monkeypatch: pytest.MonkeyPatch) -> treaty.Client:
+    monkeypatch.setattr(Coordinator, "opted_in", None)  # the level must not outlast the test
+    return treaty.Client(compat="0.8")
+
+
+def test_only_a_commit_sends_and_a_conflict_is_not_retried(treaty_test: Recorder, client: treaty.Client) -> None:
+    def conflict() -> None:
+        client.send(topic="lost")
+        raise treaty.Conflict("held")
+
+    mail, order = Mock(), {"id": 7}
+    with client.transaction("pay"), client.transaction("nested"):
+        client.send(topic="orders", data=order)
+        order["id"] = 8
+        treaty.after_commit(mail)
+        assert not treaty_test.messages
+    with pytest.raises(treaty.Conflict):
+        client.retry("held", conflict)
+    for _ in range(2):
+        asyncio.run(treaty.aio.publish("news", [{"to": "msg:mail"}], idempotency_key="k"))
+    mail.assert_called_once()
+    assert [(b.name, b.outcome) for b in treaty_test.blocks] == [("pay", "committed"), ("held", "rolled back")]
+    assert treaty_test.messages == [{"topic": "orders", "data": {"id": 7}}, {"to": "msg:mail"}]
+    with pytest.raises(treaty.RolledBack):
+        client.commit(treaty_test.blocks[1].xid)
+
+
+def test_sqlite_gets_unchanged_statements_only_in_the_mode(client: treaty.Client) -> None:
+    seen: list[str] = []
+    with treaty.sqlalchemy.install(create_engine("sqlite://")).connect() as db:
+        with without_coordinator():
+            db.execute(text("CREATE TABLE t (n)"))
+            db.execute(text("INSERT INTO t VALUES (1)"))
+            db.connection.set_trace_callback(seen.append)
+            with client.transaction("commits"):
+                db.execute(text("UPDATE t SET n = n + 1"))
+            with pytest.raises(OperationalError, match="no such table"), client.transaction("fails"):
+                db.execute(text("UPDATE t SET n = n * 5"))
+                db.execute(text("DELETE FROM missing"))
+            assert seen == ["UPDATE t SET n = n + 1", "UPDATE t SET n = n * 5"]
+            assert db.connection.cursor().execute("SELECT n FROM t").fetchall() == [(10,)]
+            db.rollback()
+            assert db.scalar(text("SELECT count(*) FROM t")) == 0
+        with pytest.raises(OperationalError, match="treaty.testing"):
+            db.execute(text("SELECT 1"))
+
+
+def test_a_mocked_call_needs_no_receipt(treaty_test: Recorder, client: treaty.Client) -> None:
+    mock = httpx.MockTransport(lambda request: httpx.Response(200, text=request.headers.get("TX-XID", "none")))
+    http = treaty.httpx.install(httpx.Client(transport=mock), ["http://stock"])
+    with client.transaction("pay") as transaction:
+        assert http.post("http://stock/take").text == transaction.xid
+    assert http.post("http://stock/take").text == "none"
+
+
+def test_the_rest_is_refused(treaty_test: Recorder, client: treaty.Client) -> None:
+    with pytest.raises(treaty.Rejected, match="treaty dev"), client.transaction("pay"):
+        client.tcc("http://wallet.invalid/pay")
+    with pytest.raises(treaty.Rejected, match="treaty dev"):
+        client.start_saga("trip")
+    with pytest.raises(treaty.Rejected, match="no block with that xid"):
+        client.commit("tc:1:5")
+    with pytest.raises(treaty.Error, match="already on"), without_coordinator():
+        pass
+    assert [block.outcome for block in treaty_test.blocks] == ["rolled back"]

@@ -166,6 +166,10 @@ func (r request) encode() (path string, body []byte, err error) {
 }
 
 func (c *Client) send(ctx context.Context, server, path string, r request, body []byte) attempt {
+	if standIn := scope.StandIn.Load(); standIn != nil {
+		status, answer := (*standIn)(r.path, r.xid, r.key, body)
+		return attempt{sends: 1, status: status, body: answer}
+	}
 	token, err := c.token()
 	if err != nil {
 		return attempt{err: err}

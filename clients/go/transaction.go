@@ -254,7 +254,7 @@ func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.C
 // RetryWith is [Client.Retry] with options.
 func (c *Client) RetryWith(ctx context.Context, name string, options RetryOptions, body func(ctx context.Context) error) error {
 	attempts, turns := options.Attempts, queue{client: c, on: c.compat.Has(scope.QueuesForRows)}
-	if XID(ctx) != "" && !options.New {
+	if XID(ctx) != "" && !options.New || scope.InTestMode() {
 		attempts = 1
 	} else if attempts == 0 {
 		attempts = 10

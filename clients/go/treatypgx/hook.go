@@ -173,7 +173,7 @@ func (h hook) connection(c *pgx.Conn) *connection {
 
 // start ties a call to the global transaction of ctx.
 func (c *connection) start(ctx context.Context, kind callKind, args [][]any, queries ...string) context.Context {
-	if ctx.Value(scope.HandledKey{}) != nil {
+	if ctx.Value(scope.HandledKey{}) != nil || scope.InTestMode() {
 		return ctx
 	}
 	texts := c.texts(queries)

@@ -47,6 +47,9 @@ func (c *conn) unwrap() driver.Conn { return c.inner }
 
 // joined runs a statement in the global transaction of ctx.
 func joined[R any](ctx context.Context, c *conn, query string, args []driver.NamedValue, run func(context.Context) (R, error)) (result R, err error) {
+	if scope.InTestMode() {
+		return run(ctx)
+	}
 	if c.isDirect() {
 		return runDirect(ctx, c, query, args, run)
 	}
@@ -151,7 +154,7 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 // PrepareContext sends no xid, because a statement belongs to the context of
 // each execution.
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
-	if c.tx != nil && c.isDirect() && scope.Describe(false, query).CopiesIn {
+	if c.tx != nil && !c.tx.unhooked && c.isDirect() && scope.Describe(false, query).CopiesIn {
 		return c.startCopy(ctx, query)
 	}
 	s, err := c.prepare(ctx, query)
@@ -194,7 +197,7 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if err != nil {
 		return nil, err
 	}
-	c.tx = &tx{t, c, ctx}
+	c.tx = &tx{t, c, ctx, scope.InTestMode()}
 	return c.tx, nil
 }
 
@@ -232,9 +235,10 @@ func (c *conn) CheckNamedValue(v *driver.NamedValue) error {
 }
 
 type tx struct {
-	inner driver.Tx
-	conn  *conn
-	ctx   context.Context
+	inner    driver.Tx
+	conn     *conn
+	ctx      context.Context
+	unhooked bool // it began in the test mode
 }
 
 func (t *tx) Commit() error   { return t.end("COMMIT", t.inner.Commit) }
@@ -242,6 +246,9 @@ func (t *tx) Rollback() error { return t.end("ROLLBACK", t.inner.Rollback) }
 
 func (t *tx) end(query string, run func() error) error {
 	t.conn.tx, t.conn.begun = nil, false
+	if t.unhooked {
+		return run()
+	}
 	if t.conn.isDirect() {
 		return t.endDirect(query, run)
 	}

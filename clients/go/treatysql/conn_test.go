@@ -12,6 +12,7 @@ import (
 
 	"treaty.invalid/treaty"
 	"treaty.invalid/treaty/treatysql"
+	"treaty.invalid/treaty/treatytest"
 )
 
 // recorder is a driver with none of the optional interfaces, except that its
@@ -163,5 +164,22 @@ func TestOnlyAContextThatWasNeverBoundIsMarked(t *testing.T) {
 	expected := []string{"'' /* unbound */", "lost", "'' /* unbound */", "BEGIN", "''", "job", "more", "COMMIT", "''", "migration"}
 	if !reflect.DeepEqual(r.log, expected) {
 		t.Fatalf("got %q, expected %q", r.log, expected)
+	}
+}
+
+func TestStatementsPassUnchangedOnlyInTheTestMode(t *testing.T) {
+	r, db := open(t)
+	t.Run("in a fixture's transaction", func(t *testing.T) {
+		treatytest.Start(t)
+		tx := must(db.Begin())
+		must(0, must(treaty.New(treaty.Config{})).Transaction(none, "pay", func(ctx context.Context) error {
+			_, err := tx.ExecContext(ctx, "UPDATE t")
+			return err
+		}))
+		must(0, tx.Rollback())
+	})
+	must(must(db.Prepare("later")).ExecContext(inA))
+	if expected := []string{"BEGIN", "UPDATE t", "ROLLBACK", "'a:1:1'", "later"}; !reflect.DeepEqual(r.log, expected) {
+		t.Errorf("got %q, expected %q", r.log, expected)
 	}
 }

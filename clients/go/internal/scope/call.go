@@ -36,6 +36,9 @@ type Call struct {
 func StartCall(ctx context.Context, name, target string, mayWrite bool) (*Call, error) {
 	s := Of(ctx)
 	c := &Call{scope: s, coordinator: coordinatorOf(ctx), name: name, mayWrite: mayWrite}
+	if InTestMode() {
+		return c, nil
+	}
 	if mayWrite {
 		if err := s.refuseUnboundCall(name); err != nil {
 			return nil, err

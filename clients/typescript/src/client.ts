@@ -23,6 +23,7 @@ import { asString, parseJson, parseObject, stringifyJson } from './json.js';
 import { checkIndependentCall, placeRefusal } from './receipts/escape.js';
 import { givesReceipts, listNoReceipts, MISSING_ADVICE, PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import { inTestMode } from './testing/stand-in.js';
 import { type ApiRequest, Transport } from './transport.js';
 import type * as api from './types.js';
 
@@ -187,6 +188,8 @@ export class Treaty {
 		{ attempts = 10, ...options }: api.RetryOptions = {},
 	): Promise<T> {
 		const begins = options.independent === true || currentXid() === undefined;
+		// Nothing would undo the first attempt.
+		if (inTestMode()) attempts = 1;
 		const queue = new Queue(this.#transport, has(this.#transport.compat, 'queuesForRows'));
 		let failures = 0;
 		let conflict: unknown;

@@ -14,6 +14,7 @@ import {
 	transactionGuard,
 	WorkTracker,
 } from './hook.js';
+import { inTestMode } from './testing/stand-in.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
@@ -148,6 +149,7 @@ function hookConnection(connection: Connection): void {
 		if ('values' in command) requireMembers('mysql2', command, 'sql');
 		command.onResult &&= bindCallback(command.onResult);
 		bindEmitter(command);
+		if (inTestMode()) return addCommand(command);
 		const { refusal, opened } = 'sql' in command ? track(command) : {};
 		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
 		if (!opened && !waiting) return submit(command, sql, refusal);

@@ -14,6 +14,7 @@ import {
 	WorkTracker,
 } from './hook.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
+import { inTestMode } from './testing/stand-in.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
 const peers = new Map<string, 'proxy' | 'capture'>();
@@ -170,7 +171,9 @@ function hookClient(client: Client): void {
 	}
 
 	bindCallbacksOf(client, 'connect');
+	const unhooked = client.query.bind(client);
 	client.query = (config, values, callback) => {
+		if (inTestMode()) return unhooked(config, bindCallback(values), bindCallback(callback));
 		if (config === null || config === undefined) return wire.submit(config);
 		const { query, result } = toSubmittable(client, config, values, callback);
 		const set = setStatementFor(query.text);

@@ -15,6 +15,7 @@ import {
 	UnknownOutcomeError,
 } from './errors.js';
 import { asString, parseObject, stringifyJson } from './json.js';
+import { testMode } from './testing/stand-in.js';
 import type { TreatyOptions } from './types.js';
 
 const CONNECT_TIMEOUT_MS = 2000;
@@ -158,6 +159,7 @@ export class Transport {
 		request.signal?.throwIfAborted();
 		warnIfUnset();
 		const payload = typeof request.body === 'object' ? stringifyJson(request.body) : request.body;
+		if (testMode.standIn) return testMode.standIn(request, payload) as T;
 		const deadline = performance.now() + this.#retryMs;
 		let origin = this.#leader ?? this.#servers[0]!;
 		// Redirects do not move this position, so a standby that names a dead leader cannot hide other nodes.

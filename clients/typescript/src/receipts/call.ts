@@ -4,6 +4,7 @@ import { type CompatLevel, has, processCompat } from '../compat.js';
 import { CONFLICT_HEADER } from '../conflict.js';
 import { currentPlace, currentScope, currentUnjoined, currentXid } from '../context.js';
 import { ConflictError, RejectedError, RolledBackError, warnOnce } from '../errors.js';
+import { inTestMode } from '../testing/stand-in.js';
 import { unboundCallRefusal } from './escape.js';
 import { noteThrown } from './execution.js';
 import * as wire from './wire.js';
@@ -33,6 +34,7 @@ export class ServiceCall {
 		const { xid, scope } = this;
 		this.#name = `${method.toUpperCase()} ${target}`;
 		this.writes = wire.mayWrite(method);
+		if (inTestMode()) return;
 		const isReadOnly = this.#unjoined?.request.readOnly || callsAsParticipant();
 		const asks = xid === undefined ? isReadOnly || this.#unjoined : has(this.#level, 'asksForReceipts');
 		if (asks && wire.givesReceipts(target)) this.token = wire.newToken(this.writes);

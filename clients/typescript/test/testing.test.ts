@@ -1,0 +1,69 @@
+// The test mode, as an application's unit tests use it.
+import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
+import { test, type TestContext } from 'node:test';
+import { ConflictError, hookMysql2, RolledBackError, Treaty, xidFetch } from '../src/index.js';
+import { withoutCoordinator } from '../src/testing/index.js';
+
+const treaty = new Treaty({ compat: '0.8' });
+
+function start(t: TestContext) {
+	const recorder = withoutCoordinator();
+	t.after(recorder.stop);
+	return recorder;
+}
+
+void test('only a commit sends, and a conflict is not retried', async (t) => {
+	const { blocks, messages } = start(t);
+	const order = { topic: 'orders', data: { order_id: 7 }, deliverAfterMs: 5 };
+	await treaty.transaction('pay', () => treaty.transaction('nested', () => treaty.send(order)));
+	const conflict = async () => {
+		await treaty.send({ topic: 'lost' });
+		throw new ConflictError('held', {});
+	};
+	await assert.rejects(treaty.retry('held', conflict), ConflictError);
+	for (let i = 0; i < 2; i++) await treaty.publish('news', [{ to: 'msg:mail' }], { idempotencyKey: 'k' });
+	await treaty.commit(blocks[0]!.xid);
+	await assert.rejects(treaty.commit(blocks[1]!.xid), RolledBackError);
+	assert.deepEqual(
+		blocks.map(({ name, outcome }) => `${name} ${outcome}`),
+		['pay committed', 'held rolled back'],
+	);
+	assert.deepEqual(messages, [order, { to: 'msg:mail' }]);
+});
+
+void test('statements pass unchanged only in the mode', async (t) => {
+	const sent: string[] = [];
+	class Connection {
+		static createQuery = ({ sql }: { sql: string }) =>
+			Object.assign(new EventEmitter(), { sql, start: undefined, onResult: undefined });
+		addCommand = ({ sql }: { sql: string }) => sent.push(sql);
+		query = (sql: string) => this.addCommand(Connection.createQuery({ sql }));
+		execute = this.query;
+	}
+	const db = hookMysql2(new Connection());
+	const { stop } = start(t);
+	db.query('BEGIN');
+	await treaty.transaction('pay', () => Promise.resolve(db.query('UPDATE t')));
+	stop();
+	db.query('SELECT 1');
+	assert.deepEqual(sent, ['BEGIN', 'UPDATE t', "SET treaty_xid_once = '' /* unbound */", 'SELECT 1']);
+});
+
+void test('a mocked call needs no receipt', async (t) => {
+	start(t);
+	t.mock.method(globalThis, 'fetch', (...args: Parameters<typeof fetch>) =>
+		Promise.resolve(new Response(new Request(...args).headers.get('TX-XID'))),
+	);
+	const call = async () =>
+		(await xidFetch(['http://stock.invalid'])('http://stock.invalid/take', { method: 'POST' })).text();
+	await treaty.transaction('pay', async (xid) => assert.equal(await call(), xid));
+	assert.equal(await call(), '');
+});
+
+void test('the rest is refused', async (t) => {
+	start(t);
+	await assert.rejects(treaty.startSaga({ machine: 'trip' }), { code: 'test_mode', message: /treaty dev/ });
+	await assert.rejects(treaty.commit('tc:1:5'), /no block with that xid/);
+	assert.throws(withoutCoordinator, /already on/);
+});

@@ -21,6 +21,12 @@
       <version>1.85.1</version>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter-api</artifactId>
+      <version>5.12.2</version>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 
   <profiles>

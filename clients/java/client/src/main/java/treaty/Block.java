@@ -12,11 +12,12 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import treaty.internal.Backoff;
 import treaty.internal.Behaviour;
 import treaty.internal.Context;
-import treaty.internal.Coordinator;
 import treaty.internal.Coordinator.Request;
+import treaty.internal.Coordinator;
 import treaty.internal.Escapes;
 import treaty.internal.Json;
 import treaty.internal.Scope;
+import treaty.internal.TestMode;
 
 /**
  * Runs code in a global transaction, from {@link Treaty#transaction}.
@@ -134,7 +135,7 @@ public final class Block {
         while (true) {
             Scope scope = Scope.began(begin());
             boolean isFirst = attempt == 1;
-            boolean isLast = attempt == attempts;
+            boolean isLast = attempt == attempts || TestMode.isOn();
             try {
                 T result = runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);

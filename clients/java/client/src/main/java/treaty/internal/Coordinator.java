@@ -148,6 +148,9 @@ public final class Coordinator {
 
     /** The last answer may have come from a leader that only a redirect has named. */
     public boolean isReady() {
+        if (TestMode.isOn()) {
+            return true;
+        }
         return Stream.concat(Stream.of(answeredLast), servers.stream()).distinct().anyMatch(server -> {
             try {
                 return Http.send(http, HttpRequest.newBuilder(URI.create(server + "/readyz")), PROBE_TIMEOUT)
@@ -168,6 +171,11 @@ public final class Coordinator {
 
     private Map<String, Object> send(Request request, Duration limit) {
         warnIfLevelIsUnset();
+        TestMode test = TestMode.CURRENT.get();
+        if (test != null) {
+            return test.standIn().answer(request.name, request.path, request.xid, request.key,
+                    request.body == null ? Map.of() : Json.parseObject(request.body));
+        }
         long deadline = System.nanoTime() + limit.toNanos();
         var backoff = new Backoff(50, 1000);
         String server = answeredLast;

@@ -14,6 +14,7 @@ import java.util.Set;
 import java.util.regex.Pattern;
 import treaty.Computation;
 import treaty.Treaty;
+import treaty.internal.TestMode;
 
 /**
  * One checkout of a connection. It shows its session each JDBC call that runs a statement or ends a transaction.
@@ -113,11 +114,11 @@ final class HookedConnection extends Forwarder {
 
     /** Starts late, so that a lazy DataSource below has no reason to connect early. */
     private boolean hasSession() throws SQLException {
-        if (session == null && !hookedBelow) {
+        if (session == null && !hookedBelow && !TestMode.isOn()) {
             hookedBelow = inner.isWrapperFor(Hook.Hooked.class);
             session = hookedBelow ? null : Session.open(hook, inner);
         }
-        return session != null;
+        return session != null && !TestMode.isOn();
     }
 
     /** An object that must not lead back to the connection below the hook. */

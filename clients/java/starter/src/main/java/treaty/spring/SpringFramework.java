@@ -33,7 +33,7 @@ final class SpringFramework implements Framework {
 
     @Override
     public void beforeBegin() {
-        if (TransactionSynchronizationManager.isActualTransactionActive()) {
+        if (TransactionSynchronizationManager.isActualTransactionActive() && !Synchronizations.isTestTransaction()) {
             throw new IllegalTransactionStateException("a global transaction cannot begin inside the local transaction "
                     + TransactionSynchronizationManager.getCurrentTransactionName() + ", which would commit after it;"
                     + " begin the global transaction first, or give a test or an AFTER_ROLLBACK listener"
@@ -53,7 +53,7 @@ final class SpringFramework implements Framework {
 
     @Override
     public void afterFailure() {
-        if (HAS_JPA) {
+        if (HAS_JPA && !Synchronizations.isTestTransaction()) { // a test's fixtures may be unflushed
             Jpa.clear();
         }
     }

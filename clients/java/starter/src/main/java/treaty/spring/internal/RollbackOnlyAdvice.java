@@ -45,7 +45,7 @@ record RollbackOnlyAdvice(ObjectProvider<Treaty> treaty, TransactionAttributeSou
     private static boolean rollsBackSilently() {
         try {
             return TransactionAspectSupport.currentTransactionStatus() instanceof AbstractTransactionStatus status
-                    && status.isNewTransaction() && status.isLocalRollbackOnly();
+                    && (status.isNewTransaction() || Synchronizations.isTestTransaction()) && status.isLocalRollbackOnly();
         } catch (NoTransactionException reactive) {
             return false;
         }
@@ -53,7 +53,7 @@ record RollbackOnlyAdvice(ObjectProvider<Treaty> treaty, TransactionAttributeSou
 
     /** The undo may need the local transaction's row locks. */
     private static void afterLocalRollback(Runnable action) {
-        if (!TransactionSynchronizationManager.isSynchronizationActive()) {
+        if (!TransactionSynchronizationManager.isSynchronizationActive() || Synchronizations.isTestTransaction()) {
             action.run();
             return;
         }

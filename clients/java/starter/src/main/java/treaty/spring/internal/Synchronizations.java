@@ -17,6 +17,7 @@ import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Escapes;
 import treaty.internal.Scope;
+import treaty.internal.TestMode;
 
 /**
  * Makes an application's TransactionSynchronization.afterCommit wait for the global outcome, and refuses it in a callee.
@@ -37,10 +38,17 @@ public final class Synchronizations implements BeanPostProcessor {
 
     /** Returns whether the thread's local transaction can write, and can still roll back. */
     public static boolean isUndecided() {
-        return TransactionSynchronizationManager.isActualTransactionActive()
+        return TransactionSynchronizationManager.isActualTransactionActive() && !isTestTransaction()
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly()
                 && TransactionSynchronizationManager.isSynchronizationActive()
                 && !TransactionSynchronizationManager.getSynchronizations().contains(COMMITTING);
+    }
+
+    /** Returns whether the test mode is on, and the thread's local transaction is that of a Transactional test. */
+    public static boolean isTestTransaction() {
+        TestMode test = TestMode.CURRENT.get();
+        return test != null && test.testName() != null && TransactionSynchronizationManager.isActualTransactionActive()
+                && test.testName().equals(TransactionSynchronizationManager.getCurrentTransactionName());
     }
 
     @Override

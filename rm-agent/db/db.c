@@ -157,16 +157,43 @@ void db_expire_with(struct db *db, const _Atomic unsigned *epoch,
 	db->opened_epoch = value;
 }
 
+/* Whether a parser takes a part of what may be a password for the host, port or database.
+ * libpq's login ends at the first @, and MySQL's at the last one before the path. */
+static bool has_misplaced_at(const char *dsn, bool is_pg)
+{
+	const char *login = strchr(dsn, '/') + strlen("//");
+	const char *rest = login + strcspn(login, is_pg ? "@/" : "/?");
+	const char *parameter = strstr(login, "password=");
+
+	if (*rest == '@' && parameter && parameter < rest)
+		return true;
+	rest += *rest == '@';
+	return rest[strcspn(rest, "@?")] == '@';
+}
+
+static int open_server(struct db **out, const struct mem *mem, const char *dsn,
+		       bool for_app, struct db_error *error)
+{
+	const bool is_pg = starts(dsn, "postgres");
+	const int rc =
+		(is_pg ? pg_open : my_open)(out, mem, dsn, for_app, error);
+
+	if (rc != OK && error && has_misplaced_at(dsn, is_pg))
+		copy_text(
+			error->message, sizeof error->message,
+			"the connection failed, and the URL has a misplaced @; " URL_ESCAPE_ADVICE);
+	return rc;
+}
+
 static int open_dsn(struct db **out, const struct mem *mem, const char *dsn,
 		    bool for_app, struct db_error *error)
 {
 	if (alias_resolver && starts(dsn, DB_ALIAS_SCHEME))
 		return alias_resolver(alias_ctx, dsn + strlen(DB_ALIAS_SCHEME),
 				      out, mem, error);
-	if (starts(dsn, "postgresql://") || starts(dsn, "postgres://"))
-		return pg_open(out, mem, dsn, for_app, error);
-	if (starts(dsn, "mysql://") || starts(dsn, "mariadb://"))
-		return my_open(out, mem, dsn, for_app, error);
+	if (starts(dsn, "postgresql://") || starts(dsn, "postgres://") ||
+	    starts(dsn, "mysql://") || starts(dsn, "mariadb://"))
+		return open_server(out, mem, dsn, for_app, error);
 	if (starts(dsn, "sqlite:"))
 		return lite_open(out, mem, dsn + strlen("sqlite:"), error);
 	return error_set(

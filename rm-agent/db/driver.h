@@ -96,6 +96,9 @@ int error_set(struct db_error *e, int err, enum db_class class,
 MUST_CHECK int driver_result(struct db_result *r, struct arena *arena,
 			     size_t columns, size_t rows);
 
+#define URL_ESCAPE_ADVICE                                                      \
+	"write special characters in a password or a name as %XX: %25 for %, %40 for @, %2F for /"
+
 /* Connect, see db_open(). `dsn` is what stands in db_open(). */
 MUST_CHECK int pg_open(struct db **out, const struct mem *mem, const char *dsn,
 		       bool for_app, struct db_error *error);

@@ -1,6 +1,7 @@
 #include "rm-agent/db/pg/pg_libpq.h"
 
 #include <poll.h>
+#include <stdio.h>
 
 /* ---- the session ---- */
 
@@ -323,6 +324,26 @@ static int connect_failed(PGconn *conn, struct db_error *error)
 			 "", 0, text);
 }
 
+/* libpq quotes the part of a URL that it rejects, which may be a password. This keeps only the
+ * words before the quotation. */
+static void hide_rejected_url(const char *dsn, PGconn *conn,
+			      struct db_error *error)
+{
+	static const char plain[] =
+		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 -_/";
+	PQconninfoOption *parsed = PQconninfoParse(dsn, NULL);
+	const char *text = PQerrorMessage(conn);
+	size_t n = strspn(text, plain);
+
+	n -= n > 0 && text[n - 1] == ' ';
+	if (!parsed || bytes_has_prefix(bytes_of(text), BYTES("invalid ")))
+		(void)snprintf(
+			error->message, sizeof error->message,
+			"libpq rejects the URL (%.*s); check its port and parameters, and %s",
+			(int)n, text, URL_ESCAPE_ADVICE);
+	PQconninfoFree(parsed);
+}
+
 /* A host that swallows everything is given up; the DSN may say otherwise. */
 static PGconn *connect_to(const char *dsn, const char *target)
 {
@@ -349,6 +370,8 @@ static int open_session(struct db **out, const struct mem *mem, const char *dsn,
 
 	if (!conn || PQstatus(conn) != CONNECTION_OK) {
 		rc = connect_failed(conn, error);
+		if (conn && error)
+			hide_rejected_url(dsn, conn, error);
 		PQfinish(conn);
 		return rc;
 	}
@@ -389,7 +412,7 @@ static bool has_host_list(PGconn *conn)
 int pg_open(struct db **out, const struct mem *mem, const char *dsn,
 	    bool for_app, struct db_error *error)
 {
-	struct db *writable;
+	struct db *writable = NULL;
 	int rc = open_session(out, mem, dsn, NULL, for_app, error);
 
 	/* By default libpq takes the first host that responds. */

@@ -222,6 +222,7 @@ static void test_bad_urls_are_refused_and_no_password_is_told(void **state)
 	assert_refused(f, "mongodb://h/d", "must be sqlite");
 	assert_refused(f, "postgresql://u:hunter2@h/d", "store_password_file");
 	assert_refused(f, "postgresql://u:hunter2%zz@h/d", "%XX");
+	assert_refused(f, "postgresql://u:hunter2/x@h/d", "%XX");
 	assert_refused(f, "postgresql://u@h/d?colour=hunter2", "does not know");
 	assert_refused(f, "postgresql://u@h", "name the database");
 	assert_refused(f, "postgresql://u@h/d?schema=a-b", "lower-case");

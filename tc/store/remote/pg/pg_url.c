@@ -50,12 +50,22 @@ static const char *option(const PQconninfoOption *all, const char *name)
 	return all->val ? all->val : "";
 }
 
+/* An unescaped / or @ moves parts of a password into the port, database or host. */
+static bool has_split_password(const PQconninfoOption *all)
+{
+	const char *port = option(all, "port"), *host = option(all, "host");
+	const char *at = strchr(option(all, "dbname"), '@');
+
+	return port[strspn(port, "0123456789, ")] || (at && strchr(at, '/')) ||
+	       (*host != '@' && host[strcspn(host, "@/,")] == '@');
+}
+
 /* libpq's message about a bad URL could contain a password. */
 static int check(const PQconninfoOption *all, struct buf *error)
 {
 	const char *wrong = NULL;
 
-	if (!all)
+	if (!all || has_split_password(all))
 		wrong = "not a URL of the form "
 			"postgresql://USER@HOST,HOST/DATABASE, or it has a "
 			"parameter that libpq does not know; write special "

@@ -238,6 +238,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
          format('if it must, GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at TO %I,'
                 ' and DELETE too except for pg_dump', treaty_at.caller())
   WHERE NOT treaty_at.may_run_phase_two() AND treaty_at.has_agent()
+    AND treaty_at.settings() -> 'service_roles' -> treaty_at.caller()::text IS NULL
   UNION ALL
   SELECT false, format('the publication %I sends the undo images in treaty_at to its subscribers,'
                        ' which stop unless they have capture with every table excluded', pubname),

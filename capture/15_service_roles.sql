@@ -2,8 +2,9 @@
 --
 -- The setting `service_roles` has a member for each such role:
 --
---   replaced   each setting that the option has changed, with its former value here, or null
---   since      when the role got its settings, unless it had them before the option
+--   replaced   each setting that the option has changed or asked for, with its former value here, or null
+--   since      when an install made the settings, or found those that it had asked for
+--   asked      until then, when an install last found one missing and could not make it
 
 -- A setting of a role or of all roles (0), in a database or in all of them (0).
 CREATE OR REPLACE FUNCTION treaty_at.stored_setting(login oid, db oid, setting text) RETURNS text
@@ -51,7 +52,8 @@ $$;
 CREATE OR REPLACE FUNCTION treaty_at.old_sessions(login name, except_pid int DEFAULT 0) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-  since timestamptz := treaty_at.settings() #>> ARRAY['service_roles', login::text, 'since'];
+  entry jsonb := treaty_at.settings() -> 'service_roles' -> login::text;
+  since timestamptz := coalesce(entry ->> 'since', entry ->> 'asked');
   sessions text[];
 BEGIN
   sessions := ARRAY(
@@ -88,16 +90,18 @@ BEGIN
   entry := coalesce(roles -> login::text, '{"replaced": {}}');
   FOR s IN SELECT * FROM treaty_at.service_settings(login)
            WHERE treaty_at.login_setting(login, setting) IS DISTINCT FROM wanted LOOP
+    entry := jsonb_build_object('asked', clock_timestamp(),
+      'replaced', entry -> 'replaced' || jsonb_build_object(s.setting, s.stored));
     BEGIN
       EXECUTE treaty_at.alter_role_sql(login, s.setting, s.wanted);
-      entry := jsonb_build_object('since', clock_timestamp(),
-        'replaced', entry -> 'replaced' || jsonb_build_object(s.setting, s.stored));
     EXCEPTION WHEN insufficient_privilege THEN
-      entry := entry - 'since';
       RAISE WARNING 'this admin lacks a right; ask a superuser to run: %',
         treaty_at.alter_role_sql(login, s.setting, s.wanted);
     END;
   END LOOP;
+  IF entry ? 'asked' AND NOT EXISTS (SELECT FROM treaty_at.missing_settings(login)) THEN
+    entry := (entry - 'asked') || jsonb_build_object('since', clock_timestamp());
+  END IF;
   PERFORM treaty_at.configure(
     jsonb_build_object('service_roles', roles || jsonb_build_object(login, entry)));
   IF has_table_privilege('pg_stat_activity', 'SELECT') THEN

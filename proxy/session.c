@@ -438,6 +438,18 @@ struct at_gate_scope session_scope(const struct session *s)
 	return scope;
 }
 
+static bool serves_database(const struct session *s)
+{
+	for (size_t i = 0; i < s->proxy->n_databases; i++) {
+		const struct proxy_database *d = &s->proxy->databases[i];
+
+		if (d->upstream == s->upstream && atomic_load(&d->served) &&
+		    strcmp(d->url.name, s->database) == 0)
+			return true;
+	}
+	return false;
+}
+
 int session_set_xid(struct session *s, const struct xid_command *command,
 		    struct buf *why)
 {
@@ -449,11 +461,12 @@ int session_set_xid(struct session *s, const struct xid_command *command,
 	if (command->kind == XID_COMMAND_SET &&
 	    bytes_equal(value, BYTES(PROXY_REPORT_XID))) {
 		xid_state_set_failed(&s->xid);
-		buf_printf(why,
-			   PROXY_REPORT_PREFIX
-			   "strict=%s wait_keys=%s version_columns=%s;",
-			   c->strict ? "yes" : "no",
-			   c->wait_keys ? "yes" : "no", c->version_columns);
+		buf_printf(
+			why,
+			PROXY_REPORT_PREFIX
+			"strict=%s wait_keys=%s serves=%s version_columns=%s;",
+			c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
+			serves_database(s) ? "yes" : "no", c->version_columns);
 		return E_INVALID;
 	}
 	rc = xid_command_run(command, &s->xid, why);

@@ -7,8 +7,9 @@
  * It sets treaty_xid to PROXY_REPORT_XID, which is no xid. A server does not know the variable,
  * and an older proxy refuses the value. This one refuses it too, with a message such as:
  *
- *   treaty-proxy has strict=yes wait_keys=no version_columns=*.version;
+ *   treaty-proxy has strict=yes wait_keys=no serves=yes version_columns=*.version;
  *
+ * `serves` says whether it runs phase two for the connection's database.
  * A message without the final semicolon was cut.
  */
 

@@ -16,13 +16,11 @@ static const char *trim_dsn(struct buf *dsn)
 	return conf_skip_blanks(buf_text(dsn));
 }
 
-int database_connect(struct cli *c, const char *given, struct db **out,
-		     struct db_error *error)
+int database_read_dsn(struct cli *c, const char *given, const char **out)
 {
 	struct buf dsn;
 	int rc = EXIT_OK;
 
-	*error = (struct db_error){ 0 };
 	buf_init(&dsn, &c->arena.as_mem);
 	if (*given == '@')
 		rc = read_file(given + 1, &dsn);
@@ -33,20 +31,19 @@ int database_connect(struct cli *c, const char *given, struct db **out,
 	while (dsn.len > 0 &&
 	       (dsn.data[dsn.len - 1] == '\n' || dsn.data[dsn.len - 1] == '\r'))
 		dsn.len--;
-	if (db_open(out, &mem_heap,
-		    *given == '@' ? trim_dsn(&dsn) : buf_text(&dsn),
-		    error) == OK)
-		return EXIT_OK;
-	return EXIT_FAILED;
+	*out = *given == '@' ? trim_dsn(&dsn) : buf_text(&dsn);
+	return EXIT_OK;
 }
 
 int database_open(struct cli *c, const char *given, const char *what,
 		  struct db **out)
 {
-	struct db_error error;
-	const int rc = database_connect(c, given, out, &error);
+	struct db_error error = { 0 };
+	const char *dsn = NULL;
+	const int rc = database_read_dsn(c, given, &dsn);
 
-	if (rc != EXIT_OK && error.message[0])
-		complain("cannot open %s: %s", what, error.message);
-	return rc;
+	if (rc != EXIT_OK || db_open(out, &mem_heap, dsn, &error) == OK)
+		return rc;
+	complain("cannot open %s: %s", what, error.message);
+	return EXIT_FAILED;
 }

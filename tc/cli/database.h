@@ -12,8 +12,8 @@
  * another exit code after complaining. */
 MUST_CHECK int database_open(struct cli *c, const char *given, const char *what,
 			     struct db **out);
-/* The same, but it complains only of an unreadable file, and leaves any other reason in *error. */
-MUST_CHECK int database_connect(struct cli *c, const char *given,
-				struct db **out, struct db_error *error);
+/* Only reads the DSN, into the arena. It complains of an unreadable file. */
+MUST_CHECK int database_read_dsn(struct cli *c, const char *given,
+				 const char **out);
 
 #endif

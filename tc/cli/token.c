@@ -157,6 +157,13 @@ static const char *token_of(struct cli *c, const char *data_dir)
 	return first_word(c, read_text(c, join(c, data_dir, "token")));
 }
 
+bool data_dir_is_of_server(struct cli *c)
+{
+	const char *server = server_of(c, c->data_dir);
+
+	return server && same_server(c->server, server);
+}
+
 static const char *env(const char *name)
 {
 	const char *value = getenv(name);

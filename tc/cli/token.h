@@ -44,4 +44,7 @@ void use_session(struct cli *c);
  * EXIT_FAILED after complaining. */
 MUST_CHECK int replace_session(struct cli *c, const char *line);
 
+/* Whether the treatyd of --data-dir listens at c->server. */
+bool data_dir_is_of_server(struct cli *c);
+
 #endif

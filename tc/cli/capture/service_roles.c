@@ -128,7 +128,7 @@ int install_summary_warn(struct cli *c, const struct install_summary *s)
 			pass_on(c, db_value(&role->missing, k, 0).data);
 		if (role->missing.n_rows > 0) {
 			complain(
-				"capture is installed, but %s is not ready until then; afterwards restart its services, and run RECONNECT in PgBouncer",
+				"capture is installed, but %s is not ready until then; afterwards repeat this install, restart its services, and run RECONNECT in PgBouncer",
 				role->name);
 			rc = EXIT_NOT_READY;
 		} else if (role->old_sessions.len > 0) {
@@ -139,6 +139,10 @@ int install_summary_warn(struct cli *c, const struct install_summary *s)
 				"restart its services, and run RECONNECT in PgBouncer; or give the services a new role");
 		}
 	}
+	if (rc != EXIT_OK)
+		complain(
+			"%s",
+			"on a managed service, try its admin role, which on PostgreSQL 15 and later needs GRANT SET ON PARAMETER treaty.strict, treaty.reads; or add options=-c%20treaty.strict%3Don%20-c%20treaty.reads%3Dwait to the service's URL, which PgBouncer rejects");
 	return rc;
 }
 

@@ -62,7 +62,8 @@ void exam_agents(struct exam *e);
 
 /* ---- coordinator.c ---- */
 
-/* Of a list of servers with commas, as the packages take it, selects the first that responds. */
+/* Selects --server or else TREATY_SERVER, also with --data-dir. Of a list with commas, as the
+ * packages take it, selects the first that responds. */
 void doctor_select_server(struct cli *c);
 /* A GET. If it fails, adds the code as not checked, which may be for lack of that scope.
  * answer_free() it in any case. */

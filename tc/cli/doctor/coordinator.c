@@ -1,6 +1,10 @@
 #include "tc/cli/doctor/checks.h"
 
 #include "tc/cli/options.h"
+#include "tc/cli/say.h"
+#include "tc/cli/token.h"
+
+#include <stdlib.h>
 
 #define FIX_RELOAD "add this to treatyd's configuration, and send it SIGHUP"
 
@@ -12,7 +16,7 @@ static int get_path(struct cli *c, const char *path, struct answer *out)
 	return ask(c, &u, NULL, out);
 }
 
-void doctor_select_server(struct cli *c)
+static void select_from_list(struct cli *c)
 {
 	const char *const *servers = NULL;
 	int rc = EXIT_FAILED;
@@ -28,10 +32,37 @@ void doctor_select_server(struct cli *c)
 	}
 }
 
+/* NULL if it is unset, or if --server replaces it. */
+static const char *environment_server(const struct cli *c)
+{
+	const char *server = getenv("TREATY_SERVER");
+
+	return !c->server_given && server && *server ? server : NULL;
+}
+
+void doctor_select_server(struct cli *c)
+{
+	const char *server = environment_server(c);
+
+	if (server)
+		cli_server(c, server);
+	select_from_list(c);
+	/* The directory's token must not go to another server. */
+	if (server && c->data_dir && !data_dir_is_of_server(c)) {
+		complain(
+			"warning: --data-dir is ignored, because TREATY_SERVER is not its address; if both are the same treatyd, use --token-file %s/token",
+			c->data_dir);
+		c->data_dir = NULL;
+	}
+}
+
 static void add_unanswered(struct doctor *d, enum finding_code code,
 			   const char *scope, const struct answer *a)
 {
-	if (a->status == 401 || a->status == 403)
+	const bool is_denied = a->status == 401 || a->status == 403;
+
+	d->needs_token |= is_denied && !d->ignored[code];
+	if (is_denied)
 		doctor_add(
 			d, code, FOUND_UNCHECKED,
 			"it needs a token of scope %s; add --token-file or --data-dir",
@@ -238,7 +269,11 @@ void doctor_check_coordinator(struct doctor *d)
 			"treaty ping");
 		return;
 	}
-	doctor_add(d, DOCTOR_COORDINATOR, FOUND_OK, "treatyd responds");
+	doctor_add(
+		d, DOCTOR_COORDINATOR, FOUND_OK, "treatyd responds%s",
+		environment_server(d->cli)
+			? " at TREATY_SERVER"
+			: ", but this address is not from TREATY_SERVER, so the service may use another");
 	check_tls(d);
 	check_settings(d);
 	check_hold(d);

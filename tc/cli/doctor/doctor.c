@@ -2,6 +2,7 @@
 
 #include "tc/cli/database.h"
 #include "tc/cli/doctor/checks.h"
+#include "tc/cli/doctor/service_url.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
@@ -10,28 +11,53 @@
  * treaty doctor: runs every check of a service's setup.
  */
 
-#define REQUEST_MS 15000
+#define REQUEST_MS       15000
+#define MY_ACCESS_DENIED 1045
+
+/* NULL after a finding that says why. */
+static struct db *open_service_url(struct doctor *d, const char *given,
+				   struct service_url *url)
+{
+	struct db_error error = { .message = "the DSN's file is unreadable" };
+	const char *text = NULL;
+	struct db *db = NULL;
+	int rc = E_IO;
+
+	if (database_read_dsn(d->cli, given, &text) == EXIT_OK) {
+		*url = service_url_read(d, text);
+		if (url->tls_dsn)
+			rc = db_open(&db, &mem_heap, url->tls_dsn, &error);
+		if (rc != OK && error.native != MY_ACCESS_DENIED)
+			rc = db_open(&db, &mem_heap, url->dsn, &error);
+	}
+	if (rc == OK)
+		return db;
+	doctor_add(d, DOCTOR_DATABASE, FOUND_PROBLEM,
+		   "it cannot be opened, so nothing in it was checked: %s",
+		   error.message);
+	doctor_fix(
+		d,
+		rc == E_INVALID
+			? "correct the URL; a driver's own TLS parameters need the names in docs/operate/doctor.md"
+			: "start the database, or correct the URL",
+		NULL);
+	return NULL;
+}
 
 static void examine_database(struct doctor *d, const char *dsn, size_t number)
 {
 	struct cli *c = d->cli;
 	struct capture_report capture;
 	struct db_client client;
-	struct db_error error;
-	struct db *db = NULL;
+	struct service_url url;
+	struct db *db;
 	struct exam e;
 	struct buf name;
 
 	d->subject = doctor_format(d, "Database %zu", number);
-	if (database_connect(c, dsn, &db, &error) != EXIT_OK) {
-		doctor_add(
-			d, DOCTOR_DATABASE, FOUND_PROBLEM,
-			"it cannot be opened, so nothing in it was checked: %s",
-			error.message[0] ? error.message
-					 : "the DSN's file is unreadable");
-		doctor_fix(d, "start the database, or correct the URL", NULL);
+	db = open_service_url(d, dsn, &url);
+	if (!db)
 		return;
-	}
 	client = db_client(db);
 	buf_init(&name, &c->arena.as_mem);
 	db_client_put_database(&name, &client);
@@ -39,6 +65,11 @@ static void examine_database(struct doctor *d, const char *dsn, size_t number)
 		d->subject = doctor_format(
 			d, "Database %s%s%s", client.user ? client.user : "",
 			client.user ? "@" : "", buf_text(&name));
+	if (*url.ignored)
+		doctor_add(
+			d, DOCTOR_URL_PARAMETERS, FOUND_UNCHECKED,
+			"the doctor ignored these parameters of the driver, so check that they change no setting below: %s",
+			url.ignored);
 	exam_init(&e, d, db);
 	e.capture = &capture;
 	if (db_dialect(db) == DIALECT_MYSQL && !*db_facts(db).database) {

@@ -15,6 +15,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_HOLD] = "hold",
 	[DOCTOR_STORE_REPLICATION] = "store_replication",
 	[DOCTOR_DATABASE] = "database",
+	[DOCTOR_URL_PARAMETERS] = "url_parameters",
 	[DOCTOR_CAPTURE] = "capture",
 	[DOCTOR_CAPTURE_VERSION] = "capture_version",
 	[DOCTOR_CAPTURE_LEVEL] = "capture_level",
@@ -154,10 +155,33 @@ static void print_finding(struct buf *out, const struct finding *f, int indent)
 	buf_put_char(out, '\n');
 }
 
+static void print_unchecked(const struct doctor *d)
+{
+	const char *before = " Still to check: ";
+	bool named[DOCTOR_CODES] = { false };
+
+	for (const struct finding *f = d->first; f; f = f->next) {
+		if (f->status != FOUND_UNCHECKED || d->ignored[f->code] ||
+		    named[f->code])
+			continue;
+		named[f->code] = true;
+		buf_printf(&d->cli->out, "%s%s", before, code_names[f->code]);
+		before = ", ";
+	}
+	buf_printf(
+		&d->cli->out, ". %s by hand, with docs/operate/doctor.md.",
+		d->needs_token
+			? "Add --token-file with a token of scope admin, and check the rest"
+			: "Do that");
+}
+
 void doctor_print(const struct doctor *d)
 {
 	struct cli *c = d->cli;
 	const char *subject = NULL;
+	const size_t n_unchecked = doctor_count(d, FOUND_UNCHECKED);
+	const char *verdict =
+		n_unchecked ? "Partly checked" : "No problem found";
 	size_t n_ignored = 0;
 
 	for (const struct finding *f = d->first; f; f = f->next) {
@@ -181,11 +205,14 @@ void doctor_print(const struct doctor *d)
 	}
 	buf_printf(
 		&c->out,
-		"\n%s. Problems: %zu, warnings: %zu, not checked: %zu, ignored: %zu.\n",
+		"\n%s. Problems: %zu, warnings: %zu, not checked: %zu, ignored: %zu.",
 		doctor_count(d, FOUND_PROBLEM) ? "This setup is not safe"
-					       : "No problem found",
+					       : verdict,
 		doctor_count(d, FOUND_PROBLEM), doctor_count(d, FOUND_WARNING),
-		doctor_count(d, FOUND_UNCHECKED), n_ignored);
+		n_unchecked, n_ignored);
+	if (n_unchecked)
+		print_unchecked(d);
+	buf_put_char(&c->out, '\n');
 }
 
 static void put_finding(struct json *j, const struct finding *f)

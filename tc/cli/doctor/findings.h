@@ -33,6 +33,7 @@ enum finding_code {
 	DOCTOR_HOLD,
 	DOCTOR_STORE_REPLICATION,
 	DOCTOR_DATABASE,
+	DOCTOR_URL_PARAMETERS,
 	DOCTOR_CAPTURE,
 	DOCTOR_CAPTURE_VERSION,
 	DOCTOR_CAPTURE_LEVEL,
@@ -63,6 +64,7 @@ struct doctor {
 	struct cli *cli;
 	const char *subject; /* of the next findings */
 	bool ignored[DOCTOR_CODES];
+	bool needs_token; /* a check was denied for lack of a scope */
 	struct finding *first, *last;
 };
 

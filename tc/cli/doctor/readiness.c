@@ -9,8 +9,18 @@ static void add_reported(struct doctor *d, enum finding_code code,
 			 enum finding_status status, struct bytes what,
 			 struct bytes remedy)
 {
+	const char *text = doctor_format(d, "%.*s", SPAN(remedy));
+	const char *end = strstr(text, " and reconnect");
+
 	doctor_add(d, code, status, "%.*s", SPAN(what));
-	doctor_fix(d, doctor_format(d, "%.*s", SPAN(remedy)), NULL);
+	if (code == DOCTOR_TABLES &&
+	    bytes_has_prefix(remedy, BYTES("GRANT ")) && strstr(text, " TO "))
+		doctor_fix(
+			d, "run this as the database's admin, and reconnect",
+			end ? doctor_format(d, "%.*s", (int)(end - text), text)
+			    : text);
+	else
+		doctor_fix(d, text, NULL);
 }
 
 /* A refused write is loud, and the service may never make it, so it is only a warning. */
@@ -49,8 +59,12 @@ static void check_tables(struct exam *e)
 		doctor_add(d, DOCTOR_TABLES, FOUND_UNCHECKED,
 			   "this user sees no table");
 	} else if (!r.missing) {
-		doctor_add(d, DOCTOR_TABLES, FOUND_OK,
-			   "AT mode protects each table (%zu)", r.n_tables);
+		doctor_add(
+			d, DOCTOR_TABLES, FOUND_OK,
+			"AT mode can protect each table (%zu)%s", r.n_tables,
+			capture.in_use && e->route == ROUTE_DIRECT
+				? ""
+				: " with the rights of this URL's user; rollbacks run as the proxy's or agent's user, so also run \"treaty at check\" with its --database URL");
 	}
 }
 
@@ -115,13 +129,23 @@ static void check_heartbeat(struct exam *e)
 			d, DOCTOR_NO_AGENT,
 			r.n_rows > 0 ? FOUND_OK : FOUND_UNCHECKED, "%s",
 			r.n_rows > 0
-				? "an agent has checked this database within 15 s"
+				? "an agent has checked this database within 15 s; only the line \"agents\" shows whether it reaches treatyd"
 				: "capture covers no table yet");
 	}
 }
 
 void exam_readiness(struct exam *e)
 {
+	if (strstr(e->proxy_report, " serves=no ")) {
+		doctor_add(
+			e->doctor, DOCTOR_TABLES, FOUND_PROBLEM,
+			"the proxy serves no database of this name, so it refuses global writes here");
+		doctor_fix(
+			e->doctor,
+			"correct the URL; or, unless the proxy's log says why it cannot serve this database, start it also with",
+			"--database \"$PROXY_DSN\"");
+		return;
+	}
 	if (!e->capture->in_use && db_pg(e->db) && e->route == ROUTE_DIRECT) {
 		doctor_add(
 			e->doctor, DOCTOR_TABLES, FOUND_UNCHECKED,

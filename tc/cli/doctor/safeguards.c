@@ -181,8 +181,9 @@ static void check_old_sessions(struct exam *e)
 
 	if (!exam_query_capture(
 		    e, DOCTOR_OLD_SESSIONS,
-		    "SELECT treaty_at.old_sessions(session_user)"
-		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'"
+		    "SELECT treaty_at.old_sessions(session_user),"
+		    " treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'"
+		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ?| '{since,asked}'"
 		    " AND pg_catalog.pg_has_role(session_user, 'USAGE')",
 		    &r))
 		return;
@@ -190,13 +191,20 @@ static void check_old_sessions(struct exam *e)
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
 			"the role's other sessions may have other settings; that shows only if --service-role has made them, and without SET ROLE");
+	} else if (column_is(&r, 0, "") && !column_is(&r, 1, "t")) {
+		doctor_add(
+			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
+			"no install has seen the role with its settings, so other sessions may lack them");
+		doctor_fix(d, "once the role has them, " FIX_AS_ADMIN,
+			   FIX_INSTALL " --service-role \"$SERVICE_ROLE\"");
 	} else if (column_is(&r, 0, "")) {
 		doctor_add(d, DOCTOR_OLD_SESSIONS, FOUND_OK,
 			   "no session is older than the role's settings");
 	} else {
-		doctor_add(d, DOCTOR_OLD_SESSIONS, FOUND_PROBLEM,
-			   "sessions are older than the role's settings: %.*s",
-			   SPAN(db_value(&r, 0, 0).data));
+		doctor_add(
+			d, DOCTOR_OLD_SESSIONS, FOUND_PROBLEM,
+			"sessions are older than the install of the role's settings: %.*s",
+			SPAN(db_value(&r, 0, 0).data));
 		doctor_fix(d, FIX_RECONNECT, "RECONNECT");
 	}
 }

@@ -57,9 +57,9 @@ def admin(text):
     return w.sql(w.dsn[PG], text)
 
 
-def reconnect(command="RECONNECT"):
+def reconnect(command="RECONNECT", role="shop"):
     w.sql(url("shop", POOLER_PORT, "pgbouncer"), command)
-    until("the old sessions end", lambda: not admin("SELECT pid FROM pg_stat_activity WHERE usename = 'shop'"))
+    until("the old sessions end", lambda: not admin(f"SELECT pid FROM pg_stat_activity WHERE usename = '{role}'"))
 
 
 def shell(command, **variables):
@@ -125,7 +125,12 @@ def the_safe_setup_passes_and_the_pool_stays_as_it_was():
     before = w.sql(POOLED, state)
     with proxied(*SAFE_PROXY) as dsn:
         expect({}, POOLED, dsn, TREATY_SERVER=f"http://127.0.0.1:{free_port()},{ENV['TREATY_SERVER']}")
-        check("the verdict", "\nNo problem found." in shell(f"treaty doctor {POOLED} {dsn}").stdout)
+        said = shell(f"treaty doctor --data-dir {w.tc.data} --ignore store_replication {POOLED} {dsn}").stdout
+        check("the verdict", "\nNo problem found." in said, said)
+        check("whose rights it checked", "the rights of this URL's user" in said, said)
+    last = shell(f"treaty doctor {POOLED}").stdout.splitlines()[-1]
+    check("a service's token", all(text in last for text in ("Partly", " hold,", " agents.", "--token-file")), last)
+    check("a service role need not run an agent", "cannot run" not in w.tc.good("at", "check", POOLED))
     check_equal("the pooled session", w.sql(POOLED, state), before)
     check("a write without the hook", "treaty.strict" in w.attempt(POOLED, WRITE).stderr)
 
@@ -142,6 +147,49 @@ def what_it_cannot_see_is_never_ok():
     expect({"database": "problem"}, down)
     check("the password stays secret", "hunter2" not in str(doctor(down)))
     expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=f"http://127.0.0.1:{free_port()}")
+
+
+def a_malformed_url_keeps_its_password_secret():
+    port = free_port()
+    # In each of these, the host that a parser finds is loopback or a missing socket.
+    wrong = [url(f"127.0.0.1:{word}", port) for word in ("Xk%q9SEKRET", "SEKRET%00", "SEKRET/x", "1/x?SEKRET=")]
+    wrong += [url("shop:x@%2FSEKRET", port), "postgresql://shop:SEKRET@[::1/x", "postgresql://127.0.0.1:SEKRET/x"]
+    for dsn in (*wrong, w.dsn[MY] + "SEKRET@x/y"):
+        for command in ("doctor", "--json"), ("at", "check"), ("at", "install"):
+            done = w.tc.treaty(*command, dsn)
+            said = done.stdout + done.stderr
+            check("only the remedy", done.returncode != 0 and "SEKRET" not in said and "%XX" in said, done)
+
+
+def the_urls_of_drivers():
+    expect({}, POOLED.replace("postgresql", "postgresql+psycopg"))
+    jdbc = f"jdbc:postgresql://127.0.0.1:{PG_PORT}/postgres?user=shop"
+    found = not_ok(jdbc + "&schema=public&options=-c+treaty.strict=off&prepareThreshold=0")
+    check_equal("the options apply", set(found), {"strict", "url_parameters"})
+    check("only names", found["url_parameters"]["what"].endswith(": schema, prepareThreshold"), found)
+    for tls in "ssl=true", "sslmode=verify-full", "sslaccept=strict":
+        expect({"database": "problem"}, f"{jdbc}&{tls}")
+    with proxied(*SAFE_PROXY) as dsn:
+        my = urlsplit(dsn)
+        jdbc = f"jdbc:mysql://localhost:{my.port}{my.path}?user={my.username}&password={my.password or ''}"
+        expect({"url_parameters": "not_checked"}, jdbc, jdbc + "&useSSL=false", dsn + "?charset=utf8mb4")
+        for tls in "sslMode=REQUIRED", "useSSL=true", "trustCertificateKeyStoreUrl=x":
+            expect({"database": "problem"}, f"{jdbc}&{tls}")
+
+
+def a_wrong_server_database_or_grant():
+    wrong = f"http://127.0.0.1:{free_port()}"
+    unknown = dict.fromkeys(("token", "database"), "not_checked")
+    expect({"coordinator": "problem"} | unknown, "--data-dir", w.tc.data, TREATY_SERVER=wrong)
+    w.sql(w.dsn[MY], f"CREATE DATABASE s2; USE s2; {ACCOUNT}")
+    with proxied(*SAFE_PROXY) as dsn:
+        fix = expect({"tables": "problem", "agents": "not_checked"}, urlsplit(dsn)._replace(path="/s2").geturl())
+        check("the fix", fix.startswith("--database"), fix)
+    w.sql(w.dsn[MY], "CREATE USER clerk; GRANT SELECT, INSERT, UPDATE, CREATE ON s2.* TO clerk")
+    clerk = f"mysql://clerk@127.0.0.1:{urlsplit(w.dsn[MY]).port}/s2"
+    grants = [f["command"] for f in doctor(clerk) if (f["code"], f["status"]) == ("tables", "problem")]
+    check("each GRANT is a command", grants and all(grants), grants)
+    w.sql(w.dsn[MY], ";".join(grants))
 
 
 def each_variable_of_the_environment():
@@ -316,20 +364,29 @@ def an_admin_without_the_right_gets_the_statements():
     dba, web = (url(role, database="managed") for role in ("dba", "web"))
     w.tc.good("at", "install", dba, "--service-role", "shop")
     admin("ALTER ROLE dba NOSUPERUSER")
+    pooled = url("web", POOLER_PORT, "managed")
+    w.sql(pooled, "SELECT 1")
     done = w.tc.treaty("at", "install", dba, "--service-role", "web")
     check("the install is incomplete", done.returncode == NOT_READY, done)
     check("a join meanwhile", "lacks treaty.reads" in w.attempt(web, JOIN).stderr)
     admin("".join(line.partition(" to run: ")[2] for line in done.stderr.splitlines()))
     check_equal("the role", settings_of(web), "on|wait")
-    w.tc.good("at", "install", dba, "--service-role", "web")
+    check("advice for a managed service", "options=-c%20treaty.strict" in done.stderr, done)
+    check_equal("without RECONNECT", not_ok(web)["old_sessions"]["status"], "problem")
+    reconnect(role="web")
+    found = not_ok(web)["old_sessions"]
+    check_equal("after it", found["status"], "not_checked")
+    shell(found["command"], ADMIN_DSN=dba, SERVICE_ROLE="web")
+    check("after another install", "old_sessions" not in not_ok(pooled))
     said = shell(f"treaty at uninstall {dba}").stderr
     admin("".join(line.partition(" to run: ")[2] for line in said.splitlines()))
     check_equal("the first role", settings_of(url("shop", database="managed")), "|")
+    check_equal("the second role", settings_of(web), "|")
 
 
 def start_pooler():
     users, path = Path(w.folder, "users"), Path(w.folder, "pgbouncer.ini")
-    users.write_text('"shop" ""\n')
+    users.write_text('"shop" ""\n"web" ""\n')
     path.write_text(
         f"[databases]\n* = host=127.0.0.1 port={PG_PORT}\n"
         f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {POOLER_PORT}\nunix_socket_dir =\n"
@@ -350,6 +407,9 @@ def at_check_leaves_a_pooled_session_writable():
 CASES = (
     the_safe_setup_passes_and_the_pool_stays_as_it_was,
     what_it_cannot_see_is_never_ok,
+    a_malformed_url_keeps_its_password_secret,
+    the_urls_of_drivers,
+    a_wrong_server_database_or_grant,
     each_variable_of_the_environment,
     each_setting_of_the_role_and_then_the_reconnect,
     each_part_of_the_install,

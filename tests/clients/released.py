@@ -77,6 +77,10 @@ REPLACEMENTS = {
         # It lists the private classifier's fields, which have grown by one.
         "python/spec_test.py": ('name != "kind"', 'name not in ("kind", "scans")'),
     },
+    "0.7.0": {
+        # It scans the private lists of behaviours, which have gained a level. Those of its own levels must still match.
+        "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
+    },
 }
 # These tests find a hint for people by its level, and each hint names the newest one.
 HINTS = {

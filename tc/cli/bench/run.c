@@ -187,7 +187,7 @@ static int run_until(struct bench_state *r, uint64_t until_us)
 static int measure(struct bench_state *r, uint64_t ms)
 {
 	struct bench_result *o = r->out;
-	uint64_t us = ms * 1000, from;
+	uint64_t us = ms * 1000, from, refused_before;
 	int rc;
 
 	r->began_us = clock_us();
@@ -196,7 +196,7 @@ static int measure(struct bench_state *r, uint64_t ms)
 				  (us / 5 < WARM_UP_US ? us / 5 : WARM_UP_US));
 	from = clock_us();
 	r->end_us = r->began_us + us;
-	r->load.refused = 0;
+	refused_before = r->load.refused;
 	begin_sample(r, from);
 	while (rc == OK && clock_us() < r->end_us && !r->cli->over()) {
 		uint64_t next = r->sample_start_us + SAMPLE_US;
@@ -208,7 +208,7 @@ static int measure(struct bench_state *r, uint64_t ms)
 		end_sample(r, clock_us());
 	}
 	o->us = clock_us() - from;
-	o->refused = r->load.refused;
+	o->refused = r->load.refused - refused_before;
 	o->late = load_backlog(&r->load, clock_us());
 	load_end(&r->load);
 	return rc;
@@ -282,7 +282,8 @@ static int run_phases(struct bench_state *r, uint64_t ms, uint64_t hold)
 	rc = monitor_usage(r->cli, &o->after);
 	if (rc == EXIT_OK)
 		rc = monitor_clean_up(r->cli, &r->load, DRAIN_MS, &o->left);
-	if (rc != EXIT_OK || o->transactions > 0 || o->refused == 0)
+	/* Both counts include the warm-up and the drain, unlike o->refused. */
+	if (rc != EXIT_OK || o->transactions > 0 || r->load.refused == 0)
 		return rc;
 	complain("every branch was refused: %s", buf_text(&o->why));
 	return EXIT_REFUSED;

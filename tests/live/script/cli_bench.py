@@ -229,8 +229,9 @@ def wrong_options_are_refused() -> None:
     done = w.treaty(*WHERE, "--agents", "tcp://127.0.0.1:%d" % free_port())
     check("nobody there", done.returncode == 4 and "cannot connect" in done.stderr, done)
 
-    done = w.treaty(*WHERE, "-d", "200ms", "--door", "http", "--listen", "127.0.0.1:%d" % free_port())
-    check("not allowed to call us", done.returncode == 5 and "http_targets" in done.stderr, done)
+    for duration in ("200ms", "1ms"):  # the shorter run ends before its first refusal arrives
+        done = w.treaty(*WHERE, "-d", duration, "--door", "http", "--listen", "127.0.0.1:%d" % free_port())
+        check("not allowed to call us", done.returncode == 5 and "http_targets" in done.stderr, done)
 
     other = World(*sys.argv[1:3])
     other.start("--coordinator", "127.0.0.1:7190")

@@ -139,7 +139,7 @@ void exam_readiness(struct exam *e)
 	if (strstr(e->proxy_report, " serves=no ")) {
 		doctor_add(
 			e->doctor, DOCTOR_TABLES, FOUND_PROBLEM,
-			"the proxy serves no database of this name, so it refuses global writes here");
+			"the proxy serves no database of this name, so it refuses global writes here, unless the name is a pooler's alias of one that it serves");
 		doctor_fix(
 			e->doctor,
 			"correct the URL; or, unless the proxy's log says why it cannot serve this database, start it also with",

@@ -106,6 +106,14 @@ def allow_source_folders(tree: Path) -> None:
     script.write_text(script.read_text().replace('"src/*"', '"src/**/*.ts"'))
 
 
+def synchronize_racing_steps(tree: Path) -> None:
+    """A release's Go service leaves the order of two goroutines to the scheduler, so it gets today's lines for them."""
+    path, race = "tests/clients/go/order_saga.go", re.compile(r"if item\.Race != nil \{.*?<-ended\)", re.S)
+    (synchronized,) = race.findall((ROOT / path).read_text())
+    if (source := tree / path).exists():
+        source.write_text(race.sub(lambda _: synchronized, source.read_text()))
+
+
 def upgrade_guides_pom(tree: Path, release: str) -> None:
     """The pom.xml in a release's guide names that release's starter, so Maven would not take today's."""
     version = re.findall(r"<version>.*?</version>", (ROOT / "clients/java/pom.xml").read_text())[0]
@@ -117,6 +125,7 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
     tree.mkdir(parents=True, exist_ok=True)
     export(RELEASES[release], tree, "LICENSE", "clients", "docs", "samples", "scripts", "tests")
+    synchronize_racing_steps(tree)
     env = {name: value for name, value in os.environ.items() if name not in DROPPED_VARIABLES}
     whole = env.get("WHOLE")
 

@@ -328,7 +328,6 @@ def saga_code_does_not_repeat_an_action_that_the_function_overtakes(s: Service) 
         "the run ends or is retried",
         lambda: run.show()["finished"] or run.path() and run.show()["run"]["path"][-1]["attempts"] > 2,
     )
-    # Go starts it twice, and a goroutine that comes too late to overlap is a second step.
     attempts = run.points.count("entering dhl")
     assert attempts <= [name for name, _ in run.path()].count("dhl"), (run.points, run.path())
     if not run.show()["finished"]:

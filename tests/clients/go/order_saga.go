@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"runtime"
 	"strings"
 	"time"
 
@@ -78,13 +77,20 @@ func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treat
 				return nil, errors.New(item.Bug)
 			}
 			if item.Race != nil {
-				// On one thread, the second goroutine runs as soon as the first waits for the database.
-				runtime.GOMAXPROCS(1)
-				defer runtime.GOMAXPROCS(runtime.NumCPU())
-				ended := make(chan error)
+				ended, returned := make(chan error), make(chan struct{}, 2)
+				// No package can foresee a goroutine that is scheduled late, so only an
+				// action that starts after its rival has returned reaches the bank.
+				racing := func(ctx context.Context, tx T, key string) (object, error) {
+					if len(returned) == 0 {
+						<-returned
+						return nil, nil
+					}
+					return action(item.Race.Name)(ctx, tx, key)
+				}
 				for range 2 {
 					go func() {
-						_, err := undoable(item.Race.Name)
+						_, err := treaty.Do(flow, item.Race.Name, racing, undoOf(item.Race.Name))
+						returned <- struct{}{}
 						ended <- err
 					}()
 				}

@@ -594,6 +594,7 @@ class Barrier(BaseBarrier[DB]):
         """Runs a statement that has ? for each value."""
 
     def create_table(self) -> None:
+        """Creates the barrier table and its result table, unless they exist."""
         run(self._create_table())
 
     def purge(self, age: float | timedelta) -> int:
@@ -613,18 +614,27 @@ class Barrier(BaseBarrier[DB]):
 
 
 class AsyncBarrier(BaseBarrier[DB]):
-    """As Barrier, for asyncio."""
+    """A barrier table, and the way to its database, for asyncio. Handlers receive a `DB`."""
 
     @abstractmethod
-    def transaction(self) -> AbstractAsyncContextManager[DB]: ...
+    def transaction(self) -> AbstractAsyncContextManager[DB]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
 
     @abstractmethod
-    async def execute(self, db: DB, sql: str, values: Sequence[str]) -> Result: ...
+    async def execute(self, db: DB, sql: str, values: Sequence[str]) -> Result:
+        """Runs a statement that has ? for each value."""
 
     async def create_table(self) -> None:
+        """Creates the barrier table and its result table, unless they exist."""
         await self._create_table()
 
     async def purge(self, age: float | timedelta) -> int:
+        """Deletes at most 10,000 barrier rows older than `age` seconds, and as many results.
+
+        Returns the number of barrier rows. An operation can run again once its row is
+        gone, so keep rows for longer than any call can arrive.
+        Schedule `treaty database purge`, or repeat it: `while await barrier.purge(age): pass`.
+        """
         return await self._purge(age)
 
     def _begin(self) -> AbstractAsyncContextManager[DB]:
@@ -656,6 +666,7 @@ class DBAPIBarrier(Barrier[DB]):
 
     @contextmanager
     def transaction(self) -> Iterator[DB]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         db: Any = self._connect()
         with closing(db):
             # After a deadlock, MySQL in autocommit would commit each further statement.
@@ -680,4 +691,5 @@ class DBAPIBarrier(Barrier[DB]):
                 raise
 
     def execute(self, db: Any, sql: str, values: Sequence[str]) -> Result:
+        """Runs a statement that has ? for each value."""
         return execute_on_cursor(db.cursor(), sql, values, "?" if self.dialect == "sqlite" else "%s")

@@ -103,6 +103,8 @@ class BlockOptions(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Transaction:
+    """A block's global transaction, which transaction() yields."""
+
     xid: str
     _binding: Binding = field(default_factory=current_binding, repr=False, compare=False)
 
@@ -112,11 +114,11 @@ class Transaction:
         return self._binding.hung
 
     def after_commit(self, callback: Callable[[], object]) -> None:
-        """See treaty.after_commit()."""
+        """Runs the callback, outside any transaction, once this block has committed."""
         self._binding.after(True, callback)
 
     def after_rollback(self, callback: Callable[[], object]) -> None:
-        """See treaty.after_rollback()."""
+        """Runs the callback, outside any transaction, once this block has rolled back."""
         self._binding.after(False, callback)
 
 
@@ -338,9 +340,19 @@ class AsyncClient:
     ) -> AsyncIterator[Transaction]:
         """Runs a block in a global transaction, and commits unless the block raises.
 
-        The commit raises RolledBack or Unknown. Inside another transaction the block
-        joins that one, unless it is `new`; its failure then rolls back the whole.
-        `business_key` is what operators search for; a block that joins ignores it.
+        Inside another transaction the block joins that one; its failure then rolls back the whole.
+
+        Args:
+            name: What operators see, such as "checkout".
+            timeout: Seconds until the coordinator rolls back. None takes the coordinator's default.
+            wait: Seconds for which the commit waits for phase two.
+            ordered: Runs phase two one branch at a time.
+            new: Begins an independent transaction instead of joining.
+            business_key: What operators search for. A block that joins ignores it.
+
+        Raises:
+            RolledBack: The transaction could not commit.
+            Unknown: The commit may have been applied. Repeat commit() with the error's xid.
         """
         outer = current_binding()
         if outer.xid and not new:
@@ -419,17 +431,26 @@ class AsyncClient:
     async def retry(
         self, name: str, work: Callable[[], Awaitable[T]], *, attempts: int = 10, **options: Unpack[BlockOptions]
     ) -> T:
-        """Runs `work` in a block, and again in a new transaction after each lock conflict.
+        """Runs work() as one global transaction, and returns its result or raises its error.
 
-        Any failure of a block whose callee has reported a conflict counts as one, except with
-        compat 0.3 or 0.4. With 0.8, so does a conflict whose error `work` swallows or replaces.
-        A block that only joins is not repeated.
+        After a lock conflict it runs work() again in a new transaction, so read everything inside it.
+        A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
+        0.8 on. A block that only joins is not repeated.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
+        From compat 0.6 on, an attempt waits only briefly for a held row, and the next one queues for it.
 
-        With compat 0.6, an attempt waits only briefly for a held row, and the next one first queues
-        for that row at the coordinator. That time counts towards its timeout.
+        Args:
+            name: What operators see, such as "checkout".
+            work: An `async def` function without arguments.
+            attempts: The most runs of work().
+            **options: `timeout`, `wait`, `ordered`, `new` and `business_key`, as for transaction().
+                `timeout` is in seconds for each attempt, including its wait for a row.
+
+        Raises:
+            RolledBack: The transaction could not commit.
+            Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
         """
         if attempts < 1:
             raise ValueError("attempts must be at least 1")
@@ -664,7 +685,10 @@ class AsyncClient:
         machine: str | None = None,
         reason: str | None = None,
     ) -> None:
-        """As complete_step(), but refuses the step with an error name, and `reason` as its message."""
+        """Refuses a saga's waiting step with the name `error`, and `reason` as its message.
+
+        Identify the saga by `xid`, or by `business_key` and its name as `machine`.
+        """
         await self._answer("refuse", xid, business_key, machine, {"step": step, "error": error, "reason": reason})
 
     async def _answer(
@@ -835,7 +859,22 @@ class Client:
         new: bool = False,
         business_key: str | None = None,
     ) -> Block[Transaction]:
-        """See AsyncClient.transaction(). It also decorates a function."""
+        """Runs a block in a global transaction, and commits unless the block raises. It also decorates a function.
+
+        Inside another transaction the block joins that one; its failure then rolls back the whole.
+
+        Args:
+            name: What operators see, such as "checkout".
+            timeout: Seconds until the coordinator rolls back. None takes the coordinator's default.
+            wait: Seconds for which the commit waits for phase two.
+            ordered: Runs phase two one branch at a time.
+            new: Begins an independent transaction instead of joining.
+            business_key: What operators search for. A block that joins ignores it.
+
+        Raises:
+            RolledBack: The transaction could not commit.
+            Unknown: The commit may have been applied. Repeat commit() with the error's xid.
+        """
         return Block(
             lambda: BlockingContext(
                 self._core.transaction(
@@ -846,7 +885,27 @@ class Client:
         )
 
     def retry(self, name: str, work: Callable[[], T], *, attempts: int = 10, **options: Unpack[BlockOptions]) -> T:
-        """See AsyncClient.retry()."""
+        """Runs work() as one global transaction, and returns its result or raises its error.
+
+        After a lock conflict it runs work() again in a new transaction, so read everything inside it.
+        A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
+        0.8 on. A block that only joins is not repeated.
+
+        An attempt starts once the last one's AT branches are undone. If they hang or outlast its
+        timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
+        From compat 0.6 on, an attempt waits only briefly for a held row, and the next one queues for it.
+
+        Args:
+            name: What operators see, such as "checkout".
+            work: A function without arguments.
+            attempts: The most runs of work().
+            **options: `timeout`, `wait`, `ordered`, `new` and `business_key`, as for transaction().
+                `timeout` is in seconds for each attempt, including its wait for a row.
+
+        Raises:
+            RolledBack: The transaction could not commit.
+            Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
+        """
 
         async def call() -> T:
             if inspect.iscoroutine(result := work()):
@@ -867,7 +926,11 @@ class Client:
         headers: Mapping[str, str] | None = None,
         business_key: str | None = None,
     ) -> AbstractContextManager[Message[DB], None]:
-        """See AsyncClient.message()."""
+        """Runs a block in a local transaction, and sends the message if that commits.
+
+        `check` is the URL of the barrier's CheckBack, and `headers` are for that call.
+        The block is not part of any global transaction. Raises Unknown if COMMIT fails.
+        """
         return BlockingContext(
             self._core.message(
                 name,

@@ -100,18 +100,31 @@ def parse_compat(option: str | None) -> Compat:
 
 
 class Settings(TypedDict, total=False):
-    """A setting that is absent comes from the environment variable beside it."""
+    """The keyword arguments of configure(), Client and AsyncClient. They override the environment.
 
-    servers: str | Sequence[str]  # TREATY_SERVER: URLs, separated by commas
-    token: str  # TREATY_TOKEN
-    token_file: str  # TREATY_TOKEN_FILE; read for each request
-    ca_file: str  # TREATY_CA_FILE
-    cert: str  # TREATY_CERT
-    key: str  # TREATY_KEY
+    Attributes:
+        servers: The URLs of all nodes, as a list or with commas. Default: TREATY_SERVER.
+        token: An API token. Default: TREATY_TOKEN.
+        token_file: A file with the token, read for each request. Default: TREATY_TOKEN_FILE.
+        ca_file: The CA for HTTPS. Default: TREATY_CA_FILE.
+        cert: The client certificate's file. Default: TREATY_CERT.
+        key: The file of that certificate's key. Default: TREATY_KEY.
+        application: This service's name, which the coordinator records with its transactions.
+        retry_time: Seconds for which a request is repeated. Default: 30.
+        compat: The release whose behaviour applies, "0.3" to "0.8". Default: TREATY_COMPAT, or else "0.5".
+        no_receipts: The services, routes and RPC methods that give no receipts. Default: TREATY_NO_RECEIPTS.
+    """
+
+    servers: str | Sequence[str]
+    token: str
+    token_file: str
+    ca_file: str
+    cert: str
+    key: str
     application: str
-    retry_time: float  # seconds for which a request is repeated
-    compat: str  # TREATY_COMPAT: the release whose behaviour applies, "0.3" to "0.8"
-    no_receipts: str | Sequence[str]  # TREATY_NO_RECEIPTS: the services, routes and RPC methods that give none
+    retry_time: float
+    compat: str
+    no_receipts: str | Sequence[str]
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:

@@ -56,9 +56,11 @@ class Once:
         ]
 
     def create_table(self) -> None:
+        """Creates the table treaty_calls unless it exists."""
         run(self._create_table(BlockingIO()))
 
     async def create_table_async(self) -> None:
+        """Creates the table treaty_calls unless it exists, inside an event loop."""
         await self._create_table(AsyncIO())
 
     async def _create_table(self, io: AsyncIO) -> None:
@@ -74,6 +76,10 @@ class Once:
         return run(self._purge(BlockingIO(), age))
 
     async def purge_async(self, age: float) -> int:
+        """Deletes all calls that are older than `age` seconds, in portions, and returns their number.
+
+        `age` must exceed the lifetime of any transaction, hung ones included.
+        """
         return await self._purge(AsyncIO(), age)
 
     async def _purge(self, io: AsyncIO, age: float) -> int:

@@ -36,6 +36,8 @@ _REPEAT_POLL_S = 0.2
 
 
 class Response(NamedTuple):
+    """An endpoint's HTTP response. Send its `status`, `body` and `headers`."""
+
     status: int
     body: bytes  # JSON
 
@@ -95,7 +97,7 @@ class Endpoint(ABC, Generic[DB]):
         return run(self._handle(method, query, body))
 
     async def handle_async(self, method: str, query: str, body: bytes) -> Response:
-        """As handle(). With a synchronous barrier, the work runs in a thread."""
+        """Answers a request, given its raw query string. With a synchronous barrier, the work runs in a thread."""
         if self._is_async:
             return await self._handle(method, query, body)
         return await asyncio.to_thread(self.handle, method, query, body)

@@ -485,7 +485,7 @@ class SagaRun(_BaseRun):
 
 
 class AsyncSagaRun(_BaseRun):
-    """As SagaRun, for an `async def` saga."""
+    """The first argument of an `async def` saga. `version` is the version that began the run."""
 
     def step(
         self,
@@ -499,12 +499,27 @@ class AsyncSagaRun(_BaseRun):
         timeout: float | timedelta | None = None,
         max_attempts: int | None = None,
     ) -> Awaitable[Any]:
+        """Runs `action(db, step)` in a local transaction, and returns its result as JSON.
+
+        The action may raise Refused, which is final and which the saga can catch. After any
+        other exception the coordinator retries. If the saga fails, `undo(db, step)` runs.
+
+        `argument` is JSON that tells the steps of a loop apart; a replay compares it. A `harmless`
+        step needs no undo, and does not suspend the deadline. An attempt cannot commit after `timeout`,
+        which interrupts only an `async def` action. After `max_attempts`, the step raises Refused
+        with the code "attempts_exhausted", and its undo still runs.
+        """
         return self._pass.step(name, action, undo, point_of_no_return, harmless, argument, timeout, max_attempts)
 
     def sleep(self, name: str, seconds: float | timedelta) -> Awaitable[None]:
+        """Pauses the saga. No process has to stay alive meanwhile."""
         return self._pass.pause("sleep", name, seconds)
 
     def wait(self, name: str, *, timeout: float | timedelta, undo: AsyncWork | None = None) -> Awaitable[Any]:
+        """Returns the result of complete_step(). Raises Refused after refuse_step(), or with the code "timeout".
+
+        If the saga fails after a completion, `undo(db, step)` runs with that result.
+        """
         return self._pass.pause("wait", name, timeout, undo)
 
 
@@ -536,7 +551,10 @@ class SagaFunction:
         (asyncio.run if self.is_async else run)(self.replay_async(stored))
 
     async def replay_async(self, stored: str | bytes | Mapping[str, Any]) -> None:
-        """As replay(), inside an event loop."""
+        """For async tests: raises Error unless this code can replay a stored run. No action or undo runs.
+
+        `stored` is the output of `treaty saga show --json`, or the `run` of a Saga.
+        """
         document = json.loads(stored) if isinstance(stored, str | bytes) else stored
         found = document.get("run", document) or {}
         if "journal" not in found:

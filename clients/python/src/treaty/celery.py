@@ -19,6 +19,7 @@ class JoinedTask(celery.Task):  # type: ignore[type-arg]
     """
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
+        """Sends the task with the caller's xid. Raises Error outside a global transaction."""
         binding = current_binding()
         if not binding.xid:
             raise Error(f"the task {self.name} joins a global transaction: send it in a block")

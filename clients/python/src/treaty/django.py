@@ -60,6 +60,7 @@ class Hook(AppConfig):
     label = "treaty"
 
     def ready(self) -> None:
+        """Installs the hook. Django calls it at startup."""
         _django_hook.install()
 
 
@@ -254,7 +255,10 @@ def route_middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Ht
 
 @sync_and_async_middleware
 def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
-    """As route_middleware, but every view may join. It is for services without public routes."""
+    """Lets every view join its caller's global transaction.
+
+    It replaces route_middleware in a service without public routes.
+    """
     return route_middleware(_joining(get_response, required=False, is_view=False))
 
 
@@ -300,7 +304,7 @@ def require_xid(function: View) -> View:
 
 
 def may_join(function: View) -> View:
-    """As require_xid, but a request without an xid runs outside."""
+    """Runs a view in its caller's global transaction. A request without an xid runs outside."""
     return _joining(function, required=False)
 
 
@@ -334,6 +338,7 @@ class Once(_once.Once):
         self._using = using
 
     def create_table(self) -> None:
+        """Creates the table treaty_calls unless it exists."""
         with outside(), connections[self._using].cursor() as cursor:
             cursor.execute(_barrier.select_table(self._database.dialect, "treaty_calls"))
             if cursor.fetchone() is None:
@@ -415,6 +420,7 @@ class Barrier(_barrier.Barrier[BaseDatabaseWrapper]):
 
     @contextmanager
     def transaction(self) -> Iterator[BaseDatabaseWrapper]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         connection = connections[self._using]
         if not connection.in_atomic_block and not connection.get_autocommit():
             raise ValueError("a barrier commits its own transaction, so it needs AUTOCOMMIT")
@@ -422,4 +428,5 @@ class Barrier(_barrier.Barrier[BaseDatabaseWrapper]):
             yield connection
 
     def execute(self, db: BaseDatabaseWrapper, sql: str, values: Sequence[str]) -> _barrier.Result:
+        """Runs a statement that has ? for each value."""
         return _barrier.execute_on_cursor(db.cursor(), sql, values, "%s")

@@ -404,6 +404,7 @@ class Connection(psycopg.Connection[Row], _Hook):
         return psycopg.Connection.wait(self, gen, *args, **kwargs)
 
     def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+        """Runs an operation through the hook. Only psycopg calls it."""
         if in_test_mode():
             return run(self._send(gen, *args, **kwargs))
         with noting_statement(self._statement_of(gen)):
@@ -412,6 +413,7 @@ class Connection(psycopg.Connection[Row], _Hook):
             return run(self._dispatch(gen, *args, **kwargs))
 
     def close(self) -> None:
+        """Closes the connection, and settles the hook's record of its local transaction."""
         super().close()
         if self.closed and "_treaty" in vars(self):
             run(self._treaty.settle())
@@ -424,6 +426,7 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
         return await psycopg.AsyncConnection.wait(self, gen, *args, **kwargs)
 
     async def wait(self, gen: _Gen[T], *args: Any, **kwargs: Any) -> T:
+        """Runs an operation through the hook. Only psycopg calls it."""
         if in_test_mode():
             return await self._send(gen, *args, **kwargs)
         with noting_statement(self._statement_of(gen)):
@@ -432,6 +435,7 @@ class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
             return await self._dispatch(gen, *args, **kwargs)
 
     async def close(self) -> None:
+        """Closes the connection, and settles the hook's record of its local transaction."""
         await super().close()
         if self.closed and "_treaty" in vars(self):
             await self._treaty.settle()
@@ -447,26 +451,33 @@ def _no_silent_rollback() -> Iterator[None]:
 
 
 class Barrier(_barrier.Barrier[psycopg.Connection[Any]]):
+    """A barrier on a ConnectionPool. Handlers receive a Connection in a local transaction."""
+
     def __init__(self, pool: "ConnectionPool[Any]", table: str = "barrier") -> None:
         super().__init__("postgresql", table)
         self._pool = pool
 
     @contextmanager
     def transaction(self) -> Iterator[psycopg.Connection[Any]]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         with self._pool.connection() as db, db.transaction(), _no_silent_rollback():
             yield db
 
     def execute(self, db: psycopg.Connection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:
+        """Runs a statement that has ? for each value."""
         return _barrier.execute_on_cursor(db.cursor(), sql, values, "%s")
 
 
 class AsyncBarrier(_barrier.AsyncBarrier[psycopg.AsyncConnection[Any]]):
+    """A barrier on an AsyncConnectionPool. Handlers receive an AsyncConnection in a local transaction."""
+
     def __init__(self, pool: "AsyncConnectionPool[Any]", table: str = "barrier") -> None:
         super().__init__("postgresql", table)
         self._pool = pool
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         async with self._pool.connection() as db, db.transaction():
             try:
                 with _no_silent_rollback():
@@ -485,6 +496,7 @@ class AsyncBarrier(_barrier.AsyncBarrier[psycopg.AsyncConnection[Any]]):
                 raise
 
     async def execute(self, db: psycopg.AsyncConnection[Any], sql: str, values: Sequence[str]) -> _barrier.Result:
+        """Runs a statement that has ? for each value."""
         async with db.cursor() as cursor:
             await cursor.execute(sql.replace("?", "%s").encode(), values)
             return _barrier.Result(cursor.rowcount, await cursor.fetchone() if cursor.description else None)

@@ -72,6 +72,7 @@ class Session(requests.Session):
         self._origins = Origins(origins)
 
     def send(self, request: requests.PreparedRequest, **kwargs: Any) -> requests.Response:
+        """Sends a request. For a listed origin it adds the xid, and checks any receipt that the call needs."""
         with self._origins.call(request.method, request.url or "") as responded:
             outgoing = run(self._origins.start_hop(BlockingIO(), request.method, request.url or "", request.headers))
             hooks = request.hooks.get("response", [])

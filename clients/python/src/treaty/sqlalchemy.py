@@ -181,6 +181,8 @@ def _execute(db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result
 
 
 class Barrier(_barrier.Barrier[Connection]):
+    """A barrier on an Engine. Handlers receive a Connection, and must flush any session on it."""
+
     def __init__(self, engine: Engine, table: str = "barrier") -> None:
         super().__init__(engine.dialect.name, table)
         self._engine = engine
@@ -191,10 +193,12 @@ class Barrier(_barrier.Barrier[Connection]):
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         with self._engine.begin() as db, _session.watching(db):
             yield db
 
     def execute(self, db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result:
+        """Runs a statement that has ? for each value."""
         return _execute(db, sql, values)
 
 
@@ -214,6 +218,8 @@ def _stop_other_tasks(db: Connection) -> None:
 
 
 class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
+    """A barrier on an AsyncEngine. Handlers receive an AsyncConnection, and must flush any session on it."""
+
     def __init__(self, engine: "AsyncEngine", table: str = "barrier") -> None:
         super().__init__(engine.dialect.name, table)
         self._engine = engine
@@ -224,6 +230,7 @@ class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator["AsyncConnection"]:
+        """A new local transaction. It commits at the end, or rolls back and re-raises."""
         async with self._engine.begin() as db:
             try:
                 with _session.watching(db.sync_connection):
@@ -233,4 +240,5 @@ class AsyncBarrier(_barrier.AsyncBarrier["AsyncConnection"]):
                 raise
 
     async def execute(self, db: "AsyncConnection", sql: str, values: Sequence[str]) -> _barrier.Result:
+        """Runs a statement that has ? for each value."""
         return await db.run_sync(_execute, sql, values)

@@ -248,11 +248,16 @@ class ServerInterceptor(_Methods, grpc.ServerInterceptor):
     """
 
     def intercept_service(self, continuation: Any, handler_call_details: Any) -> Any:
+        """Wraps a method's handler. Only gRPC calls it."""
         return self._wrap(continuation(handler_call_details), handler_call_details)
 
 
 class AsyncServerInterceptor(_Methods, grpc.aio.ServerInterceptor):
-    """ServerInterceptor for grpc.aio.server()."""
+    """Runs the listed methods of a grpc.aio.server() in their caller's global transaction, and all others outside.
+
+    It takes the arguments of ServerInterceptor.
+    """
 
     async def intercept_service(self, continuation: Any, handler_call_details: Any) -> Any:
+        """Wraps a method's handler. Only gRPC calls it."""
         return self._wrap(await continuation(handler_call_details), handler_call_details)

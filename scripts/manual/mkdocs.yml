@@ -10,8 +10,27 @@ validation:
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
-hooks: [site_hooks.py]
-plugins: [search, offline]
+hooks: [site_hooks.py, api_hooks.py]
+plugins:
+  - search
+  - offline
+  - mkdocstrings:
+      enable_inventory: false
+      handlers:
+        python:
+          paths: [../../clients/python/src]
+          options:
+            extensions: [python_api.py]
+            allow_inspection: false
+            filters: public
+            inherited_members: true
+            merge_init_into_class: true
+            separate_signature: true
+            show_if_no_docstring: true # the members of a TypedDict or a dataclass
+            show_attribute_values: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
 theme:
   name: material
   font: false

@@ -18,6 +18,16 @@ const build = (root, site) => spawnSync(join(root, 'scripts/manual/build'), [too
 const built = build(source, join(tools, 'html'));
 assert.equal(built.status, 0, built.stderr);
 
+// The API references have the source's names and comments.
+for (const [page, ...texts] of [
+	['python-api', 'id="treaty.retry"', 'The most runs of work()', 'id="treaty.Barrier.ddl"', 'id="treaty.django.Once"'],
+	['typescript-api', 'href="typescript-api/index.html"'],
+	['typescript-api/index', 'id="hookpg"', 'The most transactions to begin', 'TREATY_TOKEN_FILE'],
+]) {
+	const html = readFileSync(join(tools, `html/reference/${page}.html`), 'utf8');
+	for (const text of texts) assert.ok(html.includes(text), `${page} lacks ${text}`);
+}
+
 const small = mkdtempSync(join(tmpdir(), 'treaty-manual-'));
 try {
 	cpSync(join(source, 'scripts/manual'), join(small, 'scripts/manual'), { recursive: true });

@@ -4,6 +4,7 @@ type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
 export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8';
 
+/** The options of `new Treaty()`. @interface */
 export type TreatyOptions = Optional<{
 	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
 	servers: string | readonly string[];
@@ -11,10 +12,13 @@ export type TreatyOptions = Optional<{
 	token: string;
 	/** A file with the token, read at each request. Default: TREATY_TOKEN_FILE. */
 	tokenFile: string;
-	/** PEM files for TLS to the coordinator. Defaults: TREATY_CA_FILE, TREATY_CERT and TREATY_KEY. */
+	/** The CA's PEM file, for TLS to the coordinator. Default: TREATY_CA_FILE. */
 	caFile: string;
+	/** The client certificate's PEM file. Default: TREATY_CERT. */
 	certFile: string;
+	/** The PEM file of that certificate's key. Default: TREATY_KEY. */
 	keyFile: string;
+	/** This service's name, which the coordinator records with its transactions. */
 	application: string;
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
@@ -30,32 +34,48 @@ export type TreatyOptions = Optional<{
 	noReceipts: string | readonly string[];
 }>;
 
+/** The options of every request to the coordinator. @interface */
 export type CallOptions = Optional<{ signal: AbortSignal }>;
-export type WaitOptions = CallOptions & Optional<{ /** How long to wait for phase two. */ waitMs: number }>;
+/** The options of a request that can wait for phase two. @interface */
+export type WaitOptions = CallOptions &
+	Optional<{
+		/** How long to wait for phase two. */
+		waitMs: number;
+	}>;
 type KeyOptions = Optional<{
 	/** What operators search for, such as `order-4711`. It need not be unique. */
 	businessKey: string;
 }>;
+/** The options of `begin()`. @interface */
 export type BeginOptions = CallOptions &
 	KeyOptions &
 	Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
+/** The options of `transaction()`. @interface */
 export type TransactionOptions = WaitOptions &
 	KeyOptions &
 	Optional<{
+		/** The time until the coordinator rolls back; in `retry()`, for each attempt. */
 		timeoutMs: number;
+		/** Runs phase two one branch at a time. */
 		ordered: boolean;
 		/** Begins a transaction of its own instead of joining the caller's. */
 		independent: boolean;
 	}>;
 
+/** The options of `retry()`. @interface */
 export type RetryOptions = TransactionOptions &
-	Optional<{ /** The most transactions to begin. Default: 10. */ attempts: number }>;
+	Optional<{
+		/** The most transactions to begin. Default: 10. */
+		attempts: number;
+	}>;
 
+/** @inline */
 type TargetOptions = Optional<{
 	headers: Readonly<Record<string, string>>;
 	timeoutMs: number;
 }>;
 
+/** The options of `tcc()`. @interface */
 export type TccOptions = CallOptions &
 	TargetOptions &
 	Optional<{ lockKeys: readonly { table: string; key: readonly string[] }[]; lockWaitMs: number }>;
@@ -70,8 +90,10 @@ export type Delivery = ({ to: string; topic?: never } | { topic: string; to?: ne
 		refused: readonly (number | object)[];
 	}>;
 
+/** The options of `publish()`. @interface */
 export type PublishOptions = WaitOptions & KeyOptions & Optional<{ ordered: boolean; idempotencyKey: string }>;
 
+/** A message that is sent if a local transaction commits. @interface */
 export type LocalMessage = {
 	name: string;
 	/** The URL at which this service serves `checkBack()` for the same barrier. */
@@ -104,10 +126,19 @@ export type SagaStart = ({ machine: string; version?: string | undefined } | { d
 
 /** A saga's waiting step. `machine` is the saga's name, which tells apart the sagas of one business key. */
 export type WaitingStep = { step: string } & ({ xid: string } | { businessKey: string; machine?: string | undefined });
+/** The options of an answer to a saga's waiting step. @interface */
 export type AnswerOptions = CallOptions &
-	Optional<{ /** For the history; in a refusal also its message. */ reason: string }>;
+	Optional<{
+		/** For the history; in a refusal also its message. */
+		reason: string;
+	}>;
+/** The options for cancelling a delayed message. @interface */
 export type CancelOptions = CallOptions &
-	Optional<{ why: string; /** Drops the deliveries that are not due, even if others were made. */ remaining: boolean }>;
+	Optional<{
+		why: string;
+		/** Drops the deliveries that are not due, even if others were made. */
+		remaining: boolean;
+	}>;
 
 export interface TransactionState {
 	xid: string;

@@ -122,15 +122,8 @@ def shop_retries_after_a_lock_conflict_of_its_callee_and_after_no_other_error(s)
         return len(s.tc.named(shop.prefix + order))
 
     def release():
-        until(
-            "the buyer tries again, or waits under capture",
-            lambda: (
-                attempts("b") > 1
-                or hasattr(s.world, "admin")
-                and shop.sql("SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND wait_event = 'PgSleep'")
-            ),
-            20,
-        )
+        # Not while the callee waits: a read that sleeps through the rollback goes on without a conflict.
+        until("the buyer tries again", lambda: attempts("b") > 1, 20)
         s.tc.decide(holder, "rollback")
 
     same(at_once(lambda: shop.post("order", order="b", item="book")[0], release)[0], 200)

@@ -31,6 +31,7 @@ from transfer import ACCOUNTS, LIMIT_S, Databases, cpu_us  # noqa: E402
 WORKERS = 16
 WARM_UP_MS = 2000
 ENGINES = ("parser", "capture")
+WITH_WAITING_READS = ("parser", "waiting")
 PROCESSES = ("client", "agent or proxy", "treatyd", "PostgreSQL")
 
 
@@ -59,15 +60,16 @@ class Bench:
             "TREATY_TOKEN_FILE": str(self.treatyd.data / "token"),
             "PYTHONPATH": str(ROOT / "clients/python/src"),
         }
-        for name in (name for engine in (*ENGINES, "baseline") for name in self.names(engine)):
+        for name in (name for engine in (*ENGINES, "waiting", "baseline") for name in self.names(engine)):
             self.sql("postgres", f"CREATE DATABASE {name}")
             self.sql(
                 name,
                 "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, frozen bigint NOT NULL);"
                 f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; ANALYZE account",
             )
-            if name.startswith("capture"):
-                Databases.output("env", "TREATY_COMPAT=0.6", measure.treaty, "at", "install", self.dsn(name))
+            if name.startswith(("capture", "waiting")):
+                reads = "--wait-reads" if name.startswith("waiting") else "--no-wait-reads"
+                Databases.output("env", "TREATY_COMPAT=0.8", measure.treaty, "at", "install", reads, self.dsn(name))
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod
@@ -171,9 +173,9 @@ class Bench:
         if self.books(engine) != expected:
             sys.exit(f"{engine}, {way}: the books are wrong: {self.books(engine)}, expected {expected}")
 
-    def transfers(self, way, payees=ACCOUNTS):
+    def transfers(self, way, payees=ACCOUNTS, engines=ENGINES):
         """Both loads stay connected, so that they can take short turns."""
-        ways = {"parser": "at", "baseline": way} if way == "2pc" else dict.fromkeys(ENGINES, way)
+        ways = {"parser": "at", "baseline": way} if way == "2pc" else dict.fromkeys(engines, way)
         with contextlib.ExitStack() as stack:
             runs = {engine: stack.enter_context(self.load(engine, ways[engine], payees)) for engine in ways}
             return self.compare(
@@ -275,7 +277,11 @@ def main():
             "Baseline: PostgreSQL's two-phase commit in capture's place": lambda: b.transfers("2pc"),
             "AT with libtreaty, one hot row": lambda: b.transfers("at", 1),
             "Plain SQL by key, without Treaty": lambda: b.transfers("plain"),
+            "Plain SQL by key, after `--wait-reads`": lambda: b.transfers("plain", engines=WITH_WAITING_READS),
             "Plain `UPDATE` of 100,000 rows": lambda: b.compare(b.bulk_update),
+            "Plain `UPDATE` of 100,000 rows, after `--wait-reads`": lambda: b.compare(
+                b.bulk_update, WITH_WAITING_READS
+            ),
             "Rollback of 10,000 rows": lambda: b.compare(lambda engine: b.rollback(engine, 10000)),
             # The parser's lock keys would not fit in one request.
             "Rollback of 100,000 rows": lambda: [

@@ -45,6 +45,11 @@ class Variant(NamedTuple):
     flags: str = ""
 
 
+class Run(NamedTuple):
+    cpu_ms: float  # for one checkout
+    rate: float
+
+
 class Shop:
     def __init__(self, build: Path) -> None:
         programs = (str(build / "bin" / name) for name in ("treatyd", "treaty", "treaty-proxy"))
@@ -60,8 +65,8 @@ class Shop:
         tables = (f"CREATE TABLE unrelated.t{n} (id int PRIMARY KEY, up int{keys});" for n in range(count // 50))
         self.world.sql(self.dsn, "DROP DATABASE IF EXISTS unrelated; CREATE DATABASE unrelated;" + "".join(tables))
 
-    def measure(self, variant: Variant, seconds: float) -> dict[str, float]:
-        """CPU ms for a checkout at each rate. The proxies are new, and their clients start together."""
+    def measure(self, variant: Variant, seconds: float) -> dict[str, Run]:
+        """One run at each rate. The proxies are new, and their clients start together."""
         w, url, proxies = self.world, urlsplit(self.dsn), []
         if variant.build:
             w.proxy_program = str(variant.build / "bin/treaty-proxy")
@@ -77,14 +82,14 @@ class Shop:
         with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env) as client:
             pids = [self.server_pid, w.tc.process.pid, client.pid, *(proxy.process.pid for proxy in proxies)]
 
-            def run(seconds: float, rate: int) -> float:
+            def run(seconds: float, rate: int) -> Run:
                 assert client.stdout
-                before = cpu_ms(pids)
+                before, began = cpu_ms(pids), time.monotonic()
                 print(seconds, rate, file=client.stdin, flush=True)
                 count = int(client.stdout.readline())
                 until("phase two is done", lambda: not w.tc.api("transactions?limit=1")["transactions"])
                 self.sold += count
-                return (cpu_ms(pids) - before) / count
+                return Run((cpu_ms(pids) - before) / count, count / (time.monotonic() - began))
 
             run(0.5, 0)  # loads the tables' descriptions
             run(1.5, 10)  # renews them once
@@ -113,19 +118,21 @@ def main() -> None:
     variants = [Variant("Plain SQL"), *[Variant("Old proxy", args.old)] * bool(args.old), Variant("Proxy", args.build)]
     variants += [Variant(f"With `{flags}`", args.build, flags) for flags in args.flags]
     shop = Shop(args.build.resolve())
-    runs: dict[tuple[str, int], dict[Variant, list[float]]] = defaultdict(lambda: defaultdict(list))
+    runs: dict[tuple[str, int], dict[Variant, list[Run]]] = defaultdict(lambda: defaultdict(list))
     for turn in range(args.rounds):
         for keys in 0, 1000:
             shop.set_unrelated_keys(keys)
             for variant in variants[:: -1 if turn % 2 else 1]:
-                for rate, ms in shop.measure(variant, args.seconds).items():
-                    runs[rate, keys][variant].append(ms)
+                for rate, run in shop.measure(variant, args.seconds).items():
+                    runs[rate, keys][variant].append(run)
     rows = []
     for (rate, keys), figures in runs.items():
-        medians = [statistics.median(figures[variant]) for variant in variants]
+        medians = [statistics.median(run.cpu_ms for run in figures[variant]) for variant in variants]
         rows.append([rate, str(keys), *(f"{ms:.1f} ({ms / medians[0]:.1f})" for ms in medians)])
     print(machine(load), "CPU ms for a checkout, and as a multiple of plain SQL:\n")
     print(table(["Rate", "Unrelated foreign keys", *(variant.title for variant in variants)], rows))
+    for variant, fastest in runs["Full speed", 0].items():
+        print(f"{variant.title}: {statistics.median(run.rate for run in fastest):.0f} checkouts/s at full speed")
 
 
 if __name__ == "__main__":

@@ -56,9 +56,12 @@ PATHS = {
     "transfer": [
         *POSTGRESQL_PATHS,
         ("two callees under capture", "callees", "capture", ["0.6", LEVEL]),
+        ("two callees under capture, with reads that wait", "callees", "waiting", [LEVEL]),
         ("plain SQL, MariaDB", "plain", "mariadb", [LEVEL]),
         ("AT through the proxy", "at", "proxy", [LEVEL]),
+        ("AT through the proxy, with --wait-keys", "at", "keys", [LEVEL]),
         ("two callees through the proxy", "callees", "proxy", ["0.6", LEVEL]),
+        ("two callees through the proxy, with --wait-keys", "callees", "keys", [LEVEL]),
         ("plain SQL, MariaDB to PostgreSQL", "plain", "mixed", [LEVEL]),
         ("TCC", "tcc", "mixed", [LEVEL]),
         ("saga", "saga", "mixed", [LEVEL]),
@@ -105,7 +108,8 @@ class Bench:
         self.pairs: dict[str, list[tuple[str, Shell]]] = {}
         for pair in sorted(pairs - {"mixed"} | {"postgresql", "mariadb"}):
             for name in pair + "_payer", pair + "_payee":
-                is_mariadb = pair in ("mariadb", "proxy")
+                has_proxy = pair in ("proxy", "keys")
+                is_mariadb = has_proxy or pair == "mariadb"
                 (servers.my if is_mariadb else servers.pg)("CREATE DATABASE " + name)
                 scheme, port = ("mysql", servers.my_port) if is_mariadb else ("postgresql", servers.pg_port)
                 sql = Shell(url := f"{scheme}://treaty:treaty@127.0.0.1:{port}/{name}")
@@ -114,7 +118,7 @@ class Bench:
                 if not is_mariadb and name.endswith("_payer"):
                     output("psql", "-Xq", "-vON_ERROR_STOP=1", "-f", PROGRAMS / "checkout.sql", url)
                 near, url = url, url.replace(f":{port}/", f":{(port := ports[port])}/")
-                serves = "--database", url if pair == "proxy" else near, "--coordinator", self.tc.address
+                serves = "--database", url if has_proxy else near, "--coordinator", self.tc.address
                 log = f"{self.folder}/{name}.log"
                 if pair in ("capture", "waiting", "uncompiled"):
                     env = {"TREATY_COMPAT": LEVEL, "PATH": f"{build}/bin:{os.environ['PATH']}"}
@@ -126,9 +130,10 @@ class Bench:
                         sql(f"ALTER DATABASE {name} SET treaty.compiled_probes = off")
                     daemons.append(Process([build / "bin/treaty", "agent", *serves], log, env).start())
                     daemons[-1].says("agent ready")
-                elif pair == "proxy":
+                elif has_proxy:
                     url = url.replace(f":{port}/", f":{(port := free_port())}/")
-                    listens = "--strict", "--application", name, "--listen", f"mysql://127.0.0.1:{port}"
+                    listens = ["--strict", "--application", name, "--listen", f"mysql://127.0.0.1:{port}"]
+                    listens += ["--wait-keys"] * (pair == "keys")
                     daemons.append(
                         Process([build / "bin/treaty-proxy", *listens, *serves], log).start().listening(port)
                     )

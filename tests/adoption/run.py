@@ -78,7 +78,7 @@ class Service:
         return output(*self.argv(words), env=env or self.w.tc.environment(), cwd=self.w.folder)
 
     def prepare(self):
-        for words in ["at check"] if self.is_mysql else ["CREATE ROLE", "at install"]:
+        for words in ["at check"] if self.is_mysql else ["CREATE ROLE", "at install", "GRANT"]:
             self.run(words)
         argv = self.argv("treaty-proxy" if self.is_mysql else "treaty agent")
         self.daemon = Process(argv, f"{self.w.folder}/{self.name}-agent.log", self.env).start()
@@ -196,6 +196,8 @@ class Adoption:
         self.deploy(4, *self.services)
         for service in self.services:
             service.run("treaty doctor", service.env)
+            if not service.is_mysql:
+                check("the old role dumps a new replica's table", "treaty_calls" in output("pg_dump", service.old_url))
         check_equal("the conflicts before step 6", self.shop.conflicts + self.wallet.conflicts, 0)
         self.deploy(6, self.shop)
         self.deploy(7, self.wallet)

@@ -19,6 +19,7 @@ if STEP >= 4:
     import treaty.wsgi
 
     treaty.sqlalchemy.install(engine)
+    treaty.Once(treaty.sqlalchemy.Barrier(engine)).create_table()
     routes = {"join" if STEP >= 7 else "may_join": ["/pay", "/balance"]}
     app.wsgi_app = treaty.wsgi.Middleware(app.wsgi_app, **routes)
     new_session = partial(treaty.requests.Session, origins=os.environ["WALLETS"].split())

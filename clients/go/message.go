@@ -83,7 +83,7 @@ func (c *Client) messageRequest(m Message, submit bool) request {
 
 // Publish sends a message that is tied to no transaction, and returns its xid.
 // After [ErrUnknown], publish it again with the error's Key as its IdempotencyKey.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) Publish(ctx context.Context, m Message) (xid string, err error) {
 	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "publishing a message"); err != nil {
 		return "", err
@@ -108,7 +108,7 @@ type CancelOptions struct {
 
 // CancelMessage cancels a delayed message, and returns [ErrRejected] if it is too
 // late. It is safe to repeat.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) CancelMessage(ctx context.Context, xid string, options CancelOptions) error {
 	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "cancelling a message"); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (m *PreparedMessage) request(op string) request {
 // Send runs work in a local transaction, and has the message delivered if, and
 // only if, that transaction commits. Both are independent of any global
 // transaction in ctx.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 //
 // A nil result means committed. [ErrUnknown] means that COMMIT failed; the
 // check-back then delivers or drops the message to match the database. It can also

@@ -43,7 +43,7 @@ func markConflict(header http.Header, s *scope.Scope, isError bool) {
 // headers. Wrap the whole server in it, and the routes that join their
 // caller's transaction in [RequireXID].
 //
-// With [Config.Compat] 0.7, a request from a global transaction cannot write on
+// From [Config.Compat] 0.7 on, a request from a global transaction cannot write on
 // such a route, except in [Outside]. With 0.8, it gets a 500 if it has read there.
 func Public(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -141,7 +141,7 @@ func RequireXID(next http.Handler) http.Handler {
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.
 // A block waits for the whole response to such a request, unless it is a GET, HEAD or OPTIONS.
 //
-// With [Config.Compat] 0.7, a request with any other method fails if its success comes without a
+// From [Config.Compat] 0.7 on, a request with any other method fails if its success comes without a
 // receipt, and is refused if its context is neither in a global transaction nor outside.
 // With 0.8, the response to a thrown decline is returned, and the transaction rolls back.
 // A participant's request then cannot write, except in [Outside].

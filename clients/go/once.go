@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
@@ -33,12 +34,45 @@ type Once struct {
 // NewOnce returns a Once for a driver that has no package of its own.
 // See treatysql.NewOnce and treatypgx.NewOnce.
 func NewOnce[T any](db Database[T], dialect Dialect) *Once {
-	return &Once{dialect, autocommit(db, dialect, db.Exec), autocommit(db, dialect, db.QueryString)}
+	memory := &memoryTable{rows: map[any][2]string{}}
+	return &Once{dialect, autocommit(db, dialect, db.Exec, memory.exec), autocommit(db, dialect, db.QueryString, memory.read)}
+}
+
+// memoryTable replaces treaty_calls in the test mode, where the database may be a mock.
+type memoryTable struct {
+	mutex sync.Mutex
+	rows  map[any][2]string // requests and responses by id
+}
+
+func (m *memoryTable) exec(query string, args []any) int64 {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	switch {
+	case strings.HasPrefix(query, "INSERT") && m.rows[args[0]][0] == "":
+		m.rows[args[0]] = [2]string{args[2].(string)}
+	case strings.HasPrefix(query, "UPDATE"):
+		m.rows[args[1]] = [2]string{m.rows[args[1]][0], args[0].(string)}
+	default: // a duplicate, or nothing to create or purge
+		return 0
+	}
+	return 1
+}
+
+func (m *memoryTable) read(_ string, args []any) string {
+	if len(args) == 0 {
+		return "yes" // the table exists
+	}
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	return m.rows[args[0]][0] + m.rows[args[0]][1]
 }
 
 // autocommit gives each statement a local transaction, and the dialect's placeholders.
-func autocommit[T, R any](db Database[T], dialect Dialect, run func(context.Context, T, string, ...any) (R, error)) func(context.Context, string, ...any) (R, error) {
+func autocommit[T, R any](db Database[T], dialect Dialect, run func(context.Context, T, string, ...any) (R, error), inMemory func(string, []any) R) func(context.Context, string, ...any) (R, error) {
 	return func(ctx context.Context, query string, args ...any) (result R, err error) {
+		if scope.InTestMode() {
+			return inMemory(query, args), nil
+		}
 		for i := 1; i <= len(args) && dialect == PostgreSQL; i++ {
 			query = strings.Replace(query, "?", fmt.Sprint("$", i), 1)
 		}

@@ -72,7 +72,7 @@ type SagaRun struct {
 // A nil error means that it has started; the state says whether it succeeded.
 // After [ErrUnknown], start it again with the same business key or, if it has
 // none, with the error's Key as its IdempotencyKey.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) StartSaga(ctx context.Context, saga Saga) (state SagaState, err error) {
 	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "starting a saga"); err != nil {
 		return state, err
@@ -113,13 +113,13 @@ type WaitingStep struct {
 }
 
 // CompleteStep completes a waiting step, also before the saga reaches it. It is safe to repeat.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) CompleteStep(ctx context.Context, step WaitingStep, result any) error {
 	return c.answerStep(ctx, "complete", step, object{"result": result})
 }
 
 // RefuseStep refuses a waiting step with an error name and a message. It is safe to repeat.
-// With [Config.Compat] 0.7, it needs [Outside] in a transaction and behind a barrier.
+// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
 func (c *Client) RefuseStep(ctx context.Context, step WaitingStep, name, message string) error {
 	return c.answerStep(ctx, "refuse", step, object{"error": optional(name), "reason": optional(message)})
 }

@@ -39,7 +39,7 @@ type Lock struct {
 // later calls confirm or cancel.
 //
 // The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
-// try failed otherwise. With [Config.Compat] 0.7, it is [ErrConflict] if the try met
+// try failed otherwise. From [Config.Compat] 0.7 on, it is [ErrConflict] if the try met
 // a lock conflict, and [Client.Retry] repeats the block; a success without a participant's
 // receipt is then unknown. Each rolls the global transaction back.
 func (c *Client) TCC(ctx context.Context, branch TCC, result any) (err error) {

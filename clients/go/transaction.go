@@ -72,7 +72,7 @@ type TxOptions struct {
 // succeed. Later writes with its context fail with [ErrEnded]. If a rollback
 // needs an operator, the error also matches [ErrRollbackHung].
 //
-// With [Config.Compat] 0.7, it also rolls back unless it has the receipt of each call
+// From [Config.Compat] 0.7 on, it also rolls back unless it has the receipt of each call
 // that has left work, and returns [ErrConflict] if body has ignored a callee's conflict.
 // With 0.8, so it does after a statement's conflict, unless the same statement has succeeded since.
 //
@@ -240,12 +240,13 @@ type RetryOptions struct {
 // conflict, except with [Config.Compat] 0.3 or 0.4. It never retries after an
 // unknown outcome, or if the block only joined a transaction. With 0.8, a
 // statement's conflict counts even if body ignores or replaces its error.
+// It makes at most 10 attempts; [Client.RetryWith] takes another limit.
 //
 // An attempt starts once the last one's AT branches are undone. If they hang or
 // outlast its timeout, Retry returns that attempt's error with the reason, and
 // that also matches [ErrRollbackHung].
 //
-// With [Config.Compat] 0.6, an attempt waits only briefly for a held row, and the
+// From [Config.Compat] 0.6 on, an attempt waits only briefly for a held row, and the
 // next one first queues for that row at the coordinator. That time counts towards its timeout.
 func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
 	return c.RetryWith(ctx, name, RetryOptions{}, body)

@@ -148,7 +148,11 @@ func (r *Recorder) apply(b *Block, verb string, d delivery) (int, []byte) {
 	return state(b.XID, b.Outcome)
 }
 
-func newXID() string { return fmt.Sprint("test-mode:0:", lastXID.Add(1)) }
+// newXID counts from the time, because a database may keep the xids of an earlier run.
+func newXID() string {
+	lastXID.CompareAndSwap(0, time.Now().UnixMicro())
+	return fmt.Sprint("test-mode:0:", lastXID.Add(1))
+}
 
 func state(xid string, outcome Outcome) (int, []byte) {
 	return reply(http.StatusOK, map[string]any{"xid": xid, "status": statuses[outcome], "finished": outcome != Open})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/treatysql"
 	"treaty.invalid/treaty/treatytest"
 )
 
@@ -82,5 +84,28 @@ func TestTheRestIsRefused(t *testing.T) {
 		if !errors.Is(err, treaty.ErrRejected) || !strings.Contains(err.Error(), remedy) {
 			t.Errorf("got %v, expected a rejection with %q", err, remedy)
 		}
+	}
+}
+
+func TestOnceNeedsNoDatabase(t *testing.T) {
+	_, client := start(t)
+	once, runs := treatysql.NewOnce(nil, treaty.PostgreSQL), 0
+	equal(t, once.CreateTable(unbound), nil)
+	pay := treaty.RequireXID(once.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		runs++
+		fmt.Fprint(w, runs)
+	})))
+	post := func(ctx context.Context, key, body string) *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/pay", strings.NewReader(body))
+		r.Header = http.Header{"Tx-Xid": {treaty.XID(ctx)}, "Idempotency-Key": {key}}
+		pay.ServeHTTP(w, r)
+		return w
+	}
+	for _, expected := range []string{"1 1 2", "3 3 4"} {
+		equal(t, client.Transaction(unbound, "pay", func(ctx context.Context) error {
+			equal(t, fmt.Sprint(post(ctx, "a", "").Body, post(ctx, "a", "").Body, post(ctx, "b", "").Body), expected)
+			equal(t, post(ctx, "a", "other").Code, 422)
+			return nil
+		}), nil)
 	}
 }

@@ -127,7 +127,7 @@
         </dependency>
         <dependency>
           <groupId>org.springframework.boot</groupId>
-          <artifactId>spring-boot-test</artifactId>
+          <artifactId>spring-boot-test-autoconfigure</artifactId>
           <scope>test</scope>
         </dependency>
         <dependency>

@@ -1,7 +1,9 @@
 """The test mode, as an application's unit tests use it."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
+from wsgiref.types import StartResponse, WSGIEnvironment
 
 import httpx
 import pytest
@@ -11,6 +13,7 @@ from sqlalchemy.exc import OperationalError
 import treaty
 import treaty.httpx
 import treaty.sqlalchemy
+import treaty.wsgi
 from treaty._coordinator import Coordinator
 from treaty.testing import Recorder, without_coordinator
 
@@ -80,6 +83,35 @@ def test_the_rest_is_refused(treaty_test: Recorder, client: treaty.Client) -> No
         client.start_saga("trip")
     with pytest.raises(treaty.Rejected, match="no block with that xid"):
         client.commit("tc:1:5")
-    with pytest.raises(treaty.Error, match="already on"), without_coordinator():
-        pass
+    with pytest.raises(treaty.Error, match="already on"), ThreadPoolExecutor(1) as pool:
+        pool.submit(without_coordinator().__enter__).result()
     assert [block.outcome for block in treaty_test.blocks] == ["rolled back"]
+
+
+def test_a_fixture_of_a_wider_scope_may_hold_the_mode(treaty_test: Recorder, client: treaty.Client) -> None:
+    with without_coordinator() as inner:
+        client.retry("inner", list)
+    client.retry("outer", list)
+    assert [[block.name for block in each.blocks] for each in (inner, treaty_test)] == [["inner"], ["outer"]]
+
+
+def test_once_needs_no_database(treaty_test: Recorder, client: treaty.Client) -> None:
+    runs, connect = iter([b"1", b"2", b"3"]), Mock(side_effect=AssertionError)
+
+    def pay(_: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
+        start_response("200 OK", [])
+        return [next(runs)]
+
+    once = treaty.Once(treaty.sqlalchemy.Barrier(create_engine("sqlite://", creator=connect)))
+    once.create_table()
+    http = httpx.Client(transport=httpx.WSGITransport(treaty.wsgi.Middleware(pay, join=["/pay"], once=once)))
+
+    def post(key: str, body: str = "") -> httpx.Response:
+        return http.post("http://wallet/pay", headers={**treaty.xid_headers(), "Idempotency-Key": key}, content=body)
+
+    with client.transaction("first"):
+        assert [post(key).text for key in "aab"] == ["1", "1", "2"]
+        assert post("a", "other").status_code == 422
+    with client.transaction("second"):
+        assert post("a").text == "3"
+    assert once.purge(60) == 0

@@ -14,7 +14,7 @@ import {
 	transactionGuard,
 	WorkTracker,
 } from './hook.js';
-import { inTestMode } from './testing/stand-in.js';
+import { inTestMode, isMock } from './testing/stand-in.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
@@ -51,7 +51,8 @@ export function hookMysql2<T extends { query: unknown; execute: unknown }>(targe
 	const core = hasMethod(target, 'addCommand') ? target : (wrapper.pool ?? wrapper.connection ?? target);
 	if (hasMethod(core, 'addCommand') && hasMethod(core.constructor, 'createQuery')) hookConnection(core as Connection);
 	else if (hasMethod(core, 'getConnection') && hasMethod(core, 'releaseConnection')) hookPool(core as Pool);
-	else throw new TypeError('hookMysql2() takes a pool or a connection of mysql2; a PoolCluster is not supported');
+	else if (!isMock(target.query ?? target.execute))
+		throw new TypeError('hookMysql2() takes a pool or a connection of mysql2; a PoolCluster is not supported');
 	return target;
 }
 

@@ -14,7 +14,7 @@ import {
 	WorkTracker,
 } from './hook.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
-import { inTestMode } from './testing/stand-in.js';
+import { inTestMode, isMock } from './testing/stand-in.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
 const peers = new Map<string, 'proxy' | 'capture'>();
@@ -40,7 +40,7 @@ export function hookPg<T extends { query: unknown; connect: unknown }>(target: T
 		});
 	} else if (hasMethod(target, 'query') && hasMethod(target.constructor, 'Query')) {
 		if (markHooked(target)) hookClient(target as unknown as Client);
-	} else {
+	} else if (!isMock(target.query)) {
 		throw new TypeError('hookPg() takes a Pool or a Client of node-pg');
 	}
 	return target;

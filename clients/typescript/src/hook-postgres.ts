@@ -28,7 +28,7 @@ import {
 	textOf,
 	valuesOf,
 } from './postgres-wire.js';
-import { inTestMode } from './testing/stand-in.js';
+import { inTestMode, isMock } from './testing/stand-in.js';
 
 /** A query whose handler has this member goes there instead of to the driver. */
 const ROUTE = Symbol.for('treaty.route');
@@ -53,10 +53,12 @@ interface Pool extends Target {
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begin: unknown }>(target: T): T {
-	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin'))
+	if (typeof target !== 'function' || !hasMethod(target, 'reserve') || !hasMethod(target, 'begin')) {
+		if (isMock(target)) return target;
 		throw new TypeError(
 			'hookPostgres() takes the result of postgres(), of version 3.4 or later; for node-pg, use hookPg()',
 		);
+	}
 	const sql = target as unknown as PoolSql;
 	const sample = sql.unsafe('');
 	installRouting(sql, sample);

@@ -19,6 +19,7 @@ import { readXid } from './propagation.js';
 import type { AskedRequest } from './receipts/execution.js';
 import { RECEIPT_HEADER, THROWN_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import { inTestMode } from './testing/stand-in.js';
 import type { OnceOptions } from './types.js';
 import { isUpload, uploadDigest } from './upload.js';
 
@@ -46,6 +47,19 @@ export const NO_KEY = errorResponse(
 
 const digest = (...lines: string[]) => createHash('sha256').update(lines.join('\n')).digest('hex');
 
+/** Replaces treaty_calls in the test mode, where the pool may be a mock. There is nothing to create or purge. */
+function memoryTable(): Query {
+	const rows = new Map<unknown, Row>();
+	return (sql, values) => {
+		const isUpdate = sql.startsWith('UPDATE');
+		const row = rows.get(values[isUpdate ? 1 : 0]);
+		const isNew = sql.startsWith('INSERT') && !row;
+		if (isNew) rows.set(values[0], { request: String(values[2]), response: null });
+		if (isUpdate && row) row.response = String(values[0]);
+		return Promise.resolve({ count: Number(isNew || isUpdate), row });
+	};
+}
+
 /** Records calls in the table `treaty_calls`. The pool must be hooked, so that a rollback removes them. */
 export class Once {
 	/** The statement that creates the table, for a migration. */
@@ -55,7 +69,8 @@ export class Once {
 
 	private constructor(isMysql: boolean, query: Query) {
 		this.#isMysql = isMysql;
-		this.#query = query;
+		const memory = memoryTable();
+		this.#query = (sql, values) => (inTestMode() ? memory : query)(sql, values);
 		this.ddl =
 			'CREATE TABLE IF NOT EXISTS treaty_calls (id varchar(64) PRIMARY KEY, xid varchar(128) NOT NULL, ' +
 			`request varchar(64) NOT NULL, response ${isMysql ? 'mediumtext' : 'text'}, created bigint NOT NULL)`;

@@ -20,6 +20,7 @@ import { type AskedRequest, Unjoined } from './receipts/execution.js';
 import { watchRequest } from './receipts/frameworks.js';
 import { CALL_HEADER, changesMethod, listNoReceipts, READ_ONLY_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
+import { isMockResponse } from './testing/stand-in.js';
 import { watchBody } from './stream.js';
 import type { Compat } from './types.js';
 
@@ -169,6 +170,10 @@ async function trackCall(call: ServiceCall, send: () => Promise<Response>): Prom
 	try {
 		if (call.opened) await call.opened;
 		const response = await send();
+		if (isMockResponse(response)) {
+			finish?.(false);
+			return response;
+		}
 		noteResponse(call.scope, response);
 		const keys = await call
 			.check(response.ok || changesMethod(response.status), response.headers)
@@ -248,6 +253,7 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 					redirect: redirect === 'follow' ? 'manual' : redirect,
 				});
 			const response = await (call ? trackCall(call, sendHop) : sendHop());
+			if (isMockResponse(response)) return response;
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
 				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });

@@ -35,7 +35,10 @@ export type TreatyOptions = Optional<{
 }>;
 
 /** The options of every request to the coordinator. @interface */
-export type CallOptions = Optional<{ signal: AbortSignal }>;
+export type CallOptions = Optional<{
+	/** Aborts the request and its retries. */
+	signal: AbortSignal;
+}>;
 /** The options of a request that can wait for phase two. @interface */
 export type WaitOptions = CallOptions &
 	Optional<{
@@ -49,7 +52,14 @@ type KeyOptions = Optional<{
 /** The options of `begin()`. @interface */
 export type BeginOptions = CallOptions &
 	KeyOptions &
-	Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
+	Optional<{
+		/** The time until the coordinator rolls back. */
+		timeoutMs: number;
+		/** Runs phase two one branch at a time. */
+		ordered: boolean;
+		/** A repeat with this key returns the first transaction. */
+		idempotencyKey: string;
+	}>;
 /** The options of `transaction()`. @interface */
 export type TransactionOptions = WaitOptions &
 	KeyOptions &

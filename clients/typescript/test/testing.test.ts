@@ -1,8 +1,20 @@
 // The test mode, as an application's unit tests use it.
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { test, type TestContext } from 'node:test';
-import { ConflictError, hookMysql2, RolledBackError, Treaty, xidFetch } from '../src/index.js';
+import {
+	ConflictError,
+	hookMysql2,
+	hookPg,
+	hookPostgres,
+	Once,
+	RolledBackError,
+	Treaty,
+	xidFetch,
+	xidMiddleware,
+} from '../src/index.js';
 import { withoutCoordinator } from '../src/testing/index.js';
 
 const treaty = new Treaty({ compat: '0.8' });
@@ -66,4 +78,39 @@ void test('the rest is refused', async (t) => {
 	await assert.rejects(treaty.startSaga({ machine: 'trip' }), { code: 'test_mode', message: /treaty dev/ });
 	await assert.rejects(treaty.commit('tc:1:5'), /no block with that xid/);
 	assert.throws(withoutCoordinator, /already on/);
+});
+
+void test('a mock may be a plain object', async (t) => {
+	const pool = { query: t.mock.fn(), connect() {}, execute() {} };
+	const sql = Object.assign(t.mock.fn(), { unsafe: null, reserve: null, begin: null });
+	assert.deepEqual([hookPg(pool), hookMysql2(pool), hookPostgres(sql)], [pool, pool, sql]);
+	const handMade = { query() {}, connect() {} };
+	assert.throws(() => hookPg(handMade), /takes a Pool/);
+	start(t);
+	assert.equal(hookPg(handMade), handMade);
+	for (const response of [{ ok: true }, { ok: false, status: 402, headers: new Headers() }, undefined]) {
+		const call = xidFetch(['http://stock.invalid'], () => Promise.resolve(response as Response));
+		for (const url of ['http://stock.invalid', 'http://other.invalid'])
+			assert.equal(await treaty.transaction('pay', () => call(url, { method: 'POST' })), response);
+	}
+});
+
+void test('Once needs no database', async (t) => {
+	start(t);
+	const once = Once.postgresql({ query: () => assert.fail() });
+	await once.createTable();
+	let runs = 0;
+	const server = createServer((request, response) =>
+		xidMiddleware()(request, response, () => once.middleware()(request, response, () => response.end(`${++runs}`))),
+	);
+	await EventEmitter.once(server.listen(0, '127.0.0.1'), 'listening');
+	t.after(() => server.close().closeAllConnections());
+	const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+	const post = async (key: string, query = '') =>
+		(await xidFetch([url])(url + query, { method: 'POST', headers: { 'Idempotency-Key': key } })).text();
+	for (const expected of ['112', '334'])
+		await treaty.transaction('pay', async () => {
+			assert.equal((await post('a')) + (await post('a')) + (await post('b')), expected);
+			assert.match(await post('a', '?other'), /KeyReused/);
+		});
 });

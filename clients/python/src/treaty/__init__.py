@@ -87,6 +87,7 @@ __all__ = [
 
 _default = Client()
 aio = AsyncClient()
+"""The default AsyncClient, which has this module's functions for asyncio."""
 Coordinator.default = aio._coordinator
 # Makes `import treaty.aio` work, while `aio` stays an AsyncClient.
 _sys.modules[__name__ + ".aio"] = aio  # type: ignore[assignment]
@@ -109,5 +110,8 @@ message = _default.message
 
 
 def configure(**settings: Unpack[Settings]) -> None:
-    """Replaces the settings of the default client. Call it at startup."""
+    """Replaces the settings of the default client. Call it at startup.
+
+    The keywords are those of treaty.Settings, such as `servers`, `token_file` and `compat`.
+    """
     Coordinator.default = aio._coordinator = _default._core._coordinator = Coordinator(settings)

@@ -75,7 +75,15 @@ _participants = Connections(ssl.create_default_context)
 
 
 class Delivery(TypedDict, total=False):
-    """A delivery of a message, with the members of the HTTP API."""
+    """A delivery of a message, with the members of the HTTP API, whose reference has the rarer ones.
+
+    Attributes:
+        to: The receiver's URL, or a resource such as "msg:mail". Give either this or `topic`.
+        topic: The topic whose subscribers receive it.
+        data: The body, as JSON.
+        headers: Further headers of the call.
+        deliver_after_ms: The delay before the first attempt.
+    """
 
     to: str
     topic: str
@@ -743,7 +751,10 @@ class AsyncClient:
         return str(answer["xid"])
 
     async def send(self, **delivery: Unpack[Delivery]) -> None:
-        """Adds a delivery to the current global transaction; it is made on commit."""
+        """Adds a delivery to the current global transaction; it is made on commit.
+
+        The keywords are those of treaty.Delivery: `to` or `topic`, `data`, and its options.
+        """
         binding, xid = _require_transaction("send")
         with binding.in_flight("a send()"):
             await self._register(binding, xid, {"mode": "MSG", **delivery})

@@ -17,6 +17,7 @@ from ._callee import Answer, error_answer, marked_answer
 from ._calls.execution import end_execution
 from ._calls.wire import RECEIPT_HEADER, THROWN_HEADER, parse_receipt
 from ._context import Binding, use
+from ._coordinator import in_test_mode
 from ._errors import Error, is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
 
@@ -36,6 +37,25 @@ JOINED_IDS = {
 FAILED = error_answer(500, "Failed", "the call failed; see the service's log")
 
 
+class _MemoryTable:
+    """Replaces treaty_calls in the test mode, where the database may be a mock."""
+
+    def __init__(self) -> None:
+        self._rows: dict[str, list[str]] = {}  # requests and responses by id
+
+    def execute(self, sql: str, values: tuple[str, ...]) -> Result:
+        match sql.split()[:2], values:
+            case ["INSERT", _], (call, _, request):
+                row = [request, ""]
+                return Result(int(self._rows.setdefault(call, row) is row), None)
+            case ["UPDATE", _], (response, call):
+                self._rows[call][1] = response
+                return Result(1, None)
+            case ["SELECT", "request,"], (call,):
+                return Result(1, self._rows[call])
+        return Result(0, None)  # there is nothing to create or purge
+
+
 class Once:
     """The table treaty_calls. `database` is a barrier on a hooked pool; only its
     connections are used, not its table.
@@ -46,6 +66,7 @@ class Once:
     def __init__(self, database: Barrier[Any] | AsyncBarrier[Any], *, optional: bool = False) -> None:
         self._database, self.optional = database, optional
         self._mysql = database.dialect == "mysql"
+        self._memory = _MemoryTable()
 
     def ddl(self) -> list[str]:
         """The statements that create the table, for a migration."""
@@ -108,6 +129,8 @@ class Once:
             with use(Binding(xid)), database.transaction() as db:
                 return database.execute(db, sql, values)
 
+        if in_test_mode():
+            return self._memory.execute(sql, values)
         retries = 0
         while True:
             try:

@@ -124,7 +124,8 @@ class ConnectionLock:
                 error.args = (
                     f"Treaty's hook needs PostgreSQL or MySQL, but this engine is for {dialect.name};"
                     f" use one of those, or do not call treaty.sqlalchemy.install() on this engine."
-                    f" A unit test can use treaty.testing ({error})",
+                    f" A unit test can use the fixture treaty_test; SQL at import or in a fixture of a wider scope"
+                    f" needs `with treaty.testing.without_coordinator()` ({error})",
                 )
             raise
 

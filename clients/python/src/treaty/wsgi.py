@@ -202,7 +202,7 @@ class Middleware:
     Routes are path prefixes. Those in `join` or `require` answer 400 without an xid, and
     those in `may_join` run outside then. Without `join` and `may_join`, every route may join.
     With `once`, the routes in `join` apply a repeated call once. A success is held for up to
-    `hold` seconds until the request's work is committed locally, and otherwise becomes 500.
+    `hold` seconds (10) until the request's work is committed locally, and otherwise becomes 500.
     """
 
     def __init__(

@@ -11,3 +11,14 @@ export const testMode = ((globalThis as { [TEST_MODE]?: { standIn?: StandIn } })
 export function inTestMode(): boolean {
 	return testMode.standIn !== undefined;
 }
+
+/** Whether a hook may leave an object alone that is not its driver's. A module hooks its pool before any test starts. */
+export function isMock(query: unknown): boolean {
+	// The mock functions of Jest, Vitest and node:test have this property.
+	return inTestMode() || (typeof query === 'function' && Reflect.get(query, 'mock') !== undefined);
+}
+
+/** A test's `fetch` may return a plain object, such as `{ ok, json }`. */
+export function isMockResponse(response: Partial<Response> | undefined): boolean {
+	return inTestMode() && (typeof response?.headers?.get !== 'function' || response.body === undefined);
+}

@@ -244,7 +244,7 @@ class ServerInterceptor(_Methods, grpc.ServerInterceptor):
 
     A name is "/package.Service/Method", or "/package.Service/" for all of its methods. Without an xid, those in
     `join` answer FAILED_PRECONDITION, and those in `may_join` run outside. The status OK is held for up to `hold`
-    seconds until the call's work is committed locally, and otherwise becomes INTERNAL.
+    seconds (10) until the call's work is committed locally, and otherwise becomes INTERNAL.
     """
 
     def intercept_service(self, continuation: Any, handler_call_details: Any) -> Any:

@@ -1,11 +1,11 @@
 """The test mode, for unit tests without a coordinator. It undoes nothing: test rollbacks under `treaty dev`."""
 
 import json
+import secrets
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from itertools import count
 from typing import Any, Literal
 
 from .._client import Delivery
@@ -15,7 +15,7 @@ from .._errors import Error, Rejected, RolledBack
 __all__ = ["RecordedBlock", "Recorder", "without_coordinator"]
 
 _STATUSES = {"open": "Begin", "committed": "Committed", "rolled back": "Rollbacked"}
-_numbers = count(1)  # of the process, so that an earlier test's xid stays unknown
+_mode_lock = threading.RLock()
 
 
 @dataclass
@@ -83,7 +83,8 @@ class Recorder:
 
 
 def _new_xid() -> str:
-    return f"test-mode:0:{next(_numbers)}"
+    """Is random, because a database may keep the xids of an earlier run."""
+    return f"test-mode:0:{secrets.randbits(48) + 1}"
 
 
 def _state(xid: str, outcome: str) -> dict[str, Any]:
@@ -95,12 +96,14 @@ def without_coordinator() -> Iterator[Recorder]:
     """Turns the test mode on for the whole process.
 
     A block runs its code once, the hooks pass statements on unchanged, and calls need no receipts.
+    It may be nested in one thread, such as in a fixture of a wider scope; the innermost recorder records.
     """
-    if Coordinator.stand_in:
+    if not _mode_lock.acquire(blocking=False):
         raise Error("Treaty's test mode is already on; it covers the whole process, so run such tests one at a time")
-    recorder = Recorder()
+    recorder, outer = Recorder(), Coordinator.stand_in
     Coordinator.stand_in = recorder._answer
     try:
         yield recorder
     finally:
-        Coordinator.stand_in = None
+        Coordinator.stand_in = outer
+        _mode_lock.release()

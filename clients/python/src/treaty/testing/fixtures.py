@@ -16,3 +16,4 @@ def _treaty_test() -> Iterator[Recorder]:
 
 # pytest is no dependency, so the package must pass a type check without it.
 treaty_test = import_module("pytest").fixture(_treaty_test, name="treaty_test")
+"""The fixture that runs a test without a coordinator, and yields its Recorder. It undoes nothing."""

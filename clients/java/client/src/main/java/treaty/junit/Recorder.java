@@ -13,8 +13,8 @@ import treaty.internal.Json;
 
 /** Stands in for the coordinator during one test of {@link WithoutCoordinator}. It is thread-safe. */
 public final class Recorder {
-    /** Of the JVM, so that an earlier test's xid stays unknown. */
-    private static final AtomicLong LAST_XID = new AtomicLong();
+    /** Of the JVM, so that an earlier test's xid stays unknown. A database may keep those of an earlier run. */
+    private static final AtomicLong LAST_XID = new AtomicLong(System.currentTimeMillis() * 1000);
 
     private final Map<String, RecordedBlock> blocks = new LinkedHashMap<>();
     private final Map<String, List<Map<String, Object>>> pending = new HashMap<>();

@@ -25,7 +25,7 @@ import { NO_KEY, type Once } from './once.js';
 import * as node from './participant.js';
 import { batchRefusal, NO_XID, readXid } from './propagation.js';
 import { AskedRequest, noteThrown, Unjoined } from './receipts/execution.js';
-import { reachedHonoHandler } from './receipts/frameworks.js';
+import { watchHono } from './receipts/frameworks.js';
 import { CALL_HEADER } from './receipts/wire.js';
 import type { SagaFunction } from './saga.js';
 import { Scope } from './scope.js';
@@ -82,7 +82,7 @@ function takeAsked(source: Source): AskedRequest | undefined {
 	if (!headers.has(CALL_HEADER)) return undefined;
 	const { host, pathname } = new URL(url);
 	const asked = AskedRequest.parse((name) => headers.get(name), host, method, pathname);
-	if (asked && 'req' in source) asked.reached = () => reachedHonoHandler(source.req);
+	if (asked && 'req' in source) asked.reached = watchHono(source.req);
 	const outer = currentUnjoined();
 	if (outer && outer.request.token === asked?.token) outer.superseded = true;
 	return asked;

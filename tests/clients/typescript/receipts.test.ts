@@ -14,6 +14,7 @@ import { NestFactory } from '@nestjs/core';
 import express from 'express';
 import Fastify from 'fastify';
 import { Hono } from 'hono';
+import { Hono as Hono5 } from 'hono5';
 import Koa from 'koa';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
@@ -147,22 +148,21 @@ const frameworks: Record<string, [() => Listener | Promise<Listener>, ...string[
 			return app.callback();
 		},
 	],
-	Hono: [
-		() => {
-			const app = new Hono().use(web.publicRoute()).use('/joined/*', web.join());
-			app.onError((_error, c) => c.text('fine')).notFound((c) => c.text('fine'));
-			app.use(async (c, next) => (login(c.req.url) && c.req.url.includes('page') ? c.text('log in') : next()));
-			app.post(
-				'/:area/pay',
-				async (c, next) => (c.req.url.includes('inline') ? c.text('log in') : next()),
-				async (c) => c.text(await handle(c.req.url)),
-			);
-			return getRequestListener(app.fetch, { overrideGlobalObjects: false });
-		},
-		'page',
-		'inline',
-	],
+	Hono: [() => onHono(Hono), 'page', 'inline'],
+	'Hono 5': [() => onHono(Hono5 as unknown as typeof Hono), 'page', 'inline'],
 };
+
+function onHono(App: typeof Hono) {
+	const app = new App().use(web.publicRoute()).use('/joined/*', web.join());
+	app.onError((_error, c) => c.text('fine')).notFound((c) => c.text('fine'));
+	app.use(async (c, next) => (login(c.req.url) && c.req.url.includes('page') ? c.text('log in') : next()));
+	app.post(
+		'/:area/pay',
+		async (c, next) => (c.req.url.includes('inline') ? c.text('log in') : next()),
+		async (c) => c.text(await handle(c.req.url)),
+	);
+	return getRequestListener(app.fetch, { overrideGlobalObjects: false });
+}
 
 for (const [name, [create, ...pages]] of Object.entries(frameworks)) {
 	await test(`only a handler that has returned gives a receipt: ${name}`, async (t) => {
@@ -172,7 +172,11 @@ for (const [name, [create, ...pages]] of Object.entries(frameworks)) {
 			for (const path of ['/missing', ...['crash', 'stranger', ...pages].map((word) => `/pay?${word}`)]) {
 				// web.join() turns the 200 of a caught error into a 500.
 				const order = treaty.transaction('order', async () => assert.notEqual((await post(area + path)).status, 500));
-				await assert.rejects(order, name === 'Hono' ? /without a receipt|500/ : /without a receipt/, area + path);
+				await assert.rejects(
+					order,
+					name.startsWith('Hono') ? /without a receipt|500/ : /without a receipt/,
+					area + path,
+				);
 			}
 			let answer = '';
 			const declined = await outcome(async () => (answer = await (await post(`${area}/pay?crash`)).text()));

@@ -3,6 +3,7 @@
 import * as diagnostics from 'node:diagnostics_channel';
 import type { IncomingMessage } from 'node:http';
 import { currentScope, currentUnjoined } from '../context.js';
+import { warnOnce } from '../errors.js';
 import { AskedRequest, noteThrown } from './execution.js';
 
 /** The adapters of these protocols are middleware that stands for the handlers. */
@@ -133,18 +134,45 @@ function subscribe(): void {
 	});
 }
 
+const DEEPEST_INDEX = Symbol.for('treaty.deepestRouteIndex');
+type HonoRoute = { method: string; path: string; handler: Next };
 interface HonoRequest {
 	routeIndex?: number;
-	matchedRoutes?: { method: string; path: string; handler: Next }[];
+	matchedRoutes?: HonoRoute[];
+	[DEEPEST_INDEX]?: number;
 }
 
-/** Tells whether the last function that Hono has run is a route's handler. */
-export function reachedHonoHandler(request: object): boolean {
-	const { matchedRoutes = [], routeIndex = 0 } = request as HonoRequest;
-	const [last, ...unreached] = matchedRoutes.slice(routeIndex);
-	if (!last) return true;
-	if (CATCH_ALL_PATH.test(last.path) || unreached.some(({ path }) => path === last.path)) return false;
-	return last.method !== 'ALL' || last.handler.length < 2 || ADAPTER_PATH.test(last.path);
+/** Returns a function that tells whether the innermost function that Hono has run is a route's handler. */
+export function watchHono(target: object): () => boolean {
+	const request = target as HonoRequest;
+	let index = request.routeIndex;
+	if (index === undefined) return () => true;
+	if (request[DEEPEST_INDEX] === undefined) {
+		request[DEEPEST_INDEX] = index;
+		// Hono 5 sets the index back when next() returns.
+		Object.defineProperty(request, 'routeIndex', {
+			get: () => index,
+			set(value: number) {
+				index = value;
+				request[DEEPEST_INDEX] = Math.max(value, request[DEEPEST_INDEX] ?? 0);
+			},
+		});
+	}
+	return () => {
+		const [last, ...unreached] = (request.matchedRoutes ?? routesOfHono5(request)).slice(request[DEEPEST_INDEX]);
+		if (!last || CATCH_ALL_PATH.test(last.path) || unreached.some(({ path }) => path === last.path)) return false;
+		return last.method !== 'ALL' || last.handler.length < 2 || ADAPTER_PATH.test(last.path);
+	};
+}
+
+/** Reads the router's result from a getter under an unnamed symbol, since the package cannot import `hono/route`. */
+function routesOfHono5(request: object): HonoRoute[] {
+	const result = Object.getOwnPropertySymbols(Object.getPrototypeOf(request))
+		.map((symbol): unknown => Reflect.get(request, symbol))
+		.find(Array.isArray) as [[[Next, HonoRoute]][]] | undefined;
+	if (!result)
+		warnOnce('hono', 'this version of Hono hides its routes, so only a write gets a receipt; use Hono 4 or 5');
+	return result?.[0].map(([[, route]]) => route) ?? [];
 }
 
 interface Observer {

@@ -39,7 +39,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.7.0
+          image: REGISTRY/treaty:0.8.0
           restartPolicy: Always # a native sidecar: it starts before the service, and stops after it
           command: [/usr/sbin/treaty-proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
@@ -92,7 +92,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.7.0
+          image: REGISTRY/treaty:0.8.0
           command: [/usr/sbin/treaty-proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
           env: [{name: TREATY_PROXY_READY_NEEDS_DATABASE, value: "yes"}]

@@ -6,7 +6,7 @@
   <groupId>com.example</groupId><artifactId>checkout</artifactId><version>1</version>
   <description>The two services of docs/start/spring-boot.md</description>
   <dependencies>
-    <dependency><groupId>invalid.treaty</groupId><artifactId>treaty-spring-boot-starter</artifactId><version>0.7.0</version></dependency>
+    <dependency><groupId>invalid.treaty</groupId><artifactId>treaty-spring-boot-starter</artifactId><version>0.8.0</version></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-web</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc</artifactId></dependency>
     <dependency><groupId>org.springframework.cloud</groupId><artifactId>spring-cloud-starter-openfeign</artifactId><version>4.3.0</version></dependency>

@@ -82,7 +82,7 @@ function takeAsked(source: Source): AskedRequest | undefined {
 	if (!headers.has(CALL_HEADER)) return undefined;
 	const { host, pathname } = new URL(url);
 	const asked = AskedRequest.parse((name) => headers.get(name), host, method, pathname);
-	if (asked && 'req' in source) asked.reached = watchHono(source.req);
+	if (asked && 'req' in source) asked.reached = watchHono(source);
 	const outer = currentUnjoined();
 	if (outer && outer.request.token === asked?.token) outer.superseded = true;
 	return asked;

@@ -13,8 +13,10 @@ import { type ArgumentsHost, Controller, type MiddlewareConsumer, Module, Post, 
 import { NestFactory } from '@nestjs/core';
 import express from 'express';
 import Fastify from 'fastify';
-import { Hono } from 'hono';
+import { Hono, type MiddlewareHandler } from 'hono';
+import { every } from 'hono/combine';
 import { Hono as Hono5 } from 'hono5';
+import { every as every5 } from 'hono5/combine';
 import Koa from 'koa';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
@@ -148,17 +150,24 @@ const frameworks: Record<string, [() => Listener | Promise<Listener>, ...string[
 			return app.callback();
 		},
 	],
-	Hono: [() => onHono(Hono), 'page', 'inline'],
-	'Hono 5': [() => onHono(Hono5 as unknown as typeof Hono), 'page', 'inline'],
+	Hono: [() => onHono(Hono, every), 'page', 'inline', 'combined'],
+	'Hono 5': [() => onHono(Hono5 as never, every5 as never), 'page', 'inline', 'combined'],
 };
 
-function onHono(App: typeof Hono) {
+function onHono(App: typeof Hono, combine: typeof every) {
+	const page =
+		(word: string): MiddlewareHandler =>
+		async (c, next) =>
+			c.req.url.includes(word) ? c.text('log in') : next();
+	const pass: MiddlewareHandler = (_c, next) => next();
 	const app = new App().use(web.publicRoute()).use('/joined/*', web.join());
 	app.onError((_error, c) => c.text('fine')).notFound((c) => c.text('fine'));
 	app.use(async (c, next) => (login(c.req.url) && c.req.url.includes('page') ? c.text('log in') : next()));
 	app.post(
 		'/:area/pay',
-		async (c, next) => (c.req.url.includes('inline') ? c.text('log in') : next()),
+		// every() counts its own functions in routeIndex, up to the handler's index and beyond it.
+		combine(pass, pass, pass, pass, page('combined'), pass, pass),
+		page('inline'),
 		async (c) => c.text(await handle(c.req.url)),
 	);
 	return getRequestListener(app.fetch, { overrideGlobalObjects: false });

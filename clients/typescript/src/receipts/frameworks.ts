@@ -134,32 +134,35 @@ function subscribe(): void {
 	});
 }
 
-const DEEPEST_INDEX = Symbol.for('treaty.deepestRouteIndex');
+const RESPONDER_INDEX = Symbol.for('treaty.responderIndex');
 type HonoRoute = { method: string; path: string; handler: Next };
-interface HonoRequest {
-	routeIndex?: number;
-	matchedRoutes?: HonoRoute[];
-	[DEEPEST_INDEX]?: number;
+interface HonoContext {
+	req: { routeIndex?: number; matchedRoutes?: HonoRoute[] };
+	finalized: boolean;
+	[RESPONDER_INDEX]?: number;
 }
 
 /** Returns a function that tells whether the innermost function that Hono has run is a route's handler. */
-export function watchHono(target: object): () => boolean {
-	const request = target as HonoRequest;
-	let index = request.routeIndex;
-	if (index === undefined) return () => true;
-	if (request[DEEPEST_INDEX] === undefined) {
-		request[DEEPEST_INDEX] = index;
-		// Hono 5 sets the index back when next() returns.
-		Object.defineProperty(request, 'routeIndex', {
-			get: () => index,
-			set(value: number) {
-				index = value;
-				request[DEEPEST_INDEX] = Math.max(value, request[DEEPEST_INDEX] ?? 0);
+export function watchHono(target: { req: object; finalized: boolean }): () => boolean {
+	const context: HonoContext = target;
+	const request = context.req;
+	if (request.routeIndex === undefined) return () => true;
+	const innermost = () => Math.max(request.routeIndex ?? 0, context[RESPONDER_INDEX] ?? 0);
+	if (context[RESPONDER_INDEX] === undefined) {
+		context[RESPONDER_INDEX] = 0;
+		let { finalized } = context;
+		// Hono 5 sets the index back when next() returns, so note it whenever a function responds.
+		// Its highest value would not do: every() counts its own functions in it.
+		Object.defineProperty(context, 'finalized', {
+			get: () => finalized,
+			set(value: boolean) {
+				finalized = value;
+				context[RESPONDER_INDEX] = innermost();
 			},
 		});
 	}
 	return () => {
-		const [last, ...unreached] = (request.matchedRoutes ?? routesOfHono5(request)).slice(request[DEEPEST_INDEX]);
+		const [last, ...unreached] = (request.matchedRoutes ?? routesOfHono5(request)).slice(innermost());
 		if (!last || CATCH_ALL_PATH.test(last.path) || unreached.some(({ path }) => path === last.path)) return false;
 		return last.method !== 'ALL' || last.handler.length < 2 || ADAPTER_PATH.test(last.path);
 	};

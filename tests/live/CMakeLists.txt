@@ -164,6 +164,7 @@ live_script(find ${treatyd} ${treaty})
 live_script(cli_select ${treatyd} ${treaty})
 live_page(search_docs docs/operate/console.md 4)
 live_script(cli_lost ${treatyd} ${treaty})
+live_script(cli_group ${treaty})
 live_script(cli_bench ${treatyd} ${treaty})
 
 # Money by HTTP alone, and messages over HTTP that are repeated until an answer

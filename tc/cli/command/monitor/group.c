@@ -103,8 +103,7 @@ int command_group(struct cli *c, int argc, char **argv)
 
 /* ---- move ---- */
 
-/* Where the node can be asked, from now on by us, too: only there its lead is sure,
- * and it says so to everybody. */
+/* Sets `http` to the node's HTTP address: "" if it has none, NULL if it is not listed. */
 static int find_node(struct cli *c, const char *node, const char **http)
 {
 	struct answer answer;
@@ -124,25 +123,34 @@ static int find_node(struct cli *c, const char *node, const char **http)
 	return rc;
 }
 
-static bool server_is_leader(struct cli *c)
+static bool is_leader(struct cli *c, const char *http)
 {
 	struct answer answer;
 	struct url u;
 	int rc;
 
+	cli_server(c, http);
 	url_init(&u, c, "/readyz");
 	rc = ask(c, &u, NULL, &answer);
 	answer_free(&answer);
 	return rc == EXIT_OK;
 }
 
-static int await_lead(struct cli *c, const char *node)
+/* Asks the node itself, because only there is its leadership certain. `http` is NULL if
+ * the node joined after we had read the list. */
+static int await_lead(struct cli *c, const char *node, const char *http)
 {
 	uint64_t from = clock_ms();
 
 	c->quiet = true;
 	c->timeout_ms = ASK_MS;
-	while (!server_is_leader(c)) {
+	for (;;) {
+		if (!http) /* the server may be stepping down, and fail */
+			(void)find_node(c, node, &http);
+		if (http && !*http)
+			return EXIT_OK; /* it cannot be asked */
+		if (http && is_leader(c, http))
+			break;
 		if (clock_ms() - from > MOVE_MS) {
 			complain("%s has not become the leader yet; see treaty "
 				 "group",
@@ -183,8 +191,5 @@ int command_group_move(struct cli *c, int argc, char **argv)
 	json_end(&j);
 	rc = ask(c, &u, &body, &answer);
 	answer_free(&answer);
-	if (rc != EXIT_OK || !http || !*http)
-		return rc; /* it has no HTTP door */
-	cli_server(c, http);
-	return await_lead(c, a.words[0]);
+	return rc == EXIT_OK ? await_lead(c, a.words[0], http) : rc;
 }

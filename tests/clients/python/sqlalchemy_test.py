@@ -270,3 +270,59 @@ class Handlers(Case):
         self.assertEqual(
             ([r.status for r in responses], responses[2].body, self.count(engine.name)), ([500, 500, 200], b"1", 1)
         )
+
+
+class SessionOutlivesTheAttempt(Case):
+    """As Flask-SQLAlchemy's db.session does, which lasts as long as the request."""
+
+    def run_against_a_rival(self, engine: sqlalchemy.Engine, style: str, rolls_back: bool) -> None:
+        self.setUp()
+        with treaty.outside(), engine.begin() as db:
+            db.execute(sqlalchemy.insert(Item).values(id=self.prefix))
+        increment = sqlalchemy.update(Item).where(Item.id == self.prefix).values(n=Item.n + 1)
+        rival, xids = treaty.begin("rival"), []
+        with treaty.bind(rival), engine.begin() as db:
+            db.execute(increment)
+        if style == "callee":
+            treaty.commit(rival)
+
+        def work() -> None:
+            xids.append(treaty.current_xid())
+            treaty.after_rollback(lambda: treaty.commit(rival))
+            try:
+                if style == "orm":
+                    session.get_one(Item, self.prefix).n += 1
+                else:
+                    session.execute(increment)
+                if style == "callee" and len(xids) == 1:
+                    raise treaty.Conflict("in another service")
+                session.commit()
+            except Exception:
+                if rolls_back:
+                    session.rollback()
+                raise
+
+        with Session(engine) as session:
+            if rolls_back:
+                treaty.retry("test", work)
+            else:
+                with self.assertRaises(Exception) as caught:
+                    treaty.retry("test", work)
+                self.assertIn("must call rollback()", str(getattr(caught.exception, "__notes__", caught.exception)))
+        self.assertGreater(len(xids), 1)
+        self.assertEqual(outcome(xids[-1]), "Committed" if rolls_back else "Rollbacked")
+        with treaty.outside(), Session(engine) as fresh:
+            self.assertEqual(fresh.get_one(Item, self.prefix).n, 1 + rolls_back)
+
+    def test_it_needs_a_rollback_and_the_error_says_so(self) -> None:
+        for way, driver in (
+            ("POSTGRESQL_PROXY", "psycopg"),
+            ("POSTGRESQL_DIRECT", "psycopg"),
+            ("MYSQL_PROXY", "pymysql"),
+        ):
+            url = ENV[way + "_URL"].replace(":", f"+{driver}:", 1)
+            engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(url))
+            self.addCleanup(engine.dispose)
+            for style, rolls_back in product(("update", "orm", "callee"), (True, False)):
+                with self.subTest((way, style, rolls_back)):
+                    self.run_against_a_rival(engine, style, rolls_back)

@@ -47,6 +47,7 @@ from ._errors import (
     Unavailable,
     Unknown,
     is_conflict,
+    may_come_from_open_transaction,
     rollback_hung,
 )
 from ._escape import check_beside_barrier, check_independent_call, check_unjoined
@@ -70,6 +71,10 @@ COMMIT_STATUSES = (
     "Committed",
 )
 _UNDONE = ("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY")  # a branch that has left no write
+_REUSED_SESSION = (
+    "treaty.retry() ran this function again after a lock conflict. If its session or connection outlives an"
+    " attempt, as Flask-SQLAlchemy's db.session does, the function must call rollback() on it when it fails"
+)
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
 _participants = Connections(ssl.create_default_context)
 
@@ -182,10 +187,16 @@ def _hold_response(request: Binding, block: Binding, outcome: Outcome) -> None:
     request.watch(block, is_unfinished, f"the block of {block.xid} in a dependency has not committed")
 
 
+def _add_note(error: BaseException, note: str) -> None:
+    """Unlike add_note(), this also works on a frozen dataclass."""
+    vars(error)["__notes__"] = [*getattr(error, "__notes__", ()), note]
+
+
 def _mark_hung(error: BaseException, note: str) -> None:
     """Marks the caller's own exception, which its `except` clauses must still match."""
     log.error("%s", note)
-    vars(error).update(treaty_hung=True, __notes__=[*getattr(error, "__notes__", ()), note])
+    vars(error)["treaty_hung"] = True
+    _add_note(error, note)
 
 
 def _report_hung(binding: Binding, error: BaseException) -> None:
@@ -443,7 +454,8 @@ class AsyncClient:
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
         A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated.
+        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a session
+        or connection that outlives it, such as Flask-SQLAlchemy's db.session.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
@@ -478,7 +490,7 @@ class AsyncClient:
                     return await work()
             except QueueTimeout as timeout:
                 assert conflict
-                vars(conflict)["__notes__"] = [*getattr(conflict, "__notes__", ()), str(timeout)]
+                _add_note(conflict, str(timeout))
                 break
             except QueueFailed:
                 pass
@@ -486,6 +498,8 @@ class AsyncClient:
                 failures, conflict = failures + 1, error
                 hidden_conflict = block.conflicts or block.conflicted and block.compat.retries_callee_conflicts
                 conflicted = is_conflict(error) or block.failed and hidden_conflict
+                if failures > 1 and not conflicted and may_come_from_open_transaction(error):
+                    _add_note(error, _REUSED_SESSION)
                 if (
                     joins
                     or failures >= attempts
@@ -900,7 +914,8 @@ class Client:
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
         A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated.
+        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a session
+        or connection that outlives it, such as Flask-SQLAlchemy's db.session.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.

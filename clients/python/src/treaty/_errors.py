@@ -175,6 +175,15 @@ def is_in_failed_transaction(error: BaseException) -> bool:
     )
 
 
+def may_come_from_open_transaction(error: BaseException) -> bool:
+    """True for the errors of a connection, or of SQLAlchemy's session, that an earlier block has left unfinished."""
+    return (
+        is_in_failed_transaction(error)
+        or is_refusal(error)
+        or type(error).__name__ in ("InvalidRequestError", "PendingRollbackError")
+    )
+
+
 def is_mysql_duplicate(error: BaseException) -> bool:
     return any(cause.args[:1] == (1062,) for cause in _causes(error))
 

@@ -1,6 +1,7 @@
 """The test mode, as an application's unit tests use it."""
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 from wsgiref.types import StartResponse, WSGIEnvironment
@@ -115,3 +116,12 @@ def test_once_needs_no_database(treaty_test: Recorder, client: treaty.Client) ->
     with client.transaction("second"):
         assert post("a").text == "3"
     assert once.purge(60) == 0
+
+
+def test_an_unset_level_gives_a_warning_that_pytest_shows(
+    treaty_test: Recorder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("TREATY_COMPAT", raising=False)
+    monkeypatch.setattr("treaty._coordinator._unset_warning", threading.Lock())
+    with pytest.warns(UserWarning, match="TREATY_COMPAT is not set"), treaty.transaction("pay"):
+        pass

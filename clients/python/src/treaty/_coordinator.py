@@ -8,6 +8,7 @@ import ssl
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from functools import cached_property, partial
@@ -83,11 +84,14 @@ _unset_warning = threading.Lock()  # taken for good by the warning, or by a clie
 
 def warn_if_level_is_unset() -> None:
     if _unset_warning.acquire(blocking=False) and not os.environ.get("TREATY_COMPAT"):
-        logging.getLogger("treaty").warning(
+        text = (
             "TREATY_COMPAT is not set, so Treaty's newer safeguards are off, and a repeated call can commit twice;"
-            " set %s, or 0.5 to keep this behaviour without the warning",
-            NEWEST_LEVEL,
+            f" set {NEWEST_LEVEL}, or 0.5 to keep this behaviour without the warning"
         )
+        if in_test_mode():  # pytest hides the log of a test that passes
+            warnings.warn(text, stacklevel=1)
+        else:
+            logging.getLogger("treaty").warning("%s", text)
 
 
 def parse_compat(option: str | None) -> Compat:

@@ -100,7 +100,8 @@ static void take(struct world *w, const char *name, amqp_message_t *out)
 	amqp_maybe_release_buffers(w->client);
 }
 
-static int up(void **state)
+/* With the queue "orders". */
+static struct world *start_broker(void)
 {
 	struct world *w = calloc(1, sizeof *w);
 	char conf[60];
@@ -112,6 +113,14 @@ static int up(void **state)
 	write_password(w, "guest\n");
 	rabbit_start(&w->rabbit, servers.dir, conf);
 	connect_client(w);
+	(void)queue(w, "orders");
+	return w;
+}
+
+static int up(void **state)
+{
+	struct world *w = start_broker();
+
 	bind_queue(w, "sales", "new.#", "orders");
 	w->relay.to = "amqp://shop/sales/new.eu";
 	relay_world_up(&w->relay, section(w, "sales/new.eu"));
@@ -132,6 +141,18 @@ static int down(void **state)
 }
 
 /* ---- many of them, while everything dies ---- */
+
+/* The crowd goes straight to its queue, on a broker of its own, so that no test depends
+ * on RabbitMQ recovering a binding after kill -9. */
+static int up_for_crashes(void **state)
+{
+	struct world *w = start_broker();
+
+	w->relay.to = "amqp://shop/orders";
+	relay_world_up(&w->relay, section(w, "orders"));
+	*state = w;
+	return 0;
+}
 
 static long long arrived(void *ctx)
 {
@@ -415,8 +436,10 @@ static void test_check_config_asks_the_broker(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = {
+	const struct CMUnitTest crashes[] = {
 		cmocka_unit_test(test_each_message_arrives_whoever_dies),
+	};
+	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_what_is_not_there_is_waited_for),
 		cmocka_unit_test(
 			test_a_wrong_password_is_told_and_can_be_mended),
@@ -429,6 +452,7 @@ int main(void)
 		cmocka_unit_test(test_a_full_disk_is_waited_for),
 		cmocka_unit_test(test_tls_needs_the_certificate_of_that_name),
 	};
+	int failed = cmocka_run_group_tests(crashes, up_for_crashes, down);
 
-	return cmocka_run_group_tests(tests, up, down);
+	return failed + cmocka_run_group_tests(tests, up, down);
 }

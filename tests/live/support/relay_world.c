@@ -140,13 +140,24 @@ static void *produce(void *ctx)
 	return NULL;
 }
 
-static void wait_length(const struct relay_broker *b, long long n)
+/* The list of agents has each relay's last error. */
+static void wait_length(struct relay_world *w, const struct relay_broker *b,
+			long long n)
 {
 	uint64_t end = live_now_ms() + PATIENCE_MS;
+	long long length;
 
-	while (b->length(b->ctx) < n && live_now_ms() < end)
+	while ((length = b->length(b->ctx)) < n && live_now_ms() < end)
 		live_nap(5);
-	assert_true(b->length(b->ctx) >= n);
+	if (length < n) {
+		const char *agents =
+			live_http(&w->d, "GET /api/v1/agents", NULL);
+		const char *body = agents ? strchr(agents, '{') : NULL;
+
+		(void)fprintf(stderr, "error: the agents are %s\n",
+			      body ? body : "unknown");
+		fail_msg("%lld of %lld have arrived", length, n);
+	}
 }
 
 /* It has its log beside another name of the file. */
@@ -169,7 +180,7 @@ void relay_world_crowd(struct relay_world *w, const struct relay_broker *b)
 		assert_int_equal(pthread_create(&threads[i], NULL, produce, w),
 				 0);
 	for (int i = 1; i <= 8; i++) {
-		wait_length(b, i * RELAY_CROWD / 9);
+		wait_length(w, b, i * RELAY_CROWD / 9);
 		switch (i % 4) {
 		case 0:
 			treatyd_kill(&w->d);

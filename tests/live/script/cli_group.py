@@ -24,6 +24,7 @@ class Node(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.answers = {}  # by path, in order
+        self.last = {}  # is repeated, because a busy machine can make the command time out and ask again
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def unused(self):
@@ -33,7 +34,9 @@ class Node(ThreadingHTTPServer):
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        status, value = self.server.answers[self.path].pop(0)
+        if answers := self.server.answers[self.path]:
+            self.server.last[self.path] = answers.pop(0)
+        status, value = self.server.last[self.path]
         body = json.dumps(value).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))

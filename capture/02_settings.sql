@@ -28,7 +28,7 @@ CREATE OR REPLACE FUNCTION treaty_at.stored_format() RETURNS text LANGUAGE sql S
 $$;
 
 -- The version of these functions. Every agent of the stored format works with every version.
-CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 4';
+CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 5';
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
 -- 'stopping'. A switch that was interrupted ends by itself.

@@ -209,7 +209,7 @@ BEGIN
     treaty_at.entry_of, treaty_at.compile_text, treaty_at.before_text, treaty_at.after_text,
     treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
     treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
-    treaty_at.finds_nothing, treaty_at.without_case,
+    treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,

@@ -110,23 +110,55 @@ BEGIN
       WHERE regexp_replace(e #>> '{}', harmless, 'x', 'g') COLLATE "C" ~ $re$[^\w .,()<>=]|\w[(]$re$);
 END $$;
 
+-- Whether a word of the text names a table with partitions or children, or a view on one. It reads only
+-- the catalog, so it locks none of them. A column with such a name counts too, which costs only the probe.
+CREATE OR REPLACE FUNCTION treaty_at.names_parent_table(statement text) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+  words name[] := ARRAY(
+    SELECT pg_catalog.lower(m[1])
+    FROM pg_catalog.regexp_matches(statement COLLATE "C", '(?:[[:alnum:]_$]|[^[:ascii:]])+', 'g') m
+    UNION
+    SELECT pg_catalog.replace(m[1], '""', '"')
+    FROM pg_catalog.regexp_matches(statement COLLATE "C", '"((?:[^"]|"")+)"', 'g') m);
+BEGIN
+  RETURN EXISTS (
+    WITH RECURSIVE reached (rel) AS (
+      SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+      WHERE c.relname = ANY (words) AND c.relkind IN ('r', 'p', 'f', 'v')
+        AND (n.nspname = ANY (words) OR pg_catalog.pg_table_is_visible(c.oid))
+      UNION
+      SELECT c.oid FROM reached
+      JOIN pg_catalog.pg_rewrite r ON r.ev_class = rel
+      JOIN pg_catalog.pg_depend d ON d.classid = r.tableoid AND d.objid = r.oid
+      JOIN pg_catalog.pg_class c ON c.tableoid = d.refclassid AND c.oid = d.refobjid
+      WHERE c.relkind IN ('r', 'p', 'f', 'v'))
+    SELECT FROM reached JOIN pg_catalog.pg_inherits ON inhparent = rel);
+END $$;
+
 -- A text's compiled probe, as a JSON object, or NULL if the client must use the four steps for now.
 -- `declared` has the types that the driver gives the parameters, or 0. A client reads only two members:
 --   types  the oids of the parameters' types
 --   plain  whether after_text() alone will do
+--
+-- A generic plan locks tables that the statement's own plan prunes, above all partitions and children.
+-- So a text that names their parent is not planned. An inlined function can hide that name; therefore
+-- no lock is waited for, none is kept, and a plan that scans a partition or a child gets no probe.
 CREATE OR REPLACE FUNCTION treaty_at.compile_text(statement text, declared oid[] DEFAULT '{}')
-RETURNS text LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
+RETURNS text LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off SET lock_timeout = '1ms'
 SET enable_partition_pruning = off SET constraint_exclusion = off SET row_security = off AS $$
 DECLARE
   scans_max CONSTANT int := 16;
   parameters_max CONSTANT int := 100;
-  epoch bigint := treaty_at.epoch();
+  epoch bigint;
   plan jsonb;
   types oid[];
   names text[];
   tables oid[];
   query text;
+  probe text;
 BEGIN
+  epoch := treaty_at.epoch();
   statement := pg_catalog.rtrim(statement, E'; \t\r\n');
   -- A transaction that is older than the epoch may still see the old schema. A temporary table can
   -- hide another without a new epoch. The parser turns 'today' into a constant.
@@ -134,6 +166,8 @@ BEGIN
      OR pg_catalog.pg_my_temp_schema() <> 0 OR treaty_at.compiled_probes_max() = 0
      OR statement ~* $re$;|\m(now(?![(])|today|tomorrow|yesterday)\M$re$
      OR treaty_at.has_old_snapshot() OR NOT treaty_at.reads_wait() THEN
+    RETURN NULL;
+  ELSIF treaty_at.names_parent_table(statement) THEN
     RETURN NULL;
   END IF;
   names := ARRAY(SELECT CASE t WHEN 0 THEN 'pg_catalog.unknown' ELSE pg_catalog.format_type(t, -1) END
@@ -143,8 +177,9 @@ BEGIN
   SELECT * INTO plan, types FROM treaty_at.plan_of(statement, NULL);
   tables := treaty_at.tables_of(plan);
   IF pg_catalog.jsonb_array_length(plan) > 1 OR pg_catalog.cardinality(types) > parameters_max
-     OR pg_catalog.cardinality(tables) > scans_max THEN
-    RETURN NULL;
+     OR pg_catalog.cardinality(tables) > scans_max
+     OR EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhrelid = ANY (tables)) THEN
+    RAISE 'it has several plans, too many scans or parameters, or a partition or child';
   END IF;
 
   names := ARRAY(SELECT pg_catalog.format_type(t, -1) FROM pg_catalog.unnest(types) t);
@@ -152,18 +187,20 @@ BEGIN
   query := CASE WHEN tables = '{}' THEN 'SELECT WHERE false' ELSE pg_catalog.regexp_replace(
     treaty_at.probe_sql(plan, tables), $re$'treaty#([^']*)'$re$, E'(\\1)', 'g') END;
   IF plan IS NULL OR query IS NULL THEN
-    RETURN NULL;
+    RAISE 'its conditions cannot be tested';
   END IF;
   query := pg_catalog.format('%s AS SELECT CASE WHEN treaty_at.epoch() = %s THEN NOT EXISTS (%s) END',
     '(' || nullif(pg_catalog.array_to_string(names, ', '), '') || ')', epoch, query);
-  RETURN pg_catalog.jsonb_build_object(
+  probe := pg_catalog.jsonb_build_object(
     'types', types::bigint[], 'plain', treaty_at.only_compares(plan) AND statement !~* E'\\minto\\M',
     'name', 'treaty_at_probe_'
       || pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(pg_catalog.textsend(query || types::text)), 'hex'), 32),
     'query', query, 'statement', statement, 'surroundings', treaty_at.surroundings());
-EXCEPTION
-  WHEN transaction_rollback OR lock_not_available THEN RAISE;
-  WHEN OTHERS THEN -- row-level security, or the statement's own error, which the four steps report
+  RAISE 'compiled'; -- only a rollback releases the plan's locks
+EXCEPTION WHEN OTHERS THEN
+  -- Also a busy table, row-level security, or the statement's own error, which the four steps report.
+  IF probe IS NULL THEN
     RAISE DEBUG 'the statement gets no compiled probe: %', SQLERRM;
-    RETURN NULL;
+  END IF;
+  RETURN probe;
 END $$;

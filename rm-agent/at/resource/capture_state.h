@@ -16,7 +16,7 @@
 #define CAPTURE_POLL_MS 1000
 
 /* Versions of the database's functions: this release's, and the first with a feature. */
-#define CAPTURE_VERSION            4
+#define CAPTURE_VERSION            5
 #define CAPTURE_VERSION_DRAIN      2
 #define CAPTURE_VERSION_READS_WAIT 2
 #define CAPTURE_VERSION_WAITERS    2

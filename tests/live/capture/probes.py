@@ -4,9 +4,9 @@
 usage: probes.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 """
 
-from capture_world import check, check_equal, main
+from capture_world import Answer, check, check_equal, main, pg_wire
 from queries import SCHEMA
-from reads_world import AFTER, agents_round, before, call, compile_text, conflict, hold, join, shop, undo, would_wait
+from reads_world import AFTER, PLAIN, agents_round, before, call, compile_text, conflict, hold, join, shop, undo, would_wait
 
 PREPARED = "SELECT count(*) FROM pg_prepared_statements"
 
@@ -209,6 +209,75 @@ def test_a_compiled_probe_ends_with_its_schema_and_settings(w):
         db.root.sql("SELECT treaty_at.list_uncovered()")
         for session in reader, db.direct():
             check_equal(ddl, [verdict(session, probe, value) for value in ("'calm'", "'odd'")], ["outdated"] * 2)
+
+
+FAMILIES = """
+CREATE TABLE ancestor (id int PRIMARY KEY); CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (ancestor);
+CREATE SCHEMA far; CREATE TABLE far."Odd ""part" (id int PRIMARY KEY) PARTITION BY HASH (id);
+CREATE TABLE far.odd PARTITION OF far."Odd ""part" FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+CREATE TABLE far.item (id int) PARTITION BY HASH (id);
+CREATE TABLE far.item_0 PARTITION OF far.item FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+CREATE VIEW near AS TABLE part; CREATE VIEW nearer AS TABLE near; CREATE MATERIALIZED VIEW copied AS TABLE part;
+CREATE FUNCTION hidden(int) RETURNS SETOF part LANGUAGE sql STABLE AS 'SELECT * FROM part WHERE id = $1'
+"""
+LOCKED = """SELECT relname FROM pg_locks JOIN pg_class c ON c.oid = relation
+WHERE pid = {} AND relnamespace::regnamespace::text IN ('public', 'far')"""
+
+
+def test_compiling_neither_waits_for_a_table_nor_keeps_its_lock(w):
+    db = shop(w, f"{PLAIN}; {FAMILIES}")
+    agents_round(db)
+    reader, maintenance = db.direct(), db.direct()
+    reader.sql("SET statement_timeout = '1min'; SET client_min_messages = debug1")  # maintenance outlasts that
+    locks = LOCKED.format(reader.sql("SELECT pg_backend_pid()"))
+
+    def attempt(text):
+        """Whether the text gets a probe, and whether the compiler gave up after it had begun to plan."""
+        join(reader).socket.sendall(pg_wire.query(f"SELECT treaty_at.compile_text($text${text}$text$)"))
+        replies = reader.read()
+        answer = Answer(replies)
+        check(text, not answer.error, answer.error)
+        check_equal(f"the locks after {text}", db.root.sql(locks), "")
+        reader.sql("ROLLBACK")
+        return bool(answer.rows), any(kind == "N" and b"no compiled probe" in body for kind, body in replies)
+
+    for obstacle in "SELECT", "LOCK part_2, heir, far.odd":
+        maintenance.sql("BEGIN; " + obstacle)
+        for text in (
+            "SELECT n FROM part WHERE id = $1",
+            'UPDATE "public"."part" SET n = 0 WHERE id = $1',
+            "DELETE FROM sale USING PART WHERE part.id = $1",
+            "SELECT FROM nearer WHERE id = $1",
+            "SELECT FROM ancestor WHERE id = $1",
+            'SELECT FROM far."Odd ""part" WHERE id = $1',
+        ):
+            check_equal(f"{text} after {obstacle}", attempt(text), (False, False))
+        check_equal(f"an inlined function after {obstacle}", attempt("SELECT FROM hidden($1)"), (False, True))
+        for text in "SELECT FROM item WHERE id = $1", "SELECT FROM copied WHERE id = $1":
+            check_equal(text, attempt(text), (True, False))
+        maintenance.sql("ROLLBACK")
+
+    join(reader).sql("TABLE part")
+    check("a probe beside a partitioned table", compile_text(reader, "SELECT FROM sale WHERE id = $1"))
+    check_equal("the session's lock_timeout", reader.sql("SHOW lock_timeout"), "0")
+
+
+def test_a_write_commits_beside_a_foreign_partition(w):
+    db = shop(w)
+    db.root.sql(
+        """CREATE EXTENSION postgres_fdw;
+        CREATE SERVER archive FOREIGN DATA WRAPPER postgres_fdw;
+        CREATE TABLE tiered (id int, day int, n int) PARTITION BY LIST (day);
+        CREATE FOREIGN TABLE tiered_0 PARTITION OF tiered FOR VALUES IN (0) SERVER archive;
+        CREATE TABLE tiered_2 PARTITION OF tiered (PRIMARY KEY (id)) FOR VALUES IN (2);
+        INSERT INTO tiered VALUES (1, 2, 0); GRANT ALL ON tiered TO app"""
+    )
+    agents_round(db)
+    writer = join(db.direct())
+    compile_text(writer, "UPDATE tiered SET n = 1 WHERE day = $1")
+    writer.sql("UPDATE tiered SET n = 1 WHERE day = 2")
+    writer.sql("SELECT treaty_at.close_branch(current_setting('treaty.xid'), 10000, 0, true); COMMIT")
+    check_equal("the row", db.root.sql("SELECT n FROM tiered_2"), "1")
 
 
 def test_a_session_keeps_a_bounded_number_of_probes(w):

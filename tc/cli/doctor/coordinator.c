@@ -91,17 +91,17 @@ bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
 static const char *join_entries(struct doctor *d, const cJSON *setup,
 				const char *member)
 {
-	const char *all = "";
 	const cJSON *entry;
+	struct buf all;
 
+	buf_init(&all, &d->cli->arena.as_mem);
 	cJSON_ArrayForEach(entry, json_member(setup, member))
 	{
 		const struct bytes text = bytes_of(cJSON_GetStringValue(entry));
 
-		all = doctor_format(d, "%s%s%.*s", all, *all ? " " : "",
-				    SPAN(text));
+		buf_printf(&all, "%s%.*s", all.len > 0 ? " " : "", SPAN(text));
 	}
-	return all;
+	return doctor_text(d, &all);
 }
 
 static void check_receipts(struct doctor *d, const cJSON *setup)

@@ -26,6 +26,9 @@
 	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid"        \
 	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
 
+/* With more names than this, a finding gives *.COLUMN, which a shell and a setting can still take. */
+#define COUNTERS_LISTED_MAX 100
+
 static const char undeclared_in_capture[] = PG_COUNTERS
 	" AND NOT EXISTS (SELECT FROM unnest(ARRAY[c.relname::text, '*', n.nspname || '.' || c.relname, n.nspname || '.*']) name"
 	" WHERE treaty_at.settings() -> 'exclude' ? name"
@@ -68,33 +71,57 @@ static const char *declared_counters(struct exam *e)
 	return doctor_format(e->doctor, "%.*s", (int)(end - list), list);
 }
 
+/* The undeclared ones among these rows, which are sorted by column and table, as a list for
+ * --version-columns. The list has no schemas, so tables with one name share an entry. */
+static const char *list_counters(struct doctor *d, const struct db_result *r,
+				 const char *declared)
+{
+	struct bytes last_table = { 0 }, last_column = { 0 };
+	struct buf names, patterns;
+	size_t n_names = 0;
+
+	buf_init(&names, &d->cli->arena.as_mem);
+	buf_init(&patterns, &d->cli->arena.as_mem);
+	for (size_t i = 0; i < r->n_rows; i++) {
+		const struct bytes schema = db_value(r, i, 0).data;
+		const struct bytes table = db_value(r, i, 1).data;
+		const struct bytes column = db_value(r, i, 2).data;
+		const bool is_new_column = !bytes_equal(column, last_column);
+		const char *comma = n_names > 0 ? "," : "";
+
+		if ((!is_new_column && bytes_equal(table, last_table)) ||
+		    table_list_has(declared, schema, table, column))
+			continue;
+		buf_printf(&names, "%s%.*s.%.*s", comma, SPAN(table),
+			   SPAN(column));
+		if (is_new_column)
+			buf_printf(&patterns, "%s*.%.*s", comma, SPAN(column));
+		last_table = table;
+		last_column = column;
+		n_names++;
+	}
+	return doctor_text(d,
+			   n_names > COUNTERS_LISTED_MAX ? &patterns : &names);
+}
+
 static void check_version_columns(struct exam *e)
 {
 	const bool captured = e->capture->in_use;
 	const char *sql = db_pg(e->db) ? PG_COUNTERS : my_counters;
-	const char *declared, *missing = "", *list;
+	const char *declared, *missing, *list;
 	struct doctor *d = e->doctor;
 	struct db_result r;
 
 	if (!exam_query(e, DOCTOR_VERSION_COLUMNS,
-			doctor_format(d, "%s ORDER BY 1, 2, 3",
+			doctor_format(d, "%s ORDER BY 3, 2, 1",
 				      captured ? undeclared_in_capture : sql),
 			&r))
 		return;
 	declared = r.n_rows > 0 ? declared_counters(e) : "";
 	if (!declared)
 		return;
-	for (size_t i = 0; i < r.n_rows; i++) {
-		const struct bytes schema = db_value(&r, i, 0).data;
-		const struct bytes table = db_value(&r, i, 1).data;
-		const struct bytes column = db_value(&r, i, 2).data;
-
-		if (captured ||
-		    !table_list_has(declared, schema, table, column))
-			missing = doctor_format(d, "%s%s%.*s.%.*s", missing,
-						*missing ? "," : "",
-						SPAN(table), SPAN(column));
-	}
+	/* Under capture, the query has left out the declared ones. */
+	missing = list_counters(d, &r, captured ? "" : declared);
 	if (!*missing) {
 		doctor_add(
 			d, DOCTOR_VERSION_COLUMNS, FOUND_OK, "%s",

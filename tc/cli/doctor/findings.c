@@ -54,7 +54,7 @@ bool doctor_ignore(struct doctor *d, const char *name)
 	return false;
 }
 
-static const char *finish_text(struct doctor *d, struct buf *b)
+const char *doctor_text(struct doctor *d, struct buf *b)
 {
 	const char *text = buf_text(b);
 
@@ -72,7 +72,7 @@ const char *doctor_format(struct doctor *d, const char *fmt, ...)
 	va_start(args, fmt);
 	buf_vprintf(&text, fmt, args);
 	va_end(args);
-	return finish_text(d, &text);
+	return doctor_text(d, &text);
 }
 
 const char *doctor_shell_word(struct doctor *d, struct bytes text)
@@ -91,7 +91,7 @@ const char *doctor_shell_word(struct doctor *d, struct bytes text)
 		buf_put_char(&word, (char)text.data[i]);
 	}
 	buf_put_text(&word, quote);
-	return finish_text(d, &word);
+	return doctor_text(d, &word);
 }
 
 void doctor_add(struct doctor *d, enum finding_code code,
@@ -112,7 +112,7 @@ void doctor_add(struct doctor *d, enum finding_code code,
 	*f = (struct finding){ .code = code,
 			       .status = status,
 			       .subject = d->subject,
-			       .what = finish_text(d, &what) };
+			       .what = doctor_text(d, &what) };
 	*(d->last ? &d->last->next : &d->first) = f;
 	d->last = f;
 }

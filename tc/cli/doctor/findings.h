@@ -73,6 +73,9 @@ bool doctor_ignore(struct doctor *d, const char *name);
 
 const char *doctor_format(struct doctor *d, const char *fmt, ...)
 	PRINTF_LIKE(2, 3);
+/* The text of a buffer in the command's arena. A list grows in one: with doctor_format(), each
+ * item would copy all earlier ones. */
+const char *doctor_text(struct doctor *d, struct buf *b);
 /* The text as one word for a shell. */
 const char *doctor_shell_word(struct doctor *d, struct bytes text);
 

@@ -65,22 +65,18 @@ static bool must_keep(const struct url_translation *t, const char *name)
 static const char *escape_value(const struct url_translation *t,
 				const char *value)
 {
-	const char *out = "";
+	struct buf out;
 
-	while (*value) {
-		const size_t n =
-			strcspn(value, t->plus_is_blank ? "=@/?: +" : "=@/?: ");
-
-		if (n > 0)
-			out = doctor_format(t->doctor, "%s%.*s", out, (int)n,
-					    value);
+	buf_init(&out, &t->doctor->cli->arena.as_mem);
+	for (; *value; value++) {
+		if (*value == '+' && t->plus_is_blank)
+			buf_put_text(&out, "%20");
+		else if (strchr("=@/?: ", *value))
+			buf_printf(&out, "%%%02X", (unsigned)*value);
 		else
-			out = doctor_format(
-				t->doctor, "%s%%%02X", out,
-				(unsigned)(*value == '+' ? ' ' : *value));
-		value += n > 0 ? n : 1;
+			buf_put_char(&out, *value);
 	}
-	return out;
+	return doctor_text(t->doctor, &out);
 }
 
 static void translate_parameter(struct url_translation *t,

@@ -14,9 +14,32 @@ enum compat {
 	COMPAT_0_5,
 	COMPAT_0_6,
 	COMPAT_0_7,
-	COMPAT_0_8
+	COMPAT_0_8,
+	COMPAT_0_9
 };
 
+/* The rows of that page's table which C decides. Test these, and never a level. */
+enum behaviour {
+	CONFLICTS_BEHIND_WAITING_DDL,
+	ASKS_FOR_RECEIPTS, /* the packages do; the doctor reports it */
+	KEEPS_XA_SETTINGS,
+	REFUSES_SECOND_XA_BRANCH,
+	CLOSES_OPEN_XA_BRANCH,
+	FREES_DETACHED_XA_CONNECTION,
+	LEAVES_FORGOTTEN_XA_BRANCH,
+	SPARES_OTHER_WRITERS, /* both rows of capture */
+	HANGS_ON_EARLY_COMPLETION,
+	AWAITS_RESOLUTION,
+	REVOKES_DEFAULT_PRIVILEGES,
+	STOPS_ON_READ_ONLY_SERVERS,
+	BOUNDS_WAIT_WITH_LOCKS,
+	KEEPS_ID_COUNTERS,
+	BOUNDS_WAIT_FOR_REPEATS,
+	COMPARES_SAGA_STARTS,
+	BEHAVIOURS
+};
+
+/* The newest level that has behaviours of its own. */
 #define COMPAT_NEWEST_NAME "0.8"
 #define COMPAT_PAGE        "docs/operate/upgrade.md"
 /* For every message that recommends a level. */
@@ -27,6 +50,10 @@ enum compat {
 /* An empty or unknown value gives COMPAT_0_5, in every later release too. */
 enum compat compat_parse(struct bytes value);
 enum compat compat_from_env(void);
+
+bool compat_has(enum compat level, enum behaviour behaviour);
+/* Whether the level lacks no behaviour, also none of the packages. */
+bool compat_has_all(enum compat level);
 
 /* The value of TREATY_COMPAT if it is neither empty nor known, else NULL. */
 const char *compat_ignored_value(void);

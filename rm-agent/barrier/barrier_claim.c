@@ -224,10 +224,12 @@ int barrier_claim(struct db *db, const struct treaty_barrier *b,
 		     enum treaty_barrier_verdict *) =
 		require_try ? barrier_call_tried : barrier_call;
 	/* The coordinator does not repeat a try, so a try waits. */
-	struct first_call first = { .db = db,
-				    .b = b,
-				    .waits = strcmp(b->op, "try") == 0 ||
-					     compat_from_env() <= COMPAT_0_4 };
+	struct first_call first = {
+		.db = db,
+		.b = b,
+		.waits = strcmp(b->op, "try") == 0 ||
+			 !compat_has(compat_from_env(), BOUNDS_WAIT_FOR_REPEATS)
+	};
 	enum treaty_barrier_verdict found;
 	int rc = barrier_need_transaction(db), restored;
 

@@ -519,7 +519,8 @@ static int check_fences(struct db *db, bool overrides)
 
 int db_check_writable(struct db *db)
 {
-	return check_fences(db, compat_from_env() <= COMPAT_0_4);
+	return check_fences(
+		db, !compat_has(compat_from_env(), STOPS_ON_READ_ONLY_SERVERS));
 }
 
 int db_check_unfenced(struct db *db)

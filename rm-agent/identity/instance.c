@@ -70,8 +70,10 @@ static uint64_t number_at(const struct db_result *r, size_t column)
 /* MySQL's read_only kept a server from claiming an id in 0.4.0 too. */
 static bool is_read_only(uint64_t fence)
 {
-	return fence == WRITABLE_PG_DEFAULT ? compat_from_env() > COMPAT_0_4
-					    : fence != 0;
+	return fence == WRITABLE_PG_DEFAULT
+		       ? compat_has(compat_from_env(),
+				    STOPS_ON_READ_ONLY_SERVERS)
+		       : fence != 0;
 }
 
 /* The device number is left out, because it changes when a volume is mounted again. */

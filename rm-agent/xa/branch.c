@@ -190,7 +190,7 @@ static int check_sibling(struct treaty_xa *xa, struct treaty_tx *tx,
 {
 	if (!xa->has_sibling || xa->disjoint)
 		return OK;
-	if (compat_from_env() < COMPAT_0_7) {
+	if (!compat_has(compat_from_env(), REFUSES_SECOND_XA_BRANCH)) {
 		if (!atomic_exchange(&xa->r->warned_of_sibling, true))
 			LOG_WARN(
 				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). " COMPAT_HINT
@@ -217,7 +217,7 @@ static void note_session(struct treaty_xa *xa)
 	MYSQL *my = db_mysql(xa->db);
 
 	xa->thread = pg ? (uint32_t)PQbackendPID(pg) : mysql_thread_id(my);
-	if (compat_from_env() >= COMPAT_0_7)
+	if (compat_has(compat_from_env(), CLOSES_OPEN_XA_BRANCH))
 		xa->socket = fcntl(pg ? PQsocket(pg) : myclient_socket(my),
 				   F_DUPFD_CLOEXEC, 0);
 }
@@ -461,7 +461,9 @@ static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 	xa->detached = !db_is_mariadb(xa->db) && !xa_has_thread(&xa->gid) &&
 		       db_state(xa->db) == DB_IDLE;
 	/* An older program may use treaty_xa_wait() to wait for phase two. */
-	move(xa, !s->pinned || (xa->detached && compat_from_env() >= COMPAT_0_7)
+	move(xa, !s->pinned || (xa->detached &&
+				compat_has(compat_from_env(),
+					   FREES_DETACHED_XA_CONNECTION))
 			 ? XA_IDLE
 			 : XA_PINNED);
 	return OK;

@@ -152,7 +152,8 @@ int treaty_xa_connect(struct treaty *t, const char *dsn,
 		      const struct treaty_xa_options *options,
 		      struct treaty_xa **out)
 {
-	const bool keeps_settings = compat_from_env() >= COMPAT_0_7;
+	const bool keeps_settings =
+		compat_has(compat_from_env(), KEEPS_XA_SETTINGS);
 	struct db_error error = { 0 };
 	struct db *db;
 	int rc;

@@ -146,9 +146,10 @@ static struct curl_slist *headers(struct cli *c)
 	struct buf value;
 
 	list = list ? with(list, "Accept", "application/json") : NULL;
-	if (list && compat <= COMPAT_0_4)
+	if (list && !compat_has(compat, HANGS_ON_EARLY_COMPLETION))
 		list = with(list, "Treaty-Compat",
-			    compat == COMPAT_0_3 ? "0.3" : "0.4");
+			    compat_has(compat, COMPARES_SAGA_STARTS) ? "0.4"
+								     : "0.3");
 	buf_init(&value, &c->arena.as_mem);
 	if (c->token) {
 		buf_printf(&value, "Bearer %s", c->token);

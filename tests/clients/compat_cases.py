@@ -27,7 +27,7 @@ from swallowed_cases import swallowed_conflict
 from tcc_cases import failing_try, repeats_a_try
 from world import LIMIT_S, LONG, NEWEST, ROOT, Shell, fetch, until
 
-VALUES = ["0.3", "0.4", "0.5", "0.6", "0.7", "0.8"]
+VALUES = ["0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9"]
 DEFAULT = "0.5"
 LATE_S = 0.5  # well within a block's wait for unfinished work
 
@@ -313,20 +313,44 @@ NAMES = {
     "a call is still running": "fails_on_late_calls",
     "a write in autocommit": "fails_on_late_writes",
     "repeats a business key": "compares_saga_starts",
+    "waiting DDL": "conflicts_behind_waiting_ddl",
+    "`treaty_xa_connect()`": "keeps_xa_settings",
+    "A second XA branch": "refuses_second_xa_branch",
+    "XA branch that is still open": "closes_open_xa_branch",
+    "`treaty_xa_end()`": "frees_detached_xa_connection",
+    "XA recovery": "leaves_forgotten_xa_branch",
+    "Under capture, a": "spares_other_writers",
+    "`treaty tx resolve`": "awaits_resolution",
+    "default privileges": "revokes_default_privileges",
+    "is [read-only]": "stops_on_read_only_servers",
+    "an unsupported write": "bounds_wait_with_locks",
+    "id counter": "keeps_id_counters",
+    "`TREATY_E_TIMEOUT`": "bounds_wait_for_repeats",
 }
-# Each package's table, and the pattern of a name with the minor version of its first level.
+C_FOLDERS = "base", "brokers", "proxy", "rm-agent", "tc"
+C_PROGRAMS = r"libtreaty|[Tt]he (proxy|CLI)|`treaty at install`"
+# Rows of the packages that C tests too: treatyd for a request's Treaty-Compat, and the doctor.
+TESTED_FOR_PACKAGES = "repeats a business key", "asks for receipts"
+# Each language's table, and the pattern of a name with the minor version of its first level.
 SOURCES = {
-    "Python": ("python/src/treaty/_coordinator.py", r"(\w+) = _Since\((\d+)\)"),
-    "Go": ("go/internal/scope/compat.go", r"(\w+) += Behaviour\(Compat0(\d+)\)"),
-    "TypeScript": ("typescript/src/compat.ts", r"(\w+): COMPAT\['0\.(\d+)'\]"),
-    "Java": ("java/client/src/main/java/treaty/internal/Behaviour.java", r"(\w+)\(Compat\.V0_(\d+)\)"),
+    "C": ("base/conf/compat.c", r"\[(\w+)\] = COMPAT_0_(\d+)"),
+    "Python": ("clients/python/src/treaty/_coordinator.py", r"(\w+) = _Since\((\d+)\)"),
+    "Go": ("clients/go/internal/scope/compat.go", r"(\w+) += Behaviour\(Compat0(\d+)\)"),
+    "TypeScript": ("clients/typescript/src/compat.ts", r"(\w+): COMPAT\['0\.(\d+)'\]"),
+    "Java": ("clients/java/client/src/main/java/treaty/internal/Behaviour.java", r"(\w+)\(Compat\.V0_(\d+)\)"),
 }
+
+
+def decides(language: str, row: Row) -> bool:
+    if language == "C":
+        return bool(re.search(C_PROGRAMS, row.programs)) or any(key in row.behaviour for key in TESTED_FOR_PACKAGES)
+    return language in re.findall(r"\w+", row.programs)
 
 
 @case
 def compat_table_matches_the_names_in_each_package(s: Service) -> None:
     for language, (path, pattern) in SOURCES.items():
-        source = Path(ROOT, "clients", path).read_text(encoding="utf-8")
+        source = Path(ROOT, path).read_text(encoding="utf-8")
         declared = {(name.replace("_", "").lower(), "0." + minor) for name, minor in re.findall(pattern, source)}
         documented = {
             (
@@ -334,9 +358,11 @@ def compat_table_matches_the_names_in_each_package(s: Service) -> None:
                 row.since,
             )
             for row in table()
-            if language in re.findall(r"\w+", row.programs)
+            if decides(language, row)
         }
         same((language, declared ^ documented), (language, set()))
+    sources = [path for folder in C_FOLDERS for path in Path(ROOT, folder).rglob("*.[ch]") if path.stem != "compat"]
+    same([path for path in sources if b"COMPAT_0_" in path.read_bytes()], [])  # all other C tests a name
 
 
 @case

@@ -7,7 +7,7 @@ from typing import Any
 from cases import FAIL, Service, also_direct, block, case, insert, needs, outside, same, sql, unique
 from queue_cases import service_with
 from receipt_world import services_of
-from world import NEWEST, fetch, until
+from world import ADVISED, fetch, until
 
 Step = dict[str, Any]
 Error = dict[str, Any] | None
@@ -168,7 +168,7 @@ def escape_only_warns_once_below_0_7(s: Service) -> None:
     log = Path(s.world.service.log + ".escape")
 
     def warnings() -> int:
-        return sum(f"TREATY_COMPAT={NEWEST}" in line for line in log.read_text(encoding="utf-8").splitlines())
+        return sum(f"TREATY_COMPAT={ADVISED}" in line for line in log.read_text(encoding="utf-8").splitlines())
 
     with service_with(s, "escape", {"TREATY_COMPAT": "0.6"}) as old:
         for probe in [independent_call, write_beside_barrier] + [unbound_call] * bool(s.info.get("unbound")):

@@ -25,7 +25,7 @@ from escape_cases import in_message, in_participant, in_route, publish
 from queue_cases import service_with
 from receipt_cases import Asked, Order, Step, bank, call, commits, page, wallet
 from receipt_world import exchange, services_of
-from world import NEWEST, fetch, until
+from world import ADVISED, fetch, until
 
 DECLINED = {"declined": True}
 
@@ -285,7 +285,7 @@ def mark_rules_only_warn_once_at_0_7(s: Service) -> None:
         for probe in [refuses_an_unjoined_read] * 2 + [hands_over_a_decline, keeps_a_conflict_after_another_write]:
             assert not probe(old), probe
         assert not calls_read_only(old)
-        same(until("the warning", lambda: logged(old, "does not join", "TREATY_COMPAT=" + NEWEST), 10), 1)
+        same(until("the warning", lambda: logged(old, "does not join", "TREATY_COMPAT=" + ADVISED), 10), 1)
         same(logged(old, "twice", "0.5", "upgrade.md"), 0)
 
 
@@ -294,5 +294,5 @@ def compat_warns_once_if_it_is_unset(s: Service) -> None:
     with service_with(s, "no-level", {"TREATY_COMPAT": None}) as unset:
         unset.run(block(), block())
         mark_of_a_participant_lets_a_callee_only_read(unset)
-        words = "twice", "TREATY_COMPAT=" + NEWEST, "0.5", "docs/operate/upgrade.md"
+        words = "twice", "TREATY_COMPAT=" + ADVISED, "0.5", "docs/operate/upgrade.md"
         same(until("the warning", lambda: logged(unset, *words), 10), 1)

@@ -29,7 +29,7 @@ from cases import (
     unique,
 )
 from shop_cases import Shop
-from world import LIMIT_S, NEWEST, Process, Relay, fetch, free_port, until
+from world import ADVISED, LIMIT_S, Process, Relay, fetch, free_port, until
 
 BUYERS = 8  # a hook's pool has two connections
 # If the buyers waited in the database, 10 s each, the last one would reach the queue after twice this time.
@@ -266,7 +266,7 @@ def repeated_conflicts_name_the_queue_once(s: Service) -> None:
     old = without_level(s)
     old.run(Loser(old, [free_row(s)] * 4).step(attempts=4), error="application")
     log = Path(old.process.log)
-    same(until("the warning", lambda: log.read_text().count(f"repeated lock conflicts; set TREATY_COMPAT={NEWEST}")), 1)
+    same(until("the warning", lambda: log.read_text().count(f"repeated lock conflicts; set TREATY_COMPAT={ADVISED}")), 1)
 
 
 @adapter_case

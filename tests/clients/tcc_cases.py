@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from cases import FAIL, Service, also_direct, block, case, catch, needs, same, since, sql, unique
 from swallowed_cases import call as call_joined
-from world import NEWEST, Shell, fetch
+from world import ADVISED, Shell, fetch
 
 MARKED = b'{"error": "Internal", "conflict": true}'
 RECEIPT = {"TX-Receipt": "participant"}
@@ -36,7 +36,7 @@ def failing_try(s: Service, status: int = 500, body: bytes = MARKED) -> dict[str
 def repeats_a_try(s: Service) -> bool:
     answer = fetch(s.url + "/run", {"steps": [block(failing_try(s), attempts=2)], "client": {}})[1]
     outcome = len(answer["results"]), answer["error"]["kind"]
-    assert outcome == (2, "conflict") or outcome == (1, "rolled_back") and f"COMPAT={NEWEST}" in str(answer), answer
+    assert outcome == (2, "conflict") or outcome == (1, "rolled_back") and f"COMPAT={ADVISED}" in str(answer), answer
     if outcome[0] == 2:  # a callee passes the conflict of its own try on
         same(call_joined(s, catch(failing_try(s))), (500, True))
     return outcome[0] == 2

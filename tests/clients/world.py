@@ -22,9 +22,9 @@ from urllib.parse import urlsplit
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
 from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
-from level import LEVEL_ENV, NEWEST, READS_WAIT, has_level  # noqa: E402
+from level import ADVISED, LEVEL_ENV, NEWEST, OFFSET, READS_WAIT, has_level  # noqa: E402
 
-__all__ = ["LIMIT_S", "NEWEST", "READS_WAIT", "fetch", "has_level", "output"]  # for the cases
+__all__ = ["ADVISED", "LIMIT_S", "NEWEST", "OFFSET", "READS_WAIT", "fetch", "has_level", "output"]  # for the cases
 
 LONG = bool(os.environ.get("LONG"))
 SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG

@@ -1,11 +1,11 @@
 // TREATY_COMPAT and the option `compat`, which select the release whose behaviour a program gets.
 import { warn } from './errors.js';
 
-export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7, '0.8': 8 } as const;
+export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7, '0.8': 8, '0.9': 9 } as const;
 export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 
-/** What every hint advises. */
-export const NEWEST_SETTING = `TREATY_COMPAT=${Object.keys(COMPAT).at(-1)} (see docs/operate/upgrade.md)`;
+/** What every hint advises: the newest level that has behaviours of its own. */
+export const NEWEST_SETTING = 'TREATY_COMPAT=0.8 (see docs/operate/upgrade.md)';
 
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
 const SINCE = {

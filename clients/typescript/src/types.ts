@@ -2,7 +2,7 @@
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
 
-export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8';
+export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8' | '0.9';
 
 /** The options of `new Treaty()`. @interface */
 export type TreatyOptions = Optional<{

@@ -436,7 +436,9 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	at->outside_has_locks =
 		at->dialect == DIALECT_MYSQL
 			? g->passed.queries.len > 0
-			: g->passed.locked && compat_from_env() > COMPAT_0_4;
+			: g->passed.locked &&
+				  compat_has(compat_from_env(),
+					     BOUNDS_WAIT_WITH_LOCKS);
 	checked |= db_state(at->db) == DB_FAILED;
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];

@@ -257,7 +257,8 @@ static int read_committed(struct work *w, const struct image *of,
 	struct side_read read = {
 		.stmt = { .as = w->target->as, .n_as = w->target->n_select },
 		.insists = true,
-		.may_queue = compat_from_env() < COMPAT_0_8,
+		.may_queue = !compat_has(compat_from_env(),
+					 CONFLICTS_BEHIND_WAITING_DDL),
 	};
 	struct db_result r;
 	struct buf sql;

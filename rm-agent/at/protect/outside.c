@@ -153,7 +153,8 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	if (keeps_row_locks(at) && compat_from_env() > COMPAT_0_4)
+	if (keeps_row_locks(at) &&
+	    compat_has(compat_from_env(), BOUNDS_WAIT_WITH_LOCKS))
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	else
 		do

@@ -26,7 +26,7 @@ bool id_counter_is_table(const struct catalog_table *t)
 				      !bytes_is_nocase(c->name, VALUE_COLUMN))
 			return false;
 	}
-	return compat_from_env() > COMPAT_0_4;
+	return compat_has(compat_from_env(), KEEPS_ID_COUNTERS);
 }
 
 bool id_counter_may_be_read(const struct sql_statement *st)

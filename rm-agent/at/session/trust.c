@@ -359,7 +359,8 @@ static bool is_blocked(int rc)
 static int check_suspect_view(struct treaty_at *at, struct bytes view,
 			      const struct function_search *s)
 {
-	const bool conflicts = compat_from_env() >= COMPAT_0_8;
+	const bool conflicts =
+		compat_has(compat_from_env(), CONFLICTS_BEHIND_WAITING_DDL);
 	struct table_read read = { .may_queue =
 					   !conflicts || !local_is_open(at) };
 	struct db_error error;

@@ -59,7 +59,7 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 	struct buf sql;
 	int rc;
 
-	if (compat_from_env() <= COMPAT_0_4)
+	if (!compat_has(compat_from_env(), REVOKES_DEFAULT_PRIVILEGES))
 		return OK;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);

@@ -63,9 +63,10 @@ const char pg_changed_settings[] =
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
-	const char *fenced = compat_from_env() <= COMPAT_0_4
-				     ? "false"
-				     : WRITABLE_PG_IS_FENCED;
+	const char *fenced =
+		!compat_has(compat_from_env(), STOPS_ON_READ_ONLY_SERVERS)
+			? "false"
+			: WRITABLE_PG_IS_FENCED;
 	struct buf text;
 	PGresult *r;
 	int rc;

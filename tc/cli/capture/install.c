@@ -108,11 +108,12 @@ static void put_compat(struct buf *sql, const struct install_options *o)
 		sql,
 		"SELECT treaty_at.configure('{\"compat_hint\": \"" COMPAT_HINT
 		"\"}');\n");
-	if (compat != COMPAT_0_5 || (value && strcmp(value, "0.5") == 0))
+	if (o->service_roles || (value && *value && !compat_ignored_value()))
 		buf_printf(
 			sql,
 			"SELECT treaty_at.configure('{\"compat\": \"%s\"}');\n",
-			compat >= COMPAT_0_6 ? "0.6" : "0.5");
+			compat_has(compat, SPARES_OTHER_WRITERS) ? "0.6"
+								 : "0.5");
 }
 
 /* Everything that locks no table of the application. */

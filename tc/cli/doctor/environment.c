@@ -9,7 +9,7 @@ static void check_compat(struct doctor *d)
 {
 	const char *value = getenv("TREATY_COMPAT");
 
-	if (value && strcmp(value, COMPAT_NEWEST_NAME) == 0) {
+	if (value && compat_has_all(compat_from_env())) {
 		doctor_add(d, DOCTOR_COMPAT, FOUND_OK, "TREATY_COMPAT is %s",
 			   value);
 		return;
@@ -17,7 +17,7 @@ static void check_compat(struct doctor *d)
 	if (compat_ignored_value())
 		doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
 			   "TREATY_COMPAT has the unknown value %s", value);
-	else if (compat_from_env() < COMPAT_0_7)
+	else if (!compat_has(compat_from_env(), ASKS_FOR_RECEIPTS))
 		doctor_add(
 			d, DOCTOR_COMPAT, FOUND_PROBLEM,
 			"TREATY_COMPAT is %s, so a repeated call can commit twice",

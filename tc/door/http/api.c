@@ -354,8 +354,10 @@ enum http_verdict http_handle(const struct http_api *api,
 	if (verdict == HTTP_ASKED) {
 		const enum compat compat = compat_parse(call->compat);
 
-		request->skip_comparison = compat <= COMPAT_0_3;
-		request->ignores_early = compat <= COMPAT_0_4;
+		request->skip_comparison =
+			!compat_has(compat, COMPARES_SAGA_STARTS);
+		request->ignores_early =
+			!compat_has(compat, HANGS_ON_EARLY_COMPLETION);
 	}
 	/* What changed something waits for the store, which is proof enough. */
 	if (verdict == HTTP_ANSWERED && door_kept(api->port).all == kept)

@@ -23,7 +23,7 @@ sys.dont_write_bytecode = True
 sys.path.append(sys.argv[1] + "/clients/python/src")
 import treaty
 from fixture import Process, check, check_equal, free_port, select_cases, until
-from level import NEWEST
+from level import ADVISED, NEWEST
 from proxy_world import ProxyWorld, client_command
 
 USAGE, REFUSED, NOT_READY = 2, 5, 9
@@ -201,6 +201,9 @@ def each_variable_of_the_environment():
         shell(expect({code: "problem"}, **wrong) + "; treaty doctor", **wrong)
         said = shell(f"treaty doctor --ignore {code}", **wrong).stderr
         check_equal("a warning of the ignored value", "is ignored" in said, "0.7.0" in wrong.values())
+    for level in ADVISED, NEWEST:
+        expect({}, TREATY_COMPAT=level)
+    expect({"compat": "warning"}, TREATY_COMPAT="0.7")
     check_equal("an unknown code", w.tc.treaty("doctor", "--ignore", "compact").returncode, USAGE)
     w.tc.good("token", "create", "viewer", "--scope", "read", "--out", f"{w.folder}/read.token")
     for wrong in "", f"{w.folder}/none", f"{w.folder}/read.token":
@@ -239,13 +242,35 @@ def each_part_of_the_install():
     shell(expect({"waiting_reads": "problem"}, POOLED))
     check("the level", "Level: 0.5" in shell('treaty at install "$ADMIN_DSN"', TREATY_COMPAT="0.5").stdout)
     said = shell(expect({"capture_level": "problem"}, POOLED), TREATY_COMPAT="").stdout
-    check("the level", f"Level: {NEWEST}" in said, said)
+    check("the level", f"Level: {ADVISED}" in said, said)
     admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
     unknown = dict.fromkeys(("old_sessions", "wide_waits", "no_agent", "agents"), "not_checked")
     shell(expect({"capture_version": "problem"} | unknown, POOLED))
     admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "lockVersion" int)""")
     shell(expect({"version_columns": "warning"}, POOLED))
     expect({}, POOLED)
+
+
+def each_version_column_is_named_once():
+    def create(schemas, tables):
+        admin(
+            "".join(
+                f"CREATE SCHEMA IF NOT EXISTS tenant{s}; CREATE TABLE tenant{s}.t{t} (id int PRIMARY KEY, version int);"
+                for s in schemas
+                for t in tables
+            )
+        )
+        (found,) = (f for f in doctor(POOLED) if f["code"] == "version_columns")
+        return found["what"].rpartition(": ")[2], found["command"]
+
+    listed, _ = create(range(3), range(2))
+    check_equal("a few tables in several schemas", listed, "t0.version,t1.version")
+    listed, fix = create([0], range(2, 102))
+    check_equal("many tables", listed, "*.version")
+    shell(fix)
+    check("the fix clears it", "version_columns" not in not_ok(POOLED))
+    admin("DROP SCHEMA tenant0, tenant1, tenant2 CASCADE")
+    shell('treaty at install "$ADMIN_DSN" --version-columns account.version')
 
 
 def each_option_of_the_proxy():
@@ -412,6 +437,7 @@ CASES = (
     a_wrong_server_database_or_grant,
     each_variable_of_the_environment,
     each_setting_of_the_role_and_then_the_reconnect,
+    each_version_column_is_named_once,
     each_part_of_the_install,
     each_option_of_the_proxy,
     a_proxy_under_capture,

@@ -7,11 +7,13 @@ tests/live/support/level.c does the same for the tests in C.
 
 import os
 
-NEWEST = "0.8"
+NEWEST = "0.9"
+ADVISED = "0.8"  # what hints name: the newest level that has behaviours of its own
 LEVEL = os.environ.get("LEVEL") or NEWEST
 READS = os.environ.get("READS") or "wait"
-if LEVEL not in ("unset", "0.5", "0.6", "0.7", NEWEST) or READS not in ("wait", "undecided"):
+if LEVEL not in ("unset", "0.5", "0.6", "0.7", "0.8", NEWEST) or READS not in ("wait", "undecided"):
     raise SystemExit(f"LEVEL must be unset or from 0.5 to {NEWEST}, and READS must be wait or undecided")
+OFFSET = int(os.environ.get("OFFSET") or 0)  # moves a sample, so that CI tries another one in later series
 READS_WAIT = READS == "wait"
 INSTALL_OPTIONS = ("--wait-reads",) if READS_WAIT else ()
 LEVEL_ENV = {} if LEVEL == "unset" else {"TREATY_COMPAT": LEVEL}

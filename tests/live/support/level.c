@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define NEWEST "0.8"
+#define NEWEST "0.9"
 
 static const char *variable_or(const char *name, const char *otherwise)
 {
@@ -17,8 +17,8 @@ static const char *variable_or(const char *name, const char *otherwise)
 
 __attribute__((constructor)) void level_reset(void)
 {
-	static const char *const levels[] = { "unset", "0.5", "0.6", "0.7",
-					      NEWEST };
+	static const char *const levels[] = { "unset", "0.5", "0.6",
+					      "0.7",   "0.8", NEWEST };
 	const char *level = variable_or("LEVEL", NEWEST);
 	const bool reads_are_known =
 		level_reads_wait() ||

@@ -17,8 +17,9 @@ const (
 	Compat06
 	Compat07
 	Compat08
+	Compat09
 
-	newestCompat = Compat08
+	newestCompat = Compat08 // the newest that has behaviours of its own
 )
 
 // NewestSetting is what every hint advises.
@@ -66,7 +67,7 @@ func (s *Scope) Has(b Behaviour) bool {
 	return level.Has(b)
 }
 
-var compatLevels = map[string]Compat{"": Compat05, "0.3": Compat03, "0.4": Compat04, "0.5": Compat05, "0.6": Compat06, "0.7": Compat07, "0.8": Compat08}
+var compatLevels = map[string]Compat{"": Compat05, "0.3": Compat03, "0.4": Compat04, "0.5": Compat05, "0.6": Compat06, "0.7": Compat07, "0.8": Compat08, "0.9": Compat09}
 
 // String returns the value of TREATY_COMPAT for the level.
 func (c Compat) String() string { return fmt.Sprint("0.", 5+int(c)) }
@@ -94,7 +95,7 @@ func SelectCompat(option string) (Compat, error) {
 	}
 	level, ok := compatLevels[value]
 	if !ok {
-		return Compat05, fmt.Errorf("treaty: Compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6, 0.7 or 0.8, not %q", value)
+		return Compat05, fmt.Errorf("treaty: Compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6, 0.7, 0.8 or 0.9, not %q", value)
 	}
 	for old := optedIn.Load(); option != "" && Compat(old) < level; old = optedIn.Load() {
 		optedIn.CompareAndSwap(old, int32(level))

@@ -73,12 +73,14 @@ class Compat(_Behaviours, IntEnum):
     V0_6 = 6
     V0_7 = 7
     V0_8 = 8
+    V0_9 = 9
 
     def __str__(self) -> str:
         return f"0.{self.value}"
 
 
-NEWEST_LEVEL = f"TREATY_COMPAT={max(Compat)!s} (see docs/operate/upgrade.md)"  # for hints
+# For hints: the newest level that has behaviours of its own.
+NEWEST_LEVEL = f"TREATY_COMPAT={Compat.V0_8!s} (see docs/operate/upgrade.md)"
 _unset_warning = threading.Lock()  # taken for good by the warning, or by a client that has the option
 
 
@@ -100,7 +102,7 @@ def parse_compat(option: str | None) -> Compat:
     for level in Compat:
         if value == str(level):
             return level
-    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5", "0.6", "0.7" or "0.8", not {value!r}')
+    raise ValueError(f'compat (TREATY_COMPAT) must be "0.3", "0.4", "0.5", "0.6", "0.7", "0.8" or "0.9", not {value!r}')
 
 
 class Settings(TypedDict, total=False):
@@ -115,7 +117,7 @@ class Settings(TypedDict, total=False):
         key: The file of that certificate's key. Default: TREATY_KEY.
         application: This service's name, which the coordinator records with its transactions.
         retry_time: Seconds for which a request is repeated. Default: 30.
-        compat: The release whose behaviour applies, "0.3" to "0.8". Default: TREATY_COMPAT, or else "0.5".
+        compat: The release whose behaviour applies, "0.3" to "0.9". Default: TREATY_COMPAT, or else "0.5".
         no_receipts: The services, routes and RPC methods that give no receipts. Default: TREATY_NO_RECEIPTS.
     """
 

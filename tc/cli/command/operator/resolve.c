@@ -824,7 +824,7 @@ int command_resolve(struct cli *c, int argc, char **argv)
 			"pass XID and BRANCH, or --all-matching --incident ID");
 	if (!all && a.n_words < 2)
 		return bad_order("missing argument");
-	o.as_0_4 = !all && compat_from_env() <= COMPAT_0_4;
+	o.as_0_4 = !all && !compat_has(compat_from_env(), AWAITS_RESOLUTION);
 	if (o.as_0_4)
 		o.wait_ms = 0;
 	buf_init(&o.values, &c->arena.as_mem);

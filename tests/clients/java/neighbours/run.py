@@ -25,7 +25,7 @@ sys.path.append(str(HERE.parents[1]))
 from cases import same  # noqa: E402
 from direct_world import Direct  # noqa: E402
 from fixture import select_cases  # noqa: E402
-from world import LONG, NEWEST, ROOT, Process, World, command_for, fetch, free_port, until  # noqa: E402
+from world import ADVISED, LONG, NEWEST, ROOT, Process, World, command_for, fetch, free_port, until  # noqa: E402
 
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 MOVED, UNTOUCHED, DEBITED, CREDITED = [90, 110], [100, 100], [90, 100], [100, 110]
@@ -189,7 +189,7 @@ def the_default_is_as_in_0_5_and_warns(bank: Bank) -> None:
         "CircuitBreakerFactory",
         "BulkheadRegistry",
     ):
-        assert bank.logged(f"WARN.*{name}.*treaty.compat={NEWEST}"), name
+        assert bank.logged(f"WARN.*{name}.*treaty.compat={ADVISED}"), name
     assert not bank.logged("Cases.retryLocal") and (not LONG or bank.logged("WARN.*Coroutines.transfer"))
     bank.expect("retry", 200, [80, 110])
     bank.expect("feign?to=credit-any&fails=true", 500, CREDITED)
@@ -374,7 +374,7 @@ def escaping_work_only_warns_below_0_7(bank: Bank) -> None:
     bank.expect("wallet-missing?" + TRY, 200, UNTOUCHED)
     until("the warning that follows the response", lambda: bank.logged("WARN.*a participant's call"))
     for hazard in "Shipment.afterCommit", "publish", "a participant's call":
-        same(len(bank.logged(f"WARN.*TREATY_COMPAT={NEWEST}.*{hazard}")), 1)
+        same(len(bank.logged(f"WARN.*TREATY_COMPAT={ADVISED}.*{hazard}")), 1)
     bank.expect("early-response", 200, UNTOUCHED)
     assert bank.logged("WARN.*earlyResponse has sent its response")
 

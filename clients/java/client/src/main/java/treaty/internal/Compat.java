@@ -4,8 +4,9 @@ import java.lang.System.Logger.Level;
 
 /** The release whose behaviour a program gets, in ascending order. */
 public enum Compat {
-    V0_5, V0_6, V0_7, V0_8;
+    V0_5, V0_6, V0_7, V0_8, V0_9;
 
+    /** The newest that has behaviours of its own. */
     public static final Compat NEWEST = V0_8;
     /** Follows the setting's name in each hint. */
     public static final String ADVISED = NEWEST + " (see docs/operate/upgrade.md)";
@@ -55,8 +56,9 @@ public enum Compat {
             case "0.6" -> V0_6;
             case "0.7" -> V0_7;
             case "0.8" -> V0_8;
+            case "0.9" -> V0_9;
             default -> throw new IllegalArgumentException(
-                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6, 0.7 or 0.8, not \"" + value + "\"");
+                    "compat (TREATY_COMPAT) must be 0.3, 0.4, 0.5, 0.6, 0.7, 0.8 or 0.9, not \"" + value + "\"");
         };
     }
 }

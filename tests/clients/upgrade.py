@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades a deployment of an earlier release to this build, one process at a time, while money moves.
 
-usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0|0.7.0 [SCENARIO…]
+usage: upgrade.py BUILD_DIR 0.4.0|0.5.0|0.6.0|0.7.0|0.8.0 [SCENARIO…]
 
   single    one coordinator on a local store; it is upgraded first, as the manual advises
   cluster   two nodes on PostgreSQL; one site is upgraded before them, and each version
@@ -18,7 +18,7 @@ Capture's functions are upgraded between the two sites, while rows are undecided
 From 0.6.0, the first site turns TREATY_COMPAT=0.7 on while the other still has the old packages, and lists those
 as giving no receipts. At the end every service and treatyd ask for receipts, and reads wait.
 
-From 0.7.0, that is the setup throughout. At the end, one site after the other takes the newest level.
+From 0.7.0 on, that is the setup throughout, at the release's level. At the end, one site after the other takes the newest level.
 """
 
 import collections
@@ -291,7 +291,7 @@ class Deployment:
     def __init__(self, world, scenario, old, release):
         self.world, self.release, self.sites = world, release, [Site("east"), Site("west")]
         self.targets = " ".join(service.url + "/" for site in self.sites for service in site.services)
-        has_0_7 = release == "0.7.0"
+        self.has_0_7 = has_0_7 = release not in ("0.4.0", "0.5.0", "0.6.0")
         # Steps are retried without limit, so only a refusal may compensate a saga.
         flags = [
             "--retry-first=50ms",
@@ -319,7 +319,7 @@ class Deployment:
         elif self.had_capture:
             output(old.treaty, "at", "install", world.urls["postgresql"])
         for site in self.sites:
-            site.start(world, old, self.nodes, {"TREATY_COMPAT": "0.7"} if has_0_7 else {})
+            site.start(world, old, self.nodes, {"TREATY_COMPAT": release.removesuffix(".0")} if has_0_7 else {})
 
     def make_reads_wait(self, version):
         url = self.world.urls["postgresql"]
@@ -378,7 +378,7 @@ class Deployment:
         yield from west.upgrade_proxies(new)
         if turns_0_7_on:
             yield from self.finish_0_7(new, load)
-        if self.release == "0.7.0":
+        if self.has_0_7:
             check("every callee has given a receipt", all(load.receipts[s] for s in east.services + west.services))
             for site in self.sites:
                 site.ask_for_receipts(level=NEWEST)

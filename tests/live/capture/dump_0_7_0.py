@@ -23,27 +23,29 @@ STORED_LEVEL = "SELECT treaty_at.settings() ->> 'compat'"
 FORMER = "SET LOCAL treaty.seen = '3:3:'; SELECT DISTINCT treaty_at.former_images('account'::regclass) ORDER BY 1"
 
 
-def record(w):
-    db = w.database(SCHEMA, compat="0.7", reads_wait=True)
+def fill(w, db):
     undone, kept, gone = w.begin(), w.begin(), w.begin()
     db.joined(undone).sql("BEGIN; UPDATE account SET login = 'new', balance = 70 WHERE id = 1; DELETE FROM card; END")
     db.joined(kept).sql("INSERT INTO account VALUES (20, 'kept', 5)")
     db.joined(gone).sql("UPDATE account SET balance = 0 WHERE id = 3")
     w.finish(gone, "rollback")
     db.direct().sql("DELETE FROM account WHERE id = 4")
+
+
+def record(w, db, fixture):
     # An older psql does not know \restrict.
     dump = re.sub(r"(?m)^\\(un)?restrict .*", "", output(w.pg_program("pg_dump"), db.admin_dsn))
-    FIXTURE.write_bytes(lzma.compress(dump.encode()))
+    fixture.write_bytes(lzma.compress(dump.encode()))
     db.stop()
 
 
-def restore(w):
+def restore(w, fixture=FIXTURE):
     db = w.database("SELECT", install=False, serve=False)
     subprocess.run(
         [w.pg_program("psql"), "-qX", "-v", "ON_ERROR_STOP=1", db.admin_dsn],
         check=True,
         stdout=subprocess.DEVNULL,
-        input=lzma.decompress(FIXTURE.read_bytes()),
+        input=lzma.decompress(fixture.read_bytes()),
     )
     return db
 
@@ -106,11 +108,14 @@ def test_an_install_keeps_the_rows_and_the_waiting_reads(w):
 
 def test_later_levels_are_stored_as_0_6(w):
     """Released functions and programs test the stored value by equality."""
-    for level in "0.7", "0.8":
+    for level in "0.7", "0.8", "0.9":
         check_equal(level, w.database(SCHEMA, serve=False, compat=level).root.sql(STORED_LEVEL), "0.6")
 
 
-if "--record" in sys.argv:
-    record(CaptureWorld(*sys.argv[1:5]))
-else:
+if __name__ == "__main__" and "--record" in sys.argv:
+    world = CaptureWorld(*sys.argv[1:5])
+    database = world.database(SCHEMA, compat="0.7", reads_wait=True)
+    fill(world, database)
+    record(world, database, FIXTURE)
+elif __name__ == "__main__":
     main(globals())

@@ -17,7 +17,7 @@ sys.dont_write_bytecode = True
 from fixture import World, check, check_equal, fetch, output  # noqa: E402
 from store_0_6_0 import KEEP, differences, fill  # noqa: E402
 
-FIXTURE = Path(__file__).parents[2] / "fakes" / "store_0_7_0_killed.tar.xz"
+FAKES = Path(__file__).parents[2] / "fakes"
 WALLET, STOCK, MAIL = ("tx-call." + digit * 16 for digit in "abc")
 CALLS = {WALLET: "wallet PUT /pay", STOCK: "stock POST /take", MAIL: "mail POST /send"}
 # The receipts that each commit presents, and the call that it then fails for.
@@ -34,13 +34,13 @@ def fill_with_receipts(w: World, name: str) -> list[str]:
     return paths + fill(w, name)
 
 
-def record(w: World, data: Path) -> None:
+def record(w: World, data: Path, fixture: Path) -> None:
     paths = ["locks"]
     for place, how in ("tables", signal.SIGTERM), ("journal", signal.SIGKILL):
         w.start(*KEEP)
         paths += fill_with_receipts(w, place)
         w.stop(how)
-    with tarfile.open(FIXTURE, "w:xz", format=tarfile.USTAR_FORMAT) as tar:
+    with tarfile.open(fixture, "w:xz", format=tarfile.USTAR_FORMAT) as tar:
         for path in sorted(data.glob("treaty.db*")):
             tar.add(path, path.name)
         w.start(*KEEP)
@@ -50,13 +50,13 @@ def record(w: World, data: Path) -> None:
     shutil.rmtree(data)
 
 
-def main() -> None:
-    w = World(*sys.argv[1:3], level="0.7")
+def main(fixture: Path, level: str) -> None:
+    w = World(*sys.argv[1:3], level=level)
     data = Path(w.data)
     if "--record" in sys.argv:
-        record(w, data)
+        record(w, data, fixture)
     data.mkdir(0o700)
-    output("tar", "--no-same-owner", "-xf", FIXTURE, "-C", data)
+    output("tar", "--no-same-owner", "-xf", fixture, "-C", data)
     responses = json.loads((data / "responses.json").read_text())
     w.good("store", "check", w.data)
     w.start(*KEEP)
@@ -79,4 +79,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(FAKES / "store_0_7_0_killed.tar.xz", "0.7")

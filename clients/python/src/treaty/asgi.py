@@ -24,7 +24,7 @@ from ._calls.execution import end_execution, start_execution
 from ._calls.frameworks import DROPPED, enter_starlette, note_handled_exception, watch_asgi, watch_starlette
 from ._calls.wire import SAFE_METHODS
 from ._context import HEADERS, QUEUE_HEADER, Binding, incoming_xid, inherited_xid, use
-from ._errors import Error, InvalidXid
+from ._errors import Error, InvalidXid, is_conflict
 from ._io import AsyncIO
 from ._once import BODY_MAX, FAILED, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
@@ -245,6 +245,8 @@ class _HeldResponse:
             self._binding.note_error(error)
             if self._is_harmless(error):
                 why = None
+            elif is_conflict(error):  # no log shows its traceback
+                why = "it met a lock conflict after its response; its caller retries"
             raise
         finally:
             async with self._lock:

@@ -246,19 +246,17 @@ class Guide(unittest.TestCase):
             example("order.py", scope)
         until("the second apple is back", lambda: SQL["mysql"]("SELECT n FROM stock") == [("4",)])
 
-        async def take_twice(app):
+        async def take_twice(app, key):
             async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client, treaty.aio.transaction("order"):
                 return [
-                    (
-                        await client.post(
-                            URL + "/internal/take", headers={"Idempotency-Key": "apple", **treaty.xid_headers()}
-                        )
-                    ).status_code
+                    (await client.post(URL + "/internal/take", headers=key | treaty.xid_headers())).status_code
                     for _ in range(2)
                 ]
 
         SQL["mysql"]("DROP TABLE treaty_calls")
-        self.assertEqual(asyncio.run(take_twice(example("api.py", scope)["app"])), [200, 200])
+        app = example("api.py", {})["app"]
+        self.assertEqual(asyncio.run(take_twice(app, {})), [400, 400])
+        self.assertEqual(asyncio.run(take_twice(app, {"Idempotency-Key": "apple"})), [200, 200])
         self.assertEqual(SQL["mysql"]("SELECT n FROM stock"), [("3",)])
 
     def serve_wallet(self, serves=True):

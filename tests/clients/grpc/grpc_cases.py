@@ -13,7 +13,7 @@ from unittest.mock import ANY
 import grpc
 from cases import same
 from direct_world import Direct
-from world import LIMIT_S, LONG, NEWEST, SAMPLE, Process, command_for, free_port, until
+from world import LIMIT_S, LONG, NEWEST, OFFSET, SAMPLE, Process, command_for, free_port, until
 
 KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_stream", "Chat": "stream_stream"}
 FAIL = {"op": "fail"}
@@ -166,6 +166,9 @@ class Probe:
         self.db.admin(insert(row)["text"])
         same(self.join(rival, "Unary", add(row, 100)).code, "OK")
         return row, rival
+
+    def waiters_for(self, holder):
+        return {edge["waiter"] for edge in self.tc.api("waits")["edges"] if edge["holder"] == holder}
 
 
 @case(KINDS)
@@ -354,8 +357,8 @@ def a_conflict_is_retried_through(p, callee, kind):
     (row, rival), xids = p.held_row(), []
     with ThreadPoolExecutor(1) as pool:
         buyer = pool.submit(p.transact, callee.step(kind, p.step(kind, add(row, 1))), xids=xids)
-        until("the first attempt has ended", lambda: buyer.done() or xids and p.tc.status(xids[0]) != "Begin")
-        time.sleep(0.3)  # a caller that lost the row would try again instead of queueing
+        # A caller that lost the row would try again instead of queueing, so only a new xid counts.
+        until("the next attempt queues", lambda: buyer.done() or len(xids) > 1 or p.waiters_for(rival) - set(xids))
         attempts = len(xids)
         p.end(rival, "rollback")
     same((attempts, buyer.result(), p.value(row)), (1, True, 1))
@@ -401,7 +404,7 @@ def run_probe(p, callees, cases, pair_cases, words):
 def share_of(cases, i):
     """With SAMPLE=1, the ith probe runs every second variant of a case that has several."""
     groups = [list(group) for _, group in itertools.groupby(cases, lambda case: case[0])]
-    return [case for group in groups for case in group[i % 2 :: 2] or group] if SAMPLE else cases
+    return [case for group in groups for case in group[(i + OFFSET) % 2 :: 2] or group] if SAMPLE else cases
 
 
 def run(world, commands, receipts, words):

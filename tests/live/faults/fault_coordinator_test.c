@@ -375,7 +375,11 @@ static void test_poison_slows_nobody_else(void **state)
 	struct sp_client mute, sorry;
 	struct tx tx;
 
-	start(f);
+	/* No command times out, so work that waited for the mute one would never end. */
+	assert_true(treatyd_start(&f->d, "--command-timeout=1h",
+				  "--retry-first=20ms", "--retry-max=100ms",
+				  "--attempts-max=0", NULL));
+	join_as(&f->c, &f->d, "shop-1", "db");
 	sp_client_init(&mute);
 	sp_client_init(&sorry);
 	sorry.commit_status = BRANCH_COMMIT_RETRYABLE;
@@ -391,12 +395,10 @@ static void test_poison_slows_nobody_else(void **state)
 	}
 	for (int i = 0; i < 50; i++) {
 		struct msg m;
-		uint64_t begun = live_now_ms();
 
 		tx = work(&f->c);
 		assert_int_equal(call(&f->c, &tx, MSG_COMMIT).err, 0);
 		await_status(&f->c, &tx, GTX_COMMITTED);
-		assert_true(live_now_ms() - begun < 3000);
 		while (sp_recv(&sorry, &m, 1) == OK)
 			if (m.type == MSG_COMMAND)
 				assert_int_equal(sp_answer(&sorry, &m), OK);

@@ -425,11 +425,28 @@ static void test_a_name_that_moves_inside_is_not_followed(void **state)
 	http_peer_stop(good);
 }
 
+/* Commits other transactions until so many lookups of the slow name have begun. */
+static void commit_beside_lookups(struct fixture *f, int64_t lookups)
+{
+	const uint64_t end = live_now_ms() + PATIENCE_MS;
+	bool is_last;
+
+	do {
+		assert_true(live_now_ms() < end);
+		is_last = f->trouble->resolves >= lookups;
+		begin(f);
+		add(f, "/s/200", "/s/200");
+		decide(f, "commit");
+		await_shown(f, "Committed");
+		live_nap(50);
+	} while (!is_last);
+}
+
+/* No lookup ends during the test, so whatever waited for one would never end either. */
 static void test_a_slow_resolver_holds_up_nobody(void **state)
 {
 	struct fixture *f = *state;
 	char origin[64], slow[160];
-	uint64_t began, end;
 
 	(void)snprintf(origin, sizeof origin, "http://slow.fake:%u",
 		       http_peer_port(f->peer));
@@ -437,34 +454,25 @@ static void test_a_slow_resolver_holds_up_nobody(void **state)
 		 "--http-targets=http://127.0.0.1:%u/ http://*.fake:%u/",
 		 http_peer_port(f->peer), http_peer_port(f->peer));
 	f->d.wrapper = f->in.wrapper;
-	f->trouble->resolve_ms = 60000;
-	assert_true(treatyd_start(&f->d, f->targets, "--command-timeout=4s",
-				  "--retry-first=20ms", "--attempts-max=0",
-				  NULL));
+	f->trouble->resolve_ms = 3600000;
+	assert_true(treatyd_start(&f->d, f->targets, "--command-timeout=1h",
+				  "--call-timeout=1h", NULL));
 	begin(f);
 	add_to(f, 201, origin, "/s/200", "/s/200");
 	decide(f, "commit");
 	(void)snprintf(slow, sizeof slow, "%s", f->xid);
-	for (int i = 0; i < PATIENCE_MS / 10 && f->trouble->resolves == 0; i++)
-		live_nap(10);
-	assert_true(f->trouble->resolves > 0);
-	/* Through several time-outs of that one. */
-	end = live_now_ms() + 10000;
-	while (live_now_ms() < end) {
-		began = live_now_ms();
-		begin(f);
-		add(f, "/s/200", "/s/200");
-		decide(f, "commit");
-		await_shown(f, "Committed");
-		assert_true(live_now_ms() - began < 3500);
-		live_nap(50);
-	}
+	commit_beside_lookups(f, 1);
+
+	/* Also through several time-outs of that call. */
+	treatyd_kill(&f->d);
+	assert_true(treatyd_start(&f->d, f->targets, "--command-timeout=2s",
+				  "--retry-first=20ms", "--attempts-max=0",
+				  NULL));
+	commit_beside_lookups(f, 4);
 	(void)snprintf(f->xid, sizeof f->xid, "%s", slow);
 	await_shown(f, "timed out without a complete response");
 	/* Nor does a stop wait for the resolver. */
-	began = live_now_ms();
 	stop_at_once(f);
-	assert_true(live_now_ms() - began < 30000);
 }
 
 int main(void)

@@ -263,8 +263,14 @@ static void open_while_asked(struct world *w, enum cashier_kind kind,
 {
 	struct treaty_msg *m;
 	struct cashier c = paid_in_time(w, kind, 200, &m);
+	const uint64_t checks = live_stat(&w->d, "checks");
+	const uint64_t end = live_now_ms() + PATIENCE_MS;
 
-	live_nap(3000); /* asked, waited for, asked again */
+	/* A second question follows only an answer to the first. */
+	while (live_stat(&w->d, "checks") < checks + 2) {
+		assert_true(live_now_ms() < end);
+		live_nap(20);
+	}
 	assert_int_equal(status_of(w, treaty_msg_xid(m)), TREATY_STATUS_BEGIN);
 	if (commit)
 		assert_int_equal(cashier_commit(&c), OK);

@@ -161,8 +161,8 @@ static void unknown_xid(struct xa_world *w, struct buf *xid)
 static void test_P3_another_database_of_the_cluster_is_left_alone(void **state)
 {
 	struct xa_world *w = *state;
-	struct buf dsn, xid;
-	PGconn *other;
+	struct buf dsn, xid, marker;
+	PGconn *other, *own;
 
 	xa_sql(w, "CREATE DATABASE other");
 	buf_init(&dsn, &mem_heap);
@@ -174,13 +174,22 @@ static void test_P3_another_database_of_the_cluster_is_left_alone(void **state)
 	unknown_xid(w, &xid);
 	raw_prepared(other, buf_text(&xid), 1, "CREATE TABLE x (i int)");
 	assert_int_equal(xa_listed(w), 0);
-	live_nap(1000); /* several scans */
+	/* The scan that ends this later branch has had its chance at the first. */
+	own = native_pg(w->dsn);
+	unknown_xid(w, &marker);
+	raw_prepared(own, buf_text(&marker), 1, "SELECT 1");
+	xa_until(
+		w,
+		"SELECT count(*) FROM pg_prepared_xacts WHERE database <> 'other'",
+		0);
 	assert_int_equal(xa_count(w, "SELECT count(*) FROM pg_prepared_xacts"),
 			 1);
 	/* An agent of that database does it. */
 	OKAY(treaty_xa_serve(w->t, buf_text(&dsn), &xa_world_options));
 	xa_until(w, "SELECT count(*) FROM pg_prepared_xacts", 0);
 	PQfinish(other);
+	PQfinish(own);
+	buf_fini(&marker);
 	buf_fini(&dsn);
 	buf_fini(&xid);
 }

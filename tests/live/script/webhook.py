@@ -82,6 +82,15 @@ def wait_told(hook, xid, n=1):
     return wait_for("%d times %s" % (n, xid), there)
 
 
+def pass_a_marker(t, hook):
+    """Returns a new xid once it is told, and with it all that was due."""
+    marker = hang(t, "/marker")
+    wait_told(hook, marker)
+    wait_for("quiet", lambda: t.metric("treaty_webhook_waiting") == 0)
+    repair(t, marker)
+    return marker
+
+
 def check_refused(folder):
     """What cannot be right does not start."""
     short, open_ = os.path.join(folder, "short"), os.path.join(folder, "open")
@@ -125,8 +134,9 @@ def check_once(t, hook):
     check("409" in first["why"] and first["branches_left_out"] == 0,
           first["why"])
     check(abs(int(first["since_ms"]) / 1000 - time.time()) < 60, "since")
-    time.sleep(1.5)
-    check(len(told(hook)) == 1, "told once")
+    marker = pass_a_marker(t, hook)
+    check([d["xid"] for d in told(hook)] == [xid, marker], "told once")
+    shop.status = {"/never": 409}
     # It hangs again: that is news.
     retry(t, xid)
     both = wait_told(hook, xid, 2)
@@ -177,8 +187,9 @@ def check_down(t, hook):
           "each once, and nothing else")
     t.kill()
     t.start()
-    time.sleep(1.5)
-    check(len(told(hook)) == before + 3, "told over a restart")
+    marker = pass_a_marker(t, hook)
+    check([d["xid"] for d in told(hook)[before + 3:]] == [marker],
+          "told over a restart")
 
 
 def check_stopped(t, hook):
@@ -201,6 +212,15 @@ def check_stopped(t, hook):
 def check_no(t, hook):
     """What is not 2xx is not taken; nobody is followed."""
     # An alert about an incident would take part in the backoff.
+    def incidents_are_told():
+        hung = t.request("GET", "/api/v1/transactions?hung=true")[1]
+        incidents = t.request("GET", "/api/v1/incidents")[1]["incidents"]
+        opened = {a["incident"]["id"] for a in told(hook, "incident.opened")}
+        return len(hung["transactions"]) == sum(
+            i["count"] for i in incidents if i["id"] in opened)
+
+    wait_told(hook, hang(t, "/earlier"))
+    wait_for("an alert of each incident", incidents_are_told)
     wait_for("no paused incident", lambda: len([
         a for a in told(hook, "incident.opened")
         if a["incident"]["cause"] == "paused"]) == len([

@@ -847,11 +847,12 @@ static void test_peers_have_a_limit(void **state)
 
 /* ---- many ---- */
 
+/* Of CPU time, which a busy machine does not stretch. */
 static double seconds(void)
 {
 	struct timespec t;
 
-	clock_gettime(CLOCK_MONOTONIC, &t);
+	clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
 	return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 

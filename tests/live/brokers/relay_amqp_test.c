@@ -142,12 +142,15 @@ static int down(void **state)
 
 /* ---- many of them, while everything dies ---- */
 
-/* The crowd goes straight to its queue, on a broker of its own, so that no test depends
- * on RabbitMQ recovering a binding after kill -9. */
+/* The crowd has a broker of its own, and goes straight to its queue. With EXCHANGE=1 it goes
+ * through an exchange, so RabbitMQ must also recover a binding after kill -9. */
 static int up_for_crashes(void **state)
 {
-	struct world *w = start_broker();
+	struct world *w;
 
+	if (getenv("EXCHANGE"))
+		return up(state);
+	w = start_broker();
 	w->relay.to = "amqp://shop/orders";
 	relay_world_up(&w->relay, section(w, "orders"));
 	*state = w;
@@ -168,6 +171,13 @@ static void crash(void *ctx)
 	connect_client(w);
 }
 
+static void explain(void *ctx)
+{
+	struct world *w = ctx;
+
+	rabbit_print_bindings(&w->rabbit);
+}
+
 struct letter {
 	char id[200], payload[60];
 };
@@ -185,7 +195,7 @@ static void test_each_message_arrives_whoever_dies(void **state)
 	struct letter *all;
 
 	relay_world_crowd(&w->relay,
-			  &(struct relay_broker){ arrived, crash, w });
+			  &(struct relay_broker){ arrived, crash, w, explain });
 	n = queue(w, "orders");
 	all = calloc((size_t)n, sizeof *all);
 	assert_non_null(all);

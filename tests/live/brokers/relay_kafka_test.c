@@ -192,7 +192,7 @@ static void test_each_message_arrives_whoever_dies(void **state)
 	int ends = 0, twice = 0;
 
 	relay_world_crowd(&w->relay,
-			  &(struct relay_broker){ arrived, crash, w });
+			  &(struct relay_broker){ arrived, crash, w, NULL });
 	for (int i = 0; i < PARTITIONS; i++)
 		rd_kafka_topic_partition_list_add(all, "orders", i)->offset =
 			RD_KAFKA_OFFSET_BEGINNING;

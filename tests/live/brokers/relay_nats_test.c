@@ -162,7 +162,7 @@ static void test_each_message_arrives_once_whoever_dies(void **state)
 	long long n;
 
 	relay_world_crowd(&w->relay,
-			  &(struct relay_broker){ arrived, crash, w });
+			  &(struct relay_broker){ arrived, crash, w, NULL });
 	n = length(w, "ORDERS");
 	for (long long i = 1; i <= n; i++) {
 		char payload[100];

@@ -112,7 +112,7 @@ static void test_each_message_arrives_once_whoever_dies(void **state)
 	redisReply *all;
 
 	relay_world_crowd(&w->relay,
-			  &(struct relay_broker){ arrived, crash, w });
+			  &(struct relay_broker){ arrived, crash, w, NULL });
 	all = redis_ask(w->port, "XRANGE orders - +");
 	assert_non_null(all);
 	assert_int_equal(all->type, REDIS_REPLY_ARRAY);

@@ -143,14 +143,31 @@ void rabbit_stop(struct rabbit *r)
 	proc_kill(&r->epmd);
 }
 
+/* `arguments` may redirect the output. */
+static int run_rabbitmqctl(const struct rabbit *r, const char *arguments)
+{
+	char order[900];
+
+	live_print(
+		order, sizeof order,
+		"HOME=%s ERL_EPMD_PORT=%d RABBITMQ_CONF_ENV_FILE=/dev/null"
+		" /usr/lib/rabbitmq/bin/rabbitmqctl -n treaty-%d@localhost %s",
+		r->dir, r->epmd_port, r->port, arguments);
+	return system(order);
+}
+
 void rabbit_disk(const struct rabbit *r, const char *free)
 {
-	char order[700];
+	char arguments[300];
 
-	live_print(order, sizeof order,
-		   "HOME=%s ERL_EPMD_PORT=%d RABBITMQ_CONF_ENV_FILE=/dev/null"
-		   " /usr/lib/rabbitmq/bin/rabbitmqctl -n treaty-%d@localhost"
-		   " set_disk_free_limit %s >>%s.ctl.log 2>&1",
-		   r->dir, r->epmd_port, r->port, free, r->dir);
-	REQUIRE(system(order) == 0);
+	live_print(arguments, sizeof arguments,
+		   "set_disk_free_limit %s >>%s.ctl.log 2>&1", free, r->dir);
+	REQUIRE(run_rabbitmqctl(r, arguments) == 0);
+}
+
+void rabbit_print_bindings(const struct rabbit *r)
+{
+	/* The suite's report shows the lines that have this word. */
+	(void)run_rabbitmqctl(
+		r, "list_bindings 2>&1 | sed 's/^/error: bindings: /' >&2");
 }

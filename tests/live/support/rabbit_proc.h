@@ -28,6 +28,9 @@ void rabbit_stop(struct rabbit *r);
 /* What its disk must have free; else it takes no messages. */
 void rabbit_disk(const struct rabbit *r, const char *free);
 
+/* To stderr, for a test that is about to fail. */
+void rabbit_print_bindings(const struct rabbit *r);
+
 /* Logged in, with channel 1 open; NULL if it does not answer. */
 amqp_connection_state_t rabbit_client(const struct rabbit *r);
 

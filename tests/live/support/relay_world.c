@@ -140,7 +140,18 @@ static void *produce(void *ctx)
 	return NULL;
 }
 
-/* The list of agents has each relay's last error. */
+static void print_response(struct relay_world *w, const char *request)
+{
+	char *response = live_http(&w->d, request, NULL);
+	const char *body = response ? strchr(response, '{') : NULL;
+
+	(void)fprintf(stderr, "error: %s gives %s\n", request,
+		      body ? body : "nothing");
+	free(response);
+}
+
+/* After a stall, the list of agents has each relay's last error. If no transaction is left,
+ * the broker has lost what it had confirmed. */
 static void wait_length(struct relay_world *w, const struct relay_broker *b,
 			long long n)
 {
@@ -150,12 +161,10 @@ static void wait_length(struct relay_world *w, const struct relay_broker *b,
 	while ((length = b->length(b->ctx)) < n && live_now_ms() < end)
 		live_nap(5);
 	if (length < n) {
-		const char *agents =
-			live_http(&w->d, "GET /api/v1/agents", NULL);
-		const char *body = agents ? strchr(agents, '{') : NULL;
-
-		(void)fprintf(stderr, "error: the agents are %s\n",
-			      body ? body : "unknown");
+		print_response(w, "GET /api/v1/agents");
+		print_response(w, "GET /api/v1/transactions?limit=3");
+		if (b->explain)
+			b->explain(b->ctx);
 		fail_msg("%lld of %lld have arrived", length, n);
 	}
 }

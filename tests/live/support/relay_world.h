@@ -46,6 +46,8 @@ struct relay_broker {
 	long long (*length)(void *ctx); /* of what has arrived so far */
 	void (*crash)(void *ctx);       /* kill -9, and start it again */
 	void *ctx;
+	void (*explain)(
+		void *ctx); /* prints its state after a stall; or NULL */
 };
 
 /* Send it, kill everybody twice meanwhile, and wait until all is delivered. Another

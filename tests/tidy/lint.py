@@ -7,8 +7,8 @@ not a test) or typescript (eslint, also on JavaScript, and tsc on the client pac
 Left alone are the files that tidy.OLD names. Prints what the linters say and exits 1
 if they say anything.
 
-clang's analyzer takes seconds for a file, so it looks at those that the last COMMITS
-changed. With ANALYZE=all it looks at each.
+clang's analyzer takes seconds for a file, so it looks at those that this series has changed
+(tests/runner/series.py). With ANALYZE=all it looks at each. verdicts.py spares a file that has passed.
 """
 
 import contextlib
@@ -24,10 +24,12 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import tidy
+from verdicts import Verdicts
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.dirname(HERE))
 from python_env import python_env  # noqa: E402
+from runner.series import Series  # noqa: E402
 
 SUFFIX = {
     "c": (".c", ".h"),
@@ -52,7 +54,6 @@ CLANG_TIDY = ",".join(
     )
 )
 ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*"
-COMMITS = 10
 # The analyzer sees one file at a time. What these functions of ours return, it
 # must know, or it takes a failure for a success: NAME.model is NAME in short.
 MODELS = f"{HERE}/models"
@@ -104,17 +105,6 @@ def run(command, cwd):
     return done.returncode == 0, done.stdout
 
 
-def changed_lately(root, files):
-    if os.environ.get("ANALYZE") == "all":
-        return set(files)
-    asked = [["log", f"-{COMMITS}", "--name-only", "--format="], ["ls-files", "-mo", "--exclude-standard"]]
-    return {
-        name
-        for words in asked
-        for name in subprocess.run(["git", "-C", root, *words], capture_output=True, text=True).stdout.splitlines()
-    }
-
-
 def write_one_command_per_file(build, folder):
     """clang-tidy runs all commands of a file in one process. Its va_list checker keeps
     pointers from the first, and in later ones takes a random function for va_start."""
@@ -122,6 +112,7 @@ def write_one_command_per_file(build, folder):
         commands = {entry["file"]: entry for entry in reversed(json.load(f))}
     with open(os.path.join(folder, "compile_commands.json"), "w") as f:
         json.dump(list(commands.values()), f)
+    return commands
 
 
 def model_options(path, scratch):
@@ -139,27 +130,27 @@ def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
     known = [f"--extra-arg=-I{root}/brokers/consume/include", "--extra-arg=-Werror", "--extra-arg=-Wno-unused-function"]
-    lately = changed_lately(root, files)
+    analyzed = set(files) if os.environ.get("ANALYZE") == "all" else Series(root).changed_files()
+    verdicts = Verdicts(root)
+    models = {model: verdicts.digest(f"{MODELS}/{model}") for model in sorted(os.listdir(MODELS))}
 
     def one(path):
-        return run(
-            [
-                "clang-tidy",
-                "-p",
-                database,
-                "--quiet",
-                *known,
-                "--checks=" + CLANG_TIDY + (ANALYZER if path in lately else ""),
-                "--config={}",
-                "--warnings-as-errors=*",
-                *model_options(os.path.join(root, path), database),
-                path,
-            ],
-            root,
-        )
+        checks = CLANG_TIDY + (ANALYZER if path in analyzed else "")
+        options = ["--quiet", *known, "--checks=" + checks, "--config={}", "--warnings-as-errors=*"]
+        source = os.path.join(root, path)
+        entry = commands.get(source) or commands.get(source.removesuffix(".h") + ".c") or {}
+        key = [path, options, entry.get("command"), models]
+        if verdicts.has_passed(key):
+            return True, ""
+        dependencies = os.path.join(tempfile.mkdtemp(dir=database), "dependencies")
+        more = [f"--extra-arg=-Wp,-MD,{dependencies}", *model_options(source, database)]
+        fine, said = run(["clang-tidy", "-p", database, *options, *more, path], root)
+        if fine:
+            verdicts.note_pass(key, path, dependencies)
+        return fine, said
 
     with tempfile.TemporaryDirectory(prefix="lint-") as database, ThreadPoolExecutor(os.cpu_count()) as pool:
-        write_one_command_per_file(build, database)
+        commands = write_one_command_per_file(build, database)
         yield from pool.map(one, files)
 
 

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from unittest import mock
 
 import lint
 import tidy
@@ -133,6 +134,9 @@ class Notices(unittest.TestCase):
         self.root = folder.name
         subprocess.run(["git", "init", "-q", self.root], check=True)
         write(self.root, tidy.OLD, "")
+        self.enterContext(
+            mock.patch.dict(os.environ, {"TREATY_CACHE": self.root + "/.git/cache"} if LANGUAGE == "c" else {})
+        )
         if LANGUAGE == "go":
             write(self.root, "clients/go/go.mod", "module a\n\ngo 1.19\n")
         if LANGUAGE == "typescript":
@@ -170,6 +174,35 @@ class Notices(unittest.TestCase):
         status, said = self.lint()
         self.assertEqual(status, 0, said)
         self.assertIn(f"{len(cases)} new files", said)
+
+    if LANGUAGE == "c":
+
+        def commit(self, path, text):
+            write(self.root, path, text)
+            git = ["git", "-C", self.root, "-c", "user.name=test", "-c", "user.email=test@example.invalid"]
+            subprocess.run([*git, "add", "."], check=True)
+            subprocess.run([*git, "commit", "-qm", path], check=True)
+
+        def test_the_analyzer_sees_the_whole_series(self):
+            path, bad, report, _ = CASES["c"][1]
+            self.commit("notes", "")
+            write(self.root, path, bad)
+            self.commit(".ci/share", "1")
+            for n in range(12):
+                self.commit("notes", str(n))
+            self.assertIn(report, self.lint()[1])
+            self.commit(".ci/share", "2")
+            self.assertEqual(self.lint()[0], 0)
+
+        def test_a_verdict_lasts_until_an_included_file_changes(self):
+            write(self.root, "base/a.c", '#include "a.inc"\nint f(void);\nint f(void)\n{\n\treturn 1 / divisor;\n}\n')
+            write(self.root, "base/a.inc", "static const int divisor = 1;\n")
+            self.assertEqual(self.lint()[0], 0)
+            with mock.patch.object(lint, "run", side_effect=AssertionError("clang-tidy runs again")):
+                self.assertEqual(self.lint()[0], 0)
+            write(self.root, "base/a.inc", "static const int divisor = 0;\n")
+            for _ in range(2):
+                self.assertRegex(self.lint()[1], "(?i)division by zero")
 
 
 if __name__ == "__main__":

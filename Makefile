@@ -3,7 +3,7 @@
 # make demo        the wallet checkout, in every mode
 # make check       tidy, the packages' own tests and the linters; it stops at the first suite that fails
 # make test        the unit tests, and each mode on real servers: about five minutes
-# make test-slow   the other tests of CI: about 40 minutes
+# make test-slow   the other tests: about an hour; CI runs one share of them
 # make soak        the long forms: hours
 # make bench       measure speed
 # make cov         line and branch coverage of tc/core

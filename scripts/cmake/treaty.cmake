@@ -55,6 +55,14 @@ endif()
 option(TREATY_QUICK_BUILD "compile faster, with debug information only for backtraces" OFF)
 if(TREATY_QUICK_BUILD)
   add_compile_options(-g1)
+  # Checkouts share their objects, so debug information can name another one's folder.
+  find_program(CCACHE ccache)
+  if(CCACHE AND NOT CMAKE_C_COMPILER_LAUNCHER)
+    execute_process(COMMAND ${treaty_SOURCE_DIR}/scripts/cache OUTPUT_VARIABLE cache
+                    OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+    set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_DIR=${cache}/ccache CCACHE_MAXSIZE=1G
+        CCACHE_BASEDIR=${treaty_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${CCACHE})
+  endif()
   if(CMAKE_C_FLAGS MATCHES "-fsanitize=address")
     set(hot "treaty_base$<SEMICOLON>treaty_sqlparse")
     add_compile_options("$<$<NOT:$<IN_LIST:$<TARGET_PROPERTY:NAME>,${hot}>>:-O0>")
@@ -103,28 +111,6 @@ add_custom_target(asan_tests)
 # For tests that scripts/test runs in the background, where they wait for idle processors.
 set(TREATY_BACKGROUND_TIMEOUT 7200)
 
-# Those that take long begin first, so that nobody waits for one alone.
-set(TREATY_LONG fault/store_test fault/store_upgrade_test fuzz/saga sim/core_test
-                unit/caller_test unit/msg_test live/openapi live/msg_test
-                live/xa_pg_test live/saga_test live/tcc_test
-                live/stand_still_test live/relay_amqp_test live/store_pg_test
-                live/store_pg_crash_test live/xa_my_test live/cli_bench
-                live/webhook live/orm console/pages demo/servers
-                live/capture_guard live/capture_routes live/capture_operations live/proxy_pg
-                live/capture_books live/capture_rivals live/capture_ddl live/capture_undo
-                live/http_abuse live/http_tls demo/group demo/flash_sale_servers demo/keep
-                clients/python_proxy clients/python_direct clients/python_extras
-                clients/typescript_proxy clients/typescript_direct clients/java_extras
-                clients/typescript_extras clients/java_proxy clients/released_go clients/grpc
-                clients/spring_neighbours live/capture_upgrade live/capture_direct
-                live/capture_admin live/failover_cases live/relay_kafka_mock_test
-                unit/watch_test tidy tidy_lint_c)
-function(treaty_long_first test)
-  if(${test} IN_LIST TREATY_LONG)
-    set_tests_properties(${test} PROPERTIES COST 100)
-  endif()
-endfunction()
-
 # treaty_sampled(test setting command…): the test runs a sample, which the environment
 # setting selects. The suite `extra` runs the command without it, as TEST_whole.
 function(treaty_sampled test setting)
@@ -154,7 +140,6 @@ function(treaty_label_slow)
     get_test_property(${test} LABELS labels)
     list(TRANSFORM labels REPLACE "^(live|demo)$" long)
     set_tests_properties(${test} PROPERTIES LABELS "${labels}")
-    treaty_long_first(${test})
   endforeach()
 endfunction()
 
@@ -191,6 +176,5 @@ function(treaty_tests)
     if(arg_LABEL MATCHES "^(fault|sim)$")
       set_tests_properties(${arg_LABEL}/${name} PROPERTIES TIMEOUT ${TREATY_BACKGROUND_TIMEOUT})
     endif()
-    treaty_long_first(${arg_LABEL}/${name})
   endforeach()
 endfunction()

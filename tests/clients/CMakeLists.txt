@@ -7,7 +7,6 @@ function(package_test name settings)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR} ${ARGN})
   set_tests_properties(clients/${name} PROPERTIES
                        LABELS clients TIMEOUT 1500 ENVIRONMENT "${settings}")
-  treaty_long_first(clients/${name})
 endfunction()
 
 # The cases that also run at the released levels: each mode, and those that depend on the level.
@@ -22,6 +21,13 @@ foreach(language python go typescript java)
     package_test(${language}_${way} "SAMPLE=1;WAYS=${way}" ${language} -extras)
   endforeach()
   package_test(${language}_extras SAMPLE=1 ${language} extras)
+  # Every run of CI has these, with one share of their cases; see sampling.py.
+  set_property(TEST clients/${language}_proxy clients/${language}_direct APPEND PROPERTY LABELS divided)
+  if(NOT language STREQUAL go) # it has fewer modules than there are shares
+    set_property(TEST clients/${language}_extras APPEND PROPERTY LABELS divided)
+  endif()
+  set_tests_properties(clients/${language}_bare PROPERTIES
+                       REQUIRED_FILES ${CMAKE_CURRENT_SOURCE_DIR}/direct_cases.py)
   string(REPLACE python/service python/asgi first_service ${language}/service)
   foreach(level ways IN ZIP_LISTS levels ways_of_levels)
     package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=${ways}"
@@ -31,6 +37,8 @@ foreach(language python go typescript java)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/own_tests ${language})
   set_tests_properties(packages/${language} PROPERTIES LABELS packages TIMEOUT 900)
 endforeach()
+set_tests_properties(clients/go_extras PROPERTIES
+                     REQUIRED_FILES "${CMAKE_CURRENT_SOURCE_DIR}/go;${treaty_SOURCE_DIR}/docs/guides/go.md")
 # In CI, Go runs each released level, and the other languages two of the three.
 set_tests_properties(clients/python_at_0.6 clients/typescript_at_0.7 clients/java_at_0.6
                      PROPERTIES LABELS extra)
@@ -42,6 +50,7 @@ foreach(language python go typescript)
                    ${treaty_BINARY_DIR} ${language})
   set_tests_properties(clients/released_${language} PROPERTIES LABELS clients TIMEOUT 1500)
 endforeach()
+set_property(TEST clients/released_go APPEND PROPERTY LABELS divided)
 set_tests_properties(clients/released_python clients/released_typescript PROPERTIES LABELS extra)
 
 # `make soak PARTS=released` runs it for the other packages.
@@ -54,7 +63,7 @@ add_test(NAME clients/python_short
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}
                  python/asgi a_rollback_restores only_a_local_commit savepoints_keep)
 set_tests_properties(clients/python_short PROPERTIES
-                     LABELS live TIMEOUT 900 ENVIRONMENT WAYS=direct COST 100)
+                     LABELS live TIMEOUT 900 ENVIRONMENT WAYS=direct)
 
 # `make soak PARTS=packages` runs it for the other packages.
 add_test(NAME mysql/wallet
@@ -71,9 +80,6 @@ add_test(NAME clients/spring_neighbours
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/java/neighbours/run.py
                  ${treaty_BINARY_DIR})
 set_tests_properties(clients/spring_neighbours PROPERTIES LABELS clients TIMEOUT 1500)
-foreach(test released_go grpc spring_neighbours)
-  treaty_long_first(clients/${test})
-endforeach()
 
 add_test(NAME lint/python_package
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint

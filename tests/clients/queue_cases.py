@@ -266,7 +266,9 @@ def repeated_conflicts_name_the_queue_once(s: Service) -> None:
     old = without_level(s)
     old.run(Loser(old, [free_row(s)] * 4).step(attempts=4), error="application")
     log = Path(old.process.log)
-    same(until("the warning", lambda: log.read_text().count(f"repeated lock conflicts; set TREATY_COMPAT={ADVISED}")), 1)
+    same(
+        until("the warning", lambda: log.read_text().count(f"repeated lock conflicts; set TREATY_COMPAT={ADVISED}")), 1
+    )
 
 
 @adapter_case

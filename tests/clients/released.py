@@ -5,9 +5,8 @@ usage: released.py BUILD_DIR LANGUAGE [RELEASE]
 
 RELEASE is a version; the default is the last. The tests run twice: with the release's own package, and with today's.
 The short form runs a language's first service, and leaves out the slowest cases, some ways and some of Python's extras.
-Of the release's own packages, it runs only Go's. Most cases leave TREATY_COMPAT unset; those of swallowed failures
-set 0.6, and those of receipts and escapes 0.7.
-WHOLE=1 runs everything.
+Of the release's own packages, it runs only Go's. The cases set TREATY_COMPAT as that release did.
+WHOLE=1 runs everything. SHARE=N runs one share of the short form.
 """
 
 import os
@@ -20,12 +19,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.dont_write_bytecode = True
-sys.path.append(str(ROOT / "tests/live/script"))
-from level import NEWEST  # noqa: E402
+sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
+from level import ADVISED  # noqa: E402
+from runner.series import SHARES  # noqa: E402
 
-RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7"}
+RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef"}
 # A release's tests choose their own levels and libraries.
-DROPPED_VARIABLES = "LEVEL", "READS", "TREATY_COMPAT", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST"
+DROPPED_VARIABLES = "LEVEL", "READS", "TREATY_COMPAT", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST", "OFFSET", "SHARE"
 # Words for run.py. Today's tests have these cases too.
 SLOW = [
     "-saga_code_survives",
@@ -121,6 +121,17 @@ def upgrade_guides_pom(tree: Path, release: str) -> None:
     guide.write_text(guide.read_text().replace(f"<version>{release}</version>", version))
 
 
+def words_of_share(tree: Path, language: str, share: str) -> list[str]:
+    """The release's run.py knows no shares, so it gets the names of the cases and modules."""
+    if share == "all":
+        return []
+    folder = tree / "tests/clients"
+    lister = "import run; print(*(case.__name__ for case in run.cases.CASES))"
+    cases = subprocess.check_output([sys.executable, "-Bc", lister], cwd=folder, text=True).split()
+    modules = subprocess.check_output([folder / language / "check", tree], text=True).split()
+    return [*cases, *("extras/" + module for module in modules)][int(share) % SHARES :: SHARES]
+
+
 def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     tree = ROOT / f"build/released/{RELEASES[release]}-{language}"
     tree.mkdir(parents=True, exist_ok=True)
@@ -128,11 +139,13 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     synchronize_racing_steps(tree)
     env = {name: value for name, value in os.environ.items() if name not in DROPPED_VARIABLES}
     whole = env.get("WHOLE")
+    share = words_of_share(tree, language, os.environ.get("SHARE") or "all")
 
     def run(title: str, ways: str, *short: str) -> int:
         print(f"--- the tests of {release}, with {title}", flush=True)
         began = time.monotonic()
-        words = [language] if whole else [f"{language}/{FIRST_SERVICE[language]}", *short]
+        chosen = [word for word in share if "-extras" not in short or not word.startswith("extras/")]
+        words = [language] if whole else [f"{language}/{FIRST_SERVICE[language]}", *short, *chosen]
         status = subprocess.run(
             [sys.executable, tree / "tests/clients/run.py", os.path.abspath(build), *words],
             env=env if whole else env | {"WAYS": ways, "TESTS": PYTHON_EXTRAS},
@@ -154,7 +167,7 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
         script.write_text(script.read_text().replace(old, new))
     for path, hint in HINTS.items():
         if (script := tree / "tests/clients" / path).exists():
-            script.write_text(script.read_text().replace(hint, hint.rpartition("=")[0] + "=" + NEWEST))
+            script.write_text(script.read_text().replace(hint, hint.rpartition("=")[0] + "=" + ADVISED))
     allow_source_folders(tree)
     if language == "java":
         upgrade_guides_pom(tree, release)

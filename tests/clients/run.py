@@ -6,7 +6,7 @@ usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 LANGUAGE is python, go, typescript or java. With words, only the cases whose names contain
 one of them run; -WORD leaves cases out. Each module of the language's script `check` is
 a case named extras/MODULE. LONG=1 selects the long form, and ROUNDS=N repeats the cases.
-SAMPLE=1 selects CI's covering sample; see sampling.py.
+SAMPLE=1 selects CI's covering sample, and SHARE=N one share of the cases and modules; see sampling.py.
 WAYS=proxy,direct,pgbouncer,bare lists the ways in which the hooks reach PostgreSQL.
 LEVEL=0.6 or LEVEL=unset replaces the newest TREATY_COMPAT, and READS=undecided turns waiting reads off.
 NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one,
@@ -48,6 +48,7 @@ from direct_world import Direct, Pooled  # noqa: E402
 from world import NEWEST, READS_WAIT, ROOT, SAMPLE, Process, World, command_for, output  # noqa: E402
 
 MODULE_LIMIT_S = 900
+SHARE = os.environ.get("SHARE") or "all"
 ALL_WAYS = ["proxy", "direct", "pgbouncer", "bare"]
 WAYS = os.environ["WAYS"].split(",") if os.environ.get("WAYS") else ALL_WAYS
 
@@ -115,7 +116,7 @@ def run_cases(report, world, way, program, hook_sets, covered, words):
         report.attempt(target, way, name, case, service, *arguments)
         for _ in range(rounds)
         for name, case, arguments in chosen
-        if is_wanted(name, words)
+        if is_wanted(name, words) and sampling.has_case(SHARE, case, language)
     ]
     service.cleanup.close()
     process.kill()
@@ -148,8 +149,10 @@ def run_module(module):
 def run_extras(report, world, language, out, words):
     """They have the newest level whatever LEVEL is, and waiting reads unless the name ends with /undecided."""
     check = [f"{ROOT}/tests/clients/{language}/check", out]
-    for module in output(*check).split():
-        if not is_wanted("extras/" + module, words) or SAMPLE and module in sampling.REPEATED_MODULES.get(language, []):
+    repeated = sampling.REPEATED_MODULES.get(language, []) if SAMPLE else []
+    modules = [module for module in output(*check).split() if module not in repeated]
+    for module in modules:
+        if not is_wanted("extras/" + module, words) or not sampling.has_module(SHARE, modules, module, language):
             continue
         for db in world.urls:
             world.need_proxy(db)

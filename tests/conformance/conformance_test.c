@@ -1,4 +1,5 @@
 #include "tests/conformance/play.h"
+#include "tests/fakes/sample.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -222,7 +223,8 @@ static int play_all(const struct cases *c, enum database database,
 	for (size_t i = 0; i < c->n; i++) {
 		const struct conf_case *one = &c->list[i];
 
-		if (shape == PROXY_SAMPLE && i % SAMPLE_EVERY != 0 &&
+		if (shape == PROXY_SAMPLE &&
+		    (i + sample_offset()) % SAMPLE_EVERY != 0 &&
 		    !one->together && !one->has_proxy_expect)
 			continue;
 		g.prepared = shape == PROXY_PREPARED ||

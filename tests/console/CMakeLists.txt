@@ -66,4 +66,3 @@ set_tests_properties(console/code console/pages console/many console/group conso
                      console/on_call console/lists console/manual
                      PROPERTIES LABELS console TIMEOUT 600)
 set_tests_properties(console/many PROPERTIES LABELS extra)
-treaty_long_first(console/pages)

@@ -42,6 +42,5 @@ set_tests_properties(demo/embedded demo/servers demo/group
                      PROPERTIES LABELS demo TIMEOUT 1500)
 set_tests_properties(demo/valgrind demo/servers demo/polyglot demo/flash_sale_servers
                      PROPERTIES LABELS extra)
-treaty_long_first(demo/servers)
 
 treaty_label_slow()

@@ -15,6 +15,7 @@
  */
 
 #include "base/base.h"
+#include "tests/fakes/sample.h"
 
 #include <stdlib.h>
 
@@ -26,6 +27,7 @@
  * the same sample. */
 #define FAULT_STRIDE                                                           \
 	(__has_feature(address_sanitizer) || getenv("SHORT") ? 7 : 1)
+#define FAULT_FIRST ((long)(sample_offset() % FAULT_STRIDE))
 
 struct fault_vfs;
 

@@ -186,7 +186,7 @@ static void crash_everywhere(enum limit limit)
 						  FAULT_LOSE_SOME };
 
 	for (size_t i = 0; i < ARRAY_LEN(losses); i++) {
-		long n = 0;
+		long n = FAULT_FIRST;
 
 		while (crash_at(limit, losses[i], n))
 			n += FAULT_STRIDE;

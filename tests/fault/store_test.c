@@ -186,7 +186,7 @@ static int look(struct fault_vfs *v, int tried, int safe)
 
 static void sweep_power(enum fault_loss loss, uint64_t seed)
 {
-	long n = 0;
+	long n = FAULT_FIRST;
 	int rc;
 
 	do {
@@ -228,7 +228,7 @@ static void test_a_kill_at_any_write_and_sync_loses_nothing_promised(
  * after a restart (and a power loss later) every promise must hold. */
 static void sweep_failure(int code, enum fault_loss loss)
 {
-	long n = 0, clean = 0;
+	long n = FAULT_FIRST, clean = 0;
 
 	for (; clean < 3; n += FAULT_STRIDE) {
 		struct fault_vfs *v = fault_vfs_new();
@@ -272,7 +272,8 @@ static void test_power_may_go_while_a_failed_sync_is_repaired(void **state)
 	for (long n = 0; n < 34; n++) {
 		int rc = E_IO;
 
-		for (long m = n % FAULT_STRIDE; rc != OK; m += FAULT_STRIDE) {
+		for (long m = (n + FAULT_FIRST) % FAULT_STRIDE; rc != OK;
+		     m += FAULT_STRIDE) {
 			struct fault_vfs *v = fault_vfs_new();
 			struct store *s = store_on(v);
 			struct state got = { 0 };
@@ -300,7 +301,7 @@ static void test_power_may_go_in_the_life_after_a_kill(void **state)
 	int rc = E_IO;
 
 	(void)state;
-	for (long n = 0; rc != OK; n += FAULT_STRIDE) {
+	for (long n = FAULT_FIRST; rc != OK; n += FAULT_STRIDE) {
 		struct fault_vfs *v = fault_vfs_new();
 		struct store *s = store_on(v);
 		uint64_t random = (uint64_t)n;

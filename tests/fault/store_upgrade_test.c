@@ -38,7 +38,7 @@ static void sweep_format(int format, int n_rows, enum fault_loss loss)
 	uint64_t random = 7;
 	int rows = -1;
 
-	for (long n = 0; rows < 0; n += FAULT_STRIDE) {
+	for (long n = FAULT_FIRST; rows < 0; n += FAULT_STRIDE) {
 		struct fault_vfs *v = fault_vfs_new();
 
 		store_old_make(format, "treaty.db", fault_vfs_name(v));

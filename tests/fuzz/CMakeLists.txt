@@ -43,7 +43,6 @@ foreach(source IN LISTS sources)
   target_link_libraries(fuzz_smoke_${name} PRIVATE fakes ${TREATY_ALL})
   add_test(NAME fuzz/${name} COMMAND fuzz_smoke_${name} ${rounds_${name}})
   set_tests_properties(fuzz/${name} PROPERTIES LABELS "fuzz;unit" TIMEOUT 600)
-  treaty_long_first(fuzz/${name})
   add_dependencies(asan_tests fuzz_smoke_${name})
 
   if(TREATY_FUZZ)

@@ -46,6 +46,11 @@ foreach(name xa_pg xa_my)
   set_tests_properties(live/${name}_unset PROPERTIES LABELS extra TIMEOUT 600 ENVIRONMENT LEVEL=unset)
 endforeach()
 
+# RabbitMQ must also recover a binding here, so only the soak runs it.
+add_test(NAME live/relay_amqp_exchange COMMAND live_relay_amqp_test)
+set_tests_properties(live/relay_amqp_exchange PROPERTIES LABELS extra TIMEOUT 600
+                     ENVIRONMENT "EXCHANGE=1;CASE=each_message_arrives")
+
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
 add_dependencies(live_at_gate_test treaty-proxy)
 add_dependencies(live_at_strangers_test treaty-proxy treaty_cli)
@@ -90,7 +95,6 @@ function(live_script name)
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/${name}.py
                    ${ARGN})
   set_tests_properties(live/${name} PROPERTIES LABELS live TIMEOUT 600)
-  treaty_long_first(live/${name})
 endfunction()
 
 set(source ${treaty_SOURCE_DIR})
@@ -147,6 +151,7 @@ live_script(cli_store ${treatyd} ${treaty})
 live_script(store_0_2_0 ${treatyd} ${treaty})
 live_script(store_0_6_0 ${treatyd} ${treaty})
 live_script(store_0_7_0 ${treatyd} ${treaty})
+live_script(store_0_8_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})
 live_script(backup ${source} ${treatyd} ${treaty})
 live_script(hold ${treatyd} ${treaty})
@@ -280,5 +285,4 @@ add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
 set_tests_properties(live/failover_bank live/orm live/store_my_test PROPERTIES LABELS extra)
 set_tests_properties(live/django_and_go_docs live/spring_boot_docs PROPERTIES LABELS extra)
-treaty_long_first(live/failover_cases)
 treaty_label_slow()

@@ -9,7 +9,7 @@
  * --proxy, Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
  * With --capture, its database is under capture (PostgreSQL only; see captured.h).
  *
- * SEED=n      other cases (1)
+ * SEED=n      other cases (1 + OFFSET)
  * COUNT=n     how many cases of each generator
  * FIRST=n     begin with this one, to see a failure again (0)
  * WITHOUT=a,b leave these traits (see trait.c) out of the schema and session cases
@@ -19,6 +19,7 @@
  * REDUCE=0    report failures without reducing them
  */
 
+#include "tests/fakes/sample.h"
 #include "tests/live/support/level.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/native.h"
@@ -291,7 +292,7 @@ int main(int argc, char **argv)
 	r.source.server = r.database->server;
 	r.source.migrates = number_of("MIGRATE", 0) != 0;
 	r.source.captured = r.play.captured;
-	r.source.seed = live_seed(1);
+	r.source.seed = live_seed(1 + sample_offset());
 	if (servers_start_in(&servers, servers_memory(), r.database->start) !=
 	    0)
 		return 1;

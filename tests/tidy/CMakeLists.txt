@@ -3,11 +3,13 @@ add_test(NAME tidy
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py
                  ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER})
 set_tests_properties(tidy PROPERTIES LABELS tidy TIMEOUT 600)
-treaty_long_first(tidy)
 add_test(NAME tidy_notices
          COMMAND ${Python3_EXECUTABLE}
                  ${CMAKE_CURRENT_SOURCE_DIR}/tidy_test.py)
 set_tests_properties(tidy_notices PROPERTIES LABELS tidy TIMEOUT 600)
+add_test(NAME tidy_runner
+         COMMAND ${Python3_EXECUTABLE} ${treaty_SOURCE_DIR}/tests/runner/runner_test.py ${treaty_BINARY_DIR})
+set_tests_properties(tidy_runner PROPERTIES LABELS tidy TIMEOUT 600)
 add_test(NAME tidy_faults
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/faults.py
                  ${treaty_SOURCE_DIR})
@@ -93,4 +95,3 @@ foreach(language IN LISTS languages)
   endif()
 endforeach()
 set_tests_properties(tidy_lint_c PROPERTIES TIMEOUT 1800)
-treaty_long_first(tidy_lint_c)

@@ -23,12 +23,13 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import check, check_equal, fetch, output, select_cases, until  # noqa: E402
-from level import INSTALL_OPTIONS, LEVEL, READS_WAIT, at_least, environ_at, has_level  # noqa: E402
+from level import INSTALL_OPTIONS, LEVEL, OFFSET, READS_WAIT, at_least, environ_at, has_level  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [
     "ENVIRONMENT",
     "INSTALL_OPTIONS",
+    "OFFSET",
     "READS_WAIT",
     "Agent",
     "Answer",

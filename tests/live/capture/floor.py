@@ -13,7 +13,7 @@ import subprocess
 from urllib.parse import urlsplit
 
 import orders
-from capture_world import Session, check, check_equal, main, output, until
+from capture_world import OFFSET, Session, check, check_equal, main, output, until
 from proxy_world import with_port
 from reads_world import agents_round, hold, join, undo, would_wait
 
@@ -78,7 +78,7 @@ def test_an_order_reads_no_dead_rows_of_others(w):
 
 
 def test_random_writers_are_never_hidden(w):
-    db, draw = w.database(SCHEMA, serve=False, reads_wait=True), random.Random(int(os.environ.get("SEED", "1")))
+    db, draw = w.database(SCHEMA, serve=False, reads_wait=True), random.Random(int(os.environ.get("SEED", 1 + OFFSET)))
     writers, report, holders = {db.admin(): None for _ in range(4)}, db.admin(), []
     for session in db.root, report, *writers:
         session.sql("SET synchronous_commit = off; SET jit = off")

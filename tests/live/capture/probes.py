@@ -6,7 +6,20 @@ usage: probes.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 
 from capture_world import Answer, check, check_equal, main, pg_wire
 from queries import SCHEMA
-from reads_world import AFTER, PLAIN, agents_round, before, call, compile_text, conflict, hold, join, shop, undo, would_wait
+from reads_world import (
+    AFTER,
+    PLAIN,
+    agents_round,
+    before,
+    call,
+    compile_text,
+    conflict,
+    hold,
+    join,
+    shop,
+    undo,
+    would_wait,
+)
 
 PREPARED = "SELECT count(*) FROM pg_prepared_statements"
 

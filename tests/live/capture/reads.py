@@ -13,7 +13,7 @@ from collections import Counter
 from concurrent.futures import wait
 from itertools import cycle
 
-from capture_world import Session, check, check_equal, main, until
+from capture_world import OFFSET, Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
 from reads_world import (
     AFTER,
@@ -136,7 +136,7 @@ class Arena:
 
 
 def test_random(w):
-    draw, verdicts = Draw(random.Random(int(os.environ.get("SEED", "1")))), Counter()
+    draw, verdicts = Draw(random.Random(int(os.environ.get("SEED", 1 + OFFSET)))), Counter()
     ways = Counter()
     for deterministic in "true", "false":
         arena = Arena(w, SCHEMA.format(deterministic=deterministic), ways)

@@ -17,7 +17,7 @@ import sys
 from collections import Counter
 from types import SimpleNamespace
 
-from capture_world import ENVIRONMENT, Answer, Session, check, main, pg_wire, threads, until
+from capture_world import ENVIRONMENT, OFFSET, Answer, Session, check, main, pg_wire, threads, until
 from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
@@ -227,7 +227,7 @@ def run(w, mode):
     check("ONLY matches a case", chosen, *sorted({str(word) for case in cases(mode) for word in case}))
     if 0 < (count := int(os.environ.get("COUNT", "60"))) < len(chosen):
         chosen = [case for case in chosen if case[:4] in ALWAYS] + random.Random(
-            int(os.environ.get("SEED", "1"))
+            int(os.environ.get("SEED", 1 + OFFSET))
         ).sample(chosen, count)
     arena = Arena(w, mode)
     verdicts = Counter(arena.judge(*case) for case in chosen)

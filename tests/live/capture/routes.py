@@ -8,7 +8,7 @@ ONLY=TEXT keeps the routes whose names contain the text.
 
 import os
 
-from capture_world import Answer, check, check_equal, main, pg_wire
+from capture_world import OFFSET, Answer, check, check_equal, main, pg_wire
 
 TRIGGER = "CREATE FUNCTION {0}() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {1} END $$;"
 
@@ -303,12 +303,13 @@ def test_every_route_is_undone(w):
     for name, (schema, statements, *since) in CASES.items():
         if since and w.version < since[0] or only not in name:
             continue
-        if os.environ.get("SHORT") and not only and list(CASES).index(name) % 2:
+        number = list(CASES).index(name) + OFFSET
+        if os.environ.get("SHORT") and not only and number % 2:
             continue
         print(" ", name, flush=True)
         twin = w.database(schema, install=False, serve=False)
         expected = play(twin.direct(), statements)
-        for managed in [False] if os.environ.get("SHORT") and list(CASES).index(name) % 3 else [False, True]:
+        for managed in [False] if os.environ.get("SHORT") and number % 3 else [False, True]:
             db = w.database(schema, managed=managed)
             before = db.dump()
             rewind = db.root.sql(

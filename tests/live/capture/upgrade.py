@@ -14,10 +14,10 @@ import os
 import subprocess
 from pathlib import Path
 
-from capture_world import Agent, check, check_equal, main, output, until
+from capture_world import OFFSET, Agent, check, check_equal, main, output, until
 from load import Link, Workers
 
-RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7"}
+RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef"}
 TURN_ON = "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 5), 100;
 CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account)"""
@@ -217,7 +217,7 @@ class Installation:
 def test_any_admin_upgrades_and_the_first_one_stays_the_owner(w):
     """SHORT=1 tries each kind of admin on one release."""
     admins = list(itertools.product(("SUPERUSER", "NOSUPERUSER"), ("admin", "member", "superuser")))
-    short = zip(itertools.cycle(RELEASES), admins)
+    short = zip(itertools.islice(itertools.cycle(RELEASES), OFFSET, None), admins, strict=False)
     for release, (kind, who) in short if os.environ.get("SHORT") else itertools.product(RELEASES, admins):
         installation = Installation(w, release, kind)
         installation.refuses("stranger", "belongs to the role " + installation.roles["admin"])

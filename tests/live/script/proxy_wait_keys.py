@@ -20,10 +20,11 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from fixture import Treatyd, check, check_equal, select_cases, until
+from level import OFFSET
 from mysql_wire import CURSOR_EXISTS, MULTI_STATEMENTS, NEW, OLD, Client, Result
 from proxy_world import Proxy, ProxyWorld
 
-SEED, COUNT = int(os.environ.get("SEED", "1")), int(os.environ.get("COUNT", "120"))
+SEED, COUNT = int(os.environ.get("SEED", 1 + OFFSET)), int(os.environ.get("COUNT", "120"))
 CONFLICT = 1213
 GAP_S = 0.1  # between a decision and the statement, if the local transaction began before both
 

@@ -22,10 +22,6 @@ capture_script(books long)
 capture_script(switch long)
 capture_script(drain long)
 capture_script(operations long)
-string(JOIN " " cases a_restored_dump restored_rows a_backup_between a_resolve_against
-       a_mistaken_rename a_second_coordinator is_fenced a_promoted_replica a_subscriber
-       no_xid_leaks the_printed_script)
-treaty_sampled(live/capture_operations "CASE=${cases}" ${Python3_EXECUTABLE} ${here}/operations.py ${programs})
 capture_script(waits long)
 capture_script(reads long)
 capture_script(floor long)

@@ -21,6 +21,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/command.h"
+#include "base/conf/compat.h"
 #include "base/lock_key.h"
 #include "base/status.h"
 #include "base/xid.h"
@@ -99,6 +100,8 @@ MUST_CHECK int agent_set_problem(struct treaty *t, const void *source,
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);
+/* The handle's level; it also answers after the close. */
+enum compat agent_level(const struct treaty *t);
 /* It is a cluster of Apache Seata's servers. */
 bool agent_joins_seata(const struct treaty *t);
 /* treaty_options.undo_columns, or NULL. It lives as long as handlers can run. */

@@ -39,13 +39,20 @@ static void set_bound(struct treaty_tx *first)
 	(void)pthread_setspecific(key, first);
 }
 
-struct treaty_tx *bound_find(const struct treaty *t)
+struct treaty_tx *bound_object(const struct treaty *t)
 {
 	struct treaty_tx *tx = bound;
 
 	while (tx && tx->t != t)
 		tx = tx->next;
 	return tx;
+}
+
+struct treaty_tx *bound_find(const struct treaty *t)
+{
+	struct treaty_tx *tx = bound_object(t);
+
+	return tx && !tx->is_mark ? tx : NULL;
 }
 
 static void take_off(struct treaty_tx *tx)
@@ -83,7 +90,7 @@ int bind_check(const struct treaty *t)
 
 void bind_now(struct treaty_tx *tx)
 {
-	struct treaty_tx *outer = bound_find(tx->t);
+	struct treaty_tx *outer = bound_object(tx->t);
 
 	if (outer)
 		take_off(outer);
@@ -139,7 +146,7 @@ int treaty_bind(struct treaty_tx *tx)
 		return rc;
 	rc = bound_elsewhere(tx);
 	if (rc == OK && atomic_load(&tx->bound) == 0) {
-		rc = bind_check(tx->t);
+		rc = tx->is_mark ? OK : bind_check(tx->t);
 		if (rc == OK)
 			bind_now(tx);
 	}
@@ -153,10 +160,30 @@ struct treaty_tx *treaty_unbind(struct treaty *t)
 
 	if (!t || handle_check_fork(t) != OK)
 		return NULL;
-	tx = bound_find(t);
+	tx = bound_object(t);
 	if (tx)
 		unbind_now(tx);
 	return tx;
+}
+
+int treaty_outside(struct treaty *t, struct treaty_tx **out)
+{
+	struct treaty_tx *mark;
+	int rc = out ? handle_enter(t)
+		     : agent_fail(E_INVALID, "treaty_outside: `out` is NULL");
+
+	if (rc != OK)
+		return rc;
+	mark = tx_new(t);
+	if (mark) {
+		mark->is_mark = true;
+		bind_now(mark);
+		*out = mark;
+	} else {
+		rc = agent_fail(E_NOMEM, "treaty_outside: out of memory");
+	}
+	handle_leave(t);
+	return rc;
 }
 
 struct treaty_tx *treaty_current(struct treaty *t)

@@ -1,4 +1,5 @@
 #include "rm-agent/call.h"
+#include "rm-agent/calls/work_key.h"
 #include "rm-agent/deferred.h"
 #include "rm-agent/tx.h"
 
@@ -8,7 +9,7 @@ int agent_tx_check(struct treaty_tx *tx)
 {
 	int rc;
 
-	if (!tx)
+	if (!tx || tx->is_mark)
 		return agent_fail(E_STATE, "there is no global transaction");
 	rc = handle_check_fork(tx->t);
 	if (rc == OK)
@@ -244,7 +245,14 @@ int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 		rc = handle_enter(tx->t);
 	if (rc != OK)
 		return rc;
-	rc = hooked_register(tx, branch, branch_id, conflict);
+	rc = work_key_open(tx);
+	if (rc == OK)
+		rc = hooked_register(tx, branch, branch_id, conflict);
+	/* AT mode reports its statements, some of which it repeats. */
+	if (rc != OK && branch->mode != MODE_AT)
+		scope_note_drop(tx, treaty_last_error());
+	else if (branch->mode != MODE_AT)
+		scope_note_write(tx);
 	tx->has_branch = tx->has_branch || rc == OK;
 	handle_leave(tx->t);
 	return rc;

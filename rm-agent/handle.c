@@ -7,6 +7,7 @@
 #include "rm-agent/task.h"
 
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
@@ -229,10 +230,13 @@ static int open_transport(struct agent *a, const struct treaty_options *o)
 static int open_agent(struct treaty *t, const struct treaty_options *options)
 {
 	struct agent *a = t->agent;
+	const char *no_receipts = getenv("TREATY_NO_RECEIPTS");
 	const char *why = "out of memory";
 	int rc;
 
 	a->options = *options;
+	memcpy(a->application, options->application,
+	       strlen(options->application));
 	a->seata = cluster_is_meant(options->address);
 	a->threaded = options->threads > 0;
 	list_init(&a->waiting);
@@ -250,6 +254,10 @@ static int open_agent(struct treaty *t, const struct treaty_options *options)
 		rc = a->version_columns ? OK : E_NOMEM;
 	}
 	a->options.version_columns = a->version_columns;
+	if (rc == OK && no_receipts) {
+		a->no_receipts = mem_text(&mem_heap, bytes_of(no_receipts));
+		rc = a->no_receipts ? OK : E_NOMEM;
+	}
 	if (rc == OK) {
 		rc = open_key(a, options);
 		if (rc != OK)
@@ -293,6 +301,7 @@ static void free_agent(struct treaty *t)
 	key_close(a->key);
 	mem_free(&mem_heap, a->undo_columns);
 	mem_free(&mem_heap, a->version_columns);
+	mem_free(&mem_heap, a->no_receipts);
 	mem_free(&mem_heap, a);
 	handle_lock(t);
 	t->agent = NULL;
@@ -318,12 +327,16 @@ static int new_handle(struct treaty **out)
 	REQUIRE(pthread_cond_init(&t->changed, &attr) == 0);
 	(void)pthread_condattr_destroy(&attr);
 	t->generation = atomic_load(&forks);
+	list_init(&t->requests);
 	*out = t;
 	return OK;
 }
 
-int treaty_open(struct treaty **out, const struct treaty_options *options)
+static int open_at_level(struct treaty **out,
+			 const struct treaty_options *options,
+			 enum compat level)
 {
+	const char *outside = getenv("TREATY_OUTSIDE");
 	struct treaty_options o;
 	struct treaty *t;
 	int rc = options_take(&o, options);
@@ -340,6 +353,8 @@ int treaty_open(struct treaty **out, const struct treaty_options *options)
 	rc = new_handle(&t);
 	if (rc != OK)
 		return agent_fail(rc, "treaty_open: out of memory");
+	t->compat = level;
+	t->is_outside = outside && strcmp(outside, "yes") == 0;
 	rc = open_agent(t, &o);
 	(void)pthread_mutex_lock(&all_lock);
 	t->next = all;
@@ -350,6 +365,22 @@ int treaty_open(struct treaty **out, const struct treaty_options *options)
 	else
 		free_agent(t);
 	return rc;
+}
+
+int treaty_open(struct treaty **out, const struct treaty_options *options)
+{
+	return open_at_level(out, options, compat_from_env());
+}
+
+int treaty_open_strict(struct treaty **out,
+		       const struct treaty_options *options)
+{
+	return open_at_level(out, options, compat_strict());
+}
+
+enum compat agent_level(const struct treaty *t)
+{
+	return t->compat;
 }
 
 /* ---- closing ---- */

@@ -48,6 +48,8 @@ struct agent {
 	struct treaty_options options; /* text of it is not kept */
 	char *undo_columns;            /* a copy of the option, or NULL */
 	char *version_columns;         /* likewise */
+	char application[65];          /* likewise */
+	char *no_receipts;             /* TREATY_NO_RECEIPTS, or NULL */
 	bool threaded;
 	bool seata;      /* the coordinator is a cluster of Seata's */
 	struct key *key; /* NULL: it signs nothing */
@@ -89,9 +91,12 @@ struct treaty {
 	pthread_cond_t changed; /* users or running commands became fewer */
 	enum handle_state state;
 	bool in_close;
-	unsigned users;      /* calls that are inside */
-	unsigned generation; /* forks before the opening; constant */
-	struct agent *agent; /* NULL: closed */
+	unsigned users;       /* calls that are inside */
+	unsigned generation;  /* forks before the opening; constant */
+	enum compat compat;   /* its level; constant */
+	bool is_outside;      /* TREATY_OUTSIDE=yes; constant */
+	struct list requests; /* being served, with a key (calls/scope.h) */
+	struct agent *agent;  /* NULL: closed */
 };
 
 /* ---- inside a call ---- */

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "rm-agent/call.h"
+#include "rm-agent/calls/scope.h"
 #include "rm-agent/tx.h"
 
 struct pending_count {
@@ -12,7 +13,7 @@ struct pending_count {
 struct pending_work {
 	struct treaty *t;
 	enum branch_mode mode;
-	struct pending_count *count; /* NULL: the transaction is joined */
+	struct pending_count *count; /* NULL: it is from treaty_join() */
 	uint64_t key;                /* 0: the coordinator does not have it */
 	bool in_flight; /* .call; meanwhile it is inside the handle */
 	bool confirmed;
@@ -87,19 +88,25 @@ static int announce_work(struct pending_work *w, struct bytes resource)
 int pending_start(struct treaty_tx *tx, enum branch_mode mode,
 		  struct bytes resource, struct pending_work **out)
 {
+	const bool is_request = tx->scope && tx->scope->is_request;
 	struct pending_work *w = mem_alloc(&mem_heap, sizeof *w);
-	int rc;
+	int rc = OK;
 
 	if (!w)
 		return agent_fail(E_NOMEM, "out of memory");
 	w->t = tx->t;
 	w->mode = mode;
 	memcpy(w->xid, tx->xid, sizeof w->xid);
-	rc = tx->began ? count_work(w, tx) : announce_work(w, resource);
-	if (rc == OK)
+	if (tx->began || is_request)
+		rc = count_work(w, tx);
+	if (rc == OK && !tx->began && !(is_request && tx->scope->token[0]))
+		rc = announce_work(w, resource);
+	if (rc == OK) {
 		*out = w;
-	else
+	} else {
+		pending_count_release(w->count);
 		mem_free(&mem_heap, w);
+	}
 	return rc;
 }
 

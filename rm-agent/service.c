@@ -1,4 +1,5 @@
 #include "rm-agent/call.h"
+#include "rm-agent/unbound.h"
 
 #include "base/hash.h"
 
@@ -59,8 +60,9 @@ int agent_cancel_message(struct treaty *t, struct bytes xid,
 			       .remaining = remaining,
 			       .xid = xid,
 			       .text = reason };
+	int rc = unbound_check_independent(t, "cancelling a message");
 
-	return order(t, &m, "cancel", xid);
+	return rc == OK ? order(t, &m, "cancel", xid) : rc;
 }
 
 int agent_subscribe(struct treaty *t, struct bytes topic,
@@ -143,8 +145,10 @@ int agent_saga_start(struct treaty *t, const struct agent_saga *s,
 			 .wait_ms = s->wait_ms,
 			 .traceparent = trace_of_begin(NULL) };
 	struct buf key;
-	int rc = handle_enter(t);
+	int rc = unbound_check_independent(t, "starting a saga");
 
+	if (rc == OK)
+		rc = handle_enter(t);
 	if (rc != OK)
 		return rc;
 	buf_init(&key, &mem_heap);
@@ -210,6 +214,8 @@ int agent_saga_answer(struct treaty *t, const char *xid,
 			       .text = a->reason };
 	int rc = treaty_xid_check(xid);
 
+	if (rc == OK)
+		rc = unbound_check_independent(t, "answering a saga's step");
 	return rc == OK ? ask_run(t, &m, "answer a step of saga", NULL, NULL)
 			: rc;
 }

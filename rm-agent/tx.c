@@ -2,8 +2,11 @@
 
 #include "base/log.h"
 #include "rm-agent/call.h"
+#include "rm-agent/calls/scope.h"
+#include "rm-agent/calls/work_key.h"
 #include "rm-agent/deferred.h"
 #include "rm-agent/pending.h"
+#include "rm-agent/unbound.h"
 
 enum ask { ASK_COMMIT, ASK_ROLLBACK, ASKS };
 
@@ -45,7 +48,7 @@ static enum outcome outcome_of(uint64_t status)
 
 /* ---- begin and join ---- */
 
-static struct treaty_tx *tx_new(struct treaty *t)
+struct treaty_tx *tx_new(struct treaty *t)
 {
 	static _Atomic uint64_t serials;
 	struct treaty_tx *tx = mem_alloc(&mem_heap, sizeof *tx);
@@ -170,6 +173,8 @@ static int begin_plain(struct treaty *t, const struct treaty_begin_options *o,
 	};
 	int rc = bind_check(t);
 
+	if (rc == OK && unbound_is_in_call(t))
+		rc = unbound_refuse(t, "a new transaction");
 	return rc == OK ? begin(t, &m, o->deferred, out) : rc;
 }
 
@@ -192,7 +197,9 @@ int agent_begin_message(struct treaty *t, const struct agent_message *o,
 
 	if (rc != OK)
 		return rc;
-	rc = begin(t, &m, false, out);
+	rc = unbound_check_independent(t, "a message of its own");
+	if (rc == OK)
+		rc = begin(t, &m, false, out);
 	handle_leave(t);
 	return rc;
 }
@@ -241,7 +248,7 @@ int treaty_xid_check(const char *xid)
 
 int treaty_join(struct treaty *t, const char *xid, struct treaty_tx **out)
 {
-	struct treaty_tx *tx;
+	struct treaty_tx *tx = NULL;
 	int rc = handle_enter(t);
 
 	if (rc != OK)
@@ -253,11 +260,16 @@ int treaty_join(struct treaty *t, const char *xid, struct treaty_tx **out)
 		tx = tx_new(t);
 		if (tx) {
 			REQUIRE(tx_set_xid(tx, bytes_of(xid)) == OK);
-			bind_now(tx);
-			*out = tx;
+			rc = work_key_open_for_helper(tx);
 		} else {
 			rc = agent_fail(E_NOMEM, "join: out of memory");
 		}
+	}
+	if (rc == OK) {
+		bind_now(tx);
+		*out = tx;
+	} else {
+		agent_tx_free(tx);
 	}
 	handle_leave(t);
 	return rc;
@@ -272,6 +284,11 @@ static int check_end(const struct treaty_tx *tx, enum ask ask)
 
 	if (rc != OK)
 		return rc;
+	if (tx->is_mark)
+		return agent_fail(
+			E_STATE,
+			"%s: this object is no global transaction; treaty_release() it",
+			verb);
 	if (!tx->began)
 		return agent_fail(
 			E_STATE,
@@ -411,11 +428,14 @@ static uint64_t wait_of(const struct treaty_tx *tx, enum ask ask)
 static int ask(struct treaty_tx *tx, enum ask ask, const char *reason)
 {
 	const struct treaty_options *o = &tx->t->agent->options;
+	uint8_t receipts[COMMIT_KEYS_MAX * 8];
 	const struct msg m = {
 		.type = ask == ASK_COMMIT ? MSG_COMMIT : MSG_ROLLBACK,
 		.xid = bytes_of(tx->xid),
 		.wait_ms = wait_of(tx, ask),
 		.text = bytes_of(reason),
+		.receipts = work_key_present(
+			ask == ASK_COMMIT ? tx->scope : NULL, receipts),
 	};
 	struct call c = { .handlers = true };
 	int rc = call_wait(tx->t, &m, o->request_timeout_ms + m.wait_ms,
@@ -499,7 +519,7 @@ int treaty_commit(struct treaty_tx *tx)
 	if (rc != OK)
 		return rc;
 	if (check_end(tx, ASK_COMMIT) == OK && tx->state == TX_ACTIVE)
-		why = pending_objection(tx->pending);
+		why = scope_objection(tx);
 	rc = why ? roll_back_instead(tx, why) : end(tx, ASK_COMMIT, NULL);
 	handle_leave(tx->t);
 	return rc;
@@ -570,6 +590,7 @@ void agent_tx_free(struct treaty_tx *tx)
 	if (!tx)
 		return;
 	unbind_for_good(tx);
+	scope_end(tx);
 	pending_count_release(tx->pending);
 	mem_free(&mem_heap, tx->deferred);
 	mem_free(&mem_heap, tx);
@@ -581,6 +602,11 @@ int treaty_release(struct treaty_tx *tx)
 		return OK;
 	if (handle_check_fork(tx->t) != OK || bound_elsewhere(tx) != OK)
 		return E_STATE;
+	if (tx->is_lent)
+		return agent_fail(
+			E_STATE,
+			"release of %s: treaty_retry() does that after its function has returned",
+			tx->xid);
 	roll_back_later(tx);
 	agent_tx_free(tx);
 	return OK;
@@ -599,7 +625,7 @@ const char *treaty_xid(const struct treaty_tx *tx)
 {
 	if (tx && tx->deferred)
 		begin_for_xid((struct treaty_tx *)(uintptr_t)tx);
-	return tx ? tx->xid : NULL;
+	return tx && !tx->is_mark ? tx->xid : NULL;
 }
 
 int treaty_tx_status(const struct treaty_tx *tx)

@@ -14,6 +14,8 @@
  *  - An object belongs to the thread that it is bound to, or, if to none, to
  *    the one that uses it. Only .bound is looked at by others.
  *  - It outlives its handle: treaty_release() works after treaty_close().
+ *  - A mark is such an object without an xid: treaty_outside(), or a public
+ *    request. It is bound in the same way, but the modes never see it.
  */
 
 #include "rm-agent/handle.h"
@@ -36,11 +38,14 @@ struct treaty_tx {
 	bool unnamed; /* TREATY_NOT_BEGUN was handed out: no commit any more */
 	bool began;   /* else joined */
 	bool outside; /* see agent_tx_outside() */
+	bool is_mark;
+	bool is_lent; /* to the function of treaty_retry(), which releases it */
 	bool message; /* commit does not wait for its phase two */
 	enum tx_state state;
 	int status;
 	uint64_t serial;
 	struct pending_count *pending; /* pending.h; may be NULL */
+	struct scope *scope;           /* calls/scope.h; may be NULL */
 	unsigned open; /* branches that must be ended before a commit */
 	bool doomed;   /* a branch has voted no: it may only be rolled back */
 	bool no_wait; /* its undo may need the rows of an open local transaction */
@@ -52,6 +57,8 @@ struct treaty_tx {
 	struct treaty_tx *outer; /* put aside for this one; may be NULL */
 };
 
+/* Unbound, and without an xid so far. NULL: out of memory. */
+struct treaty_tx *tx_new(struct treaty *t);
 /* From now on it has this one. E_INVALID: it is none. */
 MUST_CHECK int tx_set_xid(struct treaty_tx *tx, struct bytes xid);
 /* Begin it if that was deferred. Codes as treaty_begin(). Inside the handle. */
@@ -72,5 +79,7 @@ void unbind_for_good(struct treaty_tx *tx);
 MUST_CHECK int bound_elsewhere(const struct treaty_tx *tx);
 /* The calling thread's transaction, even one inherited through fork(); or NULL. */
 struct treaty_tx *bound_find(const struct treaty *t);
+/* The same, but it may be a mark. */
+struct treaty_tx *bound_object(const struct treaty *t);
 
 #endif

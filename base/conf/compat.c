@@ -6,6 +6,7 @@
 
 /* The first level of each behaviour. A test compares this with the upgrade page. */
 static const enum compat since[BEHAVIOURS] = {
+	[REFUSES_UNBOUND_WRITES] = COMPAT_0_9,
 	[CONFLICTS_BEHIND_WAITING_DDL] = COMPAT_0_8,
 	[ASKS_FOR_RECEIPTS] = COMPAT_0_7,
 	[KEEPS_XA_SETTINGS] = COMPAT_0_7,
@@ -56,6 +57,11 @@ enum compat compat_from_env(void)
 	const char *value = getenv("TREATY_COMPAT");
 
 	return compat_parse(bytes_of(value ? value : ""));
+}
+
+enum compat compat_strict(void)
+{
+	return COMPAT_0_9;
 }
 
 const char *compat_ignored_value(void)

@@ -20,6 +20,7 @@ enum compat {
 
 /* The rows of that page's table which C decides. Test these, and never a level. */
 enum behaviour {
+	REFUSES_UNBOUND_WRITES,
 	CONFLICTS_BEHIND_WAITING_DDL,
 	ASKS_FOR_RECEIPTS, /* the packages do; the doctor reports it */
 	KEEPS_XA_SETTINGS,
@@ -50,6 +51,8 @@ enum behaviour {
 /* An empty or unknown value gives COMPAT_0_5, in every later release too. */
 enum compat compat_parse(struct bytes value);
 enum compat compat_from_env(void);
+/* The level of a handle from treaty_open_strict(). */
+enum compat compat_strict(void);
 
 bool compat_has(enum compat level, enum behaviour behaviour);
 /* Whether the level lacks no behaviour, also none of the packages. */

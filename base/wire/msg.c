@@ -82,6 +82,8 @@ static const struct field fields[] = {
 	[66] = { KIND_FLAG, offsetof(struct msg, has_sibling) },
 	[67] = { KIND_U64, offsetof(struct msg, undo_age_us) },
 	[68] = { KIND_FLAG, offsetof(struct msg, undo_precedes_begin) },
+	[69] = { KIND_FLAG, offsetof(struct msg, needs_receipt) },
+	[70] = { KIND_BYTES, offsetof(struct msg, receipts) },
 };
 
 static const char *const names[] = {

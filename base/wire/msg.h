@@ -108,7 +108,9 @@ enum msg_level {
 	LEVEL_COMPARES = LEVEL_WORK,   /* a repeated saga start must be equal */
 	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
 	LEVEL_WAITERS = 8,             /* MSG_WAITERS */
-	LEVEL_OURS = LEVEL_WAITERS,
+	LEVEL_RECEIPTS =
+		9, /* .needs_receipt, .receipts; older levels drop them */
+	LEVEL_OURS = LEVEL_RECEIPTS,
 };
 
 struct msg {
@@ -183,7 +185,9 @@ struct msg {
 	uint64_t application_data_max;
 	uint64_t undo_age_us;
 	bool undo_precedes_begin;
-	struct bytes leader; /* BYE of a standby: the address to go to */
+	bool needs_receipt;    /* WORK */
+	struct bytes receipts; /* COMMIT */
+	struct bytes leader;   /* BYE of a standby: the address to go to */
 
 	const uint64_t *schedule_ms; /* one field of 8 bytes for each */
 	size_t n_schedule;

@@ -33,6 +33,16 @@ bool db_table_is_missing(const struct db_error *e)
 	       (e->class == DB_SYNTAX && strstr(e->message, "no such table"));
 }
 
+bool db_error_is_conflict(const struct db_error *e)
+{
+	const int er_lock_nowait = 3572;
+
+	if (e->class == DB_LOCK_TIMEOUT)
+		return strcmp(e->sqlstate, "55P03") != 0 &&
+		       e->native != er_lock_nowait;
+	return e->class == DB_DEADLOCK || e->class == DB_SERIALIZATION;
+}
+
 const char *db_class_name(enum db_class class)
 {
 	REQUIRE((unsigned)class < DB_CLASSES);

@@ -70,6 +70,9 @@ struct db_error {
 	char message[512];
 };
 
+/* Whether running the transaction again may help. NOWAIT is an answer, not a conflict. */
+bool db_error_is_conflict(const struct db_error *e);
+
 /* Stable word, e.g. "lock timeout". Never NULL. */
 const char *db_class_name(enum db_class class);
 

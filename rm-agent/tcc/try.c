@@ -1,5 +1,6 @@
 #include "rm-agent/tcc/operation.h"
 
+#include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/pending.h"
 
@@ -90,6 +91,8 @@ static int try_in(struct treaty_tx *tx, const struct action *a,
 		operation_set_branch(&op, branch);
 		rc = run_try(&op, arg);
 	}
+	if (rc == E_CONFLICT || rc == E_DEADLOCK)
+		scope_note_conflict(tx, 0, treaty_last_error());
 	pending_finish(work, rc == OK ? PENDING_DONE : end);
 	operation_fini(&op);
 	return rc;

@@ -1,6 +1,7 @@
 #include "base/conf/compat.h"
 #include "base/myclient/myclient.h"
 #include "rm-agent/at/session/branch_sql.h"
+#include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
@@ -638,6 +639,7 @@ int treaty_xa_rollback(struct treaty_xa *xa)
 
 int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 {
+	struct treaty_tx *tx;
 	int rc;
 
 	if (!xa || !sql)
@@ -651,8 +653,14 @@ int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 	if (rc != OK)
 		return rc;
 	rc = db_command(xa->db, sql);
+	tx = treaty_current(xa->r->t);
+	if (rc == OK && scope_has_conflict(tx))
+		scope_note_success(tx, hash_bytes(0, bytes_of(sql)) | 1);
 	if (rc == OK)
 		return check_still_open(xa);
+	if (db_error_is_conflict(db_error(xa->db)))
+		scope_note_conflict(tx, hash_bytes(0, bytes_of(sql)) | 1,
+				    db_error(xa->db)->message);
 	treaty_xa_doom(xa, db_error(xa->db)->message);
 	return fail_statement(xa, rc, ROLLBACK_ONLY, db_error(xa->db)->message);
 }

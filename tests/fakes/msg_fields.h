@@ -29,16 +29,18 @@
 			&(m)->version, &(m)->business_key, &(m)->input,        \
 			&(m)->subscriber, &(m)->sql, &(m)->error_name,         \
 			&(m)->service, &(m)->method, &(m)->key_id,             \
-			&(m)->message_key, &(m)->leader, &(m)->label           \
+			&(m)->message_key, &(m)->leader, &(m)->label,          \
+			&(m)->receipts                                         \
 	}
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
 			&(m)->maybe_crash, &(m)->remaining, &(m)->holder_hung, \
-			&(m)->has_sibling, &(m)->undo_precedes_begin           \
+			&(m)->has_sibling, &(m)->undo_precedes_begin,          \
+			&(m)->needs_receipt                                    \
 	}
 #define MSG_N_NUMBERS 24
-#define MSG_N_TEXTS   29
+#define MSG_N_TEXTS   30
 
 #endif

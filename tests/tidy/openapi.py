@@ -195,6 +195,7 @@ def constants():
     out = {}
     for path in [*(os.path.relpath(f, source) for folder in ("base", "tc/auth")
                    for f in glob.glob(os.path.join(source, folder, "*.h"))),
+                 "base/wire/receipt.h",
                  *(f for f in door_files() if "http" in f)]:
         for name, value in re.findall(r"^#define (\w+) +(.+?)\s*(?:/\*.*)?$",
                                       read(path), re.M):

@@ -151,7 +151,7 @@ BANNED = {
     r"rand|srand|random|drand48": [],
     r"time|usleep|sleep": ["tests/"],
     r"getenv": ["tc/host/", "tc/cli/", "tests/", "samples/",
-                "base/conf/compat.c", "rm-agent/key.c", "rm-agent/net/tls_client.c",
+                "base/conf/compat.c", "rm-agent/handle.c", "rm-agent/key.c", "rm-agent/net/tls_client.c",
                 "proxy/database_url.c", "proxy/run/environment.c", "proxy/dev/"],
     r"system|popen": ["tests/"],
 }

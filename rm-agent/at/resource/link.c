@@ -1,5 +1,6 @@
 #include "rm-agent/at/resource/link.h"
 
+#include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/tx.h"
 
@@ -86,6 +87,7 @@ struct at_link at_link_to(struct treaty *t)
 		.enlist = enlist,
 		.failed = failed,
 		.announce = pending_start,
+		.is_watched = scope_is_watched,
 		.lock_check = lock_check,
 		.lock_wait = lock_wait,
 		.lock_keys_max = lock_keys_max,

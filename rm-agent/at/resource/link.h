@@ -39,6 +39,8 @@ struct at_link {
 	/* pending_start(); NULL: the coordinator does not track open work. */
 	int (*announce)(struct treaty_tx *tx, enum branch_mode mode,
 			struct bytes resource, struct pending_work **out);
+	/* scope_is_watched(); NULL with a fake, whose transactions have no scope. */
+	bool (*is_watched)(const struct treaty_tx *tx);
 	/* tx NULL: free of everybody. The last n_shared are wanted shared. */
 	int (*lock_check)(void *ctx, struct treaty_tx *tx,
 			  struct bytes resource, const struct bytes *keys,

@@ -1,6 +1,7 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/text/scan.h"
 #include "rm-agent/at/wrap.h"
 
@@ -58,9 +59,12 @@ static int run_alone(struct treaty_at *at, int (*run_rows)(void *ctx),
 
 int mysql_batch_run(struct treaty_at *at, int (*run_rows)(void *ctx), void *ctx)
 {
-	return db_state(at->db) == DB_IDLE && db_autocommit(at->db)
-		       ? run_alone(at, run_rows, ctx)
-		       : run_in_tx(at, run_rows, ctx);
+	struct outcome_watch watch;
+
+	if (db_state(at->db) != DB_IDLE || !db_autocommit(at->db))
+		return run_in_tx(at, run_rows, ctx);
+	watch = outcome_start(at);
+	return outcome_end(at, watch, NULL, run_alone(at, run_rows, ctx));
 }
 
 /* ---- LAST_INSERT_ID() ---- */

@@ -1,5 +1,6 @@
 #include "base/myclient/myclient.h"
 #include "rm-agent/at/dispatch/engine.h"
+#include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/driver.h"
 
@@ -395,9 +396,14 @@ int treaty_at_begin(struct treaty_at *at)
 	return run_control(at, at_begin);
 }
 
+static int commit_watched(struct treaty_at *at)
+{
+	return outcome_of_commit(at, at_commit);
+}
+
 int treaty_at_commit(struct treaty_at *at)
 {
-	return run_control(at, at_commit);
+	return run_control(at, commit_watched);
 }
 
 int treaty_at_rollback(struct treaty_at *at)

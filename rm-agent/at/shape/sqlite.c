@@ -1,4 +1,5 @@
 #include "base/os/clock.h"
+#include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/wrap.h"
 
@@ -360,7 +361,7 @@ static int finish(struct lite_run *s)
 		return SQLITE_OK;
 	s->unfinished = false;
 	at->changes = sqlite3_changes(db);
-	rc = at_finish_own(at);
+	rc = outcome_of_commit(at, at_finish_own);
 	put_back(at, db);
 	return rc == OK ? SQLITE_OK : fail(at, db, rc);
 }

@@ -10,13 +10,15 @@
  *   treaty_options_init(&o, sizeof o);
  *   o.address = "tcp://127.0.0.1:7090";
  *   o.application = "order";
- *   treaty_open(&t, &o);
+ *   treaty_open_strict(&t, &o);
  *
  *   treaty_begin(t, "checkout", 30000, &tx);     now bound to this thread
- *   … SQL through <treaty/at.h>, calls of other services with the header
- *     TX_XID and TX-XID: treaty_xid(tx) …
+ *   … SQL through <treaty/at.h>, calls of other services through
+ *     <treaty/call.h> …
  *   rc = treaty_commit(tx);                      or treaty_rollback(tx)
  *   treaty_release(tx);
+ *
+ * treaty_retry() takes the last four steps, and repeats them after a conflict.
  *
  * Rules
  * -----
@@ -215,6 +217,14 @@ TREATY_API int treaty_open(struct treaty **out,
 			   const struct treaty_options *options);
 
 /*
+ * The same at level 0.9, whatever TREATY_COMPAT says; new programs use this one.
+ * A wrapped connection then refuses a write on a thread without a transaction,
+ * except in treaty_outside(). docs/operate/upgrade.md lists the levels.
+ */
+TREATY_API int treaty_open_strict(struct treaty **out,
+				  const struct treaty_options *options);
+
+/*
  * Let go. New calls are refused; calls that wait for the coordinator and
  * running phase-two handlers get .close_wait_ms, and so do deliveries that are
  * to be answered later (treaty/msg.h); then the calls are ended with
@@ -318,7 +328,37 @@ TREATY_API int treaty_begin_with(struct treaty *t,
 				 const struct treaty_begin_options *options,
 				 struct treaty_tx **out);
 
-/* The xid's HTTP header. nginx drops it, so send and accept TX-XID too. */
+/*
+ * Runs `work` as a global transaction, and commits if it returns TREATY_OK.
+ * Otherwise it rolls back, and returns work's code, which may be a positive one of
+ * your own. `work` must end its local transactions, and leave `tx` to this call.
+ *
+ * After a lock conflict it waits for the undo, backs off for 50 ms to 2 s, and runs
+ * `work` again in a new transaction: `attempts` times at most, or 10 for 0. So read
+ * everything inside it. A conflict counts whatever `work` then returns, unless the
+ * same statement succeeds later; so do a callee's, and TREATY_E_CONFLICT or
+ * TREATY_E_DEADLOCK from `work`. Calls that a rollback would not take back, such as
+ * treaty_msg_publish() and treaty_saga_start(), need treaty_outside() in `work`.
+ *
+ * TREATY_OK             committed
+ * TREATY_E_UNKNOWN      it may have committed: do not run it again, but ask
+ *                       treaty_status() about the xid that `work` saw last
+ * TREATY_E_DIRTY        its rollback hangs, outlasts its timeout or was overruled,
+ *                       so changes may remain; an operator must look
+ * With any other code it has not committed, and never will:
+ * TREATY_E_CONFLICT     the last attempt met a conflict, too
+ * TREATY_E_ROLLED_BACK  it could not commit. This also replaces the first two
+ *                       errors if `work` returns them
+ * Further codes as treaty_begin().
+ */
+TREATY_API int treaty_retry(struct treaty *t,
+			    const struct treaty_begin_options *options,
+			    unsigned attempts,
+			    int (*work)(struct treaty_tx *tx, void *ctx),
+			    void *ctx);
+
+/* The xid's HTTP header. nginx drops it, so send and accept TX-XID too;
+ * <treaty/call.h> does both. */
 #define TREATY_XID_HEADER "TX_XID"
 #define TREATY_XID_MAX    128 /* bytes, without the NUL */
 
@@ -329,7 +369,9 @@ TREATY_API int treaty_xid_check(const char *xid);
 /*
  * Take part in a transaction that another process (or thread) began, and bind
  * it to the calling thread. Asks nobody: whether it still lives is known when
- * the first branch is registered.
+ * the first branch is registered. A request handler uses treaty_serve_start()
+ * instead. If its helper threads join, their work counts towards its receipt, and
+ * this call does ask.
  *
  * TREATY_E_INVALID  not an xid
  * TREATY_E_STATE    as treaty_begin()
@@ -343,7 +385,8 @@ TREATY_API int treaty_join(struct treaty *t, const char *xid,
  * TREATY_OK             committed: it will be in every branch, whatever happens
  * TREATY_E_ROLLED_BACK  it is (or is being) rolled back; the text says why,
  *                       e.g. timed out, a local transaction that has written
- *                       is still open, or a TCC try is running or has failed
+ *                       is still open, a TCC try is running or has failed, or
+ *                       a receipt is missing
  * TREATY_E_UNKNOWN      sent, but not answered in time: call again, or
  *                       treaty_status() later. Or the coordinator has no record of
  *                       it (expired, or lost in a restart or restore); then this
@@ -381,7 +424,7 @@ TREATY_API int treaty_release(struct treaty_tx *tx);
 #define TREATY_NOT_BEGUN "not-begun"
 
 /*
- * The xid; borrowed until treaty_release(). A .deferred transaction that has none
+ * The xid, or NULL for an object without one; borrowed until treaty_release(). A .deferred transaction that has none
  * yet is begun now, so only its own thread may ask. If that fails, the answer is
  * TREATY_NOT_BEGUN, treaty_last_error() says why, and it can only be rolled back.
  */
@@ -416,6 +459,17 @@ TREATY_API struct treaty_tx *treaty_unbind(struct treaty *t);
 TREATY_API struct treaty_tx *treaty_current(struct treaty *t);
 /* Its treaty_xid() for the TX_XID header, or NULL. */
 TREATY_API const char *treaty_current_xid(struct treaty *t);
+
+/*
+ * Marks the thread's work as deliberately outside any global transaction, until
+ * treaty_release(*out). No rollback undoes that work. The thread's transaction, if
+ * it has one, is put aside meanwhile.
+ *
+ * *out has no xid, and treaty_current() does not return it; treaty_unbind() and
+ * treaty_bind() move it like a transaction. TREATY_OUTSIDE=yes marks a whole process.
+ * TREATY_E_INVALID, TREATY_E_CLOSED, TREATY_E_NOMEM, TREATY_E_STATE (after fork)
+ */
+TREATY_API int treaty_outside(struct treaty *t, struct treaty_tx **out);
 
 /* ---- traces (W3C trace context) ---- */
 

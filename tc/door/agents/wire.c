@@ -2,6 +2,7 @@
 
 #include "base/command.h"
 #include "base/utf8.h"
+#include "base/wire/receipt.h"
 
 static int refuse(const char **why, const char *text)
 {
@@ -125,6 +126,9 @@ static int check_numbers(const struct msg *m, const char **why)
 		return refuse(why, "a move of a saga that does not exist");
 	if (m->task > UINT32_MAX)
 		return refuse(why, "a task's number above 32 bits");
+	if (m->receipts.len % 8 != 0 || m->receipts.len > COMMIT_KEYS_MAX * 8)
+		return refuse(
+			why, "receipts that are not up to 256 keys of 8 bytes");
 	if (is_seatas(m->resource))
 		return refuse(why, "a resource that begins with \"seata:\" is "
 				   "of Seata's clients");
@@ -174,6 +178,9 @@ static int request_of(struct event *out, const struct msg *m, uint64_t peer,
 		.n_shared_keys = m->n_shared,
 		.wait_ms = m->wait_ms,
 		.report = (enum branch_status)m->status,
+		.sent_once = m->needs_receipt,
+		.needs_receipt = m->needs_receipt,
+		.receipts = m->receipts,
 		.count = m->count,
 		.text = type == RQ_SAGA_MOVE ? m->error_name
 					     : utf8_skip_mark(m->text),

@@ -1,6 +1,6 @@
 #include "tc/door/http/routes.h"
 
-#include "base/hash.h"
+#include "base/wire/receipt.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
@@ -140,21 +140,12 @@ enum http_verdict http_report(const struct http_api *api,
 
 /* ---- open work (tc/core/decide.h) ---- */
 
-#define CALL_KEY_PREFIX "tx-call."
-#define CALL_KEY_LEN    (sizeof CALL_KEY_PREFIX - 1 + 16)
-#define RECEIPTS_MAX    256
-
 /* The form of the key tells, because an older treatyd would refuse a new member. */
 static bool is_call_key(struct bytes key)
 {
 	return key.len == CALL_KEY_LEN &&
 	       memcmp(key.data, CALL_KEY_PREFIX, sizeof CALL_KEY_PREFIX - 1) ==
 		       0;
-}
-
-static uint64_t work_key(struct bytes key)
-{
-	return hash_bytes(1, key) | 1;
 }
 
 static bool read_receipts(struct http_call *call, struct http_answer *answer,
@@ -173,7 +164,7 @@ static bool read_receipts(struct http_call *call, struct http_answer *answer,
 		buf_init(&key, &call->arena->as_mem);
 		if (json_type(value) == JSON_TEXT)
 			json_get_text(&key, value);
-		buf_put_u64(&keys, work_key(buf_bytes(&key)));
+		buf_put_u64(&keys, work_key_hash(buf_bytes(&key)));
 		if (buf_error(&key) != OK || buf_error(&keys) != OK) {
 			(void)http_no_memory(answer);
 			return false;
@@ -216,7 +207,7 @@ enum http_verdict http_work(const struct http_api *api, struct http_call *call,
 	request->mode = MODE_AT;
 	request->sent_once = true;
 	request->resource = body.resource;
-	request->client_key = work_key(body.key);
+	request->client_key = work_key_hash(body.key);
 	request->needs_receipt = is_call_key(body.key);
 	for (size_t i = 0; i < ARRAY_LEN(statuses); i++) {
 		request->report = statuses[i].status;
@@ -241,7 +232,7 @@ static const struct field decision_members[] = {
 	FIELD(struct decision, why, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct decision, reason, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct decision, revision, FIELD_TEXT, false, REVISION_MAX),
-	FIELD(struct decision, receipts, FIELD_LIST, false, RECEIPTS_MAX),
+	FIELD(struct decision, receipts, FIELD_LIST, false, COMMIT_KEYS_MAX),
 };
 
 /* By force, whoever began it. */

@@ -1,0 +1,77 @@
+#include "rm-agent/unbound.h"
+
+#include "rm-agent/calls/scope.h"
+#include "rm-agent/tx.h"
+
+static struct scope *public_request(const struct treaty *t)
+{
+	const struct treaty_tx *mark = bound_object(t);
+
+	return mark && mark->is_mark ? mark->scope : NULL;
+}
+
+bool unbound_is_in_call(const struct treaty *t)
+{
+	const struct scope *request = public_request(t);
+
+	return request && request->token[0];
+}
+
+enum unbound_rule unbound_rule(const struct treaty *t)
+{
+	const struct treaty_tx *mark = bound_object(t);
+
+	if (unbound_is_in_call(t))
+		return mark->scope->caller_has_xid ? UNBOUND_NO_READS
+						   : UNBOUND_NO_WRITES;
+	if (t->is_outside || (mark && mark->is_mark && !mark->scope))
+		return UNBOUND_OUTSIDE;
+	return compat_has(t->compat, REFUSES_UNBOUND_WRITES) ? UNBOUND_NO_WRITES
+							     : UNBOUND_UNMARKED;
+}
+
+int unbound_refuse(struct treaty *t, const char *what)
+{
+	struct scope *request = public_request(t);
+
+	if (!request)
+		return agent_fail(
+			E_STATE,
+			"refused: %s on a thread without a global transaction, which no rollback would undo; bind the transaction with treaty_join() or treaty_bind(), or use treaty_outside() (for a whole process, TREATY_OUTSIDE=yes)",
+			what);
+	if (request->is_read_only)
+		(void)agent_fail(
+			E_STATE,
+			"refused: %s in %s, whose caller is a participant and may repeat the call; let that caller use `outside` and an idempotency key",
+			what, request->route);
+	else if (request->token[0])
+		(void)agent_fail(
+			E_STATE,
+			"refused: %s in %s, which has not joined its caller's transaction; start it with TREATY_ROUTE_JOINS, or use treaty_outside() for work that needs no undo",
+			what, request->route);
+	else
+		(void)agent_fail(
+			E_STATE,
+			"refused: %s in %s, which has no global transaction; use treaty_retry(), or treaty_outside() for work that needs no undo",
+			what, request->route);
+	request->has_refused = request->is_read_only || request->caller_has_xid;
+	if (request->token[0])
+		scope_lose(request, treaty_last_error());
+	return E_STATE;
+}
+
+int unbound_check_independent(struct treaty *t, const char *what)
+{
+	struct treaty_tx *tx = bound_find(t);
+
+	if (unbound_is_in_call(t))
+		return unbound_refuse(t, what);
+	if (!tx || !scope_is_watched(tx))
+		return OK;
+	(void)agent_fail(
+		E_STATE,
+		"refused: %s inside %s would take effect even after a rollback, and again in each attempt; use treaty_msg_send(), or treaty_outside() if you intend that",
+		what, tx->xid);
+	scope_note_drop(tx, treaty_last_error());
+	return E_STATE;
+}

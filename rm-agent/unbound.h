@@ -1,0 +1,32 @@
+#ifndef RM_AGENT_UNBOUND_H
+#define RM_AGENT_UNBOUND_H
+
+/*
+ * Decides which work may run although no rollback would undo it: SQL on a thread
+ * without a transaction, and calls that take effect whatever a transaction's outcome.
+ */
+
+#include "rm-agent/agent.h"
+
+enum unbound_rule {
+	UNBOUND_UNMARKED, /* a handle below 0.9: everything runs */
+	UNBOUND_OUTSIDE,  /* treaty_outside(), or TREATY_OUTSIDE=yes */
+	/* A strict handle; or, at any level, a public request whose caller demands a receipt. */
+	UNBOUND_NO_WRITES,
+	/* Such a request that came with an xid: it could read a row that is then rolled back. */
+	UNBOUND_NO_READS,
+};
+
+/* For a thread without a transaction. Takes no lock. */
+enum unbound_rule unbound_rule(const struct treaty *t);
+/* Whether the thread serves a public request whose caller demands a receipt. */
+bool unbound_is_in_call(const struct treaty *t);
+/* E_STATE, with the remedy. `what` is a noun, such as "a write". A served request
+ * remembers the refusal. */
+int unbound_refuse(struct treaty *t, const char *what);
+
+/* OK, or E_STATE in a transaction of treaty_retry() or treaty_serve_start(), which may
+ * run again or roll back, and in a request as above. */
+MUST_CHECK int unbound_check_independent(struct treaty *t, const char *what);
+
+#endif

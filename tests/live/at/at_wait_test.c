@@ -439,6 +439,95 @@ static void test_a_long_wait_ends_when_the_lock_is_free(void **state)
 	}
 }
 
+/* ---- a repeated request ---- */
+
+/* Inserts a request's key as docs/guides/at.md advises, and commits that locally.
+ * Returns the rows inserted, or -1 after a lock conflict. */
+static int insert_key(struct app *a, bool explicit)
+{
+	const char *sql =
+		a->kind == MY
+			? "INSERT IGNORE INTO pen VALUES (7, 10)"
+			: "INSERT INTO pen VALUES (7, 10) ON CONFLICT DO NOTHING";
+	struct treaty_result *r = NULL;
+	int inserted = -1, rc = explicit ? treaty_at_begin(a->at) : TREATY_OK;
+
+	if (rc == TREATY_OK)
+		rc = treaty_at_exec(a->at, sql, NULL, 0, &r);
+	if (explicit) { /* only the COMMIT waits */
+		assert_int_equal(rc, TREATY_OK);
+		rc = treaty_at_commit(a->at);
+	}
+	if (rc == TREATY_OK)
+		inserted = (int)treaty_result_affected(r);
+	else if (rc != TREATY_E_CONFLICT && rc != TREATY_E_TIMEOUT)
+		fail_msg("%s: %s", sql, treaty_last_error());
+	treaty_result_free(r);
+	return inserted;
+}
+
+static void *roll_back_holder(void *arg)
+{
+	struct app *a = arg;
+
+	clock_sleep_ms(30);
+	treaty_bind(a->holder);
+	REQUIRE(treaty_rollback(a->holder, "declined") == TREATY_OK);
+	treaty_release(a->holder);
+	a->holder = NULL;
+	return NULL;
+}
+
+static void switch_to(struct treaty_tx *tx)
+{
+	treaty_unbind(handle);
+	assert_int_equal(treaty_bind(tx), TREATY_OK);
+}
+
+static void repeat_beside_holder(enum kind kind, bool explicit, bool commits)
+{
+	pthread_t thread;
+	struct app a;
+	int inserted = -1;
+
+	app_open(&a, kind, 100);
+	switch_to(a.holder);
+	assert_int_equal(insert_key(&a, explicit), 1);
+	switch_to(a.tx);
+	assert_int_equal(insert_key(&a, explicit), -1);
+	if (kind == LITE) /* a status page's substitute for a locking read */
+		expect(&a, "UPDATE pen SET id = id WHERE id = 7", "5 ");
+	if (commits) {
+		switch_to(a.holder);
+		assert_int_equal(treaty_commit(a.holder), TREATY_OK);
+		treaty_release(a.holder);
+		a.holder = NULL;
+		switch_to(a.tx);
+	} else {
+		assert_int_equal(
+			pthread_create(&thread, NULL, roll_back_holder, &a), 0);
+	}
+	for (int attempt = 0; inserted < 0 && attempt < 50; attempt++) {
+		/* Backs off, because the undo needs the locks of an attempt. */
+		clock_sleep_ms(10 * (uint32_t)attempt);
+		inserted = insert_key(&a, explicit);
+	}
+	if (!commits)
+		assert_int_equal(pthread_join(thread, NULL), 0);
+	assert_int_equal(inserted, !commits);
+	if (kind == LITE)
+		expect(&a, "UPDATE pen SET id = id WHERE id = 7", "");
+	app_close(&a, commits ? 11 : 10);
+}
+
+static void test_a_repeated_key_is_done_only_if_its_holder_commits(void **state)
+{
+	(void)state;
+	for (enum kind kind = PG; kind < KINDS; kind++)
+		for (int i = 0; i < 4; i++)
+			repeat_beside_holder(kind, i & 1, i & 2);
+}
+
 /* ---- the server's errors, and what is kept of tables ---- */
 
 static void check_same_error(struct app *a, void *plain, const char *sql)
@@ -610,6 +699,8 @@ int main(void)
 		cmocka_unit_test(test_a_cancel_ends_a_wait),
 		cmocka_unit_test(test_a_read_by_key_waits_if_asked_to),
 		cmocka_unit_test(test_a_long_wait_ends_when_the_lock_is_free),
+		cmocka_unit_test(
+			test_a_repeated_key_is_done_only_if_its_holder_commits),
 		cmocka_unit_test(test_a_harmless_statement_keeps_what_is_known),
 		cmocka_unit_test(test_the_servers_errors_are_unchanged),
 	};

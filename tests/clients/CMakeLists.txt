@@ -58,6 +58,18 @@ add_test(NAME clients/mixed_go
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/mixed.py ${treaty_BINARY_DIR} go)
 set_tests_properties(clients/mixed_go PROPERTIES LABELS clients TIMEOUT 1500)
 
+# libtreaty's end of calls between services.
+add_executable(c-service c/service.c)
+target_link_libraries(c-service PRIVATE treaty PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON
+                      PkgConfig::PQ PkgConfig::MYSQL PkgConfig::SQLITE Threads::Threads)
+set(c_cases ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/c/run.py ${treaty_BINARY_DIR})
+foreach(language python go typescript java)
+  add_test(NAME clients/c_and_${language} COMMAND ${c_cases} ${language})
+  set_tests_properties(clients/c_and_${language} PROPERTIES LABELS clients TIMEOUT 1500)
+endforeach()
+add_test(NAME clients/c_behind_nginx COMMAND ${c_cases} python nginx)
+set_tests_properties(clients/c_behind_nginx PROPERTIES LABELS clients TIMEOUT 1500)
+
 # A part of clients/python_direct, for `make test`.
 add_test(NAME clients/python_short
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}

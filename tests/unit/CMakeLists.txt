@@ -20,6 +20,10 @@ if(TARGET unit_barrier_test)
   target_compile_definitions(unit_barrier_test PRIVATE
     BARRIER_PAGE="${treaty_SOURCE_DIR}/docs/reference/barrier.md")
 endif()
+if(TARGET unit_receipt_cases_test)
+  target_compile_definitions(unit_receipt_cases_test PRIVATE
+    CASES="${treaty_SOURCE_DIR}/clients/receipt_cases.txt")
+endif()
 if(TARGET unit_barrier_redis_test)
   target_compile_definitions(unit_barrier_redis_test PRIVATE
     SCRIPTS="${treaty_SOURCE_DIR}/rm-agent/barrier")

@@ -41,7 +41,7 @@ func readReceiptCases(t *testing.T) (cases []receiptCase) {
 		t.Fatal(err)
 	}
 	var defaults string
-	start := regexp.MustCompile(`^(|#|defaults|block|binding|joined|public|target|((python|go|typescript|java)[,:])+)$`)
+	start := regexp.MustCompile(`^(|#|defaults|block|binding|joined|public|target|((python|go|typescript|java|c)[,:])+)$`)
 	for _, line := range strings.Split(string(file), "\n") {
 		switch first, rest, _ := strings.Cut(line, " "); {
 		case !start.MatchString(first):

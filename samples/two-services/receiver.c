@@ -3,35 +3,30 @@
 
 #include <stdio.h>
 
-static unsigned credit(const struct service *s, struct transfer *t)
+static int credit(const struct service *s, struct transfer *t)
 {
 	struct treaty_value params[] = { treaty_int(t->amount),
 					 treaty_text(t->to) };
-	struct treaty_result *result = NULL;
-	struct treaty_tx *tx;
-	unsigned status;
+	struct treaty_result *result;
+	uint64_t rows;
 
-	/* Without a global transaction the UPDATE could not be undone. */
-	if (!t->xid || treaty_join(s->treaty, t->xid, &tx) != TREATY_OK)
-		return reply(t, 400, "a valid TX_XID header is required");
+	/* After a lock conflict, this 500 makes the sender repeat the transfer. */
 	if (treaty_at_exec(
 		    s->db,
 		    "UPDATE account SET balance = balance + $1 WHERE name = $2",
 		    params, 2, &result) != TREATY_OK)
-		status = reply(t, 500, "%s", treaty_last_error());
-	else if (treaty_result_affected(result) != 1)
-		status = reply(t, 404, "no such account");
-	else
-		status = reply(t, 200, "credited");
+		return reply(t, 500, "%s", treaty_last_error());
+	rows = treaty_result_affected(result);
 	treaty_result_free(result);
-	treaty_release(tx); /* the sender commits or rolls back */
-	return status;
+	return rows == 1 ? reply(t, 200, "credited")
+			 : reply(t, 404, "no such account");
 }
 
 int main(int argc, char **argv)
 {
 	if (argc == 4)
-		return service_run("receiver", argv, credit);
+		return service_run("receiver", argv, TREATY_ROUTE_JOINS,
+				   credit);
 	(void)fputs("usage: receiver PORT COORDINATOR DATABASE\n", stderr);
 	return 2;
 }

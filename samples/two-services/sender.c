@@ -1,5 +1,4 @@
-/* Begins a global transaction, debits an account, has the receiver credit
- * another, and commits or rolls back. */
+/* Debits an account and has the receiver credit another, in one global transaction. */
 #include "samples/two-services/service.h"
 
 #include <curl/curl.h>
@@ -7,24 +6,59 @@
 #include <stdio.h>
 
 #define TIMEOUT_MS 10000
+#define DECLINED   1 /* our own code, beside Treaty's negative ones */
 
-/* Each step returns NULL, or why it failed. */
+struct attempt {
+	const struct service *service;
+	const struct transfer *transfer;
+	char xid[TREATY_XID_MAX + 1];
+	const char *why_declined;
+};
 
-static const char *debit(const struct service *s, const struct transfer *t)
+static int decline(struct attempt *a, const char *why)
 {
-	struct treaty_value params[] = { treaty_int(t->amount),
-					 treaty_text(t->from) };
-	struct treaty_result *result;
-	uint64_t rows;
+	a->why_declined = why;
+	return DECLINED;
+}
 
-	if (treaty_at_exec(s->db,
-			   "UPDATE account SET balance = balance - $1 "
-			   "WHERE name = $2 AND balance >= $1",
-			   params, 2, &result) != TREATY_OK)
-		return treaty_last_error();
-	rows = treaty_result_affected(result);
+static int debit(struct attempt *a)
+{
+	struct treaty_value params[] = { treaty_int(a->transfer->amount),
+					 treaty_text(a->transfer->from) };
+	struct treaty_result *result;
+	int rc = treaty_at_exec(a->service->db,
+				"UPDATE account SET balance = balance - $1 "
+				"WHERE name = $2 AND balance >= $1",
+				params, 2, &result);
+
+	if (rc != TREATY_OK)
+		return rc;
+	if (treaty_result_affected(result) != 1)
+		rc = decline(a, "no such account, or insufficient funds");
 	treaty_result_free(result);
-	return rows == 1 ? NULL : "no such account, or insufficient funds";
+	return rc;
+}
+
+/* These two functions are all that libtreaty needs to know of libcurl. */
+
+static void put_header(void *list, const char *name, const char *value)
+{
+	struct curl_slist **headers = list, *longer;
+	char line[32 + TREATY_HEADER_MAX];
+
+	(void)snprintf(line, sizeof line, "%s: %s", name, value);
+	longer = curl_slist_append(*headers, line);
+	if (longer) /* without the header, the call gets no receipt */
+		*headers = longer;
+}
+
+static const char *get_header(void *curl, const char *name)
+{
+	struct curl_header *header;
+
+	return curl_easy_header(curl, name, 0, CURLH_HEADER, -1, &header)
+		       ? NULL
+		       : header->value;
 }
 
 static size_t discard_body(char *data, size_t size, size_t n, void *context)
@@ -33,73 +67,84 @@ static size_t discard_body(char *data, size_t size, size_t n, void *context)
 	return size * n;
 }
 
-static const char *call_receiver(const struct service *s,
-				 const struct transfer *t, const char *xid)
+/* Returns the response's status, or 0 without one. */
+static int post(CURL *curl, const struct attempt *a, struct curl_slist *headers)
 {
-	char url[1024], header[sizeof TREATY_XID_HEADER + 2 + TREATY_XID_MAX];
-	CURL *curl = curl_easy_init();
-	char *from = curl_easy_escape(curl, t->from, 0);
-	char *to = curl_easy_escape(curl, t->to, 0);
-	struct curl_slist *headers;
+	char *from = curl_easy_escape(curl, a->transfer->from, 0);
+	char *to = curl_easy_escape(curl, a->transfer->to, 0);
 	long status = 0;
-	bool answered;
+	char url[1024];
 
-	/* The receiver needs only the xid to join. It travels in two headers,
-	 * because nginx drops the one with an underscore. */
-	(void)snprintf(header, sizeof header, TREATY_XID_HEADER ": %s", xid);
-	headers = curl_slist_append(NULL, header);
-	(void)snprintf(header, sizeof header, "TX-XID: %s", xid);
-	answered =
-		curl && from && to && headers &&
-		curl_slist_append(headers, header) &&
-		(size_t)snprintf(
-			url, sizeof url, "%s?from=%s&to=%s&amount=%" PRId64,
-			s->receiver_url, from, to, t->amount) < sizeof url &&
-		!curl_easy_setopt(curl, CURLOPT_URL, url) &&
-		!curl_easy_setopt(curl, CURLOPT_POSTFIELDS, "") &&
-		!curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers) &&
-		!curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, discard_body) &&
-		!curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)TIMEOUT_MS) &&
-		!curl_easy_perform(curl) &&
-		!curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+	if (from && to &&
+	    (size_t)snprintf(url, sizeof url,
+			     "%s?from=%s&to=%s&amount=%" PRId64,
+			     a->service->receiver_url, from, to,
+			     a->transfer->amount) < sizeof url &&
+	    !curl_easy_setopt(curl, CURLOPT_URL, url) &&
+	    !curl_easy_setopt(curl, CURLOPT_POSTFIELDS, "") &&
+	    !curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers) &&
+	    !curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, discard_body) &&
+	    !curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)TIMEOUT_MS) &&
+	    !curl_easy_perform(curl))
+		(void)curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	curl_free(from);
 	curl_free(to);
-	curl_easy_cleanup(curl);
-	curl_slist_free_all(headers);
-	if (!answered)
-		return "the receiver did not respond";
-	return status == 200 ? NULL : "the receiver rejected the credit";
+	return (int)status;
 }
 
-static unsigned transfer_money(const struct service *s, struct transfer *t)
+static int call_receiver(struct attempt *a)
 {
-	struct treaty_tx *tx;
-	const char *error;
-	unsigned status;
-	int rc = treaty_begin(s->treaty, "transfer", TIMEOUT_MS, &tx);
+	struct curl_slist *headers = NULL;
+	struct treaty_call *call;
+	CURL *curl;
+	int status;
+	int rc = treaty_call_start(a->service->treaty, "POST",
+				   a->service->receiver_url, put_header,
+				   (void *)&headers, &call);
 
 	if (rc != TREATY_OK)
-		return reply(t, 503, "not started: %s", treaty_last_error());
-	error = debit(s, t);
-	if (!error)
-		error = call_receiver(s, t, treaty_xid(tx));
+		return rc;
+	curl = curl_easy_init();
+	status = curl ? post(curl, a, headers) : 0;
+	rc = treaty_call_end(call, status, get_header, curl);
+	curl_easy_cleanup(curl);
+	curl_slist_free_all(headers);
+	/* A receipt says that the handler ran, and the status whether it agreed. */
+	if (rc != TREATY_OK || status == 200)
+		return rc;
+	return decline(a, status ? "the receiver rejected the credit"
+				 : "the receiver did not respond");
+}
 
-	if (error) {
-		status = reply(t, 409, "rolled back: %s", error);
-		/* If this request fails, the timeout rolls back. */
-		if (treaty_rollback(tx, t->reply) != TREATY_OK)
-			(void)fprintf(stderr, "%s\n", treaty_last_error());
-	} else if ((rc = treaty_commit(tx)) == TREATY_OK) {
-		status = reply(t, 200, "committed %s", treaty_xid(tx));
-	} else if (rc == TREATY_E_ROLLED_BACK) {
-		status = reply(t, 409, "rolled back: %s", treaty_last_error());
-	} else {
-		/* It may have committed: look the xid up before retrying. */
-		status = reply(t, 500, "outcome of %s unknown: %s",
-			       treaty_xid(tx), treaty_last_error());
-	}
-	treaty_release(tx);
-	return status;
+/* One attempt. It commits if this returns TREATY_OK. */
+static int move_money(struct treaty_tx *tx, void *context)
+{
+	struct attempt *a = context;
+	int rc = debit(a);
+
+	(void)snprintf(a->xid, sizeof a->xid, "%s", treaty_xid(tx));
+	return rc == TREATY_OK ? call_receiver(a) : rc;
+}
+
+static int transfer_money(const struct service *s, struct transfer *t)
+{
+	const struct treaty_begin_options options = { .size = sizeof options,
+						      .name = "transfer",
+						      .timeout_ms =
+							      TIMEOUT_MS };
+	struct attempt a = { .service = s, .transfer = t };
+	const int rc = treaty_retry(s->treaty, &options, 0, move_money, &a);
+
+	if (rc == TREATY_OK)
+		return reply(t, 200, "committed %s", a.xid);
+	/* It may have committed, or is not undone: look the xid up before retrying. */
+	if (rc == TREATY_E_UNKNOWN || rc == TREATY_E_DIRTY)
+		return reply(t, 500, "outcome of %s unknown: %s", a.xid,
+			     treaty_last_error());
+	if (!a.xid[0])
+		return reply(t, 503, "not started: %s", treaty_last_error());
+	return reply(t, 409, "rolled back: %s",
+		     rc == DECLINED ? a.why_declined : treaty_last_error());
 }
 
 int main(int argc, char **argv)
@@ -116,7 +161,8 @@ int main(int argc, char **argv)
 		(void)fputs("sender: cannot initialize libcurl\n", stderr);
 		return 1;
 	}
-	status = service_run("sender", argv, transfer_money);
+	status = service_run("sender", argv, TREATY_ROUTE_PUBLIC,
+			     transfer_money);
 	curl_global_cleanup();
 	return status;
 }

@@ -11,11 +11,11 @@
 
 struct http_server {
 	struct service service;
+	enum treaty_route route;
 	transfer_handler *handler;
 };
 
-unsigned reply(struct transfer *transfer, unsigned status, const char *format,
-	       ...)
+int reply(struct transfer *transfer, int status, const char *format, ...)
 {
 	va_list args;
 
@@ -43,6 +43,18 @@ static const char *query_value(struct MHD_Connection *c, const char *name)
 	return MHD_lookup_connection_value(c, MHD_GET_ARGUMENT_KIND, name);
 }
 
+/* These two functions are all that libtreaty needs to know of libmicrohttpd. */
+
+static const char *get_header(void *connection, const char *name)
+{
+	return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
+}
+
+static void put_header(void *response, const char *name, const char *value)
+{
+	(void)MHD_add_response_header(response, name, value);
+}
+
 static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
 				  const char *url, const char *method,
 				  const char *version, const char *body,
@@ -53,27 +65,31 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
 		.from = query_value(c, "from"),
 		.to = query_value(c, "to"),
 		.amount = parse_positive(query_value(c, "amount"), INT64_MAX),
-		.xid = MHD_lookup_connection_value(c, MHD_HEADER_KIND,
-						   TREATY_XID_HEADER),
 	};
 	struct MHD_Response *response;
+	struct treaty_tx *tx = NULL;
 	enum MHD_Result result;
-	unsigned status;
+	int status;
 
-	(void)url, (void)version, (void)body, (void)body_size, (void)state;
-	if (!t.xid)
-		t.xid = MHD_lookup_connection_value(c, MHD_HEADER_KIND,
-						    "TX-XID");
+	(void)version, (void)body, (void)body_size, (void)state;
 	if (strcmp(method, "POST") != 0 || !t.from || !t.to || !t.amount)
 		status = reply(&t, 400, "usage: POST /?from=A&to=B&amount=N");
+	else if (treaty_serve_start(server->service.treaty, server->route,
+				    method, url, get_header, c,
+				    &tx) != TREATY_OK)
+		status = reply(&t, 400, "%s", treaty_last_error());
 	else
 		status = server->handler(&server->service, &t);
-	(void)fprintf(stderr, "%u %s\n", status, t.reply);
 	response = MHD_create_response_from_buffer(strlen(t.reply), t.reply,
 						   MHD_RESPMEM_MUST_COPY);
-	if (!response)
+	if (!response) {
+		(void)treaty_release(tx); /* gives no receipt */
 		return MHD_NO;
-	result = MHD_queue_response(c, status, response);
+	}
+	if (tx)
+		status = treaty_serve_end(tx, status, put_header, response);
+	(void)fprintf(stderr, "%d %s\n", status, t.reply);
+	result = MHD_queue_response(c, (unsigned)status, response);
 	MHD_destroy_response(response);
 	return result;
 }
@@ -106,9 +122,11 @@ static const char *serve(struct http_server *server, const char *port)
 	return rc == 0 ? NULL : "cannot wait for signals";
 }
 
-int service_run(const char *name, char **argv, transfer_handler *handler)
+int service_run(const char *name, char **argv, enum treaty_route route,
+		transfer_handler *handler)
 {
 	struct http_server server = { .service.receiver_url = argv[4],
+				      .route = route,
 				      .handler = handler };
 	struct service *s = &server.service;
 	struct treaty_options options;
@@ -123,7 +141,7 @@ int service_run(const char *name, char **argv, transfer_handler *handler)
 	 * were left by a crash complete without waiting for a request. */
 	if (PQstatus(conn) != CONNECTION_OK)
 		error = PQerrorMessage(conn);
-	else if (treaty_open(&s->treaty, &options) != TREATY_OK ||
+	else if (treaty_open_strict(&s->treaty, &options) != TREATY_OK ||
 		 treaty_at_wrap_pg(s->treaty, conn, NULL, &s->db) != TREATY_OK)
 		error = treaty_last_error();
 	else

@@ -9,6 +9,7 @@
  */
 
 #include <treaty/at.h>
+#include <treaty/call.h>
 
 struct service {
 	struct treaty *treaty;
@@ -19,21 +20,21 @@ struct service {
 /* POST /?from=alice&to=bob&amount=30 */
 struct transfer {
 	const char *from, *to;
-	int64_t amount;  /* positive */
-	const char *xid; /* the header TX_XID or TX-XID, or NULL */
+	int64_t amount; /* positive */
 	char reply[1024];
 };
 
 /* Fills in transfer->reply and returns an HTTP status. */
-typedef unsigned transfer_handler(const struct service *service,
-				  struct transfer *transfer);
+typedef int transfer_handler(const struct service *service,
+			     struct transfer *transfer);
 
 /* Sets transfer->reply, as printf() would, and returns `status`. */
-unsigned reply(struct transfer *transfer, unsigned status, const char *format,
-	       ...) __attribute__((format(printf, 3, 4)));
+int reply(struct transfer *transfer, int status, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
 
 /* Serves until SIGINT or SIGTERM, and returns an exit status. argv[1] to
  * argv[4] are PORT, COORDINATOR, DATABASE and RECEIVER_URL (or NULL). */
-int service_run(const char *name, char **argv, transfer_handler *handler);
+int service_run(const char *name, char **argv, enum treaty_route route,
+		transfer_handler *handler);
 
 #endif

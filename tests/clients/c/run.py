@@ -4,7 +4,8 @@
 usage: run.py BUILD_DIR LANGUAGE [WORD…]
 
 Neither lists the other in TREATY_NO_RECEIPTS, and the C service has no TREATY_COMPAT. PostgreSQL has capture and
-a strict role. The package reaches MySQL through a strict proxy. The case `nginx` runs only if a word names it.
+a strict role. The package reaches MySQL through a strict proxy. Only the cases whose names have all words run, and
+`nginx` only if a word names it.
 """
 
 import itertools
@@ -284,7 +285,7 @@ def main(build, language, *words):
     def start(kind):
         if kind == "package":
             peers = {"PEERS": f"{gateway.url},{world.peer.url},{nginx_url}"}
-            program = out / ("service-asgi" if language == "python" else "service")
+            program = out / ("service-wsgi" if language == "python" else "service")
             return Side(language, program, world.service_env() | peers)
         env = {name: world.service_env()[name] for name in ("POSTGRESQL_URL", "SQLITE_PATH")}
         env |= {"MYSQL_PORT": str(mysql.port), "MYSQL_DATABASE": mysql.path[1:], "TREATY_COMPAT": ""}
@@ -307,7 +308,7 @@ def main(build, language, *words):
         cases += [(nginx_and_kills_leave_the_books_exact, db, start)] * ("nginx" in words)
     if language == "python":
         cases += [(case, db, c) for case in (*alone, retry_repeats_only_an_open_conflict) for db in world.sql]
-    cases = [case for case in cases if not words or any(word in case[0].__name__ for word in words)]
+    cases = [case for case in cases if all(word in f"{case[0].__name__}[{case[1]}]" for word in words)]
     for case, db, *sides in cases:
         began = time.monotonic()
         title = f"{case.__name__}[{db}] " + " to ".join(side.name for side in sides if isinstance(side, Side))

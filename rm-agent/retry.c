@@ -156,6 +156,25 @@ static void back_off(struct treaty *t, uint64_t *pause_ms)
 	clock_sleep_ms(*pause_ms - jitter);
 }
 
+/* Its writes cannot be undone alone, so after a failure the whole must not succeed. */
+static int run_joined(struct treaty_tx *tx,
+		      int (*work)(struct treaty_tx *tx, void *ctx), void *ctx)
+{
+	const bool was_lent = tx->is_lent;
+	int rc;
+
+	tx->is_lent = true;
+	rc = work(tx, ctx);
+	tx->is_lent = was_lent;
+	if (rc == E_CONFLICT || rc == E_DEADLOCK)
+		scope_conflict(tx->scope, 0, treaty_last_error());
+	else if (rc != OK)
+		scope_lose(
+			tx->scope,
+			"the function of a joined treaty_retry() has failed");
+	return rc;
+}
+
 int treaty_retry(struct treaty *t, const struct treaty_begin_options *options,
 		 unsigned attempts,
 		 int (*work)(struct treaty_tx *tx, void *ctx), void *ctx)
@@ -163,11 +182,14 @@ int treaty_retry(struct treaty *t, const struct treaty_begin_options *options,
 	const size_t timeout_end =
 		offsetof(struct treaty_begin_options, timeout_ms) +
 		sizeof options->timeout_ms;
+	struct treaty_tx *outer = treaty_current(t);
 	uint64_t pause_ms = 0;
 
 	if (!options || !work)
 		return agent_fail(E_INVALID,
 				  "treaty_retry: an argument is NULL");
+	if (scope_is_watched(outer))
+		return run_joined(outer, work, ctx);
 	for (unsigned left = attempts ? attempts : DEFAULT_ATTEMPTS;; left--) {
 		struct attempt a = { 0 };
 		bool repeats;

@@ -340,6 +340,9 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * TREATY_E_DEADLOCK from `work`. Calls that a rollback would not take back, such as
  * treaty_msg_publish() and treaty_saga_start(), need treaty_outside() in `work`.
  *
+ * In another treaty_retry(), or in a request that has joined, it only runs `work`
+ * once in that transaction, and returns its code. A failure then fails the whole.
+ *
  * TREATY_OK             committed
  * TREATY_E_UNKNOWN      it may have committed: do not run it again, but ask
  *                       treaty_status() about the xid that `work` saw last

@@ -218,6 +218,27 @@ static void test_only_outside_work_escapes_an_attempt(void **state)
 	assert_int_equal(unbound_rule(t), UNBOUND_NO_WRITES);
 }
 
+static int swallows_an_inner_failure(struct treaty_tx *tx, void *ctx)
+{
+	const struct treaty_begin_options o = { .size = sizeof o };
+	const int expected = results[n_runs];
+
+	(void)tx, (void)ctx;
+	assert_int_equal(treaty_retry(t, &o, 0, scripted, NULL), expected);
+	return OK;
+}
+
+static void test_an_inner_retry_joins_and_fails_the_outer_one(void **state)
+{
+	(void)state;
+	results[0] = E_CONFLICT;
+	results[1] = 402;
+	assert_int_equal(retry(0, 0, swallows_an_inner_failure), E_ROLLED_BACK);
+	assert_int_equal(fake_seen(&fake, MSG_BEGIN), 2);
+	assert_int_equal(fake_seen(&fake, MSG_COMMIT), 0);
+	assert_int_equal(retry(0, 0, swallows_an_inner_failure), OK);
+}
+
 static void test_a_request_unbinds_what_the_last_one_left(void **state)
 {
 	const char *joining[] = { "TX_XID", "fake:1:7", NULL };
@@ -318,6 +339,7 @@ int main(void)
 		TEST(test_its_code_says_whether_it_may_have_committed),
 		TEST(test_an_unanswered_commit_is_repeated_and_not_the_work),
 		TEST(test_only_outside_work_escapes_an_attempt),
+		TEST(test_an_inner_retry_joins_and_fails_the_outer_one),
 		TEST(test_a_request_unbinds_what_the_last_one_left),
 		TEST(test_a_request_with_a_bad_xid_is_refused),
 		TEST(test_a_call_that_has_not_ended_stops_the_commit),

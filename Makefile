@@ -81,7 +81,7 @@ test:
 	@scripts/test quick
 
 test-slow:
-	@scripts/setup $(build) databases tests slow docs polyglot java mysql postgresql18 go registries helm
+	@scripts/setup $(build) databases tests slow docs polyglot java nginx mysql postgresql18 go registries helm
 	@scripts/test slow
 
 bench:

@@ -29,7 +29,17 @@ from receipt_cases import BAD_GATEWAY, call, lose, page, repeat, strip  # noqa: 
 from receipt_world import Gateway  # noqa: E402
 from world import LONG, ROOT, Process, World, fetch, free_port, until  # noqa: E402
 
-gateway = Gateway()
+
+class HastyGateway(Gateway):
+    """libtreaty sends no TX-Queue, so a package's callee would wait 10 s for each conflict."""
+
+    def answer(self, request, body):
+        if "TX-XID" in request.headers and "TX-Queue" not in request.headers:
+            request.headers["TX-Queue"] = request.headers["TX-XID"]
+        return super().answer(request, body)
+
+
+gateway = HastyGateway()
 
 
 class Side:

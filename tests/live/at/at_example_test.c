@@ -60,23 +60,27 @@ static int pay(struct treaty_at *wallet, const char *pens)
 	return rc;
 }
 
-static int sell(struct treaty *t, PGconn *shelf, struct treaty_at *wallet,
-		const char *pens)
-{
-	struct treaty_tx *tx;
-	int rc = treaty_begin(t, "sell pens", 30000, &tx);
+struct sale {
+	PGconn *shelf;
+	struct treaty_at *wallet;
+	const char *pens;
+};
 
-	if (rc != TREATY_OK)
-		return rc;
-	rc = take_pens(shelf, pens);
-	if (rc == TREATY_OK)
-		rc = pay(wallet, pens);
-	if (rc == TREATY_OK)
-		rc = treaty_commit(tx);
-	else
-		(void)treaty_rollback(tx, "not sold");
-	treaty_release(tx);
-	return rc;
+static int attempt_sale(struct treaty_tx *tx, void *context)
+{
+	const struct sale *sale = context;
+	int rc = take_pens(sale->shelf, sale->pens);
+
+	(void)tx; /* it is bound to this thread */
+	return rc == TREATY_OK ? pay(sale->wallet, sale->pens) : rc;
+}
+
+static int sell(struct treaty *t, struct sale *sale)
+{
+	const struct treaty_begin_options options = { .size = sizeof options,
+						      .name = "sell pens" };
+
+	return treaty_retry(t, &options, 0, attempt_sale, sale);
 }
 /* } example */
 
@@ -108,7 +112,7 @@ static void shop_close(struct shop *s)
 
 static int shop_sell(struct shop *s, const char *pens)
 {
-	return sell(t, s->shelf.native, s->at_wallet, pens);
+	return sell(t, &(struct sale){ s->shelf.native, s->at_wallet, pens });
 }
 
 /* Fresh tables; seen past Treaty. */

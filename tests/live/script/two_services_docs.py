@@ -12,11 +12,22 @@ import shlex
 import shutil
 import sys
 import tempfile
+from pathlib import Path
 
 import doc_page
 
 
+def check_excerpt(source):
+    """The C guide's section on calls shows functions of the sender."""
+    page = Path(source, "docs/guides/c.md").read_text(encoding="utf-8")
+    block = page.partition("## Calls between services")[2].partition("```c\n")[2].partition("```")[0]
+    sender = Path(source, "samples/two-services/sender.c").read_text(encoding="utf-8")
+    for function in block.split("\n}\n")[:-1] or [None]:
+        assert function and function.strip() in sender, f"docs/guides/c.md differs from sender.c: {function}"
+
+
 def main(source, build, compiler, *flags):
+    check_excerpt(source)
     cc = shlex.join([shutil.which(compiler), *shlex.split(" ".join(flags))])
     with tempfile.TemporaryDirectory(prefix="treaty-two-services-") as folder:
         with open(folder + "/cc", "w", encoding="utf-8") as f:

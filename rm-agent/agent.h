@@ -417,6 +417,8 @@ struct agent_handler {
 			    size_t n, bool *done);
 	/* For display: "host:port/name", if the resource is a database. Copied. */
 	struct bytes database;
+	/* The coordinator is not told of it before agent_resource_announce(). */
+	bool withheld;
 };
 
 /*
@@ -448,6 +450,9 @@ MUST_CHECK int agent_resource_add(struct treaty *t, struct bytes resource,
 				  enum branch_mode mode,
 				  const struct agent_handler *handler,
 				  void *ctx);
+
+/* Tells the coordinator of a resource that was withheld. E_NOTFOUND, E_CLOSED, E_NOMEM. */
+MUST_CHECK int agent_resource_announce(struct treaty *t, struct bytes resource);
 
 /* The ctx of a resource, or NULL. The caller knows that it is not removed
  * meanwhile. */

@@ -66,6 +66,8 @@ static int tell(struct treaty *t)
 		const struct resource *s =
 			CONTAINER_OF(n, struct resource, node);
 
+		if (s->handler.withheld)
+			continue;
 		ids[i++] = bytes_of(s->id);
 		sql_summary_put_database(&names, s->handler.database);
 		if (s->handler.database.len > 0)
@@ -147,6 +149,27 @@ int agent_resource_add(struct treaty *t, struct bytes id, enum branch_mode mode,
 				  rc == E_STATE ? "it is there already"
 						: treaty_error_text(rc));
 	return OK;
+}
+
+int agent_resource_announce(struct treaty *t, struct bytes id)
+{
+	struct resource *s;
+	int rc = handle_enter(t);
+
+	if (rc != OK)
+		return rc;
+	handle_lock(t);
+	s = resource_find(&t->agent->runner, id);
+	if (!s) {
+		rc = E_NOTFOUND;
+	} else if (s->handler.withheld) {
+		s->handler.withheld = false;
+		rc = tell(t);
+		s->handler.withheld = rc != OK;
+	}
+	handle_unlock(t);
+	handle_leave(t);
+	return rc;
 }
 
 void *agent_resource_find(struct treaty *t, struct bytes id)

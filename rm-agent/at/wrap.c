@@ -95,6 +95,7 @@ static int attach(struct treaty_at *at, const struct treaty_at_options *options,
 	rc = at_options_init(&mine, &o);
 	if (rc != OK)
 		return agent_fail(rc, "out of memory");
+	mine.may_delegate = true;
 	rc = at_resource_get(&at->link, at->db, &mine, &at->resource);
 	if (rc == OK)
 		at_resource_hold(at->resource);
@@ -253,17 +254,9 @@ int treaty_at_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 	return finish_wrap(t, db, conn, options, &dsn, rc, out);
 }
 
-int treaty_at_serve(struct treaty *t, const char *dsn,
-		    const struct treaty_at_options *options)
-{
-	struct at_resource *r;
-
-	return at_resource_serve(t, dsn, options, &r);
-}
-
-int at_resource_serve(struct treaty *t, const char *dsn,
-		      const struct treaty_at_options *options,
-		      struct at_resource **out)
+static int serve_database(struct treaty *t, const char *dsn,
+			  const struct treaty_at_options *options,
+			  bool may_delegate, struct at_resource **out)
 {
 	struct treaty_at_options o =
 		options ? *options : (struct treaty_at_options){ 0 };
@@ -279,6 +272,7 @@ int at_resource_serve(struct treaty *t, const char *dsn,
 	rc = at_options_init(&mine, &o);
 	if (rc != OK)
 		return agent_fail(rc, "out of memory");
+	mine.may_delegate = may_delegate;
 	rc = db_open(&db, &mem_heap, dsn, &error);
 	if (rc != OK) {
 		rc = agent_fail(rc, "cannot connect: %s", error.message);
@@ -288,6 +282,21 @@ int at_resource_serve(struct treaty *t, const char *dsn,
 	}
 	at_options_fini(&mine);
 	return rc;
+}
+
+int treaty_at_serve(struct treaty *t, const char *dsn,
+		    const struct treaty_at_options *options)
+{
+	struct at_resource *r;
+
+	return serve_database(t, dsn, options, true, &r);
+}
+
+int at_resource_serve(struct treaty *t, const char *dsn,
+		      const struct treaty_at_options *options,
+		      struct at_resource **out)
+{
+	return serve_database(t, dsn, options, false, out);
 }
 
 const char *treaty_at_resource(const struct treaty_at *at)

@@ -509,7 +509,7 @@ int identity_new(struct identity **out, const struct identity_options *o,
 	if (id->seen.tenure == TENURE_COPY)
 		log_copy(id, &id->seen);
 	if (id->o.t && id->lineage.n > 0 && id->lineage.rows[0].unsaved &&
-	    !id->awaits_restore)
+	    !id->awaits_restore && !id->o.delegates)
 		LOG_WARN(
 			"the database's identity cannot be stored",
 			LOG_S("resource", id->id),

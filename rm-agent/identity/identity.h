@@ -23,6 +23,7 @@ struct identity_options {
 	struct logins *logins; /* of .dsn; only for identity_new() */
 	const char *name;      /* the configured resource name, or NULL */
 	bool may_create, no_thread;
+	bool delegates; /* another agent runs phase two, and stores the identity */
 	bool had_capture; /* identity_had_capture() of the DSN's previous database */
 	void *resource;
 	/* Asks to serve `id` as well: the name that older agents use. */

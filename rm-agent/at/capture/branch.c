@@ -1,6 +1,7 @@
 #include "rm-agent/at/capture/branch.h"
 
 #include "base/decimal.h"
+#include "base/os/clock.h"
 #include "base/wire/sql_summary.h"
 #include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/branch_sql.h"
@@ -12,15 +13,38 @@
 
 #define KEYS_MAX_DEFAULT 1000 /* while the coordinator's limit is not known */
 
+/* An agent's time to check a restarted server, as in treaty_at.registration(). */
+#define AGENT_WAIT_MS 3000
+#define AGENT_POLL_MS 50
+
 /* The columns of treaty_at.close_branch(). */
 enum { SEAL_SCHEMA, SEAL_TABLE, SEAL_VERB, SEAL_ROWS, SEAL_KEY };
 
+static bool lacks_agent(struct treaty_at *at, const struct capture_state *s)
+{
+	return at_resource_delegates(at->resource) && capture_needs_agent(s) &&
+	       !s->has_agent;
+}
+
 int capture_branch_check_right(struct treaty_at *at)
 {
+	const uint64_t until_ms = clock_ms() + AGENT_WAIT_MS;
 	struct capture_state state = capture_state_of(at->resource, false);
 
-	if (state.refusal[0])
+	if (state.refusal[0] &&
+	    !(state.has_agent && at_resource_delegates(at->resource)))
 		state = capture_state_of(at->resource, true);
+	while (lacks_agent(at, &state) && clock_ms() < until_ms) {
+		clock_sleep_ms(AGENT_POLL_MS);
+		state = capture_state_of(at->resource, true);
+	}
+	if (lacks_agent(at, &state))
+		return at_fail(
+			at, E_DENIED,
+			"refused: no agent has accepted the database %s since its server started, so nothing would end the branch; run \"treaty agent --database URL\". If this service is to run phase two itself, the admin runs: %s",
+			at_resource_id(at->resource), state.missing_grant);
+	if (state.has_agent && at_resource_delegates(at->resource))
+		return OK;
 	return state.refusal[0]
 		       ? at_fail(at, E_DENIED, "refused: %s", state.refusal)
 		       : OK;

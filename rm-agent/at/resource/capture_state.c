@@ -39,6 +39,11 @@ static void take_state(const struct db_result *r, struct capture_state *out)
 	out->version = (unsigned)decimal_prefix(db_value(r, 0, 4).data);
 	out->wait_reads = r->n_columns > 5 &&
 			  bytes_equal(db_value(r, 0, 5).data, BYTES("true"));
+	out->has_agent = r->n_columns > 6 &&
+			 bytes_equal(db_value(r, 0, 6).data, BYTES("t"));
+	if (r->n_columns > 6 && bytes_equal(format, BYTES(CAPTURE_FORMAT)))
+		(void)snprintf(out->missing_grant, sizeof out->missing_grant,
+			       "%.*s", SPAN(grant));
 	if (!bytes_equal(format, BYTES(CAPTURE_FORMAT)))
 		(void)snprintf(
 			out->refusal, sizeof out->refusal,
@@ -61,7 +66,8 @@ static const char *state_query(const struct db_result *found)
 		       "', 'on', '', 'treaty at install DSN --grant ' || current_user, 0";
 	if (!bytes_equal(db_value(found, 0, 1).data, BYTES("t")))
 		return "SELECT format, mode, id, missing_grant, 1 FROM treaty_at.state()";
-	return "SELECT format, mode, id, missing_grant, treaty_at.version(), treaty_at.settings() ->> 'wait_reads' FROM treaty_at.state()";
+	return "SELECT format, mode, id, missing_grant, treaty_at.version(), treaty_at.settings() ->> 'wait_reads',"
+	       " CASE WHEN missing_grant IS NOT NULL THEN treaty_at.has_agent() END FROM treaty_at.state()";
 }
 
 int capture_read_state(struct db *db, struct capture_state *out)
@@ -136,6 +142,10 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 	reads = read_from_pool(r, &state) == OK;
 	if (state.mode != CAPTURE_ABSENT)
 		atomic_store(&seen, true);
+	/* Before any writer can see the new state. After a failure, the next read tries again. */
+	if (reads && r->delegates && !capture_needs_agent(&state) &&
+	    agent_resource_announce(r->link.treatyd, bytes_of(r->id)) == OK)
+		r->delegates = false;
 	pthread_mutex_lock(&r->lock);
 	if (reads &&
 	    capture_is_in_use(state.mode) != capture_is_in_use(c->state.mode))

@@ -36,11 +36,20 @@ struct capture_state {
 	bool wait_reads;  /* it was installed with --wait-reads */
 	/* Why this user must not write or run phase two; "" if it may. */
 	char refusal[320];
+	char missing_grant
+		[200]; /* the statement that would lift that refusal, if it is one GRANT */
+	bool has_agent; /* with it: an agent has accepted this server since its start */
 };
 
 static inline bool capture_is_in_use(enum capture_mode mode)
 {
 	return mode == CAPTURE_ON || mode == CAPTURE_STOPPING;
+}
+
+/* Whether this user may write if another one runs phase two. */
+static inline bool capture_needs_agent(const struct capture_state *s)
+{
+	return capture_is_in_use(s->mode) && s->missing_grant[0];
 }
 
 static inline bool capture_is_outdated(const struct capture_state *s)

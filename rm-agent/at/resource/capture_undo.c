@@ -453,7 +453,7 @@ int capture_sweep(struct at_resource *r)
 	struct db *db;
 	int rc;
 
-	if (!capture_is_in_use(state.mode) || r->link.seata)
+	if (!capture_is_in_use(state.mode) || r->link.seata || r->delegates)
 		return OK;
 	if (state.refusal[0])
 		return agent_fail(E_DENIED, "%s", state.refusal);

@@ -16,6 +16,11 @@ const char *at_resource_id(const struct at_resource *r)
 	return r->id;
 }
 
+bool at_resource_delegates(const struct at_resource *r)
+{
+	return r->delegates;
+}
+
 struct identity *at_resource_identity(const struct at_resource *r)
 {
 	return r->identity;
@@ -401,6 +406,8 @@ static int identify(struct at_resource *r, struct db *own)
 
 	o.resource = r;
 	o.logins = r->logins;
+	o.delegates = r->delegates;
+	o.may_create &= !o.delegates;
 	rc = identity_new(&r->identity, &o, own);
 	if (rc != OK)
 		return rc;
@@ -446,6 +453,7 @@ static int offer_database(const struct at_link *link, struct at_resource *r,
 	const struct db_client client = db_client(db);
 	struct agent_handler handler = { .run = phase_two_run,
 					 .free = resource_free,
+					 .withheld = r->delegates,
 					 .commit_many = capture_release_many,
 					 .commit_at_once =
 						 phase_two_commit_at_once };
@@ -497,6 +505,10 @@ static int add(const struct at_link *link, struct db *db, struct bytes id,
 		return rc;
 	}
 	*options = (struct at_options){ 0 };
+	if (r->delegates)
+		LOG_INFO(
+			"the role may not run phase two of capture, so that is left to \"treaty agent\"",
+			LOG_S("resource", r->id));
 	return OK;
 }
 

@@ -53,6 +53,7 @@ struct at_resource {
 	struct at_undo_sql guard;  /* all NULL: none */
 	struct shared_catalog catalog;
 	atomic_bool only_capture;    /* there is no undo table for the parser */
+	atomic_bool delegates;       /* at_resource_delegates() */
 	atomic_bool tables_suspect;  /* check them before the next write */
 	_Atomic uint64_t generation; /* of the undo table; 0: none */
 	/* The server instance that .generation was read from. */

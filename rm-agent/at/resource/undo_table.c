@@ -326,8 +326,14 @@ int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 		may_be_restoring(own, r->opt.had_capture, owner == OWNER_NONE);
 	if (r->only_capture)
 		return OK;
-	if (r->link.seata || capture_read_state(own, &capture) != OK ||
-	    capture.refusal[0])
+	if (r->link.seata || capture_read_state(own, &capture) != OK)
+		capture.mode = CAPTURE_ABSENT;
+	r->only_capture = r->delegates = r->opt.may_delegate &&
+					 r->link.treatyd &&
+					 capture_needs_agent(&capture);
+	if (r->delegates)
+		return OK;
+	if (capture.refusal[0])
 		capture.mode = CAPTURE_ABSENT;
 	if (owner == OWNER_SEATA)
 		rc = agent_fail(E_STATE,

@@ -200,7 +200,8 @@ BEGIN
     RAISE 'refused: this write to % has no xid, and treaty.strict is on,'
       ' so its code may have lost its context; run it in a block, on a connection with the hook,'
       ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
-      ' without one: SET treaty.strict = off)',
+      ' with libtreaty 0.9: treaty_outside() and a wrapped call;'
+      ' otherwise: SET treaty.strict = off)',
       rel USING ERRCODE = 'feature_not_supported';
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);

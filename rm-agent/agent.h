@@ -429,6 +429,9 @@ struct agent_handler {
  */
 MUST_CHECK int agent_answer_later(const struct agent_command *command);
 
+/* The level of the handle that has received it. From any thread, until it is answered. */
+enum compat agent_command_level(const struct agent_command *command);
+
 /* See treaty_delivery_is_stale(). From any thread, until the command is answered. */
 bool agent_command_is_stale(const struct agent_command *command);
 

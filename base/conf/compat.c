@@ -7,6 +7,7 @@
 /* The first level of each behaviour. A test compares this with the upgrade page. */
 static const enum compat since[BEHAVIOURS] = {
 	[REFUSES_UNBOUND_WRITES] = COMPAT_0_9,
+	[WAITS_FOR_KEYS] = COMPAT_0_9,
 	[CONFLICTS_BEHIND_WAITING_DDL] = COMPAT_0_8,
 	[ASKS_FOR_RECEIPTS] = COMPAT_0_7,
 	[KEEPS_XA_SETTINGS] = COMPAT_0_7,

@@ -21,6 +21,7 @@ enum compat {
 /* The rows of that page's table which C decides. Test these, and never a level. */
 enum behaviour {
 	REFUSES_UNBOUND_WRITES,
+	WAITS_FOR_KEYS,
 	CONFLICTS_BEHIND_WAITING_DDL,
 	ASKS_FOR_RECEIPTS, /* the packages do; the doctor reports it */
 	KEEPS_XA_SETTINGS,

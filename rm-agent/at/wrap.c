@@ -20,6 +20,14 @@ struct treaty_at *at_find(const void *native)
 	return k ? CONTAINER_OF(k, struct treaty_at, known) : NULL;
 }
 
+void at_note_barrier(const void *native, bool is_behind)
+{
+	struct treaty_at *at = at_find(native);
+
+	if (at)
+		at->behind_barrier = is_behind;
+}
+
 /* ---- wrapping ---- */
 
 static void at_fini(struct treaty_at *at)
@@ -51,6 +59,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	at->mem = &mem_heap;
 	at->link = *link;
 	at->db = db;
+	db_set_level(db, at_link_level(link));
 	at->known.native = native;
 	at->dialect = db_dialect(db);
 	at->server = &server_facts[at->dialect];
@@ -130,6 +139,9 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		return rc;
 	}
 	at->targets.shared = at_resource_catalog(at->resource);
+	at->wait_keys = at->waits_by_level = at->dialect == DIALECT_MYSQL &&
+					     link->treatyd &&
+					     db_has(db, WAITS_FOR_KEYS);
 	BACKEND_DO(at, attach, at);
 	*out = at;
 	return OK;
@@ -273,7 +285,7 @@ static int serve_database(struct treaty *t, const char *dsn,
 	if (rc != OK)
 		return agent_fail(rc, "out of memory");
 	mine.may_delegate = may_delegate;
-	rc = db_open(&db, &mem_heap, dsn, &error);
+	rc = db_open_at(&db, &mem_heap, dsn, agent_level(t), &error);
 	if (rc != OK) {
 		rc = agent_fail(rc, "cannot connect: %s", error.message);
 	} else {

@@ -9,6 +9,9 @@
 
 /* The wrapper of a native connection, or NULL. */
 struct treaty_at *at_find(const void *native);
+/* Says whether the open local transaction of a native connection is behind a barrier. It does
+ * nothing unless that is wrapped. */
+void at_note_barrier(const void *native, bool is_behind);
 /* Wrap `db` (taken over on OK). */
 MUST_CHECK int at_wrap(const struct at_link *link, struct db *db,
 		       const void *native,

@@ -1,5 +1,6 @@
 #include "base/json.h"
 #include "rm-agent/agent.h"
+#include "rm-agent/at/wrap.h"
 #include "rm-agent/barrier/barrier_claim.h"
 #include "rm-agent/barrier/barrier_result.h"
 #include "rm-agent/barrier/barrier_rule.h"
@@ -11,7 +12,8 @@
 struct task {
 	enum { CALL, TRIED, STORE, LOAD, CONTENT, QUERY, CREATE, PURGE } what;
 	struct treaty_barrier barrier;
-	bool claims; /* CALL and TRIED: see barrier_claim.h */
+	bool claims;       /* CALL and TRIED: see barrier_claim.h */
+	enum compat level; /* with .claims */
 	const char *digest;
 	const char *result;
 	char **loaded;
@@ -72,12 +74,16 @@ static int check(const void *conn, const struct task *k)
 	return why ? agent_fail(E_INVALID, "barrier: %s", why) : OK;
 }
 
-static int finish(int rc, struct db *db, const struct db_error *error,
-		  const struct task *k)
+static int finish(int rc, const void *conn, struct db *db,
+		  const struct db_error *error, const struct task *k)
 {
 	if (rc != OK)
 		return agent_fail(rc, "barrier: %s", error->message);
+	if (k->claims)
+		db_set_level(db, k->level);
 	rc = run(db, k);
+	if (rc == OK && k->verdict)
+		at_note_barrier(conn, true);
 	db_free(db);
 	return rc;
 }
@@ -91,7 +97,7 @@ static int on_pg(struct pg_conn *conn, const struct task *k)
 	if (rc != OK)
 		return rc;
 	rc = db_of_pg(&db, &mem_heap, conn, &error);
-	return finish(rc, db, &error, k);
+	return finish(rc, conn, db, &error, k);
 }
 
 static int on_mysql(struct st_mysql *conn, const struct task *k)
@@ -103,7 +109,7 @@ static int on_mysql(struct st_mysql *conn, const struct task *k)
 	if (rc != OK)
 		return rc;
 	rc = db_of_mysql(&db, &mem_heap, conn, &error);
-	return finish(rc, db, &error, k);
+	return finish(rc, conn, db, &error, k);
 }
 
 static int on_sqlite(struct sqlite3 *conn, const struct task *k)
@@ -115,7 +121,7 @@ static int on_sqlite(struct sqlite3 *conn, const struct task *k)
 	if (rc != OK)
 		return rc;
 	rc = db_of_sqlite(&db, &mem_heap, conn, &error);
-	return finish(rc, db, &error, k);
+	return finish(rc, conn, db, &error, k);
 }
 
 static struct task call_task(const struct treaty_barrier *b,
@@ -183,23 +189,27 @@ int treaty_barrier_require_try_sqlite(struct sqlite3 *conn,
 	return on_sqlite(conn, &k);
 }
 
-int barrier_claim_pg(struct pg_conn *conn, const struct treaty_barrier *b,
-		     bool require_try, enum treaty_barrier_verdict *verdict)
+int barrier_claim_pg(struct pg_conn *conn, enum compat level,
+		     const struct treaty_barrier *b, bool require_try,
+		     enum treaty_barrier_verdict *verdict)
 {
 	const struct task k = { .what = require_try ? TRIED : CALL,
 				.barrier = *b,
 				.claims = true,
+				.level = level,
 				.verdict = verdict };
 
 	return on_pg(conn, &k);
 }
 
-int barrier_claim_mysql(struct st_mysql *conn, const struct treaty_barrier *b,
-			bool require_try, enum treaty_barrier_verdict *verdict)
+int barrier_claim_mysql(struct st_mysql *conn, enum compat level,
+			const struct treaty_barrier *b, bool require_try,
+			enum treaty_barrier_verdict *verdict)
 {
 	const struct task k = { .what = require_try ? TRIED : CALL,
 				.barrier = *b,
 				.claims = true,
+				.level = level,
 				.verdict = verdict };
 
 	return on_mysql(conn, &k);

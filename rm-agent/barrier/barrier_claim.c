@@ -1,7 +1,6 @@
 #include "rm-agent/barrier/barrier_claim.h"
 
 #include "base/buf.h"
-#include "base/conf/compat.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/barrier/barrier_sql.h"
@@ -224,12 +223,11 @@ int barrier_claim(struct db *db, const struct treaty_barrier *b,
 		     enum treaty_barrier_verdict *) =
 		require_try ? barrier_call_tried : barrier_call;
 	/* The coordinator does not repeat a try, so a try waits. */
-	struct first_call first = {
-		.db = db,
-		.b = b,
-		.waits = strcmp(b->op, "try") == 0 ||
-			 !compat_has(compat_from_env(), BOUNDS_WAIT_FOR_REPEATS)
-	};
+	struct first_call first = { .db = db,
+				    .b = b,
+				    .waits = strcmp(b->op, "try") == 0 ||
+					     !db_has(db,
+						     BOUNDS_WAIT_FOR_REPEATS) };
 	enum treaty_barrier_verdict found;
 	int rc = barrier_need_transaction(db), restored;
 

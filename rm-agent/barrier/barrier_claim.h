@@ -17,12 +17,13 @@ MUST_CHECK int barrier_claim(struct db *db, const struct treaty_barrier *b,
 			     bool require_try,
 			     enum treaty_barrier_verdict *verdict);
 
-/* The same on a native connection, with the argument checks of the public calls. */
-MUST_CHECK int barrier_claim_pg(struct pg_conn *conn,
+/* The same on a native connection, at the level of the callback's handle, with the argument
+ * checks of the public calls. */
+MUST_CHECK int barrier_claim_pg(struct pg_conn *conn, enum compat level,
 				const struct treaty_barrier *b,
 				bool require_try,
 				enum treaty_barrier_verdict *verdict);
-MUST_CHECK int barrier_claim_mysql(struct st_mysql *conn,
+MUST_CHECK int barrier_claim_mysql(struct st_mysql *conn, enum compat level,
 				   const struct treaty_barrier *b,
 				   bool require_try,
 				   enum treaty_barrier_verdict *verdict);

@@ -32,6 +32,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "base/conf/compat.h"
 #include "base/dialect.h"
 #include "undo/value.h"
 
@@ -110,10 +111,20 @@ MUST_CHECK int db_of_sqlite(struct db **out, const struct mem *mem,
 MUST_CHECK int db_open(struct db **out, const struct mem *mem, const char *dsn,
 		       struct db_error *error);
 
+/* The same for a handle, whose level may differ from TREATY_COMPAT. */
+MUST_CHECK int db_open_at(struct db **out, const struct mem *mem,
+			  const char *dsn, enum compat level,
+			  struct db_error *error);
+
 /* The same for the application's own SQL. The session keeps the settings of the server, the
  * role and the DSN, except those that treaty/xa.h lists. */
 MUST_CHECK int db_open_for_app(struct db **out, const struct mem *mem,
-			       const char *dsn, struct db_error *error);
+			       const char *dsn, enum compat level,
+			       struct db_error *error);
+
+/* A connection has the level of TREATY_COMPAT, unless it was opened with another or is given one. */
+void db_set_level(struct db *db, enum compat level);
+bool db_has(const struct db *db, enum behaviour behaviour);
 
 struct db_result;
 /* The other settings that db_open() has changed: a row with the name, the session's

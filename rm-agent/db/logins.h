@@ -14,8 +14,8 @@
 
 struct logins;
 
-/* Copies the DSN. NULL without memory. */
-struct logins *logins_new(const char *dsn);
+/* Copies the DSN. Its connections get the level. NULL without memory. */
+struct logins *logins_new(const char *dsn, enum compat level);
 void logins_free(struct logins *l);
 
 /* Learns the credentials of another DSN of the same database. */

@@ -1,6 +1,5 @@
 #include "rm-agent/identity/instance.h"
 
-#include "base/conf/compat.h"
 #include "base/conf/writable.h"
 #include "base/decimal.h"
 #include "base/hash.h"
@@ -68,11 +67,10 @@ static uint64_t number_at(const struct db_result *r, size_t column)
 }
 
 /* MySQL's read_only kept a server from claiming an id in 0.4.0 too. */
-static bool is_read_only(uint64_t fence)
+static bool is_read_only(const struct db *db, uint64_t fence)
 {
 	return fence == WRITABLE_PG_DEFAULT
-		       ? compat_has(compat_from_env(),
-				    STOPS_ON_READ_ONLY_SERVERS)
+		       ? db_has(db, STOPS_ON_READ_ONLY_SERVERS)
 		       : fence != 0;
 }
 
@@ -133,7 +131,7 @@ int instance_read(struct db *db, struct instance *out)
 			.name_len = db_value(&r, 0, DATABASE).data.len / 2,
 			.now_ms = number_at(&r, NOW),
 			.started_ms = number_at(&r, STARTED),
-			.read_only = is_read_only(number_at(&r, READ_ONLY)),
+			.read_only = is_read_only(db, number_at(&r, READ_ONLY)),
 		};
 		if (dialect == DIALECT_POSTGRES)
 			out->oid = number_at(&r, PG_OID);

@@ -1,3 +1,4 @@
+#include "rm-agent/at/wrap.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/msg/message.h"
 #include "rm-agent/msg/producer.h"
@@ -13,15 +14,22 @@ struct work {
 	int (*on_mysql)(void *ctx, struct st_mysql *conn);
 	int (*on_sqlite)(void *ctx, struct sqlite3 *conn);
 	void *ctx;
+	const void *conn;
 };
 
 static int work(const struct work *w, const struct db *db)
 {
+	int rc;
+
+	at_note_barrier(w->conn, true);
 	if (w->on_pg)
-		return w->on_pg(w->ctx, db_pg(db));
-	if (w->on_mysql)
-		return w->on_mysql(w->ctx, db_mysql(db));
-	return w->on_sqlite(w->ctx, db_sqlite(db));
+		rc = w->on_pg(w->ctx, db_pg(db));
+	else if (w->on_mysql)
+		rc = w->on_mysql(w->ctx, db_mysql(db));
+	else
+		rc = w->on_sqlite(w->ctx, db_sqlite(db));
+	at_note_barrier(w->conn, false);
+	return rc;
 }
 
 static int db_failed(const struct treaty_msg *m, struct db *db, int rc,
@@ -254,7 +262,7 @@ int treaty_msg_local_pg(struct treaty_msg *m, struct pg_conn *conn,
 			int (*on_pg)(void *ctx, struct pg_conn *conn),
 			void *ctx)
 {
-	const struct work w = { .on_pg = on_pg, .ctx = ctx };
+	const struct work w = { .on_pg = on_pg, .ctx = ctx, .conn = conn };
 	struct db_error error = { 0 };
 	struct db *db = NULL;
 	int rc = check(m, conn, on_pg != NULL);
@@ -269,7 +277,9 @@ int treaty_msg_local_mysql(struct treaty_msg *m, struct st_mysql *conn,
 			   int (*on_mysql)(void *ctx, struct st_mysql *conn),
 			   void *ctx)
 {
-	const struct work w = { .on_mysql = on_mysql, .ctx = ctx };
+	const struct work w = { .on_mysql = on_mysql,
+				.ctx = ctx,
+				.conn = conn };
 	struct db_error error = { 0 };
 	struct db *db = NULL;
 	int rc = check(m, conn, on_mysql != NULL);
@@ -284,7 +294,9 @@ int treaty_msg_local_sqlite(struct treaty_msg *m, struct sqlite3 *conn,
 			    int (*on_sqlite)(void *ctx, struct sqlite3 *conn),
 			    void *ctx)
 {
-	const struct work w = { .on_sqlite = on_sqlite, .ctx = ctx };
+	const struct work w = { .on_sqlite = on_sqlite,
+				.ctx = ctx,
+				.conn = conn };
 	struct db_error error = { 0 };
 	struct db *db = NULL;
 	int rc = check(m, conn, on_sqlite != NULL);

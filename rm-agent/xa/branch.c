@@ -191,7 +191,7 @@ static int check_sibling(struct treaty_xa *xa, struct treaty_tx *tx,
 {
 	if (!xa->has_sibling || xa->disjoint)
 		return OK;
-	if (!compat_has(compat_from_env(), REFUSES_SECOND_XA_BRANCH)) {
+	if (!db_has(xa->db, REFUSES_SECOND_XA_BRANCH)) {
 		if (!atomic_exchange(&xa->r->warned_of_sibling, true))
 			LOG_WARN(
 				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). " COMPAT_HINT
@@ -218,7 +218,7 @@ static void note_session(struct treaty_xa *xa)
 	MYSQL *my = db_mysql(xa->db);
 
 	xa->thread = pg ? (uint32_t)PQbackendPID(pg) : mysql_thread_id(my);
-	if (compat_has(compat_from_env(), CLOSES_OPEN_XA_BRANCH))
+	if (db_has(xa->db, CLOSES_OPEN_XA_BRANCH))
 		xa->socket = fcntl(pg ? PQsocket(pg) : myclient_socket(my),
 				   F_DUPFD_CLOEXEC, 0);
 }
@@ -463,8 +463,7 @@ static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 		       db_state(xa->db) == DB_IDLE;
 	/* An older program may use treaty_xa_wait() to wait for phase two. */
 	move(xa, !s->pinned || (xa->detached &&
-				compat_has(compat_from_env(),
-					   FREES_DETACHED_XA_CONNECTION))
+				db_has(xa->db, FREES_DETACHED_XA_CONNECTION))
 			 ? XA_IDLE
 			 : XA_PINNED);
 	return OK;

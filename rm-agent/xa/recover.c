@@ -145,7 +145,7 @@ static bool settle(struct xa_resource *r, const struct xa_gid *gid)
 	if (rc == E_UNKNOWN)
 		leave_to_people(r, gid);
 	if (rc == E_NOTFOUND &&
-	    compat_has(compat_from_env(), LEAVES_FORGOTTEN_XA_BRANCH)) {
+	    compat_has(agent_level(r->t), LEAVES_FORGOTTEN_XA_BRANCH)) {
 		const int checked = check_presumed_abort(r, gid);
 
 		if (checked == E_UNKNOWN)

@@ -21,6 +21,7 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 		return agent_fail(rc, "out of memory");
 	}
 	list_init(&xa->link);
+	db_set_level(db, agent_level(t));
 	xa->db = db;
 	xa->native = native;
 	xa->socket = -1;
@@ -152,9 +153,8 @@ int treaty_xa_connect(struct treaty *t, const char *dsn,
 		      const struct treaty_xa_options *options,
 		      struct treaty_xa **out)
 {
-	const bool keeps_settings =
-		compat_has(compat_from_env(), KEEPS_XA_SETTINGS);
 	struct db_error error = { 0 };
+	bool keeps_settings;
 	struct db *db;
 	int rc;
 
@@ -162,8 +162,9 @@ int treaty_xa_connect(struct treaty *t, const char *dsn,
 		return agent_fail(E_INVALID, "an argument is NULL");
 	if (strncmp(dsn, "sqlite:", 7) == 0)
 		return no_sqlite();
-	rc = keeps_settings ? db_open_for_app(&db, &mem_heap, dsn, &error)
-			    : db_open(&db, &mem_heap, dsn, &error);
+	keeps_settings = compat_has(agent_level(t), KEEPS_XA_SETTINGS);
+	rc = (keeps_settings ? db_open_for_app : db_open_at)(
+		&db, &mem_heap, dsn, agent_level(t), &error);
 	if (rc != OK)
 		return agent_fail(rc, "cannot connect: %s", error.message);
 	rc = wrap(t, db, NULL, options, dsn, out);

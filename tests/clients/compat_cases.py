@@ -214,8 +214,11 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "swallows or replaces": keeps_a_conflict_after_another_write,
     "listed service cannot write": calls_read_only,
 }
+STRICT_TESTS = "tests/live/at/at_strict_test.c"
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "wrapped connection refuses": (STRICT_TESTS, "test_the_variables_decide_for_an_ordinary_handle"),
+    "`treaty_at_wait_keys()`": (STRICT_TESTS, "test_a_read_by_key_waits_on_a_strict_handle"),
     "a bare `false`": ("tests/clients/java/neighbours/run.py", "a_participant_that_returns_false_has_failed"),
     "load balancer resolves": ("tests/clients/java/neighbours/run.py", "a_balanced_name_must_be_listed"),
     "`@Scheduled`": ("tests/clients/java/neighbours/run.py", "listeners_and_scheduled_methods_start_outside"),
@@ -313,6 +316,8 @@ NAMES = {
     "a call is still running": "fails_on_late_calls",
     "a write in autocommit": "fails_on_late_writes",
     "repeats a business key": "compares_saga_starts",
+    "wrapped connection refuses": "refuses_unbound_writes",
+    "`treaty_at_wait_keys()`": "waits_for_keys",
     "waiting DDL": "conflicts_behind_waiting_ddl",
     "`treaty_xa_connect()`": "keeps_xa_settings",
     "A second XA branch": "refuses_second_xa_branch",

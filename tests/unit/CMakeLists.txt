@@ -16,6 +16,10 @@ if(TARGET unit_saga_page_test)
     SAGA_PAGE="${treaty_SOURCE_DIR}/docs/reference/saga-language.md"
     SAGA_GUIDE="${treaty_SOURCE_DIR}/docs/guides/sagas.md")
 endif()
+if(TARGET unit_at_intent_test)
+  target_compile_definitions(unit_at_intent_test PRIVATE
+    SQL_CASES="${treaty_SOURCE_DIR}/clients/sql_cases.txt")
+endif()
 if(TARGET unit_barrier_test)
   target_compile_definitions(unit_barrier_test PRIVATE
     BARRIER_PAGE="${treaty_SOURCE_DIR}/docs/reference/barrier.md")

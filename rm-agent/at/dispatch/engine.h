@@ -29,7 +29,8 @@ struct work;
 bool at_concerned(struct treaty_at *at);
 
 /* at_concerned(), or this text must go there anyway: on MySQL it prepares a statement, which may
- * run in a global transaction later, or reads a value that Treaty has overwritten. */
+ * run in a global transaction later, or reads a value that Treaty has overwritten. Or the thread
+ * has no transaction, and no_xid.h must refuse or mark the text. */
 bool at_needs_text(struct treaty_at *at, struct bytes sql);
 
 /* For calls that pass by: notices text that may change what the engine knows

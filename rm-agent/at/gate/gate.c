@@ -1,6 +1,5 @@
 #include "rm-agent/at/gate/gate.h"
 
-#include "base/conf/compat.h"
 #include "rm-agent/at/capture/statement.h"
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/mysql/isolation.h"
@@ -437,8 +436,7 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 		at->dialect == DIALECT_MYSQL
 			? g->passed.queries.len > 0
 			: g->passed.locked &&
-				  compat_has(compat_from_env(),
-					     BOUNDS_WAIT_WITH_LOCKS);
+				  db_has(at->db, BOUNDS_WAIT_WITH_LOCKS);
 	checked |= db_state(at->db) == DB_FAILED;
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];

@@ -1,6 +1,5 @@
 #include "rm-agent/at/lookup/inserted.h"
 
-#include "base/conf/compat.h"
 #include "base/decimal.h"
 #include "rm-agent/at/image/image_read.h"
 #include "rm-agent/at/image/lift.h"
@@ -257,8 +256,7 @@ static int read_committed(struct work *w, const struct image *of,
 	struct side_read read = {
 		.stmt = { .as = w->target->as, .n_as = w->target->n_select },
 		.insists = true,
-		.may_queue = !compat_has(compat_from_env(),
-					 CONFLICTS_BEHIND_WAITING_DDL),
+		.may_queue = !db_has(w->at->db, CONFLICTS_BEHIND_WAITING_DDL),
 	};
 	struct db_result r;
 	struct buf sql;

@@ -1,7 +1,6 @@
 #include "rm-agent/at/protect/outside.h"
 
 #include "base/bytes.h"
-#include "base/conf/compat.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/protect/protect.h"
 #include "rm-agent/at/read/lock_rows.h"
@@ -153,8 +152,7 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	if (keeps_row_locks(at) &&
-	    compat_has(compat_from_env(), BOUNDS_WAIT_WITH_LOCKS))
+	if (keeps_row_locks(at) && db_has(at->db, BOUNDS_WAIT_WITH_LOCKS))
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	else
 		do

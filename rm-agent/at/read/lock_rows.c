@@ -632,7 +632,7 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 	*may_wait = !lock_rows_nowait(w->st);
 	if (rc == OK && id_counter_may_be_read(w->st)) {
 		rc = work_target(w);
-		if (rc == OK && id_counter_is_table(&w->target->cat))
+		if (rc == OK && id_counter_is_table(w->at->db, &w->target->cat))
 			return work_run(w, BYTES(""), false);
 	}
 	if (rc == OK)

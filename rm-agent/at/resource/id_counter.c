@@ -1,13 +1,12 @@
 #include "rm-agent/at/resource/id_counter.h"
 
 #include "base/bytes.h"
-#include "base/conf/compat.h"
 #include "undo/table.h"
 
 #define VALUE_COLUMN "next_val"
 #define NAME_COLUMN  "sequence_name"
 
-bool id_counter_is_table(const struct catalog_table *t)
+bool id_counter_is_table(const struct db *db, const struct catalog_table *t)
 {
 	const struct table *table = t->table;
 
@@ -26,7 +25,7 @@ bool id_counter_is_table(const struct catalog_table *t)
 				      !bytes_is_nocase(c->name, VALUE_COLUMN))
 			return false;
 	}
-	return compat_has(compat_from_env(), KEEPS_ID_COUNTERS);
+	return db_has(db, KEEPS_ID_COUNTERS);
 }
 
 bool id_counter_may_be_read(const struct sql_statement *st)
@@ -63,10 +62,10 @@ static bool starts_sequence(const struct sql_statement *st)
 	       bytes_is_nocase(st->columns[0].name.text, NAME_COLUMN);
 }
 
-bool id_counter_is_refill(const struct catalog_table *t,
+bool id_counter_is_refill(const struct db *db, const struct catalog_table *t,
 			  const struct sql_statement *st)
 {
-	if (!id_counter_is_table(t))
+	if (!id_counter_is_table(db, t))
 		return false;
 	if (st->kind == SQL_UPDATE)
 		return is_compare_and_set(st);

@@ -72,10 +72,16 @@ static void *offered(void *ctx, struct bytes resource)
 	return agent_resource_find(ctx, resource);
 }
 
+enum compat at_link_level(const struct at_link *link)
+{
+	return link->handle ? agent_level(link->handle) : compat_from_env();
+}
+
 struct at_link at_link_to(struct treaty *t)
 {
 	return (struct at_link){
 		.ctx = t,
+		.handle = t,
 		.treatyd = agent_joins_seata(t) ? NULL : t,
 		.current = current,
 		.serial = agent_tx_serial,

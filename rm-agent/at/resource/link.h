@@ -22,6 +22,8 @@
 
 struct at_link {
 	void *ctx;
+	struct treaty
+		*handle; /* for its level and its rule; NULL with a fake */
 	struct treaty *treatyd; /* for claims; NULL with Seata or a fake */
 	struct treaty_tx *(*current)(void *ctx); /* of this thread, or NULL */
 	uint64_t (*serial)(const struct treaty_tx *tx);
@@ -66,6 +68,9 @@ struct at_link {
 		     const struct agent_handler *handler, void *handler_ctx);
 	void *(*offered)(void *ctx, struct bytes resource);
 };
+
+/* The handle's level, or with a fake that of TREATY_COMPAT. */
+enum compat at_link_level(const struct at_link *link);
 
 /* The link to a real handle. */
 struct at_link at_link_to(struct treaty *t);

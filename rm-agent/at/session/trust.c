@@ -1,7 +1,6 @@
 #include "rm-agent/at/session/trust.h"
 
 #include "base/bytes.h"
-#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -359,8 +358,7 @@ static bool is_blocked(int rc)
 static int check_suspect_view(struct treaty_at *at, struct bytes view,
 			      const struct function_search *s)
 {
-	const bool conflicts =
-		compat_has(compat_from_env(), CONFLICTS_BEHIND_WAITING_DDL);
+	const bool conflicts = db_has(at->db, CONFLICTS_BEHIND_WAITING_DDL);
 	struct table_read read = { .may_queue =
 					   !conflicts || !local_is_open(at) };
 	struct db_error error;

@@ -1,5 +1,6 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
+#include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/mysql/watch.h"
 #include "rm-agent/at/wrap.h"
 
@@ -504,6 +505,24 @@ static int refuse_unseen(struct call *c, MYSQL_STMT *stmt)
 	return OK;
 }
 
+static struct bytes own_text(const struct my_stmt *s)
+{
+	return (struct bytes){ (const uint8_t *)s->text, s->len };
+}
+
+/* The server would keep long data, and put that of the next execution behind it. */
+static int admit_without_xid(struct call *c, MYSQL_STMT *stmt)
+{
+	const int rc = no_xid_admit(c->at, own_text(c->s));
+
+	for (size_t i = 0; rc != OK && i < c->s->n_binds; i++)
+		if (stmt->params[i].long_data_used)
+			(void)mysql_stmt_reset(stmt);
+	if (rc != OK)
+		drop_longs(c->s);
+	return rc;
+}
+
 /* Outside of a global transaction. */
 static int pass(struct call *c, MYSQL_STMT *stmt)
 {
@@ -522,7 +541,7 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 	struct call c = { .at = at_find(stmt->mysql), .s = find(stmt) };
 	int rc;
 
-	if (!c.at || (!c.s && !at_concerned(c.at)) ||
+	if (!c.at || (!c.s && !at_concerned(c.at) && !no_xid_restricts(c.at)) ||
 	    (stmt->param_count && !stmt->bind_param_done))
 		return mysql_stmt_execute(stmt);
 	at_error_clear(c.at);
@@ -530,9 +549,8 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 		mysql_shape_keep_warnings(c.at->shape, NULL);
 	if (c.s)
 		c.s->stored = false;
-	if (!at_concerned(c.at) &&
-	    !watch_affects(c.at, (struct bytes){ (const uint8_t *)c.s->text,
-						 c.s->len })) {
+	if (c.s && !at_concerned(c.at) && !watch_affects(c.at, own_text(c.s)) &&
+	    !no_xid_needs_engine(c.at, own_text(c.s))) {
 		rc = pass(&c, stmt);
 		drop_longs(c.s);
 		return rc;
@@ -542,6 +560,8 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 		return at_fail(c.at, E_NOMEM, "out of memory") != OK;
 	c.shape->said = (struct mysql_said){ 0 };
 	rc = at_check_fork(c.at);
+	if (rc == OK && c.s)
+		rc = admit_without_xid(&c, stmt);
 	if (rc == OK)
 		rc = refuse_unseen(&c, stmt);
 	if (rc != OK)

@@ -1,5 +1,6 @@
 #include "base/myclient/myclient.h"
 #include "rm-agent/at/dispatch/engine.h"
+#include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/driver.h"
@@ -386,9 +387,16 @@ void treaty_result_free(struct treaty_result *r)
 
 static int run_control(struct treaty_at *at, int (*call)(struct treaty_at *at))
 {
+	int rc;
+
 	if (!at)
 		return agent_fail(E_INVALID, "at is NULL");
-	return at_check_fork(at) == OK ? call(at) : E_STATE;
+	if (at_check_fork(at) != OK)
+		return E_STATE;
+	no_xid_sync(at);
+	rc = call(at);
+	no_xid_sync(at);
+	return rc;
 }
 
 int treaty_at_begin(struct treaty_at *at)

@@ -1,3 +1,4 @@
+#include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/shape/pq_call.h"
 #include "rm-agent/at/shape/pq_error.h"
 #include "rm-agent/at/wrap.h"
@@ -542,7 +543,7 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 {
 	int rc = OK;
 
-	if (!at_concerned(c->at)) {
+	if (!at_needs_text(c->at, bytes_of(sql ? sql : ""))) {
 		at_error_clear(c->at);
 		at_passed_by(c->at, bytes_of(sql ? sql : ""));
 		return run_native(c);
@@ -643,7 +644,7 @@ PGresult *treaty_PQexecPrepared(PGconn *conn, const char *stmtName, int nParams,
 		c.params = true;
 		c.command = p->query;
 	}
-	if (!p && (at_concerned(c.at) ||
+	if (!p && (at_concerned(c.at) || no_xid_restricts(c.at) ||
 		   (!*stmtName && pg_of(c.at->db)->took_unnamed))) {
 		(void)at_fail(c.at, E_UNSUPPORTED,
 			      "refused: the statement \"%s\" was not prepared "

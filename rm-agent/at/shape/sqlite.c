@@ -1,4 +1,5 @@
 #include "base/os/clock.h"
+#include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/dispatch/outcome.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/wrap.h"
@@ -435,6 +436,12 @@ static int next_step(struct lite_run *s, sqlite3_stmt *stmt)
 	return end == SQLITE_OK ? code : end;
 }
 
+static bool needs_engine(struct treaty_at *at, const char *text)
+{
+	return text ? at_needs_text(at, bytes_of(text))
+		    : at_concerned(at) || no_xid_restricts(at);
+}
+
 int treaty_sqlite3_step(sqlite3_stmt *stmt)
 {
 	struct treaty_at *at = stmt ? at_find(sqlite3_db_handle(stmt)) : NULL;
@@ -446,7 +453,7 @@ int treaty_sqlite3_step(sqlite3_stmt *stmt)
 	at_error_clear(at);
 	if (sqlite3_stmt_busy(stmt)) {
 		code = next_step(s, stmt);
-	} else if (!at_concerned(at)) {
+	} else if (!needs_engine(at, sqlite3_sql(stmt))) {
 		const char *text = sqlite3_sql(stmt);
 
 		at_passed_by(at, bytes_of(text ? text : ""));

@@ -1,6 +1,5 @@
 #include "rm-agent/db/pg/pg_grants.h"
 
-#include "base/conf/compat.h"
 #include "base/log.h"
 
 /* clang-format off */
@@ -59,7 +58,7 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 	struct buf sql;
 	int rc;
 
-	if (!compat_has(compat_from_env(), REVOKES_DEFAULT_PRIVILEGES))
+	if (!db_has(db, REVOKES_DEFAULT_PRIVILEGES))
 		return OK;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);

@@ -1,4 +1,3 @@
-#include "base/conf/compat.h"
 #include "base/conf/writable.h"
 #include "base/os/clock.h"
 #include "rm-agent/db/pg/pg_libpq.h"
@@ -63,10 +62,9 @@ const char pg_changed_settings[] =
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
-	const char *fenced =
-		!compat_has(compat_from_env(), STOPS_ON_READ_ONLY_SERVERS)
-			? "false"
-			: WRITABLE_PG_IS_FENCED;
+	const char *fenced = !db_has(&p->db, STOPS_ON_READ_ONLY_SERVERS)
+				     ? "false"
+				     : WRITABLE_PG_IS_FENCED;
 	struct buf text;
 	PGresult *r;
 	int rc;

@@ -14,8 +14,8 @@
  * Rules
  * -----
  *  - The wrapper is found by the connection's address. A connection that was
- *    never wrapped, and a thread without a global transaction, get the native
- *    call and nothing else.
+ *    never wrapped gets the native call and nothing else. So does a thread
+ *    without a global transaction, apart from strictness (<treaty/at.h>).
  *  - When Treaty refuses or fails, the call returns non-zero (or true);
  *    mysql_errno() is TREATY_MYSQL_ERRNO, mysql_error() the sentence, and
  *    mysql_sqlstate() 40001 if another global transaction is in the way (rolled

@@ -12,8 +12,8 @@
  * Rules
  * -----
  *  - The wrapper is found by the connection's address. A connection that was
- *    never wrapped, and a thread without a global transaction, get libpq's own
- *    call and nothing else.
+ *    never wrapped gets libpq's own call and nothing else. So does a thread
+ *    without a global transaction, apart from strictness (<treaty/at.h>).
  *  - BEGIN, COMMIT, ROLLBACK and SAVEPOINT are given as SQL, as ever.
  *  - The result is libpq's own. When Treaty refuses or fails, it is one with
  *    PGRES_FATAL_ERROR, and PQresultErrorMessage() and PQresultErrorField()

@@ -29,7 +29,7 @@ static void check_compat(struct doctor *d)
 			value);
 	doctor_fix(
 		d,
-		"set this for the service; if it already runs, follow the order in " COMPAT_PAGE,
+		"set this for the service, or only for the doctor if the service calls treaty_open_strict(); if it already runs, follow the order in " COMPAT_PAGE,
 		"export TREATY_COMPAT=" COMPAT_NEWEST_NAME);
 }
 

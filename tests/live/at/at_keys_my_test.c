@@ -289,6 +289,23 @@ static void test_wait_keys_refuses_an_old_coordinator(void **state)
 	world_close(&w);
 }
 
+static void test_the_levels_wait_accepts_an_old_coordinator(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 1, &quick);
+	/* As a strict handle wraps a connection. */
+	w.at->wait_keys = w.at->waits_by_level = true;
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "SELECT n FROM t WHERE id = 1", OK);
+	world_exec(&w, "UPDATE t SET n = 0 WHERE id IN (1, 3)", OK);
+	assert_int_equal(at_desk_commit(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 20);
+	world_close(&w);
+}
+
 static int server_up(void **state)
 {
 	(void)state;
@@ -304,6 +321,8 @@ int main(void)
 		cmocka_unit_test(test_rows_are_found_by_defaults_of_every_type),
 		cmocka_unit_test(test_a_bound_time_is_not_taken_for_a_date),
 		cmocka_unit_test(test_wait_keys_refuses_an_old_coordinator),
+		cmocka_unit_test(
+			test_the_levels_wait_accepts_an_old_coordinator),
 		cmocka_unit_test(
 			test_a_value_comes_back_in_the_columns_new_type),
 	};

@@ -97,12 +97,16 @@ static int64_t number(struct treaty_at *at, const char *sql)
 
 static void fill(struct app *a)
 {
+	struct treaty_tx *outside;
+
+	must(treaty_outside(a->t, &outside), "outside");
 	for (int i = 0; i < 3; i++) {
 		exec(a->at[i], "DROP TABLE IF EXISTS acc");
 		exec(a->at[i], "CREATE TABLE acc (id int NOT NULL PRIMARY KEY, "
 			       "n int NOT NULL)");
 		exec(a->at[i], "INSERT INTO acc VALUES (1, 100), (2, 100)");
 	}
+	must(treaty_release(outside), "release");
 }
 
 static int64_t total(struct app *a)

@@ -454,7 +454,9 @@ static int insert_key(struct app *a, bool explicit)
 
 	if (rc == TREATY_OK)
 		rc = treaty_at_exec(a->at, sql, NULL, 0, &r);
-	if (explicit) { /* only the COMMIT waits */
+	if (explicit && a->kind == MY && rc != TREATY_OK) { /* by wait_keys */
+		assert_int_equal(treaty_at_rollback(a->at), TREATY_OK);
+	} else if (explicit) { /* only the COMMIT waits */
 		assert_int_equal(rc, TREATY_OK);
 		rc = treaty_at_commit(a->at);
 	}
@@ -631,6 +633,7 @@ static void test_a_read_by_key_waits_if_asked_to(void **state)
 
 	(void)state;
 	app_open(&a, MY, 50);
+	assert_int_equal(treaty_at_wait_keys(a.at, false), TREATY_OK);
 	assert_int_equal(treaty_at_exec(a.at, held, &one, 1, NULL), TREATY_OK);
 	assert_int_equal(treaty_at_wait_keys(a.at, true), TREATY_OK);
 	assert_int_equal(treaty_at_exec(a.at, held, &one, 1, NULL),
@@ -671,6 +674,9 @@ static int start(void **state)
 	struct treaty_options o;
 
 	if (servers_up(state) != 0 || !treatyd_start(&daemon_, NULL))
+		return -1;
+	/* The cases also write between their transactions. */
+	if (setenv("TREATY_OUTSIDE", "yes", 1) != 0)
 		return -1;
 	treaty_options_init(&o, sizeof o);
 	o.address = daemon_.agents;

@@ -17,6 +17,7 @@ import struct
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
@@ -34,6 +35,7 @@ __all__ = [
     "Agent",
     "Answer",
     "CaptureWorld",
+    "Library",
     "Session",
     "at_least",
     "check",
@@ -93,6 +95,35 @@ class Session(pg_wire.Client):
     def later(self, text):
         """A future of the Answer."""
         return threads.submit(self.attempt, text)
+
+
+class Library:
+    """A C service: shell.c, whose path is in CAPTURE_SHELL."""
+
+    def __init__(self, db, dsn=None, level=LEVEL):
+        self.xid = None
+        self.shell = subprocess.Popen(
+            [os.environ["CAPTURE_SHELL"], db.w.coordinator, dsn or db.dsn],
+            env=environ_at(level),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+
+    def join(self, xid):
+        self.xid = xid
+
+    def attempt(self, text):
+        print(self.xid, text, file=self.shell.stdin, flush=True)
+        state, tag, *rows = self.shell.stdout.readline().rstrip("\n").split("\t")
+        failed = state != "00000"
+        return SimpleNamespace(
+            state=state if failed else None, tag=tag, rows="\n".join(rows), error=failed and {"M": tag}
+        )
+
+    def close(self):
+        self.shell.stdin.close()
+        check("the shell's exit status", self.shell.wait(60) == 0)
 
 
 class Agent(Proxy):

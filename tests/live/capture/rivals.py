@@ -12,12 +12,10 @@ ONLY=word,word keeps the cases that have all those words.
 import itertools
 import os
 import random
-import subprocess
 import sys
 from collections import Counter
-from types import SimpleNamespace
 
-from capture_world import ENVIRONMENT, OFFSET, Answer, Session, check, main, pg_wire, threads, until
+from capture_world import OFFSET, Answer, Library, Session, check, main, pg_wire, threads, until
 from pairs import CONFLICTS, HOLDERS, RIVALS, ROWS, SCHEMA, STATE, VIOLATIONS, can_meet, runs_in_autocommit
 
 LEVELS = ("autocommit", "read committed", "repeatable read", "serializable")
@@ -55,33 +53,6 @@ class Extended(Proxied):
     def attempt(self, text):
         self.session.socket.sendall(pg_wire.run(text) + pg_wire.SYNC)
         return Answer(self.session.read())
-
-
-class Library:
-    def __init__(self, db):
-        self.xid = None
-        self.shell = subprocess.Popen(
-            [os.environ["CAPTURE_SHELL"], db.w.coordinator, db.dsn],
-            env=ENVIRONMENT,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-
-    def join(self, xid):
-        self.xid = xid
-
-    def attempt(self, text):
-        print(self.xid, text, file=self.shell.stdin, flush=True)
-        state, tag, *rows = self.shell.stdout.readline().rstrip("\n").split("\t")
-        failed = state != "00000"
-        return SimpleNamespace(
-            state=state if failed else None, tag=tag, rows="\n".join(rows), error=failed and {"M": tag}
-        )
-
-    def close(self):
-        self.shell.stdin.close()
-        check("the shell's exit status", self.shell.wait(60) == 0)
 
 
 CLIENTS = {"proxy": Proxied, "extended": Extended, "libtreaty": Library}

@@ -3,12 +3,17 @@
  *
  * usage: capture_shell COORDINATOR DSN
  *
- * Each line of the input is "XID SQL". Each line of the output is the SQLSTATE, or 00000, then a
+ * Each line of the input is "XID SQL". In place of an xid, "none" runs the text on a bare thread,
+ * "outside" in treaty_outside(), and "exec" there by treaty_at_exec(). "barrier" calls a barrier
+ * for the branch whose number follows.
+ *
+ * Each line of the output is the SQLSTATE, or 00000, then a
  * tab and the command tag or the message, then a tab before each row, whose values "|" separates.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <treaty/barrier.h>
 #include <treaty/pq.h>
 
 static void print_result(PGresult *r)
@@ -26,27 +31,55 @@ static void print_result(PGresult *r)
 	(void)fflush(stdout);
 }
 
-static int run_lines(struct treaty *t, PGconn *conn)
+static void print_code(int rc)
+{
+	printf("%s\t%s\n", rc == TREATY_OK ? "00000" : "XX000",
+	       rc == TREATY_OK ? "" : treaty_last_error());
+	(void)fflush(stdout);
+}
+
+static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
+		     const char *text)
+{
+	const struct treaty_barrier barrier = { "tcc", "a:1:1", text,
+						"try", 1,       NULL };
+	enum treaty_barrier_verdict verdict;
+	PGresult *r;
+
+	if (strcmp(context, "barrier") == 0) {
+		print_code(treaty_barrier_call_pg(conn, &barrier, &verdict));
+	} else if (strcmp(context, "exec") == 0) {
+		print_code(treaty_at_exec(at, text, NULL, 0, NULL));
+	} else {
+		r = treaty_PQexec(conn, text);
+		print_result(r);
+		PQclear(r);
+	}
+}
+
+static int run_lines(struct treaty *t, struct treaty_at *at, PGconn *conn)
 {
 	struct treaty_tx *tx = NULL;
-	char line[4096];
+	char line[4096], context[sizeof line] = "";
 	int rc = TREATY_OK;
 
 	while (rc == TREATY_OK && fgets(line, sizeof line, stdin)) {
 		const size_t xid_len = strcspn(line, " ");
-		PGresult *r;
 
+		line[strcspn(line, "\n")] = '\0';
 		line[xid_len] = '\0';
-		if (!tx || strcmp(treaty_xid(tx), line) != 0) {
+		if (strcmp(context, line) != 0) {
+			memcpy(context, line, xid_len + 1);
 			(void)treaty_release(tx);
 			tx = NULL;
-			rc = treaty_join(t, line, &tx);
+			if (strchr(line, ':'))
+				rc = treaty_join(t, line, &tx);
+			else if (strcmp(line, "outside") == 0 ||
+				 strcmp(line, "exec") == 0)
+				rc = treaty_outside(t, &tx);
 		}
-		if (rc != TREATY_OK)
-			break;
-		r = treaty_PQexec(conn, line + xid_len + 1);
-		print_result(r);
-		PQclear(r);
+		if (rc == TREATY_OK)
+			run_line(at, conn, line, line + xid_len + 1);
 	}
 	(void)treaty_release(tx);
 	return rc;
@@ -70,7 +103,7 @@ int main(int argc, char **argv)
 	if (rc == TREATY_OK)
 		rc = treaty_at_wrap_pg(t, conn, NULL, &at);
 	if (rc == TREATY_OK)
-		rc = run_lines(t, conn);
+		rc = run_lines(t, at, conn);
 	if (rc != TREATY_OK)
 		(void)fprintf(stderr, "%s\n", treaty_last_error());
 	treaty_PQfinish(conn);

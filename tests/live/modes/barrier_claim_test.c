@@ -25,8 +25,10 @@ static int claim(struct cashier *t, const char *gid, const char *op,
 
 	assert_int_equal(cashier_begin(t), OK);
 	return t->kind == CASHIER_PG
-		       ? barrier_claim_pg(t->native, &b, false, verdict)
-		       : barrier_claim_mysql(t->native, &b, false, verdict);
+		       ? barrier_claim_pg(t->native, compat_from_env(), &b,
+					  false, verdict)
+		       : barrier_claim_mysql(t->native, compat_from_env(), &b,
+					     false, verdict);
 }
 
 static void check_repeats(enum cashier_kind kind)
@@ -120,10 +122,10 @@ static int tcc_call(struct cashier *t, const char *gid, const char *op,
 				  : barrier_call)(t->db, &b, &verdict);
 	else if (rc == OK)
 		rc = t->kind == CASHIER_PG
-			     ? barrier_claim_pg(t->native, &b, require_try,
-						&verdict)
-			     : barrier_claim_mysql(t->native, &b, require_try,
-						   &verdict);
+			     ? barrier_claim_pg(t->native, compat_from_env(),
+						&b, require_try, &verdict)
+			     : barrier_claim_mysql(t->native, compat_from_env(),
+						   &b, require_try, &verdict);
 	if (rc == OK)
 		rc = cashier_commit(t);
 	else

@@ -68,7 +68,7 @@ class World:
 
 def work(world: World, python: str, framework: str, scheme: str, mode: str) -> list[dict]:
     """What player.py says of its steps."""
-    more = {} if mode == "PLAIN" else {"LD_PRELOAD": preload, "TREATY_ADDRESS": world.address}
+    more = {} if mode == "PLAIN" else {"LD_PRELOAD": preload, "TREATY_ADDRESS": world.address, "TREATY_OUTSIDE": "yes"}
     done = subprocess.run(
         [python, "-B", f"{WORK}/{framework}_work.py", mode, world.database(scheme, f"{framework}_{mode.lower()}")],
         env={**os.environ, **more},

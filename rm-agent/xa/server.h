@@ -13,8 +13,8 @@
  *    by the absence of an error. E_UNKNOWN: the connection was lost meanwhile.
  */
 
+#include "base/wire/xa_gid.h"
 #include "rm-agent/db/db.h"
-#include "rm-agent/xa/gid.h"
 #include "rm-agent/xa/verdict.h"
 
 /* What the trace of a branch is looked up by. */

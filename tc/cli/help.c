@@ -242,7 +242,8 @@ static const struct {
 		       "       treaty tx commit --all-matching [OPTION …]\n"
 		       "\n"
 		       "Commit an undecided transaction. Acts for the "
-		       "application that began it.\n"
+		       "application that began it,\n"
+		       "which may have done only part of its work.\n"
 		       "\n" ORDER_HELP MANY_HELP "\n"
 		       "A decision cannot be changed.\n" },
 	{ "tx rollback", "usage: treaty tx rollback XID [OPTION …]\n"
@@ -257,7 +258,10 @@ static const struct {
 	  "\n"
 	  "Force-complete a transaction. Its remaining branches count as done "
 	  "without\n"
-	  "confirmation and its locks are released, so repair the data first.\n"
+	  "confirmation, and its locks in the coordinator are released. Read the warnings\n"
+	  "of --dry-run before you do any work by hand: it may be done already, or later.\n"
+	  "An XA branch stays prepared and keeps its locks in the database, until an agent\n"
+	  "or the statement that the preview shows ends it.\n"
 	  "Rows under capture stay locked until an agent applies the decision, or until\n"
 	  "`treaty at resolve` ends them.\n"
 	  "\n"
@@ -270,8 +274,9 @@ static const struct {
 	  "released, and its\n"
 	  "participants are not notified.\n"
 	  "\n" ORDER_HELP MANY_HELP "\n"
-	  "The participants keep whatever they hold. Only rows under capture still\n"
-	  "follow the decision, when an agent finds them.\n" },
+	  "The participants keep whatever they hold. Rows under capture and prepared XA\n"
+	  "branches still follow the decision when an agent finds them, so do not redo or\n"
+	  "undo their work by hand.\n" },
 	{ "tx resolve",
 	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "       treaty tx resolve --all-matching --incident ID RESOLUTION [OPTION …]\n"

@@ -152,6 +152,15 @@ void order_print(struct cli *c, const cJSON *answer)
 		put_safe(&c->out, bytes_of(cJSON_GetStringValue(sentence)));
 		buf_put_char(&c->out, '\n');
 	}
+	cJSON_ArrayForEach(sentence, json_member(json_member(answer, "change"),
+						 "warnings"))
+	{
+		paint(c, PAINT_YELLOW);
+		buf_put_text(&c->out, "  warning: ");
+		put_safe(&c->out, bytes_of(cJSON_GetStringValue(sentence)));
+		paint(c, PAINT_PLAIN);
+		buf_put_char(&c->out, '\n');
+	}
 }
 
 static void print_would(struct order *o, const cJSON *answer)

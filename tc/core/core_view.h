@@ -10,6 +10,7 @@
 #include "base/trace_context.h"
 #include "tc/core/parts/gtx_filter.h"
 #include "tc/core/parts/names.h"
+#include "tc/core/parts/prepared.h"
 
 struct core;
 
@@ -101,6 +102,8 @@ struct branch_view {
 	/* Lock keys that an operator released; not among .lock_keys. */
 	const struct bytes *released;
 	size_t n_released;
+	bool no_agent; /* it is open, and no agent is connected that could end it */
+	struct prepared_view prepared;
 };
 
 /* Unfinished transactions by number, oldest first. Returns how many it gave;
@@ -281,6 +284,20 @@ struct unwatched_view {
  * many it has put into out[0..max). Walks every unfinished transaction. */
 size_t core_unwatched(const struct core *c, struct unwatched_view *out,
 		      size_t max);
+
+struct prepared_holder_view {
+	uint64_t gtx, branch;
+	struct bytes name, resource, application;
+	bool no_agent;
+};
+
+/* The prepared XA branches that have no agent, or whose transaction is older than
+ * late_after_ms, oldest first. Only their database knows who waits for them. The callback ends
+ * the walk by returning false. */
+void core_prepared_holders(const struct core *c, uint64_t now_ms,
+			   bool (*each)(void *ctx,
+					const struct prepared_holder_view *),
+			   void *ctx);
 
 struct peer_view {
 	uint64_t peer;

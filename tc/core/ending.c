@@ -16,8 +16,11 @@
 
 /* ---- what was never confirmed ---- */
 
-static void put_branch(struct json *j, const struct branch *b, struct bytes why)
+static void put_branch(const struct core *c, struct json *j,
+		       const struct branch *b, struct bytes why)
 {
+	struct prepared_view prepared = prepared_of(c, b);
+
 	json_object(j, NULL);
 	json_id(j, "branch", b->id);
 	json_text(j, "mode", bytes_of(branch_mode_name((int)b->mode)));
@@ -26,6 +29,12 @@ static void put_branch(struct json *j, const struct branch *b, struct bytes why)
 		  bytes_of(branch_status_name((int)branch_shown(b))));
 	json_text(j, "error", branch_trouble(b)->error);
 	json_text(j, "why", why);
+	if (b->job.lane->resource->database[0])
+		json_text(j, "database", resource_label(b->job.lane->resource));
+	if (prepared.is)
+		json_text(j, "application", b->job.lane->application);
+	prepared.forgotten_wall_ms = c->wall_ms + c->config.tombstone_keep_ms;
+	prepared_put_json(j, &prepared);
 	json_end(j);
 }
 
@@ -53,9 +62,9 @@ static struct bytes unconfirmed(struct core *c, const struct gtx *g,
 			CONTAINER_OF(node, struct branch, of_gtx);
 
 		if (branch_trouble(b)->given_up.len > 0)
-			put_branch(&j, b, branch_trouble(b)->given_up);
+			put_branch(c, &j, b, branch_trouble(b)->given_up);
 		else if (by && !branch_finished(b->status))
-			put_branch(&j, b, by->why);
+			put_branch(c, &j, b, by->why);
 	}
 	if ((g->kind == KIND_SAGA || g->hooks->by_engine) && by)
 		put_saga(&j, g, by->why);

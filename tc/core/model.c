@@ -468,6 +468,32 @@ bool branch_is_seata(const struct branch *b)
 				BYTES(SEATA_PREFIX));
 }
 
+struct prepared_view prepared_of(const struct core *c, const struct branch *b)
+{
+	const struct trouble *t = branch_trouble(b);
+
+	if (b->mode != MODE_XA ||
+	    (branch_finished(b->status) && t->given_up.len == 0) ||
+	    (prepared_is_libtreaty(b->application_data) &&
+	     bytes_has_prefix(t->error, BYTES("heuristic outcome"))))
+		return (struct prepared_view){ .is = false };
+	return (struct prepared_view){
+		.is = true,
+		.decided = b->gtx->status != GTX_BEGIN,
+		.commits = !gtx_deciding_rollback(b->gtx->status),
+		.coordinator = c->config.coordinator,
+		.gtx = b->gtx->party.number,
+		.branch = b->id,
+		.data = b->application_data,
+	};
+}
+
+bool prepared_is_abandoned(const struct core *c, const struct branch *b)
+{
+	return prepared_of(c, b).is && b->status != BRANCH_REGISTERED &&
+	       !branch_finished(b->status) && lane_lacks_agent(b->job.lane);
+}
+
 bool branch_is_stopped(const struct branch *b)
 {
 	return !branch_finished(b->status) &&

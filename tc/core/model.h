@@ -473,6 +473,10 @@ MUST_CHECK int branch_released(struct bytes **out, const struct mem *mem,
 enum branch_status branch_shown(const struct branch *b);
 /* Whether its resource is one of those that Seata's clients serve. */
 bool branch_is_seata(const struct branch *b);
+/* .is is false unless it is an XA branch whose end the database has not confirmed. */
+struct prepared_view prepared_of(const struct core *c, const struct branch *b);
+/* It is known to have been prepared, and no agent is connected that could end it. */
+bool prepared_is_abandoned(const struct core *c, const struct branch *b);
 /* It, or the whole transaction, and it is not finished. */
 bool branch_is_stopped(const struct branch *b);
 /* How long a delivery still has to wait for its time. */

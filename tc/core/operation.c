@@ -9,6 +9,7 @@
 #include "tc/core/parts/sentence.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
+#include "tc/core/warning.h"
 
 #include <inttypes.h>
 
@@ -135,7 +136,8 @@ struct bytes request_why(struct core *c, const struct request *rq)
 	struct bytes why = model_cut(reason_of(rq), c->config.text_max);
 	struct bytes author = author_of(rq);
 
-	if (author.len == 0)
+	/* A preview often has no reason yet, and the author alone would read as one. */
+	if (author.len == 0 || (rq->dry_run && why.len == 0))
 		return why;
 	return fx_printf(&c->fx, "%.*s%s(%.*s)", (int)why.len,
 			 (const char *)why.data, why.len ? " " : "",
@@ -218,10 +220,25 @@ static void say_branches(struct sentences *s, const struct request *rq,
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b =
 			CONTAINER_OF(node, struct branch, of_gtx);
-		struct bytes name = b->job.lane->resource->name;
+		struct bytes name = resource_label(b->job.lane->resource);
 
 		if (!sets_off(rq, b))
 			continue;
+		if (lane_lacks_agent(b->job.lane)) {
+			struct bytes agent =
+				warning_agent_of(s->c, b->job.lane);
+
+			say(s,
+			    fx_printf(
+				    &s->c->fx,
+				    "branch %" PRIu64
+				    ", %s on %.*s, waits for %.*s to %s: none is connected",
+				    b->id, branch_mode_name((int)b->mode),
+				    (int)name.len, (const char *)name.data,
+				    (int)agent.len, (const char *)agent.data,
+				    commit ? "commit it" : "roll it back"));
+			continue;
+		}
 		say(s, fx_printf(&s->c->fx,
 				 "branch %" PRIu64 ", %s on %.*s, will be %s%s",
 				 b->id, branch_mode_name((int)b->mode),
@@ -319,6 +336,7 @@ static struct bytes change_of(struct core *c, const struct operation *op,
 		put_state(&s.json, "after", a->status, NULL);
 	}
 	put_changes(&s, op, a, g);
+	warnings_put(c, &s.json, op->rq, a, g);
 	json_end(&s.json);
 	return fx_take(&c->fx, &out);
 }

@@ -271,6 +271,41 @@ int saga_live_path(struct saga_live *live, struct buf *out)
 	return put_path(&live->run, out);
 }
 
+#define INPUTS_BYTES_MAX ((size_t)256 * 1024)
+
+static int put_input(struct json *j, struct run *r, const struct task *t)
+{
+	struct bytes input = t->input;
+	int rc = t->seen ? data_text(r, r->frames[t->frame], t->seen, &input)
+			 : OK;
+
+	if (rc != OK || input.len == 0)
+		return rc;
+	json_object(j, NULL);
+	json_number(j, "task", t->id);
+	json_raw(j, "input", input);
+	json_end(j);
+	return OK;
+}
+
+int saga_live_inputs(struct saga_live *live, struct buf *out)
+{
+	struct run *r = &live->run;
+	struct json j;
+	int rc = OK;
+
+	json_init(&j, out);
+	json_array(&j, NULL);
+	for (int failing = 1; failing >= 0; failing--)
+		for (size_t i = 0;
+		     rc == OK && i < r->n_tasks && out->len < INPUTS_BYTES_MAX;
+		     i++)
+			if (task_failing(r->tasks[i]) == failing)
+				rc = put_input(&j, r, r->tasks[i]);
+	json_end(&j);
+	return rc == OK ? buf_error(out) : rc;
+}
+
 int saga_live_journal(struct saga_live *live, struct buf *out)
 {
 	code_put_journal(&live->run, live->run.n_tasks, out);

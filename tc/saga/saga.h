@@ -403,6 +403,9 @@ void saga_live_stored(struct saga_live *live, struct bytes state,
  * being stored. */
 MUST_CHECK int saga_live_look(struct saga_live *live, struct saga_turn *turn);
 MUST_CHECK int saga_live_path(struct saga_live *live, struct buf *out);
+/* [{"task", "input"}]: what the tasks were sent, as far as the run still has it. Failing tasks
+ * come first, and the list ends after 256 KiB. Call it after saga_live_look(). */
+MUST_CHECK int saga_live_inputs(struct saga_live *live, struct buf *out);
 MUST_CHECK int saga_live_answers(struct saga_live *live, struct buf *out);
 /* The answers that are kept for later, as a JSON array: step, is. */
 MUST_CHECK int saga_live_early(struct saga_live *live, struct buf *out);

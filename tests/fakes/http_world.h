@@ -383,6 +383,17 @@ void core_drains(const struct core *c, uint64_t now_ms,
 	REQUIRE(now_ms == world.now_ms);
 }
 
+void core_prepared_holders(const struct core *c, uint64_t now_ms,
+			   bool (*each)(void *ctx,
+					const struct prepared_holder_view *),
+			   void *ctx)
+{
+	(void)c;
+	(void)now_ms;
+	(void)each;
+	(void)ctx;
+}
+
 size_t core_unwatched(const struct core *c, struct unwatched_view *out,
 		      size_t max)
 {

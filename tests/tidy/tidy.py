@@ -49,6 +49,7 @@ ARROW = {
     "tc/core/inspect": ["tc/core/inspect", *CORE],
     "tc/core/operate": CORE,
     **{f"tc/core/{name}": ["base/wire", *CORE] for name in ("queue.c", "database_waits.c", "database_waits.h")},
+    "tc/core/parts/prepared.c": ["base/wire/xa_gid.h", "tc/core/parts", "base"],
     "tc/core/dispatch.c": ["base/wire/orphan.h", *CORE],
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
@@ -125,12 +126,12 @@ IMPURE_HEADERS = {
     "errno.h", "signal.h", "threads.h", "stdatomic.h",
 }
 PURE = {  # folder: (library, further symbols that it may want)
-    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|row_name_has_table"),
+    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|xa_gid_\w+|row_name_has_table"),
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",
                 r"sodium_\w+|randombytes_buf|crypto_(generichash|auth)\w*"),
     "base/wire": ("base/wire/libtreaty_wire.a",
-             r"sodium_(memzero|bin2base64)|crypto_auth_hmacsha256_\w+"),
+             r"sodium_(memzero|bin2base64|base642bin)|crypto_auth_hmacsha256_\w+"),
     "sqlparse": ("sqlparse/libtreaty_sqlparse.a", r"$^"),
     "undo": ("undo/libtreaty_undo.a",
              r"cJSON_\w+|ZSTD_\w+|crypto_hash_sha256|"

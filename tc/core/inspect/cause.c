@@ -12,8 +12,8 @@ struct cause_walk {
 	cause_each_fn *each;
 	void *ctx;
 	const struct gtx *gtx;
-	bool explained; /* .gtx has a cause that makes it stuck */
-	bool captured;  /* the branch at hand */
+	bool explained;          /* .gtx has a cause that makes it stuck */
+	bool captured, prepared; /* the branch at hand */
 };
 
 void core_salt_causes(struct core *c, uint64_t salt)
@@ -40,6 +40,7 @@ static void report_cause(struct cause_walk *w, struct bytes subject,
 	v->gtx_kind = w->gtx->kind;
 	v->name = w->gtx->name;
 	v->captured = w->captured;
+	v->prepared = w->prepared;
 	w->explained |= !v->young && v->kind != CAUSE_BACKLOG;
 	w->each(w->ctx, v);
 }
@@ -106,13 +107,25 @@ static void classify_branch(struct cause_walk *w, const struct branch *b)
 	if (branch_finished(b->status))
 		return;
 	w->captured = branch_is_captured(b);
+	w->prepared = prepared_is_abandoned(w->core, b);
 	if (t->stopped.len > 0)
 		report_paused(w, t->stopped);
 	else if (branch_hung(b->status))
 		report_hung(w, kind_of_hung_branch(b), b->job.lane, t->error);
 	else if (late_branch_waits(w->core, b, w->wall_ms, &waited_ms, &error))
 		report_wait(w, b->job.lane, waited_ms, true, error);
-	w->captured = false;
+	w->captured = w->prepared = false;
+}
+
+/* Not even the timeout frees the locks of a prepared branch whose application is gone. */
+static void classify_undecided_branch(struct cause_walk *w,
+				      const struct branch *b)
+{
+	w->prepared = prepared_is_abandoned(w->core, b);
+	if (w->prepared)
+		report_wait(w, b->job.lane, gtx_age_ms(w->gtx, w->now_ms),
+			    false, BYTES(""));
+	w->prepared = false;
 }
 
 static void classify_backlog(struct cause_walk *w, const struct delivery *d)
@@ -189,9 +202,12 @@ static void classify_running(struct cause_walk *w)
 	else if (inquiry_is_open(g))
 		classify_inquiry(w);
 	classify_holder(w);
-	if (g->status != GTX_BEGIN)
-		LIST_EACH(node, &g->branches)
+	LIST_EACH(node, &g->branches) {
+		if (g->status == GTX_BEGIN)
+			classify_undecided_branch(w, branch_at(node));
+		else
 			classify_branch(w, branch_at(node));
+	}
 	if (w->explained)
 		return;
 	/* No resource is to blame, and the transaction must still be counted. */

@@ -55,6 +55,7 @@ struct cause_view {
 	bool late;     /* it is decided and overdue (gtx_view.late_ms) */
 	bool no_agent; /* no agent is connected for the resource */
 	bool captured; /* its rows there stay locked until phase two */
+	bool prepared; /* it has a prepared XA branch there, and no agent */
 	uint64_t gtx;
 	enum gtx_kind gtx_kind;
 	struct bytes name;

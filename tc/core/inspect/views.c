@@ -419,6 +419,9 @@ static struct branch_view view_of_branch(const struct core *c,
 		.given_up = t->given_up.len > 0,
 		.released = t->released,
 		.n_released = t->n_released,
+		.no_agent = !branch_finished(b->status) &&
+			    lane_lacks_agent(b->job.lane),
+		.prepared = prepared_of(c, b),
 	};
 
 	if (b->delivery) {

@@ -314,6 +314,40 @@ size_t core_unwatched(const struct core *c, struct unwatched_view *out,
 	return n;
 }
 
+void core_prepared_holders(const struct core *c, uint64_t now_ms,
+			   bool (*each)(void *ctx,
+					const struct prepared_holder_view *),
+			   void *ctx)
+{
+	const struct gtx *g;
+	size_t at = 0;
+
+	while ((g = roll_up(&c->roll, &at))) {
+		const bool old =
+			gtx_age_ms(g, now_ms) > c->config.late_after_ms;
+
+		LIST_EACH(node, &g->branches) {
+			const struct branch *b = branch_at(node);
+			struct prepared_holder_view v;
+
+			if (!prepared_of(c, b).is ||
+			    b->status == BRANCH_REGISTERED ||
+			    branch_finished(b->status))
+				continue;
+			v = (struct prepared_holder_view){
+				.gtx = g->party.number,
+				.branch = b->id,
+				.name = g->name,
+				.resource = b->job.lane->resource->name,
+				.application = b->job.lane->application,
+				.no_agent = lane_lacks_agent(b->job.lane),
+			};
+			if ((old || v.no_agent) && !each(ctx, &v))
+				return;
+		}
+	}
+}
+
 /* ---- peers ---- */
 
 static bool count_one(void *ctx, struct bytes name)

@@ -29,13 +29,14 @@ static enum branch_status counted(const struct gtx *g)
 
 static void say_branch(struct core *c, const struct branch *b)
 {
-	struct bytes name = b->job.lane->resource->name;
-	struct bytes text = fx_printf(&c->fx,
-				      "branch %" PRIu64
-				      ", %s on %.*s, was %s: left unconfirmed",
-				      b->id, branch_mode_name((int)b->mode),
-				      (int)name.len, (const char *)name.data,
-				      branch_status_name((int)branch_shown(b)));
+	struct bytes name = resource_label(b->job.lane->resource);
+	struct bytes text =
+		fx_printf(&c->fx,
+			  "branch %" PRIu64
+			  ", %s on %.*s, is left unconfirmed (last status: %s)",
+			  b->id, branch_mode_name((int)b->mode), (int)name.len,
+			  (const char *)name.data,
+			  branch_status_name((int)branch_shown(b)));
 
 	row_history(c, &(struct history){ .gtx = b->gtx->party.number,
 					  .kind = HISTORY_OPERATOR,

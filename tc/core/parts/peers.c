@@ -88,6 +88,11 @@ void resource_note_database(struct resource *r, struct bytes sql)
 	r->database[len] = '\0';
 }
 
+struct bytes resource_label(const struct resource *r)
+{
+	return r->database[0] ? bytes_of(r->database) : r->name;
+}
+
 bool peers_know(const struct peers *ps, struct bytes resource)
 {
 	return resource_find(ps, resource, hash_bytes(ps->seed, resource));
@@ -264,6 +269,11 @@ bool lane_served(const struct lane *lane)
 		if (serves(LINK_OF_RESOURCE(node)->peer, lane))
 			return true;
 	return false;
+}
+
+bool lane_lacks_agent(const struct lane *lane)
+{
+	return !url_is_http(lane->resource->name) && !lane_served(lane);
 }
 
 static bool has_place(const struct peers *ps, const struct peer *p)

@@ -109,6 +109,8 @@ bool peers_know(const struct peers *ps, struct bytes resource);
 
 /* Keeps the first field of an SQL summary (wire/sql_summary.h), if there is one. */
 void resource_note_database(struct resource *r, struct bytes sql);
+/* For people: its database's host and name if they are known, else its id. */
+struct bytes resource_label(const struct resource *r);
 /* That field; empty if it or the resource is unknown. */
 struct bytes peers_database(const struct peers *ps, struct bytes resource);
 
@@ -134,6 +136,8 @@ bool lane_known_to(const struct lane *lane, const struct peer *p);
 
 /* Is there anybody who takes what is in it? */
 bool lane_served(const struct lane *lane);
+/* Whether its commands wait for an agent to connect. A URL needs none. */
+bool lane_lacks_agent(const struct lane *lane);
 
 /* Let it wait for a place: at the healthy peer that is this instance, else in
  * the lane. The node must be on no list. */

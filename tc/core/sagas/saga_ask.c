@@ -568,7 +568,7 @@ int handle_saga_show(struct core *c, const struct request *rq)
 	rc = saga_run_look(c, g->saga);
 	a = answer_about(rq, OK, g);
 	if (rc == OK)
-		rc = saga_detail(c, g, turn, &a.detail);
+		rc = saga_detail(c, g, turn, true, &a.detail);
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	return rc == OK ? answer_give(c, &a, answer_rests_on(c, g)) : rc;
 }

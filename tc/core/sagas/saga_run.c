@@ -543,7 +543,7 @@ int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
 	if (rc == OK)
 		rc = saga_keep_answers(c, g, e->tomb);
 	if (rc == OK)
-		rc = saga_detail(c, g, &c->sagas->turn, &e->detail);
+		rc = saga_detail(c, g, &c->sagas->turn, false, &e->detail);
 	if (rc != OK)
 		return rc;
 	saga_take_version(c, g->saga); /* its first plan may end it */

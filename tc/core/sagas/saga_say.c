@@ -327,11 +327,12 @@ static int json_of(struct core *c, struct saga_live *live,
 }
 
 int saga_detail(struct core *c, const struct gtx *g,
-		const struct saga_turn *turn, struct bytes *out)
+		const struct saga_turn *turn, bool with_inputs,
+		struct bytes *out)
 {
 	const struct saga_run *run = g->saga;
 	const struct saga_def *def = run->machine->def;
-	struct bytes path, early, data, journal = { 0 };
+	struct bytes path, early, data, journal = { 0 }, inputs = { 0 };
 	struct buf b;
 	struct json j;
 	int rc = json_of(c, run->live, saga_live_path, &path);
@@ -340,6 +341,8 @@ int saga_detail(struct core *c, const struct gtx *g,
 		rc = json_of(c, run->live, saga_live_early, &early);
 	if (rc == OK && saga_def_is_code(def))
 		rc = json_of(c, run->live, saga_live_journal, &journal);
+	if (rc == OK && with_inputs && !saga_def_is_code(def))
+		rc = json_of(c, run->live, saga_live_inputs, &inputs);
 	if (rc == OK)
 		rc = saga_live_data(run->live, &data);
 
@@ -367,6 +370,8 @@ int saga_detail(struct core *c, const struct gtx *g,
 	if (journal.len > 0)
 		json_raw(&j, "journal", journal);
 	json_raw(&j, "path", path);
+	if (inputs.len > 0)
+		json_raw(&j, "inputs", inputs);
 	put_calls(&j, run, turn->status);
 	/* One that was put can be asked for by its name. */
 	if (run->machine->owner)

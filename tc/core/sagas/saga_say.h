@@ -20,8 +20,9 @@ void saga_say_move(struct core *c, const struct gtx *g, enum saga_move move,
 /* The result or the input that came with it. */
 void saga_say_given(struct core *c, const struct gtx *g, uint32_t task,
 		    enum saga_move move, struct bytes json);
-/* The whole as JSON, in the step's arena. */
+/* The whole as JSON, in the step's arena. The archive keeps no inputs. */
 MUST_CHECK int saga_detail(struct core *c, const struct gtx *g,
-			   const struct saga_turn *turn, struct bytes *out);
+			   const struct saga_turn *turn, bool with_inputs,
+			   struct bytes *out);
 
 #endif

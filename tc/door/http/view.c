@@ -377,6 +377,9 @@ void view_branch(struct json *j, const struct branch_view *branch,
 	put_lock_keys(j, "released", branch->released, branch->n_released);
 	json_bool(j, "stopped", branch->stopped);
 	json_bool(j, "given_up", branch->given_up);
+	if (branch->no_agent)
+		json_bool(j, "no_agent", true);
+	prepared_put_json(j, &branch->prepared);
 	put_detail(j, branch->detail);
 	/* That of an agent's AT or XA branch only identifies the database server. */
 	view_participant(j, "participant",
@@ -466,6 +469,44 @@ void view_unwatched(struct json *j, const struct core *core)
 		json_end(j);
 	}
 	json_end(j);
+}
+
+#define PREPARED_HOLDERS_MAX 100
+
+struct prepared_holders {
+	struct json *json;
+	const struct door_port *port;
+	size_t n;
+};
+
+static bool put_prepared_holder(void *ctx, const struct prepared_holder_view *v)
+{
+	struct prepared_holders *list = ctx;
+	const struct door_port *port = list->port;
+	struct json *j = list->json;
+
+	if (list->n++ == 0)
+		json_array(j, "prepared");
+	json_object(j, NULL);
+	view_xid(j, "xid", port->coordinator, v->gtx);
+	json_text(j, "name", v->name);
+	json_id(j, "branch", v->branch);
+	json_masked(j, "resource", v->resource);
+	view_database(j, core_database(port->core(port->ctx), v->resource));
+	json_text(j, "application", v->application);
+	json_bool(j, "no_agent", v->no_agent);
+	json_end(j);
+	return list->n < PREPARED_HOLDERS_MAX;
+}
+
+void view_prepared_holders(struct json *j, const struct door_port *port)
+{
+	struct prepared_holders list = { j, port, 0 };
+
+	core_prepared_holders(port->core(port->ctx), port->now_ms(port->ctx),
+			      put_prepared_holder, &list);
+	if (list.n > 0)
+		json_end(j);
 }
 
 void view_core_stats(struct json *j, const char *key,

@@ -47,6 +47,8 @@ void view_timeline(struct json *j, const struct history *line);
 void view_lock_key(struct buf *out, struct bytes key);
 /* "unwatched": the databases whose waiters are unknown (core_unwatched()). */
 void view_unwatched(struct json *j, const struct core *core);
+/* "prepared", if there are any: the oldest 100 of core_prepared_holders(). */
+void view_prepared_holders(struct json *j, const struct door_port *port);
 void view_core_stats(struct json *j, const char *key,
 		     const struct core_stats *stats);
 void view_store_stats(struct json *j, const char *key,

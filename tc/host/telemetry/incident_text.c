@@ -84,6 +84,9 @@ struct bytes incident_error(const struct incident *incident)
 	if (t->no_agent && t->captured)
 		return BYTES(
 			"no agent is connected for this resource, so the rows stay locked and other writers fail; run \"treaty agent\" for the database");
+	if (t->no_agent && t->prepared)
+		return BYTES(
+			"no agent is connected for this resource, so XA branches stay prepared and block other writers; start their application, and do not redo their work by hand");
 	if (t->no_agent)
 		return BYTES("no agent is connected for this resource");
 	if (t->error.len == 0 && incident->kind == CAUSE_WAITING)
@@ -174,6 +177,7 @@ static void put_members_of_tally(struct json *j,
 			kind = view_kind((enum gtx_kind)k);
 	json_bool(j, "no_agent", t->no_agent);
 	json_bool(j, "captured", t->captured);
+	json_bool(j, "prepared", t->prepared);
 	json_text_or_null(j, "kind", bytes_of(kind));
 	json_array(j, "names");
 	for (size_t i = 0; i < NAMES_SHOWN && t->names[i].count > 0; i++) {

@@ -174,6 +174,7 @@ static void tally_cause(struct incident_tally *t, const struct cause_view *v)
 		t->oldest = v->gtx;
 		t->no_agent = v->no_agent;
 		t->captured = v->captured;
+		t->prepared = v->prepared;
 	}
 	if (t->last != v->gtx)
 		count_name(t, v->name);

@@ -48,7 +48,7 @@ struct incident_tally {
 	uint64_t oldest;                      /* stuck, if any is */
 	uint64_t since_wall_ms;               /* 0: not known */
 	unsigned kinds;                       /* bits 1 << enum gtx_kind */
-	bool no_agent, captured;
+	bool no_agent, captured, prepared;
 	struct buf error; /* masked */
 	struct incident_name
 		names[INCIDENT_NAMES]; /* largest first, once shown */

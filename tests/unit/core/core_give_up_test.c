@@ -556,6 +556,53 @@ static void test_a_key_of_two_branches_is_free_when_both_lost_it(void **state)
 	assert_int_equal(ask(by_eve(RQ_RELEASE, xid, 0))->err, E_INVALID);
 }
 
+static void test_a_forced_end_warns_of_what_each_mode_leaves(void **state)
+{
+	static const struct {
+		enum branch_mode mode;
+		bool commit;
+		const char *warning;
+	} cases[] = {
+		{ MODE_AT, true, "its changes are already committed" },
+		{ MODE_AT, false, "an AT branch keeps its changes unless" },
+		{ MODE_TCC, true, "attempt may have taken effect" },
+		{ MODE_XA, true, "XA RECOVER lists it, commit it there" },
+		{ MODE_XA, false, "XA RECOVER lists it, roll it back there" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+		struct bytes xid = desk_begin(d);
+		const struct reply *r;
+
+		desk_register(d, xid, 9, cases[i / 2].mode, "R", "");
+		desk_ask_end(d, xid, cases[i / 2].commit, 0);
+		must(RQ_STOP, xid, 0);
+		r = ask(by_eve(i % 2 ? RQ_DELETE : RQ_GIVE_UP, xid, 0));
+		assert_int_equal(r->err, OK);
+		assert_true(json_valid(r->change));
+		assert_true(has(r->change, cases[i / 2].warning));
+	}
+}
+
+static void test_a_preview_promises_only_what_an_agent_can_do(void **state)
+{
+	struct bytes xid = desk_begin(d);
+	struct request rq = by_eve(RQ_ROLLBACK, xid, 0);
+	const struct reply *r;
+
+	(void)state;
+	rq.dry_run = true;
+	desk_register(d, xid, 9, MODE_TCC, "R", "");
+	assert_true(has(ask(rq)->change, "will be rolled back"));
+	desk_gone(d, 9);
+	desk_peer(d, 10, "another", "i2", "R");
+	r = ask(rq);
+	assert_false(has(r->change, "will be"));
+	assert_true(
+		has(r->change, "waits for an agent of app to roll it back"));
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -574,6 +621,8 @@ int main(void)
 		T(test_a_saga_ends_as_it_is),
 		T(test_what_is_deleted_leaves_its_decision_and_what_was_open),
 		T(test_nothing_is_said_before_it_is_durable),
+		T(test_a_forced_end_warns_of_what_each_mode_leaves),
+		T(test_a_preview_promises_only_what_an_agent_can_do),
 		T(test_a_released_key_is_free_for_good),
 		T(test_a_key_of_two_branches_is_free_when_both_lost_it),
 	};

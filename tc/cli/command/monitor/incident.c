@@ -25,6 +25,12 @@ static void print_incident_advice(struct cli *c, const cJSON *incident)
 	} else if (json_flag(incident, "no_agent") &&
 		   json_flag(incident, "captured")) {
 		buf_put_text(&c->out, "    treaty agent --database URL\n");
+	} else if (json_flag(incident, "no_agent") &&
+		   !json_is_null(incident, "filter")) {
+		/* A retry reaches no agent either. */
+		buf_put_text(&c->out, "    treaty tx list --incident ");
+		put_safe(&c->out, json_string(incident, "id"));
+		buf_put_char(&c->out, '\n');
 	} else if (bytes_equal(cause, BYTES("blocking"))) {
 		buf_put_text(&c->out, "    treaty lock blockers\n");
 	} else if (bytes_equal(cause, BYTES("failing_agents")) ||
@@ -198,6 +204,7 @@ static void print_blocker_advice(struct cli *c, const cJSON *blocker)
 bool print_unwatched(struct cli *c, const cJSON *answer)
 {
 	const cJSON *all = json_member(answer, "unwatched"), *database;
+	const cJSON *prepared = json_member(answer, "prepared");
 
 	cJSON_ArrayForEach(database, all)
 	{
@@ -213,7 +220,20 @@ bool print_unwatched(struct cli *c, const cJSON *answer)
 				: "\n  its agents send no report: if they share the writers' PgBouncer pool, give them their own"
 				  "\n  if they or capture are older than 0.6, upgrade them and run \"treaty at install\" again\n");
 	}
-	return cJSON_GetArraySize(all) > 0;
+	cJSON_ArrayForEach(database, prepared)
+	{
+		paint(c, PAINT_YELLOW);
+		buf_put_text(&c->out, "prepared XA branch ");
+		put_safe(&c->out, json_string(database, "branch"));
+		buf_put_text(&c->out, " holds locks in ");
+		put_safe(&c->out, json_resource(c, database));
+		buf_put_text(&c->out, ", and who waits for them is unknown");
+		paint(c, PAINT_PLAIN);
+		buf_put_text(&c->out, "\n  treaty tx show ");
+		put_safe(&c->out, json_string(database, "xid"));
+		buf_put_char(&c->out, '\n');
+	}
+	return cJSON_GetArraySize(all) + cJSON_GetArraySize(prepared) > 0;
 }
 
 struct orphan_words orphan_words_of(const cJSON *orphan)

@@ -135,6 +135,38 @@ static int job_exit_status(const struct cli_job *job)
 /* ---- printing ---- */
 
 /* "10 done, 2 refused, 12 of 40 matched" */
+/* The warnings of a dry run, or what has become of a real job's transactions. */
+static void print_present_counts(struct cli *c, const cJSON *job)
+{
+	const cJSON *now = json_member(job, "now");
+	const struct bytes action = json_string(job, "action");
+	const bool dry_run = json_flag(job, "dry_run");
+	const bool forces = bytes_equal(action, BYTES("give-up")) ||
+			    bytes_equal(action, BYTES("delete"));
+	const bool pauses = bytes_equal(action, BYTES("stop"));
+
+	if (!dry_run && !pauses && json_count(now, "hung") > 0)
+		buf_printf(&c->out, "needing attention now: %" PRIu64 "\n",
+			   json_count(now, "hung"));
+	if (!forces && !pauses && json_count(now, "no_agent") > 0)
+		buf_printf(
+			&c->out,
+			"warning: no agent is connected for %" PRIu64
+			" of them, which cannot complete until one connects\n",
+			json_count(now, "no_agent"));
+	if (dry_run && forces && json_count(now, "prepared") > 0)
+		buf_printf(
+			&c->out,
+			"warning: XA branches of %" PRIu64
+			" of them stay prepared and block other writers; do not redo or undo their work by hand, "
+			"but end them as \"treaty tx show\" says\n",
+			json_count(now, "prepared"));
+	if (dry_run && bytes_equal(action, BYTES("commit")))
+		buf_put_text(
+			&c->out,
+			"warning: their applications have not asked to commit, and may have done only part of their work\n");
+}
+
 static void print_counts(struct cli *c, const cJSON *job)
 {
 	static const char *const rare[] = { "skipped", "pending", "cancelled" };
@@ -152,11 +184,33 @@ static void print_counts(struct cli *c, const cJSON *job)
 	if (json_count(job, "total") > matched)
 		buf_printf(&c->out, " of %" PRIu64, json_count(job, "total"));
 	buf_put_text(&c->out, " matched\n");
+	print_present_counts(c, job);
 }
 
 static bool is_outcome(const cJSON *result, const char *outcome)
 {
 	return bytes_equal(json_string(result, "outcome"), bytes_of(outcome));
+}
+
+/* Adds the present status where it differs from the one that the action left. */
+static struct bytes status_then_and_now(struct cli *c, const cJSON *result)
+{
+	const cJSON *now = json_member(result, "now");
+	const struct bytes status = json_string(now, "status");
+	struct buf text;
+
+	buf_init(&text, &c->arena.as_mem);
+	buf_put(&text, terms_status(c, result));
+	if (status.len > 0 &&
+	    !bytes_equal(status, json_string(result, "status"))) {
+		buf_put_text(&text, text.len > 0 ? ", now " : "now ");
+		buf_put(&text, status);
+	}
+	if (json_flag(now, "no_agent"))
+		buf_put_text(&text, " (no agent is connected)");
+	if (buf_error(&text) != OK)
+		c->out.error = E_NOMEM;
+	return buf_bytes(&text);
 }
 
 static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
@@ -177,7 +231,7 @@ static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 				       ? BYTES("would be done")
 				       : json_string(r, "outcome"));
 		table_cell(&t, json_is_null(r, "detail")
-				       ? terms_status(c, r)
+				       ? status_then_and_now(c, r)
 				       : json_string(r, "detail"));
 		if (is_outcome(r, "refused") || is_outcome(r, "cancelled"))
 			table_row_paint(&t, PAINT_RED);
@@ -398,6 +452,7 @@ static int print_selection(struct cli_job *job)
 			   "these are the first %" PRIu64 " of %" PRIu64
 			   " matches (see --limit)\n",
 			   matched, job_count(job, "total"));
+	print_present_counts(c, job->state.json);
 	return EXIT_OK;
 }
 

@@ -209,6 +209,33 @@ static void print_remarks(struct cli *c, const cJSON *run)
 	}
 }
 
+/* The inputs of the steps that have failed and not ended. */
+static void print_failing_inputs(struct cli *c, const cJSON *run)
+{
+	const cJSON *entry, *sent;
+
+	cJSON_ArrayForEach(entry, json_member(run, "path"))
+	{
+		const struct bytes is = json_string(entry, "is");
+		struct buf title;
+
+		if (!json_member(entry, "error") ||
+		    !(bytes_equal(is, BYTES("hung")) ||
+		      bytes_equal(is, BYTES("waiting"))))
+			continue;
+		buf_init(&title, &c->arena.as_mem);
+		buf_printf(&title, "input of task %llu",
+			   (unsigned long long)json_count(entry, "task"));
+		cJSON_ArrayForEach(sent, json_member(run, "inputs"))
+		{
+			if (json_count(sent, "task") ==
+			    json_count(entry, "task"))
+				put_raw(c, buf_text(&title),
+					json_member(sent, "input"));
+		}
+	}
+}
+
 static void print_saga(struct cli *c, const cJSON *tx)
 {
 	const cJSON *run = json_member(tx, "run");
@@ -216,6 +243,7 @@ static void print_saga(struct cli *c, const cJSON *tx)
 	print_head(c, tx);
 	print_path(c, json_member(run, "path"));
 	print_remarks(c, run);
+	print_failing_inputs(c, run);
 	put_raw(c, "data", json_member(run, "data"));
 	print_unconfirmed(c, json_member(tx, "unconfirmed"));
 	print_history(c, json_member(tx, "history"));

@@ -361,7 +361,8 @@ void print_unconfirmed(struct cli *c, const cJSON *list)
 			   saga ? BYTES("saga") : json_string(one, "branch"));
 		table_cell(&t, json_string(one, "mode"));
 		table_cell(&t, json_string(one, saga ? "saga" : "status"));
-		table_cell(&t, json_string(one, "resource"));
+		table_noted(&t, json_string(one, "resource"),
+			    json_string(one, "database"));
 		table_cell(&t, json_string(one, "why"));
 		table_cell(&t, json_string(one, "error"));
 		table_row_paint(&t, PAINT_YELLOW);
@@ -637,6 +638,99 @@ static void advise_letters(struct cli *c, const cJSON *tx)
 	}
 }
 
+/* For a branch, or an entry of "unconfirmed". */
+static void advise_prepared(struct cli *c, const cJSON *branch, struct bytes id,
+			    bool halted)
+{
+	const cJSON *prepared = json_member(branch, "prepared");
+	const struct bytes decision = json_string(prepared, "decision");
+	const struct bytes name = json_string(prepared, "name");
+	const bool commits = bytes_equal(decision, BYTES("commit"));
+
+	put_if_known(c, "\nbranch ", id);
+	buf_put_text(&c->out, " stays prepared in ");
+	put_safe(&c->out, json_string(branch, json_member(branch, "database")
+						      ? "database"
+						      : "resource"));
+	buf_put_text(
+		&c->out,
+		", unless it has already ended; its locks block other writers\n"
+		"  do not redo or undo its work by hand\n");
+	put_if_known(c, "  name in the database: ", name);
+	buf_put_text(&c->out, name.len > 0 ? "\n" : "");
+	if (decision.len == 0) {
+		put_if_known(
+			c,
+			"  to end it, decide the transaction and start the application ",
+			json_string(branch, "application"));
+	} else if (name.len == 0) {
+		buf_printf(
+			&c->out,
+			"  if pg_prepared_xacts or XA RECOVER lists it, and its participant will not end it, %s there",
+			commits ? "commit it" : "roll it back");
+	} else {
+		buf_printf(&c->out, "  either %slet an agent",
+			   halted ? "resume or retry the transaction and "
+				  : "");
+		put_if_known(c, " of ", json_string(branch, "application"));
+		buf_printf(&c->out,
+			   " connect, which %s, or run this in that database:",
+			   commits ? "commits it" : "rolls it back");
+		put_if_known(c, "\n    ", json_string(prepared, "statement"));
+		if (commits)
+			put_if_known(
+				c,
+				"\n  an agent rolls it back instead once treatyd has forgotten the commit, at ",
+				json_string(prepared, "remembered_until"));
+	}
+	buf_put_char(&c->out, '\n');
+}
+
+/* Those that phase two is not about to end. */
+static void advise_all_prepared(struct cli *c, const cJSON *tx)
+{
+	const cJSON *one;
+
+	cJSON_ArrayForEach(one, json_member(tx, "branches"))
+	{
+		if (json_member(one, "prepared") &&
+		    (json_flag(one, "no_agent") || json_flag(one, "given_up") ||
+		     json_flag(one, "stopped") || json_flag(tx, "hung")))
+			advise_prepared(c, one, json_string(one, "id"),
+					json_flag(tx, "hung"));
+	}
+	cJSON_ArrayForEach(one, json_member(tx, "unconfirmed"))
+	{
+		if (json_member(one, "prepared"))
+			advise_prepared(c, one, json_string(one, "branch"),
+					false);
+	}
+}
+
+/* Returns whether a retry could reach none of the open branches. */
+static bool advise_missing_agents(struct cli *c, const cJSON *tx)
+{
+	bool missing = false, reachable = false;
+	const cJSON *branch;
+
+	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
+	{
+		if (!json_flag(branch, "no_agent")) {
+			reachable |= !json_is_null(branch, "why") &&
+				     !json_flag(branch, "given_up");
+			continue;
+		}
+		missing = true;
+		buf_put_text(&c->out, "  start an agent");
+		put_if_known(c, " of ", json_string(branch, "application"));
+		put_if_known(c, " for branch ", json_string(branch, "id"));
+		buf_put_text(
+			&c->out,
+			": none is connected, and it would repeat work done by hand\n");
+	}
+	return missing && !reachable;
+}
+
 /* Nobody has decided; the time-out may be far away, and others wait. */
 static void advise_undecided(struct cli *c, const cJSON *tx)
 {
@@ -660,6 +754,7 @@ static void print_advice(struct cli *c, const cJSON *tx,
 		false; /* a bypassed row stays dirty even with its after image */
 	const cJSON *branch;
 
+	advise_all_prepared(c, tx);
 	if (json_flag(tx, "finished")) {
 		advise_orphans(c, tx);
 		advise_left_behind(c, tx, undo);
@@ -690,6 +785,9 @@ static void print_advice(struct cli *c, const cJSON *tx,
 				    json_string(branch, "why").len > 0);
 	}
 	advise_letters(c, tx);
+	if (advise_missing_agents(c, tx) && !json_flag(tx, "hung") &&
+	    !json_flag(tx, "stopped"))
+		return;
 	if (heuristic && !failed && !json_flag(tx, "stopped"))
 		return;
 	buf_put_text(

@@ -124,6 +124,7 @@ enum http_verdict http_blockers(const struct http_api *api,
 	json_number(&j, "total", n);
 	if (q.only == 0) {
 		view_unwatched(&j, port->core(port->ctx));
+		view_prepared_holders(&j, port);
 		json_number(&j, "orphaned",
 			    core_orphaned(port->core(port->ctx),
 					  port->now_ms(port->ctx), NULL, NULL));

@@ -56,12 +56,67 @@ static const char *outcome_name(const struct bulk_job *job,
 		       : names[outcome];
 }
 
-static void put_job(struct json *j, const struct bulk_job *job)
+/* What has become of a transaction since its job handled it. */
+struct present_state {
+	bool active;
+	bool no_agent, prepared; /* of any of its branches */
+	struct gtx_view gtx;     /* if .active */
+};
+
+static void note_branch_state(void *ctx, struct branch_view branch)
+{
+	struct present_state *state = ctx;
+
+	state->no_agent |= branch.no_agent;
+	state->prepared |= branch.prepared.is;
+}
+
+static struct present_state present_state_of(const struct door_port *port,
+					     uint64_t number)
+{
+	struct present_state state = { .active = false };
+
+	state.active = core_show(port->core(port->ctx), number,
+				 port->now_ms(port->ctx), &state.gtx,
+				 note_branch_state, &state) == OK;
+	return state;
+}
+
+/* "now": counts the transactions to which the action was, or would be, applied. */
+static void put_present_counts(struct json *j, const struct door_port *port,
+			       const struct bulk_job *job,
+			       struct bulk_items *items)
+{
+	uint64_t active = 0, hung = 0, no_agent = 0, prepared = 0;
+
+	for (size_t c = 0; c < job->n_chunks; c++) {
+		bulk_job_items(job, c, items);
+		for (size_t i = 0; i < items->n; i++) {
+			struct present_state state;
+
+			if (items->item[i].outcome != BULK_DONE)
+				continue;
+			state = present_state_of(port, items->item[i].number);
+			active += state.active;
+			hung += state.active &&
+				gtx_status_hung((int)state.gtx.status);
+			no_agent += state.no_agent;
+			prepared += state.prepared;
+		}
+	}
+	json_object(j, "now");
+	json_number(j, "active", active);
+	json_number(j, "hung", hung);
+	json_number(j, "no_agent", no_agent);
+	json_number(j, "prepared", prepared);
+	json_end(j);
+}
+
+static void put_job_members(struct json *j, const struct bulk_job *job)
 {
 	const struct bulk_head *head = &job->head;
 	bool finished = bulk_job_finished(job);
 
-	json_object(j, NULL);
 	json_id(j, "id", head->id);
 	json_text(j, "action", bytes_of(head->action->name));
 	json_masked_raw(j, "filter", head->filter);
@@ -85,15 +140,27 @@ static void put_job(struct json *j, const struct bulk_job *job)
 	json_number(j, "skipped", job->count[BULK_SKIPPED]);
 	json_number(j, "pending", finished ? 0 : job->count[BULK_PENDING]);
 	json_number(j, "cancelled", finished ? job->count[BULK_PENDING] : 0);
+}
+
+static void put_job(struct json *j, const struct bulk_job *job)
+{
+	json_object(j, NULL);
+	put_job_members(j, job);
 	json_end(j);
 }
 
 /* Answers with the job, or with the error of a change to it. */
-static enum http_verdict answer_job(struct http_answer *answer, int rc,
+static enum http_verdict answer_job(const struct http_api *api,
+				    struct http_call *call,
+				    struct http_answer *answer, int rc,
 				    unsigned status, const struct bulk_job *job)
 {
+	struct bulk_items *items = NULL;
 	struct json j;
 
+	/* Clients poll a running job, and the present counts walk all its transactions. */
+	if (rc == OK && bulk_job_finished(job))
+		items = arena_alloc(call->arena, sizeof *items);
 	if (rc == E_NOMEM)
 		return http_no_memory(answer);
 	if (rc == E_LIMIT) {
@@ -106,7 +173,11 @@ static enum http_verdict answer_job(struct http_answer *answer, int rc,
 	if (rc != OK)
 		return account_closed(answer);
 	j = http_answer_json(answer, status);
-	put_job(&j, job);
+	json_object(&j, NULL);
+	put_job_members(&j, job);
+	if (items)
+		put_present_counts(&j, api->port, job, items);
+	json_end(&j);
 	return HTTP_ANSWERED;
 }
 
@@ -184,7 +255,7 @@ enum http_verdict http_job_create(const struct http_api *api,
 	head.actor = request->actor;
 	head.reason = request->reason;
 	rc = bulk_job_create(api->port->jobs, &head, &job);
-	return answer_job(answer, rc, 202, job);
+	return answer_job(api, call, answer, rc, 202, job);
 }
 
 enum http_verdict http_job_start(const struct http_api *api,
@@ -211,7 +282,7 @@ enum http_verdict http_job_start(const struct http_api *api,
 	if (job->head.dry_run)
 		rc = bulk_job_start(api->port->jobs, job, request->actor,
 				    request->reason);
-	return answer_job(answer, rc, 202, job);
+	return answer_job(api, call, answer, rc, 202, job);
 }
 
 enum http_verdict http_job_cancel(const struct http_api *api,
@@ -230,7 +301,7 @@ enum http_verdict http_job_cancel(const struct http_api *api,
 	if (!bulk_job_finished(job))
 		rc = bulk_job_cancel(api->port->jobs, job, http_actor(call),
 				     order.reason);
-	return answer_job(answer, rc, 200, job);
+	return answer_job(api, call, answer, rc, 200, job);
 }
 
 /* ---- reading ---- */
@@ -243,7 +314,8 @@ enum http_verdict http_job_show(const struct http_api *api,
 	const struct bulk_job *job = find_job(api, call, answer);
 
 	(void)request;
-	return job ? answer_job(answer, OK, 200, job) : HTTP_ANSWERED;
+	return job ? answer_job(api, call, answer, OK, 200, job)
+		   : HTTP_ANSWERED;
 }
 
 enum http_verdict http_job_list(const struct http_api *api,
@@ -302,7 +374,26 @@ static const char *take_results_param(void *ctx, struct target_param p)
 	return "done, refused, skipped, pending or cancelled";
 }
 
-static void put_job_result(struct json *j, struct bytes coordinator,
+/* "now", unless the transaction's outcome has left memory. */
+static void put_present_state(struct json *j, const struct door_port *port,
+			      uint64_t number)
+{
+	const struct present_state state = present_state_of(port, number);
+	enum gtx_status status = state.gtx.status;
+
+	if (!state.active &&
+	    core_outcome(port->core(port->ctx), number, &status) != OK)
+		return;
+	json_object(j, "now");
+	json_text(j, "status", bytes_of(gtx_status_name((int)status)));
+	json_bool(j, "finished", !state.active);
+	json_bool(j, "hung", state.active && gtx_status_hung((int)status));
+	json_bool(j, "no_agent", state.no_agent);
+	json_masked_or_null(j, "last_error", state.gtx.last_error);
+	json_end(j);
+}
+
+static void put_job_result(struct json *j, const struct door_port *port,
 			   const struct bulk_job *job,
 			   const struct bulk_item *item)
 {
@@ -314,7 +405,7 @@ static void put_job_result(struct json *j, struct bytes coordinator,
 	if (item->outcome == BULK_REFUSED)
 		problem = bulk_problem_code(type, item);
 	json_object(j, NULL);
-	view_xid(j, "xid", coordinator, item->number);
+	view_xid(j, "xid", port->coordinator, item->number);
 	json_text(j, "name", item->name);
 	if (item->business_key.len > 0)
 		json_text(j, "business_key", item->business_key);
@@ -327,11 +418,12 @@ static void put_job_result(struct json *j, struct bytes coordinator,
 		json_text(j, "ended",
 			  type == RQ_DELETE ? BYTES("deleted")
 					    : BYTES("given_up"));
+	put_present_state(j, port, item->number);
 	json_end(j);
 }
 
 /* Writes one page. Returns the cursor of the next one, or 0. */
-static uint64_t put_job_results(struct json *j, struct bytes coordinator,
+static uint64_t put_job_results(struct json *j, const struct door_port *port,
 				const struct bulk_job *job,
 				const struct results_query *q,
 				struct bulk_items *items)
@@ -361,7 +453,7 @@ static uint64_t put_job_results(struct json *j, struct bytes coordinator,
 				continue;
 			if (given++ == q->limit)
 				return last;
-			put_job_result(j, coordinator, job, item);
+			put_job_result(j, port, job, item);
 			last = item->number;
 		}
 	}
@@ -388,7 +480,7 @@ enum http_verdict http_job_results(const struct http_api *api,
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_array(&j, "results");
-	next = put_job_results(&j, api->port->coordinator, job, &q, items);
+	next = put_job_results(&j, api->port, job, &q, items);
 	json_end(&j);
 	if (next > 0)
 		json_id(&j, "next", next);

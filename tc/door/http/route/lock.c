@@ -280,6 +280,7 @@ enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 			    &page);
 	json_end(&j);
 	view_unwatched(&j, page.core);
+	view_prepared_holders(&j, api->port);
 	json_bool(&j, "more", page.more);
 	json_end(&j);
 	return HTTP_ANSWERED;

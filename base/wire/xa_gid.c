@@ -1,5 +1,6 @@
-#include "rm-agent/xa/gid.h"
+#include "base/wire/xa_gid.h"
 
+#include "base/decimal.h"
 #include "base/xid.h"
 
 #include <sodium.h>
@@ -33,26 +34,24 @@ int xa_gid_make(struct xa_gid *out, struct bytes xid, uint64_t branch,
 		uint64_t session)
 {
 	struct xa_gid gid = { .branch = branch, .session = session };
-	struct bytes coordinator;
+	struct bytes coordinator, part;
+	char digits[DECIMAL_SIZE];
 	uint64_t number;
-	struct buf b;
-	int rc;
+	size_t len;
 
 	if (branch == 0 || xid_parse(xid, &coordinator, &number) != OK)
 		return E_INVALID;
 	if (xid.len > XA_PART_MAX)
 		return E_LIMIT;
 	memcpy(gid.gtrid, xid.data, xid.len);
-	buf_init(&b, &mem_heap);
-	buf_printf(&b, "%llu.%llu", (unsigned long long)branch,
-		   (unsigned long long)session);
-	rc = buf_error(&b);
-	if (rc == OK)
-		memcpy(gid.bqual, b.data, b.len);
-	buf_fini(&b);
-	if (rc == OK)
-		*out = gid;
-	return rc;
+	part = bytes_of(decimal_text(digits, branch));
+	memcpy(gid.bqual, part.data, part.len);
+	len = part.len;
+	gid.bqual[len++] = '.';
+	part = bytes_of(decimal_text(digits, session));
+	memcpy(gid.bqual + len, part.data, part.len);
+	*out = gid;
+	return OK;
 }
 
 int xa_gid_of_parts(struct xa_gid *out, uint64_t format, struct bytes gtrid,

@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_XA_GID_H
-#define RM_AGENT_XA_GID_H
+#ifndef WIRE_XA_GID_H
+#define WIRE_XA_GID_H
 
 /*
  * The name of a branch inside of a database: an XA xid with three parts.

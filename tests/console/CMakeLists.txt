@@ -39,6 +39,12 @@ add_test(NAME console/on_call
 add_test(NAME console/seata
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/seata.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
+add_executable(console_payout payout.c)
+target_link_libraries(console_payout PRIVATE treaty::treaty)
+add_test(NAME console/prepared
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/prepared.mjs ${CONSOLE_OUT}
+                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:console_payout>
+                 ${CONSOLE_OUT}-shots ${treaty_SOURCE_DIR}/scripts/servers)
 add_test(NAME console/manual
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/manual.mjs ${CONSOLE_OUT}
                  ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR}/../manual)
@@ -63,6 +69,6 @@ if(TARGET checkout-order)
   set_tests_properties(console/tour PROPERTIES LABELS console TIMEOUT 600)
 endif()
 set_tests_properties(console/code console/pages console/many console/group console/seata
-                     console/on_call console/lists console/manual
+                     console/on_call console/lists console/manual console/prepared
                      PROPERTIES LABELS console TIMEOUT 600)
 set_tests_properties(console/many PROPERTIES LABELS extra)

@@ -68,11 +68,14 @@ export class World {
 		this.targets = []; // URLs that treatyd may call, besides the participant
 		this.said = ''; // what treatyd wrote to stderr
 		this.refusing = true; // /fickle refuses until it is told not to
+		this.refused = ''; // the last body that /refuse got
 		this.deaf = false; // the webhook's receiver takes nothing
 		this.participant = createServer((request, response) => {
-			request.resume();
+			let body = '';
+			request.on('data', (part) => (body += part));
 			request.on('end', () => {
 				const path = new URL(request.url, 'http://x').pathname;
+				if (path === '/refuse') this.refused = body;
 				const no = path === '/refuse' || (path === '/fickle' && this.refusing);
 				const status = no ? 409 : path === '/busy' || (path === '/hook' && this.deaf) ? 500 : 200;
 				response.writeHead(status, { 'Content-Type': 'application/json' });

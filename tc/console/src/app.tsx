@@ -8,11 +8,11 @@ import { events, stream } from './lib/events';
 import { clock, number } from './lib/format';
 import { useLive } from './lib/live';
 import { logout, whoAmI } from './lib/login';
-import { hanging } from './lib/pulse';
+import { hanging, noteIncidents, openIncidents, stuck } from './lib/pulse';
 import { Link, urlOf, usePlace, type Place } from './lib/router';
 import { may, session, type Me, type Power } from './lib/session';
 import { useStore } from './lib/store';
-import type { Stats } from './lib/types';
+import type { Incidents, Stats } from './lib/types';
 import { setUtc, utc } from './lib/zone';
 import { AccessPage } from './pages/access';
 import { Account } from './pages/account';
@@ -215,6 +215,19 @@ function Hanging() {
 			announced.set(t('hanging.n', { n: number(n!) }));
 		before.current = n;
 	}, [n]);
+	const live = useLive<Incidents>('incidents', { every: 5000 });
+	useEffect(() => noteIncidents(live.error ? undefined : live.data), [live.data, live.error]);
+	useEffect(() => () => noteIncidents(undefined), []);
+	const open = useStore(openIncidents);
+	const nStuck = Math.max(useStore(stuck), n ?? 0);
+	if (open > 0)
+		return (
+			<Link class="badge bad alarm" to={urlOf([])}>
+				{t('incidents.n', { n: number(open) })}
+				{nStuck > 0 && ` · ${t('stuck.n', { n: number(nStuck) })}`}
+			</Link>
+		);
+	// An incident opens a few seconds after its first transaction has hung.
 	if (!n) return null;
 	return (
 		<Link class="badge bad alarm" to={urlOf(['transactions'], { hung: '1' })}>

@@ -204,6 +204,21 @@ export function usePlan<T extends object>(path: string, body: object | null): {
 	return { ...plan, again: useCallback(() => setRound((n) => n + 1), []) };
 }
 
+export function Warnings({ texts }: { texts: string[] }) {
+	if (texts.length === 0) return null;
+	return (
+		<div class="notice warn warnings">
+			{texts.map((text) => (
+				<p class="wrap">{text}</p>
+			))}
+		</div>
+	);
+}
+
+export function warningsOf(answer: Acted | undefined): string[] {
+	return (answer?.change?.warnings ?? []).map((text) => said(text).replace(/^./, (first) => first.toUpperCase()));
+}
+
 function Changes({ plan }: { plan: Plan }) {
 	const change = plan.answer?.change;
 	const before = change?.before?.status;
@@ -217,6 +232,7 @@ function Changes({ plan }: { plan: Plan }) {
 					{word('status', before)} → <strong>{word('status', after)}</strong>
 				</p>
 			)}
+			<Warnings texts={warningsOf(plan.answer)} />
 			{change && (
 				<ul>
 					{change.changes.map((text) => (

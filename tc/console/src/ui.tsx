@@ -8,7 +8,7 @@ import { escapeBidi } from './lib/bidi';
 import { duration, instant, number, shortXid } from './lib/format';
 import { pretty, printJson, type Json } from './lib/json';
 import type { Live } from './lib/live';
-import { hanging } from './lib/pulse';
+import { hanging, stuck } from './lib/pulse';
 import { arrived, Link, urlOf } from './lib/router';
 import { useStore } from './lib/store';
 import { setTheme, theme, type Theme } from './lib/theme';
@@ -28,14 +28,16 @@ export function statusText(kind: string, status: string, due?: string | null): s
 	return status === 'AsyncCommitting' && due === 'delivery' ? t('scheduled') : word(kind, status);
 }
 
-export function Status({ status, hung = false, kind = 'status', due }: {
+export function Status({ status, hung = false, kind = 'status', due, waits = false }: {
 	status: string;
 	hung?: boolean;
 	kind?: 'status' | 'branch' | 'run' | 'is';
 	due?: string | null;
+	waits?: boolean; /* for an agent, so even a good status is a warning */
 }) {
+	const tone = toneOfStatus(status, hung);
 	return (
-		<span class={`badge ${toneOfStatus(status, hung)}`} title={status}>
+		<span class={`badge ${waits && tone !== 'bad' ? 'warn' : tone}`} title={status}>
 			{hung && <span class="sr">{t('hung')}: </span>}
 			{statusText(kind, status, due)}
 		</span>
@@ -187,7 +189,7 @@ export function Page({ title, after, aside, children }: {
 	children: ComponentChildren;
 }) {
 	const heading = useRef<HTMLHeadingElement>(null);
-	const hung = useStore(hanging);
+	const hung = Math.max(useStore(hanging) ?? 0, useStore(stuck));
 	useEffect(() => {
 		document.title = `${hung ? `(${hung}) ` : ''}${escapeBidi(title)} · Treaty`;
 	}, [title, hung]);

@@ -110,6 +110,26 @@ test('a timeline has plain statuses and no second branch id, and keeps what peop
 	assert.equal(said('unknown: POST http://a/b answered 502', 'zh'), '结果未知：POST http://a/b 返回 502');
 });
 
+test('a forced end reads as a sentence, and its warnings keep their names and SQL in Chinese', () => {
+	for (const text of ['was STOP_RETRY: left unconfirmed', 'is left unconfirmed (last status: STOP_RETRY)'])
+		assert.equal(
+			said(`branch 7, XA on db, ${text}`, 'en'),
+			'branch 7, XA on db, is left unconfirmed (last status: retries stopped)',
+		);
+	for (const [text, chinese] of [
+		[
+			"do not redo or undo the work of branch 7 by hand: unless it has already ended, it stays prepared in db as 'g', and its locks block other writers",
+			"切勿手工补做或撤销分支 7 的变更：除非已经结束，它在 db 中保持已准备状态，名称为 'g'，其锁会阻塞其他写入",
+		],
+		[
+			"either let an agent of payout connect, which rolls back branch 7, or run this in that database: ROLLBACK PREPARED 'g'",
+			"让 payout 的客户端连接并回滚分支 7，或在该数据库中执行：ROLLBACK PREPARED 'g'",
+		],
+		['branch 7, AT on db, waits for an agent to commit it: none is connected', '分支 7（AT，db）等待客户端提交：目前没有客户端连接'],
+	])
+		assert.equal(said(text, 'zh'), chinese);
+});
+
 test('sentences stored by 0.1.0 and 0.2.0 translate like their present wording', () => {
 	for (const [stored, present] of [
 		['no answer within 50 ms', 'no response within 50 ms'],

@@ -13,6 +13,8 @@ type Rule = [RegExp, string | ((...parts: string[]) => string)];
 /* What follows a colon may be a sentence of its own. */
 const more = (text?: string) => (text ? `：${zh(text)}` : '');
 const by = (who?: string) => (who ? `，操作者 ${who}` : '');
+const agent = (of?: string) => (of ? ` ${of} 的客户端` : '客户端');
+const ending = (what: string) => (what.startsWith('commit') ? '提交' : '回滚');
 const named = (kind: string) => (name: string) => {
 	const key = `${kind}.${name}`;
 	return hasKey(key) ? translate('zh', key) : name;
@@ -150,6 +152,32 @@ const RULES: Rule[] = [
 		(id, mode, on, what, later) => `分支 ${id}（${mode}，${on}）将${later ? '在到期时' : ''}${word(what)}`],
 	[/^branch (\d+), (\w+) on (.*), was (\w+): (?:left unconfirmed|nobody confirms it any more)$/s,
 		(id, mode, on, was) => `分支 ${id}（${mode}，${on}）的状态是“${branch(was)}”：不再等待确认`],
+	[/^branch (\d+), (\w+) on (.*), is left unconfirmed \(last status: (\w+)\)$/s,
+		(id, mode, on, was) => `分支 ${id}（${mode}，${on}）的状态是“${branch(was)}”：不再等待确认`],
+	[/^branch (\d+), (\w+) on (.*), waits for an agent(?: of (.*))? to (commit it|roll it back): none is connected$/s,
+		(id, mode, on, of, what) => `分支 ${id}（${mode}，${on}）等待${agent(of)}${ending(what)}：目前没有客户端连接`],
+	// warnings
+	[/^do not redo or undo the work of branch (\d+) by hand: .*? it stays prepared in (.*) as (.*), and its locks block/s,
+		(id, database, name) => `切勿手工补做或撤销分支 ${id} 的变更：除非已经结束，它在 ${database} 中保持已准备状态，名称为 ${name}，其锁会阻塞其他写入`],
+	[/^either let an agent(?: of (.*))? connect, which (commits|rolls back) branch (\d+), or run this in that database: (.*)$/s,
+		(of, what, id, sql) => `让${agent(of)}连接并${ending(what)}分支 ${id}，或在该数据库中执行：${sql}`],
+	[/^branch (\d+) may stay prepared in (.*), where its locks block .* lists it, (commit it|roll it back) there/s,
+		(id, database, what) => `分支 ${id} 可能在 ${database} 中保持已准备状态并阻塞其他写入，其参与者不会再收到指令：若 pg_prepared_xacts 或 XA RECOVER 列出了它，请在数据库中${ending(what)}，切勿手工补做或撤销`],
+	[/^do either before (\S+) \(tombstone_keep\)/, (at) => `请在 ${at}（tombstone_keep）之前完成其中一项：treatyd 不再记得该提交后，客户端会回滚已准备的分支`],
+	[/^the same holds for (\d+) more XA branches/, (n) => `另有 ${n} 个 XA 分支同样如此，详见 treaty tx show`],
+	[/^no agent ends a prepared branch while the rest/, '事务的其余部分暂停或待人工处理期间，客户端不会结束已准备的分支'],
+	[/^do not redo or undo the work of a captured branch/, '切勿手工补做或撤销捕获分支的变更：客户端仍会对其数据行执行决议'],
+	[/^do not redo the work of an AT branch/, '切勿手工补做 AT 分支：其变更已在数据库中提交'],
+	[/^an AT branch keeps its changes unless/, 'AT 分支的变更会保留，除非未收到响应的尝试已将其撤销：仅当 treaty tx show XID --undo DSN 显示变更仍在时才可手工撤销'],
+	[/^an XA branch with a heuristic outcome has already ended/, '出现启发式结果的 XA 分支已在数据库中结束：修正之前请先核对数据'],
+	[/^a message is not delivered again/, '消息不会再次投递，但未收到响应的尝试可能已送达：手工补做之前请先核对消费者的数据'],
+	[/^a participant is not called again/, '不会再调用参与者，但未收到响应的尝试可能已生效：手工补做之前请先核对其数据'],
+	[/^a prepared XA branch keeps its locks in the database/, '已准备的 XA 分支仍持有数据库中的锁，暂停期间会阻塞其他写入'],
+	[/^an agent's recovery may still apply the decision/, '客户端的恢复流程仍可能对该分支执行决议；如需阻止，请暂停整个事务'],
+	[/^no agent is connected for (.*), so this takes effect only/s, (on) => `${on} 没有已连接的客户端，该操作要等客户端连接后才会生效`],
+	[/^the producer has not committed this message/, '生产者尚未提交该消息，其本地事务可能已回滚：请先核对其数据'],
+	[/^the application has not asked to commit/, '应用尚未请求提交，可能只完成了部分工作，例如已扣款但未入账：请确认没有缺少分支，否则请回滚'],
+	// what happened, or would, continued
 	[/^rows under capture stay locked until an agent applies the decision; /,
 		() => '捕获的行在客户端执行决议之前保持锁定；若无法执行，请用 treaty at resolve 结束它们'],
 	[/^rows under capture may still follow the decision; /, () => '捕获的行仍可能按决议处理；如需阻止，请暂停整个事务'],
@@ -249,11 +277,15 @@ function zh(text: string): string {
 /* The places where the coordinator names a status. The same word in a reason or an error stays. */
 const STATUS_PLACES: [RegExp, string][] = [
 	[/^((?:branch|step) \d+(?: attempt \d+ failed)?: )(\w+)(?: -> (\w+))?/, 'branch'],
-	[/^(branch \d+, \w+ on .*, was )(\w+)/s, 'branch'],
+	[/^(branch \d+, \w+ on .*, is left unconfirmed \(last status: )(\w+)/s, 'branch'],
 	[/^(transaction: )(\w+) -> (\w+)/, 'status'],
 ];
 
-function en(text: string): string {
+function en(stored: string): string {
+	const text = stored.replace(
+		/^(branch \d+, \w+ on .*), was (\w+): (?:left unconfirmed|nobody confirms it any more)$/s,
+		'$1, is left unconfirmed (last status: $2)',
+	);
 	for (const [pattern, kind] of STATUS_PLACES) {
 		const found = pattern.exec(text);
 		if (!found) continue;

@@ -63,6 +63,24 @@ export interface BranchSql {
 	omitted: number; /* further statements that did not fit */
 }
 
+/* An XA branch that may be prepared in its database. */
+export interface Prepared {
+	decision: 'commit' | 'rollback' | null;
+	name: string | null; /* null: its participant chose it */
+	statement: string | null;
+	remembered_until?: string; /* after a forced end */
+}
+
+export interface PreparedHolder {
+	xid: string;
+	name: string;
+	branch: string;
+	resource: string;
+	database?: string;
+	application: string;
+	no_agent: boolean;
+}
+
 export interface Branch {
 	id: string;
 	mode: string;
@@ -80,6 +98,8 @@ export interface Branch {
 	address?: string | null;
 	stopped?: boolean;
 	given_up?: boolean;
+	no_agent?: boolean;
+	prepared?: Prepared;
 	released?: string[];
 	application_data: string | null;
 	application_data_len: number;
@@ -114,6 +134,9 @@ export interface Unconfirmed {
 	saga?: Json;
 	mode?: string;
 	resource?: string;
+	database?: string;
+	application?: string;
+	prepared?: Prepared;
 	status?: string;
 	error?: string;
 	why?: string;
@@ -127,6 +150,7 @@ export interface PathEntry {
 	index?: number;
 	is: string;
 	attempts: number;
+	argument?: Json; /* in a saga as code */
 	error?: string;
 	message?: string;
 	step?: string; /* of one that waits for an answer, or sleeps: its name … */
@@ -153,6 +177,7 @@ export interface Run {
 	message: string | null;
 	path: PathEntry[];
 	calls: Call[];
+	inputs?: { task: number; input: Json }[]; /* while it is active */
 	point_of_no_return?: string; /* a step that is one, and may have run */
 	uncompensated?: { step: string; task: number; is: string }[];
 	early_answers?: { step: string; is: string }[];
@@ -256,6 +281,7 @@ export interface Unfinished {
 		mode?: string;
 		reason?: OrphanReason;
 		resource: string;
+		database?: string;
 		age_ms: number;
 	}[];
 }
@@ -304,6 +330,7 @@ export interface Change {
 	before?: { status: string; revision?: string };
 	after?: { status: string };
 	changes: string[];
+	warnings?: string[];
 }
 
 export interface Job {
@@ -324,12 +351,14 @@ export interface Job {
 	skipped: number; /* completed before the job reached them */
 	pending: number;
 	cancelled: number;
+	now?: { active: number; hung: number; no_agent: number; prepared: number }; /* of the done ones */
 }
 
 export interface JobResults {
 	results: {
 		xid: string; name: string | null; business_key?: string;
 		ended?: string | null; outcome: string; status: string | null; detail: string | null;
+		now?: { status: string; finished: boolean; hung: boolean; no_agent: boolean; last_error: string | null };
 	}[];
 	next: string | null;
 }
@@ -342,6 +371,7 @@ export interface Incident {
 	database?: string | null;
 	no_agent: boolean;
 	captured?: boolean; /* the rows stay locked until phase two */
+	prepared?: boolean; /* likewise, those of XA branches */
 	count: number;
 	peak: number;
 	trend: string;
@@ -360,6 +390,7 @@ export interface Incident {
 export interface Incidents {
 	incidents: Incident[];
 	resolved: Incident[];
+	stuck: number;
 	unlisted: number; /* stuck transactions whose causes are not tracked */
 }
 
@@ -392,6 +423,7 @@ export interface Blockers {
 	blockers: Blocker[];
 	total: number;
 	unwatched?: Unwatched[];
+	prepared?: PreparedHolder[];
 	orphaned?: number;
 }
 
@@ -414,6 +446,7 @@ export interface Waits {
 	edges: Wait[];
 	sessions: WaitingSession[];
 	unwatched: Unwatched[];
+	prepared?: PreparedHolder[];
 }
 
 export interface Lock {
@@ -471,6 +504,7 @@ export interface Agent {
 /* What transactions wait for, and nobody who is connected has. */
 export interface Missing {
 	resource: string;
+	database?: string;
 	waiting: number;
 	late: number;
 }

@@ -51,8 +51,8 @@ function NobodyHas({ missing }: { missing: Missing[] }) {
 				{missing.map((m) => (
 					<tr key={m.resource} class="hung">
 						<td>
-							<Link class="mono wrap" to={urlOf(['transactions'], { resource: m.resource })}>
-								{m.resource}
+							<Link class="mono wrap" to={urlOf(['transactions'], { resource: m.resource })} title={m.resource}>
+								{m.database ?? m.resource}
 							</Link>
 						</td>
 						<td class="right">{number(m.waiting)}</td>

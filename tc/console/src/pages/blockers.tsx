@@ -8,6 +8,7 @@ import { useLive, type Live } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import type { Blocker, Blockers } from '../lib/types';
 import { Empty, ErrorBox, Sentence, Shown, Status, TxLink } from '../ui';
+import { PreparedHolders } from './prepared';
 
 const FRESH = { on: ['locks'], every: 2000, quiet: 2000 };
 
@@ -78,19 +79,22 @@ export function BlockerList() {
 		<section aria-labelledby="blockers">
 			<h2 id="blockers">{t('blockers')}</h2>
 			<Shown live={live}>
-				{({ blockers, total, unwatched = [], orphaned = 0 }) => (
+				{({ blockers, total, unwatched = [], prepared = [], orphaned = 0 }) => (
 					<>
 						{unwatched.map(({ resource, database, no_agent }) => (
 							<p key={resource} class="notice warn wrap unwatched">
 								{t(no_agent ? 'blockers.no.agent' : 'blockers.no.report', { database: database ?? resource })}
 							</p>
 						))}
+						<PreparedHolders list={prepared} />
 						{orphaned > 0 && (
 							<p class="notice warn">
 								<Link to={urlOf([])}>{t('incident.orphaned_branches', { n: orphaned })}</Link>
 							</p>
 						)}
-						{blockers.length + unwatched.length + orphaned === 0 && <Empty good>{t('blockers.none')}</Empty>}
+						{blockers.length + unwatched.length + prepared.length + orphaned === 0 && (
+							<Empty good>{t('blockers.none')}</Empty>
+						)}
 						<Lines live={live} />
 						{total > blockers.length && (
 							<p class="quiet">{t('blockers.worst', { n: blockers.length, all: number(total) })}</p>

@@ -1,10 +1,11 @@
 /* Incidents: one line for each cause of stuck transactions, with the action that fits it. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { Act } from '../dialog';
 import { hasKey, t, word } from '../i18n';
 import { said } from '../i18n/said';
 import { duration, number } from '../lib/format';
 import { useLive } from '../lib/live';
+import { noteIncidents } from '../lib/pulse';
 import { Link, urlOf } from '../lib/router';
 import type { Incident, Incidents } from '../lib/types';
 import { Empty, pageOf, Sentence, Shown, When } from '../ui';
@@ -41,11 +42,11 @@ function placeOf({ cause, count, filter, kind, oldest_xid }: Incident): string |
 }
 
 function Line({ incident, onAct }: { incident: Incident; onAct: () => void }) {
-	const { cause, count, trend, no_agent, captured } = incident;
-	const action = no_agent && captured ? null : incident.action; /* only an agent helps */
+	const { cause, count, trend, no_agent, captured, prepared } = incident;
+	const action = no_agent ? null : incident.action; /* only an agent helps */
 	const to = placeOf(incident);
 	const why = no_agent
-		? t(captured ? 'incident.no.agent.captured' : 'incident.no.agent')
+		? t(captured ? 'incident.no.agent.captured' : prepared ? 'incident.no.agent.prepared' : 'incident.no.agent')
 		: incident.error && said(incident.error);
 	const all = `incident.all.${action}`;
 	return (
@@ -96,6 +97,7 @@ function Resolved({ list }: { list: Incident[] }) {
 
 export function IncidentList() {
 	const live = useLive<Incidents>('incidents', { every: 2000 });
+	useEffect(() => live.data && noteIncidents(live.data), [live.data]);
 	const [all, setAll] = useState(false);
 	const [chosen, setChosen] = useState<Incident | undefined>();
 	return (

@@ -126,11 +126,11 @@ export function LockPage({ query }: { query: Query }) {
 			<section aria-labelledby="waits">
 				<h2 id="waits">{t('waits')}</h2>
 				<Shown live={waits}>
-					{({ edges, sessions, unwatched }) => (
+					{({ edges, sessions, unwatched, prepared }) => (
 						<>
 							{edges.length > 0 && <WaitGraph edges={edges} />}
 							{sessions.length > 0 && <WaitingSessions sessions={sessions} />}
-							{edges.length + sessions.length === 0 && <Empty>{t(unwatched.length > 0 ? 'waits.unknown' : 'waits.none')}</Empty>}
+							{edges.length + sessions.length === 0 && <Empty>{t(unwatched.length > 0 || prepared ? 'waits.unknown' : 'waits.none')}</Empty>}
 						</>
 					)}
 				</Shown>

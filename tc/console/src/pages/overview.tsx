@@ -6,7 +6,8 @@ import { duration, number } from '../lib/format';
 import { useLive, type Live } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import { countOf, histogramsOf, quantile, since, type Histogram, type Histograms } from '../lib/latency';
-import { hungOf } from '../lib/pulse';
+import { hungOf, openIncidents } from '../lib/pulse';
+import { useStore } from '../lib/store';
 import type { Group, Page as TxPage, Stats, Unfinished } from '../lib/types';
 import { Empty, Page, right, Shown, Span, Status, Table } from '../ui';
 import { Charts } from './charts';
@@ -40,13 +41,14 @@ function Tiles({ stats, unfinished }: { stats: Stats; unfinished: Unfinished | u
 	const { core } = stats;
 	const hung = unfinished && hungOf(unfinished);
 	const late = unfinished?.late ?? 0;
+	const incidents = useStore(openIncidents);
 	return (
 		<div class="tiles">
 			<Tile
 				label={t('hung.now')}
 				value={hung === undefined ? '–' : number(hung)}
 				to={urlOf(['transactions'], { hung: '1' })}
-				tone={hung ? 'bad' : late ? '' : 'good'}
+				tone={hung ? 'bad' : late || incidents ? '' : 'good'}
 			/>
 			{late > 0 && (
 				<Tile label={t('late.now')} value={number(late)} to={urlOf(['transactions'], { late: '1' })} tone="bad" />
@@ -277,7 +279,7 @@ function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 					<tr key={`${b.xid} ${b.branch} ${b.resource}`} class="hung">
 						<td class="mono">{b.reason ? <Link to={urlOf(['transactions', b.xid])}>{b.xid}</Link> : b.xid}</td>
 						<td class="mono">{b.mode === 'AT' ? t('orphaned.captured') : b.branch}</td>
-						<td class="mono wrap">{b.resource}</td>
+						<td class="mono wrap" title={b.resource}>{b.database ?? b.resource}</td>
 						<td>{t(`orphaned.${b.reason ?? 'unknown'}`)}</td>
 						<td class="right">
 							<Span ms={b.age_ms} />

@@ -7,7 +7,7 @@ import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { graphOf, graphOfPath, taken, visits } from '../lib/machine';
-import type { Machine, Run } from '../lib/types';
+import type { Machine, PathEntry, Run } from '../lib/types';
 import { CodeOf, Empty, Facts, right, Status, Table } from '../ui';
 import type { Step } from './saga-acts';
 
@@ -51,6 +51,8 @@ export function RunView({ run, onGive }: { run: Run; onGive?: (step: Step) => vo
 	const { graph, known, loading } = useGraph(run);
 	const stateOf = new Map(run.path.map((e) => [e.task, e.state]));
 	const facts = factsOf(run);
+	const inputs = new Map(run.inputs?.map(({ task, input }) => [task, input]));
+	const inputOf = (e: PathEntry) => (inputs.has(e.task) ? inputs.get(e.task) : e.argument);
 	return (
 		<>
 			{facts.length > 0 && <Facts items={facts} />}
@@ -87,6 +89,12 @@ export function RunView({ run, onGive }: { run: Run; onGive?: (step: Step) => vo
 								<td>
 									{e.state}
 									{e.index !== undefined && <span class="quiet"> [{e.index}]</span>}
+									{inputOf(e) !== undefined && (
+										<details class="sent" open={e.is === 'hung'}>
+											<summary>{t('input.sent')}</summary>
+											<CodeOf value={inputOf(e)!} />
+										</details>
+									)}
 								</td>
 								<td>
 									{e.of !== undefined && `${e.of} ${stateOf.get(e.of) ?? ''}`}
@@ -100,7 +108,7 @@ export function RunView({ run, onGive }: { run: Run; onGive?: (step: Step) => vo
 									<td>
 										{e.is === 'hung' &&
 											(['skip', 'input'] as const).map((what) => (
-												<Act key={what} onClick={() => onGive({ what, task: e.task, step: e.state })}>
+												<Act key={what} onClick={() => onGive({ what, task: e.task, step: e.state, input: inputs.get(e.task) })}>
 													{word('act', what)}
 												</Act>
 											))}

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { Act, ActDialog } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { path } from '../lib/api';
-import { parseJson, type Json } from '../lib/json';
+import { parseJson, printJson, type Json } from '../lib/json';
 import type { Run } from '../lib/types';
 import { When } from '../ui';
 
@@ -14,6 +14,7 @@ export interface Step {
 	what: Given;
 	task?: number; /* none: whatever fails */
 	step?: string; /* for people */
+	input?: Json; /* what it was sent */
 }
 
 /* undefined: nothing is given. What is not JSON is thrown. */
@@ -36,7 +37,7 @@ export function bodyOf({ what, task }: Step, text: string): object | null {
 
 export function StepDialog({ xid, given, close }: { xid: string; given: Step; close: (done: boolean) => void }) {
 	const { what, task, step } = given;
-	const [text, setText] = useState('');
+	const [text, setText] = useState(what === 'input' && given.input !== undefined ? printJson(given.input) : '');
 	const body = bodyOf(given, text);
 	const verb = word('act', what);
 	const label = what === 'refuse' ? 'error.name' : what === 'input' ? 'input' : 'result';
@@ -56,7 +57,7 @@ export function StepDialog({ xid, given, close }: { xid: string; given: Step; cl
 					) : (
 						<textarea
 							class="mono"
-							rows={3}
+							rows={Math.min(Math.max(text.split('\n').length, 3), 12)}
 							spellcheck={false}
 							value={text}
 							onInput={(e) => setText(e.currentTarget.value)}

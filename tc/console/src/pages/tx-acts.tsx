@@ -149,10 +149,11 @@ export function TxDialog({ chosen, tx, close }: {
 	if (what === 'resolve') return <ResolveDialog xid={tx.xid} branch={branch!} onClose={close} />;
 	if (what === 'release')
 		return <ReleaseDialog xid={tx.xid} branch={branch!.id} keyText={key!} onClose={close} />;
+	const pivot = what === 'compensate' && tx.run?.point_of_no_return;
 	return (
 		<ActDialog
 			title={titleOf(chosen)}
-			explain={t(`act.${what}.explain` as Key)}
+			explain={pivot ? t('act.compensate.pivot', { step: pivot }) : t(`act.${what}.explain` as Key)}
 			verb={word('act', what)}
 			danger={!MILD.includes(what)}
 			path={pathOf(tx.xid, chosen)}

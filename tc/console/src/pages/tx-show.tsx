@@ -16,6 +16,7 @@ import {
 } from '../ui';
 import { OwnBlocking } from './blockers';
 import { DirtyRows, differenceOf } from './dirty';
+import { MissingAgents, PreparedNotices } from './prepared';
 import { Awaited, StepDialog, type Step } from './saga-acts';
 import { RunView } from './run';
 import { LockFailure, TimelineView } from './timeline';
@@ -115,7 +116,8 @@ function BranchRow({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) 
 					<span class="below quiet">{b.mode}</span>
 				</td>
 				<td>
-					<Status kind="branch" status={b.status} />
+					<Status kind="branch" status={b.status} waits={b.no_agent} />
+					{b.no_agent && <span class="tag">{t('no.agent')}</span>}
 					{b.in_flight && <span class="tag">{t('under.way')}</span>}
 					{b.stopped && b.status !== 'STOP_RETRY' && <span class="tag">{t('stopped')}</span>}
 					{b.given_up && <span class="tag">{t('given.up')}</span>}
@@ -163,10 +165,11 @@ function Branches({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 }
 
 function Head({ tx }: { tx: TxDetail }) {
+	const lacksAgent = tx.next_due !== 'delivery' && tx.branches.some((b) => b.no_agent);
 	return (
 		<Facts
 			items={[
-				[t('status'), <Status status={tx.status} hung={tx.hung} due={tx.next_due} />],
+				[t('status'), <Status status={tx.status} hung={tx.hung} due={tx.next_due} waits={lacksAgent} />],
 				[t('run'), tx.run && <Status kind="run" status={tx.run.status} hung={tx.run.status === 'hung'} />],
 				[t('business.key'), tx.business_key],
 				[t('kind'), tx.kind && word('kind', tx.kind)],
@@ -203,7 +206,7 @@ function NotConfirmed({ tx }: { tx: TxDetail }) {
 			<ul>
 				{list.map((u) => (
 					<li class="wrap">
-						{[u.saga !== undefined ? t('kind.saga') : String(u.branch ?? ''), u.mode, u.resource, u.status && word('branch', u.status), u.error, u.why]
+						{[u.saga !== undefined ? t('kind.saga') : String(u.branch ?? ''), u.mode, u.database ?? u.resource, u.status && word('branch', u.status), u.error, u.why]
 							.filter(Boolean)
 							.join(' · ')}
 					</li>
@@ -254,11 +257,12 @@ function Hung({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 	const me = useStore(session);
 	const seata = tx.branches.filter(isSeataDirty);
 	const rows = next.map(({ branch }) => branch && differenceOf(branch.detail)).filter((d) => !!d);
+	const pivot = troubleOf(tx) === 'saga' && tx.run?.point_of_no_return;
 	const binaryKey = seata.find((b) => b.last_error?.includes('binary primary key'))?.last_error;
 	return (
 		<section class="notice bad trouble" aria-labelledby="trouble">
 			<h2 id="trouble">{t('hung.notice')}</h2>
-			<p>{t(binaryKey ? 'why.seata.key' : `why.${troubleOf(tx)}` as Key)}</p>
+			<p>{pivot ? t('why.saga.pivot', { step: pivot }) : t(binaryKey ? 'why.seata.key' : `why.${troubleOf(tx)}` as Key)}</p>
 			{binaryKey && <p class="mono wrap">{said(binaryKey)}</p>}
 			{tx.why && <p>{said(tx.why)}</p>}
 			{tx.last_error && rows.length + seata.length === 0 && <p class="mono wrap">{said(tx.last_error)}</p>}
@@ -329,6 +333,8 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 				<>
 					{!tx.finished && !!tx.lock_count && <OwnBlocking xid={tx.xid} />}
 					<OrphanedRows tx={tx} />
+					<PreparedNotices tx={tx} />
+					<MissingAgents tx={tx} />
 					<Notices tx={tx} onAct={setChosen} />
 					<LockFailure tx={tx} />
 					{tx.run && !tx.finished && <Awaited run={tx.run} onGive={setGiven} />}

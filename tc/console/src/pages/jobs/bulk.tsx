@@ -1,7 +1,7 @@
 /* Starts a bulk job: a dry run selects the transactions, and the job acts on exactly those. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { Buttons, Frame, Reason } from '../../dialog';
+import { Buttons, Frame, Reason, Warnings } from '../../dialog';
 import { t, word, type Key } from '../../i18n';
 import { said } from '../../i18n/said';
 import { asProblem, get, path, send, type Problem } from '../../lib/api';
@@ -53,6 +53,13 @@ function Ineligible({ job }: { job: Job }) {
 	);
 }
 
+function warningsOfJob({ action, now }: Job): string[] {
+	if (!now || action === 'stop') return [];
+	if (action === 'give-up' || action === 'delete')
+		return now.prepared > 0 ? [t('bulk.prepared', { n: number(now.prepared) })] : [];
+	return now.no_agent > 0 ? [t('bulk.no.agent', { n: number(now.no_agent) })] : [];
+}
+
 function Preview({ job }: { job: Job | undefined }) {
 	return (
 		<div class="plan" aria-live="polite" aria-busy={!job?.finished}>
@@ -63,6 +70,7 @@ function Preview({ job }: { job: Job | undefined }) {
 						<strong>{t('bulk.matched', { n: number(job.matched) })}</strong>{' '}
 						{t('bulk.would', { n: number(job.done), refused: number(job.matched - job.done) })}
 					</p>
+					<Warnings texts={warningsOfJob(job)} />
 					{job.refused > 0 && <Ineligible job={job} />}
 					<p class="quiet">{t('bulk.fixed')}</p>
 				</>

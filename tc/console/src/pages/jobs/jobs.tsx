@@ -24,8 +24,34 @@ function Scope({ job }: { job: Job }) {
 	return <span class="mono wrap">{filterText(job.filter) || t('job.unfiltered')}</span>;
 }
 
+/* A pause counts as hung, too, but that is what its job was for. */
+function hasFailedAgain(job: Job): boolean {
+	return job.action !== 'stop' && !!job.now && job.now.hung + job.now.no_agent > 0;
+}
+
+/* What has become of the transactions since the action was applied. */
+function Aftermath({ job }: { job: Job }) {
+	if (!job.now || job.dry_run || job.done === 0 || job.action === 'stop') return null;
+	const { active, hung, no_agent } = job.now;
+	return (
+		<div class={`notice aftermath ${hasFailedAgain(job) ? 'bad' : active > 0 ? 'info' : 'good'}`}>
+			<p>{t('job.now', { n: number(job.done - active), all: number(job.done) })}</p>
+			{hung > 0 && (
+				<p>
+					<strong>{t('job.now.hung', { n: number(hung) })}</strong>
+				</p>
+			)}
+			{no_agent > 0 && <p>{t('bulk.no.agent', { n: number(no_agent) })}</p>}
+		</div>
+	);
+}
+
 function JobState({ job }: { job: Job }) {
-	const tone = !job.finished ? 'info' : job.state === 'completed' && job.refused === 0 ? 'good' : 'warn';
+	const tone = !job.finished
+		? 'info'
+		: job.state === 'completed' && job.refused === 0 && !hasFailedAgain(job)
+			? 'good'
+			: 'warn';
 	return (
 		<>
 			<span class={`badge ${tone}`}>{word('job', job.state)}</span>
@@ -114,6 +140,7 @@ function Results({ job, query }: { job: Job; query: Query }) {
 		every: job.finished ? 0 : 1000,
 		keep: true,
 	});
+	useEffect(live.refresh, [job.now?.active, job.now?.hung, job.now?.no_agent]);
 	return (
 		<section aria-labelledby="results">
 			<h2 id="results">{t('job.results')}</h2>
@@ -138,19 +165,26 @@ function Results({ job, query }: { job: Job; query: Query }) {
 							<Table
 								label={t('job.results')}
 								busy={live.loading}
-								heads={[t('transaction'), t('outcome'), t('job.status.then'), t('detail')]}
+								heads={[t('transaction'), t('outcome'), t('job.status.now'), t('detail')]}
 							>
 								{results.map((r) => (
-									<tr key={r.xid} class={r.outcome === 'refused' ? 'hung' : ''}>
+									<tr key={r.xid} class={r.outcome === 'refused' || r.now?.hung ? 'hung' : ''}>
 										<TxCell tx={r} />
 										<td>
 											<span class={`badge ${OUTCOME_TONES[r.outcome] ?? 'mute'}`}>{word('result', r.outcome)}</span>
 										</td>
 										<td>
-											{r.status && <Status status={r.status} />}
+											{r.now && <Status status={r.now.status} hung={r.now.hung} waits={r.now.no_agent} />}
+											{r.status && r.status !== r.now?.status && (
+												<small class="below quiet">{t('job.status.then', { status: word('status', r.status) })}</small>
+											)}
 											{r.ended && r.ended !== 'confirmed' && <small class="below urgent">{word('end', r.ended)}</small>}
 										</td>
-										<td class="wrap">{r.detail && said(r.detail)}</td>
+										<td class="wrap">
+											{r.now?.no_agent && !r.detail
+												? t('incident.no.agent')
+												: said(r.detail ?? r.now?.last_error ?? '')}
+										</td>
 									</tr>
 								))}
 							</Table>
@@ -164,11 +198,13 @@ function Results({ job, query }: { job: Job; query: Query }) {
 }
 
 export function JobShow({ id, query }: { id: string; query: Query }) {
-	const [finished, setFinished] = useState(false);
-	const live = useLive<Job>(path(['jobs', id]), { every: finished ? 0 : 400 });
+	const [every, setEvery] = useState(400);
+	const live = useLive<Job>(path(['jobs', id]), { every });
 	const [error, setError] = useState<Problem | undefined>();
 	const job = live.data;
-	useEffect(() => setFinished(!!job?.finished), [job?.finished]);
+	// A finished job is followed until its transactions have completed.
+	const pace = !job?.finished ? 400 : job.now?.active ? 2000 : 0;
+	useEffect(() => setEvery(pace), [pace]);
 	// Cancelling changes no transaction and is urgent, so it needs no confirmation.
 	const cancel = () => {
 		setError(undefined);
@@ -195,6 +231,7 @@ export function JobShow({ id, query }: { id: string; query: Query }) {
 							{!shown.finished && <p class="quiet">{t('job.stored')}</p>}
 							{shown.state === 'cancelled' && <p class="quiet">{t('job.cancelled.explain')}</p>}
 						</div>
+						<Aftermath job={shown} />
 						<Facts
 							items={[
 								[t('status'), <JobState job={shown} />],

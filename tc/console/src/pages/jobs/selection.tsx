@@ -3,7 +3,7 @@
  * its own request, by xid and with the previewed revision, so no filter can widen the action.
  */
 import { useEffect, useState } from 'preact/hooks';
-import { Act, Buttons, Frame, Reason } from '../../dialog';
+import { Act, Buttons, Frame, Reason, warningsOf } from '../../dialog';
 import { t, word, type Key } from '../../i18n';
 import { said } from '../../i18n/said';
 import { asProblem, path, Problem, send } from '../../lib/api';
@@ -67,6 +67,10 @@ type Reply = Acted | Problem;
 
 const FORCED_ENDS: Record<string, Key> = { 'give-up': 'end.given_up', delete: 'end.deleted' };
 
+function waitsForAgent(reply: Acted): string[] {
+	return (reply.change?.changes ?? []).filter((text) => text.endsWith(': none is connected')).map((text) => said(text));
+}
+
 function ReplyCell({
 	row,
 	action,
@@ -90,6 +94,9 @@ function ReplyCell({
 					</>
 				)}
 				{applied && FORCED_ENDS[action] && <small class="below urgent">{t(FORCED_ENDS[action])}</small>}
+				{[...warningsOf(reply), ...waitsForAgent(reply)].map((text) => (
+					<small class="below urgent wrap">{text}</small>
+				))}
 			</td>
 		);
 	return (

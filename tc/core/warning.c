@@ -83,7 +83,7 @@ static void warn_of_presumed_abort(struct warnings *w)
 	warn(w,
 	     fx_printf(
 		     fx,
-		     "do either before %.*s (tombstone_keep): once treatyd has forgotten the commit, an agent rolls a prepared branch back",
+		     "do either before %.*s (tombstone_keep): treatyd may then forget the commit, and an agent would roll a prepared branch back",
 		     TEXT(until)));
 }
 

@@ -680,7 +680,7 @@ static void advise_prepared(struct cli *c, const cJSON *branch, struct bytes id,
 		if (commits)
 			put_if_known(
 				c,
-				"\n  an agent rolls it back instead once treatyd has forgotten the commit, at ",
+				"\n  an agent would roll it back if treatyd has forgotten the commit, so do either before ",
 				json_string(prepared, "remembered_until"));
 	}
 	buf_put_char(&c->out, '\n');

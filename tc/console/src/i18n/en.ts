@@ -774,7 +774,7 @@ export const en = {
 	'prepared.statement': 'SQL statement',
 	'prepared.unnamed.commit': 'If pg_prepared_xacts or XA RECOVER lists it, and its participant will not end it, commit it there.',
 	'prepared.unnamed.rollback': 'If pg_prepared_xacts or XA RECOVER lists it, and its participant will not end it, roll it back there.',
-	'prepared.until': 'Do either before {at}. The coordinator then forgets the commit, and an agent rolls the branch back instead.',
+	'prepared.until': 'Do either before {at}. The coordinator may then forget the commit, and an agent would roll the branch back instead.',
 	'prepared.unreported': 'This notice stays after the branch has ended. It has ended if pg_prepared_xacts or XA RECOVER no longer lists it.',
 	'prepared.holders': 'Prepared XA branches hold locks in their databases. Only the database knows who waits for them.',
 	'problem.cross_site': 'Cross-site request rejected, or another window has logged in since. Reload the page.',

@@ -764,7 +764,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'prepared.statement': 'SQL 语句',
 	'prepared.unnamed.commit': '若 pg_prepared_xacts 或 XA RECOVER 列出了该分支，且其参与者不会结束它，请在数据库中提交。',
 	'prepared.unnamed.rollback': '若 pg_prepared_xacts 或 XA RECOVER 列出了该分支，且其参与者不会结束它，请在数据库中回滚。',
-	'prepared.until': '请在 {at} 之前完成其中一项。此后协调器不再记得该提交，客户端会改为回滚该分支。',
+	'prepared.until': '请在 {at} 之前完成其中一项。此后协调器可能不再记得该提交，届时客户端会改为回滚该分支。',
 	'prepared.unreported': '分支结束后此提示仍会保留。若 pg_prepared_xacts 或 XA RECOVER 不再列出该分支，即表示它已结束。',
 	'prepared.holders': '已准备的 XA 分支持有数据库中的锁。只有数据库知道谁在等待这些锁。',
 	'problem.cross_site': '跨站请求被拒绝，或已在其他窗口重新登录。请刷新页面。',

@@ -130,7 +130,7 @@ export interface TxDetail extends Tx {
 
 /* What nobody confirmed when an operator gave up or deleted. */
 export interface Unconfirmed {
-	branch?: Json;
+	branch?: string;
 	saga?: Json;
 	mode?: string;
 	resource?: string;

@@ -18,7 +18,7 @@ function preparedBranches(tx: TxDetail): PreparedBranch[] {
 		prepared
 			? [
 					{
-						id: String(branch),
+						id: branch ?? '',
 						application,
 						place: database ?? resource ?? '',
 						prepared,

@@ -71,8 +71,8 @@ int main(int argc, char **argv)
 {
 	static const struct mode *const modes[] = { &notify_msg, NULL };
 	static const struct route routes[] = {
-		{ "POST", "/down", handle_down },
-		{ "GET", "/audit", handle_audit },
+		{ "POST", "/down", handle_down, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "notify", argc, argv, schema, modes);

@@ -90,7 +90,7 @@ static bool open_treaty(struct app *app, const char *address)
 	options.application = app->name;
 	options.request_timeout_ms = 20000;
 	options.rollback_wait_ms = 10000;
-	if (treaty_open(&app->treaty, &options) == TREATY_OK &&
+	if (treaty_open_strict(&app->treaty, &options) == TREATY_OK &&
 	    treaty_hook_add(app->treaty, at_phase_two, NULL) == TREATY_OK)
 		return true;
 	fprintf(stderr, "%s: %s\n", app->name, treaty_last_error());
@@ -165,12 +165,26 @@ bool app_exec(struct app *app, struct exchange *x, const char *sql,
 	if (c) {
 		rc = database_exec(c, sql, params, n, result);
 		if (rc != TREATY_OK)
-			answer_error(x, 500, treaty_last_error());
+			answer_error(x, app_http_status(rc),
+				     treaty_last_error());
 		database_give(app->database, c);
 	} else {
 		answer_error(x, 503, "the database cannot be reached");
 	}
 	return rc == TREATY_OK;
+}
+
+void app_outside(struct app *app, struct exchange *x,
+		 void (*work)(struct app *app, struct exchange *x))
+{
+	struct treaty_tx *outside;
+
+	if (treaty_outside(app->treaty, &outside) != TREATY_OK) {
+		answer_error(x, 503, treaty_last_error());
+		return;
+	}
+	work(app, x);
+	treaty_release(outside);
 }
 
 static void add_number(cJSON *object, const char *name, double number)
@@ -311,16 +325,16 @@ static void handle_release(void *app, struct exchange *x)
 int app_run(struct app *app, const struct route *routes, size_t n)
 {
 	struct route all[ROUTES_MAX] = {
-		{ "POST", "/hold", handle_hold },
-		{ "GET", "/holding", handle_holding },
-		{ "POST", "/release", handle_release },
+		{ "POST", "/hold", handle_hold, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/holding", handle_holding, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/release", handle_release, TREATY_ROUTE_PUBLIC },
 	};
 	int rc;
 
 	if (n > ROUTES_MAX - 3)
 		abort();
 	memcpy(all + 3, routes, n * sizeof *routes);
-	rc = service_run(app->name, app->port, all, n + 3, app);
+	rc = service_run(app->treaty, app->name, app->port, all, n + 3, app);
 	app_stop(app);
 	return rc;
 }

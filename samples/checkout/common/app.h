@@ -66,10 +66,16 @@ void app_stop(struct app *app);
 /* Do the service's work in the mode that the request names; "at" if none. */
 void app_serve(void *app, struct exchange *x);
 
-/* Run one statement outside any transaction; false after answering an error. */
+/* Run one statement, in the thread's transaction if it has one; false after
+ * answering an error. */
 bool app_exec(struct app *app, struct exchange *x, const char *sql,
 	      const struct treaty_value *params, size_t n,
 	      struct treaty_result **result);
+
+/* Do work that no global transaction is to undo. Anywhere else, the strict
+ * handle refuses writes and calls on a thread without a transaction. */
+void app_outside(struct app *app, struct exchange *x,
+		 void (*work)(struct app *app, struct exchange *x));
 
 /* For the audit: what a SELECT of one number gives, added to a member of the
  * answer; app_count_left() to a member of its "left": what must be 0 when

@@ -7,24 +7,20 @@
 
 #include "samples/checkout/common/app.h"
 
-/*
- * `work` runs in one local transaction, hence one branch. It fills the answer
- * and returns TREATY_OK to commit; with another code, or a status of 400 and
- * above in the answer, everything it did is rolled back.
- *
- * What `work` refuses with 409 it may refuse because of a row that another
- * global transaction has changed and may yet roll back; and a local transaction
- * that met such a row's lock is rolled back. Then `claim` takes the global lock
- * of the row in question with a statement of its own, which waits for the other
- * one to end, and `work` looks again.
- */
-struct part {
-	int (*work)(struct connection *c, struct exchange *x);
-	int (*claim)(struct connection *c, struct exchange *x);
-};
+/* A mode's start: lets the demo stop a part before its local commit. */
+bool at_start(struct app *app);
 
-/* Do it for the transaction that the request's header TX_XID names. */
+/*
+ * Run `work` on a connection. The route has joined the caller's transaction, so
+ * each statement that writes is a branch. `work` fills the answer and returns
+ * TREATY_OK, or returns the code of a statement that failed.
+ *
+ * It needs no table of the requests that it has seen. If a call runs twice, the
+ * caller lacks a receipt and cannot commit; and order admits one attempt of a
+ * token at a time. A row of such a table could also be undecided, and would
+ * prove nothing.
+ */
 void at_participate(struct app *app, struct exchange *x,
-		    const struct part *part);
+		    int (*work)(struct connection *c, struct exchange *x));
 
 #endif

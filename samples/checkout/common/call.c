@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <treaty/treaty.h>
 
 #define ANSWER_MAX      65536
 #define CALL_TIMEOUT_MS 30000L
+#define TRIES           3
 #define NOT_NOW_MS      200 /* pause before who said 503 is asked again */
 
 struct text {
@@ -61,24 +61,37 @@ static size_t collect(char *data, size_t size, size_t n, void *to)
 	return size * n;
 }
 
-static struct curl_slist *headers(const char *xid)
+static void put_header(void *list, const char *name, const char *value)
 {
-	struct curl_slist *list =
-		curl_slist_append(NULL, "Content-Type: application/json");
-	char line[256];
+	struct curl_slist **headers = list;
+	char line[64 + TREATY_HEADER_MAX];
 
-	if (xid) {
-		snprintf(line, sizeof line, TREATY_XID_HEADER ": %s", xid);
-		list = curl_slist_append(list, line);
-		/* nginx drops headers with an underscore. */
-		snprintf(line, sizeof line, "TX-XID: %s", xid);
-		list = curl_slist_append(list, line);
+	snprintf(line, sizeof line, "%s: %s", name, value);
+	*headers = curl_slist_append(*headers, line);
+}
+
+static size_t collect_header(char *data, size_t size, size_t n, void *headers)
+{
+	char *line = strndup(data, size * n);
+	char *value = line ? strchr(line, ':') : NULL;
+
+	if (value) {
+		*value++ = 0;
+		value[strcspn(value, "\r\n")] = 0;
+		cJSON_AddStringToObject(headers, line,
+					value + strspn(value, " \t"));
 	}
-	return list;
+	free(line);
+	return size * n;
+}
+
+static const char *get_header(void *headers, const char *name)
+{
+	return cJSON_GetStringValue(cJSON_GetObjectItem(headers, name));
 }
 
 static long post_once(CURL *curl, const char *url, struct curl_slist *list,
-		      const char *body, struct text *answer)
+		      const char *body, struct text *answer, cJSON *headers)
 {
 	long status = 0;
 
@@ -92,38 +105,63 @@ static long post_once(CURL *curl, const char *url, struct curl_slist *list,
 	curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body);
 	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, collect);
 	curl_easy_setopt(curl, CURLOPT_WRITEDATA, answer);
+	curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, collect_header);
+	curl_easy_setopt(curl, CURLOPT_HEADERDATA, headers);
 	if (curl_easy_perform(curl) != CURLE_OK)
 		return 0;
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	return status;
 }
 
-long call_post(const char *base, const char *path, const char *xid,
-	       const cJSON *body, int tries, cJSON **answer)
+/* TREATY_OK: *status can be believed. */
+static int call_once(struct treaty *t, CURL *curl, const char *url,
+		     const char *body, struct text *answer, long *status)
+{
+	struct curl_slist *list = NULL;
+	struct treaty_call *call;
+	int rc = treaty_call_start(t, "POST", url, put_header, &list, &call);
+
+	if (rc == TREATY_OK) {
+		cJSON *headers = cJSON_CreateObject();
+
+		put_header(&list, "Content-Type", "application/json");
+		*status =
+			curl ? post_once(curl, url, list, body, answer, headers)
+			     : 0;
+		rc = treaty_call_end(call, (int)*status, get_header, headers);
+		cJSON_Delete(headers);
+	}
+	curl_slist_free_all(list);
+	return rc;
+}
+
+long call_post(struct treaty *t, const char *base, const char *path,
+	       const cJSON *body, cJSON **answer)
 {
 	struct text *text = calloc(1, sizeof *text);
 	char *body_text = cJSON_PrintUnformatted(body);
-	struct curl_slist *list = headers(xid);
 	char url[512];
 	long status = 0;
+	int rc = TREATY_OK;
 
 	*answer = NULL;
 	snprintf(url, sizeof url, "%s%s", base, path);
-	for (int i = 0; i < tries && (status == 0 || status == 503) && text &&
-			body_text && list;
-	     i++) {
-		CURL *curl = my_curl(i > 0 && status == 0);
-
+	for (int i = 0; i < TRIES && text && body_text; i++) {
 		if (status == 503)
 			(void)poll(NULL, 0, NOT_NOW_MS);
-		if (curl)
-			status = post_once(curl, url, list, body_text, text);
+		rc = call_once(t, my_curl(i > 0 && status == 0), url, body_text,
+			       text, &status);
+		if (rc != TREATY_OK || (status != 0 && status != 503))
+			break;
 	}
-	if (status) {
+	if (rc != TREATY_OK && status < 400) {
+		status = 0;
+		*answer = cJSON_CreateObject();
+		cJSON_AddStringToObject(*answer, "error", treaty_last_error());
+	} else if (status) {
 		text->data[text->len] = 0;
 		*answer = cJSON_Parse(text->data);
 	}
-	curl_slist_free_all(list);
 	free(body_text);
 	free(text);
 	return status;

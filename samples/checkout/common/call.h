@@ -2,22 +2,24 @@
 #define SAMPLES_CHECKOUT_COMMON_CALL_H
 
 /*
- * One service calls another: JSON over HTTP with libcurl, the transaction's
- * id in the headers TX_XID and TX-XID.
+ * One service calls another: JSON over HTTP with libcurl, between
+ * treaty_call_start() and treaty_call_end().
  */
 
 #include <cjson/cJSON.h>
+#include <treaty/call.h>
 
 /*
- * POST `body` to base + path. Returns the HTTP status and the answer's JSON
- * (to be deleted by the caller; may be NULL), or 0 if no answer came: then it
- * is not known whether the work was done.
+ * POST `body` to base + path, in the thread's transaction or treaty_outside().
+ * Returns the HTTP status and the answer's JSON (to be deleted by the caller;
+ * may be NULL). Returns 0 if no answer came, or in a transaction a success
+ * without a receipt: then it is not known whether the work was done.
  *
- * An answer that is lost is asked for again, and so is one that says "not known,
- * or not now" (503), up to `tries` times in all; so the callee must know a
- * request that it has seen before (the token).
+ * A call is sent up to three times if its answer is lost or 503. A callee with
+ * a barrier runs it once. In AT mode it may run twice; the first receipt is then
+ * missing, so the transaction rolls back.
  */
-long call_post(const char *base, const char *path, const char *xid,
-	       const cJSON *body, int tries, cJSON **answer);
+long call_post(struct treaty *t, const char *base, const char *path,
+	       const cJSON *body, cJSON **answer);
 
 #endif

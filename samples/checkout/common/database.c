@@ -147,16 +147,18 @@ static bool open_native(struct database *d, struct connection *c)
 
 static bool open_at(struct database *d, struct connection *c)
 {
+	/* Short, because treaty_retry() repeats a checkout after a conflict. */
+	static const struct treaty_at_options o = { .lock_wait_ms = 4000 };
 	int rc;
 
 	if (!open_native(d, c))
 		return false;
 	if (c->kind == SQLITE)
-		rc = treaty_at_wrap_sqlite(d->t, c->native, NULL, &c->at);
+		rc = treaty_at_wrap_sqlite(d->t, c->native, &o, &c->at);
 	else if (c->kind == MARIADB)
-		rc = treaty_at_wrap_mysql(d->t, c->native, NULL, &c->at);
+		rc = treaty_at_wrap_mysql(d->t, c->native, &o, &c->at);
 	else
-		rc = treaty_at_wrap_pg(d->t, c->native, NULL, &c->at);
+		rc = treaty_at_wrap_pg(d->t, c->native, &o, &c->at);
 	if (rc == TREATY_OK)
 		return true;
 	fprintf(stderr, "%s\n", treaty_last_error());
@@ -202,7 +204,8 @@ static void close_slot(struct slot *s)
 static bool make_schema(struct database *d, const char *const *schema)
 {
 	struct connection *c = database_take(d);
-	bool ok = c != NULL;
+	struct treaty_tx *outside = NULL;
+	bool ok = c && treaty_outside(d->t, &outside) == TREATY_OK;
 
 	for (; ok && *schema; schema++) {
 		ok = database_exec(c, *schema, NULL, 0, NULL) == TREATY_OK;
@@ -210,6 +213,7 @@ static bool make_schema(struct database *d, const char *const *schema)
 			fprintf(stderr, "%s: %s\n", *schema,
 				treaty_last_error());
 	}
+	treaty_release(outside);
 	if (c)
 		database_give(d, c);
 	return ok;

@@ -1,7 +1,5 @@
 #include "samples/checkout/common/service.h"
 
-#include <treaty/treaty.h>
-
 #include <inttypes.h>
 #include <microhttpd.h>
 #include <netinet/in.h>
@@ -15,6 +13,7 @@
 #define BODY_MAX 65536
 
 struct service {
+	struct treaty *treaty;
 	const struct route *routes;
 	size_t n;
 	void *app;
@@ -104,12 +103,45 @@ static bool route_fits(const struct route *r, const char *method,
 	return strcmp(r->path, path) == 0;
 }
 
+static const char *get_header(void *connection, const char *name)
+{
+	return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
+}
+
+static void put_header(void *headers, const char *name, const char *value)
+{
+	cJSON_AddStringToObject(headers, name, value);
+}
+
+static void run_handler(const struct service *s, const struct route *r,
+			struct exchange *x, cJSON *headers)
+{
+	struct treaty_tx *tx;
+	int rc = treaty_serve_start(s->treaty, r->kind, r->method, x->path,
+				    get_header, x->connection, &tx);
+	int status;
+
+	if (rc != TREATY_OK) {
+		answer_error(x, rc == TREATY_E_INVALID ? 400 : 503,
+			     treaty_last_error());
+		return;
+	}
+	if (r->kind == TREATY_ROUTE_JOINS)
+		x->xid = treaty_xid(tx);
+	r->handle(s->app, x);
+	status = treaty_serve_end(tx, x->status, put_header, headers);
+	if (status != x->status) { /* the handler has overlooked a failure */
+		answer_forget(x);
+		answer_error(x, status, treaty_last_error());
+	}
+}
+
 static void dispatch(const struct service *s, const char *method,
-		     struct exchange *x)
+		     struct exchange *x, cJSON *headers)
 {
 	for (size_t i = 0; i < s->n; i++) {
 		if (route_fits(&s->routes[i], method, x->path)) {
-			s->routes[i].handle(s->app, x);
+			run_handler(s, &s->routes[i], x, headers);
 			return;
 		}
 	}
@@ -117,7 +149,8 @@ static void dispatch(const struct service *s, const char *method,
 }
 
 static enum MHD_Result send_answer(struct MHD_Connection *connection,
-				   const struct exchange *x)
+				   const struct exchange *x,
+				   const cJSON *headers)
 {
 	char *text = cJSON_PrintUnformatted(x->answer);
 	struct MHD_Response *response;
@@ -132,6 +165,8 @@ static enum MHD_Result send_answer(struct MHD_Connection *connection,
 		return MHD_NO;
 	}
 	MHD_add_response_header(response, "Content-Type", "application/json");
+	for (const cJSON *h = headers ? headers->child : NULL; h; h = h->next)
+		MHD_add_response_header(response, h->string, h->valuestring);
 	queued = MHD_queue_response(connection, (unsigned)x->status, response);
 	MHD_destroy_response(response);
 	return queued;
@@ -149,20 +184,17 @@ static enum MHD_Result answer(const struct service *s,
 			      .connection = connection,
 			      .status = 200,
 			      .answer = cJSON_CreateObject() };
+	cJSON *headers = cJSON_CreateObject();
 	enum MHD_Result queued;
 
-	x.xid = MHD_lookup_connection_value(connection, MHD_HEADER_KIND,
-					    TREATY_XID_HEADER);
-	if (!x.xid)
-		x.xid = MHD_lookup_connection_value(connection, MHD_HEADER_KIND,
-						    "TX-XID");
 	if (upload->too_large)
 		answer_error(&x, 413, "the body is too large");
 	else if (!cJSON_IsObject(body))
 		answer_error(&x, 400, "the body must be a JSON object");
 	else
-		dispatch(s, method, &x);
-	queued = send_answer(connection, &x);
+		dispatch(s, method, &x, headers);
+	queued = send_answer(connection, &x, headers);
+	cJSON_Delete(headers);
 	cJSON_Delete(x.answer);
 	cJSON_Delete(body);
 	return queued;
@@ -210,10 +242,10 @@ static void wait_for_the_end(const sigset_t *ends)
 		;
 }
 
-int service_run(const char *name, uint16_t port, const struct route *routes,
-		size_t n, void *app)
+int service_run(struct treaty *t, const char *name, uint16_t port,
+		const struct route *routes, size_t n, void *app)
 {
-	struct service s = { routes, n, app };
+	struct service s = { t, routes, n, app };
 	struct sockaddr_in here = { .sin_family = AF_INET,
 				    .sin_port = htons(port),
 				    .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };

@@ -3,11 +3,13 @@
 
 /*
  * A small JSON-over-HTTP server on libmicrohttpd: what the three services
- * have in common. Nothing here knows of transactions.
+ * have in common.
  *
  * Rules
  * -----
  *  - A handler runs on a thread of its connection and may block.
+ *  - It runs between treaty_serve_start() and treaty_serve_end(): in the
+ *    caller's transaction if its route joins, and else in none.
  *  - Request bodies are JSON objects of at most 64 KiB.
  */
 
@@ -15,11 +17,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <treaty/call.h>
 
 struct exchange {
 	const char *path;
 	const cJSON *body; /* the request's JSON object; empty for GET */
-	const char *xid;   /* header TX_XID or TX-XID, or NULL */
+	const char *xid;   /* the caller's, if the route joins; else NULL */
 	void *connection;  /* struct MHD_Connection */
 	int status;        /* HTTP status of the answer; starts as 200 */
 	cJSON *answer;     /* an empty object to fill */
@@ -29,6 +32,7 @@ struct route {
 	const char *method;
 	const char *path; /* exactly, or up to a final '*' */
 	void (*handle)(void *app, struct exchange *x);
+	enum treaty_route kind;
 };
 
 /*
@@ -36,8 +40,8 @@ struct route {
  * "NAME ready http://127.0.0.1:PORT" when it listens. Returns a program's exit
  * status.
  */
-int service_run(const char *name, uint16_t port, const struct route *routes,
-		size_t n, void *app);
+int service_run(struct treaty *t, const char *name, uint16_t port,
+		const struct route *routes, size_t n, void *app);
 
 /* Answer with a status and {"error": text}. */
 void answer_error(struct exchange *x, int status, const char *text);

@@ -89,10 +89,6 @@ bool tcc_try(struct app *app, struct exchange *x, const struct tcc_part *part)
 
 	if (!want_text(x, "branch", &barrier.branch_id))
 		return false;
-	if (!x->xid) {
-		answer_error(x, 400, "the header TX_XID is missing");
-		return false;
-	}
 	end = barrier_run(app, &barrier, part->on_try, x->body, why);
 	barrier_answer(x, end, why);
 	return end == BARRIER_DONE;

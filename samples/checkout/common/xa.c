@@ -82,29 +82,12 @@ static bool first_time(struct app *app, const char *xid)
 	return verdict == TREATY_BARRIER_RUN;
 }
 
-static void participate_once(struct app *app, struct exchange *x,
-			     barrier_work work)
-{
-	struct treaty_tx *tx = NULL;
-
-	if (!first_time(app, x->xid)) {
-		answer_error(x, 409, "this request was here before");
-		return;
-	}
-	if (treaty_join(app->treaty, x->xid, &tx) != TREATY_OK) {
-		answer_error(x, 400, treaty_last_error());
-		return;
-	}
-	(void)xa_branch(app, x, work, x->body);
-	treaty_release(tx);
-}
-
 void xa_participate(struct app *app, struct exchange *x, barrier_work work)
 {
 	if (!app->xa)
 		answer_error(x, 400, "SQLite has no XA");
-	else if (!x->xid)
-		answer_error(x, 400, "the header TX_XID is missing");
+	else if (!first_time(app, x->xid))
+		answer_error(x, 409, "this request was here before");
 	else
-		participate_once(app, x, work);
+		(void)xa_branch(app, x, work, x->body);
 }

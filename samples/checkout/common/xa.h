@@ -18,10 +18,9 @@ bool xa_branch(struct app *app, struct exchange *x, barrier_work work,
 	       const cJSON *what);
 
 /*
- * The request of user or goods, for the transaction that its header TX_XID
- * names: a branch, once. A branch's rows are locked until the decision, so the
- * same request again could not even look whether it was here before; it is
- * refused, and the checkout rolled back.
+ * The request of user or goods, in the caller's transaction: a branch, once.
+ * A branch's rows are locked until the decision, so a repeated call would wait
+ * for its own transaction; it is refused at once.
  */
 void xa_participate(struct app *app, struct exchange *x, barrier_work work);
 

@@ -143,13 +143,14 @@ def late_commands(stack):
     return f"{ending(commit.result())}, {ending(rollback.result())}"
 
 
-@scenario("a request that comes twice", "committed once", ALL)
+@scenario("a request that comes twice", {
+    "*": "committed once",
+    "at": "rolled back"}, ALL)  # order has one receipt for two debits
 def request_twice(stack):
     before = wallet_of(stack, "u9")
     stack.lossy.doubled = []
     stack.lossy.double = 1
-    # Others' own memory of tokens cannot cope with both in one moment; then
-    # one is refused, and the checkout with it. The barrier can.
+    # Only TCC's barrier gives both a success if they come in one moment.
     stack.lossy.at_once = stack.mode == "tcc"
     end = ending(stack.checkout("double", user="u9", item="book"))
     check(len(stack.lossy.doubled) == 1, "no request came twice")

@@ -224,13 +224,10 @@ def guarded_until_rollback(stack):
     return end
 
 
-# the packages commit no call whose receipt is lost
-@scenario("an answer lost on the network", "rolled back, then committed",
-          services="polyglot")
 @scenario("an answer lost on the network", {
-    "*": "committed",
-    # its rows are locked: asked again, user cannot look what it has done
-    "xa": "rolled back, then committed"}, "at tcc xa", services="c")
+    "*": "committed",  # the barrier makes the repeated call harmless
+    "at": "rolled back, then committed",  # its receipt is lost with it
+    "xa": "rolled back, then committed"}, "at tcc xa")
 def lost_answer(stack):
     before = wallet_of(stack, "u8")
     lost = stack.lossy.lost

@@ -105,7 +105,7 @@ int main(int argc, char **argv)
 {
 	static const struct mode *const modes[] = { &events, NULL };
 	static const struct route routes[] = {
-		{ "GET", "/audit", handle_audit },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "mails", argc, argv, schema, modes);

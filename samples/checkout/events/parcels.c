@@ -139,7 +139,7 @@ int main(int argc, char **argv)
 	static const struct mode *const modes[] = { &parcels_amqp,
 						    &parcels_nats, NULL };
 	static const struct route routes[] = {
-		{ "GET", "/audit", handle_audit },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "parcels", argc, argv, schema, modes);

@@ -144,9 +144,9 @@ int main(int argc, char **argv)
 					  .start = start };
 	static const struct mode *const modes[] = { &sale, NULL };
 	static const struct route routes[] = {
-		{ "POST", "/stock", orders_handle_stock },
-		{ "POST", "/buy", handle_buy },
-		{ "POST", "/pay", orders_handle_pay },
+		{ "POST", "/stock", orders_handle_stock, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/buy", handle_buy, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/pay", orders_handle_pay, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "shop", argc, argv, orders_schema, modes);

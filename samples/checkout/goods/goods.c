@@ -1,9 +1,8 @@
 /*
- * goods: the shelf, and what was picked from it for which checkout, so that it
- * is picked once even if it is asked for twice. How is in goods_at.c,
- * goods_tcc.c, …
+ * goods: the shelf. How an item is picked is in goods_at.c, goods_tcc.c, …
  *
- *   POST /pick {"mode", "token", "item", "quantity"} and the header TX_XID
+ *   POST /pick {"mode", "item", "quantity"}   in the caller's transaction
+ *   POST /price {"item", "quantity"}          picks nothing
  *     200 {"amount": …}   what it costs
  */
 
@@ -13,13 +12,10 @@ static const char *const schema[] = {
 	"CREATE TABLE IF NOT EXISTS stock (item TEXT NOT NULL PRIMARY KEY, "
 	"quantity INTEGER NOT NULL, frozen INTEGER NOT NULL, "
 	"price INTEGER NOT NULL)",
-	"CREATE TABLE IF NOT EXISTS picking (token TEXT NOT NULL PRIMARY KEY, "
-	"item TEXT NOT NULL, quantity INTEGER NOT NULL)",
 	NULL,
 };
 
-/* Put something on the shelf; for the demo, outside any transaction. */
-static void handle_put_stock(void *app, struct exchange *x)
+static void put_stock(struct app *app, struct exchange *x)
 {
 	struct treaty_value p[3];
 	int64_t quantity, price;
@@ -36,6 +32,12 @@ static void handle_put_stock(void *app, struct exchange *x)
 		 "INSERT INTO stock (item, quantity, frozen, price) VALUES (?, "
 		 "?, 0, ?)",
 		 p, 3, NULL);
+}
+
+/* Put something on the shelf, for the demo. */
+static void handle_put_stock(void *app, struct exchange *x)
+{
+	app_outside(app, x, put_stock);
 }
 
 bool goods_answer_price(struct app *app, struct exchange *x)
@@ -62,6 +64,11 @@ bool goods_answer_price(struct app *app, struct exchange *x)
 	return x->status == 200;
 }
 
+static void handle_price(void *app, struct exchange *x)
+{
+	(void)goods_answer_price(app, x);
+}
+
 static void handle_audit(void *ctx, struct exchange *x)
 {
 	struct app *app = ctx;
@@ -80,9 +87,10 @@ int main(int argc, char **argv)
 						    &goods_msg, &goods_delay,
 						    NULL };
 	static const struct route routes[] = {
-		{ "POST", "/pick", app_serve },
-		{ "POST", "/stock", handle_put_stock },
-		{ "GET", "/audit", handle_audit },
+		{ "POST", "/pick", app_serve, TREATY_ROUTE_JOINS },
+		{ "POST", "/price", handle_price, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/stock", handle_put_stock, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "goods", argc, argv, schema, modes);

@@ -7,8 +7,8 @@
 
 #include "samples/checkout/common/app.h"
 
-/* What the picked items cost, as "amount" of the answer, looked up outside any
- * transaction. False after answering why not. */
+/* What the picked items cost, as "amount" of the answer. Prices never change,
+ * so a plain read will do. False after answering why not. */
 bool goods_answer_price(struct app *app, struct exchange *x);
 
 extern const struct mode goods_at, goods_tcc, goods_xa, goods_saga, goods_msg,

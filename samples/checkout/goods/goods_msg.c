@@ -1,6 +1,5 @@
 /*
- * goods in mode msg: it names the price when asked, and picks when it hears
- * that the money was paid.
+ * goods in mode msg: it picks when it hears that the money was paid.
  */
 
 #include "samples/checkout/common/msg.h"
@@ -35,9 +34,4 @@ static bool start(struct app *app)
 	       msg_subscribe(app, "goods", part.consumer);
 }
 
-static void serve(struct app *app, struct exchange *x)
-{
-	(void)goods_answer_price(app, x);
-}
-
-const struct mode goods_msg = { .name = "msg", .start = start, .serve = serve };
+const struct mode goods_msg = { .name = "msg", .start = start };

@@ -14,7 +14,6 @@
 #include "samples/checkout/order/order.h"
 
 #include <stdio.h>
-#include <string.h>
 
 static const char *const schema[] = {
 	"CREATE TABLE IF NOT EXISTS orders (id BIGINT NOT NULL PRIMARY KEY, "
@@ -22,64 +21,10 @@ static const char *const schema[] = {
 	"user_id VARCHAR(64) NOT NULL, item VARCHAR(64) NOT NULL, "
 	"quantity BIGINT NOT NULL, amount BIGINT NOT NULL, "
 	"state VARCHAR(16) NOT NULL)",
+	"CREATE TABLE IF NOT EXISTS attempt (token VARCHAR(64) NOT NULL "
+	"PRIMARY KEY, xid VARCHAR(128) NOT NULL)",
 	NULL,
 };
-
-static bool is_committed(int status)
-{
-	return status == TREATY_STATUS_COMMITTING ||
-	       status == TREATY_STATUS_COMMIT_RETRYING ||
-	       status == TREATY_STATUS_ASYNC_COMMITTING ||
-	       status == TREATY_STATUS_COMMITTED;
-}
-
-/* A row is there: is its transaction decided, and how? A row that says "paid"
- * and will be undone vanishes before the coordinator forgets its transaction,
- * so one whose xid is not known any more was committed long ago. */
-static void answer_known(struct app *app, struct exchange *x, int64_t id,
-			 const char *xid, const char *state)
-{
-	int status = TREATY_STATUS_UNKNOWN;
-	int rc = treaty_status(app->treaty, xid, &status);
-
-	cJSON_AddStringToObject(x->answer, "xid", xid);
-	if (strcmp(state, "cancelled") == 0)
-		answer_error(x, 409, "this checkout was cancelled");
-	else if ((rc == TREATY_OK && is_committed(status)) ||
-		 (rc == TREATY_E_NOTFOUND && strcmp(state, "paid") == 0))
-		put_id(x->answer, "order", id);
-	else if (rc == TREATY_E_UNKNOWN)
-		answer_error(x, 503, "the outcome of this checkout is unknown");
-	else
-		answer_error(x, 503,
-			     "this checkout is not decided yet; ask again");
-}
-
-/* True if the token was seen before, in another transaction than this one;
- * then the answer is given. */
-static bool answer_repeated(struct app *app, struct exchange *x,
-			    const char *token, const char *xid)
-{
-	const struct treaty_value p[] = { treaty_text(token),
-					  treaty_text(xid) };
-	struct treaty_result *r = NULL;
-	bool found;
-
-	if (!app_exec(app, x,
-		      "SELECT id, xid, state FROM orders "
-		      "WHERE token = ? AND xid <> ?",
-		      p, 2, &r))
-		return true;
-	found = treaty_result_rows(r) > 0;
-	if (found) {
-		answer_forget(x);
-		answer_known(app, x, treaty_result_int(r, 0, 0),
-			     treaty_result_text(r, 0, 1),
-			     treaty_result_text(r, 0, 2));
-	}
-	treaty_result_free(r);
-	return found;
-}
 
 static void handle_checkout(void *ctx, struct exchange *x)
 {
@@ -87,13 +32,14 @@ static void handle_checkout(void *ctx, struct exchange *x)
 	struct checkout co;
 	const cJSON *xid;
 
-	if (!checkout_read(x, &co) || answer_repeated(app, x, co.token, ""))
+	if (!checkout_read(x, &co) ||
+	    order_answer_repeated(app, x, co.token, ""))
 		return;
 	app_serve(app, x);
 	xid = cJSON_GetObjectItemCaseSensitive(x->answer, "xid");
 	/* Another one with this token may have come in between. */
 	if (x->status == 409 && xid)
-		(void)answer_repeated(app, x, co.token, xid->valuestring);
+		(void)order_answer_repeated(app, x, co.token, xid->valuestring);
 }
 
 static void handle_audit(void *ctx, struct exchange *x)
@@ -132,9 +78,9 @@ int main(int argc, char **argv)
 		&order_delay, &order_mixed,      NULL,
 	};
 	static const struct route routes[] = {
-		{ "POST", "/checkout", handle_checkout },
-		{ "POST", "/pay", order_handle_pay },
-		{ "GET", "/audit", handle_audit },
+		{ "POST", "/checkout", handle_checkout, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/pay", order_handle_pay, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "order", argc, argv, schema, modes);

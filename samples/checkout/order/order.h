@@ -7,6 +7,8 @@
 
 #include "samples/checkout/common/app.h"
 
+#define ORDER_ATTEMPTS 3 /* of a transaction that meets lock conflicts */
+
 struct checkout {
 	const char *token, *user, *item;
 	int64_t quantity;
@@ -23,15 +25,25 @@ bool checkout_number(struct app *app, struct exchange *x, struct checkout *co);
 /* All of it as JSON, for whoever deletes it. */
 cJSON *checkout_describe(const struct checkout *co, const char *xid);
 
+/* True if the token has an order from another transaction than `own_xid`; then
+ * the answer is given. */
+bool order_answer_repeated(struct app *app, struct exchange *x,
+			   const char *token, const char *own_xid);
+
+/* Make `xid` the token's only running attempt. Otherwise a repeat could be
+ * refused for the money that the first attempt holds, which then buys. False
+ * after answering 503. */
+bool order_claim_token(struct app *app, struct exchange *x, const char *token,
+		       const char *xid);
+
 /* How a service is to be asked. */
 struct ask {
 	const char *mode;
-	const char *xid;    /* NULL: no header TX_XID */
 	const char *branch; /* the request's "branch"; NULL: none */
 };
 
-/* Have goods pick, have user pay. An answer that is lost is asked for again.
- * False after answering 409: then it may have been done or not. */
+/* Have goods pick, have user pay, in the thread's transaction. False after
+ * answering 409: then it may have been done or not, and must be rolled back. */
 bool ask_goods(struct app *app, struct exchange *x, struct checkout *co,
 	       const struct ask *ask);
 bool ask_user(struct app *app, struct exchange *x, struct checkout *co,
@@ -39,8 +51,8 @@ bool ask_user(struct app *app, struct exchange *x, struct checkout *co,
 
 /*
  * The checkout as one global transaction: begin, `work`, and commit if it
- * returns true; else it has answered why not, and all is rolled back. Gives the
- * answer.
+ * returns true; else it has answered why not, and all is rolled back. After a
+ * lock conflict, `work` runs again. Gives the answer.
  */
 void checkout_in_transaction(struct app *app, struct exchange *x,
 			     bool (*work)(struct app *app, struct exchange *x,

@@ -32,7 +32,7 @@ bool order_write_at(struct app *app, struct exchange *x, const char *xid,
 static bool work(struct app *app, struct exchange *x, const char *xid,
 		 struct checkout *co)
 {
-	const struct ask ask = { .mode = "at", .xid = xid };
+	const struct ask ask = { .mode = "at" };
 
 	return ask_goods(app, x, co, &ask) && ask_user(app, x, co, &ask) &&
 	       order_write_at(app, x, xid, co, "paid");

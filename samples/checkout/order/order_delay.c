@@ -14,16 +14,15 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <treaty/msg.h>
 
 #define CONSUMER      "checkout-unpaid"
 #define PAY_WITHIN_MS 900000
 #define TIMEOUT_MS    20000 /* of the transactions that pay and cancel */
 
-struct unpaid {
-	char token[65], user[65], item[65];
-	int64_t id, quantity, amount;
-};
+/* Why an order was not paid or cancelled; Treaty's own codes are negative. */
+enum { ALREADY_DONE = 1, NOT_UNPAID, DECLINED };
 
 /* ---- placing it ---- */
 
@@ -54,7 +53,7 @@ static bool send_reminder(struct app *app, struct exchange *x,
 static bool work(struct app *app, struct exchange *x, const char *xid,
 		 struct checkout *co)
 {
-	const struct ask ask = { .mode = "delay", .xid = xid };
+	const struct ask ask = { .mode = "delay" };
 
 	return ask_goods(app, x, co, &ask) &&
 	       order_write_at(app, x, xid, co, "unpaid") &&
@@ -81,159 +80,102 @@ static int exec(struct app *app, const char *sql, const struct treaty_value *p,
 	return rc;
 }
 
-static void keep_text(char *to, size_t size, struct treaty_result *r, size_t i)
+/* How an order that is unpaid gets into another state. */
+struct step {
+	struct app *app;
+	const char *token;
+	const char *name, *state;
+	const char *base, *path; /* the service that takes part */
+	bool back;
+};
+
+static int ask(const struct step *s, const struct treaty_result *order)
 {
-	snprintf(to, size, "%s", treaty_result_text(r, 0, i));
-}
+	cJSON *body = cJSON_CreateObject(), *answer;
+	long status;
 
-static int read_order(struct app *app, const char *token, struct unpaid *o,
-		      bool *found)
-{
-	const struct treaty_value p = treaty_text(token);
-	struct treaty_result *r = NULL;
-	int rc = exec(app,
-		      "SELECT id, quantity, amount, token, user_id, item "
-		      "FROM orders WHERE token = ? AND state = 'unpaid'",
-		      &p, 1, &r);
-
-	*found = rc == TREATY_OK && treaty_result_rows(r) == 1;
-	if (*found) {
-		o->id = treaty_result_int(r, 0, 0);
-		o->quantity = treaty_result_int(r, 0, 1);
-		o->amount = treaty_result_int(r, 0, 2);
-		keep_text(o->token, sizeof o->token, r, 3);
-		keep_text(o->user, sizeof o->user, r, 4);
-		keep_text(o->item, sizeof o->item, r, 5);
-	}
-	treaty_result_free(r);
-	return rc;
-}
-
-/* The row's lock first, which waits for who is paying or cancelling it: only
- * then it is certain what the row says. */
-static int claim(struct app *app, const char *token)
-{
-	const struct treaty_value p = treaty_text(token);
-
-	return exec(app, "UPDATE orders SET state = state WHERE token = ?", &p,
-		    1, NULL);
-}
-
-static int set_state(struct app *app, const char *token, const char *state)
-{
-	const struct treaty_value p[] = { treaty_text(state),
-					  treaty_text(token) };
-
-	return exec(app, "UPDATE orders SET state = ? WHERE token = ?", p, 2,
-		    NULL);
-}
-
-/* Ask a service once: unless it says yes, all is rolled back. */
-static int ask(const char *base, const char *path, const char *xid, cJSON *body)
-{
-	cJSON *answer = NULL;
-	long status = call_post(base, path, xid, body, 1, &answer);
-
+	cJSON_AddStringToObject(body, "mode", s->back ? "delay" : "at");
+	cJSON_AddNumberToObject(body, "back", s->back);
+	cJSON_AddStringToObject(body, "user", treaty_result_text(order, 0, 1));
+	cJSON_AddStringToObject(body, "item", treaty_result_text(order, 0, 2));
+	cJSON_AddNumberToObject(body, "quantity",
+				(double)treaty_result_int(order, 0, 3));
+	cJSON_AddNumberToObject(body, "amount",
+				(double)treaty_result_int(order, 0, 4));
+	status = call_post(s->app->treaty, s->base, s->path, body, &answer);
 	cJSON_Delete(answer);
 	cJSON_Delete(body);
 	return status == 200   ? TREATY_OK
-	       : status == 409 ? TREATY_E_DENIED
+	       : status == 409 ? DECLINED
 			       : TREATY_E_IO;
 }
 
-static int take_money(struct app *app, const char *xid, const struct unpaid *o)
+static int run_step(struct treaty_tx *tx, void *ctx)
 {
-	cJSON *body = cJSON_CreateObject();
-
-	cJSON_AddStringToObject(body, "mode", "at");
-	cJSON_AddStringToObject(body, "token", o->token);
-	cJSON_AddStringToObject(body, "user", o->user);
-	cJSON_AddNumberToObject(body, "amount", (double)o->amount);
-	return ask(app->user_url, "/deduct", xid, body);
-}
-
-static int bring_back(struct app *app, const char *xid, const struct unpaid *o)
-{
-	cJSON *body = cJSON_CreateObject();
-
-	cJSON_AddStringToObject(body, "mode", "delay");
-	cJSON_AddNumberToObject(body, "back", 1);
-	cJSON_AddStringToObject(body, "token", o->token);
-	cJSON_AddStringToObject(body, "item", o->item);
-	cJSON_AddNumberToObject(body, "quantity", (double)o->quantity);
-	return ask(app->goods_url, "/pick", xid, body);
-}
-
-/* How an order that is unpaid gets into another state. */
-struct step {
-	const char *name, *state;
-	int (*other)(struct app *app, const char *xid, const struct unpaid *o);
-};
-
-static int in_transaction(struct app *app, struct treaty_tx *tx,
-			  const struct step *s, const char *token, bool *did)
-{
-	struct unpaid o;
-	int rc = claim(app, token);
+	const struct step *s = ctx;
+	const struct treaty_value mine[] = { treaty_text(treaty_xid(tx)),
+					     treaty_text(s->token) };
+	const struct treaty_value moved[] = { treaty_text(s->state),
+					      treaty_text(s->token) };
+	struct treaty_result *order = NULL;
+	const char *state;
+	/* The write first: it waits for whoever is placing, paying or cancelling
+	 * the order. Only a row that has our xid is certain. */
+	int rc = exec(s->app, "UPDATE orders SET xid = ? WHERE token = ?", mine,
+		      2, NULL);
 
 	if (rc == TREATY_OK)
-		rc = read_order(app, token, &o, did);
-	if (rc == TREATY_OK && *did)
-		rc = s->other(app, treaty_xid(tx), &o);
-	if (rc == TREATY_OK && *did)
-		rc = set_state(app, token, s->state);
-	return rc;
-}
-
-/* TREATY_OK: *did says whether it was unpaid, and so is in the new state now. */
-static int move(struct app *app, const struct step *s, const char *token,
-		bool *did)
-{
-	struct treaty_tx *tx;
-	int rc = treaty_begin(app->treaty, s->name, TIMEOUT_MS, &tx);
-
-	*did = false;
+		rc = exec(s->app,
+			  "SELECT state, user_id, item, quantity, amount "
+			  "FROM orders WHERE xid = ? AND token = ?",
+			  mine, 2, &order);
 	if (rc != TREATY_OK)
 		return rc;
-	rc = in_transaction(app, tx, s, token, did);
-	if (rc == TREATY_OK && *did)
-		rc = treaty_commit(tx);
+	state = treaty_result_text(order, 0, 0);
+	if (state && strcmp(state, "unpaid") == 0)
+		rc = ask(s, order);
 	else
-		(void)treaty_rollback(tx, NULL);
-	treaty_release(tx);
-	return rc;
+		rc = state && strcmp(state, s->state) == 0 ? ALREADY_DONE
+							   : NOT_UNPAID;
+	treaty_result_free(order);
+	if (rc != TREATY_OK)
+		return rc;
+	return exec(s->app, "UPDATE orders SET state = ? WHERE token = ?",
+		    moved, 2, NULL);
 }
 
-/* What is paid stays paid. */
-static bool was_paid(struct app *app, const char *token)
+/* TREATY_OK: the order is in the step's state, now or from before. */
+static int move(struct step *s)
 {
-	const struct treaty_value p = treaty_text(token);
-	struct treaty_result *r = NULL;
-	bool paid;
+	const struct treaty_begin_options options = {
+		.size = sizeof options,
+		.name = s->name,
+		.timeout_ms = TIMEOUT_MS,
+	};
+	int rc = treaty_retry(s->app->treaty, &options, ORDER_ATTEMPTS,
+			      run_step, s);
 
-	paid = exec(app,
-		    "SELECT id FROM orders WHERE token = ? AND state = 'paid'",
-		    &p, 1, &r) == TREATY_OK &&
-	       treaty_result_rows(r) == 1;
-	treaty_result_free(r);
-	return paid;
+	return rc == ALREADY_DONE ? TREATY_OK : rc;
 }
 
-void order_handle_pay(void *app, struct exchange *x)
+void order_handle_pay(void *ctx, struct exchange *x)
 {
-	static const struct step pay = { "pay", "paid", take_money };
-	const char *token;
-	bool did;
+	struct app *app = ctx;
+	struct step pay = { .app = app,
+			    .name = "pay",
+			    .state = "paid",
+			    .base = app->user_url,
+			    .path = "/deduct" };
 	int rc;
 
-	if (!want_text(x, "token", &token))
+	if (!want_text(x, "token", &pay.token))
 		return;
-	rc = move(app, &pay, token, &did);
-	if (rc != TREATY_OK)
-		answer_error(x, rc == TREATY_E_DENIED ? 409 : 503,
-			     "not paid; ask again");
-	else if (!did && !was_paid(app, token))
+	rc = move(&pay);
+	if (rc == NOT_UNPAID)
 		answer_error(x, 409, "it is not to be paid any more");
+	else if (rc != TREATY_OK)
+		answer_error(x, rc == DECLINED ? 409 : 503,
+			     "not paid; ask again");
 }
 
 /* ---- deliveries ---- */
@@ -275,16 +217,21 @@ static void stop(void)
 
 static int cancel(struct app *app, struct treaty_delivery *d)
 {
-	static const struct step step = { "cancel", "cancelled", bring_back };
 	cJSON *what = cJSON_Parse(treaty_delivery_payload(d));
 	const cJSON *token = cJSON_GetObjectItemCaseSensitive(what, "token");
-	bool did;
-	int rc = TREATY_E_INVALID;
+	struct step step = { .app = app,
+			     .token = cJSON_GetStringValue(token),
+			     .name = "cancel",
+			     .state = "cancelled",
+			     .base = app->goods_url,
+			     .path = "/pick",
+			     .back = true };
+	int rc = step.token ? move(&step) : TREATY_E_INVALID;
 
-	if (cJSON_IsString(token))
-		rc = move(app, &step, token->valuestring, &did);
+	if (rc == NOT_UNPAID)
+		rc = TREATY_OK;
 	if (rc != TREATY_OK)
-		treaty_delivery_error(d, treaty_last_error());
+		treaty_delivery_error(d, "the order could not be cancelled");
 	cJSON_Delete(what);
 	return rc;
 }

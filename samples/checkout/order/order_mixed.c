@@ -12,8 +12,6 @@
 #include <stdlib.h>
 #include <treaty/saga.h>
 
-#define TRIES 3 /* of a call whose answer is lost */
-
 static cJSON *credit(const struct checkout *co)
 {
 	cJSON *body = cJSON_CreateObject();
@@ -41,8 +39,8 @@ static bool credit_points(struct app *app, struct exchange *x,
 		snprintf(query, sizeof query,
 			 "?gid=%s&trans_type=saga&branch_id=%s&op=action",
 			 branch.xid, branch.branch_id);
-		status = call_post(app->points_url, query, branch.xid, body,
-				   TRIES, &answer);
+		status = call_post(app->treaty, app->points_url, query, body,
+				   &answer);
 	}
 	if (rc != TREATY_OK)
 		answer_error(x, 409, treaty_last_error());
@@ -57,7 +55,7 @@ static bool credit_points(struct app *app, struct exchange *x,
 static bool work(struct app *app, struct exchange *x, const char *xid,
 		 struct checkout *co)
 {
-	const struct ask at = { .mode = "at", .xid = xid };
+	const struct ask at = { .mode = "at" };
 
 	return ask_goods(app, x, co, &at) &&
 	       order_ask_tcc(app, x, co, xid, "user", "checkout-pay",

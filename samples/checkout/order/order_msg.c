@@ -8,7 +8,6 @@
 #include "samples/checkout/common/sql.h"
 #include "samples/checkout/order/order.h"
 
-#define TRIES      3     /* of a call whose answer is lost */
 #define TIMEOUT_MS 60000 /* of the message, if none is asked for */
 
 static bool insert_paid(struct connection *c, const cJSON *what)
@@ -46,47 +45,64 @@ static cJSON *payment(const struct exchange *x, const struct checkout *co)
 {
 	cJSON *body = cJSON_CreateObject();
 
-	cJSON_AddStringToObject(body, "mode", "msg");
 	put_id(body, "id", co->id);
 	cJSON_AddStringToObject(body, "token", co->token);
 	cJSON_AddStringToObject(body, "user", co->user);
 	cJSON_AddStringToObject(body, "item", co->item);
 	cJSON_AddNumberToObject(body, "quantity", (double)co->quantity);
-	cJSON_AddNumberToObject(body, "amount", (double)co->amount);
 	cJSON_AddNumberToObject(body, "timeout_ms",
 				(double)number_or(x, "timeout_ms", TIMEOUT_MS));
 	return body;
 }
 
-/* The answer is the wallet's: the order that was paid, now or before. */
-static void pay(struct app *app, struct exchange *x, const struct checkout *co)
+/* A success's answer, or NULL after answering why not. Calls outside a
+ * transaction have no receipts, so a success counts only with the service's own
+ * `member`. Only a refusal is a "no": an earlier request may have paid. */
+static cJSON *post(struct app *app, struct exchange *x, const char *base,
+		   const char *path, const cJSON *body, const char *member)
 {
-	cJSON *body = payment(x, co), *answer = NULL;
-	long status =
-		call_post(app->user_url, "/deduct", NULL, body, TRIES, &answer);
+	cJSON *answer;
+	long status = call_post(app->treaty, base, path, body, &answer);
+	const char *error = barrier_text(answer, "error");
 
-	cJSON_Delete(body);
-	if (status == 200) {
-		cJSON_AddStringToObject(x->answer, "order",
-					barrier_text(answer, "order"));
-		cJSON_AddStringToObject(x->answer, "xid",
-					barrier_text(answer, "xid"));
-	} else {
-		answer_error(x, status == 409 ? 409 : 503,
-			     answer ? barrier_text(answer, "error")
-				    : "user did not answer; ask again");
-	}
+	if (status == 200 && cJSON_HasObjectItem(answer, member))
+		return answer;
+	answer_error(x, status == 404 || status == 409 ? 409 : 503,
+		     *error ? error : "a service did not answer; ask again");
 	cJSON_Delete(answer);
+	return NULL;
+}
+
+/* The answer is the wallet's: the order that was paid, now or before. */
+static void pay(struct app *app, struct exchange *x)
+{
+	cJSON *body, *price, *paid = NULL;
+	struct checkout co;
+
+	if (!checkout_read(x, &co) || !checkout_number(app, x, &co))
+		return;
+	body = payment(x, &co);
+	price = post(app, x, app->goods_url, "/price", body, "amount");
+	if (price) {
+		cJSON_AddNumberToObject(
+			body, "amount",
+			(double)barrier_number(price, "amount"));
+		paid = post(app, x, app->user_url, "/pay", body, "order");
+	}
+	if (paid) {
+		cJSON_AddStringToObject(x->answer, "order",
+					barrier_text(paid, "order"));
+		cJSON_AddStringToObject(x->answer, "xid",
+					barrier_text(paid, "xid"));
+	}
+	cJSON_Delete(paid);
+	cJSON_Delete(price);
+	cJSON_Delete(body);
 }
 
 static void serve(struct app *app, struct exchange *x)
 {
-	const struct ask ask = { .mode = "msg" };
-	struct checkout co;
-
-	if (checkout_read(x, &co) && checkout_number(app, x, &co) &&
-	    ask_goods(app, x, &co, &ask))
-		pay(app, x, &co);
+	app_outside(app, x, pay);
 }
 
 const struct mode order_msg = { .name = "msg", .start = start, .serve = serve };

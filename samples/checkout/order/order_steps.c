@@ -4,9 +4,8 @@
 
 #include <string.h>
 
-#define TRIES        3     /* of a call whose answer is lost */
-#define COMMIT_TRIES 3     /* each waits as long as the agent's time-out */
-#define TIMEOUT_MS   60000 /* of the global transaction, if none is asked for */
+#define TIMEOUT_MS 60000 /* of the global transaction, if none is asked for */
+#define REFUSED    1     /* not an error of Treaty's; the answer says why */
 
 bool checkout_read(struct exchange *x, struct checkout *co)
 {
@@ -22,7 +21,7 @@ bool checkout_number(struct app *app, struct exchange *x, struct checkout *co)
 	uint64_t id;
 
 	if (treaty_id_next(app->treaty, &id) != TREATY_OK) {
-		answer_error(x, 409, treaty_last_error());
+		answer_error(x, 503, treaty_last_error());
 		return false;
 	}
 	co->id = (int64_t)id;
@@ -44,8 +43,9 @@ cJSON *checkout_describe(const struct checkout *co, const char *xid)
 }
 
 /* Call a service; false after answering what it (or its silence) said. */
-static bool call(struct exchange *x, const char *base, const char *path,
-		 const struct ask *ask, cJSON *body, cJSON **answer)
+static bool call(struct app *app, struct exchange *x, const char *base,
+		 const char *path, const struct ask *ask, cJSON *body,
+		 cJSON **answer)
 {
 	const cJSON *error;
 	long status;
@@ -53,7 +53,7 @@ static bool call(struct exchange *x, const char *base, const char *path,
 	cJSON_AddStringToObject(body, "mode", ask->mode);
 	if (ask->branch)
 		cJSON_AddStringToObject(body, "branch", ask->branch);
-	status = call_post(base, path, ask->xid, body, TRIES, answer);
+	status = call_post(app->treaty, base, path, body, answer);
 
 	cJSON_Delete(body);
 	if (status == 200)
@@ -73,10 +73,9 @@ bool ask_goods(struct app *app, struct exchange *x, struct checkout *co,
 	cJSON *body = cJSON_CreateObject(), *answer = NULL;
 	const cJSON *amount;
 
-	cJSON_AddStringToObject(body, "token", co->token);
 	cJSON_AddStringToObject(body, "item", co->item);
 	cJSON_AddNumberToObject(body, "quantity", (double)co->quantity);
-	if (!call(x, app->goods_url, "/pick", ask, body, &answer))
+	if (!call(app, x, app->goods_url, "/pick", ask, body, &answer))
 		return false;
 	amount = cJSON_GetObjectItemCaseSensitive(answer, "amount");
 	co->amount = cJSON_IsNumber(amount) ? (int64_t)amount->valuedouble : -1;
@@ -92,35 +91,11 @@ bool ask_user(struct app *app, struct exchange *x, struct checkout *co,
 	cJSON *body = cJSON_CreateObject(), *answer = NULL;
 	bool ok;
 
-	cJSON_AddStringToObject(body, "token", co->token);
 	cJSON_AddStringToObject(body, "user", co->user);
 	cJSON_AddNumberToObject(body, "amount", (double)co->amount);
-	ok = call(x, app->user_url, "/deduct", ask, body, &answer);
+	ok = call(app, x, app->user_url, "/deduct", ask, body, &answer);
 	cJSON_Delete(answer);
 	return ok;
-}
-
-static void decide(struct exchange *x, struct treaty_tx *tx,
-		   const struct checkout *co)
-{
-	int rc = TREATY_E_UNKNOWN;
-
-	for (int i = 0; i < COMMIT_TRIES; i++) {
-		rc = treaty_commit(tx);
-		if (rc != TREATY_E_UNKNOWN && rc != TREATY_E_TIMEOUT)
-			break;
-	}
-	if (rc == TREATY_OK)
-		put_id(x->answer, "order", co->id);
-	else if (rc == TREATY_E_ROLLED_BACK)
-		answer_error(x,
-			     strstr(treaty_status_name(treaty_tx_status(tx)),
-				    "Timeout")
-				     ? 408
-				     : 409,
-			     treaty_last_error());
-	else
-		answer_error(x, 503, treaty_last_error());
 }
 
 /* The last moment before the decision, where the demo can hold and refuse. */
@@ -135,35 +110,63 @@ static bool still_wanted(struct exchange *x, const char *token, const char *xid)
 	return true;
 }
 
-static void roll_back(struct exchange *x, struct treaty_tx *tx)
-{
-	const cJSON *error =
-		cJSON_GetObjectItemCaseSensitive(x->answer, "error");
+struct attempt {
+	struct app *app;
+	struct exchange *x;
+	bool (*work)(struct app *app, struct exchange *x, const char *xid,
+		     struct checkout *co);
+	struct checkout co;
+};
 
-	/* If nobody hears this, the time-out rolls it back. */
-	(void)treaty_rollback(tx, error ? error->valuestring : NULL);
+static int run_attempt(struct treaty_tx *tx, void *ctx)
+{
+	struct attempt *a = ctx;
+	const char *xid = treaty_xid(tx);
+
+	answer_forget(a->x);
+	cJSON_AddStringToObject(a->x->answer, "xid", xid);
+	if (order_claim_token(a->app, a->x, a->co.token, xid) &&
+	    a->work(a->app, a->x, xid, &a->co) &&
+	    still_wanted(a->x, a->co.token, xid))
+		return TREATY_OK;
+	/* treaty_retry() would roll back too, but not with our reason. */
+	(void)treaty_rollback(tx, cJSON_GetStringValue(cJSON_GetObjectItem(
+					  a->x->answer, "error")));
+	return REFUSED;
+}
+
+static bool timed_out(struct app *app, const struct exchange *x)
+{
+	const cJSON *xid = cJSON_GetObjectItemCaseSensitive(x->answer, "xid");
+	int status;
+
+	return xid &&
+	       treaty_status(app->treaty, xid->valuestring, &status) ==
+		       TREATY_OK &&
+	       strstr(treaty_status_name(status), "Timeout");
 }
 
 void checkout_in_transaction(struct app *app, struct exchange *x,
 			     bool (*work)(struct app *app, struct exchange *x,
 					  const char *xid, struct checkout *co))
 {
-	struct checkout co;
-	struct treaty_tx *tx;
+	const struct treaty_begin_options options = {
+		.size = sizeof options,
+		.name = "checkout",
+		.timeout_ms = (uint32_t)number_or(x, "timeout_ms", TIMEOUT_MS),
+	};
+	struct attempt a = { .app = app, .x = x, .work = work };
+	int rc;
 
-	if (!checkout_read(x, &co))
+	if (!checkout_read(x, &a.co))
 		return;
-	if (treaty_begin(app->treaty, "checkout",
-			 (uint32_t)number_or(x, "timeout_ms", TIMEOUT_MS),
-			 &tx) != TREATY_OK) {
+	rc = treaty_retry(app->treaty, &options, ORDER_ATTEMPTS, run_attempt,
+			  &a);
+	if (rc == TREATY_OK) {
+		put_id(x->answer, "order", a.co.id);
+	} else if (x->status == 200) { /* the begin or the commit has failed */
 		answer_error(x, 503, treaty_last_error());
-		return;
+		if (rc == TREATY_E_ROLLED_BACK)
+			x->status = timed_out(app, x) ? 408 : 409;
 	}
-	cJSON_AddStringToObject(x->answer, "xid", treaty_xid(tx));
-	if (work(app, x, treaty_xid(tx), &co) &&
-	    still_wanted(x, co.token, treaty_xid(tx)))
-		decide(x, tx, &co);
-	else
-		roll_back(x, tx);
-	treaty_release(tx);
 }

@@ -88,9 +88,7 @@ bool order_ask_tcc(struct app *app, struct exchange *x, struct checkout *co,
 	struct treaty_tcc_branch branch;
 	int rc = treaty_tcc_branch_of(app->treaty, service, action, context,
 				      &branch);
-	const struct ask how = { .mode = "tcc",
-				 .xid = xid,
-				 .branch = branch.branch_id };
+	const struct ask how = { .mode = "tcc", .branch = branch.branch_id };
 
 	free(context);
 	if (rc == TREATY_OK)

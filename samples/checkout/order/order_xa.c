@@ -40,7 +40,7 @@ static bool write_order(struct app *app, struct exchange *x, const char *xid,
 static bool work(struct app *app, struct exchange *x, const char *xid,
 		 struct checkout *co)
 {
-	const struct ask ask = { .mode = "xa", .xid = xid };
+	const struct ask ask = { .mode = "xa" };
 
 	return ask_goods(app, x, co, &ask) && ask_user(app, x, co, &ask) &&
 	       checkout_number(app, x, co) && write_order(app, x, xid, co);

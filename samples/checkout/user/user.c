@@ -1,10 +1,9 @@
 /*
  * user: the wallet. One table of balances (and of what is frozen of them, for
- * the modes that freeze), one of deductions already made, so
- * that a deduction asked for twice (its answer was lost) is made once. How money
- * is deducted is in user_at.c, user_tcc.c, …
+ * the modes that freeze). How money is deducted is in user_at.c, user_tcc.c, …
  *
- *   POST /deduct {"mode", "token", "user", "amount"} and the header TX_XID
+ *   POST /deduct {"mode", "user", "amount"}   in the caller's transaction
+ *   POST /pay {"token", "user", "amount", …}  for good, in mode msg
  */
 
 #include "samples/checkout/user/user.h"
@@ -15,13 +14,10 @@ static const char *const schema[] = {
 	"CREATE TABLE IF NOT EXISTS wallet (user_id VARCHAR(64) NOT NULL "
 	"PRIMARY KEY, balance BIGINT NOT NULL, "
 	"frozen BIGINT NOT NULL)",
-	"CREATE TABLE IF NOT EXISTS deduction (token VARCHAR(64) NOT NULL "
-	"PRIMARY KEY, user_id VARCHAR(64) NOT NULL, amount BIGINT NOT NULL)",
 	NULL,
 };
 
-/* Set up a wallet; for the demo, outside any transaction. */
-static void handle_put_wallet(void *app, struct exchange *x)
+static void put_wallet(struct app *app, struct exchange *x)
 {
 	struct treaty_value p[2];
 	const char *user;
@@ -40,6 +36,12 @@ static void handle_put_wallet(void *app, struct exchange *x)
 		 "INSERT INTO wallet (user_id, balance, frozen) VALUES (?, ?, "
 		 "0)",
 		 p, 2, NULL);
+}
+
+/* Set up a wallet, for the demo. */
+static void handle_put_wallet(void *app, struct exchange *x)
+{
+	app_outside(app, x, put_wallet);
 }
 
 static void handle_get_wallet(void *app, struct exchange *x)
@@ -76,10 +78,11 @@ int main(int argc, char **argv)
 						    &user_xa,  &user_saga,
 						    &user_msg, NULL };
 	static const struct route routes[] = {
-		{ "POST", "/deduct", app_serve },
-		{ "POST", "/wallet", handle_put_wallet },
-		{ "GET", "/wallet", handle_get_wallet },
-		{ "GET", "/audit", handle_audit },
+		{ "POST", "/deduct", app_serve, TREATY_ROUTE_JOINS },
+		{ "POST", "/pay", user_handle_pay, TREATY_ROUTE_PUBLIC },
+		{ "POST", "/wallet", handle_put_wallet, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/wallet", handle_get_wallet, TREATY_ROUTE_PUBLIC },
+		{ "GET", "/audit", handle_audit, TREATY_ROUTE_PUBLIC },
 	};
 	struct app app;
 	int rc = app_start(&app, "user", argc, argv, schema, modes);

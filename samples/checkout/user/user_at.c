@@ -5,21 +5,8 @@
 #include "samples/checkout/common/at.h"
 #include "samples/checkout/user/user.h"
 
-static int known_deduction(struct connection *c, const char *token, bool *known)
-{
-	struct treaty_value p = treaty_text(token);
-	struct treaty_result *r = NULL;
-	int rc = database_exec(
-		c, "SELECT amount FROM deduction WHERE token = ?", &p, 1, &r);
-
-	if (rc == TREATY_OK)
-		*known = treaty_result_rows(r) > 0;
-	treaty_result_free(r);
-	return rc;
-}
-
-static int take_money(struct connection *c, struct exchange *x,
-		      const char *user, int64_t amount)
+static int take_money(struct connection *c, const char *user, int64_t amount,
+		      bool *taken)
 {
 	struct treaty_value p[] = { treaty_int(amount), treaty_text(user),
 				    treaty_int(amount) };
@@ -29,59 +16,45 @@ static int take_money(struct connection *c, struct exchange *x,
 			       "WHERE user_id = ? AND balance >= ?",
 			       p, 3, &r);
 
-	if (rc == TREATY_OK && treaty_result_affected(r) == 0)
-		answer_error(x, 409, "balance too low");
+	*taken = rc == TREATY_OK && treaty_result_affected(r) == 1;
 	treaty_result_free(r);
 	return rc;
 }
 
-static int deduct(struct connection *c, struct exchange *x)
+/* Writing a row as it is waits for its global lock, and takes it. */
+static int claim_wallet(struct connection *c, const char *user)
 {
-	const char *token, *user;
-	bool known = false;
-	int64_t amount;
-	int rc;
+	struct treaty_value p = treaty_text(user);
 
-	if (!want_text(x, "token", &token) || !want_text(x, "user", &user) ||
-	    !want_number(x, "amount", &amount))
-		return TREATY_OK;
-	rc = known_deduction(c, token, &known);
-	if (rc == TREATY_OK && !known) {
-		struct treaty_value p[] = { treaty_text(token),
-					    treaty_text(user),
-					    treaty_int(amount) };
-
-		rc = database_exec(c,
-				   "INSERT INTO deduction (token, user_id, "
-				   "amount) VALUES (?, ?, ?)",
-				   p, 3, NULL);
-		if (rc == TREATY_OK)
-			rc = take_money(c, x, user, amount);
-	}
-	if (rc == TREATY_OK)
-		cJSON_AddBoolToObject(x->answer, "repeated", known);
-	return rc;
-}
-
-/* Writing a row as it is takes its lock like any other UPDATE. */
-static int claim_wallet(struct connection *c, struct exchange *x)
-{
-	struct treaty_value p;
-	const char *user;
-
-	if (!want_text(x, "user", &user))
-		return TREATY_OK;
-	p = treaty_text(user);
 	return database_exec(
 		c, "UPDATE wallet SET balance = balance WHERE user_id = ?", &p,
 		1, NULL);
 }
 
-static void serve(struct app *app, struct exchange *x)
+static int deduct(struct connection *c, struct exchange *x)
 {
-	static const struct part part = { deduct, claim_wallet };
+	const char *user;
+	int64_t amount;
+	bool taken;
+	int rc;
 
-	at_participate(app, x, &part);
+	if (!want_text(x, "user", &user) || !want_number(x, "amount", &amount))
+		return TREATY_OK;
+	rc = take_money(c, user, amount, &taken);
+	if (rc != TREATY_OK || taken)
+		return rc;
+	/* The low balance may be undecided: wait until it is final. */
+	rc = claim_wallet(c, user);
+	if (rc == TREATY_OK)
+		rc = take_money(c, user, amount, &taken);
+	if (rc == TREATY_OK && !taken)
+		answer_error(x, 409, "balance too low");
+	return rc;
 }
 
-const struct mode user_at = { .name = "at", .serve = serve };
+static void serve(struct app *app, struct exchange *x)
+{
+	at_participate(app, x, deduct);
+}
+
+const struct mode user_at = { .name = "at", .start = at_start, .serve = serve };

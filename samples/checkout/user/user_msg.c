@@ -57,7 +57,8 @@ static int barrier_of(struct treaty_msg *m, struct connection *c)
 
 /* ---- the local transaction ---- */
 
-/* What this token paid before, if it did. */
+/* What this token paid before, if it did. No global transaction writes this
+ * table, so a row that can be seen is final. */
 static bool find_payment(struct connection *c, const char *token,
 			 struct sql_row *row)
 {
@@ -161,7 +162,7 @@ static void with_message(struct app *app, struct exchange *x,
 	database_give(app->plain, c);
 }
 
-static void serve(struct app *app, struct exchange *x)
+static void pay_and_tell(struct app *app, struct exchange *x)
 {
 	struct treaty_msg_options options = {
 		.size = sizeof options,
@@ -191,6 +192,12 @@ static void serve(struct app *app, struct exchange *x)
 		answer_error(x, 503, treaty_last_error());
 	treaty_msg_free(m);
 	free(what.payload);
+}
+
+/* The payment is final at its local commit: no caller can roll it back. */
+void user_handle_pay(void *app, struct exchange *x)
+{
+	app_outside(app, x, pay_and_tell);
 }
 
 /* ---- start ---- */
@@ -226,4 +233,4 @@ static bool start(struct app *app)
 	return false;
 }
 
-const struct mode user_msg = { .name = "msg", .start = start, .serve = serve };
+const struct mode user_msg = { .name = "msg", .start = start };

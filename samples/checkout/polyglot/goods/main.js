@@ -11,39 +11,39 @@ const pool = hookPg(new pg.Pool({ connectionString: process.env.DATABASE_URL, ma
 pool.on('error', () => {});
 pool.on('connect', (client) => client.on('error', (error) => console.error(error.message)));
 
-await outside(async () => {
-	await pool.query('CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, quantity integer NOT NULL, price integer NOT NULL)');
-	await pool.query('CREATE TABLE IF NOT EXISTS picking (token text PRIMARY KEY, item text NOT NULL, quantity integer NOT NULL)');
-});
+await outside(() =>
+	pool.query('CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, quantity integer NOT NULL, price integer NOT NULL)'));
 
 const refusal = (status, message) => Object.assign(new Error(message), { status });
 
 // An ordinary local transaction. The request's xid makes it a branch, which Treaty undoes if the checkout fails.
-async function pick(db, { token, item, quantity }) {
+async function pick(db, { item, quantity }) {
 	await db.query('BEGIN');
 	// FOR UPDATE waits until other checkouts of this item are decided, so the quantity is final.
-	const [stock] = (await db.query('SELECT quantity, price FROM stock WHERE item = $1 FOR UPDATE', [item])).rows;
+	const [stock] = (await db.query('SELECT quantity FROM stock WHERE item = $1 FOR UPDATE', [item])).rows;
 	if (!stock) throw refusal(404, 'no such item');
-	const { rowCount: isNew } = await db.query(
-		'INSERT INTO picking (token, item, quantity) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING', [token, item, quantity]);
-	if (isNew) { // otherwise the caller has retried
-		if (stock.quantity < quantity) throw refusal(409, 'out of stock');
-		await db.query('UPDATE stock SET quantity = quantity - $1 WHERE item = $2', [quantity, item]);
-	}
+	if (stock.quantity < quantity) throw refusal(409, 'out of stock');
+	await db.query('UPDATE stock SET quantity = quantity - $1 WHERE item = $2', [quantity, item]);
 	await breakpoint('phase one');
 	await db.query('COMMIT');
 	await breakpoint('phase one done');
-	return stock.price * quantity;
 }
 
 const app = express().use(publicMiddleware(), express.json({ type: () => true }));
 
+// Prices never change, so a plain read will do.
+app.get('/price', async ({ query }, response) => {
+	const [stock] = (await pool.query('SELECT price FROM stock WHERE item = $1', [query.item])).rows;
+	if (!stock) throw refusal(404, 'no such item');
+	response.json(stock);
+});
+
 app.post('/pick', xidMiddleware({ required: true }), async ({ body }, response) => {
-	if (!body?.token || !Number.isInteger(body.quantity) || body.quantity < 1)
-		throw refusal(400, 'a token and a positive quantity are required');
+	if (!Number.isInteger(body?.quantity) || body.quantity < 1) throw refusal(400, 'a positive quantity is required');
 	const db = await pool.connect();
 	try {
-		response.json({ amount: await pick(db, body) });
+		await pick(db, body);
+		response.json({});
 	} catch (error) {
 		await db.query('ROLLBACK').catch(() => {}); // fails only if the connection is lost
 		throw error;

@@ -53,6 +53,8 @@ def remote_step(saga: treaty.SagaRun, name: str, service: str, **body: Any) -> A
         if response.status_code == requests.codes.conflict:
             raise treaty.Refused(response.json()["message"], code=response.json()["error"])
         response.raise_for_status()
+        if "TX-Receipt" not in response.headers:  # the step is then repeated
+            raise requests.HTTPError(f"something other than {service} has answered", response=response)
         demo.breakpoint_at(f"{name} {op}")
         return response.json()
 

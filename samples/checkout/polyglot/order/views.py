@@ -17,8 +17,8 @@ import treaty.requests
 from . import demo
 from .models import Order
 
-# The session passes the xid on. Both services detect a repeat by its token, so POST is safe to retry.
-# If a response is lost, so is its receipt: the checkout then rolls back, and the buyer can send it again.
+# The session passes the xid on. If a response is lost, so is its receipt: a repeated call
+# then cannot commit twice, because the checkout rolls back, and the buyer can send it again.
 services = treaty.requests.Session(origins=[settings.GOODS_URL, settings.USER_URL])
 services.trust_env = False
 services.mount(
@@ -53,11 +53,13 @@ def checkout(request: HttpRequest) -> JsonResponse:
         return response
 
     try:
+        amount = call("GET", settings.GOODS_URL + "/price", params={"item": cart["item"]})["price"] * cart["quantity"]
+    except Declined as error:
+        return earlier_checkout(cart["token"]) or failure(409, error)
+
+    try:
         with treaty.transaction("checkout", timeout=(cart["timeout_ms"] or 60_000) / 1000) as tx:
-            amount = call(
-                settings.GOODS_URL + "/pick", token=cart["token"], item=cart["item"], quantity=cart["quantity"]
-            )["amount"]
-            call(settings.USER_URL + "/deduct", token=cart["token"], user=cart["user"], amount=amount)
+            # The token first: a repeat finds this row or fails on it, and takes neither goods nor money.
             with transaction.atomic():
                 order = Order.objects.create(
                     token=cart["token"],
@@ -69,6 +71,8 @@ def checkout(request: HttpRequest) -> JsonResponse:
                 )
                 demo.breakpoint_at("phase one")
             demo.breakpoint_at("phase one done")
+            call("POST", settings.GOODS_URL + "/pick", json={"item": cart["item"], "quantity": cart["quantity"]})
+            call("POST", settings.USER_URL + "/deduct", json={"user": cart["user"], "amount": amount})
             if cart["hold_ms"] and demo.pause(cart["token"], cart["hold_ms"] / 1000):
                 raise Declined("refused at the last moment")
     except (Declined, DatabaseError) as error:
@@ -81,9 +85,9 @@ def checkout(request: HttpRequest) -> JsonResponse:
     return JsonResponse({"order": str(order.id), "xid": tx.xid})
 
 
-def call(url: str, **body: Any) -> Any:
+def call(method: str, url: str, **options: Any) -> Any:
     try:
-        response = services.post(url, json=body, timeout=30)
+        response = services.request(method, url, timeout=30, **options)
         answer = response.json()
     except requests.RequestException as error:
         raise Declined(f"{url} did not respond") from error

@@ -19,16 +19,13 @@ import (
 	"treaty.invalid/treaty/treatysql"
 )
 
-var schema = []string{
-	"CREATE TABLE IF NOT EXISTS wallet (user_id VARCHAR(64) PRIMARY KEY, balance BIGINT NOT NULL)",
-	"CREATE TABLE IF NOT EXISTS deduction (token VARCHAR(64) PRIMARY KEY, user_id VARCHAR(64) NOT NULL, amount BIGINT NOT NULL)",
-}
+const schema = "CREATE TABLE IF NOT EXISTS wallet (user_id VARCHAR(64) PRIMARY KEY, balance BIGINT NOT NULL)"
 
 type object = map[string]any
 
 type deduction struct {
-	Token, User string
-	Amount      int64
+	User   string
+	Amount int64
 }
 
 // refusal is an error with its HTTP status.
@@ -40,8 +37,8 @@ type refusal struct {
 // deduct is an ordinary local transaction. The xid in ctx makes it a branch,
 // which Treaty undoes if the checkout fails.
 func deduct(ctx context.Context, db *sql.DB, d deduction) (object, error) {
-	if d.Token == "" || d.Amount < 0 {
-		return nil, refusal{http.StatusBadRequest, errors.New("a token and an amount of at least 0 are required")}
+	if d.Amount < 0 {
+		return nil, refusal{http.StatusBadRequest, errors.New("an amount of at least 0 is required")}
 	}
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
@@ -55,12 +52,6 @@ func deduct(ctx context.Context, db *sql.DB, d deduction) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = tx.Exec("INSERT INTO deduction (token, user_id, amount) VALUES (?, ?, ?)", d.Token, d.User, d.Amount)
-	if errors.Is(err, &mysql.MySQLError{Number: 1062}) { // duplicate key: the caller has retried
-		return object{"repeated": true}, nil
-	} else if err != nil {
-		return nil, err
-	}
 	if balance < d.Amount {
 		return nil, refusal{http.StatusConflict, errors.New("balance too low")}
 	}
@@ -70,7 +61,7 @@ func deduct(ctx context.Context, db *sql.DB, d deduction) (object, error) {
 	breakpoint(ctx, "phase one")
 	err = tx.Commit()
 	breakpoint(ctx, "phase one done")
-	return object{"repeated": false}, err
+	return object{}, err
 }
 
 func statusOf(err error) int {
@@ -116,10 +107,8 @@ func main() {
 		log.Fatal(err)
 	}
 	db.SetMaxIdleConns(10)
-	for _, statement := range schema {
-		if _, err := db.ExecContext(treaty.Outside(context.Background()), statement); err != nil {
-			log.Fatal(err)
-		}
+	if _, err := db.ExecContext(treaty.Outside(context.Background()), schema); err != nil {
+		log.Fatal(err)
 	}
 
 	http.Handle("/deduct", treaty.RequireXID(route(func(r *http.Request, d deduction) (object, error) {

@@ -4,7 +4,6 @@ import java.sql.SQLException;
 import java.util.Map;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
-import org.springframework.dao.DuplicateKeyException;
 import org.springframework.dao.EmptyResultDataAccessException;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.ResponseEntity;
@@ -22,7 +21,7 @@ import treaty.spring.JoinsTransaction;
 @SpringBootApplication
 @RestController
 public class Wallet {
-    record Deduction(String token, String user, long amount) { }
+    record Deduction(String user, long amount) { }
 
     private final JdbcTemplate db;
     private final TransactionTemplate local;
@@ -41,26 +40,21 @@ public class Wallet {
     /** An ordinary local transaction. The request's xid makes it a branch, which Treaty undoes if the checkout fails. */
     @PostMapping("/deduct")
     @JoinsTransaction
-    Map<String, Boolean> deduct(@RequestBody Deduction d) {
-        if (d.token() == null || d.token().isEmpty() || d.amount() < 0) {
-            throw new ResponseStatusException(HttpStatus.BAD_REQUEST, "a token and an amount of at least 0 are required");
+    Map<String, String> deduct(@RequestBody Deduction d) {
+        if (d.amount() < 0) {
+            throw new ResponseStatusException(HttpStatus.BAD_REQUEST, "an amount of at least 0 is required");
         }
-        try {
-            local.executeWithoutResult(status -> {
-                // FOR UPDATE waits until other checkouts of this wallet are decided, so the balance is final.
-                long balance = db.queryForObject("SELECT balance FROM wallet WHERE user_id = ? FOR UPDATE", Long.class, d.user());
-                db.update("INSERT INTO deduction (token, user_id, amount) VALUES (?, ?, ?)", d.token(), d.user(), d.amount());
-                if (balance < d.amount()) {
-                    throw new ResponseStatusException(HttpStatus.CONFLICT, "balance too low");
-                }
-                db.update("UPDATE wallet SET balance = balance - ? WHERE user_id = ?", d.amount(), d.user());
-                demo.breakpoint("phase one");
-            });
-        } catch (DuplicateKeyException e) { // the caller has retried
-            return Map.of("repeated", true);
-        }
+        local.executeWithoutResult(status -> {
+            // FOR UPDATE waits until other checkouts of this wallet are decided, so the balance is final.
+            long balance = db.queryForObject("SELECT balance FROM wallet WHERE user_id = ? FOR UPDATE", Long.class, d.user());
+            if (balance < d.amount()) {
+                throw new ResponseStatusException(HttpStatus.CONFLICT, "balance too low");
+            }
+            db.update("UPDATE wallet SET balance = balance - ? WHERE user_id = ?", d.amount(), d.user());
+            demo.breakpoint("phase one");
+        });
         demo.breakpoint("phase one done");
-        return Map.of("repeated", false);
+        return Map.of();
     }
 
     @ExceptionHandler

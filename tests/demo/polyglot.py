@@ -24,12 +24,16 @@ SCENARIOS = (
     "two buyers of the last item",
     "an answer lost on the network",
     "a request that comes after the end",
+    "a repeat with another wallet and item",
+    "a gateway repeats a call to user",
+    "a gateway answers 200 for user",
     "goods killed before its commit",
     "order proxy killed after its rollback",
     "user proxy killed once it has registered",
     "goods proxy killed before its rollback",
     "saga as code: confirmed",
     "saga as code: cancelled and killed",
+    "saga as code: a gateway answers a step",
 )
 
 

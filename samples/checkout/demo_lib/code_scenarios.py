@@ -45,3 +45,14 @@ for name, expected, run in (
     ),
 ):
     scenario("saga as code: " + name, expected, services="polyglot")(run)
+
+
+def behind_gateway(fault: str, stack: PolyglotStack) -> str:
+    setattr(stack.lossy, fault, 1)
+    end = checkout("code-" + fault, "confirm", [], 1, stack)
+    check(getattr(stack.lossy, fault) == 0, "no call has passed the gateway")
+    return end
+
+
+for name, fault in (("a gateway repeats a step", "repeat"), ("a gateway answers a step", "answer")):
+    scenario("saga as code: " + name, "committed", services="polyglot")(partial(behind_gateway, fault))

@@ -1,8 +1,11 @@
 """An HTTP proxy in front of a service that does what networks do: lose an
 answer, deliver a request twice, let one wait, or keep one and deliver it
-late."""
+late. Like a gateway, it can also repeat a call, or answer it itself."""
 import socket
 import threading
+
+OWN_ANSWER = (b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
+              b"Content-Length: 2\r\n\r\n{}")
 
 
 def read_chunks(stream) -> bytes:
@@ -57,6 +60,8 @@ class LossyProxy:
         self.lose = 0        # that many answers will be lost
         self.double = 0      # that many requests will be delivered twice,
         self.at_once = False  # both at the same time
+        self.repeat = 0      # that many will be repeated, and answered last
+        self.answer = 0      # that many will get 200 without being delivered
         self.keeping = False
         self.kept = []       # requests that nobody has seen yet
         self.hold_next = False  # the next request waits for let_go()
@@ -79,7 +84,10 @@ class LossyProxy:
                 if self.keep(request):
                     break
                 self.wait_if_held()
-                answer = self.deliver_maybe_twice(request)
+                if self.spend("repeat"):
+                    self.deliver(request)
+                answer = OWN_ANSWER if self.spend("answer") \
+                    else self.deliver_maybe_twice(request)
                 if not answer or self.must_lose():
                     break
                 client.sendall(answer)
@@ -99,7 +107,7 @@ class LossyProxy:
             return b""
 
     def deliver_maybe_twice(self, request):
-        if not self.must_double():
+        if not self.spend("double"):
             return self.deliver(request)
         again = threading.Thread(target=lambda: self.doubled.append(
             status_of(self.deliver(request))))
@@ -117,12 +125,12 @@ class LossyProxy:
         if wait:
             self.held.wait(600)
 
-    def must_double(self):
+    def spend(self, fault: str) -> bool:
+        """Counts down the attribute of that name; False if it is 0."""
         with self.lock:
-            if self.double > 0:
-                self.double -= 1
-                return True
-        return False
+            left = getattr(self, fault)
+            setattr(self, fault, max(left - 1, 0))
+        return left > 0
 
     def keep(self, request):
         with self.lock:

@@ -153,6 +153,29 @@ def late_script(stack: SaleStack) -> str:
         return sale.outcome()
 
 
+@scenario("a repeat beside a purchase that is dropped", "1 deducted, 1 ordered", "flash-sale")
+def repeat_beside_dropped(stack: SaleStack) -> str:
+    with Sale(stack, "mug", 5) as sale:
+        xid, first = sale.stall("fay", "before")
+        status, repeat = sale.click("fay")
+        check(status == 200 and repeat["xid"] != xid, f"{xid} is undecided, but its repeat got {status} {repeat}")
+        sale.await_check_back(xid)
+        stack.go_on("shop", "fay")
+        check(first.result()[0] == 408, f"the dropped purchase got {first.result()}")
+        return sale.outcome()
+
+
+@scenario("a gateway repeats a purchase", "1 deducted, 1 ordered", "flash-sale")
+def repeated_by_gateway(stack: SaleStack) -> str:
+    """The first run has deducted, and never submits. The repeat's 200 must hold all the same."""
+    with Sale(stack, "vase", 5) as sale:
+        xid, _ = sale.stall("gus", "after")
+        repeat = sale.click("gus")
+        check(repeat == (200, {"xid": xid}), f"the repeat of {xid} got {repeat}")
+        crash(stack, "shop")
+        return sale.outcome()
+
+
 @scenario("the shop killed while it returns stock", "1 returned", "flash-sale")
 def unpaid(stack: SaleStack) -> str:
     with Sale(stack, "lamp", 5) as sale:

@@ -110,15 +110,15 @@ void scope_note_success(struct treaty_tx *tx, uint64_t statement_hash)
 		tx->scope->has_conflict = false;
 }
 
-/* The function of treaty_retry() decides its own transaction, and may do without the work. */
+/* The packages note this only in a callee, but in C an error is easy to overlook. */
 void scope_note_drop(struct treaty_tx *tx, const char *why)
 {
 	struct scope *s = scope_is_watched(tx) ? tx->scope : NULL;
 
-	if (!s || !s->is_request)
+	if (!s)
 		return;
 	if (!s->has_lost && !s->has_conflict)
-		set_reason(s, "its handler went on after a failure: ", why);
+		set_reason(s, "its code went on after a failure: ", why);
 	s->has_dropped = true;
 }
 

@@ -340,6 +340,9 @@ TREATY_API int treaty_begin_with(struct treaty *t,
  * TREATY_E_DEADLOCK from `work`. Calls that a rollback would not take back, such as
  * treaty_msg_publish() and treaty_saga_start(), need treaty_outside() in `work`.
  *
+ * It rolls back if `work` passes over a refused statement or a failed registration,
+ * unless a later write succeeds.
+ *
  * In another treaty_retry(), or in a request that has joined, it only runs `work`
  * once in that transaction, and returns its code. A failure then fails the whole.
  *

@@ -176,7 +176,9 @@ def a_handler_cannot_pass_over_lost_work(db, c):
         heedless = sql(db, "commit", *o.add(c)["statements"], duplicate) | {"heedless": True}
         o.rolls_back(c, call(c.to(), heedless))
     else:
-        o.rolls_back(c, call(c.to(), catch(sql(db, "auto", "DROP TABLE items"))))
+        refused = catch(sql(db, "auto", "DROP TABLE items"))
+        o.rolls_back(c, call(c.to(), refused))
+        o.rolls_back(c, refused, because="went on after a failure")
     o.commits(c, call(c.to(), catch(sql(db, "auto", duplicate)), o.add(c)), paid=1)
 
 
@@ -192,8 +194,8 @@ def retry_repeats_only_an_open_conflict(db, c):
     for shape, local in itertools.product(({}, {"neutral": True}), ("auto", "commit")):
         o = Order(db)
         pay, release = o.add(c, local=local) | shape, c.meanwhile(o.hold(c))
-        o.rolls_back(c, pay, attempts=2)
-        same(len(o.xids), 2)
+        books, error = o.place(c, pay, attempts=2)
+        same((books, bool(error), len(o.xids)), ({"paid": 1}, True, 2))  # that is the holder's
         o.commits(c, catch(pay), release, attempts=3, paid=1)
         same(len(o.xids), 2)
     o = Order(db)

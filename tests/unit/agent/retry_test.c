@@ -214,7 +214,8 @@ static int misuses(struct treaty_tx *tx, void *ctx)
 static void test_only_outside_work_escapes_an_attempt(void **state)
 {
 	(void)state;
-	assert_int_equal(retry(1, 0, misuses), OK);
+	assert_int_equal(retry(1, 0, misuses), E_ROLLED_BACK);
+	assert_non_null(strstr(treaty_last_error(), "cancelling a message"));
 	assert_int_equal(unbound_rule(t), UNBOUND_NO_WRITES);
 }
 

@@ -52,7 +52,7 @@ static int prepare_call(struct treaty *t, struct treaty_call *call,
 		return rc;
 	if (tx && !tx->is_mark)
 		rc = start_in_transaction(call, tx, is_exempt);
-	else if (unbound_is_in_call(t))
+	else if (tx && unbound_is_in_call(t))
 		call->is_read_only = tx->scope->is_read_only;
 	else if (!tx && callback_inside())
 		call->is_read_only = true;
@@ -235,11 +235,8 @@ int treaty_call_end(struct treaty_call *call, int status, treaty_header_get get,
 				       "%s ended after its transaction was released",
 				       call->name);
 	}
-	if (rc == OK && status != 0 && !get)
-		rc = agent_fail(E_INVALID,
-				"treaty_call_end: a response needs `get`");
 	if (rc == OK) {
-		if (status != 0)
+		if (status != 0 && get)
 			read_verdict(&v, call, get, response);
 		rc = call->has_xid ? judge_in_transaction(call, status, &v)
 				   : judge_without_xid(call, status, &v);

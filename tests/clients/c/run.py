@@ -69,7 +69,9 @@ class Order:
 
     def __init__(self, db):
         self.db, self.id = db, unique()
-        world.sql[db]("INSERT INTO items VALUES " + ", ".join(f"('{self.id}{n}', 0)" for n in ("ordered", "paid", "fee")))
+        world.sql[db](
+            "INSERT INTO items VALUES " + ", ".join(f"('{self.id}{n}', 0)" for n in ("ordered", "paid", "fee"))
+        )
 
     def add(self, side, name="paid", local="auto", condition=""):
         return sql(side.hooks[self.db], local, f"UPDATE items SET n = n + 1 WHERE id = '{self.id}{name}'{condition}")

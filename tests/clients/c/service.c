@@ -66,7 +66,9 @@ static int number_of(const cJSON *object, const char *name)
 
 static int env_number(const char *name)
 {
-	return (int)strtol(getenv(name), NULL, 10);
+	const char *value = getenv(name);
+
+	return value ? (int)strtol(value, NULL, 10) : 0;
 }
 
 static int fail(struct run *run, int rc, const char *why)

@@ -35,7 +35,8 @@ static enum fake_verdict answer(void *ctx, const struct msg *m,
 	if (m->type != MSG_ROLLBACK || !rollbacks)
 		return FAKE_DEFAULT;
 	reply->status = (uint64_t)rollbacks[0];
-	rollbacks += rollbacks[1] != 0;
+	if (rollbacks[1] != 0)
+		rollbacks = &rollbacks[1];
 	return FAKE_REPLY;
 }
 

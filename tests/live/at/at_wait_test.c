@@ -511,7 +511,7 @@ static void repeat_beside_holder(enum kind kind, bool explicit, bool commits)
 	}
 	for (int attempt = 0; inserted < 0 && attempt < 50; attempt++) {
 		/* Backs off, because the undo needs the locks of an attempt. */
-		clock_sleep_ms(10 * (uint32_t)attempt);
+		clock_sleep_ms(10 * (uint64_t)attempt);
 		inserted = insert_key(&a, explicit);
 	}
 	if (!commits)

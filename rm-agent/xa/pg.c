@@ -68,6 +68,8 @@ static int begin(struct db *db, const struct xa_gid *gid, bool read_only)
 	buf_init(&sql, &mem_heap);
 	buf_put_text(&sql, read_only ? "BEGIN READ ONLY" : "BEGIN");
 	buf_put_text(&sql, "; SET LOCAL treaty.xa = 'open'");
+	/* A strict role of capture would take the branch for code without a transaction. */
+	buf_put_text(&sql, "; SET LOCAL treaty.strict = off");
 	if (checks)
 		buf_put_text(&sql, "; SET LOCAL client_connection_check_"
 				   "interval = '2s'");

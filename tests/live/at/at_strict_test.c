@@ -515,6 +515,7 @@ static void *roll_back_soon(void *tx)
 static int64_t read_beside_a_rollback(struct treaty *t, bool turns_it_off)
 {
 	struct client holder = client_open(strict, MY), c = client_open(t, MY);
+	const bool waits = t == strict && !turns_it_off;
 	struct treaty_tx *held, *tx;
 	struct treaty_result *r;
 	pthread_t thread;
@@ -527,10 +528,10 @@ static int64_t read_beside_a_rollback(struct treaty *t, bool turns_it_off)
 	passes(&holder, EXEC, DEBIT);
 	assert_ptr_equal(treaty_unbind(strict), held);
 	must(treaty_begin(t, "look", 30000, &tx));
-	if (t != strict || turns_it_off)
+	if (!waits)
 		must(treaty_at_exec(c.at, READ, NULL, 0, &r));
 	must(pthread_create(&thread, NULL, roll_back_soon, held));
-	if (t == strict && !turns_it_off)
+	if (waits)
 		must(treaty_at_exec(c.at, READ, NULL, 0, &r));
 	balance = treaty_result_int(r, 0, 0);
 	treaty_result_free(r);

@@ -105,4 +105,19 @@ def test_its_outside_writes_pass_the_strict_role(w: CaptureWorld) -> None:
     service.close()
 
 
+def test_it_has_xa_branches_and_returns_to_the_parser(w: CaptureWorld) -> None:
+    db, service = set_up(w)
+    for decision in "commit", "rollback":
+        passes(service, xid := w.begin(), "XA " + DEBIT)
+        w.finish(xid, decision)
+    check_equal("the balance", db.root.sql(READ), "70")
+
+    db.root.sql("GRANT CREATE ON SCHEMA public TO shop")
+    w.tc.good("at", "uninstall", db.admin_dsn)
+    passes(service, xid := w.begin(), DEBIT)
+    w.finish(xid, "rollback")
+    check_equal("the balance after its own undo", db.root.sql(READ), "70")
+    service.close()
+
+
 main(globals())

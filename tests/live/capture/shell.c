@@ -5,7 +5,7 @@
  *
  * Each line of the input is "XID SQL". In place of an xid, "none" runs the text on a bare thread,
  * "outside" in treaty_outside(), and "exec" there by treaty_at_exec(). "barrier" calls a barrier
- * for the branch whose number follows.
+ * for the branch whose number follows. "XID XA SQL" runs the text as an XA branch.
  *
  * Each line of the output is the SQLSTATE, or 00000, then a
  * tab and the command tag or the message, then a tab before each row, whose values "|" separates.
@@ -15,6 +15,7 @@
 #include <string.h>
 #include <treaty/barrier.h>
 #include <treaty/pq.h>
+#include <treaty/xa.h>
 
 static void print_result(PGresult *r)
 {
@@ -38,6 +39,22 @@ static void print_code(int rc)
 	(void)fflush(stdout);
 }
 
+static int run_xa(struct treaty *t, const char *dsn, const char *sql)
+{
+	const struct treaty_xa_options options = { .weak_durability = true };
+	struct treaty_xa *xa = NULL;
+	int rc = treaty_xa_connect(t, dsn, &options, &xa);
+
+	if (rc == TREATY_OK)
+		rc = treaty_xa_start(xa);
+	if (rc == TREATY_OK)
+		rc = treaty_xa_run(xa, sql);
+	if (rc == TREATY_OK)
+		rc = treaty_xa_end(xa);
+	treaty_xa_close(xa);
+	return rc;
+}
+
 static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 		     const char *text)
 {
@@ -57,7 +74,8 @@ static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 	}
 }
 
-static int run_lines(struct treaty *t, struct treaty_at *at, PGconn *conn)
+static int run_lines(struct treaty *t, const char *dsn, struct treaty_at *at,
+		     PGconn *conn)
 {
 	struct treaty_tx *tx = NULL;
 	char line[4096], context[sizeof line] = "";
@@ -78,7 +96,10 @@ static int run_lines(struct treaty *t, struct treaty_at *at, PGconn *conn)
 				 strcmp(line, "exec") == 0)
 				rc = treaty_outside(t, &tx);
 		}
-		if (rc == TREATY_OK)
+		if (rc == TREATY_OK &&
+		    strncmp(line + xid_len + 1, "XA ", 3) == 0)
+			print_code(run_xa(t, dsn, line + xid_len + 4));
+		else if (rc == TREATY_OK)
 			run_line(at, conn, line, line + xid_len + 1);
 	}
 	(void)treaty_release(tx);
@@ -103,7 +124,7 @@ int main(int argc, char **argv)
 	if (rc == TREATY_OK)
 		rc = treaty_at_wrap_pg(t, conn, NULL, &at);
 	if (rc == TREATY_OK)
-		rc = run_lines(t, at, conn);
+		rc = run_lines(t, argv[2], at, conn);
 	if (rc != TREATY_OK)
 		(void)fprintf(stderr, "%s\n", treaty_last_error());
 	treaty_PQfinish(conn);

@@ -44,8 +44,8 @@ class Demo {
     }
 
     @GetMapping("/wallet")
-    Map<String, Object> wallet(String user) {
-        return db.queryForMap("SELECT balance FROM wallet WHERE user_id = ?", user);
+    ResponseEntity<Map<String, Object>> wallet(String user) {
+        return ResponseEntity.of(db.queryForList("SELECT balance FROM wallet WHERE user_id = ?", user).stream().findFirst());
     }
 
     @GetMapping("/audit")

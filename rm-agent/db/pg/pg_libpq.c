@@ -215,8 +215,11 @@ PGresult *pg_libpq_next(PGconn *conn)
 	return r;
 }
 
-static void drain(PGconn *conn)
+/* Returns the first error up to the Sync, or NULL. */
+static PGresult *drain(PGconn *conn)
 {
+	PGresult *error = NULL;
+
 	/* Two NULLs in a row mean that nothing is outstanding. */
 	for (int nulls = 0; nulls < 2;) {
 		PGresult *r = PQgetResult(conn);
@@ -224,12 +227,16 @@ static void drain(PGconn *conn)
 		nulls = r ? 0 : nulls + 1;
 		if (r && PQresultStatus(r) == PGRES_PIPELINE_SYNC) {
 			PQclear(r);
-			return;
+			break;
 		}
-		PQclear(r);
+		if (r && !error && PQresultStatus(r) == PGRES_FATAL_ERROR)
+			error = r;
+		else
+			PQclear(r);
 		if (PQstatus(conn) == CONNECTION_BAD)
-			return;
+			break;
 	}
+	return error;
 }
 
 static int run_pipeline(struct pg_db *p, struct pg_request *requests, size_t n,
@@ -238,6 +245,7 @@ static int run_pipeline(struct pg_db *p, struct pg_request *requests, size_t n,
 	PGconn *conn = p->link;
 	int nonblocking = PQisnonblocking(conn), rc = OK;
 	size_t sent = 0;
+	PGresult *late;
 
 	if (!PQenterPipelineMode(conn))
 		return pg_libpq_fail(p, NULL);
@@ -254,7 +262,16 @@ static int run_pipeline(struct pg_db *p, struct pg_request *requests, size_t n,
 							arena, &r->reply);
 		*done += rc == OK;
 	}
-	drain(conn);
+	late = drain(conn);
+	/* An implicit transaction commits at the Sync, where a deferred constraint can fail it.
+	 * After an explicit COMMIT, only the connection can fail, which takes nothing back. */
+	if (rc == OK && sent == n && late &&
+	    PQtransactionStatus(conn) == PQTRANS_IDLE) {
+		rc = pg_libpq_fail(p, late);
+		/* The application's own result says success, so it must not explain this. */
+		*done -= requests[n - 1].kind != PG_RUN_OWN;
+	}
+	PQclear(late);
 	(void)PQexitPipelineMode(conn);
 	(void)PQsetnonblocking(conn, nonblocking);
 	return rc == OK && sent < n ? pg_libpq_fail(p, NULL) : rc;

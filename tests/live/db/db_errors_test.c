@@ -766,6 +766,27 @@ static void test_sqlite_deferred_violation_is_no_commit(void **state)
 	db_free(db);
 }
 
+/* A kept statement runs in a pipeline, whose implicit transaction commits at the Sync. */
+static void test_postgresql_deferred_violation_fails_its_statement(void **state)
+{
+	const struct db_stmt insert = {
+		.sql = BYTES("INSERT INTO late VALUES (7), (7)"), .keep = true
+	};
+	struct db *db = sql_open(servers.postgresql);
+	struct db_result r;
+
+	(void)state;
+	run(db,
+	    "CREATE TEMP TABLE late (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+	for (int i = 0; i < 3; i++) {
+		assert_int_equal(db_exec(db, &insert, &sql_arena, &r),
+				 E_INVALID);
+		assert_int_equal(db_error(db)->class, DB_CONSTRAINT);
+	}
+	assert_string_equal(ask(db, "SELECT count(*) FROM late"), "0");
+	db_free(db);
+}
+
 /* ---- connecting and identity ---- */
 
 static void connect_fails(const char *dsn, int err)
@@ -884,6 +905,8 @@ int main(void)
 		cmocka_unit_test(test_sqlite_full_ends_the_transaction),
 		cmocka_unit_test(test_sqlite_rolled_back_by_itself_is_noticed),
 		cmocka_unit_test(test_sqlite_deferred_violation_is_no_commit),
+		cmocka_unit_test(
+			test_postgresql_deferred_violation_fails_its_statement),
 		cmocka_unit_test(test_a_failed_connection_says_why),
 		cmocka_unit_test(test_identity_names_the_database_not_the_way),
 		cmocka_unit_test(test_identity_of_sqlite_is_the_real_path),

@@ -108,8 +108,7 @@ enum msg_level {
 	LEVEL_COMPARES = LEVEL_WORK,   /* a repeated saga start must be equal */
 	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
 	LEVEL_WAITERS = 8,             /* MSG_WAITERS */
-	LEVEL_RECEIPTS =
-		9, /* .needs_receipt, .receipts; older levels drop them */
+	LEVEL_RECEIPTS = 9,            /* .needs_receipt, .receipts */
 	LEVEL_OURS = LEVEL_RECEIPTS,
 };
 

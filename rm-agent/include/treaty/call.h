@@ -49,7 +49,8 @@ struct treaty_call;
  * Starts a call in the thread's transaction: puts the xid and a request for a
  * receipt into `request`. Send it only after TREATY_OK, and then call
  * treaty_call_end() on every path; until then the transaction cannot commit.
- * Each attempt of yours is a new call, with new headers.
+ * Each attempt of yours is a new call, with new headers. In treaty_outside() and in
+ * a user's public request, a call has no headers, and its status is trusted.
  *
  * `target` is the URL or the RPC's path. Errors show it without its password and
  * query. If TREATY_NO_RECEIPTS lists it, the call asks for no receipt, and its
@@ -76,7 +77,8 @@ TREATY_API int treaty_call_start(struct treaty *t, const char *method,
  * TREATY_E_CONFLICT     the callee met a lock conflict: the transaction cannot
  *                       commit, and treaty_retry() repeats it
  * TREATY_E_DENIED       the callee's route does not join, and has refused to read
- *                       or write. Without a transaction, also a missing receipt
+ *                       or write. In a public request that owes a receipt, also a
+ *                       success without one
  * TREATY_E_TIMEOUT, TREATY_E_STATE, …  the receipt could not be reported
  */
 TREATY_API int treaty_call_end(struct treaty_call *call, int status,

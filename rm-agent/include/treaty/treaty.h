@@ -331,7 +331,8 @@ TREATY_API int treaty_begin_with(struct treaty *t,
 /*
  * Runs `work` as a global transaction, and commits if it returns TREATY_OK.
  * Otherwise it rolls back, and returns work's code, which may be a positive one of
- * your own. `work` must end its local transactions, and leave `tx` to this call.
+ * your own. `work` must end its local transactions, and neither commit nor release
+ * `tx`. To give operators a reason, it may call treaty_rollback() before it fails.
  *
  * After a lock conflict it waits for the undo, backs off for 50 ms to 2 s, and runs
  * `work` again in a new transaction: `attempts` times at most, or 10 for 0. So read

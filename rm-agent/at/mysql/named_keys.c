@@ -271,6 +271,53 @@ static void put_lock_texts(struct buf *sql, const struct target *t,
 	}
 }
 
+/* Runs a query that reads no table, or the snapshot that the statement has read. */
+static int query_in_session(struct work *w, const struct db_stmt *stmt,
+			    struct db_result *out)
+{
+	int rc;
+
+	snapshot_of(w->at)->comparing = true;
+	rc = db_exec(w->at->db, stmt, w->arena, out);
+	snapshot_of(w->at)->comparing = false;
+	return at_db_code(w->at, rc, "looking up a key");
+}
+
+/* Phase two's connections are in UTC, so the session itself converts the values of a TIMESTAMP
+ * column among the parameters. The zero date and invalid ones stay. */
+static int convert_to_utc(struct work *w, const struct named_key *k,
+			  size_t column, struct value *rows, size_t n_rows)
+{
+	struct value *given = arena_array(w->arena, n_rows, sizeof *given);
+	struct db_stmt stmt = { .params = given,
+				.n_params = n_rows,
+				.keep = n_rows == 1 };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	for (size_t i = 0; given && i < n_rows; i++) {
+		given[i] = rows[i * k->n_columns + column];
+		buf_put_text(&sql, i ? ", " : "SELECT ");
+		buf_put_text(
+			&sql,
+			"CAST(TIMESTAMP '1970-01-01 00:00:00' + INTERVAL NULLIF(UNIX_TIMESTAMP(");
+		put_converted(&sql, w->target, k->columns[column], given[i]);
+		buf_put_text(&sql, "), 0) SECOND AS CHAR)");
+	}
+	buf_put_text(&sql, MY_ALL_ROWS);
+	if (!given || buf_error(&sql) != OK)
+		return at_no_memory(w->at);
+	stmt.sql = buf_bytes(&sql);
+	rc = query_in_session(w, &stmt, &r);
+	for (size_t i = 0; rc == OK && i < r.n_rows * r.n_columns; i++)
+		if (r.values[i].type != VALUE_NULL)
+			rows[i * k->n_columns + column] =
+				(struct value){ VALUE_TEXT, r.values[i].data };
+	return rc;
+}
+
 /* Gives the lock texts of each of the values from `first` on, and then those of its row's
  * primary key, or NULLs. A change of another column locks only the primary key. */
 static int look_up_rows(struct work *w, const struct named_key *k,
@@ -280,8 +327,10 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 	const struct table *t = w->target->table;
 	const size_t n = k->n_rows - first < LOOKUP_ROWS ? k->n_rows - first
 							 : LOOKUP_ROWS;
+	struct value *params =
+		arena_array(w->arena, n * k->n_columns, sizeof *params);
 	struct side_read read = {
-		.stmt = { .params = named_row(k, first),
+		.stmt = { .params = params,
 			  .n_params = n * k->n_columns,
 			  .keep = n == 1 },
 		.insists = true,
@@ -291,6 +340,15 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading the catalog");
+	if (!params)
+		return at_no_memory(w->at);
+	memcpy(params, named_row(k, first), n * k->n_columns * sizeof *params);
+	aside = aside && k->index > 0;
+	for (size_t c = 0; rc == OK && aside && c < k->n_columns; c++)
+		if (t->columns[k->columns[c]].class == VALUE_TIMESTAMPTZ)
+			rc = convert_to_utc(w, k, c, params, n);
+	if (rc != OK)
+		return rc;
 	buf_init(&sql, &w->arena->as_mem);
 	put_lock_texts(&sql, w->target, k, BYTES("g"));
 	if (k->index > 0)
@@ -316,13 +374,8 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 	if (buf_error(&sql) != OK)
 		return at_no_memory(w->at);
 	read.stmt.sql = buf_bytes(&sql);
-	if (!aside || k->index == 0) {
-		/* It reads no table, or the snapshot that the statement has read. */
-		snapshot_of(w->at)->comparing = true;
-		rc = db_exec(w->at->db, &read.stmt, w->arena, out);
-		snapshot_of(w->at)->comparing = false;
-		return at_db_code(w->at, rc, "looking up a key");
-	}
+	if (!aside)
+		return query_in_session(w, &read.stmt, out);
 	rc = side_read_run(w, &read, out);
 	return rc == OK
 		       ? OK

@@ -231,6 +231,24 @@ static void add_conditions(struct equalities *e, size_t from, size_t to)
 	}
 }
 
+/* Where the WHERE clause ends. MySQL does not reserve OFFSET and RETURNING, so in an operand's
+ * position such a word is a column. */
+static size_t find_clause_end(const struct equalities *e, size_t where)
+{
+	size_t end = where;
+
+	do
+		end = find_outermost(
+			e, end + 1, e->scan.n,
+			") GROUP HAVING WINDOW ORDER LIMIT OFFSET FETCH FOR LOCK INTO UNION EXCEPT INTERSECT ON RETURNING");
+	while (kind_at(e, end) == T_WORD &&
+	       (kind_at(e, end - 1) == T_OP ||
+		is_word_at(
+			e, end - 1,
+			"WHERE AND OR XOR NOT BETWEEN LIKE RLIKE REGEXP DIV MOD BINARY INTERVAL")));
+	return end;
+}
+
 void equalities_find(struct equalities *e, const struct sql_table *table)
 {
 	size_t where, end;
@@ -243,9 +261,7 @@ void equalities_find(struct equalities *e, const struct sql_table *table)
 			       e->scan.n, "WHERE SELECT )");
 	if (!is_word_at(e, where, "WHERE"))
 		return;
-	end = find_outermost(
-		e, where, e->scan.n,
-		") GROUP HAVING WINDOW ORDER LIMIT OFFSET FETCH FOR LOCK INTO UNION EXCEPT INTERSECT ON RETURNING");
+	end = find_clause_end(e, where);
 	/* Each value has a token of its own. */
 	e->items = arena_array(e->arena, end - where, sizeof *e->items);
 	if (e->items)

@@ -150,8 +150,36 @@ static int stage(struct core *c, struct gtx *g, struct decision *d)
 	return rc;
 }
 
+/* A reader's snapshot may hold the state between two branches, which never commits. */
+static void note_states_between_branches(struct core *c, const struct gtx *g)
+{
+	const struct lock_set *previous = NULL;
+
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b =
+			CONTAINER_OF(node, struct branch, of_gtx);
+		const struct lock_set *set = b->locks;
+
+		/* Under capture, readers wait in the database. */
+		if (!set || set->n == set->n_shared || b->mode != MODE_AT ||
+		    branch_is_captured(b))
+			continue;
+		for (size_t i = 0; i < set->n - set->n_shared; i++) {
+			const struct lock *l = lock_set_at(set, i);
+
+			if (l->holds > 1)
+				undo_times_note(&c->undo_times, l->node.hash);
+		}
+		if (previous)
+			split_times_note(&c->split_times, previous, set,
+					 c->undo_times.now_us);
+		previous = set;
+	}
+}
+
 static void free_locks(struct core *c, struct gtx *g)
 {
+	note_states_between_branches(c, g);
 	LIST_EACH(node, &g->branches) {
 		struct branch *b = CONTAINER_OF(node, struct branch, of_gtx);
 

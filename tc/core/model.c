@@ -204,6 +204,7 @@ void gtx_free(struct core *c, struct gtx *g)
 	lock_party_fini(&g->party, c->mem);
 	model_free_bytes(c->mem, g->stopped);
 	mem_free(c->mem, g->denial);
+	read_keys_fini(&g->read_keys, c->mem);
 	model_free_bytes(c->mem, g->work);
 	model_free_bytes(c->mem, g->past_error);
 	model_free_bytes(c->mem, g->rollback_reason);

@@ -51,6 +51,7 @@
 #include "tc/core/parts/record.h"
 #include "tc/core/parts/roll.h"
 #include "tc/core/parts/saga_key.h"
+#include "tc/core/parts/split_times.h"
 #include "tc/core/parts/tombs.h"
 #include "tc/core/parts/topics.h"
 
@@ -179,7 +180,8 @@ struct gtx {
 	 * overcame, and the reason given for the rollback. */
 	struct bytes past_error, rollback_reason;
 	struct lock_denial *denial; /* owned; NULL until its first conflict */
-	struct queue_locks *queue;  /* owned; NULL unless queue.h concerns it */
+	struct read_keys read_keys;
+	struct queue_locks *queue; /* owned; NULL unless queue.h concerns it */
 	struct list asks;
 	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
@@ -330,6 +332,7 @@ struct core {
 	struct map branches;    /* by id */
 	struct map client_keys; /* see branch_of_key() */
 	struct undo_times undo_times;
+	struct split_times split_times;
 	struct lock_table locks;
 	struct peers peers;
 	struct tombs tombs;

@@ -151,7 +151,7 @@ static int fail_undone(const struct work *w)
 {
 	return at_fail(
 		w->at, E_AGAIN,
-		"the statement of %s may have seen a change that has since been rolled back, or the coordinator has restarted; the local transaction is rolled back, run it again",
+		"the statement of %s may have seen a change that has since been rolled back, or the state between two branches of another transaction, or the coordinator has restarted; the local transaction is rolled back, run it again",
 		w->at->link.xid(w->tx));
 }
 

@@ -3,12 +3,20 @@
 
 /*
  * The option wait_keys: a statement that names rows by a key (named_keys.h) gives no answer
- * that rests on a change which is, or may yet be, rolled back.
+ * that rests on a change which is, or may yet be, rolled back, or on a part of a transaction.
  *
  * The statement runs unchanged, and its answer is held. One lock check then waits until the
  * keys are free, and tells when a rollback last released one. A writer locks before its local
  * commit and unlocks after its undo. So if that release precedes the statement's snapshot, all
  * that the statement saw of those rows is committed. No lock is taken.
+ *
+ * The snapshot may also lie between two local commits of one holder. That holder keeps the
+ * first one's keys until its global commit, so the check of such a key ends after that commit.
+ * From 0.9.0 on, treatyd reports it like a rollback if the reader can tell the difference:
+ *
+ *  - Both branches have changed the key.
+ *  - The reader's global transaction has checked a key of each branch, in either order. The
+ *    later of those checks follows the commit, and fails (tc/core/parts/split_times.h).
  *
  * The release precedes the snapshot in two cases, and neither needs clocks that agree:
  *

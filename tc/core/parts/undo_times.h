@@ -3,7 +3,8 @@
 
 /*
  * Remembers when a rollback last released each lock key, so that a reader can tell whether
- * its snapshot may hold a change that has been undone since.
+ * its snapshot may hold a change that has been undone since. The commit of a key that two
+ * branches have changed counts too, because the second has replaced the first one's change.
  *
  * It has a fixed size. A key's hash selects two slots, and the older one counts, so a
  * collision can make a time later, but never earlier.
@@ -21,21 +22,32 @@ struct undo_times {
 	uint64_t slots[UNDO_TIME_SLOTS];
 };
 
-static inline void undo_times_note(struct undo_times *u, uint64_t hash)
+static inline void time_slots_set(uint64_t *slots, uint64_t hash, uint64_t us)
 {
-	u->slots[hash % UNDO_TIME_SLOTS] = u->now_us;
-	u->slots[(hash >> 32) % UNDO_TIME_SLOTS] = u->now_us;
+	slots[hash % UNDO_TIME_SLOTS] = us;
+	slots[(hash >> 32) % UNDO_TIME_SLOTS] = us;
 }
 
-/* No rollback has released the key after this time. */
+static inline uint64_t time_slots_get(const uint64_t *slots, uint64_t hash)
+{
+	const uint64_t a = slots[hash % UNDO_TIME_SLOTS];
+	const uint64_t b = slots[(hash >> 32) % UNDO_TIME_SLOTS];
+
+	return a < b ? a : b;
+}
+
+static inline void undo_times_note(struct undo_times *u, uint64_t hash)
+{
+	time_slots_set(u->slots, hash, u->now_us);
+}
+
+/* No change of the key has been undone after this time. */
 static inline uint64_t undo_times_last_us(const struct undo_times *u,
 					  uint64_t hash)
 {
-	const uint64_t a = u->slots[hash % UNDO_TIME_SLOTS];
-	const uint64_t b = u->slots[(hash >> 32) % UNDO_TIME_SLOTS];
-	const uint64_t older = a < b ? a : b;
+	const uint64_t us = time_slots_get(u->slots, hash);
 
-	return older > u->since_us ? older : u->since_us;
+	return us > u->since_us ? us : u->since_us;
 }
 
 #endif

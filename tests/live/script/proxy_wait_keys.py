@@ -239,6 +239,80 @@ def each_spelling_of_a_key_finds_its_holder() -> None:
         alone.end(holder, "rollback")
 
 
+def a_timestamp_is_found_in_any_time_zone() -> None:
+    reader = alone.connect()
+    alone.admin.run(
+        "CREATE TABLE slot (id int PRIMARY KEY, room int, starts timestamp(1) NULL, taken int, UNIQUE (room, starts))",
+        "INSERT INTO slot VALUES (1, 1, FROM_UNIXTIME(1799000000.5), 0)",
+    )
+    holder = alone.begin(alone.holder, "UPDATE slot SET taken = 1")
+    zones = {"+08:00": "2027-01-04 02:13:20.5", "-05:30": "2027-01-03 12:43:20.5", "+00:00": "2027-01-03 18:13:20.5"}
+    for zone in zones:
+        for form in (
+            "UPDATE slot SET taken = 2 WHERE room = 1 AND starts = ? AND taken = 0",
+            "SELECT id FROM slot WHERE room = 1 AND starts IN ('2030-01-01', ?) AND taken = 0 FOR UPDATE",
+            "INSERT INTO slot VALUES (2, 1, ?, 0)",
+        ):
+            for given, starts in zones.items():
+                alone.begin(reader, f"SET time_zone = '{zone}'", "BEGIN", mark="/* queue */")
+                got = reader.query(form.replace("?", f"'{starts}'"))
+                check_equal(f"{form}, {starts} in {zone}", holder in got.message, given == zone)
+                reader.run("ROLLBACK")
+    alone.end(holder, "rollback")
+
+
+def a_column_may_have_the_name_of_a_clause() -> None:
+    reader = alone.connect()
+    for word in "offset", "returning":
+        name = f"`{word}`" if reader.mariadb else word  # MariaDB reserves them
+        alone.admin.run(
+            f"CREATE TABLE by_{word} (part int, {name} int, done int, PRIMARY KEY (part, {name}))",
+            f"INSERT INTO by_{word} VALUES (1, 5, 0)",
+        )
+        holder = alone.begin(alone.holder, f"UPDATE by_{word} SET done = 1")
+        alone.begin(reader, mark="/* queue */")
+        for condition in (
+            "part = 1 AND {} = 5",
+            "{} = 5 AND part = 1 LIMIT 1 OFFSET 0",
+            "part = 1 AND 5 = {} ORDER BY 1",
+        ):
+            got = reader.query(f"SELECT done FROM by_{word} WHERE {condition.format(name)}")
+            check(f"{name}: {condition}", holder in got.message, got)
+        alone.end(holder, "rollback")
+
+
+def no_read_shows_the_state_between_two_branches() -> None:
+    """The holder takes 10 from account 1, and gives them back, or to account 2."""
+    reader = alone.connect()
+    alone.admin.run("CREATE TABLE account (id int PRIMARY KEY, balance int)")
+
+    def read(number: int) -> int | None:
+        got = reader.query(f"SELECT balance FROM account WHERE id = {number}")
+        check("only a conflict may fail it", got.error in (0, None, CONFLICT), got)
+        return None if got.error else int(got.rows[0][0])
+
+    for level in None, "READ COMMITTED", "REPEATABLE READ":
+        keeps_snapshot = level == "REPEATABLE READ"
+        for target, before, waiting, after, wanted in (
+            (1, [], 1, [], [None] if keeps_snapshot else [100]),
+            (2, [], 1, [1, 3], [90, 90, 100]),
+            (2, [], 1, [2], [90, None if keeps_snapshot else 110]),
+            (2, [2], 1, [], [100, None if keeps_snapshot else 90]),
+        ):
+            alone.admin.run("REPLACE INTO account VALUES (1, 100), (2, 100), (3, 100)")
+            holder = alone.begin(alone.holder, "UPDATE account SET balance = balance - 10 WHERE id = 1")
+            start = [f"SET SESSION TRANSACTION ISOLATION LEVEL {level}", "BEGIN"] if level else []
+            xid = alone.begin(reader, *start)
+            got = [read(number) for number in before]
+            answer = pool.submit(read, waiting)
+            until("the reader waits", lambda xid=xid: xid.split(":")[-1] in alone.leader().cli("lock", "waits"))
+            alone.holder.run(f"UPDATE account SET balance = balance + 10 WHERE id = {target}")
+            alone.end(holder, "commit")
+            got += [answer.result(), *(read(number) for number in after)]
+            check_equal(f"{level}, to {target}, reads {before + [waiting] + after}", got, wanted)
+            reader.run("ROLLBACK")
+
+
 def a_restart_hides_no_rollback() -> None:
     def restart() -> None:
         alone.nodes[0].kill()
@@ -385,6 +459,9 @@ CASES = [
     other_statements_work_as_without_the_option,
     the_wait_is_the_usual_one,
     each_spelling_of_a_key_finds_its_holder,
+    a_timestamp_is_found_in_any_time_zone,
+    a_column_may_have_the_name_of_a_clause,
+    no_read_shows_the_state_between_two_branches,
     drawn_statements_answer_as_on_the_twin,
     a_restart_hides_no_rollback,
     a_new_leader_hides_no_rollback,

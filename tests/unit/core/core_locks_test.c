@@ -656,12 +656,77 @@ static void test_a_reader_learns_when_its_key_was_undone(void **state)
 			 0);
 }
 
+/* Commits one branch for each key, and lets 2 ms pass. */
+static void commit_branches(struct desk *d, const char *const keys[])
+{
+	const struct bytes xid = desk_begin(d);
+
+	for (; *keys; keys++)
+		desk_register(d, xid, 1, MODE_AT, "R", *keys);
+	desk_pass(d, 10);
+	desk_ask_end(d, xid, true, 0);
+	desk_pass(d, 2);
+}
+
+static void test_a_key_of_two_branches_counts_as_undone(void **state)
+{
+	struct desk *d = *state;
+	struct bytes reader;
+
+	desk_pass(d, 1);
+	reader = desk_begin(d);
+	commit_branches(d, (const char *[]){ "a", "a", NULL });
+	expect_last_undo(d, reader, "a", 2, false);
+	expect_last_undo(d, desk_begin(d), "a", 2, true);
+}
+
+static void test_only_a_reader_of_two_branches_meets_their_commit(void **state)
+{
+	static const char *const keys[] = { "a", "b", "c", NULL };
+	struct desk *d = *state;
+	struct bytes readers[3], early, before;
+
+	desk_pass(d, 1);
+	for (size_t i = 0; i < 3; i++)
+		readers[i] = desk_begin(d);
+	early = desk_begin(d);
+	expect_last_undo(d, early, "c", 1, true);
+	before = desk_begin(d);
+	expect_last_undo(d, before, "a", 1, true);
+	commit_branches(d, keys);
+	expect_last_undo(d, early, "a", 2, false);
+	expect_last_undo(d, before, "c", 13, true);
+	for (size_t i = 0; i < 3; i++) {
+		expect_last_undo(d, readers[i], keys[i], 13, true);
+		expect_last_undo(d, readers[i], keys[i], 13, true);
+		expect_last_undo(d, readers[i], keys[(i + 1) % 3], 2, false);
+		expect_last_undo(d, readers[i], "z", 13, true);
+	}
+}
+
+static void test_a_reader_of_very_many_keys_misses_no_commit(void **state)
+{
+	struct desk *d = *state;
+	struct bytes reader;
+
+	desk_pass(d, 1);
+	reader = desk_begin(d);
+	for (int i = 0; i < 1100; i++)
+		expect_last_undo(d, reader, "z", 1, true);
+	expect_last_undo(d, reader, "b", 1, true);
+	commit_branches(d, (const char *[]){ "a", "b", NULL });
+	expect_last_undo(d, reader, "a", 2, false);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 	const struct CMUnitTest tests[] = {
 		T(test_a_conflict_names_the_holder),
 		T(test_a_reader_learns_when_its_key_was_undone),
+		T(test_a_key_of_two_branches_counts_as_undone),
+		T(test_only_a_reader_of_two_branches_meets_their_commit),
+		T(test_a_reader_of_very_many_keys_misses_no_commit),
 		T(test_who_waits_is_served_when_the_holder_commits),
 		T(test_a_wait_ends_at_its_deadline),
 		T(test_a_row_freed_at_the_deadline_is_granted),

@@ -50,6 +50,19 @@ LANGUAGE sql IMMUTABLE AS $$ SELECT 7096 $$;
 CREATE OR REPLACE FUNCTION treaty_at.generator_lock() RETURNS int
 LANGUAGE sql IMMUTABLE AS $$ SELECT 7099 $$;
 
+-- Shared by each session that has joined. The second key is the low (0) or high (1) half of the
+-- xid's number. To the high half's first key, the session adds its client_kind().
+CREATE OR REPLACE FUNCTION treaty_at.number_lock(half int) RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7110 + half $$;
+
+-- Shared by each session whose local transaction has joined the global one, and then left it.
+CREATE OR REPLACE FUNCTION treaty_at.left_lock() RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7114 $$;
+
+-- Held by an agent while it ends a wait in await_row(). The second key is the waiter's pid.
+CREATE OR REPLACE FUNCTION treaty_at.victim_lock(has_ended boolean) RETURNS int
+LANGUAGE sql IMMUTABLE AS $$ SELECT 7115 + has_ended::int $$;
+
 -- The session's global transaction, or ''. Other functions call this value `me`.
 CREATE OR REPLACE FUNCTION treaty_at.current_xid() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(pg_catalog.current_setting('treaty.xid', true), '')

@@ -23,18 +23,23 @@ $$;
 
 -- The holder's lock `need`, and since when it has it. If the caller knows only the table, one of
 -- the holder's rows there stands for it. base/wire/row_name.h has the format of the name.
+-- At level 0.9 the name says if the holder has inserted the row, which is then no hot row.
 CREATE OR REPLACE FUNCTION treaty_at.held_row(holder text, rel regclass, need bigint, OUT name text,
                                               OUT since timestamptz)
 LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  is_new boolean;
 BEGIN
   IF need IS NULL THEN
     SELECT c.lock INTO need FROM treaty_at.changes_by(holder) c
     WHERE c.rel = held_row.rel AND c.lock IS NOT NULL
     ORDER BY c.old_image IS NULL, c.changed LIMIT 1;
   END IF;
-  SELECT min(c.changed) INTO since FROM treaty_at.change c WHERE c.lock = need AND c.xid = holder;
+  SELECT min(c.changed), bool_or(c.old_image IS NULL AND c.new_image IS NOT NULL) INTO since, is_new
+  FROM treaty_at.change c WHERE c.lock = need AND c.xid = holder;
   name := regexp_replace((treaty_at.names_of(rel))[2] COLLATE "C", '^.*[.]|[^A-Za-z0-9_]', '', 'g')
-          || '/' || to_hex(hashtextextended(current_database(), need)) || '@' || holder;
+          || CASE WHEN is_new AND treaty_at.client_kind() = 2 THEN '/new_' ELSE '/' END
+          || to_hex(hashtextextended(current_database(), need)) || '@' || holder;
 END $$;
 
 -- Whether a waiter is in somebody's way, directly or through other sessions. `blocks_other` counts
@@ -91,7 +96,7 @@ END $$;
 -- Returns when the holder has released its locks. The waiter may hold row locks that the holder
 -- needs, so it gives way as soon as it blocks the holder or a rollback, or the holder rolls back.
 -- Longer cycles, and those across databases, are invisible here, so a wait that could be part of
--- one lasts a second.
+-- one lasts a second, unless the coordinator will detect them (03_detector.sql).
 --
 -- With treaty.queue, the client would rather queue for the row at the coordinator than hold a
 -- connection. It waits only for a holder that has had the row for under 100 ms, so a slow holder
@@ -124,6 +129,7 @@ DECLARE
   backoff_s float := 0.002;
   reasons record;
   may_be_cycle boolean;
+  verdict int;
   timed_out boolean;
   why text;
   advice text := '';
@@ -146,11 +152,19 @@ BEGIN
     may_be_cycle := clock_timestamp() > started + cycle_wait;
     reasons := treaty_at.reasons_to_give_way(holder, any_session => may_be_cycle);
     timed_out := clock_timestamp() > started + lock_timeout;
+    IF me <> '' AND clock_timestamp() > statement_timestamp() + interval '200ms' THEN
+      verdict := treaty_at.own_verdict();
+    END IF;
+    IF verdict = treaty_at.victim_lock(has_ended => true) THEN
+      RAISE 'the global transaction % has ended or timed out while this statement waited for a'
+        ' lock; roll back', me USING ERRCODE = 'invalid_transaction_state';
+    END IF;
     why := CASE
       WHEN reasons.holder_rolls_back THEN 'which is rolling back'
       WHEN reasons.blocks_holder THEN 'which in turn waits for this session'
       WHEN reasons.blocks_other THEN 'and another global transaction waits for this session'
       WHEN timed_out THEN 'and lock_timeout has passed'
+      WHEN verdict IS NOT NULL THEN 'which in turn waits for this one: a deadlock'
       WHEN queues AND clock_timestamp() > least(held_since + queue_after, deadline)
         THEN 'so this one must queue for the row'
       WHEN clock_timestamp() > greatest(deadline, job_deadline)
@@ -158,6 +172,7 @@ BEGIN
         THEN format('which did not end in time (see "treaty tx show %s")', holder)
       -- Each cycle of global transactions has an older one that waits for a younger one.
       WHEN may_be_cycle AND me <> '' AND (length(me), me COLLATE "C") < (length(holder), holder)
+           AND NOT treaty_at.relies_on_detector()
         THEN 'which began later and may be waiting for this one in another database'
     END;
     EXIT WHEN why IS NOT NULL;

@@ -79,6 +79,7 @@ $$;
 -- Puts the open local transaction into a global one, or with '' into none.
 CREATE OR REPLACE FUNCTION treaty_at.enter(xid text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+  number bigint;
   ignored text;
 BEGIN
   IF nullif(pg_catalog.current_setting('treaty.xid', true), '') <> xid THEN
@@ -88,6 +89,8 @@ BEGIN
         USING ERRCODE = 'invalid_transaction_state';
     END IF;
     PERFORM treaty_at.check_locked_tables();
+    ignored := pg_catalog.pg_advisory_xact_lock_shared(
+      treaty_at.left_lock(), pg_catalog.hashtext(pg_catalog.current_setting('treaty.xid')));
   END IF;
   ignored := pg_catalog.set_config('treaty.xid', xid, true);
   IF xid <> '' THEN
@@ -106,5 +109,11 @@ BEGIN
     END IF;
     ignored := pg_catalog.pg_advisory_xact_lock_shared(treaty_at.join_lock(),
                                                        pg_catalog.hashtext(xid));
+    -- For joined_sessions(). NULL takes no lock.
+    number := treaty_at.number_of(xid);
+    ignored := pg_catalog.concat(
+      pg_catalog.pg_advisory_xact_lock_shared(treaty_at.number_lock(0), number::bit(32)::int),
+      pg_catalog.pg_advisory_xact_lock_shared(treaty_at.number_lock(1) + treaty_at.client_kind(),
+                                              (number >> 32)::int));
   END IF;
 END $$;

@@ -195,6 +195,7 @@ BEGIN
     -- Phase one, for the caller's own local transaction.
     treaty_at.join, treaty_at.enter, treaty_at.join_lock, treaty_at.check_pause, treaty_at.image,
     treaty_at.has_written, treaty_at.check_locked_tables,
+    treaty_at.number_of, treaty_at.number_lock, treaty_at.left_lock, treaty_at.client_kind,
     treaty_at.has_compat_0_6, treaty_at.note_ended_renames, treaty_at.refuse_old_session,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
     -- Locking reads.
@@ -214,13 +215,15 @@ BEGIN
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,
     treaty_at.wide_tables, treaty_at.resource_id, treaty_at.login_setting, treaty_at.old_sessions,
+    treaty_at.missing_detector_grant,
     -- These compute a text from their argument.
     treaty_at.is_large, treaty_at.digest, treaty_at.abbreviate,
     -- Each of these reaches require_phase_two() before it does anything.
     treaty_at.release, treaty_at.release_many, treaty_at.undo, treaty_at.updates_of,
     treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images, treaty_at.in_full,
     treaty_at.publish, treaty_at.pause, treaty_at.drain_blockers,
-    treaty_at.wait_counts, treaty_at.waiters, treaty_at.row_waiters
+    treaty_at.wait_counts, treaty_at.waiters, treaty_at.row_waiters,
+    treaty_at.joined_sessions, treaty_at.end_wait
   TO PUBLIC;
 
   FOR item IN

@@ -93,6 +93,12 @@ void agent_report_orphan(struct treaty *t, const char *xid,
 struct msg;
 /* Sends a report of base/wire/waiters.h, and does not wait. An older coordinator gets none. */
 void agent_report_waiters(struct treaty *t, const struct msg *report);
+struct arena;
+/* Sends a request of base/wire/wait_report.h, and waits up to a second, after which a verdict
+ * would be stale. The reply's .detail and .holder are in the arena, and its other texts empty.
+ * It leaves treaty_last_error() alone. */
+MUST_CHECK int agent_ask_detector(struct treaty *t, const struct msg *request,
+				  struct arena *arena, struct msg *reply);
 /* Sets the part of the agent's problem that `source` identifies; "" withdraws it. The source
  * NULL is treaty_report_problem(). E_NOMEM, or the handle is closed. */
 MUST_CHECK int agent_set_problem(struct treaty *t, const void *source,

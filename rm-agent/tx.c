@@ -811,6 +811,29 @@ void agent_report_waiters(struct treaty *t, const struct msg *report)
 	handle_leave(t);
 }
 
+int agent_ask_detector(struct treaty *t, const struct msg *request,
+		       struct arena *arena, struct msg *reply)
+{
+	struct call c = { 0 };
+	int rc = handle_enter(t);
+
+	if (rc != OK)
+		return rc;
+	call_start(t, request, 1000, &c);
+	call_await(&c);
+	rc = c.err != OK ? c.err : c.reply.err != 0 ? E_STATE : OK;
+	if (rc == OK)
+		*reply = (struct msg){
+			.count = c.reply.count,
+			.existed = c.reply.existed,
+			.detail = arena_bytes(arena, c.reply.detail),
+			.holder = arena_bytes(arena, c.reply.holder),
+		};
+	call_fini(&c);
+	handle_leave(t);
+	return rc;
+}
+
 bool agent_coordinator(struct treaty *t, char *out)
 {
 	bool known = false;

@@ -22,6 +22,7 @@ enum compat {
 enum behaviour {
 	REFUSES_UNBOUND_WRITES,
 	WAITS_FOR_KEYS,
+	RELIES_ON_DETECTOR,
 	CONFLICTS_BEHIND_WAITING_DDL,
 	ASKS_FOR_RECEIPTS, /* the packages do; the doctor reports it */
 	KEEPS_XA_SETTINGS,

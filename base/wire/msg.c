@@ -110,6 +110,8 @@ static const char *const names[] = {
 	[MSG_WORK] = "work",
 	[MSG_CLAIM] = "claim",
 	[MSG_WAITERS] = "waiters",
+	[MSG_WAITS] = "waits",
+	[MSG_VICTIM] = "victim",
 	[MSG_WELCOME] = "welcome",
 	[MSG_PONG] = "pong",
 	[MSG_REPLY] = "reply",
@@ -327,6 +329,9 @@ enum msg_level msg_level(const struct msg *m)
 		return LEVEL_CLAIMS;
 	case MSG_WAITERS:
 		return LEVEL_WAITERS;
+	case MSG_WAITS:
+	case MSG_VICTIM:
+		return LEVEL_DETECTOR;
 	case MSG_CANCEL:
 		return m->remaining ? LEVEL_REMAINING : LEVEL_CANCEL;
 	case MSG_LOCK_CHECK:

@@ -57,6 +57,8 @@ enum msg_type {
 	MSG_WORK = 21,
 	MSG_CLAIM = 24,   /* answered by MSG_REPLY */
 	MSG_WAITERS = 25, /* likewise; wire/waiters.h */
+	MSG_WAITS = 26,   /* likewise; wire/wait_report.h, as the next */
+	MSG_VICTIM = 27,
 
 	/* coordinator -> agent */
 	MSG_WELCOME = 64, /* answers MSG_HELLO */
@@ -109,6 +111,7 @@ enum msg_level {
 	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
 	LEVEL_WAITERS = 8,             /* MSG_WAITERS */
 	LEVEL_RECEIPTS = 9,            /* .needs_receipt, .receipts */
+	LEVEL_DETECTOR = LEVEL_RECEIPTS, /* MSG_WAITS, MSG_VICTIM */
 	LEVEL_OURS = LEVEL_RECEIPTS,
 };
 

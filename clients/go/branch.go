@@ -39,6 +39,11 @@ func (c hookClient) Register(ctx context.Context, xid, body string) error {
 		key: keyOrRandom(""), harmless: true, body: json.RawMessage(body)}, nil)
 }
 
+func (c hookClient) Verdict(ctx context.Context, xid string) (verdict scope.Verdict, err error) {
+	err = c.do(ctx, request{op: "verdict", path: "transactions/{xid}/victim", xid: xid, harmless: true, body: object{}}, &verdict)
+	return verdict, err
+}
+
 func (c hookClient) OpenWork(ctx context.Context, xid, key string) error {
 	return c.do(ctx, workRequest(xid, key, "open"), nil)
 }

@@ -14,6 +14,7 @@ import (
 const (
 	queueWait    = 20 * time.Second
 	queueRowsMax = 16
+	newRow       = "/new_" // in the name of a row that its holder has inserted
 )
 
 var suggestQueue sync.Once
@@ -79,7 +80,8 @@ func (q *queue) takeTurn(ctx context.Context, block *scope.Scope, isLast bool) *
 		}
 		return &queueError{text: err.Error()}
 	}
-	if q.on && !isLast {
+	// A reader that has met two new rows would meet another each time, so it waits in the database.
+	if q.on && !isLast && strings.Count(strings.Join(q.rows, " "), newRow) < 2 {
 		block.Queues.Store(true)
 	}
 	return nil

@@ -79,8 +79,12 @@ void pg_apply_events(struct pg_connection *c, unsigned events)
 		xid_state_reset(&c->s->xid);
 	if (events & PG_ENDED)
 		xid_state_transaction_ended(&c->s->xid);
-	if (c->tracker.status == 'I' && pg_tracker_at_rest(&c->tracker))
+	if (!pg_tracker_at_rest(&c->tracker))
+		return;
+	if (c->tracker.status == 'I')
 		at_gate_idle(c->s->gate);
+	else
+		at_gate_answered(c->s->gate);
 }
 
 /* If the error is that of at_gate_read_check(), sends the refusal in its place. */
@@ -101,6 +105,17 @@ static bool send_audit_refusal(struct pg_connection *c,
 	}
 	buf_fini(&text);
 	return refused;
+}
+
+/* Likewise for a cancel by the deadlock detector. */
+static bool send_verdict(struct pg_connection *c,
+			 const struct pg_message *error)
+{
+	if (!bytes_equal(pg_find_field(error->body, 'C'), BYTES("57014")) ||
+	    !at_gate_explains_cancel(c->s->gate))
+		return false;
+	pg_send_gate_error(c, BYTES(""));
+	return true;
 }
 
 /* Adjacent replies for the client are copied in one piece. Rows need not be whole, so
@@ -135,7 +150,8 @@ void pg_copy_replies(struct pg_connection *c)
 					(struct bytes){ input.data + copied,
 							at - copied });
 				copied = at;
-				if (send_audit_refusal(c, &m))
+				if (send_audit_refusal(c, &m) ||
+				    send_verdict(c, &m))
 					events = 0;
 			}
 			c->server_left = m.size;

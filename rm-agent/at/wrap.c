@@ -43,6 +43,7 @@ static void at_fini(struct treaty_at *at)
 	buf_fini(&at->error.fields);
 	buf_fini(&at->error.row);
 	at_options_fini(&at->opt);
+	watched_session_fini(&at->activity.watched);
 	at_resource_release(at->resource);
 	mem_free(at->mem, at);
 }
@@ -69,6 +70,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	at->backend_state = mem_alloc(at->mem, at->backend->state_size);
 	arena_init(&at->call_arena, at->mem, 0);
 	local_init(&at->local, at->mem);
+	watched_session_init(&at->activity.watched);
 	buf_init(&at->error.text, at->mem);
 	buf_init(&at->error.fields, at->mem);
 	buf_init(&at->error.row, at->mem);

@@ -149,6 +149,8 @@ struct db_facts {
 	unsigned long version; /* of the server, as its client library counts */
 	bool standard_strings; /* PostgreSQL: standard_conforming_strings */
 	bool pooled; /* PostgreSQL: it is known to go through a pooler */
+	/* The id by which the server lists its lock waits; 0: unknown, as behind a pooler. */
+	uint64_t session;
 	/* When it last got a server connection from that after over a second; 0: never. */
 	uint64_t queued_ms;
 	/* PostgreSQL: the fields of db_error() as the ErrorResponse has them, each

@@ -273,7 +273,7 @@ int session_request(struct session *s, const struct msg *m,
 	struct msg numbered = *m;
 	int rc;
 
-	REQUIRE(m->type == MSG_CLAIM || m->type == MSG_WAITERS ||
+	REQUIRE((m->type >= MSG_CLAIM && m->type <= MSG_VICTIM) ||
 		(m->type >= MSG_BEGIN && m->type <= MSG_IDS) ||
 		(m->type >= MSG_SUBSCRIBE && m->type <= MSG_WORK));
 	REQUIRE(deadline_ms >= now_ms);

@@ -497,7 +497,8 @@ static const struct {
 	  "List lock waits: the edges of the wait-for graph.\n"
 	  "\n"
 	  "Each line has the waiter, its blocker, the row, the time waited and the time\n"
-	  "left. A second table has the sessions that wait in a database under capture.\n" },
+	  "left. A second table has the sessions that wait in a database under capture.\n"
+	  "A third has the transactions that wait for a database's own locks.\n" },
 	{ "lock release",
 	  "usage: treaty lock release XID BRANCH KEY [OPTION …]\n"
 	  "\n"

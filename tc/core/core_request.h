@@ -183,7 +183,9 @@ enum request_type {
 	RQ_RESERVE, /* a message's place in the order of its keys */
 	RQ_WORK,    /* .client_key, .report, .mode, .resource: decide.h */
 	RQ_WAITERS, /* of .resource under capture: base/wire/waiters.h */
-	RQ_TYPES,   /* how many */
+	RQ_WAITS,   /* base/wire/wait_report.h, as the next */
+	RQ_VICTIM,
+	RQ_TYPES, /* how many */
 };
 
 #define QUEUE_RESOURCE "queue"
@@ -272,6 +274,7 @@ struct request {
 	/* WORK: it is one execution of a call, and .resource names its route. */
 	bool needs_receipt;
 	struct bytes receipts; /* COMMIT: the keys of such work, each a u64 */
+	bool sees_waits;       /* WAITS: the agent can see and end them */
 
 	/* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY, or REGISTERED */
 	enum branch_status report;

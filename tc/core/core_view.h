@@ -264,6 +264,19 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 				      const struct database_wait_view *),
 			 void *ctx);
 
+/* A transaction's session that waits for a database's own lock; see deadlock.h. */
+struct blocked_view {
+	struct bytes resource, table;
+	uint64_t waiter, holder;   /* transactions; a holder of 0 is unknown */
+	uint64_t session, blocker; /* the server's ids */
+	bool holder_is_idle;
+	uint64_t waited_ms; /* since its statement began */
+};
+
+void core_blocked(const struct core *c, uint64_t now_ms,
+		  bool (*each)(void *ctx, const struct blocked_view *),
+		  void *ctx);
+
 /* The oldest `treaty at drain` of a database. One of 0.6 names no session. */
 struct drain_view {
 	struct bytes resource;
@@ -388,6 +401,7 @@ struct core_stats {
 	uint64_t begun, committed, rolled_back, timed_out, hung;
 	uint64_t branches, commands, retries;
 	uint64_t lock_conflicts, lock_waits, deadlocks;
+	uint64_t victims[3]; /* by enum wait_reason, from WAIT_DEADLOCK on */
 	uint64_t rows_forced, rows_lazy;
 	size_t gtx_now, locks_now, waiters_now, peers_now, tombstones_now;
 	size_t origins_now; /* that are called */

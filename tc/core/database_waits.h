@@ -77,4 +77,12 @@ static inline const struct lock_set *branch_locks(const struct branch *b)
 /* How many those are in all of its branches. */
 size_t gtx_count_locks(const struct gtx *g);
 
+/* ---- waits for the databases' own locks: deadlock/deadlock.h ---- */
+
+MUST_CHECK int handle_waits(struct core *c, const struct request *rq);
+MUST_CHECK int handle_victim(struct core *c, const struct request *rq);
+/* The agent has gone. */
+void wait_reports_free(struct core *c, struct peer *p);
+void detector_free(struct core *c);
+
 #endif

@@ -525,6 +525,10 @@ static int handle_plain(struct core *c, const struct request *rq)
 		return handle_work(c, rq);
 	case RQ_WAITERS:
 		return handle_waiters(c, rq);
+	case RQ_WAITS:
+		return handle_waits(c, rq);
+	case RQ_VICTIM:
+		return handle_victim(c, rq);
 	case RQ_RESERVE:
 		return handle_reserve(c, rq);
 	case RQ_STATUS:

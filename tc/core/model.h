@@ -254,6 +254,8 @@ struct waiter {
 	struct gtx *gtx;
 	struct timer timer;
 	uint64_t since_ms;
+	/* deadlock.h: a transaction in its way, and the report at which it first was. */
+	uint64_t blocker, blocked_since;
 	struct list of_peer;
 	struct list refused; /* on core.refused */
 	struct answer answer;
@@ -307,6 +309,18 @@ struct hold {
 	uint64_t asked_wall_ms; /* the latest core_start.hold_wall_ms */
 };
 
+/* See deadlock.h. */
+struct detector {
+	struct list reports; /* of struct wait_report */
+	uint64_t n_reports;  /* that have arrived */
+	struct given_verdict *verdicts;
+	size_t n_verdicts;
+	struct buf reply; /* the verdicts of this unit */
+	uint64_t rests_until_ms;
+	bool sees_all;
+	uint64_t sees_all_until_ms;
+};
+
 struct core {
 	const struct mem *mem;
 	const struct wiring *wiring;
@@ -347,6 +361,7 @@ struct core {
 	struct orphaned orphaned;
 	struct ids ids;
 	struct hold hold;
+	struct detector detector;
 	struct loaded loaded;
 	uint64_t meta_watermark; /* in its own row; 0: there is none */
 	struct promise ids_promise;

@@ -75,6 +75,7 @@ void queue_admit(struct core *c, struct gtx *g, const struct request *rq,
 	lock_set_claim(set, &c->locks, &g->party);
 	g->queue->admission = set;
 	g->queue->was_admitted = true;
+	g->queue->attempts = rq->queue.attempts;
 	timer_set(c, &g->queue->lapse,
 		  c->now_ms + ((uint64_t)QUEUE_LAPSE_MS << doublings));
 }

@@ -37,7 +37,13 @@ struct queue_locks {
 	struct lock_set *admission; /* or NULL */
 	struct timer lapse;
 	bool was_admitted;
+	uint32_t attempts; /* that have failed before it was admitted */
 };
+
+static inline uint32_t queue_attempts(const struct gtx *g)
+{
+	return g->queue ? g->queue->attempts : 0;
+}
 
 /* Before the request waits: makes room for g's admission, and gives the holder its key.
  * OK or E_NOMEM. */

@@ -16,6 +16,7 @@ MUST_CHECK int handle_lock_check(struct core *c, const struct request *rq);
 MUST_CHECK int unit_grant(struct core *c);
 MUST_CHECK int unit_refused(struct core *c);
 void waiter_timeout(struct core *c, struct waiter *w);
+void waiter_end_deadlock(struct core *c, struct waiter *w);
 void waiters_of_gtx(struct core *c, struct gtx *g);   /* it left Begin */
 void waiters_for_gtx(struct core *c, struct gtx *g);  /* it rolls back */
 void waiters_of_peer(struct core *c, struct peer *p); /* it is gone */

@@ -217,6 +217,7 @@ PROBES: dict[str, Callable[[Service], bool]] = {
 STRICT_TESTS = "tests/live/at/at_strict_test.c"
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "its own idle caller": ("tests/clients/deadlock_cases.py", "a_wait_for_the_own_caller_fails_only_with_0_9"),
     "wrapped connection refuses": (STRICT_TESTS, "test_the_variables_decide_for_an_ordinary_handle"),
     "`treaty_at_wait_keys()`": (STRICT_TESTS, "test_a_read_by_key_waits_on_a_strict_handle"),
     "a bare `false`": ("tests/clients/java/neighbours/run.py", "a_participant_that_returns_false_has_failed"),
@@ -276,6 +277,7 @@ ELSEWHERE = {
 }
 # The name of each row in the packages, which spell it in their own case.
 NAMES = {
+    "its own idle caller": "relies_on_detector",
     "its callee has thrown": "hands_over_declines",
     "refuses reads": "refuses_unjoined_reads",
     "swallows or replaces": "fails_swallowed_conflicts",

@@ -27,6 +27,7 @@ import block_cases  # noqa: E402, F401
 import capacity_cases  # noqa: E402, F401
 import cases  # noqa: E402
 import compat_cases  # noqa: E402, F401
+import deadlock_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import escape_cases  # noqa: E402, F401
 import mark_cases  # noqa: E402, F401

@@ -374,6 +374,16 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 	REQUIRE(now_ms == world.now_ms);
 }
 
+void core_blocked(const struct core *c, uint64_t now_ms,
+		  bool (*each)(void *ctx, const struct blocked_view *),
+		  void *ctx)
+{
+	(void)c;
+	(void)each;
+	(void)ctx;
+	REQUIRE(now_ms == world.now_ms);
+}
+
 void core_drains(const struct core *c, uint64_t now_ms,
 		 void (*each)(void *ctx, const struct drain_view *), void *ctx)
 {

@@ -46,7 +46,8 @@ ARROW = {
     "tc/core": CORE,
     "tc/core/sagas": ["tc/core/sagas", "tc/saga", *CORE],
     "tc/core/wiring.c": ["tc/core/sagas", *CORE],
-    "tc/core/inspect": ["tc/core/inspect", *CORE],
+    "tc/core/inspect": ["tc/core/inspect", "tc/core/deadlock/deadlock.h", *CORE],
+    "tc/core/deadlock": ["tc/core/deadlock", "base/wire", *CORE],
     "tc/core/operate": CORE,
     **{f"tc/core/{name}": ["base/wire", *CORE] for name in ("queue.c", "database_waits.c", "database_waits.h")},
     "tc/core/parts/prepared.c": ["base/wire/xa_gid.h", "tc/core/parts", "base"],
@@ -126,7 +127,8 @@ IMPURE_HEADERS = {
     "errno.h", "signal.h", "threads.h", "stdatomic.h",
 }
 PURE = {  # folder: (library, further symbols that it may want)
-    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|xa_gid_\w+|row_name_has_table"),
+    "tc/core": ("tc/core/libtc_core.a", r"saga_\w+|sql_summary_read|xa_gid_\w+|row_name_has_table|"
+                                        r"wait_(row|verdict|reason|victim)_\w+"),
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",
                 r"sodium_\w+|randombytes_buf|crypto_(generichash|auth)\w*"),

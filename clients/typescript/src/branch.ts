@@ -5,6 +5,8 @@ import { Transport } from './transport.js';
 
 /** How long the end of a local transaction waits for its report, which then goes on in the background. */
 const REPORT_WAIT_MS = 2000;
+/** The application's own cancel must not wait long for a coordinator that is down. */
+const VERDICT_WAIT_MS = 2000;
 
 // The clients of the running blocks, joined ones included. Two installed copies of the package share them.
 const CLIENTS = Symbol.for('treaty.clients');
@@ -45,6 +47,16 @@ export class Coordinator {
 		await this.#post('registration of a branch', 'branches', body, randomUUID());
 	}
 
+	/** Rewrites the server's error for a cancel, if the deadlock detector has caused it. Never fails. */
+	async explainCancel(error: Error): Promise<void> {
+		const signal = AbortSignal.timeout(VERDICT_WAIT_MS);
+		const verdict = await this.#post('question about a cancel', 'victim', {}, undefined, signal).catch(() => ({}));
+		const { reason, message = '', row } = verdict as { reason?: string; message?: string; row?: string };
+		if (reason === undefined) return;
+		const stack = error.stack?.replace(error.message, () => message);
+		Object.assign(error, { code: reason === 'deadlock' ? '40001' : '25000', message, stack, constraint: row });
+	}
+
 	/** Announces open work. The coordinator does not commit until `end()` has reported it. */
 	openWork(resource: string | undefined): OpenWork {
 		const key = randomUUID();
@@ -75,11 +87,17 @@ export class Coordinator {
 		for (const key of keys) await this.reportWork(key, 'committed');
 	}
 
-	async #post(what: string, route: string, body: object | string, idempotencyKey?: string): Promise<unknown> {
+	async #post(
+		what: string,
+		route: string,
+		body: object | string,
+		idempotencyKey?: string,
+		signal?: AbortSignal,
+	): Promise<unknown> {
 		const { xid } = this;
 		const path = `transactions/${encodeURIComponent(xid)}/${route}`;
 		const transport = this.#lent ?? (fromEnvironment ??= new Transport({}));
-		return transport.request({ action: `${what} in ${xid}`, path, body, idempotencyKey, effect: 'none', xid });
+		return transport.request({ action: `${what} in ${xid}`, path, body, idempotencyKey, effect: 'none', xid, signal });
 	}
 }
 

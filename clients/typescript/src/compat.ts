@@ -9,6 +9,7 @@ export const NEWEST_SETTING = 'TREATY_COMPAT=0.8 (see docs/operate/upgrade.md)';
 
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
 const SINCE = {
+	reliesOnDetector: COMPAT['0.9'],
 	handsOverDeclines: COMPAT['0.8'],
 	refusesUnjoinedReads: COMPAT['0.8'],
 	failsSwallowedConflicts: COMPAT['0.8'],

@@ -17,6 +17,8 @@ export const QUEUE_HEADER = 'tx-queue';
 
 const WAIT_MS = 20_000;
 const ROWS_MAX = 16;
+/** In the name of a row that its holder has inserted. */
+const NEW_ROW = '/new_';
 /** Of a refused write, and of the proxy's failed registration. */
 const REFUSAL_STATES: unknown[] = ['0A000', '25000', '58000'];
 
@@ -132,6 +134,7 @@ export class Queue {
 				throw new QueueError(error.message);
 			}
 		}
-		block.queues = this.isOn && !isLast;
+		// A reader that has met two new rows would meet another each time, so it waits in the database.
+		block.queues = this.isOn && !isLast && this.#rows.filter((row) => row.includes(NEW_ROW)).length < 2;
 	}
 }

@@ -13,6 +13,7 @@
 // - A scope learns of a result before the application does.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
+import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
 import { conflictRow, isConflict, warn } from './errors.js';
@@ -211,6 +212,7 @@ export class DirectSession {
 			else await this.#runInAutocommit(issued, call);
 		} catch (error) {
 			failure = error as Error;
+			if ((Object(error) as ServerError).code === '57014') await issued.coordinator?.explainCancel(failure);
 			// A cursor sends its own waits, so a missing function can surface anywhere.
 			if (isMissing(error)) this.target.canWait &&= undefined;
 		}
@@ -464,9 +466,10 @@ export class DirectSession {
 
 	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
+		const detects = has(scope?.compat ?? processCompat(), 'reliesOnDetector') ? 'full' : 'basic';
 		try {
 			const probes = await this.wire.query(
-				`${before}SELECT ${START_PROBES}, treaty_at.join('${xid}', seal => true)${queue}`,
+				`${before}SELECT ${START_PROBES}, pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}`,
 			);
 			if (probes === 'missing')
 				throw unsupported(

@@ -100,6 +100,7 @@ static bool may_probe(struct treaty_at *at)
 }
 
 #define JOIN                                                                                         \
+	"pg_catalog.set_config('treaty.deadlocks', $4, true), "                                      \
 	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)," \
 	" pg_catalog.set_config('treaty.queue', $3, true)"
 /* Promises the probes if the session wants them, and tells whether it does. */
@@ -111,7 +112,7 @@ static bool may_probe(struct treaty_at *at)
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 3, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 4, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -131,10 +132,14 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 				    bytes_of(tx ? at->link.xid(tx) : "") };
 	params[2] = (struct value){ VALUE_TEXT,
 				    bytes_of(at->queues ? "on" : "off") };
+	params[3] = (struct value){
+		VALUE_TEXT,
+		bytes_of(db_has(at->db, RELIES_ON_DETECTOR) ? "full" : "basic")
+	};
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
-		.n_params = 3,
+		.n_params = 4,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */

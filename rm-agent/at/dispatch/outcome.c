@@ -15,6 +15,7 @@ struct outcome_watch outcome_start(struct treaty_at *at)
 				       ? at->link.current(at->link.ctx)
 				       : NULL;
 
+	activity_begin(at);
 	if (!tx || !at->link.is_watched(tx))
 		return (struct outcome_watch){ 0 };
 	at->in_statement = true;
@@ -56,11 +57,12 @@ static void note_failure(struct treaty_at *at, struct treaty_tx *tx,
 }
 
 int outcome_end(struct treaty_at *at, struct outcome_watch watch,
-		const struct at_run *run, int rc)
+		struct at_run *run, int rc)
 {
 	struct bytes sql;
 	bool is_commit;
 
+	rc = activity_end(at, run, rc);
 	if (!watch.tx)
 		return rc;
 	at->in_statement = false;

@@ -15,9 +15,9 @@ struct outcome_watch {
 };
 
 struct outcome_watch outcome_start(struct treaty_at *at);
-/* Returns `rc`. Without `run`, the call was a commit or contained one. */
+/* Returns activity_end()'s code. Without `run`, the call was a commit or contained one. */
 int outcome_end(struct treaty_at *at, struct outcome_watch watch,
-		const struct at_run *run, int rc);
+		struct at_run *run, int rc);
 
 /* Both, around `commit`. */
 MUST_CHECK int outcome_of_commit(struct treaty_at *at,

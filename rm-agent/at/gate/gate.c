@@ -278,6 +278,7 @@ static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 	passed_text(&g->passed, sql);
 	if (g->at) {
 		g->passed.effects |= BYPASS_RUNS;
+		activity_forget(g->at);
 		catch_up(g);
 	}
 	return AT_ROUTE_PASS;
@@ -553,6 +554,8 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 		db_abort(g->at->db);
 		route = AT_ROUTE_REFUSE;
 	}
+	if (route == AT_ROUTE_PASS && has_xid(scope))
+		activity_pass(g->at);
 	if (route != AT_ROUTE_ENGINE)
 		BACKEND_DO(g->at, note, g->at, NOTE_STATEMENT_ENDED);
 	g->at->first_look &= route == AT_ROUTE_ENGINE;
@@ -593,6 +596,8 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 			 !(scope.respect_locks &&
 			   script->statements[0].kind == SQL_SELECT_LOCK) &&
 			 pass_unjudged(g, sql) == AT_ROUTE_PASS;
+	if (passes && has_xid(scope))
+		activity_pass(at);
 	at->first_look = !passes && !again;
 	return passes;
 }
@@ -654,8 +659,21 @@ void at_gate_idle(struct at_gate *g)
 {
 	passed_idle(&g->passed);
 	g->implicit = g->busy = false;
+	if (!g->at)
+		return;
+	local_note_idle(g->at);
+	activity_forget(g->at);
+}
+
+void at_gate_answered(struct at_gate *g)
+{
 	if (g->at)
-		local_note_idle(g->at);
+		activity_rest(g->at);
+}
+
+bool at_gate_explains_cancel(struct at_gate *g)
+{
+	return g->at && activity_claim(g->at) != OK;
 }
 
 void at_gate_implicit(struct at_gate *g)

@@ -128,6 +128,12 @@ bool at_gate_trim(struct at_gate *g);
 /* The server reports that no transaction is open, and no request is outstanding.
  * Cheap: call it after every such answer. */
 void at_gate_idle(struct at_gate *g);
+/* The same while a transaction is open. Until then, a session whose text has passed does not
+ * count as idle, so a deadlock on its locks is not detected. */
+void at_gate_answered(struct at_gate *g);
+/* PostgreSQL: a text that has passed was cancelled. True if the deadlock detector did that; the
+ * client then gets at_gate_error() instead. It asks the coordinator, and not the server. */
+bool at_gate_explains_cancel(struct at_gate *g);
 
 /* PostgreSQL: the proxy has sent a BEGIN of its own, to keep the server's implicit
  * transaction open. at_end_batch() commits it, once a text has been routed. */

@@ -17,6 +17,7 @@
 
 /* Versions of the database's functions: this release's, and the first with a feature. */
 #define CAPTURE_VERSION            5
+#define CAPTURE_VERSION_DETECTOR   5
 #define CAPTURE_VERSION_DRAIN      2
 #define CAPTURE_VERSION_READS_WAIT 2
 #define CAPTURE_VERSION_WAITERS    2

@@ -332,9 +332,10 @@ static void watch_reachability(struct at_resource *r, struct duty *duties)
 			duty_note(&duties[i], OK);
 }
 
-static void nap(struct at_resource *r, uint64_t ms)
+bool keeper_nap(struct at_resource *r, uint64_t ms)
 {
 	struct timespec t;
+	bool goes_on;
 
 	clock_gettime(CLOCK_MONOTONIC, &t);
 	t.tv_sec += (time_t)(ms / 1000);
@@ -346,7 +347,9 @@ static void nap(struct at_resource *r, uint64_t ms)
 	pthread_mutex_lock(&r->lock);
 	if (!r->stopping)
 		pthread_cond_timedwait(&r->changed, &r->lock, &t);
+	goes_on = !r->stopping;
 	pthread_mutex_unlock(&r->lock);
+	return goes_on;
 }
 
 /* The next purge. What a crash just before our start has left was too young for
@@ -443,7 +446,7 @@ static void *keep(void *arg)
 		watch_tables(r, &duties[DUTY_TABLES], &checked_ms);
 		watch_reachability(r, duties);
 		resource_trim_pool(r, POOL_MAX, POOL_BURST_MS);
-		nap(r, pause_ms);
+		(void)keeper_nap(r, pause_ms);
 		since_purge_ms += pause_ms;
 	}
 	for (int i = 0; i < DUTIES; i++)
@@ -462,8 +465,13 @@ int keeper_start(struct at_resource *r)
 	(void)sigfillset(&every);
 	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
 	rc = pthread_create(&r->thread, NULL, keep, r);
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 	r->has_thread = rc == 0;
+	/* The keeper's duties can wait long for the coordinator or for a lock. */
+	if (rc == 0 && r->link.treatyd) {
+		rc = pthread_create(&r->watch.thread, NULL, wait_watch_run, r);
+		r->watch.has_thread = rc == 0;
+	}
+	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 	return rc == 0 ? OK : E_IO;
 }
 
@@ -475,7 +483,9 @@ void keeper_stop(struct at_resource *r)
 	pthread_mutex_unlock(&r->lock);
 	if (r->has_thread)
 		pthread_join(r->thread, NULL);
-	r->has_thread = false;
+	if (r->watch.has_thread)
+		pthread_join(r->watch.thread, NULL);
+	r->has_thread = r->watch.has_thread = false;
 	if (at_resource_flush(r) != OK)
 		LOG_WARN("undo rows of committed branches are left for the "
 			 "next start",

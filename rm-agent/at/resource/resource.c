@@ -285,6 +285,7 @@ void at_resource_release(struct at_resource *r)
 	mem_free(&mem_heap, r->queue);
 	pthread_mutex_destroy(&r->lock);
 	pthread_mutex_destroy(&r->flushing);
+	pthread_mutex_destroy(&r->watch.lock);
 	pthread_mutex_destroy(&r->asking.lock);
 	pthread_cond_destroy(&r->changed);
 	mem_free(&mem_heap, r);
@@ -312,6 +313,8 @@ static void init_locks(struct at_resource *r)
 
 	pthread_mutex_init(&r->lock, NULL);
 	pthread_mutex_init(&r->flushing, NULL);
+	pthread_mutex_init(&r->watch.lock, NULL);
+	list_init(&r->watch.sessions);
 	pthread_mutex_init(&r->asking.lock, NULL);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);

@@ -11,6 +11,7 @@
 #include "rm-agent/at/resource/capture_waiters.h"
 #include "rm-agent/at/resource/resource.h"
 #include "rm-agent/at/resource/shared_catalog.h"
+#include "rm-agent/at/resource/wait_watch.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -62,6 +63,7 @@ struct at_resource {
 	 * did so while writers waited; 0: never. */
 	_Atomic uint64_t queued_ms, shared_pool_ms;
 	struct capture_waiters waiters;
+	struct wait_watch watch;
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;
@@ -157,7 +159,9 @@ void capture_release_many(void *ctx,
 /* The branch is committed: its undo rows may go. E_LIMIT: too many wait. */
 MUST_CHECK int keeper_add(struct at_resource *r, struct bytes xid,
 			  uint64_t branch);
-/* Start deleting in the background. E_IO. */
+/* Sleeps, unless the resource stops; then it returns false. */
+bool keeper_nap(struct at_resource *r, uint64_t ms);
+/* Starts the threads that delete and that watch lock waits. E_IO. */
 MUST_CHECK int keeper_start(struct at_resource *r);
 /* Delete what waits and stop. */
 void keeper_stop(struct at_resource *r);

@@ -122,7 +122,9 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 		b.lock_keys = k.keys;
 		b.n_lock_keys = k.n;
 		b.n_shared_keys = k.n_shared;
+		activity_note(at, SESSION_AT_COORDINATOR);
 		rc = at->link.enlist(at->link.ctx, tx, &b, branch, c);
+		activity_note(at, SESSION_RUNNING);
 		/* Here nothing is unknown: it is rolled back. A branch that the coordinator may have
 		 * finds nothing to undo. */
 		if (rc == E_UNKNOWN)

@@ -215,6 +215,7 @@ void local_reset(struct treaty_at *at)
 	l->saved_outside = l->by_savepoint = false;
 	l->capture = (struct capture_local){ 0 };
 	l->n_saves = 0;
+	activity_forget(at);
 }
 
 void local_abandon(struct treaty_at *at)

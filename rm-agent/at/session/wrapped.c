@@ -30,8 +30,10 @@ int at_attach(struct treaty_at *at)
 			"refused: this connection is to %.*s, for which the proxy cannot undo writes; connect to one of the proxy's databases, or add this one with --database",
 			SPAN(native));
 	at_resource_hold(served);
+	watched_session_move(&at->activity.watched, NULL);
 	at_resource_release(at->resource);
 	at->resource = served;
+	activity_note(at, SESSION_RUNNING);
 	at->targets.shared = at_resource_catalog(served);
 	at->database_changed = false;
 	return OK;

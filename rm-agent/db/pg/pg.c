@@ -209,6 +209,8 @@ static void pg_facts(struct db *db, struct db_facts *out)
 	out->version = (unsigned long)p->transport->version(p);
 	out->standard_strings = strings && strcmp(strings, "on") == 0;
 	out->pooled = p->pooled;
+	if (!p->pooled && p->looked_at == p->transport->backend_pid(p))
+		out->session = (uint64_t)p->looked_at;
 	out->queued_ms = p->queued_ms;
 	out->error_fields = pg_error_fields(p);
 }

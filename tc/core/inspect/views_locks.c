@@ -3,6 +3,7 @@
 #include "base/credential.h"
 #include "base/decimal.h"
 #include "tc/core/database_waits.h"
+#include "tc/core/deadlock/deadlock.h"
 #include "tc/core/model.h"
 #include "tc/core/queue.h"
 
@@ -256,6 +257,60 @@ void core_database_waits(const struct core *c, uint64_t now_ms,
 			};
 
 			if (!each(ctx, &v))
+				return;
+		}
+	}
+}
+
+/* The first row that names the session's xid and, unless that is NULL, has this blocker. */
+static const struct reported_wait *find_session(const struct core *c,
+						uint64_t now_ms,
+						uint64_t server,
+						uint64_t session,
+						const uint64_t *blocker)
+{
+	LIST_EACH(node, &c->detector.reports) {
+		const struct wait_report *r =
+			CONTAINER_OF(node, struct wait_report, node);
+
+		if (r->server != server || !wait_report_is_valid(r, now_ms))
+			continue;
+		for (const struct reported_wait *w = r->waits;
+		     w < r->waits + r->n_waits; w++)
+			if (w->gtx && w->row.session == session &&
+			    (!blocker || w->row.blocker == *blocker))
+				return w;
+	}
+	return NULL;
+}
+
+void core_blocked(const struct core *c, uint64_t now_ms,
+		  bool (*each)(void *ctx, const struct blocked_view *),
+		  void *ctx)
+{
+	LIST_EACH(node, &c->detector.reports) {
+		const struct wait_report *r =
+			CONTAINER_OF(node, struct wait_report, node);
+
+		for (const struct reported_wait *w = r->waits;
+		     w < r->waits + r->n_waits; w++) {
+			const struct wait_row *row = &w->row;
+			const struct reported_wait *by;
+
+			/* Under capture, several agents report the same wait. */
+			if (row->state != WAIT_BLOCKED || !w->gtx ||
+			    w != find_session(c, now_ms, r->server,
+					      row->session, &row->blocker))
+				continue;
+			by = find_session(c, now_ms, r->server, row->blocker,
+					  NULL);
+			if (!each(ctx, &(struct blocked_view){
+					       r->resource, row->table, w->gtx,
+					       by ? by->gtx : 0, row->session,
+					       row->blocker,
+					       by && by->row.state == WAIT_IDLE,
+					       row->for_ms + now_ms -
+						       r->arrived_ms }))
 				return;
 		}
 	}

@@ -616,6 +616,7 @@ static struct peer *peer_new(struct peers *ps, const struct peer_up *up)
 	list_init(&p->flight);
 	list_init(&p->ready);
 	list_init(&p->waiters);
+	list_init(&p->wait_reports);
 	return p;
 }
 

@@ -75,6 +75,7 @@ struct peer {
 	struct health health;
 	struct list ready;   /* on peers.ready: may have work and a place */
 	struct list waiters; /* of the caller: lock requests of this peer */
+	struct list wait_reports; /* likewise; deadlock.h */
 };
 
 struct peers {

@@ -103,6 +103,8 @@ static bool request_type_of(enum msg_type type, enum request_type *out)
 		{ MSG_RESERVE, RQ_RESERVE },
 		{ MSG_WORK, RQ_WORK },
 		{ MSG_WAITERS, RQ_WAITERS },
+		{ MSG_WAITS, RQ_WAITS },
+		{ MSG_VICTIM, RQ_VICTIM },
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
@@ -182,6 +184,7 @@ static int request_of(struct event *out, const struct msg *m, uint64_t peer,
 		.needs_receipt = m->needs_receipt,
 		.receipts = m->receipts,
 		.count = m->count,
+		.sees_waits = m->existed,
 		.text = type == RQ_SAGA_MOVE ? m->error_name
 					     : utf8_skip_mark(m->text),
 		.reason = type == RQ_SAGA_MOVE ? m->text : (struct bytes){ 0 },

@@ -80,6 +80,8 @@ const struct http_route http_routes[] = {
 	  .serve = http_work },
 	{ "POST", TRANSACTION "/queue", false, ACTION_SERVE,
 	  .serve = http_queue },
+	{ "POST", TRANSACTION "/victim", false, ACTION_SERVE,
+	  .serve = http_victim, .reply = http_victim_said },
 	{ "POST", TRANSACTION "/rollback?", false, ACTION_SERVE,
 	  .serve = http_rollback },
 	{ "POST", TRANSACTION "/retry?", false, ACTION_OPERATE,

@@ -89,7 +89,8 @@ http_serve_fn http_list;
 /* http/route/blocker.c */
 http_serve_fn http_blockers;
 /* http/route/lock.c */
-http_serve_fn http_locks, http_waits;
+http_serve_fn http_locks, http_waits, http_victim;
+http_reply_fn http_victim_said;
 /* http/route/login.c */
 http_serve_fn http_login, http_logout, http_me, http_password;
 /* http/route/machine.c */

@@ -389,6 +389,11 @@ static void put_counters(struct writer *w, const struct core_stats *s)
 		"Requests that waited for a global lock, and waits under capture.");
 	counter(w, "treaty_deadlocks_total", s->deadlocks,
 		"Requests rejected to break a deadlock.");
+	head(w, "treaty_deadlock_victims_total", METRIC_COUNTER,
+	     "Lock waits that the deadlock detector ended: in a cycle through a database's own locks, for the waiter's own caller, or after the transaction had ended.");
+	put_for(w, "reason", "deadlock", s->victims[0]);
+	put_for(w, "reason", "own_caller", s->victims[1]);
+	put_for(w, "reason", "ended", s->victims[2]);
 	counter(w, "treaty_messages_total", s->messages, "Messages started.");
 	counter(w, "treaty_deliveries_total", s->delivered,
 		"Deliveries acknowledged by a consumer.");

@@ -282,6 +282,8 @@ static void test_each_request_becomes_the_event_it_means(void **state)
 		{ MSG_RESERVE, RQ_RESERVE },
 		{ MSG_WORK, RQ_WORK },
 		{ MSG_WAITERS, RQ_WAITERS },
+		{ MSG_WAITS, RQ_WAITS },
+		{ MSG_VICTIM, RQ_VICTIM },
 	};
 	struct fixture *f = *state;
 

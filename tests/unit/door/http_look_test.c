@@ -133,21 +133,22 @@ static void test_waits_are_the_edges_of_a_graph(void **state)
 					     .holder = 12,
 					     .key = BYTES("\x01") };
 	world.n_waits = 2;
-	expect_get("/api/v1/waits", 200,
-		   "{\"edges\":[{\"waiter\":\"10.0.0.1:8091:12\","
-		   "\"holder\":\"10.0.0.1:8091:10\",\"held\":true,"
-		   "\"takes\":true,\"resource\":\"db\",\"key\":\"stock(1)\","
-		   "\"waited_ms\":5,\"left_ms\":95,"
-		   "\"shared\":true,\"holders\":2},{\"waiter\":"
-		   "\"10.0.0.1:8091:13\",\"holder\":\"10.0.0.1:8091:12\","
-		   "\"held\":false,\"takes\":false,\"resource\":\"\","
-		   "\"key\":\"01\",\"waited_ms\":0,\"left_ms\":0,"
-		   "\"shared\":false,\"holders\":0}],"
-		   "\"sessions\":[],\"unwatched\":[],\"more\":false}");
+	expect_get(
+		"/api/v1/waits", 200,
+		"{\"edges\":[{\"waiter\":\"10.0.0.1:8091:12\","
+		"\"holder\":\"10.0.0.1:8091:10\",\"held\":true,"
+		"\"takes\":true,\"resource\":\"db\",\"key\":\"stock(1)\","
+		"\"waited_ms\":5,\"left_ms\":95,"
+		"\"shared\":true,\"holders\":2},{\"waiter\":"
+		"\"10.0.0.1:8091:13\",\"holder\":\"10.0.0.1:8091:12\","
+		"\"held\":false,\"takes\":false,\"resource\":\"\","
+		"\"key\":\"01\",\"waited_ms\":0,\"left_ms\":0,"
+		"\"shared\":false,\"holders\":0}],"
+		"\"sessions\":[],\"blocked\":[],\"unwatched\":[],\"more\":false}");
 	world.n_waits = 0;
 	expect_get(
 		"/api/v1/waits", 200,
-		"{\"edges\":[],\"sessions\":[],\"unwatched\":[],\"more\":false}");
+		"{\"edges\":[],\"sessions\":[],\"blocked\":[],\"unwatched\":[],\"more\":false}");
 }
 
 /* ---- agents ---- */

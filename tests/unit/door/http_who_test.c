@@ -154,6 +154,7 @@ static const char *const services[] = {
 	"POST " TX "/{}/branches/{}/report",
 	"POST " TX "/{}/work",
 	"POST " TX "/{}/queue",
+	"POST " TX "/{}/victim",
 	"POST " TX "/{}/commit",
 	"POST " TX "/{}/rollback",
 	"POST /api/v1/messages",

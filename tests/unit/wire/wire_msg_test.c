@@ -18,7 +18,7 @@ static const enum msg_type types[] = {
 	MSG_HELLO_WANTED, MSG_SUBSCRIBE,   MSG_UNSUBSCRIBE, MSG_SAGA_START,
 	MSG_SAGA_MOVE,    MSG_SAGA_SHOW,   MSG_MACHINE_PUT, MSG_MACHINE_DROP,
 	MSG_CHALLENGE,    MSG_CANCEL,      MSG_RESERVE,     MSG_WORK,
-	MSG_CLAIM,        MSG_WAITERS,
+	MSG_CLAIM,        MSG_WAITERS,     MSG_WAITS,       MSG_VICTIM,
 };
 
 static struct bytes random_bytes(struct arena *a, uint64_t *seed, size_t max)

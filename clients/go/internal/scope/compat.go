@@ -29,6 +29,7 @@ var NewestSetting = "TREATY_COMPAT=" + newestCompat.String() + " (see docs/opera
 type Behaviour Compat
 
 const (
+	ReliesOnDetector           = Behaviour(Compat09)
 	WidensBatchesAfterCalls    = Behaviour(Compat08)
 	HandsOverDeclines          = Behaviour(Compat08)
 	RefusesUnjoinedReads       = Behaviour(Compat08)

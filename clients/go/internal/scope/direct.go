@@ -34,6 +34,8 @@ const (
 type Coordinator interface {
 	// Register registers the branch that treaty_at.seal() has described.
 	Register(ctx context.Context, xid, body string) error
+	// Verdict asks whether the deadlock detector has cancelled a statement of the transaction.
+	Verdict(ctx context.Context, xid string) (Verdict, error)
 	// OpenWork announces a local transaction that has written.
 	OpenWork(ctx context.Context, xid, key string) error
 	// EndWork reports its end, and only logs a failure.
@@ -217,6 +219,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		d.setStatus(status)
 	}
 	if err := d.start(conn, st, queries); err != nil {
+		st.explainCancel(err)
 		if st.Wrapped || st.Kind == TextCommit {
 			conn.Rollback()
 			d.end(err, st.Wrapped)
@@ -471,7 +474,11 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 	} else if d.probes == "on" {
 		begin += "SET LOCAL treaty.probes = on; "
 	}
-	sql := begin + "SELECT treaty_at.join('" + s.XID + "', seal => true)"
+	detects := "basic"
+	if s.Has(ReliesOnDetector) {
+		detects = "full"
+	}
+	sql := begin + "SELECT pg_catalog.set_config('treaty.deadlocks', '" + detects + "', true), treaty_at.join('" + s.XID + "', seal => true)"
 	if s.Queues.Load() {
 		sql += ", pg_catalog.set_config('treaty.queue', 'on', true)"
 	}
@@ -540,6 +547,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 			return true, nil
 		}
 	}
+	st.explainCancel(err)
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {
@@ -567,6 +575,7 @@ func (st *Statement) commit(conn Conn, err error) error {
 	d, l := st.direct, &st.direct.local
 	if err == nil && l.joined {
 		err = d.prepareCommit(st.ctx, conn)
+		st.explainCancel(err)
 	}
 	if err == nil {
 		err = l.refusal

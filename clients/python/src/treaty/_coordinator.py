@@ -38,6 +38,7 @@ class _Since:
 class _Behaviours:
     """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
 
+    relies_on_detector = _Since(9)
     hands_over_declines = _Since(8)
     refuses_unjoined_reads = _Since(8)
     fails_swallowed_conflicts = _Since(8)
@@ -239,19 +240,21 @@ class Coordinator:
         xid: str | None = None,
         key: str | None = None,
         harmless: bool = False,
+        within: float | None = None,
     ) -> dict[str, Any]:
         """Repeats the request until a coordinator answers it or the retry time is over.
 
         `action` is the subject of error messages. A request is `harmless` if it
-        does not matter whether it was applied; it then never raises Unknown.
+        does not matter whether it was applied; it then never raises Unknown. `within` replaces
+        the retry time and the time for a response.
         """
         warn_if_level_is_unset()
         members = {} if isinstance(body, bytes) else {k: v for k, v in (body or {}).items() if v is not None}
         payload = body if body is None or isinstance(body, bytes) else encode(members)
         if stand_in := Coordinator.stand_in:
             return stand_in(action, path, payload, xid, key)
-        timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
-        deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
+        timeout = within or RESPONSE_TIMEOUT + (members.get("wait_ms", 0) + members.get("lock_wait_ms", 0)) / 1000
+        deadline = time.monotonic() + (within or self._settings.get("retry_time", RETRY_TIME))
         # With asyncio, _send() runs in a thread that lacks the caller's context.
         traceparent = _traceparent() if path in _BEGIN_PATHS and self.compat.joins_traces else None
         backoff, maybe_applied = BACKOFF_FIRST, False

@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 WAIT_MS = 20000
 ROWS_MAX = 16
+NEW_ROW = "/new_"  # in the name of a row that its holder has inserted
 
 
 class QueueFailed(Exception):
@@ -100,4 +101,5 @@ class Queue:
                 log.warning("%s; retry waits in the database instead", error)
                 self._is_on = False
                 raise QueueFailed from error
-        block.queues = self._is_on and not is_last
+        # A reader that has met two new rows would meet another each time, so it waits in the database.
+        block.queues = self._is_on and not is_last and sum(NEW_ROW in row for row in self._rows) < 2

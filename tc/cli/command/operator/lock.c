@@ -133,20 +133,59 @@ static void print_sessions(struct cli *c, const cJSON *sessions)
 	table_print(&t);
 }
 
+static void print_blocked(struct cli *c, const cJSON *blocked)
+{
+	static const char *const heads[] = { "WAITER",     "SESSION",
+					     "BLOCKED BY", "ITS SESSION",
+					     "RESOURCE",   "TABLE",
+					     "WAITED" };
+	const cJSON *b;
+	struct table t;
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(b, blocked)
+	{
+		struct buf holder;
+
+		buf_init(&holder, &c->arena.as_mem);
+		buf_printf(&holder, "%llu%s",
+			   (unsigned long long)json_count(b, "holder_session"),
+			   json_flag(b, "holder_idle") ? " (idle)" : "");
+		table_xid(&t, json_string(b, "waiter"),
+			  json_string(b, "waiter_label"));
+		table_count(&t, json_count(b, "session"));
+		table_xid(&t, json_string(b, "holder"),
+			  json_string(b, "holder_label"));
+		table_cell(&t, buf_bytes(&holder));
+		table_noted(&t, json_string(b, "resource"),
+			    json_string(b, "database"));
+		table_cell(&t, json_string(b, "table"));
+		table_span(&t, json_count(b, "waited_ms"));
+	}
+	table_print(&t);
+}
+
 static void print_waits(struct cli *c, const cJSON *answer)
 {
-	const cJSON *edges = json_member(answer, "edges");
-	const cJSON *sessions = json_member(answer, "sessions");
-	const bool has_edges = cJSON_GetArraySize(edges) > 0;
-	const bool has_sessions = cJSON_GetArraySize(sessions) > 0;
+	static const struct {
+		const char *member;
+		void (*print)(struct cli *c, const cJSON *rows);
+	} tables[] = { { "edges", print_edges },
+		       { "sessions", print_sessions },
+		       { "blocked", print_blocked } };
+	bool has_waits = false;
 
-	if (has_edges)
-		print_edges(c, edges);
-	if (has_edges && has_sessions)
-		buf_put_char(&c->out, '\n');
-	if (has_sessions)
-		print_sessions(c, sessions);
-	if (!print_unwatched(c, answer) && !has_edges && !has_sessions)
+	for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
+		const cJSON *rows = json_member(answer, tables[i].member);
+
+		if (cJSON_GetArraySize(rows) == 0)
+			continue;
+		if (has_waits)
+			buf_put_char(&c->out, '\n');
+		tables[i].print(c, rows);
+		has_waits = true;
+	}
+	if (!print_unwatched(c, answer) && !has_waits)
 		buf_put_text(&c->out, "no lock waits\n");
 	if (json_flag(answer, "more"))
 		buf_put_text(&c->out, "only the longest waits are shown\n");

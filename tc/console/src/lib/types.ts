@@ -442,9 +442,25 @@ export interface WaitingSession {
 	waited_ms: number;
 }
 
+/* A wait for a database's own lock. */
+export interface BlockedSession {
+	waiter: string;
+	waiter_label?: string;
+	holder?: string;
+	holder_label?: string;
+	session: number;
+	holder_session: number;
+	holder_idle: boolean;
+	resource: string;
+	database?: string | null;
+	table: string;
+	waited_ms: number;
+}
+
 export interface Waits {
 	edges: Wait[];
 	sessions: WaitingSession[];
+	blocked?: BlockedSession[];
 	unwatched: Unwatched[];
 	prepared?: PreparedHolder[];
 }

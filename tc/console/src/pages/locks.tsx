@@ -10,7 +10,7 @@ import type { Lock, Waits } from '../lib/types';
 import { Empty, Page, Resource, right, Shown, Span, Status, Table, TxCell } from '../ui';
 import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
-import { WaitGraph, WaitingSessions } from './waits';
+import { BlockedSessions, WaitGraph, WaitingSessions } from './waits';
 
 interface Locks {
 	locks: Lock[];
@@ -126,11 +126,12 @@ export function LockPage({ query }: { query: Query }) {
 			<section aria-labelledby="waits">
 				<h2 id="waits">{t('waits')}</h2>
 				<Shown live={waits}>
-					{({ edges, sessions, unwatched, prepared }) => (
+					{({ edges, sessions, blocked = [], unwatched, prepared }) => (
 						<>
 							{edges.length > 0 && <WaitGraph edges={edges} />}
 							{sessions.length > 0 && <WaitingSessions sessions={sessions} />}
-							{edges.length + sessions.length === 0 && <Empty>{t(unwatched.length > 0 || prepared ? 'waits.unknown' : 'waits.none')}</Empty>}
+							{blocked.length > 0 && <BlockedSessions blocked={blocked} />}
+							{edges.length + sessions.length + blocked.length === 0 && <Empty>{t(unwatched.length > 0 || prepared ? 'waits.unknown' : 'waits.none')}</Empty>}
 						</>
 					)}
 				</Shown>

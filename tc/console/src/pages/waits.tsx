@@ -4,7 +4,7 @@ import { t } from '../i18n';
 import { duration, shortXid } from '../lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from '../lib/layered';
 import { go, urlOf } from '../lib/router';
-import type { Wait, WaitingSession } from '../lib/types';
+import type { BlockedSession, Wait, WaitingSession } from '../lib/types';
 import { Resource, right, Span, Table, TxCell } from '../ui';
 
 const PAD = 16;
@@ -155,6 +155,35 @@ export function WaitingSessions({ sessions }: { sessions: WaitingSession[] }) {
 					<td class="mono wrap">{s.key ?? s.table}</td>
 					<td class="right">
 						<Span ms={s.waited_ms} />
+					</td>
+				</tr>
+			))}
+		</Table>
+	);
+}
+
+export function BlockedSessions({ blocked }: { blocked: BlockedSession[] }) {
+	return (
+		<Table
+			label={t('waits.blocked')}
+			heads={[
+				t('waits.waiter'), t('waits.for'), t('waits.session'), t('resource'), t('waits.table'),
+				right(t('waits.since')),
+			]}
+		>
+			{blocked.map((b) => (
+				<tr key={`${b.resource} ${b.session} ${b.holder_session}`} class="blocked">
+					<TxCell tx={{ xid: b.waiter, name: b.waiter_label }} />
+					{b.holder ? <TxCell tx={{ xid: b.holder, name: b.holder_label }} /> : <td class="quiet">{t('waits.holder.unknown')}</td>}
+					<td class="mono wrap">
+						{`${b.session} → ${b.holder_session}`} {b.holder_idle && <span class="tag">{t('waits.holder.idle')}</span>}
+					</td>
+					<td class="wrap">
+						<Resource id={b.resource} database={b.database} />
+					</td>
+					<td class="mono wrap">{b.table}</td>
+					<td class="right">
+						<Span ms={b.waited_ms} />
 					</td>
 				</tr>
 			))}

@@ -1,7 +1,11 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
+#include "base/wire/wait_report.h"
+#include "tc/door/http/body.h"
 #include "tc/door/http/query.h"
+#include "tc/door/http/reply.h"
+#include "tc/door/http/transaction.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
@@ -256,6 +260,35 @@ static bool each_session(void *ctx, const struct database_wait_view *wait)
 	return true;
 }
 
+static bool each_blocked(void *ctx, const struct blocked_view *wait)
+{
+	struct page *page = ctx;
+	struct json *j = page->json;
+
+	if (page->given == EDGES_MAX) {
+		page->more = true;
+		return false;
+	}
+	page->given++;
+	json_object(j, NULL);
+	view_xid(j, "waiter", page->coordinator, wait->waiter);
+	if (look_up(page, wait->waiter, &page->waiter))
+		json_text(j, "waiter_label", key_or_name(&page->waiter));
+	if (wait->holder != 0)
+		view_xid(j, "holder", page->coordinator, wait->holder);
+	if (wait->holder != 0 && look_up(page, wait->holder, &page->holder))
+		json_text(j, "holder_label", key_or_name(&page->holder));
+	json_number(j, "session", wait->session);
+	json_number(j, "holder_session", wait->blocker);
+	json_bool(j, "holder_idle", wait->holder_is_idle);
+	json_masked(j, "resource", wait->resource);
+	view_database(j, core_database(page->core, wait->resource));
+	json_text(j, "table", wait->table);
+	json_number(j, "waited_ms", wait->waited_ms);
+	json_end(j);
+	return true;
+}
+
 enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
@@ -279,9 +312,54 @@ enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 	core_database_waits(page.core, port->now_ms(port->ctx), each_session,
 			    &page);
 	json_end(&j);
+	json_array(&j, "blocked");
+	core_blocked(page.core, port->now_ms(port->ctx), each_blocked, &page);
+	json_end(&j);
 	view_unwatched(&j, page.core);
 	view_prepared_holders(&j, api->port);
 	json_bool(&j, "more", page.more);
+	json_end(&j);
+	return HTTP_ANSWERED;
+}
+
+/* ---- the victim of a deadlock ---- */
+
+enum http_verdict http_victim(const struct http_api *api,
+			      struct http_call *call,
+			      struct http_answer *answer,
+			      struct request *request)
+{
+	return http_about(api, call, answer, RQ_VICTIM, request) &&
+			       body_read(call, answer, NULL, 0, NULL)
+		       ? HTTP_ASKED
+		       : HTTP_ANSWERED;
+}
+
+enum http_verdict http_victim_said(const struct http_api *api,
+				   struct http_call *call,
+				   const struct reply *reply,
+				   struct http_answer *answer,
+				   struct request *request)
+{
+	static const char *const reasons[] = { [WAIT_DEADLOCK] = "deadlock",
+					       [WAIT_OWN_CALLER] = "own_caller",
+					       [WAIT_ENDED] = "ended" };
+	struct json j;
+
+	(void)request;
+	if (reply->err != OK) {
+		http_refuse(api, call, reply, answer);
+		return HTTP_ANSWERED;
+	}
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	json_text(&j, "xid", call->xid);
+	if (reply->count != WAIT_REASON_NONE) {
+		json_text(&j, "reason", bytes_of(reasons[reply->count]));
+		json_text(&j, "message", reply->detail);
+	}
+	if (reply->key.len > 0)
+		json_text(&j, "row", reply->key);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

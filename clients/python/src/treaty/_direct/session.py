@@ -24,7 +24,7 @@ from typing import Any, TypeVar, cast
 
 from .._calls.execution import open_key
 from .._context import WRITE, Binding, current_binding
-from .._errors import Conflict, Error, can_repeat, conflict_row, sqlstate
+from .._errors import Conflict, Error, can_repeat, conflict_row, row_token, sqlstate
 from .._io import BlockingContext, run
 from .links import Link, Query, Status
 from .probes import is_clear
@@ -41,6 +41,7 @@ Pipeline = Callable[[Sequence[str], Sequence[str]], Awaitable[str | None]]
 
 REPEAT_FIRST, REPEAT_MAX, REPEAT_TIME = 0.005, 0.2, 10.0
 STRICT_REUSE_TIME = 1.0
+VERDICT_TIME = 2.0  # the application's own cancel must not wait long for a coordinator that is down
 PLANS_MAX = 100  # a larger batch waits for its whole tables
 # So does a batch that changes a setting, because all its plans are made before it runs.
 _SETS = re.compile(r"\b(?:set_config|pg_settings)\b", re.IGNORECASE)
@@ -223,8 +224,9 @@ class Session:
             self._probes, self._target.probes_until = None, 0
 
     def _join_sql(self, xid: str, binding: Binding, in_pipeline: bool = False) -> str:
+        detects = "full" if binding.client.compat.relies_on_detector else "basic"
         return (
-            "SELECT "
+            f"SELECT pg_catalog.set_config('treaty.deadlocks', '{detects}', true), "
             + ("pg_catalog.set_config('treaty.probes', 'on', true), " if self._probes else "")
             + (f"treaty_at.enter('{xid}')" if in_pipeline else f"treaty_at.join('{xid}', seal => true)")
             + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else "")
@@ -306,12 +308,32 @@ class Session:
                     async with self._step(binding, text, discard, query):
                         return cast(T, None) if read and read.is_clear else await send()
                 except Exception as error:
+                    await self._raise_verdict(binding, error)
                     if not (repeatable and can_repeat(error)) or binding.ended or time.monotonic() > deadline:
                         raise
                     if binding.queues and conflict_row(error):  # a repeat would keep the connection
                         raise
                 await self.link.io.sleep(pause)
                 pause = min(2 * pause, REPEAT_MAX)
+
+    async def _raise_verdict(self, binding: Binding, error: BaseException) -> None:
+        """If the deadlock detector has caused this cancel, raises an error that says why."""
+        if not binding.xid or sqlstate(error) != "57014":
+            return
+        try:
+            verdict = await binding.client.request(
+                self.link.io,
+                f"asking why a statement of {binding.xid} was cancelled",
+                f"transactions/{_path(binding.xid)}/victim",
+                {},
+                harmless=True,
+                within=VERDICT_TIME,
+            )
+        except Error:
+            return
+        if reason := verdict.get("reason"):
+            binding.conflict_row = row_token(verdict.get("row")) or binding.conflict_row
+            raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
     async def _can_pipeline(self) -> bool:
         target = self._target
@@ -361,9 +383,10 @@ class Session:
                 async with self._step(binding, text, query=query) as stream.holds_rows:
                     yield stream
                     succeeded = True
-            except BaseException:
+            except BaseException as error:
                 if stream.is_dropped and binding.xid and (succeeded or text.writes):
                     binding.lose("a statement failed after its stream was dropped; read it to its end")
+                await self._raise_verdict(binding, error)
                 raise
 
     @asynccontextmanager
@@ -558,8 +581,12 @@ class Session:
         await self.settle()
         if not self._local or not self.link.driver_has_begun():
             return await send()
-        async with self._step(current_binding(), Text(Kind.COMMIT)):
-            await send()
+        try:
+            async with self._step(current_binding(), Text(Kind.COMMIT)):
+                await send()
+        except Exception as error:  # a deferred constraint can wait
+            await self._raise_verdict(current_binding(), error)
+            raise
 
     async def rollback(self, send: Callable[[], Awaitable[None]]) -> None:
         try:

@@ -22,6 +22,8 @@ import treaty.internal.Scope;
 final class RetryQueue {
     private static final Duration WAIT = Duration.ofSeconds(20);
     private static final int ROWS_MAX = 16;
+    /** In the name of a row that its holder has inserted. */
+    private static final String NEW_ROW = "/new_";
     private static final AtomicBoolean SUGGESTED = new AtomicBoolean();
 
     private final Coordinator coordinator;
@@ -89,7 +91,8 @@ final class RetryQueue {
                 }
             }
         }
-        block.setQueues(on && !isLast);
+        // A reader that has met two new rows would meet another each time, so it waits in the database.
+        block.setQueues(on && !isLast && rows.stream().filter(row -> row.contains(NEW_ROW)).count() < 2);
     }
 
     private Failure fail(String xid, TreatyException error, double seconds) {

@@ -316,6 +316,12 @@ public final class Coordinator {
         send(new Request("new branch", "transactions/{xid}/branches", xid, new Json.Raw(body)).key(null).harmless());
     }
 
+    /** Asks whether the deadlock detector has cancelled a statement. The application's own cancel must not wait long. */
+    public Map<String, Object> verdict(String xid) {
+        return send(new Request("question about a cancel", "transactions/{xid}/victim", xid, Json.object()).harmless(),
+                Duration.ofSeconds(2));
+    }
+
     /** Announces a local transaction that has written. */
     public void openWork(String xid, String key) {
         send(workRequest(xid, key, "open"));

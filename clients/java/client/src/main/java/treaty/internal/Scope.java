@@ -251,8 +251,13 @@ public final class Scope {
 
     /** Records that the request or a callee has met a lock conflict. The row may be null. */
     public void markConflict(String row) {
-        conflictRow = ConflictRows.isRow(row) ? row : conflictRow;
+        noteRow(row);
         conflicted = true;
+    }
+
+    /** Records the row for which the next attempt can queue. It may be null. */
+    public void noteRow(String row) {
+        conflictRow = ConflictRows.isRow(row) ? row : conflictRow;
     }
 
     /** An execution does not count an own conflict that it has overcome. */

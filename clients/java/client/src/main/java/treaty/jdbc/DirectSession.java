@@ -5,8 +5,10 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.UUID;
 import treaty.Computation;
+import treaty.TreatyException;
 import treaty.internal.Backoff;
 import treaty.internal.Behaviour;
 import treaty.internal.Context;
@@ -90,6 +92,25 @@ final class DirectSession extends Session {
                 local = context;
             }
         }
+    }
+
+    /** If the deadlock detector has caused a cancel, the error says why. */
+    @Override
+    SQLException explain(Context context, SQLException error) {
+        if (context.scope().xid() == null || !"57014".equals(error.getSQLState())) {
+            return error;
+        }
+        Map<String, Object> verdict;
+        try {
+            verdict = hook.coordinator(context).verdict(context.scope().xid());
+        } catch (TreatyException unknown) {
+            return error;
+        }
+        if (!(verdict.get("message") instanceof String message)) {
+            return error;
+        }
+        context.scope().noteRow((String) verdict.get("row"));
+        return new SQLException(message, "deadlock".equals(verdict.get("reason")) ? "40001" : "25000", error);
     }
 
     private Object runInTransaction(Context context, SqlText text, boolean repeatable,
@@ -211,8 +232,11 @@ final class DirectSession extends Session {
     }
 
     private void join(String begin, Scope scope) throws SQLException {
+        boolean relies = hook.coordinator(Context.current()).compat().has(Behaviour.RELIES_ON_DETECTOR);
+        String start = ReadProbe.START + ", pg_catalog.set_config('treaty.deadlocks', '" + (relies ? "full" : "basic")
+                + "', true)";
         try {
-            String reads = query(begin + "SELECT " + ReadProbe.START + ", treaty_at.join('" + scope.xid()
+            String reads = query(begin + "SELECT " + start + ", treaty_at.join('" + scope.xid()
                     + "', seal => true)" + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : ""));
             if (reads.equals("missing")) {
                 refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"

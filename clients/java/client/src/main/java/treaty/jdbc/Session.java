@@ -128,7 +128,8 @@ abstract class Session {
                 finishRepeat.run();
                 return result;
             });
-        } catch (SQLException e) {
+        } catch (SQLException thrown) {
+            SQLException e = explain(context, thrown);
             scope.note(e);
             if (failsAttempt(context, e)) {
                 scope.noteStatementConflict(identity.get(), e);
@@ -140,6 +141,11 @@ abstract class Session {
             }
             throw e;
         }
+    }
+
+    /** Returns the error that the application gets for the driver's. */
+    SQLException explain(Context context, SQLException error) {
+        return error;
     }
 
     private boolean failsAttempt(Context context, SQLException error) {

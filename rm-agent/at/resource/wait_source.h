@@ -1,0 +1,44 @@
+#ifndef RM_AGENT_AT_RESOURCE_WAIT_SOURCE_H
+#define RM_AGENT_AT_RESOURCE_WAIT_SOURCE_H
+
+/*
+ * What a kind of database server does for deadlock detection (wait_watch.h): it lists which
+ * session waits for which, and ends a wait. It knows no xid.
+ *
+ * A session's id is the server's own, as db_facts.session has it. Only the watcher's thread
+ * calls these functions, on a connection of phase two, and with no transaction open.
+ */
+
+#include "rm-agent/db/db.h"
+
+struct wait_edge {
+	uint64_t waiter;
+	uint64_t holder;    /* 0: no session, as with a prepared transaction */
+	uint64_t wait;      /* stays the same during a wait, and differs in the
+			    waiter's later transactions */
+	bool may_cancel;    /* this login may end the waiter's statement */
+	struct bytes table; /* for display; may be empty */
+};
+
+struct wait_source {
+	/*
+	 * All lock waits of the server, as they are at some time during the call, in the arena.
+	 * A waiter has an edge to each session that holds its lock. It has one to a session that
+	 * is merely ahead in the queue only if no holder is in its way.
+	 *
+	 * E_DENIED: the login lacks a right. E_AGAIN: there is no fresh view this time.
+	 * Otherwise codes as db_exec().
+	 */
+	int (*list)(struct db *db, struct arena *arena, struct wait_edge **out,
+		    size_t *n);
+	/*
+	 * Fails the waiter's statement with an error of the class DB_CANCELLED, and sets *done,
+	 * unless it sees that the wait is over. The session's owner cannot return from its call
+	 * meanwhile. Codes as db_exec().
+	 */
+	int (*cancel)(struct db *db, const struct wait_edge *edge, bool *done);
+};
+
+extern const struct wait_source pg_wait_source;
+
+#endif

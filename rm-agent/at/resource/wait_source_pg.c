@@ -1,0 +1,74 @@
+#include "rm-agent/at/resource/wait_source.h"
+
+#include "base/decimal.h"
+#include "base/hash.h"
+#include "rm-agent/at/resource/capture_state.h"
+
+enum { WAITER, HOLDER, TRANSACTION, MAY_CANCEL, TABLE };
+
+/* The first waiter for a row has its tuple lock, and waits for the holder's transaction. The
+ * others wait for that tuple lock, so they get the first one's blockers. Any role may run this. */
+static const char list_sql[] =
+	"WITH lock AS (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'tuple')"
+	" SELECT DISTINCT w.pid::text, holder::text, w.virtualtransaction,"
+	" (pg_catalog.pg_has_role(a.usesysid, 'USAGE')"
+	" OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE') AND NOT r.rolsuper)::text,"
+	" CASE WHEN a.datname = pg_catalog.current_database()"
+	" THEN coalesce(w.relation, own.relation)::pg_catalog.regclass::text END"
+	" FROM lock w JOIN pg_catalog.pg_stat_activity a ON a.pid = w.pid"
+	" JOIN pg_catalog.pg_roles r ON r.oid = a.usesysid"
+	" LEFT JOIN lock own ON own.granted AND own.pid = w.pid"
+	" LEFT JOIN lock ahead ON ahead.granted AND (ahead.database, ahead.relation, ahead.page, ahead.tuple)"
+	" = (w.database, w.relation, w.page, w.tuple),"
+	" pg_catalog.unnest(pg_catalog.pg_blocking_pids(coalesce(ahead.pid, w.pid))) holder"
+	" WHERE NOT w.granted";
+
+static int list_waits(struct db *db, struct arena *arena,
+		      struct wait_edge **out, size_t *n)
+{
+	struct db_result r;
+	struct wait_edge *edges;
+	const int rc = capture_query(db, list_sql, NULL, arena, &r);
+
+	if (rc != OK)
+		return db_error(db)->class == DB_PERMISSION ? E_DENIED : rc;
+	edges = arena_array(arena, r.n_rows + 1, sizeof *edges);
+	if (!edges)
+		return E_NOMEM;
+	for (size_t i = 0; i < r.n_rows; i++)
+		edges[i] = (struct wait_edge){
+			.waiter = decimal_prefix(db_value(&r, i, WAITER).data),
+			.holder = decimal_prefix(db_value(&r, i, HOLDER).data),
+			.wait = hash_bytes(0,
+					   db_value(&r, i, TRANSACTION).data),
+			.may_cancel =
+				bytes_equal(db_value(&r, i, MAY_CANCEL).data,
+					    BYTES("true")),
+			.table = db_value(&r, i, TABLE).data,
+		};
+	*out = edges;
+	*n = r.n_rows;
+	return OK;
+}
+
+static int cancel_wait(struct db *db, const struct wait_edge *edge, bool *done)
+{
+	char pid[DECIMAL_SIZE];
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	rc = capture_query(
+		db,
+		"SELECT CASE WHEN pg_catalog.pg_blocking_pids(pid) <> '{}'"
+		" THEN pg_catalog.pg_cancel_backend(pid)::text END"
+		" FROM (SELECT $1::pg_catalog.text::pg_catalog.int4) s (pid)",
+		decimal_text(pid, edge->waiter), &arena, &r);
+	*done = rc == OK && r.n_rows == 1 &&
+		bytes_equal(db_value(&r, 0, 0).data, BYTES("true"));
+	arena_fini(&arena);
+	return rc;
+}
+
+const struct wait_source pg_wait_source = { list_waits, cancel_wait };

@@ -1,0 +1,108 @@
+"""Waits for the database's own locks, which the coordinator's deadlock detector ends.
+
+The other local transactions are psql's, which stay open while the service runs. Under capture, psql is a client without
+the detector's protocol.
+"""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Any
+
+from cases import Service, also_direct, block, direct_case, in_every_way, insert, same, since, sql, unique
+from queue_cases import without_level
+from world import Shell, fetch, until
+
+
+def bump(item: str) -> str:
+    return f"UPDATE items SET n = n + 1 WHERE id = '{item}'"
+
+
+def postgresql_hook(s: Service) -> str:
+    return next(hook for hook, db in s.info["hooks"].items() if db == "postgresql")
+
+
+def new_items(s: Service, hook: str, count: int) -> list[str]:
+    s.need_proxy(hook)
+    items = [unique() for _ in range(count)]
+    s.world.sql[s.info["hooks"][hook]](";".join(map(insert, items)))
+    return items
+
+
+def is_direct(s: Service) -> bool:
+    return hasattr(s.world, "admin")
+
+
+@contextmanager
+def local_transaction(s: Service, hook: str, xid: str) -> Iterator[Shell]:
+    shell = Shell(s.world.url("shop") if is_direct(s) else s.world.proxy_url(s.info["hooks"][hook]))
+    if is_direct(s):
+        shell(f"BEGIN; SET LOCAL treaty.reads = 'undecided'; SELECT treaty_at.join('{xid}', seal => true)")
+    else:
+        shell(f"SET treaty_xid = '{xid}'; BEGIN")
+    try:
+        yield shell
+    finally:
+        shell.process.kill()
+        shell.process.communicate()
+
+
+def run(s: Service, step: Any, xid: str = "") -> Any:
+    """A callee answers with an error status, because its middleware would replace a success."""
+    return fetch(s.url + "/run", {"steps": [step], "client": {}, "status": 422}, {"TX-XID": xid} if xid else {})[1]
+
+
+def blocked_by(s: Service, xid: str) -> list[Any]:
+    return [wait for wait in s.tc.api("waits")["blocked"] if wait.get("holder") == xid]
+
+
+@in_every_way
+def a_deadlocks_victim_is_repeated(s: Service, hook: str) -> None:
+    db = s.info["hooks"][hook]
+    if db != "postgresql":
+        return
+    (first, second), other = new_items(s, hook, 2), s.tc.begin()
+    before = s.world.sql[db](f"SELECT n + 1 FROM items WHERE id IN ('{first}', '{second}')")
+    with ThreadPoolExecutor(1) as pool:
+        with local_transaction(s, hook, other) as caller, local_transaction(s, hook, other) as callee:
+            caller(bump(first))
+            running = pool.submit(run, s, block(sql(hook, "commit", bump(second), bump(first)), attempts=3))
+            (wait,) = until("the block waits", lambda: blocked_by(s, other))
+            callee(bump(second))  # returns once the block's first attempt has rolled back
+        s.tc.decide(other, "rollback")
+    same(running.result()["error"], None)
+    attempts = [result for result in running.result()["results"] if isinstance(result, str)]
+    same(([s.tc.outcome(xid) for xid in attempts], attempts[0]), (["Rollbacked", "Committed"], wait["waiter"]))
+    same(s.world.sql[db](f"SELECT n FROM items WHERE id IN ('{first}', '{second}')"), before)
+
+
+@also_direct
+@since("0.9")
+def a_wait_for_the_own_caller_fails_only_with_0_9(s: Service) -> None:
+    hook = postgresql_hook(s)
+    (item,), xid, stranger = new_items(s, hook, 1), s.tc.begin(), s.tc.begin()
+    # Through a proxy its level counts, so there the second waiter is another transaction.
+    patient, patients_xid = (without_level(s), xid) if is_direct(s) else (s, stranger)
+    with ThreadPoolExecutor(1) as pool, local_transaction(s, hook, xid) as caller:
+        caller(bump(item))
+        waiting = pool.submit(run, patient, sql(hook, "commit", bump(item)), patients_xid)
+        until("it waits", lambda: blocked_by(s, xid))
+        error = run(s, sql(hook, "commit", bump(item)), xid)["error"]
+        assert error["kind"] != "conflict" and "its own caller" in error["text"], error
+        assert not waiting.done(), waiting.result()
+
+        s.tc.decide(patients_xid, "rollback")
+        error = waiting.result(10)["error"]
+        assert error["kind"] != "conflict" and "has ended or timed out" in error["text"], error
+    s.tc.decide(stranger if is_direct(s) else xid, "rollback")
+
+
+@direct_case
+def a_statement_timeout_is_no_conflict(s: Service, hook: str) -> None:
+    (item,), other = new_items(s, hook, 1), s.tc.begin()
+    with local_transaction(s, hook, other) as holder:
+        holder(bump(item))
+        answer = run(s, block(sql(hook, "commit", "SET LOCAL statement_timeout = 100", bump(item)), attempts=3))
+    s.tc.decide(other, "rollback")
+    assert answer["error"]["kind"] != "conflict" and "statement timeout" in answer["error"]["text"], answer
+    same(len(answer["results"]), 1)

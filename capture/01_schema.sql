@@ -27,8 +27,8 @@ BEGIN
 
   CREATE SCHEMA treaty_at;
 
-  -- One row for each changed row, and one without images for each further lock. The images are
-  -- row literals; a key is the literal of the primary key, or NULL if the table has none.
+  -- One row for each changed row, and one without images for each further or kept lock. The images
+  -- are row literals; a key is the literal of the primary key, or NULL if the table has none.
   CREATE TABLE treaty_at.change (
     xid text COLLATE "C" NOT NULL,
     local_xact xid8 NOT NULL,
@@ -176,5 +176,8 @@ DO $$
 BEGIN
   IF pg_catalog.to_regclass('treaty_at.rollbacks') IS NULL THEN
     CREATE SEQUENCE treaty_at.rollbacks;
+  END IF;
+  IF pg_catalog.to_regclass('treaty_at.has_kept') IS NULL THEN -- see treaty_at.has_kept_any()
+    CREATE SEQUENCE treaty_at.has_kept;
   END IF;
 END $$;

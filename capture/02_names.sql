@@ -94,6 +94,11 @@ LANGUAGE sql IMMUTABLE AS $$
   SELECT lock & 1 = 1
 $$;
 
+-- Whether a row of treaty_at.change is the lock of a locking read. No key has an empty literal.
+CREATE OR REPLACE FUNCTION treaty_at.is_kept(old_key text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+  SELECT old_key IS NOT DISTINCT FROM ''
+$$;
+
 -- False for the objects that initdb has created.
 CREATE OR REPLACE FUNCTION treaty_at.is_user_object(object oid) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$

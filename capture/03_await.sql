@@ -151,6 +151,9 @@ BEGIN
 
     may_be_cycle := clock_timestamp() > started + cycle_wait;
     reasons := treaty_at.reasons_to_give_way(holder, any_session => may_be_cycle);
+    IF reasons.holder_rolls_back AND treaty_at.only_keeps(holder, rel, need) THEN
+      reasons.holder_rolls_back := false;
+    END IF;
     timed_out := clock_timestamp() > started + lock_timeout;
     IF me <> '' AND clock_timestamp() > statement_timestamp() + interval '200ms' THEN
       verdict := treaty_at.own_verdict();

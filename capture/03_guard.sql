@@ -55,6 +55,17 @@ BEGIN
   RETURN inserted IS NOT NULL;
 END $$;
 
+-- Whether any transaction has ever kept a lock, whatever the snapshot.
+CREATE OR REPLACE FUNCTION treaty_at.has_kept_any() RETURNS boolean LANGUAGE sql AS $$
+  SELECT pg_catalog.pg_sequence_last_value('treaty_at.has_kept') IS NOT NULL
+$$;
+
+-- Whether the snapshot can hide a holder of this lock, without an error from the server. A kept lock
+-- leaves its row unchanged.
+CREATE OR REPLACE FUNCTION treaty_at.may_be_hidden(need bigint) RETURNS boolean LANGUAGE sql AS $$
+  SELECT treaty_at.has_old_snapshot() AND (treaty_at.has_claim(need) OR treaty_at.has_kept_any())
+$$;
+
 -- Returns when no other global transaction holds the lock `need`. Several may hold one lock, such
 -- as the `lost child` lock of one parent, so it looks again after each wait.
 CREATE OR REPLACE FUNCTION treaty_at.guard(me text, rel regclass, need bigint) RETURNS void
@@ -71,7 +82,7 @@ BEGIN
     SELECT c.xid INTO holder FROM treaty_at.change c
     WHERE c.lock = need AND c.xid <> me AND treaty_at.is_live(c.xmax) LIMIT 1;
     IF holder IS NULL THEN
-      IF NOT treaty_at.has_claim(need) OR treaty_at.probe(me, need) THEN
+      IF NOT treaty_at.may_be_hidden(need) OR treaty_at.probe(me, need | 1) THEN
         RETURN;
       END IF;
     ELSIF treaty_at.bypasses() THEN

@@ -91,6 +91,9 @@ BEGIN
     PERFORM treaty_at.check_locked_tables();
     ignored := pg_catalog.pg_advisory_xact_lock_shared(
       treaty_at.left_lock(), pg_catalog.hashtext(pg_catalog.current_setting('treaty.xid')));
+    IF pg_catalog.current_setting('treaty.kept', true) = 'true' THEN
+      PERFORM treaty_at.drop_kept_locks();
+    END IF;
   END IF;
   ignored := pg_catalog.set_config('treaty.xid', xid, true);
   IF xid <> '' THEN

@@ -133,6 +133,7 @@ $$;
 
 -- The last statement before the COMMIT. If it returns rows, the caller must register a branch
 -- before it commits. The first `keys_max` changes get a row each, and the rest are counted.
+-- The verb is LOCK if and only if the branch has changed nothing, and only keeps locks.
 -- `sealed` is the caller's promise to register; on_commit() cannot make it.
 CREATE OR REPLACE FUNCTION treaty_at.close_branch(me text, rows_max bigint, keys_max bigint,
                                                   sealed boolean)
@@ -178,9 +179,7 @@ BEGIN
     n_rows := n_rows + 1;
     n_bytes := n_bytes + bytes;
   END LOOP;
-  IF NOT FOUND THEN -- the loop's query had no row
-    RETURN;
-  ELSIF n_rows = keys_max THEN
+  IF FOUND AND n_rows = keys_max THEN -- the loop's query had a further row
     FOR rel, verb, row_count, bytes IN
       SELECT r.rel, r.verb, count(*), sum(r.bytes)
       FROM (SELECT o.rel, o.verb, o.bytes FROM treaty_at.own_changes(me) o OFFSET keys_max) r
@@ -192,6 +191,17 @@ BEGIN
       n_rows := n_rows + row_count;
       n_bytes := n_bytes + bytes;
     END LOOP;
+  END IF;
+  IF current_setting('treaty.kept', true) = 'true' THEN
+    FOR rel, row_count IN SELECT * FROM treaty_at.seal_kept_locks(me) LOOP
+      tables := rel || array_remove(tables, rel);
+      CONTINUE WHEN n_rows > 0;
+      names := treaty_at.names_of(rel);
+      RETURN QUERY SELECT names[1], names[2], 'LOCK', row_count, NULL::text;
+    END LOOP;
+  END IF;
+  IF tables IS NULL THEN
+    RETURN;
   END IF;
 
   -- 3. Check the limits. Branches of 2 KiB cannot add up to what a rollback cannot hold.

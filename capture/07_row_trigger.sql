@@ -30,7 +30,9 @@ RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   ignored text;
 BEGIN
-  IF me = '' THEN
+  IF treaty_at.may_be_hidden(old_lock) THEN
+    RETURN false;
+  ELSIF me = '' THEN
     PERFORM FROM treaty_at.change c WHERE c.lock = old_lock;
     RETURN NOT FOUND;
   ELSIF texts IS NULL THEN -- revert_table() checks its own UPDATE
@@ -59,7 +61,7 @@ DECLARE
 BEGIN
   FOREACH need IN ARRAY array_remove(needs || deferred_needs, NULL) LOOP
     PERFORM FROM treaty_at.change c WHERE c.lock = need AND c.xid <> me LIMIT 1;
-    IF FOUND OR treaty_at.has_claim(need) AND treaty_at.has_old_snapshot() THEN
+    IF FOUND OR treaty_at.may_be_hidden(need) THEN
       PERFORM treaty_at.guard(me, target, need);
     END IF;
   END LOOP;

@@ -42,9 +42,9 @@ DECLARE
   ignored text;
 BEGIN
   -- Every commit runs this, and one statement costs less than two.
-  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = ANY (xids) RETURNING lock),
+  WITH changes AS (DELETE FROM treaty_at.change WHERE xid = ANY (xids) RETURNING lock, old_key),
        branches AS (DELETE FROM treaty_at.branch WHERE xid = ANY (xids) RETURNING sealed)
-  SELECT EXISTS (SELECT FROM changes WHERE treaty_at.has_claim(lock)),
+  SELECT EXISTS (SELECT FROM changes WHERE treaty_at.has_claim(lock) OR treaty_at.is_kept(old_key)),
          NOT EXISTS (SELECT FROM branches WHERE NOT sealed)
   INTO has_claims, all_sealed;
   IF has_claims THEN

@@ -92,7 +92,11 @@ $$;
 CREATE OR REPLACE FUNCTION treaty_at.on_commit(me text, seals boolean, joined timestamptz)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  IF seals AND treaty_at.has_written() THEN
+  IF seals AND NOT treaty_at.has_written() AND current_setting('treaty.kept', true) = 'true' THEN
+    RAISE 'refused: a local transaction of % has locked rows, and its COMMIT bypassed the hook that'
+      ' keeps them locked; commit through the hooked connection',
+      me USING ERRCODE = 'feature_not_supported';
+  ELSIF seals AND treaty_at.has_written() THEN
     RAISE 'refused: a local transaction of % has written, and its COMMIT bypassed the hook that'
       ' registers the branch; commit through the hooked connection',
       me USING ERRCODE = 'feature_not_supported';

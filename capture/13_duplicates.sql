@@ -202,7 +202,7 @@ BEGIN
     SELECT array_agg((
       SELECT c.xid FROM treaty_at.change c
       WHERE c.lock = duplicate.lock AND c.xid <> current_setting('treaty.xid')
-        AND (c.old_image IS NULL OR c.new_key IS NULL)
+        AND (c.old_image IS NULL OR c.new_key IS NULL) AND NOT treaty_at.is_kept(c.old_key)
         AND (treaty_at.has_new_key(c.xid, c.rel, c.lock, duplicate.positions){has_freed}) LIMIT 1))
     FROM ({searches}) duplicate (lock, positions)$sql$,
     'has_freed', has_freed,

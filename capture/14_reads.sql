@@ -9,15 +9,15 @@ SET search_path = pg_catalog, pg_temp AS $$
   INSERT INTO treaty_at.recheck VALUES (0, '{}') RETURNING xmin
 $$;
 
--- Whether this transaction has a row locked FOR SHARE or more, or with `key_share` in any way, as a
--- foreign key's check does. SQL cannot read a row's lock. But the server grants a lock that the
--- transaction already has, in any savepoint, without adding the subtransaction to the row's xmax.
-CREATE OR REPLACE FUNCTION treaty_at.has_locked(rel regclass, place tid, key_share boolean)
+-- Whether this transaction has a row locked with this strength or more. SQL cannot read a row's lock.
+-- But the server grants a lock that the transaction already has, in any savepoint, without adding the
+-- subtransaction to the row's xmax.
+CREATE OR REPLACE FUNCTION treaty_at.has_lock(rel regclass, place tid, strength text)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   read_xmax text := pg_catalog.format('SELECT xmax FROM ONLY %s WHERE ctid = $1', rel);
   try_lock text := pg_catalog.format('SELECT true FROM ONLY %s WHERE ctid = $1 FOR %s SKIP LOCKED',
-                                     rel, CASE WHEN key_share THEN 'KEY SHARE' ELSE 'SHARE' END);
+                                     rel, strength);
   xmax_before xid;
   xmax_after xid;
   prober xid;
@@ -46,6 +46,14 @@ BEGIN
     WHEN no_data_found THEN RETURN had_lock;
     WHEN serialization_failure THEN RETURN false; -- another transaction could update the row
   END;
+END $$;
+
+-- Whether it has the row locked FOR SHARE or more, or with `key_share` in any way, as a foreign key's
+-- check does.
+CREATE OR REPLACE FUNCTION treaty_at.has_locked(rel regclass, place tid, key_share boolean)
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN treaty_at.has_lock(rel, place, CASE WHEN key_share THEN 'KEY SHARE' ELSE 'SHARE' END);
 END $$;
 
 -- False if no lock of this transaction can be in a row's xmax. SQL cannot tell whether that is a
@@ -200,6 +208,9 @@ DECLARE
   holders text[] := '{}';
   tables regclass[] := '{}';
 BEGIN
+  IF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+    PERFORM treaty_at.keep_locked_rows(key_share);
+  END IF;
   -- A row lock needs a transaction id.
   IF pg_catalog.pg_current_xact_id_if_assigned() IS NULL THEN
     RETURN;

@@ -202,6 +202,9 @@ BEGIN
     treaty_at.wait, treaty_at.wait_for_locked_rows, treaty_at.wait_for_holder,
     treaty_at.locked_holders, treaty_at.has_locked, treaty_at.has_locked_any,
     treaty_at.may_be_locked, treaty_at.subxact_id, treaty_at.is_on, treaty_at.retry_hint,
+    treaty_at.has_lock, treaty_at.note_locking, treaty_at.keep_locked_rows, treaty_at.keep_found,
+    treaty_at.lock_searches, treaty_at.compile_lock_searches, treaty_at.row_locked_tables,
+    treaty_at.keeps_exclusively, treaty_at.keep_lock, treaty_at.drop_kept_locks,
     -- Reads that wait. They show a caller only the images of tables that it may read whole.
     treaty_at.before_read, treaty_at.after_read, treaty_at.reads_wait, treaty_at.await_fitting,
     treaty_at.await_commit, treaty_at.tables_of, treaty_at.contested, treaty_at.probe_sql,

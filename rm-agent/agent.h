@@ -158,6 +158,7 @@ struct agent_branch {
 	struct bytes application_data;
 	struct bytes sql; /* wire/sql_summary.h; may be empty */
 	uint64_t wait_ms; /* for locks; 0: refuse at once */
+	bool only_locks;  /* it has changed nothing, so no receipt covers it */
 
 	/* What the caller of URLs must know (JSON): agent_target(). */
 	struct bytes participant;

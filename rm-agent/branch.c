@@ -245,7 +245,7 @@ int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 		rc = handle_enter(tx->t);
 	if (rc != OK)
 		return rc;
-	rc = work_key_open(tx);
+	rc = branch->only_locks ? OK : work_key_open(tx);
 	if (rc == OK)
 		rc = hooked_register(tx, branch, branch_id, conflict);
 	/* AT mode reports its statements, some of which it repeats. */

@@ -23,6 +23,7 @@ enum behaviour {
 	REFUSES_UNBOUND_WRITES,
 	WAITS_FOR_KEYS,
 	RELIES_ON_DETECTOR,
+	KEEPS_ROW_LOCKS,
 	CONFLICTS_BEHIND_WAITING_DDL,
 	ASKS_FOR_RECEIPTS, /* the packages do; the doctor reports it */
 	KEEPS_XA_SETTINGS,
@@ -43,7 +44,7 @@ enum behaviour {
 };
 
 /* The newest level that has behaviours of its own. */
-#define COMPAT_NEWEST_NAME "0.8"
+#define COMPAT_NEWEST_NAME "0.9"
 #define COMPAT_PAGE        "docs/operate/upgrade.md"
 /* For every message that recommends a level. */
 #define COMPAT_HINT "TREATY_COMPAT=" COMPAT_NEWEST_NAME " (see " COMPAT_PAGE ")"

@@ -89,7 +89,8 @@ DECLARE
   only_inserts boolean;
 BEGIN
   SELECT array_agg(DISTINCT rel::oid), bool_and(old_key IS NULL AND new_key IS NOT NULL)
-  INTO parents, only_inserts FROM treaty_at.change WHERE xid = me AND new_image IS NULL;
+  INTO parents, only_inserts FROM treaty_at.change
+  WHERE xid = me AND new_image IS NULL AND NOT treaty_at.is_kept(old_key);
   IF NOT only_inserts THEN
     RETURN false;
   END IF;
@@ -141,7 +142,8 @@ BEGIN
   -- so its undo gives the foreign keys nothing to do.
   IF NOT EXISTS (SELECT FROM treaty_at.application_triggers(tables)) THEN
     IF NOT has_foreign_key OR NOT EXISTS (
-         SELECT FROM treaty_at.change WHERE xid = me AND old_image IS NULL AND new_image IS NULL) THEN
+         SELECT FROM treaty_at.change WHERE xid = me AND old_image IS NULL AND new_image IS NULL
+           AND NOT treaty_at.is_kept(old_key)) THEN
       RETURN true;
     ELSIF treaty_at.can_keep_foreign_keys(me, tables) THEN
       RETURN false;

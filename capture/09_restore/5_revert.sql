@@ -8,7 +8,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp A
 BEGIN
   PERFORM treaty_at.require_phase_two();
   RETURN QUERY SELECT c.place, c.old_image, c.new_image FROM treaty_at.changes_by(me) c
-  WHERE c.rel = updates_of.rel;
+  WHERE c.rel = updates_of.rel AND c.new_image IS NOT NULL;
 END $$;
 
 -- Writes the old image to each row that is still in its place, and equals its new image byte for
@@ -63,7 +63,8 @@ BEGIN
   -- further lock each count only as a change.
   SELECT coalesce(array_agg(DISTINCT rel ORDER BY rel), '{}'), count(*),
          count(DISTINCT lock) FILTER (WHERE old_key = new_key AND old_image IS NOT NULL)
-  INTO tables, n_changes, n_updated_rows FROM treaty_at.change WHERE xid = me;
+  INTO tables, n_changes, n_updated_rows FROM treaty_at.change
+  WHERE xid = me AND NOT treaty_at.is_kept(old_key);
   -- A transaction without further locks has freed no unique value, and removed no reference.
   IF n_updated_rows <> n_changes THEN
     RETURN false;

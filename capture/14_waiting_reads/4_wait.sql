@@ -172,7 +172,12 @@ CREATE OR REPLACE FUNCTION treaty_at.before_read(plan text) RETURNS boolean LANG
 DECLARE
   entry jsonb;
   seen_at timestamptz;
+  may_lock boolean := coalesce(pg_catalog.strpos(plan, '"LockRows"') > 0, true);
 BEGIN
+  IF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+    PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL
+      THEN pg_catalog.jsonb_build_object('plan', plan::jsonb) END, may_lock);
+  END IF;
   IF NOT treaty_at.reads_wait() THEN
     RETURN false;
   END IF;

@@ -62,13 +62,20 @@ DECLARE
   is_clear boolean;
   ignored boolean;
 BEGIN
+  is_clear := pg_catalog.current_setting('treaty.reads', true) = 'undecided';
+  IF is_clear IS NOT TRUE THEN
+    is_clear := treaty_at.finds_nothing(probe, arguments);
+  END IF;
+  IF is_clear AND pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+    ignored := treaty_at.note_locking(probe - 'query' || pg_catalog.jsonb_build_object('texts', texts::text),
+                                      probe -> 'searches' IS DISTINCT FROM '[]') IS NULL;
+  END IF;
   IF pg_catalog.current_setting('treaty.reads', true) = 'undecided' THEN
     RETURN 'clear';
-  END IF;
-  is_clear := treaty_at.finds_nothing(probe, arguments);
-  IF is_clear THEN
+  ELSIF is_clear THEN
     -- Without its query, a probe that the session has dropped meanwhile counts as outdated.
-    ignored := treaty_at.note_read(probe - 'query' || pg_catalog.jsonb_build_object('arguments', arguments),
+    ignored := treaty_at.note_read(probe - 'query' - 'searches'
+                                   || pg_catalog.jsonb_build_object('arguments', arguments),
                                    pg_catalog.statement_timestamp(), seen);
     RETURN 'clear';
   END IF;

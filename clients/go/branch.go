@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"errors"
 	"net/http/httptrace"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,6 +44,12 @@ func (c hookClient) Register(ctx context.Context, xid, body string) error {
 func (c hookClient) Verdict(ctx context.Context, xid string) (verdict scope.Verdict, err error) {
 	err = c.do(ctx, request{op: "verdict", path: "transactions/{xid}/victim", xid: xid, harmless: true, body: object{}}, &verdict)
 	return verdict, err
+}
+
+func (hookClient) IsDecided(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Kind != ErrConflict &&
+		(e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusConflict || e.HTTPStatus == http.StatusGone)
 }
 
 func (c hookClient) OpenWork(ctx context.Context, xid, key string) error {

@@ -16,7 +16,7 @@ import (
 
 // A transfer between two databases. The program must also import their driver.
 func ExampleClient_Retry() {
-	client, err := treaty.New(treaty.Config{Application: "bank", Compat: "0.8"})
+	client, err := treaty.New(treaty.Config{Application: "bank", Compat: "0.9"})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -62,7 +62,7 @@ spec:
           image: REGISTRY/order
           env:
             - {name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}
-            - {name: TREATY_COMPAT, value: "0.8"}
+            - {name: TREATY_COMPAT, value: "0.9"}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumes:
         - name: database

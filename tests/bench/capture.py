@@ -69,7 +69,7 @@ class Bench:
             )
             if name.startswith(("capture", "waiting")):
                 reads = "--wait-reads" if name.startswith("waiting") else "--no-wait-reads"
-                Databases.output("env", "TREATY_COMPAT=0.8", measure.treaty, "at", "install", reads, self.dsn(name))
+                Databases.output("env", "TREATY_COMPAT=0.9", measure.treaty, "at", "install", reads, self.dsn(name))
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod

@@ -44,7 +44,7 @@ PROGRAMS = ROOT / "tests/bench/packages"
 ACCOUNTS = 10_000
 # Transactions for each client. A session plans a query five times before it keeps a plan.
 WARM_UP = 15
-LEVEL = "0.8"
+LEVEL = "0.9"
 # A title, the programs' WAY, the databases, and the levels.
 POSTGRESQL_PATHS = [
     ("plain SQL, PostgreSQL", "plain", "postgresql", [LEVEL]),

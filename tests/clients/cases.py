@@ -182,7 +182,7 @@ class Service:
 
     def __init__(self, world, way="proxy", language=None):
         self.world, self.tc, self.url, self.language = world, world.tc, world.service_url, language
-        self.info = fetch(self.url + "/info")[1]
+        self.way, self.info = way, fetch(self.url + "/info")[1]
         if way != "proxy":  # only PostgreSQL has capture
             self.info |= {
                 "hooks": {name: db for name, db in self.info["hooks"].items() if db == "postgresql"},

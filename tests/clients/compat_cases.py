@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
 from escape_cases import independent_call, unbound_call, write_beside_barrier
+from lock_cases import keeps_a_lock
 from mark_cases import (
     calls_read_only,
     hands_over_a_decline,
@@ -192,6 +193,7 @@ def unjoined_write(s: Service) -> bool:
 
 # Each key is a part of one row's behaviour.
 PROBES: dict[str, Callable[[Service], bool]] = {
+    "stay locked until the decision": keeps_a_lock,
     "a call is still running": late_call,
     "a write in autocommit": late_write,
     "repeats a business key": other_start,
@@ -278,6 +280,7 @@ ELSEWHERE = {
 # The name of each row in the packages, which spell it in their own case.
 NAMES = {
     "its own idle caller": "relies_on_detector",
+    "stay locked until the decision": "keeps_row_locks",
     "its callee has thrown": "hands_over_declines",
     "refuses reads": "refuses_unjoined_reads",
     "swallows or replaces": "fails_swallowed_conflicts",

@@ -81,6 +81,9 @@ REPLACEMENTS = {
         # It scans the private lists of behaviours, which have gained a level. Those of its own levels must still match.
         "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
     },
+    "0.8.0": {  # likewise
+        "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
+    },
 }
 # These tests find a hint for people by its level, and each hint names the newest one.
 HINTS = {
@@ -88,6 +91,8 @@ HINTS = {
     "queue_cases.py": "set TREATY_COMPAT=0.6",
     "tcc_cases.py": '"TREATY_COMPAT=0.7',
 }
+# From 0.8.0 on, they take that level from a constant.
+NAMED_HINTS = dict.fromkeys(("escape_cases.py", "mark_cases.py", "queue_cases.py", "tcc_cases.py"), "COMPAT=")
 
 
 def export(commit: str, tree: Path, *paths: str) -> None:
@@ -168,6 +173,10 @@ def main(build: str, language: str, release: str = [*RELEASES][-1]) -> int:
     for path, hint in HINTS.items():
         if (script := tree / "tests/clients" / path).exists():
             script.write_text(script.read_text().replace(hint, hint.rpartition("=")[0] + "=" + ADVISED))
+    for path, hint in NAMED_HINTS.items():
+        if (script := tree / "tests/clients" / path).exists():
+            text = script.read_text().replace(hint + "{NEWEST}", hint + ADVISED)
+            script.write_text(text.replace(hint + '" + NEWEST', hint + ADVISED + '"'))
     allow_source_folders(tree)
     if language == "java":
         upgrade_guides_pom(tree, release)

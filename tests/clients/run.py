@@ -30,6 +30,7 @@ import compat_cases  # noqa: E402, F401
 import deadlock_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import escape_cases  # noqa: E402, F401
+import lock_cases  # noqa: E402, F401
 import mark_cases  # noqa: E402, F401
 import probe_cases  # noqa: E402, F401
 import queue_cases  # noqa: E402, F401

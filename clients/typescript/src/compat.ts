@@ -5,11 +5,12 @@ export const COMPAT = { '0.3': 3, '0.4': 4, '0.5': 5, '0.6': 6, '0.7': 7, '0.8':
 export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 
 /** What every hint advises: the newest level that has behaviours of its own. */
-export const NEWEST_SETTING = 'TREATY_COMPAT=0.8 (see docs/operate/upgrade.md)';
+export const NEWEST_SETTING = 'TREATY_COMPAT=0.9 (see docs/operate/upgrade.md)';
 
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
 const SINCE = {
 	reliesOnDetector: COMPAT['0.9'],
+	keepsRowLocks: COMPAT['0.9'],
 	handsOverDeclines: COMPAT['0.8'],
 	refusesUnjoinedReads: COMPAT['0.8'],
 	failsSwallowedConflicts: COMPAT['0.8'],

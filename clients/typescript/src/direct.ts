@@ -16,7 +16,7 @@ import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
 import { currentScope, currentXid, isUnbound } from './context.js';
-import { conflictRow, isConflict, warn } from './errors.js';
+import { conflictRow, isConflict, TreatyError, warn } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
 import { ProbeCache } from './probes/cache.js';
@@ -63,6 +63,8 @@ export interface Call {
 export interface Target {
 	/** Capture has wait_for_locked_rows(). Only `true` is trusted. */
 	canWait?: boolean | undefined;
+	/** Likewise, it has keep_locked_rows(). */
+	canKeep?: boolean | undefined;
 	compiledProbes?: ProbeCache;
 }
 
@@ -79,6 +81,8 @@ const START_PROBES =
 	" ELSE pg_catalog.set_config('treaty.probes', 'on', true) END";
 const AFTER_READ = 'treaty_at.after_read()';
 const UNWRITTEN = 'nothing written';
+/** In the seal's result for a branch that has changed nothing. */
+const ONLY_LOCKS = /"verb" *: *"LOCK"/;
 const REPEATABLE_HINT = 'Repeating the local transaction can succeed.';
 const REPEAT_MS = { first: 5, max: 200, total: 10_000 };
 
@@ -103,6 +107,15 @@ function lacksCapture(error: Error): Error {
 /** Tells whether the server lacks a schema or a function. */
 function isMissing(error: unknown): boolean {
 	return ['3F000', '42883'].includes((Object(error) as ServerError).code ?? '');
+}
+
+function keepsRowLocks(scope: Scope | undefined): boolean {
+	return has(scope?.compat ?? processCompat(), 'keepsRowLocks');
+}
+
+/** Tells whether a registration has failed because the transaction takes no more branches. */
+function isDecided(error: unknown): boolean {
+	return error instanceof TreatyError && !isConflict(error) && [404, 409, 410].includes(error.httpStatus ?? 0);
 }
 
 function unsupported(message: string): Error {
@@ -214,7 +227,10 @@ export class DirectSession {
 			failure = error as Error;
 			if ((Object(error) as ServerError).code === '57014') await issued.coordinator?.explainCancel(failure);
 			// A cursor sends its own waits, so a missing function can surface anywhere.
-			if (isMissing(error)) this.target.canWait &&= undefined;
+			if (isMissing(error)) {
+				this.target.canWait &&= undefined;
+				this.target.canKeep &&= undefined;
+			}
 		}
 		const settle = async () => {
 			// A query in autocommit can leave only the hook's own transaction open.
@@ -344,12 +360,14 @@ export class DirectSession {
 
 	/** Probes and sends a statement. `wait` must then succeed before the application gets any row. */
 	async #send(
-		{ sql = '' }: Issued,
+		{ sql = '', scope }: Issued,
 		call: Call,
 		lock: number,
 	): Promise<{ tag: string | undefined; wait?: string | undefined }> {
 		const lockWait = await this.#lockWait(lock);
-		const scans = this.#probes ? scansOf(sql) : 'none';
+		// Capture finds the locked rows by the plan.
+		const keeps = lockWait !== undefined && keepsRowLocks(scope) && (await this.#canKeep());
+		const scans = this.#probes || keeps ? scansOf(sql) : 'none';
 		const compiled = scans === 'plan' && !call.leaksRows ? await this.#compiledProbe(sql, call) : undefined;
 		let readWait: string | undefined;
 		if (compiled?.canFollow && !lockWait) {
@@ -427,6 +445,16 @@ export class DirectSession {
 		return `treaty_at.wait_for_locked_rows(${lock === Lock.KEY_SHARE})`;
 	}
 
+	async #canKeep(): Promise<boolean> {
+		if (this.target.canKeep) return true;
+		const found = (await this.wire.query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")) === 't';
+		if (!found && this.target.canKeep === undefined)
+			warn(
+				`capture's functions in the database ${this.wire.database} are older than 0.9.0, so the lock of a locking read ends at the local commit; run "treaty at install" again`,
+			);
+		return (this.target.canKeep = found);
+	}
+
 	async #wait(wait: string, call: Call): Promise<void> {
 		await this.wire.query(wait);
 		await call.releaseRows?.();
@@ -466,10 +494,11 @@ export class DirectSession {
 
 	async #join(xid: string, { scope }: Issued, before = ''): Promise<void> {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
+		const keeps = keepsRowLocks(scope) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : '';
 		const detects = has(scope?.compat ?? processCompat(), 'reliesOnDetector') ? 'full' : 'basic';
 		try {
 			const probes = await this.wire.query(
-				`${before}SELECT ${START_PROBES}, pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}`,
+				`${before}SELECT ${START_PROBES}, pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}${keeps}`,
 			);
 			if (probes === 'missing')
 				throw unsupported(
@@ -484,7 +513,7 @@ export class DirectSession {
 		}
 	}
 
-	/** Seals the local transaction, and registers its branch if it has written. Returns whether it has. */
+	/** Seals the local transaction, and registers its branch, if any. Returns whether it has written. */
 	async #seal(
 		xid: string,
 		{ scope, coordinator }: Pick<Local, 'scope' | 'coordinator'>,
@@ -498,6 +527,15 @@ export class DirectSession {
 			throw new Error(
 				'the driver is out of step with the server, so the connection is closed and its local transaction rolled back',
 			);
+		}
+		if (ONLY_LOCKS.test(body)) {
+			// Such a branch is no work. After the decision, nobody needs its locks.
+			await (coordinator ?? new Coordinator(xid)).register(body).catch((error: unknown) => {
+				if (isDecided(error)) return this.wire.query('SELECT treaty_at.drop_kept_locks()');
+				scope?.drop(error);
+				throw error;
+			});
+			return false;
 		}
 		const refusal = scope?.refusal();
 		if (refusal) throw refusal;

@@ -23,7 +23,7 @@ export type TreatyOptions = Optional<{
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
 	/**
-	 * The release whose behaviour applies; new programs should set `0.8`. Default: TREATY_COMPAT, or else `0.5`.
+	 * The release whose behaviour applies; new programs should set `0.9`. Default: TREATY_COMPAT, or else `0.5`.
 	 * A higher value also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
 	 */
 	compat: Compat;

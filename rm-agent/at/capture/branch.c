@@ -6,6 +6,7 @@
 #include "rm-agent/at/resource/capture_state.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "undo/pg_row.h"
 
@@ -175,11 +176,17 @@ static void put_summary(struct buf *out, struct treaty_at *at,
 	branch_sql_put_lines(out, at, &s);
 }
 
+static bool only_locks(const struct db_result *sealed)
+{
+	return bytes_equal(db_value(sealed, 0, SEAL_VERB).data, BYTES("LOCK"));
+}
+
 static int register_branch(struct treaty_at *at, struct treaty_tx *tx,
 			   const struct db_result *sealed, uint64_t *branch)
 {
 	struct arena *arena = &at->local.arena;
-	struct agent_branch b = { .mode = MODE_AT };
+	struct agent_branch b = { .mode = MODE_AT,
+				  .only_locks = only_locks(sealed) };
 	struct agent_conflict conflict = { 0 };
 	char stamp[IDENTITY_STAMP_MAX];
 	struct lock_keys keys = { 0 };
@@ -209,6 +216,13 @@ static int register_branch(struct treaty_at *at, struct treaty_tx *tx,
 	b.wait_ms = EXPLICIT_WAIT_MS;
 	rc = at->link.enlist(at->link.ctx, tx, &b, branch, &conflict);
 	lock_keys_fini(&keys);
+	if (b.only_locks && kept_locks_are_needless(rc))
+		return at_db_code(
+			at,
+			db_command(
+				at->db,
+				"DO 'BEGIN PERFORM treaty_at.drop_kept_locks(); END'"),
+			"committing the local transaction");
 	if (rc != OK && conflict.holder[0])
 		return at_fail_conflict(at, rc, &conflict);
 	/* Nothing is unknown: the local transaction rolls back, so the branch has no rows. */
@@ -223,7 +237,7 @@ int capture_branch_commit(struct treaty_at *at, struct treaty_tx *tx,
 	int rc = OK;
 
 	if (sealed->n_rows > 0) {
-		at->local.capture.wrote = true;
+		at->local.capture.wrote |= !only_locks(sealed);
 		rc = capture_branch_check_right(at);
 		if (rc == OK)
 			rc = home_admit_server(at);

@@ -78,6 +78,16 @@ int probe_before(struct treaty_at *at, struct at_run *run, struct bytes text,
 	return OK;
 }
 
+int probe_note_unplanned(struct treaty_at *at)
+{
+	struct db_result r;
+	const int rc = capture_query(
+		at->db, "SELECT treaty_at.note_locking(NULL, true)", NULL,
+		&at->call_arena, &r);
+
+	return at_db_code(at, rc, "joining");
+}
+
 int probe_refuse_stream(struct treaty_at *at)
 {
 	struct db_result r;

@@ -21,4 +21,7 @@ MUST_CHECK int probe_before(struct treaty_at *at, struct at_run *run,
 /* Refuses a text whose rows go straight to the client, unless the session has opted out. */
 MUST_CHECK int probe_refuse_stream(struct treaty_at *at);
 
+/* For a locking text whose rows stream: capture must search its whole tables. */
+MUST_CHECK int probe_note_unplanned(struct treaty_at *at);
+
 #endif

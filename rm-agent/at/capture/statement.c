@@ -5,6 +5,7 @@
 #include "rm-agent/at/capture/branch.h"
 #include "rm-agent/at/capture/probe.h"
 #include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
@@ -102,7 +103,7 @@ static bool may_probe(struct treaty_at *at)
 #define JOIN                                                                                         \
 	"pg_catalog.set_config('treaty.deadlocks', $4, true), "                                      \
 	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)," \
-	" pg_catalog.set_config('treaty.queue', $3, true)"
+	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $5, true)"
 /* Promises the probes if the session wants them, and tells whether it does. */
 #define PROBING_JOIN                                                           \
 	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN"              \
@@ -112,7 +113,7 @@ static bool may_probe(struct treaty_at *at)
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 4, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 5, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -136,10 +137,13 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		VALUE_TEXT,
 		bytes_of(db_has(at->db, RELIES_ON_DETECTOR) ? "full" : "basic")
 	};
+	params[4] = (struct value){
+		VALUE_TEXT, bytes_of(kept_locks_apply(at, tx) ? "on" : "off")
+	};
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
-		.n_params = 4,
+		.n_params = 5,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
@@ -294,14 +298,25 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 		       found ? found + sizeof detail - 1 : "");
 }
 
+/* Capture finds the rows of a locking read by its plan. */
+static bool keeps_locks_of(struct treaty_at *at, struct bytes text)
+{
+	return db_has(at->db, KEEPS_ROW_LOCKS) &&
+	       locks_of(at, text) != ROW_LOCKS_NONE &&
+	       capture_state_of(at->resource, false).version >=
+		       CAPTURE_VERSION_KEEPS_LOCKS;
+}
+
 /* Where reads may wait, the join in `a` goes first, because its result tells whether they do. */
 static int add_probes(struct treaty_at *at, struct at_run *run,
 		      struct bytes text, struct at_ahead *a)
 {
+	const bool keeps = keeps_locks_of(at, text);
 	bool due = false;
-	int rc = may_probe(at) ? run_join(at, a) : OK;
+	int rc = may_probe(at) || keeps ? run_join(at, a) : OK;
 
-	if (rc != OK || !at->local.capture.probes || !probe_is_needed(text))
+	if (rc != OK || !(at->local.capture.probes || keeps) ||
+	    !probe_is_needed(text))
 		return rc;
 	rc = probe_before(at, run, text, &due);
 	if (rc != OK)
@@ -578,6 +593,8 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = join_now(at, tx);
 	if (rc == OK && tx && l->capture.probes && scans_tables(script))
 		rc = probe_refuse_stream(at);
+	if (rc == OK && tx && keeps_locks_of(at, script->text))
+		rc = probe_note_unplanned(at);
 	if (tx)
 		l->capture.copied = both_locks(l->capture.copied,
 					       glance_row_locks(script->text));

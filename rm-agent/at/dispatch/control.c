@@ -19,10 +19,14 @@ int control_check_setting(struct treaty_at *at, const struct sql_statement *st)
 
 	if ((!st->changes_checks && !st->txn.together) || !l->images)
 		return OK;
-	if (l->record.n_items == 0) { /* begins anew with the next write */
-		local_leave(at);
+	if (l->record.n_items == 0 && l->n_kept == 0) {
+		local_leave(at); /* begins anew with the next write */
 		return OK;
 	}
+	if (l->record.n_items == 0)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: this SET would lose the locks that the local transaction keeps until the decision; send it before the locking read, or after COMMIT");
 	return at_fail(
 		at, E_UNSUPPORTED,
 		st->txn.together

@@ -5,6 +5,7 @@
 #include "rm-agent/at/protect/protect.h"
 #include "rm-agent/at/read/lock_rows.h"
 #include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/write/selection.h"
@@ -100,8 +101,16 @@ static bool keeps_row_locks(const struct treaty_at *at)
 static int await_with_rows(struct at_wait *wait, uint64_t max_ms,
 			   struct agent_conflict *c)
 {
+	const struct local *l = &wait->at->local;
+	const uint64_t until_ms = clock_ms() + wait_left_ms(wait, max_ms);
 	int rc = at_wait_for_keys(wait, wait_left_ms(wait, max_ms), 0, c);
 
+	for (uint64_t now_ms; rc == OK && !wait->granted &&
+			      (now_ms = clock_ms()) < until_ms &&
+			      kept_locks_only_block(wait->at, wait->tx, l->keys,
+						    l->n_keys, l->n_shared);)
+		rc = at_wait_for_keys(wait, until_ms - now_ms,
+				      KEPT_LOCKS_POLL_MS, c);
 	return rc == OK && !wait->granted
 		       ? at_fail_conflict(wait->at, E_CONFLICT, c)
 		       : rc;

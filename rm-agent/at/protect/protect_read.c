@@ -4,6 +4,7 @@
 #include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/read/lock_rows.h"
 #include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/write/insert.h"
 #include "rm-agent/at/write/merge.h"
@@ -136,8 +137,8 @@ static int step_in(struct treaty_at *at)
 	return rc == OK ? OK : at_fail_db(at, rc, "locking rows");
 }
 
-/* Give the rows back. */
-static int step_back(struct treaty_at *at)
+/* Give the rows back. `n_kept` locks were kept before step_in(). */
+static int step_back(struct treaty_at *at, size_t n_kept)
 {
 	int rc;
 
@@ -145,6 +146,7 @@ static int step_back(struct treaty_at *at)
 		local_abandon(at);
 		return OK;
 	}
+	at->local.n_kept = n_kept;
 	rc = db_rollback_to(at->db, "treaty_read");
 	if (rc == OK)
 		rc = db_release(at->db, "treaty_read");
@@ -165,6 +167,11 @@ static int step_out(struct work *w)
 	}
 	if (local_is_open(at)) {
 		rc = db_release(at->db, "treaty_read");
+	} else if (at->local.n_kept > 0) {
+		rc = at_finish_own(at);
+		if (rc != OK)
+			w->run->drop(w->run);
+		return rc;
 	} else if (BACKEND(at, watches, at) == WATCH_END) {
 		return at_finish_own(at);
 	} else {
@@ -241,13 +248,14 @@ int protect_await_subqueries(struct work *w)
 
 	while ((rc = step_in(at)) == OK) {
 		struct agent_conflict c = { 0 };
+		const size_t n_kept = at->local.n_kept;
 		const int checked = lock_rows_check_subqueries(w, &c);
 
 		if (checked == OK)
 			return at_release(at, "treaty_read");
 		if (checked != E_AGAIN && !c.holder[0])
 			return checked;
-		rc = step_back(at);
+		rc = step_back(at, n_kept);
 		if (rc == OK && c.holder[0])
 			rc = lock_rows_nowait(w->st)
 				     ? give_up(w, checked, &c)
@@ -272,6 +280,7 @@ int protect_read(struct work *w)
 		int rc = home_enter(at, w->tx), back;
 		struct server_counts tally = { 0 };
 		bool ran, may_wait = true;
+		const size_t n_kept = at->local.n_kept;
 
 		if (rc == OK)
 			rc = step_in(at);
@@ -295,7 +304,7 @@ int protect_read(struct work *w)
 		if (local_is_open(at) && rc != E_AGAIN && !c.holder[0] &&
 		    db_state(at->db) == DB_FAILED)
 			return rc;
-		back = step_back(at);
+		back = step_back(at, n_kept);
 		if (w->run->result.native)
 			return rc;
 		ran = w->ran;

@@ -22,6 +22,7 @@ struct locked_table {
 	const struct target *target;
 	struct bytes qualifier; /* SQL: its alias or name */
 	enum sql_lock_wait wait;
+	bool shared;       /* FOR SHARE or FOR KEY SHARE */
 	struct image rows; /* only their keys may be used */
 };
 

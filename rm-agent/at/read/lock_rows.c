@@ -6,6 +6,7 @@
 #include "rm-agent/at/read/key_query.h"
 #include "rm-agent/at/resource/id_counter.h"
 #include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "sqlparse/traits.h"
 #include "undo/lock_keys.h"
 
@@ -36,15 +37,17 @@ struct keys {
 	struct bytes *keys; /* one or more for each row */
 	size_t *rows;
 	size_t n;
+	bool shared; /* all of them are checked shared */
 };
 
-/* Two resources, each with a key of Treaty's and one in common with Seata. */
-#define KEYS_PER_ROW 4
+/* Two resources, each with a key of Treaty's and one in common with Seata, and the
+ * update key of each. */
+#define KEYS_PER_ROW 8
 
-/* The exclusive keys of the rows. A key that several rows have is
- * listed for each of them. */
+/* The exclusive keys of the rows, and with `shared` their update keys (session/kept_locks.h).
+ * A key that several rows have is listed for each of them. */
 static int collect_exclusive_keys(struct work *w, const struct image *rows,
-				  struct keys *k)
+				  bool shared, struct keys *k)
 {
 	const size_t n = rows->n_rows;
 	struct image one = *rows;
@@ -52,6 +55,7 @@ static int collect_exclusive_keys(struct work *w, const struct image *rows,
 	int rc = local_lock_keys(w->at, w->arena, &set);
 
 	k->n = 0;
+	k->shared = shared;
 	k->keys = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->keys);
 	k->rows = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->rows);
 	if (!k->keys || !k->rows)
@@ -62,9 +66,16 @@ static int collect_exclusive_keys(struct work *w, const struct image *rows,
 		lock_keys_clear(&set);
 		rc = lock_keys_add(&set, &one);
 		for (size_t j = 0; rc == OK && j < set.n - set.n_shared; j++) {
-			REQUIRE(j < KEYS_PER_ROW);
+			REQUIRE(j < KEYS_PER_ROW / 2);
 			k->keys[k->n] = set.keys[j];
 			k->rows[k->n++] = i;
+			if (!shared)
+				continue;
+			k->keys[k->n] =
+				kept_locks_update_key(w->arena, set.keys[j]);
+			k->rows[k->n] = i;
+			rc = k->keys[k->n].data ? OK : E_NOMEM;
+			k->n += k->keys[k->n].len > 0;
 		}
 	}
 	lock_keys_fini(&set);
@@ -74,7 +85,7 @@ static int collect_exclusive_keys(struct work *w, const struct image *rows,
 }
 
 static int request_lock_check(struct work *w, const struct bytes *keys,
-			      size_t n, struct agent_conflict *c)
+			      size_t n, bool shared, struct agent_conflict *c)
 {
 	struct treaty_at *at = w->at;
 	int rc;
@@ -84,7 +95,7 @@ static int request_lock_check(struct work *w, const struct bytes *keys,
 		return OK;
 	rc = at->link.lock_check(at->link.ctx, w->tx,
 				 bytes_of(at_resource_id(at->resource)), keys,
-				 n, 0, 0, c);
+				 n, shared ? n : 0, 0, c);
 	return rc == OK ? OK : at_fail_conflict(at, rc, c);
 }
 
@@ -101,7 +112,8 @@ static int find_held(struct work *w, const struct keys *k,
 		if (c->key_len && bytes_equal(k->keys[*at], key))
 			return OK;
 		if (!c->key_len)
-			rc = request_lock_check(w, &k->keys[*at], 1, &one);
+			rc = request_lock_check(w, &k->keys[*at], 1, k->shared,
+						&one);
 		if (rc != OK)
 			return one.holder[0] ? OK : rc;
 	}
@@ -122,16 +134,24 @@ static void drop_row_keys(struct keys *k, size_t row)
 	k->n = kept;
 }
 
-static int find_held_rows(struct work *w, const struct image *rows,
+/* Below level 0.9, FOR SHARE waits for every holder. */
+static bool checks_shared(const struct work *w, const struct locked_table *t)
+{
+	return t->shared && db_has(w->at->db, KEEPS_ROW_LOCKS) &&
+	       !w->at->link.seata;
+}
+
+static int find_held_rows(struct work *w, const struct locked_table *t,
 			  struct image *held)
 {
+	const struct image *rows = &t->rows;
 	struct agent_conflict c;
 	struct keys k;
-	int rc = collect_exclusive_keys(w, rows, &k);
+	int rc = collect_exclusive_keys(w, rows, checks_shared(w, t), &k);
 
 	image_init(held, w->arena, rows->table);
 	while (rc == OK &&
-	       (rc = request_lock_check(w, k.keys, k.n, &c)) != OK &&
+	       (rc = request_lock_check(w, k.keys, k.n, k.shared, &c)) != OK &&
 	       c.holder[0]) {
 		const struct row *row;
 		size_t at;
@@ -147,19 +167,37 @@ static int find_held_rows(struct work *w, const struct image *rows,
 	return rc;
 }
 
-/* Fails if another global transaction holds one of the rows. */
-static int check_rows(struct work *w, const struct image *rows,
+/* The rows are free, and stay locked until the decision. */
+static int keep_rows(struct work *w, const struct locked_table *t)
+{
+	struct keys k;
+	int rc;
+
+	if (t->rows.n_rows == 0 || !kept_locks_apply(w->at, w->tx))
+		return OK;
+	rc = local_enter(w->at, w->tx);
+	if (rc == OK)
+		rc = collect_exclusive_keys(w, &t->rows, false, &k);
+	return rc == OK ? kept_locks_note(w->at, k.keys, k.n, t->shared) : rc;
+}
+
+/* Fails if another global transaction holds one of the rows, and otherwise keeps them. */
+static int check_rows(struct work *w, const struct locked_table *t,
 		      struct agent_conflict *c)
 {
 	struct keys k;
 	struct lock_keys keep;
-	int rc = collect_exclusive_keys(w, rows, &k);
+	int rc = collect_exclusive_keys(w, &t->rows, checks_shared(w, t), &k);
 
 	if (rc == OK)
-		rc = request_lock_check(w, k.keys, k.n, c);
-	if (rc == OK || !c->holder[0])
+		rc = request_lock_check(w, k.keys, k.n, k.shared, c);
+	if (rc == OK)
+		return keep_rows(w, t);
+	if (!c->holder[0])
 		return rc;
-	keep = (struct lock_keys){ .keys = k.keys, .n = k.n };
+	keep = (struct lock_keys){ .keys = k.keys,
+				   .n = k.n,
+				   .n_shared = k.shared ? k.n : 0 };
 	return local_keep_keys(w->at, &keep) == OK ? rc : E_NOMEM;
 }
 
@@ -168,7 +206,7 @@ static int skip_held(struct work *w, const struct locked_table *t,
 		     struct buf *skipped)
 {
 	struct image held;
-	int rc = find_held_rows(w, &t->rows, &held);
+	int rc = find_held_rows(w, t, &held);
 
 	if (rc != OK || held.n_rows == 0)
 		return rc;
@@ -235,18 +273,20 @@ static struct locked_table locked_table_of(const struct work *w,
 		table->alias.text.len ? &table->alias : &table->name;
 	struct locked_table t = { .target = w->target,
 				  .qualifier = sql_text(w->script, name->span),
+				  .shared = true,
 				  .rows = w->before };
 
 	/* Among several clauses, NOWAIT takes precedence, then SKIP LOCKED. */
-	for (size_t i = 0; i < st->n_locks && t.wait != SQL_NOWAIT; i++) {
+	for (size_t i = 0; i < st->n_locks; i++) {
 		const struct sql_lock *lock = &st->locks[i];
 		bool applies = lock->n_of == 0;
 
 		for (size_t k = 0; k < lock->n_of; k++)
 			applies |= sql_same_name(w->script->dialect,
 						 lock->of[k].text, name->text);
-		if (applies && lock->wait != SQL_WAIT)
+		if (applies && lock->wait != SQL_WAIT && t.wait != SQL_NOWAIT)
 			t.wait = lock->wait;
+		t.shared &= !applies || lock->strength <= SQL_FOR_SHARE;
 	}
 	return t;
 }
@@ -442,8 +482,9 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 		if (rc != OK || skipped.len == skipped_len) {
 			for (size_t i = 0; rc == OK && i < n; i++) {
 				*may_wait = tables[i].wait != SQL_NOWAIT;
-				if (tables[i].wait != SQL_SKIP_LOCKED)
-					rc = check_rows(w, &tables[i].rows, c);
+				rc = tables[i].wait == SQL_SKIP_LOCKED
+					     ? keep_rows(w, &tables[i])
+					     : check_rows(w, &tables[i], c);
 			}
 			return rc;
 		}
@@ -478,8 +519,12 @@ static int run_after_key_query(struct work *w, struct agent_conflict *c,
 	if (w->target->cat.temporary || w->target->cat.row_security)
 		return run_keyed(w, c, may_wait);
 	rc = read_locked_image(w);
-	if (rc == OK)
-		rc = check_rows(w, &w->before, c);
+	if (rc == OK) {
+		const struct locked_table table =
+			locked_table_of(w, w->st, &w->st->target);
+
+		rc = check_rows(w, &table, c);
+	}
 	if (rc == OK)
 		rc = work_run(w, BYTES(""), false);
 	/* The result has every checked row, so equal counts mean equal rows. */
@@ -518,7 +563,7 @@ static int check_locker(struct work *w, const struct sql_statement *locker,
 	rc = key_query_run(w, locker, tables, n);
 	*invalid = rc != OK && w->at->error.class == DB_SYNTAX;
 	for (size_t i = 0; rc == OK && i < n; i++)
-		rc = check_rows(w, &tables[i].rows, c);
+		rc = check_rows(w, &tables[i], c);
 	return rc;
 }
 

@@ -16,11 +16,12 @@
 #define CAPTURE_POLL_MS 1000
 
 /* Versions of the database's functions: this release's, and the first with a feature. */
-#define CAPTURE_VERSION            5
-#define CAPTURE_VERSION_DETECTOR   5
-#define CAPTURE_VERSION_DRAIN      2
-#define CAPTURE_VERSION_READS_WAIT 2
-#define CAPTURE_VERSION_WAITERS    2
+#define CAPTURE_VERSION             5
+#define CAPTURE_VERSION_DETECTOR    5
+#define CAPTURE_VERSION_DRAIN       2
+#define CAPTURE_VERSION_KEEPS_LOCKS 5
+#define CAPTURE_VERSION_READS_WAIT  2
+#define CAPTURE_VERSION_WAITERS     2
 
 enum capture_mode {
 	CAPTURE_ABSENT,

@@ -3,6 +3,7 @@
 #include "base/os/clock.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/at/session/home.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 
@@ -94,6 +95,28 @@ static int fail_keys(struct treaty_at *at, int rc, const struct lock_keys *k,
 					    : E_NOMEM;
 }
 
+/* Goes on waiting for a holder that rolls back, if that has only kept locks on the rows. */
+static int enlist_past_rollbacks(struct treaty_at *at, struct treaty_tx *tx,
+				 struct agent_branch *b, uint64_t *branch,
+				 struct agent_conflict *c)
+{
+	const uint64_t until_ms = clock_ms() + b->wait_ms;
+
+	for (;;) {
+		const int rc = at->link.enlist(at->link.ctx, tx, b, branch, c);
+		uint64_t now_ms;
+
+		if (rc != E_CONFLICT || !c->holder[0] ||
+		    clock_ms() >= until_ms ||
+		    !kept_locks_only_block(at, tx, b->lock_keys, b->n_lock_keys,
+					   b->n_shared_keys))
+			return rc;
+		clock_sleep_ms(KEPT_LOCKS_POLL_MS);
+		now_ms = clock_ms();
+		b->wait_ms = now_ms < until_ms ? until_ms - now_ms : 0;
+	}
+}
+
 static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 		  uint64_t *branch, struct agent_conflict *c)
 {
@@ -103,6 +126,10 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	int rc = collect_keys(at, &k);
 	struct buf sql;
 
+	if (rc == OK && kept_locks_add_keys(at, &k) != OK)
+		rc = at_fail(at, E_NOMEM, "out of memory for lock keys");
+	/* The one-trip UPDATE registers before it has an image. */
+	b.only_locks = at->local.n_kept > 0 && !local_has_changes(&at->local);
 	/* The images, and so the lock keys, are those of this global transaction. */
 	REQUIRE(at->local.images && local_belongs_to(at, tx));
 	REQUIRE(k.n_shared <= k.n);
@@ -113,22 +140,26 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	if (rc == OK) {
 		b.sql = buf_bytes(&sql);
 		b.resource = bytes_of(at_resource_id(at->resource));
-		if (!at->link.seata)
+		/* Without an undo record, no failover and no new undo table can lose one. */
+		if (!at->link.seata && !b.only_locks)
 			b.participant = identity_stamp(
 				at_resource_identity(at->resource), at->db,
 				stamp);
-		b.application_data =
-			at_resource_branch_data(at->resource, data);
+		if (!b.only_locks)
+			b.application_data =
+				at_resource_branch_data(at->resource, data);
 		b.lock_keys = k.keys;
 		b.n_lock_keys = k.n;
 		b.n_shared_keys = k.n_shared;
 		activity_note(at, SESSION_AT_COORDINATOR);
-		rc = at->link.enlist(at->link.ctx, tx, &b, branch, c);
+		rc = enlist_past_rollbacks(at, tx, &b, branch, c);
 		activity_note(at, SESSION_RUNNING);
 		/* Here nothing is unknown: it is rolled back. A branch that the coordinator may have
 		 * finds nothing to undo. */
 		if (rc == E_UNKNOWN)
 			rc = at_fail_agent(at, E_TIMEOUT);
+		else if (b.only_locks && kept_locks_are_needless(rc))
+			rc = OK;
 		else if (rc != OK)
 			rc = fail_keys(at, rc, &k, c);
 	}
@@ -485,6 +516,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			rc = local_register(at, tx, wait_ms, &branch, c);
 		if (rc == OK)
 			rc = undo_stmts(at, &undo, &n_undo);
+	} else if (rc == OK && l->n_kept > 0 && local_belongs_to(at, tx)) {
+		rc = local_register(at, tx, wait_ms, &branch, c);
 	}
 	if (rc == OK)
 		rc = BACKEND(at, before_commit, at, &undo, &n_undo);
@@ -518,7 +551,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			local_move(at, LOCAL_EV_REFUSE);
 		return rc;
 	}
-	at->stats.branches += branch_wanted;
+	at->stats.branches += branch_wanted || branch;
 	local_end_pending(at, PENDING_DONE);
 	local_reset(at);
 	return OK;

@@ -8,7 +8,7 @@
  * -----
  *  - local_finish() registers the branch with the keys of all images, writes
  *    the undo rows and commits, or it rolls back. Only on SQLite can the
- *    transaction stay open, sealed.
+ *    transaction stay open, sealed. A branch with only kept locks has no undo row.
  *  - Whoever waits for others at the commit of an explicit transaction holds
  *    rows meanwhile: EXPLICIT_WAIT_MS at most.
  */

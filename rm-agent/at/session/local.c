@@ -171,6 +171,8 @@ void local_leave(struct treaty_at *at)
 {
 	local_end_pending(at, PENDING_DONE);
 	at->local.images = false;
+	at->local.kept = NULL;
+	at->local.n_kept = at->local.cap_kept = 0;
 	at->local.serial = 0;
 }
 
@@ -200,6 +202,8 @@ void local_drop_images(struct treaty_at *at)
 	l->home = (struct bytes){ 0 }; /* both in the arena */
 	l->values = NULL;
 	l->n_values = l->cap_values = 0;
+	l->kept = NULL;
+	l->n_kept = l->cap_kept = 0;
 	l->rows = l->n_counted = 0;
 	arena_reset(&l->arena);
 }
@@ -415,6 +419,7 @@ int local_savepoint(struct treaty_at *at, struct bytes name)
 	}
 	memset(&l->saves[l->n_saves], 0, sizeof *l->saves);
 	memcpy(l->saves[l->n_saves].name, name.data, name.len);
+	l->saves[l->n_saves].n_kept = l->n_kept;
 	l->saves[l->n_saves++].n_items = l->images ? l->record.n_items : 0;
 	return OK;
 }
@@ -460,6 +465,10 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	if (!known && !l->saved_outside)
 		return;
 	local_truncate(at, n_items);
+	/* InnoDB keeps the row locks from after the savepoint. */
+	if (!at->server->keeps_row_locks &&
+	    (!known || l->saves[i].n_kept < l->n_kept))
+		l->n_kept = known ? l->saves[i].n_kept : 0;
 	l->rows = l->n_counted = 0;
 	l->n_saves = known ? i + 1 : 0;
 }

@@ -23,7 +23,13 @@ enum local_seal { SEAL_NONE, SEAL_CURRENT, SEAL_OUTDATED };
 
 struct savepoint {
 	char name[64];
-	size_t n_items;
+	size_t n_items, n_kept;
+};
+
+/* A row that a locking read has locked; see kept_locks.h. */
+struct kept_lock {
+	struct bytes key;
+	bool shared;
 };
 
 /* A value of a constraint that a statement frees, takes or relies on. */
@@ -70,6 +76,8 @@ struct local {
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */
 	size_t n_values, cap_values;
+	struct kept_lock *kept; /* in the arena; only with .images */
+	size_t n_kept, cap_kept;
 	struct savepoint *saves;
 	size_t n_saves, cap_saves;
 	/* Keys that a refused registration or lock check was about; in

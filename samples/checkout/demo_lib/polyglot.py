@@ -123,7 +123,7 @@ class PolyglotStack(Stack):
     def variables(self, service: str) -> list[str]:
         """A callee needs the coordinator too, for its receipts."""
         token = f"{self.dir}/{service}.token"
-        return ["TREATY_COMPAT=0.8", f"TREATY_SERVER={self.url['treatyd']}", f"TREATY_TOKEN_FILE={token}"]
+        return ["TREATY_COMPAT=0.9", f"TREATY_SERVER={self.url['treatyd']}", f"TREATY_TOKEN_FILE={token}"]
 
     def command(self, service: str, proxy_port: int) -> list[str]:
         home = os.path.join(folder_of(self.build), service)

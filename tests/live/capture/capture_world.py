@@ -218,8 +218,8 @@ class Database:
 
 
 class CaptureWorld(ProxyWorld):
-    def __init__(self, source, treatyd, treaty, proxy_program):
-        super().__init__(source, treatyd, treaty, proxy_program, kinds=("postgresql",))
+    def __init__(self, source, treatyd, treaty, proxy_program, kinds=("postgresql",)):
+        super().__init__(source, treatyd, treaty, proxy_program, kinds=kinds)
         self.numbers = itertools.count(1)
         self.root = Session(self.dsn["postgresql"])
         self.root.sql("CREATE ROLE app LOGIN; CREATE ROLE managed LOGIN IN ROLE app")

@@ -8,7 +8,7 @@ tests/live/support/level.c does the same for the tests in C.
 import os
 
 NEWEST = "0.9"
-ADVISED = "0.8"  # what hints name: the newest level that has behaviours of its own
+ADVISED = "0.9"  # what hints name: the newest level that has behaviours of its own
 LEVEL = os.environ.get("LEVEL") or NEWEST
 READS = os.environ.get("READS") or "wait"
 if LEVEL not in ("unset", "0.5", "0.6", "0.7", "0.8", NEWEST) or READS not in ("wait", "undecided"):

@@ -19,7 +19,7 @@ const (
 	Compat08
 	Compat09
 
-	newestCompat = Compat08 // the newest that has behaviours of its own
+	newestCompat = Compat09 // the newest that has behaviours of its own
 )
 
 // NewestSetting is what every hint advises.
@@ -30,6 +30,7 @@ type Behaviour Compat
 
 const (
 	ReliesOnDetector           = Behaviour(Compat09)
+	KeepsRowLocks              = Behaviour(Compat09)
 	WidensBatchesAfterCalls    = Behaviour(Compat08)
 	HandsOverDeclines          = Behaviour(Compat08)
 	RefusesUnjoinedReads       = Behaviour(Compat08)

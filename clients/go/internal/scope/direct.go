@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"reflect"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,12 @@ const (
 	noCapture = `treaty: this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy: %w`
 
 	oldFunctions = `treaty: capture's functions in the database %s are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`
+
+	keepsNoLocks = `treaty: capture's functions in the database %s are older than 0.9.0, so the lock of a locking read ends at the local commit; run "treaty at install" again`
 )
+
+// onlyLocks matches the seal's result for a branch that has changed nothing.
+var onlyLocks = regexp.MustCompile(`"verb" *: *"LOCK"`)
 
 // Coordinator is what a hook needs of a treaty.Client.
 type Coordinator interface {
@@ -36,6 +42,8 @@ type Coordinator interface {
 	Register(ctx context.Context, xid, body string) error
 	// Verdict asks whether the deadlock detector has cancelled a statement of the transaction.
 	Verdict(ctx context.Context, xid string) (Verdict, error)
+	// IsDecided reports whether Register has failed because the transaction takes no more branches.
+	IsDecided(err error) bool
 	// OpenWork announces a local transaction that has written.
 	OpenWork(ctx context.Context, xid, key string) error
 	// EndWork reports its end, and only logs a failure.
@@ -98,6 +106,9 @@ type Target struct {
 	direct  atomic.Bool
 	canWait atomic.Bool // capture has wait_for_locked_rows()
 	warned  atomic.Bool // that it has not
+
+	canKeep       atomic.Bool // capture has keep_locked_rows()
+	warnedKeeping atomic.Bool
 
 	compiled probeCache
 }
@@ -352,6 +363,24 @@ func (st *Statement) planWait(conn Conn) error {
 	return nil
 }
 
+// keepsLocks reports whether capture keeps the statement's rows locked. It finds them by the plan.
+func (st *Statement) keepsLocks(conn Conn) (bool, error) {
+	target := st.direct.target
+	if st.Lock == NoLock || !st.scope.Has(KeepsRowLocks) {
+		return false, nil
+	} else if target.canKeep.Load() {
+		return true, nil
+	}
+	database, err := conn.Query(st.ctx, "SELECT CASE WHEN pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NULL"+
+		" THEN pg_catalog.current_database()::text END")
+	if database != "" && !target.warnedKeeping.Swap(true) {
+		log.Printf(keepsNoLocks, database)
+	}
+	found := err == nil && database == ""
+	target.canKeep.Store(found)
+	return found, err
+}
+
 func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err error) {
 	if st.awaitsLocks {
 		err = conn.Exec(st.ctx, fmt.Sprintf("SELECT treaty_at.wait_for_locked_rows(%t)", st.Lock == KeyShare))
@@ -363,6 +392,7 @@ func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err
 	}
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		st.direct.target.canWait.Store(false)
+		st.direct.target.canKeep.Store(false)
 		st.direct.target.warned.Store(false)
 	} else if err != nil && state == "" {
 		// The server may not have failed the transaction, although the statement has failed for the application.
@@ -482,6 +512,9 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 	if s.Queues.Load() {
 		sql += ", pg_catalog.set_config('treaty.queue', 'on', true)"
 	}
+	if s.Has(KeepsRowLocks) {
+		sql += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
+	}
 	err := conn.Exec(ctx, sql)
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		d.target.direct.Store(false)
@@ -515,6 +548,9 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 	} else if body == "" {
 		l.effect.Undo()
 		return nil
+	} else if onlyLocks.MatchString(body) {
+		l.effect.Undo()
+		return l.registerLocks(ctx, conn, body)
 	}
 	if l.open == nil {
 		if l.open, err = l.scope.Start("a local COMMIT is still in flight"); err != nil {
@@ -529,6 +565,18 @@ func (d *Direct) prepareCommit(ctx context.Context, conn Conn) (err error) {
 	client, err := orDefault(l.coordinator)
 	if err == nil {
 		err = client.Register(ctx, l.scope.XID, body)
+	}
+	l.scope.drop(err)
+	return err
+}
+
+// registerLocks registers a branch that only keeps locks, which is no work. After the decision, nobody needs them.
+func (l *local) registerLocks(ctx context.Context, conn Conn, body string) error {
+	client, err := orDefault(l.coordinator)
+	if err == nil {
+		if err = client.Register(ctx, l.scope.XID, body); err != nil && client.IsDecided(err) {
+			return conn.Exec(ctx, "SELECT treaty_at.drop_kept_locks()")
+		}
 	}
 	l.scope.drop(err)
 	return err

@@ -39,6 +39,7 @@ class _Behaviours:
     """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
 
     relies_on_detector = _Since(9)
+    keeps_row_locks = _Since(9)
     hands_over_declines = _Since(8)
     refuses_unjoined_reads = _Since(8)
     fails_swallowed_conflicts = _Since(8)
@@ -81,7 +82,7 @@ class Compat(_Behaviours, IntEnum):
 
 
 # For hints: the newest level that has behaviours of its own.
-NEWEST_LEVEL = f"TREATY_COMPAT={Compat.V0_8!s} (see docs/operate/upgrade.md)"
+NEWEST_LEVEL = f"TREATY_COMPAT={Compat.V0_9!s} (see docs/operate/upgrade.md)"
 _unset_warning = threading.Lock()  # taken for good by the warning, or by a client that has the option
 
 

@@ -8,7 +8,8 @@ Otherwise it is rolled back, or its connection is closed.
 
 After a locking statement, and before the application sees its result, the local transaction
 waits for the global transactions that hold the locked rows. With treaty.reads, each statement
-that scans a table also waits for the undecided changes that fit its plan.
+that scans a table also waits for the undecided changes that fit its plan. With 0.9, capture also
+finds the locked rows by the plan, and keeps them locked until the decision.
 """
 
 import logging
@@ -57,6 +58,11 @@ _OLD_FUNCTIONS = (
     "capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
     ' undecided rows; run "treaty at install" again'
 )
+_KEEPS_NO_LOCKS = (
+    "capture's functions in the database %s are older than 0.9.0, so the lock of a locking read ends"
+    ' at the local commit; run "treaty at install" again'
+)
+_ONLY_LOCKS = re.compile(r'"verb" *: *"LOCK"')  # in the result of a seal
 # For the cursor methods whose first argument is no SQL.
 METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY", "copy_to": "COPY t TO STDOUT"}
 _NO_WORK: AbstractContextManager[None] = nullcontext()
@@ -72,6 +78,7 @@ class Target:
     probes: bool = False
     probes_until: float = 0.0  # as strict_until
     can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
+    can_keep: bool | None = None  # capture has keep_locked_rows(); only True is trusted
     can_pipeline: bool | None = None  # capture has seal_wrapped()
     can_compile: bool = False  # capture has compile_text(); new connections ask again
 
@@ -230,6 +237,7 @@ class Session:
             + ("pg_catalog.set_config('treaty.probes', 'on', true), " if self._probes else "")
             + (f"treaty_at.enter('{xid}')" if in_pipeline else f"treaty_at.join('{xid}', seal => true)")
             + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else "")
+            + (", pg_catalog.set_config('treaty.keeps', 'on', true)" if binding.compat.keeps_row_locks else "")
         )
 
     # Statements
@@ -424,9 +432,12 @@ class Session:
             if joins:
                 await self._enter(binding, text, wraps)
             lock = await self._lock_to_wait_for(text) if joins and binding.xid else Lock.NONE
+            if lock and binding.compat.keeps_row_locks and not self._target.can_keep:
+                await self._learn_keeping()
             try:
                 waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
-                if joins and binding.xid and self._probes and text.scans and await self._before_read(text, query):
+                shows_plan = self._probes or lock and binding.compat.keeps_row_locks and self._target.can_keep
+                if joins and binding.xid and shows_plan and text.scans and await self._before_read(text, query):
                     waits.append("after_read()")
                 yield bool(waits)
             except Exception as error:
@@ -508,6 +519,12 @@ class Session:
             return lock if found else Lock.NONE
         return lock
 
+    async def _learn_keeping(self) -> None:
+        found = await self.link.test("pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")
+        if not found and self._target.can_keep is None:
+            log.warning(_KEEPS_NO_LOCKS, self.link.database())
+        self._target.can_keep = found
+
     async def _before_read(self, text: Text, query: Query | None) -> bool:
         """True if after_read() must follow the statement."""
         if query and text.scans is Scans.PLAN and isinstance(query.rows, Sequence) and len(query.rows) <= PLANS_MAX:
@@ -529,7 +546,7 @@ class Session:
             await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
         except BaseException as error:
             if sqlstate(error) in ("3F000", "42883"):
-                self._target.can_wait = None
+                self._target.can_wait = self._target.can_keep = None
             if self._local and self.link.status() is Status.OPEN:  # the statement has failed only for the application
                 self._local.refusal = self.link.error("25000", "the wait for locked rows was interrupted; roll back")
             if discard and isinstance(error, Exception):
@@ -612,6 +629,9 @@ class Session:
                 if local.membership is _Membership.MUST_REJOIN:
                     await link.command(self._join_sql(local.xid, local.binding))
                 body = local.registration if local.is_sealed else await link.value(f"treaty_at.seal('{local.xid}')")
+                if body and _ONLY_LOCKS.search(body):
+                    await self._register_locks(local.binding, body)
+                    body = None
                 if body:
                     for binding in {local.binding, *local.watchers}:
                         flights.enter_context(binding.in_flight(WRITE))
@@ -636,6 +656,15 @@ class Session:
                 await self._abort(error)
                 raise
             await self._end("committed")
+
+    async def _register_locks(self, binding: Binding, body: str) -> None:
+        """A branch that only keeps locks is no work. After the decision, nobody needs them."""
+        try:
+            await self._post(binding, "branches", body.encode(), uuid.uuid4().hex)
+        except Exception as error:
+            if sqlstate(error) != "25000":
+                raise
+            await self.link.command("SELECT treaty_at.drop_kept_locks()")
 
     async def _abort(self, cause: BaseException) -> None:
         link, is_lost = self.link, self.link.status() is Status.GONE

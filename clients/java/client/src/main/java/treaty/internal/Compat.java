@@ -7,7 +7,7 @@ public enum Compat {
     V0_5, V0_6, V0_7, V0_8, V0_9;
 
     /** The newest that has behaviours of its own. */
-    public static final Compat NEWEST = V0_8;
+    public static final Compat NEWEST = V0_9;
     /** Follows the setting's name in each hint. */
     public static final String ADVISED = NEWEST + " (see docs/operate/upgrade.md)";
 

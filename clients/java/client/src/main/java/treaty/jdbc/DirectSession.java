@@ -7,7 +7,9 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.regex.Pattern;
 import treaty.Computation;
+import treaty.ConflictException;
 import treaty.TreatyException;
 import treaty.internal.Backoff;
 import treaty.internal.Behaviour;
@@ -25,6 +27,8 @@ import treaty.jdbc.SqlText.Lock;
  */
 final class DirectSession extends Session {
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
+    /** In the seal's result for a branch that has changed nothing. */
+    private static final Pattern ONLY_LOCKS = Pattern.compile("\"verb\" *: *\"LOCK\"");
 
     private final String url;
     private Membership membership = Membership.NONE;
@@ -138,17 +142,43 @@ final class DirectSession extends Session {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
         boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
-        boolean probed = probes && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
-        Object result = probed ? callWithProbe(context.scope(), repeatable, call) : call.call();
-        if (waits) {
-            lockWait = () -> waitAfter("wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
-            lockWait.call();
+        boolean keeps = waits && keepsRowLocks(context) && canKeep(); // capture finds the locked rows by the plan
+        boolean probed = (probes || keeps) && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
+        Computation<Object, SQLException> wait = () -> {
+            if (waits) {
+                lockWait = () -> waitAfter("wait_for_locked_rows(" + (lock == Lock.KEY_SHARE) + ")");
+                lockWait.call();
+            }
+            return null;
+        };
+        if (probed) {
+            return callWithProbe(repeatable, call, wait);
         }
+        Object result = call.call();
+        wait.call();
         return result;
     }
 
-    private Object callWithProbe(Scope scope, boolean repeatable, Computation<Object, SQLException> call)
-            throws SQLException {
+    private boolean keepsRowLocks(Context context) {
+        return hook.coordinator(context).compat().has(Behaviour.KEEPS_ROW_LOCKS);
+    }
+
+    private boolean canKeep() throws SQLException {
+        if (hook.canKeep().getOrDefault(url, false)) {
+            return true;
+        }
+        boolean found = query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows')") != null;
+        if (hook.canKeep().put(url, found) == null && !found) {
+            Coordinator.LOG.log(Level.WARNING, "capture's functions in the database " + connection.getCatalog()
+                    + " are older than 0.9.0, so the lock of a locking read ends at the local commit;"
+                    + " run \"treaty at install\" again");
+        }
+        return found;
+    }
+
+    /** The wait for locked rows precedes after_read(), which forgets the rows that have changed meanwhile. */
+    private Object callWithProbe(boolean repeatable, Computation<Object, SQLException> call,
+            Computation<Object, SQLException> waitForLockedRows) throws SQLException {
         boolean countsCalls = hook.coordinator(Context.current()).compat().has(Behaviour.WIDENS_BATCHES_AFTER_CALLS);
         var probe = new ReadProbe(connection, postgres, url, compiledProbes, countsCalls, call);
         ReadProbe.Next next = probe.before(repeatable);
@@ -156,6 +186,7 @@ final class DirectSession extends Session {
         if (next == ReadProbe.Next.AFTER_TEXT) {
             try {
                 if (probe.afterText()) {
+                    waitForLockedRows.call();
                     return result;
                 }
                 next = probe.before(false);
@@ -165,6 +196,7 @@ final class DirectSession extends Session {
             }
             result = call.call(); // it closes the earlier rows
         }
+        waitForLockedRows.call();
         if (next == ReadProbe.Next.AFTER_READ) {
             waitAfter("after_read()");
         }
@@ -193,6 +225,7 @@ final class DirectSession extends Session {
             waitFailed = true;
             if (isMissing(e)) {
                 hook.canWait().remove(url);
+                hook.canKeep().remove(url);
             }
             if (!postgres.isAborted()) { // the driver's autosave has undone the wait, but not the statement
                 refusal = e;
@@ -225,19 +258,21 @@ final class DirectSession extends Session {
                     + " so it cannot join " + xid + "; end it first", "25000");
         } else {
             if (membership != Membership.JOINED || !xid.equals(local.scope().xid())) {
-                join(begin, context.scope());
+                join(begin, context);
             }
             local = open == null ? context : local;
         }
     }
 
-    private void join(String begin, Scope scope) throws SQLException {
+    private void join(String begin, Context context) throws SQLException {
+        Scope scope = context.scope();
         boolean relies = hook.coordinator(Context.current()).compat().has(Behaviour.RELIES_ON_DETECTOR);
         String start = ReadProbe.START + ", pg_catalog.set_config('treaty.deadlocks', '" + (relies ? "full" : "basic")
                 + "', true)";
         try {
             String reads = query(begin + "SELECT " + start + ", treaty_at.join('" + scope.xid()
-                    + "', seal => true)" + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : ""));
+                    + "', seal => true)" + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
+                    + (keepsRowLocks(context) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : ""));
             if (reads.equals("missing")) {
                 refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"
                         + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");
@@ -308,14 +343,29 @@ final class DirectSession extends Session {
         }
         String xid = local.scope().xid();
         if (membership == Membership.MUST_REJOIN) {
-            join("", local.scope());
+            join("", local);
         }
         String branch = query("SELECT treaty_at.seal('" + xid + "')");
-        if (branch != null) {
+        if (branch != null && ONLY_LOCKS.matcher(branch).find()) {
+            registerLocks(xid, branch);
+        } else if (branch != null) {
             open = open != null ? open : start(local.scope(), "a local COMMIT is still in flight");
             beginEffect(local);
             request(() -> hook.coordinator(local).register(xid, branch));
             registered = true;
+        }
+    }
+
+    /** A branch that only keeps locks is no work. After the decision, nobody needs them. */
+    private void registerLocks(String xid, String branch) throws SQLException {
+        try {
+            request(() -> hook.coordinator(local).register(xid, branch));
+        } catch (SQLException e) {
+            if (!(e.getCause() instanceof TreatyException cause) || cause instanceof ConflictException
+                    || !List.of("wrong_state", "transaction_not_found", "other_life").contains(String.valueOf(cause.code()))) {
+                throw e;
+            }
+            send("SELECT treaty_at.drop_kept_locks()");
         }
     }
 

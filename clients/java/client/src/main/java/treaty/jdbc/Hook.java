@@ -23,6 +23,8 @@ public final class Hook {
     private final Set<String> direct = ConcurrentHashMap.newKeySet();
     /** For those URLs, whether capture has wait_for_locked_rows(). Only true is trusted. */
     private final Map<String, Boolean> canWait = new ConcurrentHashMap<>();
+    /** Likewise, whether it has keep_locked_rows(). */
+    private final Map<String, Boolean> canKeep = new ConcurrentHashMap<>();
     private final ProbeCache compiledProbes = new ProbeCache();
     private final AtomicBoolean warnedOfWrapper = new AtomicBoolean();
 
@@ -78,6 +80,10 @@ public final class Hook {
 
     Set<String> direct() {
         return direct;
+    }
+
+    Map<String, Boolean> canKeep() {
+        return canKeep;
     }
 
     Map<String, Boolean> canWait() {

@@ -22,7 +22,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param outside whether threads without a context may write
  * @param barrierTable the barrier's table
  * @param versionColumnsConfigured confirms that {@code --version-columns} lists the column of each numeric Version field
- * @param compat the release whose behaviour applies, such as {@code 0.8}
+ * @param compat the release whose behaviour applies, such as {@code 0.9}
  */
 @ConfigurationProperties("treaty")
 public record TreatyProperties(List<String> server, String token, String tokenFile, String caFile, String cert,

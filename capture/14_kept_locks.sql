@@ -1,0 +1,408 @@
+-- Keeps the rows of a locking read locked until the decision. README.md has the stored form.
+--
+-- No trigger fires for a row lock, and SQL cannot list a transaction's row locks. So the statement's
+-- plan gives a query for the rows that it may have locked, and has_lock() tests each of those.
+--
+-- These settings last as long as the local transaction:
+--   treaty.keeps    'on' if the client wants this; it says so when it joins
+--   treaty.locking  the statements since the last wait_for_locked_rows(), as a JSON array
+--   treaty.kept     'true' once it has kept a lock
+
+-- Every kept lock has the first claim, and an exclusive one also the second.
+CREATE OR REPLACE FUNCTION treaty_at.kept_claim(lock bigint, exclusive boolean) RETURNS bigint
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT (CASE WHEN exclusive THEN lock # 2 ELSE lock END) | 1
+$$;
+
+-- Notes a statement that is about to run: {"plan": …}, the result of compile_text() with its "texts",
+-- or null for one without a plan. A batch never has both, so an earlier null is another statement's.
+CREATE OR REPLACE FUNCTION treaty_at.note_locking(entry jsonb, may_lock boolean) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+  entries jsonb := coalesce(nullif(pg_catalog.current_setting('treaty.locking', true), ''), '[]');
+BEGIN
+  IF entries -> -1 = 'null' THEN
+    entries := entries - (-1);
+  END IF;
+  RETURN pg_catalog.set_config('treaty.locking', CASE
+    WHEN may_lock THEN entries || pg_catalog.jsonb_build_array(entry) ELSE entries END::text, true);
+END $$;
+
+-- The tables in which this transaction has locked rows, also for a foreign key's check.
+CREATE OR REPLACE FUNCTION treaty_at.row_locked_tables() RETURNS oid[] LANGUAGE sql AS $$
+  SELECT ARRAY(SELECT l.relation FROM pg_catalog.pg_lock_status() l
+               WHERE l.pid = pg_catalog.pg_backend_pid() AND l.mode = 'RowShareLock')
+$$;
+
+-- What a plan's index scan knows beyond read_condition(): a condition that its rows meet, and their
+-- order. A plan omits the predicate of a partial index. An index's expression is immutable.
+CREATE OR REPLACE FUNCTION treaty_at.read_index_scan(node jsonb, OUT test text, OUT sort text)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  i pg_index;
+  parts text[];
+  part text;
+  is_backward boolean := node ->> 'Scan Direction' = 'Backward';
+BEGIN
+  SELECT x.* INTO i FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
+  WHERE c.relname = coalesce(node ->> 'Index Name', node #>> '{Plans,0,Index Name}')::name
+    AND c.relnamespace = to_regnamespace(quote_ident(node ->> 'Schema'))
+    AND (node ? 'Index Name' OR node ? 'Recheck Cond');
+  IF NOT FOUND THEN
+    RETURN;
+  END IF;
+  test := pg_get_expr(i.indpred, i.indrelid);
+  IF i.indexprs IS NOT NULL AND NOT EXISTS (
+       SELECT FROM pg_collation WHERE treaty_at.is_user_object(oid) AND NOT collisdeterministic) THEN
+    parts := treaty_at.split_bracket(coalesce(node ->> 'Index Cond', node #>> '{Plans,0,Index Cond}'));
+    FOREACH part IN ARRAY CASE WHEN parts[2] = 'AND' THEN parts
+                               ELSE ARRAY['(' || array_to_string(parts, ' ') || ')'] END LOOP
+      parts := treaty_at.split_bracket(part);
+      IF cardinality(parts) = 3 AND parts[2] = '='
+         AND treaty_at.is_constant(regexp_replace(parts[3], '^(?:ANY |lower|upper)[(](.*)[)]$', E'\\1')) THEN
+        test := concat_ws(' AND ', test, part);
+      END IF;
+    END LOOP;
+  END IF;
+  IF node ->> 'Scan Direction' IN ('Forward', 'Backward') AND NOT node ? 'Order By' THEN
+    SELECT string_agg(concat('(', pg_get_indexdef(i.indexrelid, k, false), ')',
+      CASE WHEN pg_index_column_has_property(i.indexrelid, k, 'desc') <> is_backward THEN ' DESC' END,
+      CASE WHEN pg_index_column_has_property(i.indexrelid, k, 'nulls_first') <> is_backward
+           THEN ' NULLS FIRST' ELSE ' NULLS LAST' END), ', ' ORDER BY k)
+    INTO sort FROM generate_series(1, i.indnkeyatts) k
+    WHERE pg_index_column_has_property(i.indexrelid, k, 'orderable');
+  END IF;
+END $$;
+
+-- A condition: the row has a partner in one of the `narrowed` scans, or NULL. The partner may have
+-- changed since the statement, unless that has locked it too, so its former rows count.
+CREATE OR REPLACE FUNCTION treaty_at.locked_partner_sql(scan jsonb, narrowed jsonb) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  template CONSTANT text := $sql$EXISTS (
+    SELECT FROM (TABLE ONLY {table} UNION ALL SELECT r.*
+                 FROM treaty_at.former_images({oid}) i, pg_catalog.unnest(ARRAY[i::{table}]) r) {alias}
+    WHERE {tie} AND {test})$sql$;
+BEGIN
+  RETURN (
+    SELECT treaty_at.fill(template, 'table', (partner ->> 'rel')::oid::regclass::text,
+      'oid', partner ->> 'rel', 'alias', quote_ident(alias), 'tie', tie, 'test', partner ->> 'test')
+    FROM (SELECT t ->> 'alias', narrowed -> (t ->> 'alias'), string_agg(t ->> 'test', ' AND ')
+          FROM jsonb_array_elements(scan -> 'ties') t GROUP BY 1) ties (alias, partner, tie)
+    WHERE partner IS NOT NULL ORDER BY partner -> 'rows' LIMIT 1);
+END $$;
+
+-- A query of the place, the lock and the key of a table's rows. The lock is NULL unless this transaction
+-- may have locked the row; $2 is for may_be_locked(). NULL if the table's locks are not kept.
+CREATE OR REPLACE FUNCTION treaty_at.candidates_sql(rel regclass, alias text, aliases text, test text,
+                                                    sort text, lists_all boolean)
+RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+  key name[] := treaty_at.key_columns(rel);
+  suspect text := format('treaty_at.may_be_locked(%s.xmax, $2)', alias);
+BEGIN
+  IF key = '{}' OR NOT treaty_at.is_captured(rel) THEN
+    RETURN NULL;
+  END IF;
+  RETURN treaty_at.fill(
+    'SELECT {alias}.ctid, CASE WHEN {suspect} THEN {lock} END,'
+    ' CASE WHEN {suspect} THEN treaty_at.image(ROW({key})) END FROM ONLY {table} {aliases} WHERE {test}{sort}',
+    'alias', alias, 'suspect', suspect, 'lock', treaty_at.row_lock_sql(rel, alias),
+    'key', treaty_at.list_sql(alias, key), 'table', rel::text, 'aliases', aliases,
+    'test', concat_ws(' AND ', 'true', test, CASE WHEN NOT lists_all THEN suspect END),
+    'sort', ' ORDER BY ' || sort);
+END $$;
+
+-- The searches for the rows that a plan locks, as an array of objects. The admin only writes them; the
+-- caller runs them. Without a plan, they read each table in which the transaction has locked a row.
+--   rel, query  a table, and the result of candidates_sql()
+--   expected    if present, the statement has stopped at a LIMIT, after so many rows
+--   needs_values  the plan of the statement's own values may give a shorter search
+CREATE OR REPLACE FUNCTION treaty_at.lock_searches(plan jsonb) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+DECLARE
+  searches jsonb := '[]';
+  can_test boolean := treaty_at.can_test_conditions();
+  locker jsonb;
+  limiter jsonb;
+  scans jsonb;
+  waiting jsonb;
+  narrowed jsonb;
+  alias text;
+  scan jsonb;
+  rel oid;
+  node jsonb;
+  index record;
+  test text;
+  partner text;
+  is_limited boolean;
+  expected float8;
+BEGIN
+  IF plan IS NULL THEN
+    RETURN (SELECT coalesce(jsonb_agg(jsonb_build_object(
+              'rel', t, 'query', treaty_at.candidates_sql(t, 't', 't', NULL, NULL, false))), '[]')
+            FROM unnest(treaty_at.row_locked_tables()) t);
+  END IF;
+  FOR locker IN SELECT jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "LockRows")') LOOP
+    SELECT l INTO limiter FROM jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "Limit")') l
+    WHERE l -> 'Plans' -> -1 = locker OR l -> 'Plans' -> 0 = locker;
+    scans := treaty_at.scans_in(jsonb_build_array(jsonb_build_object('Plan', locker)));
+    SELECT coalesce(jsonb_object_agg(key, treaty_at.read_scan(key, scans)), '{}') INTO waiting
+    FROM jsonb_each(scans) WHERE NOT value ? 'members';
+    narrowed := '{}';
+    WHILE waiting <> '{}' LOOP
+      -- As in narrow_scans(), a scan is narrowed only by an earlier one.
+      SELECT key, value INTO alias, scan FROM jsonb_each(waiting)
+      ORDER BY NOT EXISTS (SELECT FROM jsonb_array_elements(value -> 'ties') t
+                           WHERE narrowed ? (t ->> 'alias')),
+               value -> 'keys' = '{}', value ->> 'test' IS NULL, value -> 'rows' LIMIT 1;
+      waiting := waiting - alias;
+      rel := scan ->> 'rel';
+      partner := CASE WHEN narrowed <> '{}' THEN treaty_at.locked_partner_sql(scan, narrowed) END;
+      scan := scan || jsonb_build_object('test', CASE WHEN can_test
+                                         THEN nullif(concat_ws(' AND ', scan ->> 'test', partner), '') END);
+      IF waiting <> '{}' AND (scan -> 'named')::boolean AND scan ->> 'test' IS NOT NULL
+         AND treaty_at.can_test_images(rel) THEN
+        narrowed := narrowed || jsonb_build_object(alias, scan);
+      END IF;
+      -- Beside a partition's second alias, an index's unqualified columns would be ambiguous.
+      node := CASE WHEN can_test AND NOT (scan ? 'parent' AND partner IS NOT NULL)
+        THEN jsonb_path_query_first(locker, 'strict $.** ? (@.Alias == $alias)',
+                                    jsonb_build_object('alias', alias)) END;
+      index := treaty_at.read_index_scan(node);
+
+      -- A sort has read all rows anyway. The count is of one table, so that must have no second scan.
+      is_limited := limiter IS NOT NULL
+        AND NOT locker @? 'strict $.Plans[*] ? (@."Node Type" == "Sort")'
+        AND treaty_at.keys_sql(rel, scan -> 'keys') IS NULL
+        AND (SELECT count(*) = 1 FROM jsonb_each(scans) WHERE value -> 'rel' = scan -> 'rel');
+      -- A plan shows a LIMIT only as its estimate, if that is below the input's, and an OFFSET as a cost.
+      expected := CASE
+        WHEN NOT is_limited OR limiter -> 'Plan Rows' >= locker -> 'Plan Rows'
+             OR limiter -> 'Startup Cost' <> locker -> 'Startup Cost' THEN NULL
+        -- It has probably written the rows, which then need no lock, and may not meet the conditions.
+        WHEN plan @? format('strict $.** ? (@."Node Type" == "ModifyTable" && @."Relation Name" == %s)',
+                            to_json((treaty_at.names_of(rel))[2]))::jsonpath THEN 0
+        ELSE (limiter -> 'Plan Rows')::float8 END;
+      test := nullif(concat_ws(' AND ', scan ->> 'test', index.test), '');
+      IF expected IS NOT NULL AND node ->> 'Node Type' = 'Seq Scan' THEN
+        test := 'coalesce(' || test || ', false)'; -- an index would give another order
+      END IF;
+      searches := searches || jsonb_build_object(
+        'rel', rel, 'expected', expected, 'needs_values', is_limited,
+        'query', treaty_at.candidates_sql(rel, quote_ident(alias),
+          CASE WHEN partner IS NULL THEN quote_ident(alias) ELSE scan ->> 'aliases' END, test,
+          CASE WHEN expected IS NOT NULL THEN index.sort END, lists_all => expected IS NOT NULL));
+    END LOOP;
+  END LOOP;
+  RETURN searches;
+END $$;
+
+-- For compile_text(): lock_searches() of a plan with disguised parameters, which then come from the
+-- array $1. NULL if each run needs its own plan.
+CREATE OR REPLACE FUNCTION treaty_at.compile_lock_searches(plan jsonb, types text[]) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+  searches jsonb := treaty_at.lock_searches(plan);
+  query text;
+  part text[];
+  value text;
+BEGIN
+  IF searches @? '$[*] ? (@.needs_values == true)' THEN
+    RETURN NULL;
+  END IF;
+  FOR n IN 0..pg_catalog.jsonb_array_length(searches) - 1 LOOP
+    query := searches -> n ->> 'query';
+    CONTINUE WHEN query IS NULL;
+    FOR part IN SELECT DISTINCT pg_catalog.regexp_matches(query, $re$('treaty#([^']*)')$re$, 'g') LOOP
+      value := pg_catalog.regexp_replace(part[2], '[$]([0-9]+)', E'$1[\\1]', 'g');
+      FOR k IN 1..pg_catalog.cardinality(types) LOOP
+        value := pg_catalog.replace(value, '$1[' || k || ']', '($1[' || k || ']::' || types[k] || ')');
+      END LOOP;
+      query := pg_catalog.replace(query, part[1], '(' || value || ')');
+    END LOOP;
+    searches := pg_catalog.jsonb_set(searches, ARRAY[n::text, 'query'], pg_catalog.to_jsonb(query));
+  END LOOP;
+  RETURN searches;
+END $$;
+
+-- Whether this local transaction holds the row's lock exclusively, as after a write. NULL: not at all.
+CREATE OR REPLACE FUNCTION treaty_at.keeps_exclusively(need bigint) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+  RETURN (SELECT bool_or(place IS NOT NULL)
+          FROM (SELECT place, local_xact FROM treaty_at.change WHERE lock = need OFFSET 0) c
+          WHERE local_xact = pg_current_xact_id());
+END $$;
+
+-- Waits for the kept locks that conflict, and keeps this one. `exclusive_at` is the row's place, or NULL
+-- for a shared lock. The caller has the server's lock on the row, so no such holder can come later.
+CREATE OR REPLACE FUNCTION treaty_at.keep_lock(target regclass, need bigint, key text, exclusive_at tid)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off AS $$
+DECLARE
+  me text := treaty_at.current_xid();
+  holder text;
+  ignored text;
+BEGIN
+  IF me = '' OR treaty_at.branch_state() = 'sealed' OR need & 1 = 1 OR NOT (
+       has_any_column_privilege(treaty_at.caller(), target, 'UPDATE')
+       OR has_any_column_privilege(treaty_at.caller(), pg_partition_root(target), 'UPDATE') IS TRUE) THEN
+    RAISE 'only an open branch that may update % can keep a lock on its rows', target
+      USING ERRCODE = 'insufficient_privilege';
+  END IF;
+  LOOP
+    SELECT c.xid INTO holder FROM treaty_at.change c
+    WHERE c.lock = need AND c.xid <> me AND treaty_at.is_kept(c.old_key) AND treaty_at.is_live(c.xmax)
+      AND (exclusive_at IS NOT NULL OR c.place IS NOT NULL) LIMIT 1;
+    EXIT WHEN holder IS NULL;
+    PERFORM treaty_at.await_row(me, holder, target, need);
+  END LOOP;
+  IF treaty_at.has_old_snapshot() THEN
+    ignored := treaty_at.probe(me, treaty_at.kept_claim(need, exclusive => exclusive_at IS NULL));
+  END IF;
+  INSERT INTO treaty_at.change (xid, local_xact, changed, rel, lock, old_key, new_key, place)
+  VALUES (me, pg_current_xact_id(), clock_timestamp(), target, need, '', key, exclusive_at);
+  IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN -- after the INSERT; see drain_blockers()
+    PERFORM treaty_at.check_pause(me);
+  END IF;
+  ignored := set_config('treaty.kept', 'true', true);
+END $$;
+
+-- Runs one result of lock_searches() as the caller, who sees the rows that it has locked.
+CREATE OR REPLACE FUNCTION treaty_at.keep_found(search jsonb, texts text[], key_share boolean)
+RETURNS void LANGUAGE plpgsql SET enable_sort = off SET jit = off AS $$
+DECLARE
+  -- The count is no proof. The server also locks a row that has changed, and then fails the conditions.
+  further_rows CONSTANT int := 100;
+  rel regclass := (search ->> 'rel')::oid;
+  missing float8 := search ->> 'expected';
+  since_last int := 0;
+  place tid;
+  need bigint;
+  key text;
+  is_exclusive boolean;
+  was_exclusive boolean;
+BEGIN
+  IF NOT (pg_catalog.has_table_privilege(rel, 'SELECT') AND pg_catalog.has_any_column_privilege(rel, 'UPDATE')) THEN
+    RAISE 'refused: the rows that this statement has locked in % cannot stay locked until the decision,'
+      ' because % may reach them only through a view, a parent table or some columns;'
+      ' grant it SELECT and UPDATE on that table, or SET LOCAL treaty.keep_locks = off',
+      rel, current_user USING ERRCODE = 'feature_not_supported';
+  END IF;
+  FOR place, need, key IN EXECUTE search ->> 'query'
+    USING texts, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel)
+  LOOP
+    since_last := since_last + 1;
+    EXIT WHEN missing <= 0 AND since_last > further_rows;
+    CONTINUE WHEN need IS NULL;
+    was_exclusive := treaty_at.keeps_exclusively(need);
+    CONTINUE WHEN was_exclusive;
+    is_exclusive := treaty_at.has_lock(rel, place, 'NO KEY UPDATE');
+    CONTINUE WHEN NOT is_exclusive AND (was_exclusive IS NOT NULL OR NOT treaty_at.has_locked(rel, place, key_share));
+    PERFORM treaty_at.keep_lock(rel, need, key, CASE WHEN is_exclusive THEN place END);
+    missing := missing - 1;
+    since_last := 0;
+  END LOOP;
+END $$;
+
+-- Keeps the locks of the statements in treaty.locking.
+CREATE OR REPLACE FUNCTION treaty_at.keep_locked_rows(key_share boolean) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  entries jsonb := coalesce(nullif(pg_catalog.current_setting('treaty.locking', true), ''), '[]');
+  entry jsonb;
+  texts text[];
+  searches jsonb;
+  tables oid[];
+  ignored text;
+BEGIN
+  -- A cursor locks its rows as they are fetched.
+  IF NOT EXISTS (SELECT FROM pg_catalog.pg_cursor() c
+                 WHERE c.statement ~* $re$\mfor\s+(no\s+key\s+|key\s+)?(update|share)\M$re$) THEN
+    ignored := pg_catalog.set_config('treaty.locking', '', true);
+  END IF;
+  IF pg_catalog.pg_current_xact_id_if_assigned() IS NULL OR NOT treaty_at.is_on('treaty.keep_locks') THEN
+    RETURN;
+  END IF;
+  FOR n IN 0..pg_catalog.jsonb_array_length(entries) - 1 LOOP
+    entry := entries -> n;
+    texts := entry ->> 'texts';
+    searches := CASE
+      WHEN entry ? 'plan' THEN treaty_at.lock_searches(entry -> 'plan')
+      WHEN entry = 'null' THEN treaty_at.lock_searches(NULL)
+      WHEN entry -> 'searches' <> 'null' AND (entry ->> 'epoch')::bigint = treaty_at.epoch()
+           AND entry ->> 'surroundings' = treaty_at.surroundings() THEN entry -> 'searches'
+      ELSE treaty_at.lock_searches(treaty_at.plan_with_values(entry, treaty_at.arguments_sql(texts))) END;
+    -- FOR UPDATE OF leaves some of a plan's tables out.
+    tables := CASE WHEN pg_catalog.jsonb_array_length(searches) > 1 THEN treaty_at.row_locked_tables() END;
+    FOR k IN 0..pg_catalog.jsonb_array_length(searches) - 1 LOOP
+      CONTINUE WHEN searches -> k ->> 'query' IS NULL OR (searches -> k ->> 'rel')::oid <> ALL (tables);
+      PERFORM treaty_at.keep_found(searches -> k, texts, key_share);
+    END LOOP;
+  END LOOP;
+END $$;
+
+-- For the seal: drops the kept locks of the rows that the local transaction has also written, and gives
+-- the others their claims. Returns how many are left in each table.
+CREATE OR REPLACE FUNCTION treaty_at.seal_kept_locks(me text) RETURNS TABLE (target regclass, n bigint)
+LANGUAGE plpgsql AS $$
+DECLARE
+  kept record;
+  tables regclass[] := '{}';
+BEGIN
+  FOR kept IN
+    SELECT c.ctid, c.rel, c.lock, c.place IS NOT NULL AS is_exclusive FROM treaty_at.change c
+    WHERE c.xid = me AND c.local_xact = pg_current_xact_id() AND treaty_at.is_kept(c.old_key)
+  LOOP
+    DELETE FROM treaty_at.change WHERE ctid = kept.ctid AND EXISTS (
+      SELECT FROM (SELECT * FROM treaty_at.change WHERE lock = kept.lock OFFSET 0) w
+      WHERE w.xid = me AND w.new_image IS NOT NULL);
+    CONTINUE WHEN FOUND;
+    PERFORM treaty_at.add_claim(me, treaty_at.kept_claim(kept.lock, exclusive => false));
+    IF kept.is_exclusive THEN
+      PERFORM treaty_at.add_claim(me, treaty_at.kept_claim(kept.lock, exclusive => true));
+    END IF;
+    tables := array_append(tables, kept.rel);
+  END LOOP;
+  IF tables = '{}' THEN
+    RETURN;
+  ELSIF NOT treaty_at.has_kept_any() THEN
+    PERFORM setval('treaty_at.has_kept', 1);
+  END IF;
+  RETURN QUERY SELECT t, count(*) FROM unnest(tables) t GROUP BY t;
+END $$;
+
+-- Gives up the kept locks of a local transaction that has not written: when it leaves its global
+-- transaction, or after its seal if the coordinator has refused the branch, because that is decided.
+CREATE OR REPLACE FUNCTION treaty_at.drop_kept_locks() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+  me text := treaty_at.current_xid();
+  locks bigint[];
+BEGIN
+  IF EXISTS (SELECT FROM treaty_at.own_changes(me)) THEN
+    RAISE 'the local transaction has written in %, so its branch must be registered; roll it back', me
+      USING ERRCODE = 'invalid_transaction_state';
+  END IF;
+  WITH dropped AS (DELETE FROM treaty_at.change WHERE xid = me AND local_xact = pg_current_xact_id()
+                   RETURNING lock)
+  SELECT array_agg(treaty_at.kept_claim(lock, exclusive)) INTO locks
+  FROM dropped, unnest('{false,true}'::boolean[]) exclusive;
+  DELETE FROM treaty_at.branch WHERE xid = me AND local_xact = pg_current_xact_id();
+  IF FOUND THEN
+    DELETE FROM treaty_at.claim WHERE xid = me AND upper(lock) IN (SELECT unnest(locks));
+  END IF;
+  PERFORM set_config('treaty.kept', '', true);
+END $$;
+
+-- Whether the holder has only kept what a waiter needs: this lock, or without one its locks in the table.
+-- Its rollback then changes nothing for the waiter.
+CREATE OR REPLACE FUNCTION treaty_at.only_keeps(holder text, target regclass, need bigint)
+RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (SELECT bool_and(treaty_at.is_kept(old_key)) IS TRUE
+          FROM (SELECT * FROM treaty_at.change WHERE xid = holder OFFSET 0) c
+          WHERE CASE WHEN need IS NULL THEN rel = target ELSE lock = need END);
+END $$;

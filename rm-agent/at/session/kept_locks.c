@@ -1,0 +1,118 @@
+#include "rm-agent/at/session/kept_locks.h"
+
+#include "rm-agent/at/session/wrapped.h"
+
+#define UPDATE_COLUMN "for update"
+
+bool kept_locks_apply(const struct treaty_at *at, const struct treaty_tx *tx)
+{
+	/* A Seata server has no shared locks. */
+	return tx && tx != at->outside && !at->link.seata &&
+	       db_has(at->db, KEEPS_ROW_LOCKS);
+}
+
+struct bytes kept_locks_update_key(struct arena *arena, struct bytes row_key)
+{
+	const struct bytes column = BYTES(UPDATE_COLUMN);
+	struct bytes resource, table, values;
+	struct buf key;
+
+	if (!lock_key_is_row(row_key) ||
+	    lock_key_parse(row_key, &resource, &table, &values) != OK)
+		return BYTES("");
+	buf_init(&key, &arena->as_mem);
+	lock_key_begin_constraint(&key, resource, table, &column, 1);
+	buf_put(&key, values);
+	return buf_error(&key) == OK ? buf_bytes(&key) : (struct bytes){ 0 };
+}
+
+static bool is_update_key(struct bytes key)
+{
+	static const char end[] = "\0" UPDATE_COLUMN;
+	const size_t len = sizeof end - 1;
+	struct bytes resource, table, values;
+
+	return lock_key_parse(key, &resource, &table, &values) == OK &&
+	       table.len > len &&
+	       memcmp(table.data + table.len - len, end, len) == 0;
+}
+
+int kept_locks_note(struct treaty_at *at, const struct bytes *keys, size_t n,
+		    bool shared)
+{
+	struct local *l = &at->local;
+
+	REQUIRE(l->images);
+	if (l->n_kept + n > l->cap_kept) {
+		const size_t cap = 2 * (l->n_kept + n);
+		struct kept_lock *kept =
+			arena_array(&l->arena, cap, sizeof *kept);
+
+		if (!kept)
+			return at_no_memory(at);
+		if (l->n_kept > 0)
+			memcpy(kept, l->kept, l->n_kept * sizeof *kept);
+		l->kept = kept;
+		l->cap_kept = cap;
+	}
+	for (size_t i = 0; i < n; i++) {
+		const struct bytes key = arena_bytes(&l->arena, keys[i]);
+
+		if (!key.data)
+			return at_no_memory(at);
+		l->kept[l->n_kept++] = (struct kept_lock){ key, shared };
+	}
+	return OK;
+}
+
+int kept_locks_add_keys(struct treaty_at *at, struct lock_keys *k)
+{
+	const struct local *l = &at->local;
+	int rc = OK;
+
+	/* First, while the set has only the row keys of the writes. */
+	for (size_t i = 0; rc == OK && i < l->n_kept; i++) {
+		struct bytes key;
+
+		if (l->kept[i].shared || lock_keys_has(k, l->kept[i].key))
+			continue;
+		key = kept_locks_update_key(k->arena, l->kept[i].key);
+		if (!key.data)
+			rc = E_NOMEM;
+		else if (key.len > 0)
+			rc = lock_keys_add_key(k, key, false);
+	}
+	for (size_t i = 0; rc == OK && i < l->n_kept; i++)
+		rc = lock_keys_add_key(k, l->kept[i].key, true);
+	return rc;
+}
+
+bool kept_locks_only_block(struct treaty_at *at, struct treaty_tx *tx,
+			   const struct bytes *keys, size_t n, size_t n_shared)
+{
+	struct bytes *others = mem_array(at->mem, n, sizeof *others);
+	struct agent_conflict c;
+	size_t n_others = 0, n_exclusive;
+	int rc;
+
+	if (!others || at->link.seata || lock_key_is_whole(keys[0])) {
+		mem_free(at->mem, others);
+		return false;
+	}
+	for (size_t i = 0; i < n - n_shared; i++)
+		if (!lock_key_is_row(keys[i]) && !is_update_key(keys[i]))
+			others[n_others++] = keys[i];
+	n_exclusive = n_others;
+	for (size_t i = 0; i < n; i++)
+		if (lock_key_is_row(keys[i]) ||
+		    (i >= n - n_shared && !is_update_key(keys[i])))
+			others[n_others++] = keys[i];
+	rc = n_exclusive == n
+		     ? E_CONFLICT
+		     : at->link.lock_check(
+			       at->link.ctx, tx,
+			       bytes_of(at_resource_id(at->resource)), others,
+			       n_others, n_others - n_exclusive, 0, &c);
+	mem_free(at->mem, others);
+	return rc == OK;
+}

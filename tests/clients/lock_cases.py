@@ -1,0 +1,71 @@
+"""With 0.9, the rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
+
+from cases import Service, block, direct_case, in_every_way, same, since, sql, unique
+from world import fetch, until
+
+
+def new_item(s: Service, hook: str) -> str:
+    item = unique()
+    s.need_proxy(hook)
+    s.world.sql[s.info["hooks"][hook]](f"INSERT INTO items VALUES ('{item}', 100)")
+    return item
+
+
+def lock(item: str) -> str:
+    return f"SELECT n FROM items WHERE id = '{item}' FOR UPDATE"
+
+
+def kept(s: Service, xid: str) -> list[str]:
+    return [key for (key,) in s.world.admin(f"SELECT new_key FROM treaty_at.change WHERE xid = '{xid}' ORDER BY 1")]
+
+
+def keeps_a_lock(s: Service) -> bool:
+    """The probe of compat_cases.py."""
+    hook, xid = next(iter(s.info["hooks"])), s.tc.begin()
+    s.run(sql(hook, "commit", lock(new_item(s, hook))), xid=xid)
+    found = kept(s, xid)
+    s.tc.decide(xid, "rollback")
+    return bool(found)
+
+
+@in_every_way
+@since("0.9")
+def a_callee_that_only_locks_keeps_the_row_until_the_decision(s: Service, hook: str) -> None:
+    item, holder = new_item(s, hook), s.tc.begin()
+    write = sql(hook, "commit", f"UPDATE items SET n = n + 1 WHERE id = '{item}'")
+    # The harness asks for a receipt, and then commits without presenting a key.
+    headers = {"TX-XID": holder, "TX-Call": "w0123456789abcdef"}
+    same(fetch(s.url + "/run", {"steps": [sql(hook, "commit", lock(item))], "client": {}}, headers)[1]["error"], None)
+    s.run(block(sql(hook, "commit", f"SELECT n FROM items WHERE id = '{item}'")))
+    patience = ["SET LOCAL treaty.lock_wait = '1ms'"] * (s.way != "proxy")
+    rival = write | {"statements": [*patience, *write["statements"]]}
+    error = fetch(s.url + "/run", {"steps": [block(rival)], "client": {}})[1]["error"]
+    assert error and (error["kind"] == "conflict" or error["code"] in ("40001", "1213")), error
+    same(s.tc.decide(holder, "commit"), "Committed")
+    s.run(block(write))
+
+
+@direct_case
+@since("0.9")
+def a_repeated_locking_read_keeps_the_rows_of_its_values(s: Service, hook: str) -> None:
+    """From its third use on, a text has a compiled probe."""
+    items, xid = sorted(new_item(s, hook) for _ in range(6)), s.tc.begin()
+    until("the schema has an epoch", lambda: s.world.admin("SELECT 1 WHERE treaty_at.epoch() IS NOT NULL"))
+    for n, item in enumerate(items[1:]):
+        text = "SELECT id FROM items WHERE id = ? FOR UPDATE"
+        local = "auto" if n % 2 else "commit"
+        s.run({"do": "query", "hook": hook, "local": local, "text": text, "values": [["text", item]]}, xid=xid)
+    same(kept(s, xid), [f"({item})" for item in items[1:]])
+    same(s.tc.decide(xid, "rollback"), "Rollbacked")
+
+
+@direct_case
+@since("0.9")
+def without_waiting_reads_a_lock_is_kept_and_after_the_decision_dropped(s: Service, hook: str) -> None:
+    item, xid = new_item(s, hook), s.tc.begin()
+    s.run(sql(hook, "commit", "SET LOCAL treaty.reads = ''", lock(item)), xid=xid)
+    same(kept(s, xid), [f"({item})"])
+    same(s.tc.decide(xid, "commit"), "Committed")
+    until("phase two", lambda: not kept(s, xid))
+    s.run(sql(hook, "commit", lock(item)), xid=xid)
+    same((kept(s, xid), s.world.admin(f"SELECT 1 FROM treaty_at.claim WHERE xid = '{xid}'")), ([], []))

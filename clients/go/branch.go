@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"errors"
 	"net/http/httptrace"
 	"net/http"
 	"os"

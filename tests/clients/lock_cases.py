@@ -1,6 +1,7 @@
 """With 0.9, the rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
 
 from cases import Service, block, direct_case, in_every_way, same, since, sql, unique
+from direct_cases import UNDECIDED
 from world import fetch, until
 
 
@@ -20,7 +21,7 @@ def kept(s: Service, xid: str) -> list[str]:
 
 
 def keeps_a_lock(s: Service) -> bool:
-    """The probe of compat_cases.py."""
+    """The probe of compat_cases.py, whose role has no treaty.reads."""
     hook, xid = next(iter(s.info["hooks"])), s.tc.begin()
     s.run(sql(hook, "commit", lock(new_item(s, hook))), xid=xid)
     found = kept(s, xid)
@@ -61,9 +62,9 @@ def a_repeated_locking_read_keeps_the_rows_of_its_values(s: Service, hook: str) 
 
 @direct_case
 @since("0.9")
-def without_waiting_reads_a_lock_is_kept_and_after_the_decision_dropped(s: Service, hook: str) -> None:
+def a_lock_is_kept_beside_undecided_reads_and_dropped_after_the_decision(s: Service, hook: str) -> None:
     item, xid = new_item(s, hook), s.tc.begin()
-    s.run(sql(hook, "commit", "SET LOCAL treaty.reads = ''", lock(item)), xid=xid)
+    s.run(sql(hook, "commit", *UNDECIDED, lock(item)), xid=xid)
     same(kept(s, xid), [f"({item})"])
     same(s.tc.decide(xid, "commit"), "Committed")
     until("phase two", lambda: not kept(s, xid))

@@ -447,7 +447,8 @@ export class DirectSession {
 
 	async #canKeep(): Promise<boolean> {
 		if (this.target.canKeep) return true;
-		const found = (await this.wire.query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")) === 't';
+		const found =
+			(await this.wire.query("SELECT pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")) === 't';
 		if (!found && this.target.canKeep === undefined)
 			warn(
 				`capture's functions in the database ${this.wire.database} are older than 0.9.0, so the lock of a locking read ends at the local commit; run "treaty at install" again`,

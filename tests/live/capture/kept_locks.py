@@ -403,6 +403,9 @@ def main():
     for name in wanted:
         print(name, flush=True)
         tests[name](ways)
+    for way in ways:
+        while not way.libraries.empty():
+            way.libraries.get().close()
 
 
 main()

@@ -5,6 +5,7 @@
 #include "base/os/clock.h"
 #include "proxy/protocol.h"
 #include "proxy/proxy.h"
+#include "rm-agent/at/resource/resource.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -438,22 +439,35 @@ struct at_gate_scope session_scope(const struct session *s)
 	return scope;
 }
 
-static bool serves_database(const struct session *s)
+static struct at_resource *find_served_database(const struct session *s)
 {
 	for (size_t i = 0; i < s->proxy->n_databases; i++) {
 		const struct proxy_database *d = &s->proxy->databases[i];
 
 		if (d->upstream == s->upstream && atomic_load(&d->served) &&
 		    strcmp(d->url.name, s->database) == 0)
-			return true;
+			return d->resource;
 	}
-	return false;
+	return NULL;
+}
+
+static void put_report(const struct session *s, struct buf *out)
+{
+	const struct proxy_config *c = s->proxy->config;
+	struct at_resource *served = find_served_database(s);
+
+	buf_printf(out, PROXY_REPORT_PREFIX "strict=%s wait_keys=%s serves=%s ",
+		   c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
+		   served ? "yes" : "no");
+	if (served && s->upstream->dialect == DIALECT_MYSQL)
+		buf_printf(out, "detector_lacks=%s ",
+			   at_resource_detector_lacks(served, s->user));
+	buf_printf(out, "version_columns=%s;", c->version_columns);
 }
 
 int session_set_xid(struct session *s, const struct xid_command *command,
 		    struct buf *why)
 {
-	const struct proxy_config *c = s->proxy->config;
 	const struct bytes value = { (const uint8_t *)command->value,
 				     command->len };
 	int rc;
@@ -461,12 +475,7 @@ int session_set_xid(struct session *s, const struct xid_command *command,
 	if (command->kind == XID_COMMAND_SET &&
 	    bytes_equal(value, BYTES(PROXY_REPORT_XID))) {
 		xid_state_set_failed(&s->xid);
-		buf_printf(
-			why,
-			PROXY_REPORT_PREFIX
-			"strict=%s wait_keys=%s serves=%s version_columns=%s;",
-			c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
-			serves_database(s) ? "yes" : "no", c->version_columns);
+		put_report(s, why);
 		return E_INVALID;
 	}
 	rc = xid_command_run(command, &s->xid, why);

@@ -263,10 +263,16 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 		return;
 	}
 	session_count(c->s, in_xid ? COUNT_IN_XID : COUNT_PASSED);
-	if (route == AT_ROUTE_ENGINE)
+	if (route == AT_ROUTE_ENGINE) {
 		myproxy_run_in_engine(c, request);
-	else
+	} else if (in_xid && !bypasses_gate(&request->text)) {
+		at_gate_begin_read(c->s->gate);
+		pass_and_wait(c, request, true);
+		if (!at_gate_end_read(c->s->gate, myproxy_last_is_error(c)))
+			myproxy_gate_error(c, request->sql);
+	} else {
 		pass_and_wait(c, request, in_xid);
+	}
 }
 
 static bool ends_transaction(const struct myproxy *c,

@@ -364,6 +364,7 @@ static struct my_session_facts wire_session(struct my_db *m)
 		.found_rows = c->capabilities & MYWIRE_FOUND_ROWS,
 		.database = c->database,
 		.info = c->info[0] ? c->info : NULL,
+		.connection_id = c->greeting.connection_id,
 	};
 }
 

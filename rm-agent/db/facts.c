@@ -13,6 +13,9 @@ static void facts_of_mysql(struct db *db, struct db_facts *out)
 	out->database = session.database;
 	out->found_rows = session.found_rows;
 	out->info = session.info;
+	/* A pooler makes up the handshake's id, and may give the session to another client. */
+	if ((uint32_t)my_of(db)->connection_id == session.connection_id)
+		out->session = my_of(db)->connection_id;
 }
 
 struct db_facts db_facts(struct db *db)

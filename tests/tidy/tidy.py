@@ -78,6 +78,7 @@ ARROW = {
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
                "base/net", "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
+               "rm-agent/db/wait_source.h",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "rm-agent/at/resource/capture_state.h", "rm-agent/at/resource/capture_steps.h", "capture",
                "rm-agent/at/resource/capture_drains.h", "rm-agent/at/resource/capture_vacuum.h",

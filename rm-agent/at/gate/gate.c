@@ -671,6 +671,20 @@ void at_gate_answered(struct at_gate *g)
 		activity_rest(g->at);
 }
 
+void at_gate_begin_read(struct at_gate *g)
+{
+	activity_begin(g->at);
+}
+
+bool at_gate_end_read(struct at_gate *g, bool failed)
+{
+	const int rc = failed && db_error(g->at->db)->class == DB_CANCELLED
+			       ? at_fail_db(g->at, E_TIMEOUT, "reading")
+			       : OK;
+
+	return activity_end(g->at, NULL, rc) == rc;
+}
+
 bool at_gate_explains_cancel(struct at_gate *g)
 {
 	return g->at && activity_claim(g->at) != OK;

@@ -131,6 +131,10 @@ void at_gate_idle(struct at_gate *g);
 /* The same while a transaction is open. Until then, a session whose text has passed does not
  * count as idle, so a deadlock on its locks is not detected. */
 void at_gate_answered(struct at_gate *g);
+/* MySQL, instead: around a text that passes with an xid, and may wait under SERIALIZABLE.
+ * `failed`: with db_error(). False: the detector has cancelled it; answer with at_gate_error(). */
+void at_gate_begin_read(struct at_gate *g);
+bool at_gate_end_read(struct at_gate *g, bool failed);
 /* PostgreSQL: a text that has passed was cancelled. True if the deadlock detector did that; the
  * client then gets at_gate_error() instead. It asks the coordinator, and not the server. */
 bool at_gate_explains_cancel(struct at_gate *g);

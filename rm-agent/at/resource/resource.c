@@ -1,6 +1,7 @@
 #include "rm-agent/at/resource/resource_impl.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/db/wait_source.h"
 #include "undo/quote.h"
 
 #include <sqlite3.h>
@@ -198,6 +199,20 @@ int at_resource_is_blind(struct at_resource *r, struct bytes schema,
 			 !bytes_equal(db_value(&result, 0, 0).data, BYTES("f"));
 	arena_fini(&arena);
 	return rc;
+}
+
+const char *at_resource_detector_lacks(struct at_resource *r, const char *user)
+{
+	struct db_error error;
+	const char *lack;
+	int rc;
+	struct db *db = resource_take_unchecked(r, &error, &rc);
+
+	if (!db)
+		return "unknown";
+	lack = my_wait_source_lacks(db, user);
+	resource_give(r, db);
+	return lack;
 }
 
 /* Every column, so that every index and check of the table is compiled. */

@@ -1,4 +1,4 @@
-#include "rm-agent/at/resource/wait_source.h"
+#include "rm-agent/db/wait_source.h"
 
 #include "base/decimal.h"
 #include "base/hash.h"
@@ -23,13 +23,14 @@ static const char list_sql[] =
 	" pg_catalog.unnest(pg_catalog.pg_blocking_pids(coalesce(ahead.pid, w.pid))) holder"
 	" WHERE NOT w.granted";
 
-static int list_waits(struct db *db, struct arena *arena,
+static int list_waits(struct db *db, uint64_t age_ms, struct arena *arena,
 		      struct wait_edge **out, size_t *n)
 {
 	struct db_result r;
 	struct wait_edge *edges;
 	const int rc = capture_query(db, list_sql, NULL, arena, &r);
 
+	(void)age_ms;
 	if (rc != OK)
 		return db_error(db)->class == DB_PERMISSION ? E_DENIED : rc;
 	edges = arena_array(arena, r.n_rows + 1, sizeof *edges);

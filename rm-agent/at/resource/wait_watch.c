@@ -4,7 +4,7 @@
 #include "base/os/clock.h"
 #include "base/wire/msg.h"
 #include "rm-agent/at/resource/resource_impl.h"
-#include "rm-agent/at/resource/wait_source.h"
+#include "rm-agent/db/wait_source.h"
 #include "rm-agent/identity/instance.h"
 
 #include <stdio.h>
@@ -12,12 +12,13 @@
 #define POLL_MS         250
 #define QUIET_POLL_MS   500  /* of capture, while nobody waits */
 #define NOTICE_MS       200  /* a shorter statement or pause is not reported */
+#define VIEW_AGE_MS     150  /* below NOTICE_MS */
 #define RIGHTS_MS       5000 /* between two checks of the login's rights */
 #define QUIET_REPORT_MS (WAIT_REPORT_MS_MAX - QUIET_POLL_MS)
 
 static const struct wait_source *const sources[] = {
 	[DIALECT_POSTGRES] = &pg_wait_source,
-	[DIALECT_MYSQL] = NULL,
+	[DIALECT_MYSQL] = &my_wait_source,
 	[DIALECT_SQLITE] = NULL,
 };
 
@@ -44,7 +45,7 @@ struct watcher {
 	uint64_t instance,
 		server; /* instance.id and .run of phase two's server */
 	uint64_t token;
-	uint64_t checked_ms, reported_ms;
+	uint64_t checked_ms, reported_ms, answered_ms;
 	bool sees;     /* this database's waits */
 	bool sees_all; /* by the coordinator's last reply */
 	bool had_rows;
@@ -335,6 +336,7 @@ static int look(struct watcher *w, struct wait_poll *p)
 {
 	const bool checks =
 		!p->captured && clock_ms() - w->checked_ms >= RIGHTS_MS;
+	uint64_t age_ms;
 	int rc;
 
 	if (checks)
@@ -346,10 +348,14 @@ static int look(struct watcher *w, struct wait_poll *p)
 	if (rc != OK || !(checks || (w->sees && has_running_session(p))))
 		return rc;
 	rc = connect_once(w, p);
-	if (rc == OK)
-		rc = w->source->list(p->db, &p->arena, &p->edges, &p->n_edges);
-	if (!p->captured && (rc == OK || rc == E_DENIED))
-		w->sees = rc == OK;
+	if (rc != OK)
+		return rc;
+	/* The view must be later than the token, and than the start of each listed statement. */
+	age_ms = clock_ms() - w->answered_ms;
+	rc = w->source->list(p->db, age_ms < VIEW_AGE_MS ? age_ms : VIEW_AGE_MS,
+			     &p->arena, &p->edges, &p->n_edges);
+	if (!p->captured && (rc == OK || rc == E_AGAIN || rc == E_DENIED))
+		w->sees = rc != E_DENIED;
 	return rc == E_DENIED ? OK : rc;
 }
 
@@ -457,6 +463,7 @@ static void report(struct watcher *w, struct wait_poll *p)
 		return;
 	buf_clear(&w->missed);
 	w->token = reply.count;
+	w->answered_ms = clock_ms();
 	w->sees_all = reply.existed;
 	carry_out(w, p, reply.detail);
 }
@@ -483,7 +490,9 @@ static uint64_t poll_once(struct watcher *w)
 	if (p.db)
 		resource_give(r, p.db);
 	arena_fini(&p.arena);
-	return p.captured && p.n_rows == 0 ? QUIET_POLL_MS : POLL_MS;
+	/* Agents whose clocks differ can leave InnoDB no pause. */
+	return (p.captured && p.n_rows == 0) || rc == E_AGAIN ? QUIET_POLL_MS
+							      : POLL_MS;
 }
 
 void *wait_watch_run(void *resource)

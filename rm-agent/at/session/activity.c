@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+#define ER_LOCK_DEADLOCK 1213
+
 static void publish(struct treaty_at *at, enum session_activity activity)
 {
 	struct watched_session *s = &at->activity.watched;
@@ -79,6 +81,8 @@ static int fail_by_verdict(struct treaty_at *at, enum wait_reason reason,
 	buf_fini(&text);
 	if (reason != WAIT_DEADLOCK)
 		return rc;
+	if (at->dialect == DIALECT_MYSQL)
+		at->error.shown.native = ER_LOCK_DEADLOCK;
 	memcpy(at->error.holder, holder, strlen(holder) + 1);
 	if (at->queues && holder[0])
 		wait_victim_put_row(&at->error.row, bytes_of(holder));

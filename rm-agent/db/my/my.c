@@ -1,5 +1,7 @@
 #include "rm-agent/db/my/my.h"
 
+#include "base/decimal.h"
+
 static enum db_state my_state(struct db *db)
 {
 	struct my_db *m = my_of(db);
@@ -54,6 +56,7 @@ static int set_charset(struct charset *c, struct value setting)
 static int use_settings(struct my_db *m, const struct value *row)
 {
 	m->rollback_on_timeout = bytes_equal(row[2].data, BYTES("1"));
+	m->connection_id = decimal_prefix(row[3].data);
 	m->no_blocks = false;
 	if (set_charset(&m->db.charset, row[0]) == OK &&
 	    set_charset(&m->results, row[1]) == OK)
@@ -67,14 +70,15 @@ static int my_refresh(struct db *db)
 {
 	static const char sql[] = "SELECT @@character_set_client,"
 				  " @@character_set_results,"
-				  " @@innodb_rollback_on_timeout" MY_ALL_ROWS;
+				  " @@innodb_rollback_on_timeout,"
+				  " CONNECTION_ID()" MY_ALL_ROWS;
 	struct my_db *m = my_of(db);
 	const struct value *row;
 	struct arena arena;
 	int rc;
 
 	arena_init(&arena, db->mem, 512);
-	rc = query_row(m, sql, 3, &arena, &row);
+	rc = query_row(m, sql, 4, &arena, &row);
 	if (rc == OK)
 		rc = use_settings(m, row);
 	arena_fini(&arena);

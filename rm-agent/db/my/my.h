@@ -21,8 +21,9 @@ struct my_db;
 struct my_session_facts {
 	unsigned status; /* SERVER_STATUS_… of the last OK or EOF packet */
 	bool found_rows; /* CLIENT_FOUND_ROWS */
-	const char *database; /* the current one; "" for none */
-	const char *info;     /* as mysql_info(); may be NULL */
+	const char *database;   /* the current one; "" for none */
+	const char *info;       /* as mysql_info(); may be NULL */
+	uint32_t connection_id; /* of the handshake */
 };
 
 struct my_handle_facts {
@@ -63,6 +64,7 @@ struct my_db {
 	bool deferring;         /* my_client.c: the pipeline is on */
 	size_t unread;          /* my_client.c: replies that were deferred */
 	unsigned long version;  /* of the server: 101106 for 10.11.6 */
+	uint64_t connection_id; /* CONNECTION_ID() at the last db_refresh() */
 	struct charset results; /* of text that comes back */
 	bool lost;              /* the client library does not tell */
 	bool failed;            /* the server rolled the transaction back, which

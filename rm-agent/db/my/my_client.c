@@ -281,6 +281,7 @@ static struct my_session_facts client_session(struct my_db *m)
 		.found_rows = m->conn->client_flag & CLIENT_FOUND_ROWS,
 		.database = m->conn->db ? m->conn->db : "",
 		.info = mysql_info(m->conn),
+		.connection_id = (uint32_t)m->conn->thread_id,
 	};
 }
 

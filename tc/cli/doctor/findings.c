@@ -25,6 +25,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_WAITING_READS] = "waiting_reads",
 	[DOCTOR_OLD_SESSIONS] = "old_sessions",
 	[DOCTOR_WIDE_WAITS] = "wide_waits",
+	[DOCTOR_DEADLOCKS] = "deadlocks",
 	[DOCTOR_VERSION_COLUMNS] = "version_columns",
 	[DOCTOR_DURABLE_COMMITS] = "durable_commits",
 	[DOCTOR_VACUUM_BLOCKED] = "vacuum_blocked",

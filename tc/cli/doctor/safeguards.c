@@ -1,8 +1,11 @@
 #include "tc/cli/doctor/checks.h"
 
 #include "base/conf/compat.h"
+#include "rm-agent/db/wait_source.h"
 
 #define FIX_PROXY "start each proxy of this database with"
+#define FIX_GRANT                                                              \
+	"run this as the admin, with that user for USER, and restart the proxy or service"
 #define FIX_RECONNECT                                                          \
 	"restart the role's services; behind PgBouncer, first run this in its console"
 
@@ -67,6 +70,56 @@ static void check_parser_reads(struct exam *e)
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM,
 		"reads by key do not wait, so a block can commit a value that was rolled back");
 	doctor_fix(d, FIX_PROXY, "--wait-keys");
+}
+
+/* Through a proxy it is about phase two's login, which only the proxy can try. */
+static void check_innodb_deadlocks(struct exam *e)
+{
+	static const struct {
+		const char *lack, *cause, *remedy, *command;
+	} lacks[] = {
+		{ "performance_schema",
+		  "the server runs without the performance schema",
+		  "restart the server with", "performance_schema = ON" },
+		{ "process",
+		  "phase two's user may not see InnoDB's transactions",
+		  FIX_GRANT, "GRANT PROCESS ON *.* TO 'USER'" },
+		{ "data_lock_waits",
+		  "phase two's user may not see InnoDB's lock waits", FIX_GRANT,
+		  "GRANT SELECT ON performance_schema.data_lock_waits TO 'USER'" },
+		{ "connection_admin",
+		  "the proxy's user may not cancel this user's statements",
+		  "put this user into the proxy's setting database, or grant that one CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN)",
+		  NULL },
+	};
+	static const char field[] = " detector_lacks=";
+	const char *reported = strstr(e->proxy_report, field);
+	struct doctor *d = e->doctor;
+	struct bytes lack = BYTES("");
+
+	if (e->route == ROUTE_DIRECT)
+		lack = bytes_of(my_wait_source_lacks(e->db, NULL));
+	else if (reported)
+		lack = bytes_of(reported + strlen(field));
+	for (size_t i = 0; i < ARRAY_LEN(lacks); i++) {
+		if (!bytes_has_prefix(lack, bytes_of(lacks[i].lack)))
+			continue;
+		doctor_add(
+			d, DOCTOR_DEADLOCKS, FOUND_WARNING,
+			"%s, so a deadlock across services lasts until innodb_lock_wait_timeout",
+			lacks[i].cause);
+		doctor_fix(d, lacks[i].remedy, lacks[i].command);
+		return;
+	}
+	if (bytes_has_prefix(lack, BYTES("nothing")))
+		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
+			   "phase two's user can see and end lock waits");
+	else
+		doctor_add(
+			d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
+			lack.len > 0
+				? "a query for the privileges failed"
+				: "treaty-proxy does not serve this database, or is older than 0.9.0");
 }
 
 /* ---- under capture ---- */
@@ -239,6 +292,8 @@ void exam_safeguards(struct exam *e)
 	if (!e->capture->in_use) {
 		check_parser_reads(e);
 		check_strict_proxy(e);
+		if (db_dialect(e->db) == DIALECT_MYSQL)
+			check_innodb_deadlocks(e);
 		return;
 	}
 	check_level(e);

@@ -669,6 +669,116 @@ static void test_a_read_by_key_waits_if_asked_to(void **state)
 	app_close(&a, 1);
 }
 
+/* ---- MySQL: two transactions ---- */
+
+static void *wrap_my(void)
+{
+	void *conn = connect_to(MY);
+	struct treaty_at *at;
+
+	assert_int_equal(treaty_at_wrap_mysql(handle, conn, NULL, &at),
+			 TREATY_OK);
+	return conn;
+}
+
+static void test_no_read_shows_the_state_between_two_branches(void **state)
+{
+	struct app a;
+	void *other = wrap_my();
+
+	(void)state;
+	app_open(&a, MY, 50);
+	assert_int_equal(treaty_at_wait_keys(a.at, true), TREATY_OK);
+	expect(&a, "BEGIN", "");
+	expect(&a, "SELECT n FROM pen WHERE id = 3", "");
+	treaty_unbind(handle);
+	treaty_bind(a.holder);
+	assert_string_equal(run_on(MY, other, WANT_HELD_ROW).text, "");
+	assert_int_equal(treaty_commit(a.holder), TREATY_OK);
+	treaty_release(a.holder);
+	a.holder = NULL;
+	treaty_bind(a.tx);
+	expect(&a, "SELECT n FROM pen WHERE id = 1", "40001");
+	expect(&a, "ROLLBACK", "");
+	disconnect(MY, other);
+	app_close(&a, 2);
+}
+
+/* Moves 1 from one row to another, on two connections, so the server sees no cycle. */
+struct mover {
+	void *from, *to;
+	const char *debit, *credit;
+	pthread_barrier_t *both_hold;
+	unsigned attempts;
+	struct error conflict;
+	int rc;
+};
+
+static int attempt_move(struct treaty_tx *tx, void *ctx)
+{
+	struct mover *m = ctx;
+	struct error e = run_on(MY, m->from, "BEGIN");
+
+	(void)tx;
+	if (!e.text[0])
+		e = run_on(MY, m->from, m->debit);
+	if (m->attempts++ == 0)
+		(void)pthread_barrier_wait(m->both_hold);
+	if (!e.text[0])
+		e = run_on(MY, m->to, m->credit);
+	if (e.text[0] && !m->conflict.text[0])
+		m->conflict = e;
+	if (!e.text[0])
+		e = run_on(MY, m->from, "COMMIT");
+	(void)run_on(MY, m->from, "ROLLBACK");
+	return e.text[0] ? 1 : TREATY_OK;
+}
+
+static void *move(void *arg)
+{
+	const struct treaty_begin_options o = { .size = sizeof o,
+						.name = "move" };
+	struct mover *m = arg;
+
+	m->rc = treaty_retry(handle, &o, 0, attempt_move, m);
+	return NULL;
+}
+
+static void test_retry_repeats_the_victim_of_a_deadlock(void **state)
+{
+	pthread_barrier_t both_hold;
+	struct mover movers[] = {
+		{ wrap_my(), wrap_my(), "UPDATE pen SET n = n - 1 WHERE id = 2",
+		  "UPDATE pen SET n = n + 10 WHERE id = 3",
+		  .both_hold = &both_hold },
+		{ wrap_my(), wrap_my(), "UPDATE pen SET n = n - 1 WHERE id = 3",
+		  "UPDATE pen SET n = n + 100 WHERE id = 2",
+		  .both_hold = &both_hold },
+	};
+	pthread_t threads[2];
+	int n_victims = 0;
+	struct app a;
+
+	(void)state;
+	app_open(&a, MY, 50);
+	assert_int_equal(pthread_barrier_init(&both_hold, NULL, 2), 0);
+	for (size_t i = 0; i < 2; i++)
+		assert_int_equal(
+			pthread_create(&threads[i], NULL, move, &movers[i]), 0);
+	for (size_t i = 0; i < 2; i++)
+		assert_int_equal(pthread_join(threads[i], NULL), 0);
+	for (size_t i = 0; i < 2; i++) {
+		assert_int_equal(movers[i].rc, TREATY_OK);
+		n_victims +=
+			strstr(movers[i].conflict.text, "40001 1213 ") != NULL;
+		disconnect(MY, movers[i].from);
+		disconnect(MY, movers[i].to);
+	}
+	assert_int_equal(n_victims, 1);
+	(void)pthread_barrier_destroy(&both_hold);
+	app_close(&a, 109);
+}
+
 static int start(void **state)
 {
 	struct treaty_options o;
@@ -704,6 +814,9 @@ int main(void)
 		cmocka_unit_test(test_the_busy_timeout_does_not_end_a_wait),
 		cmocka_unit_test(test_a_cancel_ends_a_wait),
 		cmocka_unit_test(test_a_read_by_key_waits_if_asked_to),
+		cmocka_unit_test(
+			test_no_read_shows_the_state_between_two_branches),
+		cmocka_unit_test(test_retry_repeats_the_victim_of_a_deadlock),
 		cmocka_unit_test(test_a_long_wait_ends_when_the_lock_is_free),
 		cmocka_unit_test(
 			test_a_repeated_key_is_done_only_if_its_holder_commits),

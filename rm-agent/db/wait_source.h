@@ -1,9 +1,9 @@
-#ifndef RM_AGENT_AT_RESOURCE_WAIT_SOURCE_H
-#define RM_AGENT_AT_RESOURCE_WAIT_SOURCE_H
+#ifndef RM_AGENT_DB_WAIT_SOURCE_H
+#define RM_AGENT_DB_WAIT_SOURCE_H
 
 /*
- * What a kind of database server does for deadlock detection (wait_watch.h): it lists which
- * session waits for which, and ends a wait. It knows no xid.
+ * What a kind of database server does for deadlock detection (at/resource/wait_watch.h):
+ * it lists which session waits for which, and ends a wait. It knows no xid.
  *
  * A session's id is the server's own, as db_facts.session has it. Only the watcher's thread
  * calls these functions, on a connection of phase two, and with no transaction open.
@@ -22,15 +22,16 @@ struct wait_edge {
 
 struct wait_source {
 	/*
-	 * All lock waits of the server, as they are at some time during the call, in the arena.
+	 * All lock waits of the server, in the arena, as they are at some time during the call or
+	 * up to `age_ms` before it.
 	 * A waiter has an edge to each session that holds its lock. It has one to a session that
 	 * is merely ahead in the queue only if no holder is in its way.
 	 *
-	 * E_DENIED: the login lacks a right. E_AGAIN: there is no fresh view this time.
+	 * E_DENIED: the login lacks a right. E_AGAIN: it has them, but no fresh view this time.
 	 * Otherwise codes as db_exec().
 	 */
-	int (*list)(struct db *db, struct arena *arena, struct wait_edge **out,
-		    size_t *n);
+	int (*list)(struct db *db, uint64_t age_ms, struct arena *arena,
+		    struct wait_edge **out, size_t *n);
 	/*
 	 * Fails the waiter's statement with an error of the class DB_CANCELLED, and sets *done,
 	 * unless it sees that the wait is over. The session's owner cannot return from its call
@@ -39,6 +40,13 @@ struct wait_source {
 	int (*cancel)(struct db *db, const struct wait_edge *edge, bool *done);
 };
 
-extern const struct wait_source pg_wait_source;
+extern const struct wait_source pg_wait_source, my_wait_source;
+
+/*
+ * MySQL, for the doctor: names the first thing that the login of `db` lacks to see and end the waits
+ * of `user`, or with NULL its own: "process", "performance_schema", "data_lock_waits" or
+ * "connection_admin". Otherwise "nothing", or "unknown" if a query fails.
+ */
+const char *my_wait_source_lacks(struct db *db, const char *user);
 
 #endif

@@ -98,6 +98,7 @@ static void keep_warnings(struct call *c)
 	static const char show[] = "SHOW WARNINGS";
 
 	if ((c->shape->said.warnings > 0 || c->shape->said.number > 0) &&
+	    !mysql_more_results(c->mysql) &&
 	    mysql_real_query(c->mysql, show, sizeof show - 1) == 0)
 		c->shape->warnings = mysql_store_result(c->mysql);
 }
@@ -469,7 +470,7 @@ my_bool treaty_mysql_more_results(MYSQL *mysql)
 	struct treaty_at *at = at_find(mysql);
 	struct mysql_shape *s = at ? at->shape : NULL;
 
-	return s && s->aside ? s->more != NULL : mysql_more_results(mysql);
+	return (s && s->aside && s->more) || mysql_more_results(mysql);
 }
 
 int treaty_mysql_next_result(MYSQL *mysql)
@@ -479,9 +480,13 @@ int treaty_mysql_next_result(MYSQL *mysql)
 
 	if (!s || !s->aside)
 		return mysql_next_result(mysql);
-	if (!s->more)
+	if (s->more)
+		return !take_next(s, mysql);
+	if (!mysql_more_results(mysql))
 		return -1;
-	return !take_next(s, mysql);
+	/* The text has run as a whole, as after mysql_set_server_option(). */
+	clear(s);
+	return mysql_next_result(mysql);
 }
 
 unsigned int treaty_mysql_field_count(MYSQL *mysql)

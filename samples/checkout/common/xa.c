@@ -2,6 +2,8 @@
 #include "samples/checkout/common/hold.h"
 #include "samples/checkout/common/sql.h"
 
+#define NO_XA "SQLite has no XA; start the demo with --db servers --mode xa"
+
 bool xa_start(struct app *app)
 {
 	if (database_kind_of(app->dsn) == SQLITE)
@@ -44,7 +46,7 @@ bool xa_branch(struct app *app, struct exchange *x, barrier_work work,
 	int rc;
 
 	if (!app->xa) {
-		answer_error(x, 400, "SQLite has no XA");
+		answer_error(x, 400, NO_XA);
 		return false;
 	}
 	c = database_take(app->xa);
@@ -85,7 +87,7 @@ static bool first_time(struct app *app, const char *xid)
 void xa_participate(struct app *app, struct exchange *x, barrier_work work)
 {
 	if (!app->xa)
-		answer_error(x, 400, "SQLite has no XA");
+		answer_error(x, 400, NO_XA);
 	else if (!first_time(app, x->xid))
 		answer_error(x, 409, "this request was here before");
 	else

@@ -171,6 +171,8 @@ def dead_letter(stack):
         stack.transaction(xid) or {}).get("hung"))
     until("the others to hear of it all the same",
           lambda: changed(stack, "u18", before) == [20, 20, 1, 0, 1])
+    again = stack.checkout("dead", once=True, user="u18", item="book")
+    check(again[0] == 200, f"a repeat of the paid checkout got {again}")
     shown = stack.treaty("message", "dead")
     check("out of service" in shown.stdout, shown.stdout)
     stack.must("POST", "notify", "/down", {"down": 0})

@@ -29,6 +29,8 @@ static enum outcome outcome_of(struct app *app, const char *xid)
 	case TREATY_STATUS_COMMIT_RETRYING:
 	case TREATY_STATUS_ASYNC_COMMITTING:
 	case TREATY_STATUS_COMMITTED:
+	/* As with a dead letter. Not CommitFailed, from which a saga can still turn back. */
+	case TREATY_STATUS_COMMIT_RETRY_TIMEOUT:
 		return COMMITTED;
 	case TREATY_STATUS_ROLLBACKED:
 	case TREATY_STATUS_TIMEOUT_ROLLBACKED:

@@ -144,7 +144,7 @@ static int explain(int code, const struct treaty_call *call, int status,
 	if (v->has_thrown)
 		return agent_fail(
 			code,
-			"%s answered %d without a receipt: its handler has thrown, and an exception handler has answered",
+			"%s answered %d without a receipt: its handler has failed, and an error handler has answered",
 			call->name, status);
 	return agent_fail(
 		code,

@@ -426,7 +426,7 @@ static int hold_commit(struct core *c, struct gtx *g, const struct request *rq)
 static const char *what_happened(const struct work_entry *e)
 {
 	if (e->mode == WORK_OF_CALL && e->state == WORK_OPEN)
-		return "left work in it, but its caller has no receipt: the handler failed after a write, its response was lost, or the request was repeated; run the block again, return a decline instead of throwing it, or on HTTP put the route behind Once";
+		return "left work in it, but its caller has no receipt: the handler failed after a write, its response was lost, or the request was repeated; run the transaction again; with a package, return a decline instead of throwing it, or on HTTP put the route behind Once";
 	if (e->mode == WORK_OF_CALL && e->state == WORK_FAILED)
 		return "lost work, or got a success without a receipt from a service that it called; see its log";
 	if (e->state == WORK_OPEN)

@@ -3,6 +3,7 @@
 #include "rm-agent/calls/scope.h"
 #include "rm-agent/handle.h"
 #include "rm-agent/pending.h"
+#include "rm-agent/tx.h"
 
 #include <stdio.h>
 
@@ -55,12 +56,20 @@ static int try_failed(struct treaty_tcc *op, int rc)
 
 static int run_try(struct treaty_tcc *op, void *arg)
 {
-	int rc;
+	struct treaty *t = op->tx->t;
+	struct treaty_tx *outside = NULL;
+	/* Otherwise its writes on a wrapped connection are undone twice: by AT, and by cancel. */
+	int rc = compat_has(t->compat, RUNS_TRIES_OUTSIDE)
+			 ? treaty_outside(t, &outside)
+			 : OK;
 
+	if (rc != OK)
+		return rc;
 	agent_error_clear();
 	callback_enter();
 	rc = op->action->a.on_try(op->action->ctx, op, arg);
 	callback_leave();
+	(void)treaty_release(outside);
 	if (rc != OK)
 		return try_failed(op, rc);
 	return treaty_tcc_save(op);

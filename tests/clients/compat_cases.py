@@ -222,6 +222,8 @@ ELSEWHERE = {
     "its own idle caller": ("tests/clients/deadlock_cases.py", "a_wait_for_the_own_caller_fails_only_with_0_9"),
     "wrapped connection refuses": (STRICT_TESTS, "test_the_variables_decide_for_an_ordinary_handle"),
     "`treaty_at_wait_keys()`": (STRICT_TESTS, "test_a_read_by_key_waits_on_a_strict_handle"),
+    "`on_try` runs": (STRICT_TESTS, "test_only_its_cancel_undoes_a_try"),
+    "is marked as outside": (STRICT_TESTS, "test_an_outside_write_waits_for_an_undecided_row"),
     "a bare `false`": ("tests/clients/java/neighbours/run.py", "a_participant_that_returns_false_has_failed"),
     "load balancer resolves": ("tests/clients/java/neighbours/run.py", "a_balanced_name_must_be_listed"),
     "`@Scheduled`": ("tests/clients/java/neighbours/run.py", "listeners_and_scheduled_methods_start_outside"),

@@ -63,16 +63,41 @@ bool no_xid_restricts(struct treaty_at *at)
 	return forbidden_intents(rule_of(at)) && !at->behind_barrier;
 }
 
+/* AT would undo the write, and the barrier's row would stay. A cancel would then undo it again. */
+static int check_barrier(struct treaty_at *at, struct bytes sql)
+{
+	struct treaty_tx *tx =
+		at->behind_barrier ? at->link.current(at->link.ctx) : NULL;
+
+	if (!tx || !db_has(at->db, RUNS_TRIES_OUTSIDE) ||
+	    !intent_of(at->dialect, sql, INTENT_WRITES))
+		return OK;
+	return at_fail(
+		at, E_STATE,
+		"refused: a write behind a barrier must not join %s, whose rollback would undo it and keep the barrier's row; put the whole local transaction in treaty_outside()",
+		treaty_xid(tx));
+}
+
 int no_xid_admit(struct treaty_at *at, struct bytes sql)
 {
 	const unsigned found = find_forbidden(at, rule_of(at), sql);
 
 	if (!found)
-		return OK;
+		return check_barrier(at, sql);
 	return at_fail_agent(
 		at,
 		unbound_refuse(at->link.handle,
 			       found & INTENT_WRITES ? "a write" : "a read"));
+}
+
+/* ---- global locks ---- */
+
+bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql)
+{
+	return at->link.treatyd && rule_of(at) == UNBOUND_OUTSIDE &&
+	       db_has(at->db, OUTSIDE_RESPECTS_LOCKS) &&
+	       !capture_is_in_use(capture_known_mode(at->resource)) &&
+	       intent_of(at->dialect, sql, INTENT_WRITES);
 }
 
 /* ---- strict roles ---- */
@@ -118,7 +143,8 @@ bool no_xid_needs_engine(struct treaty_at *at, struct bytes sql)
 {
 	const enum unbound_rule rule = rule_of(at);
 
-	return find_forbidden(at, rule, sql) || needs_mark(at, rule, sql);
+	return find_forbidden(at, rule, sql) || needs_mark(at, rule, sql) ||
+	       no_xid_respects_locks(at, sql);
 }
 
 int no_xid_mark(struct treaty_at *at)

@@ -10,7 +10,7 @@
  *  - It goes by keywords (text/intent.h), so a read costs no round trip. A strict role also
  *    stops a write inside a function.
  *  - A local transaction that has called a barrier passes. That ends when a wrapped call ends the
- *    transaction, or finds none open.
+ *    transaction, or finds none open. Under a global transaction, its writes are refused instead.
  *  - A proxy's sessions have no rule, because the gate decides for them.
  */
 
@@ -18,7 +18,7 @@
 
 /* Whether the rule can refuse a statement now. One whose text is unknown must then not run. */
 bool no_xid_restricts(struct treaty_at *at);
-/* Whether the text must go through the engine, to be refused or marked. It may ask the server
+/* Whether the text must go through the engine, to be refused, checked or marked. It may ask the server
  * once in a connection's life. */
 bool no_xid_needs_engine(struct treaty_at *at, struct bytes sql);
 /* E_STATE, with the connection's error set, if the rule forbids the text. */
@@ -28,6 +28,8 @@ void no_xid_follow(struct treaty_at *at, struct bytes sql);
 /* Call it around a change of the local transaction that has no text. */
 void no_xid_sync(struct treaty_at *at);
 
+/* Whether the text is an outside write, and only the coordinator knows the locks on its rows. */
+bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql);
 /* Whether the text is outside, and the session's strict role could refuse it. */
 bool no_xid_needs_mark(struct treaty_at *at, struct bytes sql);
 /* Runs one such statement as it is, with treaty.strict off until its local transaction ends. Codes

@@ -284,7 +284,7 @@ static int write_unknown_rows(struct work w)
 	return end_conflict(&wait, rc);
 }
 
-static bool is_beyond_engine(const struct treaty_at *at, int rc)
+bool outside_is_beyond_engine(const struct treaty_at *at, int rc)
 {
 	/* The table is missing, as the server has said. */
 	if (strcmp(at->error.sqlstate, "42P01") == 0 ||
@@ -363,7 +363,7 @@ static int write_known_rows(const struct work *fresh)
 		}
 		if (c.holder[0] || (once && w.ran))
 			return end_conflict(&wait, rc);
-		if (is_beyond_engine(at, rc))
+		if (outside_is_beyond_engine(at, rc))
 			return write_unknown_rows(*fresh);
 		if (w.locks_gaps != locks_gaps)
 			locks_gaps = true;
@@ -384,7 +384,7 @@ static int lock_known_rows(const struct work *fresh)
 	rc = protect_read(&w);
 	if ((rc == E_UNSUPPORTED || rc == E_LIMIT) && !w.run->result.native &&
 	    db_state(at->db) != DB_FAILED) {
-		const bool unknown_rows = is_beyond_engine(at, rc);
+		const bool unknown_rows = outside_is_beyond_engine(at, rc);
 
 		w = *fresh;
 		at_error_clear(at);

@@ -25,7 +25,10 @@ enum outside_check {
 	OUTSIDE_BEFORE,
 };
 
-/* All return the codes of at_run_statement(), and need treaty_at.outside. */
+/* Whether a statement has failed with rc only because the engine cannot tell its rows. */
+bool outside_is_beyond_engine(const struct treaty_at *at, int rc);
+
+/* All others return the codes of at_run_statement(), and need treaty_at.outside. */
 
 MUST_CHECK int outside_classify(struct treaty_at *at,
 				const struct sql_script *script,

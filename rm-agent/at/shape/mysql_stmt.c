@@ -606,7 +606,8 @@ my_bool treaty_mysql_stmt_send_long_data(MYSQL_STMT *stmt, unsigned int param,
 	struct treaty_at *at = at_find(stmt->mysql);
 	struct my_stmt *s = find(stmt);
 
-	if (!at || !s || param >= s->n_binds || !at_concerned(at))
+	if (!at || !s || param >= s->n_binds ||
+	    !(at_concerned(at) || no_xid_respects_locks(at, own_text(s))))
 		return mysql_stmt_send_long_data(stmt, param, data, length);
 	buf_put(&s->longs[param].data,
 		(struct bytes){ (const uint8_t *)data, length });

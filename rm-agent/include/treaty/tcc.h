@@ -30,6 +30,9 @@
  *    agent's workers or in treaty_process(). They must return: an exception or
  *    a longjmp that leaves one breaks the program. treaty_close() is refused
  *    in them, and on_try does not end or unbind the transaction.
+ *  - At level 0.9, on_try runs as in treaty_outside(). Below it, the
+ *    transaction stays bound, so on_try must not write on a connection that is
+ *    wrapped for AT: the rollback and cancel would both undo that.
  *  - Arguments are borrowed for the call; what a callback gets, until it
  *    returns.
  */

@@ -9,6 +9,7 @@
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
 #include <treaty/sqlite.h>
+#include <treaty/tcc.h>
 #include <treaty/xa.h>
 
 #include <pthread.h>
@@ -147,7 +148,9 @@ static void passes(struct client *c, enum call call, const char *sql)
 {
 	if (!run(c, call, sql))
 		fail_msg("database %d, call %d: %s: %s", c->kind, call, sql,
-			 treaty_last_error());
+			 c->kind == MY && call == NATIVE
+				 ? treaty_mysql_error(c->conn)
+				 : treaty_last_error());
 }
 
 static void is_refused(struct client *c, enum call call, const char *sql)
@@ -559,6 +562,142 @@ static void test_a_read_by_key_waits_on_a_strict_handle(void **state)
 	level_set("unset");
 }
 
+/* The balance after a top-up of 5 beside a debit that is then rolled back. */
+static int64_t top_up_beside_a_rollback(struct treaty *t, enum kind kind,
+					enum call call)
+{
+	struct client holder = client_open(strict, kind);
+	struct client c = client_open(t, kind);
+	struct treaty_tx *held, *outside;
+	pthread_t thread;
+	void *ended;
+
+	must(treaty_begin(strict, "pay", 30000, &held));
+	passes(&holder, EXEC, DEBIT);
+	assert_ptr_equal(treaty_unbind(strict), held);
+	must(treaty_outside(t, &outside));
+	must(pthread_create(&thread, NULL, roll_back_soon, held));
+	passes(&c, call, "UPDATE wallet SET balance = balance + 5");
+	must(treaty_release(outside));
+	must(pthread_join(thread, &ended));
+	assert_non_null(ended);
+	must(treaty_release(held));
+	(void)client_close(&c);
+	return client_close(&holder);
+}
+
+static void test_an_outside_write_waits_for_an_undecided_row(void **state)
+{
+	(void)state;
+	for (enum kind kind = PG; kind < KINDS; kind++)
+		for (enum call call = EXEC; call < CALLS; call++)
+			assert_int_equal(
+				top_up_beside_a_rollback(strict, kind, call),
+				105);
+}
+
+static void test_an_outside_write_runs_if_its_rows_are_unknown(void **state)
+{
+	static const char *const script[] = {
+		"CREATE TABLE keyless (n int)",
+		"INSERT INTO keyless VALUES (1), (2), (3)",
+		"UPDATE keyless SET n = n + 10",
+		"BEGIN",
+		"DELETE FROM keyless WHERE n = 13",
+		"UPDATE keyless SET n = n + 100 WHERE n = 11; DELETE FROM keyless WHERE n = 0",
+		"COMMIT",
+	};
+
+	(void)state;
+	for (enum kind kind = PG; kind < KINDS; kind++) {
+		struct client c = client_open(strict, kind);
+		struct treaty_tx *outside;
+
+		if (kind == MY)
+			must(mysql_set_server_option(
+				c.conn, MYSQL_OPTION_MULTI_STATEMENTS_ON));
+		must(treaty_outside(strict, &outside));
+		for (size_t i = 0; i < ARRAY_LEN(script); i++) {
+			passes(&c, NATIVE, script[i]);
+			while (kind == MY && treaty_mysql_more_results(c.conn))
+				must(treaty_mysql_next_result(c.conn));
+		}
+		must(treaty_release(outside));
+		assert_int_equal(sql_ask(c.dsn, "SELECT sum(n) FROM keyless"),
+				 123);
+		(void)client_close(&c);
+	}
+}
+
+/* ---- a try on a wrapped connection ---- */
+
+static int debit_in_try(void *ctx, struct treaty_tcc *op, void *client)
+{
+	(void)ctx;
+	(void)op;
+	passes(client, NATIVE, "BEGIN");
+	call_barrier(client);
+	passes(client, NATIVE, DEBIT);
+	passes(client, NATIVE, "COMMIT");
+	return TREATY_OK;
+}
+
+static enum treaty_tcc_outcome do_nothing(void *ctx, struct treaty_tcc *op)
+{
+	(void)ctx;
+	(void)op;
+	return TREATY_TCC_DONE;
+}
+
+/* Its cancel does nothing, so only AT could restore the balance. */
+static int64_t balance_after_a_cancelled_try(struct treaty *t, enum kind kind)
+{
+	static const char *const names[] = { "try-pg", "try-my", "try-lite" };
+	const struct treaty_tcc_action action = { .size = sizeof action,
+						  .on_try = debit_in_try,
+						  .on_confirm = do_nothing,
+						  .on_cancel = do_nothing };
+	struct client c = client_open(t, kind);
+	struct treaty_tx *tx;
+
+	must(treaty_tcc_register(t, names[kind], &action, NULL));
+	must(treaty_begin(t, "pay", 30000, &tx));
+	must(treaty_tcc_try(t, names[kind], NULL, &c));
+	assert_ptr_equal(treaty_current(t), tx);
+	must(treaty_rollback(tx, "declined"));
+	must(treaty_release(tx));
+	return client_close(&c);
+}
+
+static void test_only_its_cancel_undoes_a_try(void **state)
+{
+	struct treaty *old;
+
+	(void)state;
+	for (enum kind kind = PG; kind < KINDS; kind++) {
+		struct client c = client_open(strict, kind);
+		struct treaty_tx *tx;
+
+		must(treaty_begin(strict, "pay", 30000, &tx));
+		passes(&c, NATIVE, "BEGIN");
+		call_barrier(&c);
+		passes(&c, NATIVE, READ);
+		is_refused(&c, NATIVE, DEBIT);
+		passes(&c, NATIVE, "ROLLBACK");
+		passes(&c, NATIVE, DEBIT);
+		must(treaty_rollback(tx, "declined"));
+		must(treaty_release(tx));
+		assert_int_equal(client_close(&c), 100);
+		assert_int_equal(balance_after_a_cancelled_try(strict, kind),
+				 70);
+	}
+	level_set("0.8");
+	old = open_by(treaty_open);
+	assert_int_equal(balance_after_a_cancelled_try(old, MY), 100);
+	must(treaty_close(old));
+	level_set("unset");
+}
+
 /* Rows that an UPDATE without an effect reports: phase two's settings count it. */
 static uint64_t rows_affected_in_xa(struct treaty *t)
 {
@@ -664,6 +803,11 @@ int main(void)
 		cmocka_unit_test(
 			test_the_variables_decide_for_an_ordinary_handle),
 		cmocka_unit_test(test_a_read_by_key_waits_on_a_strict_handle),
+		cmocka_unit_test(
+			test_an_outside_write_waits_for_an_undecided_row),
+		cmocka_unit_test(
+			test_an_outside_write_runs_if_its_rows_are_unknown),
+		cmocka_unit_test(test_only_its_cancel_undoes_a_try),
 		cmocka_unit_test(
 			test_two_handles_of_one_process_keep_their_levels),
 	};

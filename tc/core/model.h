@@ -256,6 +256,7 @@ struct waiter {
 	uint64_t since_ms;
 	/* deadlock.h: a transaction in its way, and the report at which it first was. */
 	uint64_t blocker, blocked_since;
+	struct list of_core; /* on detector.waiters */
 	struct list of_peer;
 	struct list refused; /* on core.refused */
 	struct answer answer;
@@ -312,6 +313,7 @@ struct hold {
 /* See deadlock.h. */
 struct detector {
 	struct list reports; /* of struct wait_report */
+	struct list waiters; /* of struct waiter */
 	uint64_t n_reports;  /* that have arrived */
 	struct given_verdict *verdicts;
 	size_t n_verdicts;

@@ -272,13 +272,11 @@ static void build_graph(struct cycle_search *s)
 			}
 		}
 	}
-	LIST_EACH(at, &c->locks.waiting) {
-		const struct lock_party *party =
-			CONTAINER_OF(at, struct lock_seeker, waiting)->party;
+	LIST_EACH(node, &c->detector.waiters) {
+		struct waiter *w = CONTAINER_OF(node, struct waiter, of_core);
 
-		LIST_EACH(node, &party->waits)
-			add_waiter(s, CONTAINER_OF(node, struct waiter,
-						   wait.of_party));
+		if (w->wait.party) /* else it was refused */
+			add_waiter(s, w);
 	}
 }
 
@@ -663,7 +661,8 @@ int handle_waits(struct core *c, const struct request *rq)
 int handle_victim(struct core *c, const struct request *rq)
 {
 	const uint64_t number = number_of_xid(c, rq->xid);
-	struct answer a = answer_to(rq, OK);
+	const struct gtx *g = gtx_of_xid(c, rq->xid);
+	struct answer a = g ? answer_about(rq, OK, g) : answer_to(rq, OK);
 	struct given_verdict *v = NULL;
 	struct bytes holder = BYTES("");
 	struct buf text, row;

@@ -354,6 +354,7 @@ enum http_verdict http_victim_said(const struct http_api *api,
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_text(&j, "xid", call->xid);
+	json_text(&j, "status", bytes_of(gtx_status_name((int)reply->status)));
 	if (reply->count != WAIT_REASON_NONE) {
 		json_text(&j, "reason", bytes_of(reasons[reply->count]));
 		json_text(&j, "message", reply->detail);

@@ -4,12 +4,28 @@ The other local transactions are psql's, which stay open while the service runs.
 the detector's protocol.
 """
 
+import itertools
+import json
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
-from cases import Service, also_direct, block, direct_case, in_every_way, insert, same, since, sql, unique
+from cases import (
+    Service,
+    also_direct,
+    block,
+    direct_case,
+    in_every_way,
+    insert,
+    same,
+    since,
+    slow,
+    sql,
+    unique,
+    with_waiting_reads,
+)
 from queue_cases import without_level
 from world import Shell, fetch, until
 
@@ -106,3 +122,36 @@ def a_statement_timeout_is_no_conflict(s: Service, hook: str) -> None:
     s.tc.decide(other, "rollback")
     assert answer["error"]["kind"] != "conflict" and "statement timeout" in answer["error"]["text"], answer
     same(len(answer["results"]), 1)
+
+
+@slow
+@direct_case
+@since("0.9")
+@with_waiting_reads
+def a_reader_of_the_oldest_rows_does_not_starve(s: Service, hook: str) -> None:
+    (oldest,), done = new_items(s, hook, 1), threading.Event()
+
+    def keep_inserting() -> None:
+        """Each row stays undecided until the next two are there, and so for over a second."""
+        undecided = []
+        for n in itertools.count():
+            undecided.append(xid := s.tc.begin())
+            with local_transaction(s, hook, xid) as buyer:
+                ((body,),) = buyer(f"{insert(f'{oldest}-{n}')}; SELECT treaty_at.seal('{xid}')")
+                s.tc.api(f"transactions/{xid}/branches", json.loads(body))
+                buyer("COMMIT")
+            if len(undecided) > 2:
+                s.tc.decide(undecided.pop(0), "commit")
+            if done.wait(0.6):
+                break
+        for xid in undecided:
+            s.tc.decide(xid, "commit")
+
+    with ThreadPoolExecutor(1) as pool:
+        buyers = pool.submit(keep_inserting)
+        until("a row is undecided", lambda: len(s.items(hook, oldest)) > 1)
+        take = f"SELECT id FROM items WHERE id LIKE '{oldest}%' ORDER BY id LIMIT 1 FOR UPDATE"
+        answer = run(s, block(sql(hook, "commit", take), attempts=4))
+        done.set()
+        buyers.result()
+    same((answer["error"], sum(isinstance(result, str) for result in answer["results"])), (None, 3))

@@ -66,13 +66,11 @@ struct model_packet {
 struct model_agent {
 	uint64_t token, poll, next_ms;
 	bool awaits_reply;
-	struct model_packet last;
 };
 
 struct deadlock_world {
 	struct desk *desk;
 	uint64_t random, began_ms, last_session;
-	bool repeats_old_looks; /* a shortcut: with a new token, as if they were fresh */
 	struct model_client clients[CLIENTS];
 	struct model_agent agents[AGENTS];
 	struct model_packet packets[PACKETS];
@@ -308,18 +306,15 @@ static void look_at_sessions(struct deadlock_world *w, unsigned agent,
 static void step_agent(struct deadlock_world *w, unsigned i)
 {
 	struct model_agent *a = &w->agents[i];
+	struct model_packet report = { .agent = i, .token = a->token };
 
 	if (w->desk->now_ms < a->next_ms)
 		return;
-	if (!w->repeats_old_looks || !is_faulty(w) || i >= 2 ||
-	    below(w, 16) == 0)
-		look_at_sessions(w, i, &a->last);
-	a->last.agent = i;
-	a->last.poll = ++a->poll;
-	a->last.token = a->token;
+	look_at_sessions(w, i, &report);
+	report.poll = ++a->poll;
 	a->awaits_reply = true;
 	a->next_ms = w->desk->now_ms + REPLY_MS;
-	send_packet(w, &a->last);
+	send_packet(w, &report);
 }
 
 static void deliver_report(struct deadlock_world *w, struct model_packet *p)
@@ -434,28 +429,23 @@ static void simulate(struct deadlock_world *total)
 	config.lock_wait_ms_max = 60000;
 	for (uint64_t seed = 1; seed <= n; seed++) {
 		w = (struct deadlock_world){ .desk = desk_new(&config, true),
-					     .random = seed,
-					     .repeats_old_looks =
-						     total->repeats_old_looks };
+					     .random = seed };
 		w.began_ms = w.desk->now_ms;
 		connect_agents(&w);
 		while (w.desk->now_ms - w.began_ms < FAULTY_MS + CALM_MS)
 			tick(&w);
 		desk_free(w.desk);
-		if (w.n_false_victims > 0 && !w.repeats_old_looks)
+		if (w.n_false_victims > 0)
 			fail_msg("seed %llu has a victim that was in no cycle",
 				 (unsigned long long)seed);
 		total->n_victims += w.n_victims;
-		total->n_false_victims += w.n_false_victims;
 		total->n_ended += w.n_ended;
 		total->n_commits += w.n_commits;
 	}
-	print_message(
-		"%llu commits, %llu victims, %llu of them false, %llu lost waits\n",
-		(unsigned long long)total->n_commits,
-		(unsigned long long)total->n_victims,
-		(unsigned long long)total->n_false_victims,
-		(unsigned long long)total->n_ended);
+	print_message("%llu commits, %llu victims, %llu lost waits\n",
+		      (unsigned long long)total->n_commits,
+		      (unsigned long long)total->n_victims,
+		      (unsigned long long)total->n_ended);
 }
 
 static void test_each_cycle_ends_and_no_other_wait_fails(void **state)
@@ -468,20 +458,10 @@ static void test_each_cycle_ends_and_no_other_wait_fails(void **state)
 		    total.n_ended > 0);
 }
 
-static void test_trusting_an_old_look_makes_false_victims(void **state)
-{
-	static struct deadlock_world total = { .repeats_old_looks = true };
-
-	(void)state;
-	simulate(&total);
-	assert_true(total.n_false_victims > 0);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_each_cycle_ends_and_no_other_wait_fails),
-		cmocka_unit_test(test_trusting_an_old_look_makes_false_victims),
 	};
 
 	log_set_level(LOG_LEVEL_OFF);

@@ -303,6 +303,7 @@ func finish(ctx context.Context, changed bool, err error) {
 	if c == nil || c.finished {
 		return
 	}
+	c.statement.ExplainCancel(err)
 	c.scope.NoteResult(c.issued, err)
 	if c.finished = true; c.statement == nil {
 		c.session.After(changed, !c.pg.IsClosed() && c.pg.TxStatus() != 'I', err)

@@ -218,6 +218,7 @@ func (w *wire) finish(s *watch) {
 		w.err = errors.New("treaty: the statement was abandoned")
 		return
 	}
+	state := scope.SQLState(s.err) // Finish rewrites the cancel of a deadlock's victim
 	again, err := s.statement.Finish(replayer{w, s.request}, s.changed, !s.streaming && isReplayable(s.request), s.err)
 	if again {
 		s.response = response{}
@@ -225,11 +226,11 @@ func (w *wire) finish(s *watch) {
 		_, w.err = w.socket.Write(s.request)
 		return
 	}
-	if err == s.err {
+	if err == s.err && scope.SQLState(err) == state {
 		s.unchecked = s.unchecked && err != nil
 		w.release(s)
 	} else {
-		if s.streaming && !s.copies {
+		if s.streaming && !s.copies && err != s.err {
 			s.statement.Lose(err)
 		}
 		if w.err == nil || scope.SQLState(err) != "" {

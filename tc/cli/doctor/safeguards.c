@@ -262,6 +262,31 @@ static void check_old_sessions(struct exam *e)
 	}
 }
 
+static void check_captured_deadlocks(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+	struct db_result r;
+
+	if (e->capture->state.version < CAPTURE_VERSION_DETECTOR) {
+		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED,
+			   "capture's functions are older than 0.9.0");
+		return;
+	}
+	if (!exam_query(e, DOCTOR_DEADLOCKS,
+			"SELECT treaty_at.missing_detector_grant()", &r))
+		return;
+	if (column_is(&r, 0, "")) {
+		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
+			   "capture's admin can see and end lock waits");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_DEADLOCKS, FOUND_WARNING,
+		"capture's admin may not see or cancel other roles' statements, so a deadlock across services can last for ever");
+	doctor_fix(d, "run this as a role that may grant them",
+		   arena_text(&d->cli->arena, db_value(&r, 0, 0).data));
+}
+
 static void check_wide_waits(struct exam *e)
 {
 	struct doctor *d = e->doctor;
@@ -300,6 +325,7 @@ void exam_safeguards(struct exam *e)
 	check_strict_role(e);
 	check_captured_reads(e);
 	check_old_sessions(e);
+	check_captured_deadlocks(e);
 	if (e->capture->state.wait_reads)
 		check_wide_waits(e);
 }

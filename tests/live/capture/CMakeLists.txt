@@ -44,6 +44,7 @@ capture_script(service_role live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture
 capture_script(kept_locks live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks extra AS mysql/capture_kept_locks
                ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell> SERVERS_MARIADB=mysql SERVERS_POSTGRESQL=postgresql18)
+capture_script(deadlocks long ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(rivals long ENVIRONMENT COUNT=25 CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 # On the newest server too, which `make test` does not install.
 capture_script(routes extra AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)

@@ -244,7 +244,7 @@ def each_part_of_the_install():
     said = shell(expect({"capture_level": "problem"}, POOLED), TREATY_COMPAT="").stdout
     check("the level", f"Level: {ADVISED}" in said, said)
     admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
-    unknown = dict.fromkeys(("old_sessions", "wide_waits", "no_agent", "agents"), "not_checked")
+    unknown = dict.fromkeys(("old_sessions", "wide_waits", "deadlocks", "no_agent", "agents"), "not_checked")
     shell(expect({"capture_version": "problem"} | unknown, POOLED))
     admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "lockVersion" int)""")
     shell(expect({"version_columns": "warning"}, POOLED))

@@ -205,6 +205,7 @@ type Statement struct {
 	awaitsLocks     bool // Finish calls wait_for_locked_rows()
 	inFlight        *Work
 	mayBeFirstWrite bool // in the application's own local transaction
+	askedForVerdict bool
 	backoff         time.Duration
 	deadline        time.Time // for repeats
 }
@@ -230,7 +231,7 @@ func (d *Direct) Start(ctx context.Context, conn Conn, queries ...string) (*Stat
 		d.setStatus(status)
 	}
 	if err := d.start(conn, st, queries); err != nil {
-		st.explainCancel(err)
+		st.ExplainCancel(err)
 		if st.Wrapped || st.Kind == TextCommit {
 			conn.Rollback()
 			d.end(err, st.Wrapped)
@@ -595,7 +596,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 			return true, nil
 		}
 	}
-	st.explainCancel(err)
+	st.ExplainCancel(err)
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {
@@ -623,7 +624,7 @@ func (st *Statement) commit(conn Conn, err error) error {
 	d, l := st.direct, &st.direct.local
 	if err == nil && l.joined {
 		err = d.prepareCommit(st.ctx, conn)
-		st.explainCancel(err)
+		st.ExplainCancel(err)
 	}
 	if err == nil {
 		err = l.refusal

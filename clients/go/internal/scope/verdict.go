@@ -17,13 +17,16 @@ type Verdict struct {
 	Row     string `json:"row"`
 }
 
-// explainCancel rewrites the driver's error if the deadlock detector has caused it. The error keeps its
-// type, so that the application sees the same as through the proxy.
-func (st *Statement) explainCancel(err error) {
+// ExplainCancel rewrites the driver's error if the deadlock detector has caused it. The error keeps its
+// type, so that the application sees the same as through the proxy. Start and Finish call it too. It accepts a nil receiver.
+func (st *Statement) ExplainCancel(err error) {
 	var pg interface{ SQLState() string }
-	if !errors.As(err, &pg) || pg.SQLState() != "57014" || st.scope == nil || st.scope.XID == "" || st.ctx.Err() != nil {
+	if st == nil || st.askedForVerdict || !errors.As(err, &pg) || pg.SQLState() != "57014" {
+		return
+	} else if st.scope == nil || st.scope.XID == "" || st.ctx.Err() != nil {
 		return
 	}
+	st.askedForVerdict = true
 	fields := reflect.Indirect(reflect.ValueOf(pg))
 	client, err := orDefault(st.direct.local.coordinator)
 	if err != nil || fields.Kind() != reflect.Struct {

@@ -1,0 +1,217 @@
+#!/usr/bin/env python3
+"""Deadlocks across two PostgreSQL databases, for each kind of client that the packages' cases lack.
+
+usage: deadlocks.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
+
+A test plays both services, with a session for each local transaction. The oracle is the sessions' own results.
+"""
+
+import functools
+import json
+import subprocess
+import sys
+import time
+
+from capture_world import Library, check, check_equal, main, threads, until
+
+SCHEMA = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account SELECT generate_series(1, 20), 0"
+LONGER_THAN_A_VERDICT_S = 2.5
+
+
+@functools.cache
+def banks(w):
+    """The second has the parser."""
+    return w.database(SCHEMA), w.database(SCHEMA, install=False)
+
+
+def bump(row):
+    return f"UPDATE account SET n = n + 1 WHERE id = {row}"
+
+
+def proxied(db, xid):
+    session = db.joined(xid)
+    session.sql("BEGIN")
+    return session
+
+
+def proxied_after_a_write(db, xid):
+    """Under capture the proxy copies its further statements."""
+    session = proxied(db, xid)
+    session.sql("INSERT INTO account VALUES (100 + pg_backend_pid(), 0)")
+    return session
+
+
+def library(db, xid):
+    session = Library(db)
+    session.join(xid)
+    check("BEGIN", not session.attempt("BEGIN").error)
+    return session
+
+
+def direct(db, xid, kind=""):
+    """Without a kind, it is a package before 0.9.0."""
+    session = db.direct()
+    session.sql(f"BEGIN; SET LOCAL treaty.deadlocks = '{kind}'; SELECT treaty_at.join('{xid}', true)")
+    return session
+
+
+def holding(session, row):
+    session.sql(bump(row))
+    return session
+
+
+def commit_directly(w, session, xid):
+    w.tc.api(f"transactions/{xid}/branches", json.loads(session.sql(f"SELECT treaty_at.seal('{xid}')")))
+    session.sql("COMMIT")
+
+
+def later(session, row):
+    return threads.submit(session.attempt, bump(row))
+
+
+def fails(what, future, state, words):
+    answer = future.result(20)
+    check(f"{what} fails with {state}", answer.state == state and words in answer.error["M"], answer.error)
+
+
+def succeeds(what, future):
+    answer = future.result(20)
+    check(f"{what} succeeds", not answer.error, answer.error)
+
+
+def close(w, xids, *sessions):
+    for session in sessions:
+        session.close()
+    for xid in xids:
+        w.finish(xid, "rollback")
+
+
+def victims(w):
+    lines = w.request("/metrics").splitlines()
+    return int(
+        next(line for line in lines if line.startswith('treaty_deadlock_victims_total{reason="deadlock"}')).split()[1]
+    )
+
+
+def test_the_younger_gets_a_conflict_through_the_proxy_and_in_libtreaty(w):
+    captured, parsed = banks(w)
+
+    def meet(row, here, there, callee):
+        old, young = w.begin(), w.begin()
+        callers = holding(proxied(here, old), row), holding(proxied(there, young), row)
+        callees = proxied(there, old), callee(here, young)
+        winner, victim = (later(session, row) for session in callees)
+        fails(f"{callee.__name__} in {here.name}", victim, "40001", f"{young} waits for a lock of {old}")
+        check_equal("the victim's next statement", callees[1].attempt("SELECT 1").state, "25P02")
+        check("the winner still waits", not winner.done())
+        callers[1].sql("ROLLBACK")
+        succeeds("the winner", winner)
+        close(w, (old, young), *callers, *callees)
+
+    before = victims(w)
+    cases = [(captured, parsed, callee) for callee in (proxied, proxied_after_a_write, library)]
+    cases += [(parsed, captured, callee) for callee in (proxied, library)]
+    for running in [threads.submit(meet, row, *case) for row, case in enumerate(cases, 1)]:
+        running.result()
+    check_equal("the victims", victims(w) - before, len(cases))
+
+
+def test_a_released_client_is_cancelled_only_if_there_is_no_other(w):
+    captured, parsed = banks(w)
+    old, young = w.begin(), w.begin()
+    callers = holding(direct(captured, old), 6), holding(proxied(parsed, young), 6)
+    callees = proxied(parsed, old), direct(captured, young)
+    victim, winner = (later(session, 6) for session in callees)
+    shown = until("both waits are shown", lambda: (text := w.tc.good("lock", "waits")).count("(idle)") == 2 and text)
+    check("they name both transactions and the table", all(word in shown for word in (old, young, "account")), shown)
+    fails("the older", victim, "40001", "deadlock")
+    callers[0].sql("ROLLBACK")
+    succeeds("the released client", winner)
+    close(w, (old, young), *callers, *callees)
+
+
+def test_a_waiter_in_the_guard_gets_a_conflict_without_a_cancel(w):
+    captured, parsed = banks(w)
+    old, young = w.begin(), w.begin()
+    commit_directly(w, committed := holding(direct(captured, old), 7), old)
+    caller = holding(proxied(parsed, young), 7)
+    callees = proxied(parsed, old), direct(captured, young)
+    winner, victim = (later(session, 7) for session in callees)
+    fails("the released client", victim, "40001", "a deadlock")
+    caller.sql("ROLLBACK")
+    succeeds("the older", winner)
+
+    late = direct(captured, young)
+    waiting = captured.blocked(late, bump(7))
+    w.finish(young, "rollback")
+    fails("a wait of an ended transaction", waiting, "25000", "has ended")
+    close(w, (old,), committed, caller, late, *callees)
+
+
+def test_no_wait_without_a_cycle_fails(w):
+    captured, parsed = banks(w)
+    old, young, ended = w.begin(), w.begin(), w.begin()
+    # Parallel calls: both transactions wait for each other, but one holder is still at work.
+    busy, idle = holding(proxied(captured, old), 8), holding(proxied(parsed, young), 8)
+    working = busy.later(f"SELECT pg_sleep({LONGER_THAN_A_VERDICT_S})")
+    callees = proxied(parsed, old), proxied(captured, young)
+    crossed = [later(session, 8) for session in callees]
+    # Two calls of one transaction write one row.
+    first, second = holding(proxied(captured, old), 9), proxied(captured, old)
+    same_row = later(second, 9)
+    # A local transaction that goes on outside the global one, which ends.
+    outsider = direct(captured, ended)
+    outsider.sql("SELECT treaty_at.join('', true)")
+    w.finish(ended, "rollback")
+    outside = later(outsider, 8)
+    time.sleep(LONGER_THAN_A_VERDICT_S - 1)
+    first.sql("COMMIT")
+    succeeds("the second call", same_row)
+
+    succeeds("the work", working)
+    check("all still wait", not any(future.done() for future in (*crossed, outside)))
+    busy.sql("ROLLBACK")
+    idle.sql("ROLLBACK")
+    succeeds("the older", crossed[0])
+    until("one has the row", lambda: crossed[1].done() or outside.done())
+    (callees[1] if crossed[1].done() else outsider).sql("ROLLBACK")
+    succeeds("the younger", crossed[1])
+    succeeds("the outsider", outside)
+    close(w, (old, young), busy, idle, first, second, outsider, *callees)
+
+
+def test_a_holders_age_ends_no_wait_of_a_client_that_relies_on_the_detector(w):
+    captured, _ = banks(w)
+    old, young = w.begin(), w.begin()
+    commit_directly(w, holder := holding(holding(direct(captured, young), 10), 11), young)
+    sessions = direct(captured, old, "full"), direct(captured, old, "basic")
+    patient, hasty = later(sessions[0], 10), later(sessions[1], 11)
+    fails("below 0.9, it", hasty, "40001", "began later")
+    time.sleep(0.5)
+    w.finish(young, "commit")
+    succeeds("with 0.9, it", patient)
+    close(w, (old,), holder, *sessions)
+
+
+def test_a_managed_admin_needs_two_grants(w):
+    db = w.database(SCHEMA, managed=True)
+
+    def finding():
+        said = subprocess.run([sys.argv[3], "doctor", "--json", db.dsn], capture_output=True, text=True, check=False)
+        return next(f for f in json.loads(said.stdout)["findings"] if f["code"] == "deadlocks")
+
+    holder, ended = holding(direct(db, w.begin()), 1), w.begin()
+    waiting = later(proxied(db, ended), 1)
+    w.tc.decide(ended, "rollback")
+    warning = finding()
+    time.sleep(1)
+    check("without them, the doctor warns and the wait goes on", warning["status"] == "warning" and not waiting.done())
+    db.root.sql(warning["command"])
+    fails("with them, it", waiting, "25000", "has ended")
+    check_equal("the doctor", finding()["status"], "ok")
+    holder.close()
+    db.stop()
+
+
+if __name__ == "__main__":
+    main(globals())

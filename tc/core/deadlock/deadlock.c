@@ -661,7 +661,7 @@ int handle_waits(struct core *c, const struct request *rq)
 int handle_victim(struct core *c, const struct request *rq)
 {
 	const uint64_t number = number_of_xid(c, rq->xid);
-	const struct gtx *g = gtx_of_xid(c, rq->xid);
+	struct gtx *g = gtx_of_xid(c, rq->xid);
 	struct answer a = g ? answer_about(rq, OK, g) : answer_to(rq, OK);
 	struct given_verdict *v = NULL;
 	struct bytes holder = BYTES("");
@@ -672,8 +672,10 @@ int handle_victim(struct core *c, const struct request *rq)
 		if (c->detector.verdicts[i].gtx == number &&
 		    is_claimable(c, &c->detector.verdicts[i]))
 			v = &c->detector.verdicts[i];
-	if (!v)
-		return answer_give(c, &a, 0);
+	if (!v) {
+		rc = request_gtx(c, rq, &g);
+		return rc == OK && g ? answer_give(c, &a, 0) : rc;
+	}
 	buf_init(&text, c->mem);
 	buf_init(&row, c->mem);
 	if (v->holder) {

@@ -148,6 +148,22 @@ def test_a_waiter_in_the_guard_gets_a_conflict_without_a_cancel(w):
     close(w, (old,), committed, caller, late, *callees)
 
 
+def test_a_cycle_joins_the_guard_and_the_coordinators_queue(w):
+    """In autocommit, libtreaty waits at the coordinator."""
+    captured, _ = banks(w)
+    old, young = w.begin(), w.begin()
+    service, committed = Library(captured), holding(direct(captured, young), 13)
+    service.join(old)
+    check("the older's write", not service.attempt(bump(12)).error)
+    commit_directly(w, committed, young)
+    callee = direct(captured, young, "full")
+    winner, victim = later(service, 13), later(callee, 12)
+    fails("the younger", victim, "40001", "a deadlock")
+    w.finish(young, "rollback")
+    succeeds("the older", winner)
+    close(w, (old,), service, committed, callee)
+
+
 def test_no_wait_without_a_cycle_fails(w):
     captured, parsed = banks(w)
     old, young, ended = w.begin(), w.begin(), w.begin()

@@ -276,10 +276,7 @@ final class HookedConnection extends Forwarder {
                 try {
                     return next();
                 } catch (SQLException e) {
-                    if (session != null) {
-                        session.fetchFailed(e);
-                    }
-                    throw e;
+                    throw session != null ? session.fetchFailed(e) : e;
                 }
             }
             return method.getName().equals("getStatement") ? statement : forward(method, arguments);

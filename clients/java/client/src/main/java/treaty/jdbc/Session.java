@@ -153,13 +153,18 @@ abstract class Session {
                 && hook.coordinator(context).compat().has(Behaviour.FAILS_SWALLOWED_CONFLICTS);
     }
 
-    /** Records the failure of a further fetch. A repeat of the statement may not fetch as far, so none overcomes it. */
-    final void fetchFailed(SQLException error) {
+    /**
+     * Records the failure of a further fetch, and returns the application's error. A repeat of the statement may not
+     * fetch as far, so none overcomes it.
+     */
+    final SQLException fetchFailed(SQLException thrown) {
         Context context = local != null ? local : hook.context();
+        SQLException error = explain(context, thrown);
         context.scope().note(error);
         if (failsAttempt(context, error)) {
             context.scope().noteStatementConflict(null, error);
         }
+        return error;
     }
 
     /** Code that must not write here counts as unbound, so that the server also refuses a write in a function. */

@@ -41,7 +41,7 @@ function(older_setups test label)
   endforeach()
 endfunction()
 
-foreach(kind fakes unit fault sim live random conformance mysql fuzz bench clients console tidy install containers demo)
+foreach(kind fakes unit fault sim live random conformance mysql fuzz bench clients isolation console tidy install containers demo)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${kind}/CMakeLists.txt)
     add_subdirectory(${kind})
   endif()

@@ -110,6 +110,7 @@ DECLARE
   -- Most holders end within this time, and listing the server's locks is expensive.
   quiet_wait CONSTANT interval := '8ms';
   cycle_wait CONSTANT interval := '1s';
+  own_wait CONSTANT interval := '500ms'; -- a task that the holder does not wait for may still succeed
   queue_after CONSTANT interval := '100ms';
   started timestamptz := clock_timestamp();
   is_job boolean := me = '' AND need IS NOT NULL; -- DDL needs no single lock
@@ -126,6 +127,7 @@ DECLARE
   row_name text;
   held_since timestamptz;
   is_announced boolean := false;
+  has_checked_own boolean := false;
   backoff_s float := 0.002;
   reasons record;
   may_be_cycle boolean;
@@ -153,6 +155,10 @@ BEGIN
     reasons := treaty_at.reasons_to_give_way(holder, any_session => may_be_cycle);
     IF reasons.holder_rolls_back AND treaty_at.only_keeps(holder, rel, need) THEN
       reasons.holder_rolls_back := false;
+    END IF;
+    IF is_job AND NOT has_checked_own AND clock_timestamp() > started + own_wait THEN
+      PERFORM treaty_at.refuse_own_holder(holder, rel, need);
+      has_checked_own := true;
     END IF;
     timed_out := clock_timestamp() > started + lock_timeout;
     IF me <> '' AND clock_timestamp() > statement_timestamp() + interval '200ms' THEN

@@ -406,3 +406,31 @@ BEGIN
           FROM (SELECT * FROM treaty_at.change WHERE xid = holder OFFSET 0) c
           WHERE CASE WHEN need IS NULL THEN rel = target ELSE lock = need END);
 END $$;
+
+-- Fails a write without an xid if the holder cannot end before it does. The client names the transaction
+-- around an outside block in treaty.outside_of. A try has inserted its barrier's row.
+CREATE OR REPLACE FUNCTION treaty_at.refuse_own_holder(holder text, target regclass, need bigint)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  barrier regclass;
+  is_own boolean := current_setting('treaty.outside_of', true) IS NOT DISTINCT FROM holder;
+BEGIN
+  FOR barrier IN
+    SELECT l.relation FROM pg_lock_status() l
+    WHERE NOT is_own AND treaty_at.only_keeps(holder, target, need)
+      AND l.pid = pg_backend_pid() AND l.mode = 'RowExclusiveLock'
+      AND (SELECT count(*) = 3 FROM pg_attribute WHERE attrelid = l.relation
+             AND attname IN ('gid', 'op', 'barrier_id') AND atttypid IN ('varchar'::regtype, 'text'::regtype))
+  LOOP
+    CONTINUE WHEN is_own OR treaty_at.treatment(barrier) IS DISTINCT FROM 'internal'
+      OR NOT treaty_at.admin_can_read(barrier);
+    EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE gid = $1 AND op = ''try'' AND age(xmin) <= 0)',
+                   barrier) INTO is_own USING holder;
+  END LOOP;
+  IF is_own THEN
+    RAISE 'refused: a row of % is locked by the global transaction % until its decision, which waits for'
+      ' this write, because it comes from that transaction''s own outside block or TCC try;'
+      ' write the row inside the transaction or after it, or do not lock it', target, holder
+      USING ERRCODE = 'feature_not_supported';
+  END IF;
+END $$;

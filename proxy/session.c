@@ -432,6 +432,7 @@ struct at_gate_scope session_scope(const struct session *s)
 	const bool strict = s->proxy->config->strict;
 	struct at_gate_scope scope = { .xid = xid_state_current(&s->xid),
 				       .queues = s->xid.queues,
+				       .outside_of = s->xid.outside_of,
 				       .unbound = strict && s->xid.unbound };
 
 	scope.refuse_writes = scope.unbound || !xid_state_may_write(&s->xid);

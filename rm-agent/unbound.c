@@ -75,3 +75,14 @@ int unbound_check_independent(struct treaty *t, const char *what)
 	scope_note_drop(tx, treaty_last_error());
 	return E_STATE;
 }
+
+const char *unbound_outside_of(const struct treaty *t)
+{
+	const struct treaty_tx *tx = bound_object(t);
+
+	if (!tx || !tx->is_mark)
+		return "";
+	while (tx && tx->is_mark)
+		tx = tx->outer;
+	return tx && tx->state == TX_ACTIVE && !tx->deferred ? tx->xid : "";
+}

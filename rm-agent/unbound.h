@@ -29,4 +29,7 @@ int unbound_refuse(struct treaty *t, const char *what);
  * run again or roll back, and in a request as above. */
 MUST_CHECK int unbound_check_independent(struct treaty *t, const char *what);
 
+/* The xid that the thread's treaty_outside() has put aside, or "". */
+const char *unbound_outside_of(const struct treaty *t);
+
 #endif

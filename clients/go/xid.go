@@ -37,7 +37,7 @@ func WithXID(ctx context.Context, xid string) context.Context {
 // Outside returns a context that is deliberately in no global transaction, for
 // a job or a migration. A strict proxy or role refuses writes with a context
 // that was never bound, unless the process has TREATY_OUTSIDE=yes.
-func Outside(ctx context.Context) context.Context { return scope.With(ctx, &scope.Scope{}) }
+func Outside(ctx context.Context) context.Context { return scope.With(ctx, scope.Of(ctx).Outside()) }
 
 // uncancelled is context.WithoutCancel, which Go 1.19 lacks.
 type uncancelled struct{ context.Context }

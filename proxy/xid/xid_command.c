@@ -142,15 +142,33 @@ static bool find_assignment(const struct xid_text *t, size_t *i, bool *first,
 	return false;
 }
 
-static bool is_marked(const struct xid_text *t, size_t value,
-		      const char *comment)
+static struct bytes text_after(const struct xid_text *t, size_t value)
 {
 	const size_t end = token_at(t, value)->at + token_at(t, value)->len;
 	struct bytes rest = { t->text.data + end, t->text.len - end };
 
 	while (take_prefix(&rest, " "))
 		continue;
+	return rest;
+}
+
+static bool is_marked(const struct xid_text *t, size_t value,
+		      const char *comment)
+{
+	struct bytes rest = text_after(t, value);
+
 	return take_prefix(&rest, comment);
+}
+
+static void read_outside_of(struct bytes rest, char out[XID_LEN_MAX + 1])
+{
+	const uint8_t *end;
+
+	if (!take_prefix(&rest, "/* outside ") || rest.len == 0)
+		return;
+	end = memchr(rest.data, ' ', rest.len);
+	if (end && (size_t)(end - rest.data) <= XID_LEN_MAX)
+		memcpy(out, rest.data, (size_t)(end - rest.data));
 }
 
 /* Reads "= 'value'" and the end of the text. Returns an error message or NULL. */
@@ -180,6 +198,8 @@ static const char *read_value(const struct xid_text *t, size_t i,
 		return rc == E_NOMEM ? "out of memory" : bad_form;
 	out->unbound = out->len == 0 && is_marked(t, i, "/* unbound */");
 	out->queues = out->len > 0 && is_marked(t, i, "/* queue */");
+	if (out->len == 0)
+		read_outside_of(text_after(t, i), out->outside_of);
 	if (token_at(t, ++i)->kind == T_COMMA && mysql)
 		return not_alone;
 	while (token_at(t, i)->kind == T_SEMICOLON)
@@ -237,6 +257,9 @@ int xid_command_run(const struct xid_command *command, struct xid_state *state,
 
 		state->unbound = rc == OK && command->unbound;
 		state->queues = rc == OK && command->queues;
+		if (rc == OK)
+			memcpy(state->outside_of, command->outside_of,
+			       sizeof state->outside_of);
 		return rc;
 	}
 	xid_state_set_failed(state);

@@ -37,6 +37,9 @@ struct xid_command {
 	/* The comment "queue" follows an xid: after a short wait for a row, the client would
 	 * rather queue at the coordinator. */
 	bool queues;
+	/* The comment "outside XID" follows an empty value: that transaction waits for the
+	 * statement, which so cannot wait for it. */
+	char outside_of[XID_LEN_MAX + 1];
 	const char *error; /* XID_COMMAND_BAD: a static message */
 	size_t len;        /* of the value; XID_LEN_MAX + 1 if it is longer */
 	char value[XID_LEN_MAX + 1];

@@ -27,6 +27,7 @@ static void make_unsaid(struct xid_state *s)
 	s->said = false;
 	s->once = false;
 	s->unbound = s->queues = false;
+	s->outside_of[0] = '\0';
 	s->xid[0] = '\0';
 }
 
@@ -73,6 +74,7 @@ int xid_state_set(struct xid_state *s, struct bytes value, bool once,
 	s->once = once;
 	s->preludes = 0;
 	s->unbound = s->queues = false;
+	s->outside_of[0] = '\0';
 	copy_xid(s->xid, value);
 	return OK;
 }

@@ -31,6 +31,7 @@ struct xid_state {
 	bool queues;       /* with .xid: see xid_command.queues */
 	unsigned preludes; /* a bit for each kind that .once has outlasted */
 	char xid[XID_LEN_MAX + 1];
+	char outside_of[XID_LEN_MAX + 1]; /* see xid_command.outside_of */
 };
 
 /* `pinned` is a valid xid, or NULL. */

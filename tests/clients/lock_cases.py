@@ -1,6 +1,6 @@
 """With 0.9, the rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
 
-from cases import Service, block, direct_case, in_every_way, same, since, sql, unique
+from cases import Service, block, direct_case, in_every_way, outside, same, since, sql, unique
 from direct_cases import UNDECIDED
 from world import fetch, until
 
@@ -44,6 +44,19 @@ def a_callee_that_only_locks_keeps_the_row_until_the_decision(s: Service, hook: 
     assert error and (error["kind"] == "conflict" or error["code"] in ("40001", "1213")), error
     same(s.tc.decide(holder, "commit"), "Committed")
     s.run(block(write))
+
+
+@in_every_way
+@since("0.9")
+def a_blocks_own_outside_write_of_a_kept_row_is_refused(s: Service, hook: str) -> None:
+    item = new_item(s, hook)
+    for local in "auto", "commit":
+        write = sql(hook, local, f"UPDATE items SET n = 0 WHERE id = '{item}'")
+        steps = [block(sql(hook, "commit", lock(item)), outside(write), attempts=3)]
+        answer = fetch(s.url + "/run", {"steps": steps, "client": {}})[1]
+        assert "own outside block or TCC try" in answer["error"]["text"], answer
+        (xid,) = answer["results"]  # so retry has not repeated it
+        same(s.tc.outcome(xid), "Rollbacked")
 
 
 @direct_case

@@ -95,6 +95,12 @@ export function currentScope(): Scope | undefined {
 	return scope && scope.xid === xid ? scope : openBlocks.get(xid ?? '');
 }
 
+/** Returns the transaction that waits for the caller's `outside()`, which therefore must not wait for its rows. */
+export function outsideOf(): string | undefined {
+	const scope = store.getStore() === null ? scopes.getStore() : undefined;
+	return scope && !scope.ended && has(scope.compat, 'keepsRowLocks') ? scope.xid : undefined;
+}
+
 export function currentPlace(): Place | undefined {
 	const place = store.getStore() === null ? places.getStore() : undefined;
 	return place?.kind === 'barrier' && place.ended ? undefined : place;

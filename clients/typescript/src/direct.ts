@@ -15,7 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Coordinator, type OpenWork, type WorkEnd } from './branch.js';
 import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
-import { currentScope, currentXid, isUnbound } from './context.js';
+import { currentScope, currentXid, isUnbound, outsideOf } from './context.js';
 import { conflictRow, isConflict, TreatyError, warn } from './errors.js';
 import { escapeRefusal, mismatchError, startStatement, startWrite, type Verb, verbOf } from './hook.js';
 import { classify, Lock, scansOf, type Text } from './pg-text.js';
@@ -70,7 +70,6 @@ export interface Target {
 
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
-const MARK_OUTSIDE = 'SET LOCAL treaty.strict = off';
 const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
 /** It comes before the join in the same statement, so it costs no round trip, and holds behind PgBouncer. */
 const START_PROBES =
@@ -109,6 +108,10 @@ function isMissing(error: unknown): boolean {
 	return ['3F000', '42883'].includes((Object(error) as ServerError).code ?? '');
 }
 
+function markOutside({ outsideOf: xid }: Issued): string {
+	return 'SET LOCAL treaty.strict = off' + (xid ? `; SET LOCAL treaty.outside_of = '${xid}'` : '');
+}
+
 function keepsRowLocks(scope: Scope | undefined): boolean {
 	return has(scope?.compat ?? processCompat(), 'keepsRowLocks');
 }
@@ -132,6 +135,7 @@ export class Issued {
 	readonly xid = currentXid();
 	readonly scope = currentScope();
 	readonly unbound = isUnbound();
+	readonly outsideOf = outsideOf();
 	readonly coordinator = this.xid === undefined ? undefined : new Coordinator(this.xid);
 	/** Its keywords say that it writes. */
 	readonly writes: boolean;
@@ -283,7 +287,7 @@ export class DirectSession {
 		// Learnt inside the transaction, the setting could be the application's own SET LOCAL.
 		if (text.kind === 'begin') await this.#needsMark(issued);
 		const marks = text.changesRows && (await this.#needsMark(issued));
-		if (marks) await this.wire.query(`BEGIN; ${MARK_OUTSIDE}`);
+		if (marks) await this.wire.query(`BEGIN; ${markOutside(issued)}`);
 		await call.send();
 		if (marks) await this.wire.query('COMMIT');
 	}
@@ -323,7 +327,7 @@ export class DirectSession {
 		const enters =
 			(text.kind === 'query' || text.kind === 'savepoint' || text.kind === 'release') && this.wire.status === 'open';
 		if (enters && !this.#local && (await this.#needsMark(issued))) {
-			await this.wire.query(MARK_OUTSIDE);
+			await this.wire.query(markOutside(issued));
 			this.#local = { xid: undefined, joined: false };
 		}
 		const local = this.#local;

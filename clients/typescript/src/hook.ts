@@ -8,7 +8,7 @@
 import { readFileSync } from 'node:fs';
 import { has, processCompat } from './compat.js';
 import { noteError } from './conflict.js';
-import { bindCallback, currentPlace, currentScope, currentXid, isUnbound } from './context.js';
+import { bindCallback, currentPlace, currentScope, currentXid, isUnbound, outsideOf } from './context.js';
 import { classify, readsTable } from './pg-text.js';
 import { placeRefusal, readRefusal } from './receipts/escape.js';
 import { LocalClaims, mayWriteUnseen, type Outcome, withoutLead } from './receipts/proxied.js';
@@ -24,6 +24,8 @@ const ENDS_TRANSACTION =
  */
 export function setStatementFor(sql: unknown): string | undefined {
 	if (typeof sql === 'string' && ENDS_TRANSACTION.test(sql)) return undefined;
+	const enclosing = outsideOf();
+	if (enclosing) return `SET treaty_xid_once = '' /* outside ${enclosing} */`;
 	return `SET treaty_xid_once = '${currentXid() ?? ''}'${isUnbound() ? ' /* unbound */' : currentScope()?.queues ? ' /* queue */' : ''}`;
 }
 

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "rm-agent/at/resource/capture_state.h"
+#include "rm-agent/at/session/kept_locks.h"
 #include "rm-agent/at/session/wrapped.h"
 #include "rm-agent/at/text/glance.h"
 #include "rm-agent/at/text/intent.h"
@@ -127,6 +128,13 @@ static bool has_strict_setting(struct treaty_at *at)
 static bool needs_mark(struct treaty_at *at, enum unbound_rule rule,
 		       struct bytes sql)
 {
+	/* Capture then knows for whom the write must not wait. */
+	if (at->dialect == DIALECT_POSTGRES && kept_locks_outside_of(at)[0] &&
+	    at->resource &&
+	    capture_is_in_use(capture_known_mode(at->resource)) &&
+	    intent_of(at->dialect, sql, INTENT_WRITES) &&
+	    !glance_copies_with_client(sql))
+		return true;
 	return rule == UNBOUND_OUTSIDE && at->dialect == DIALECT_POSTGRES &&
 	       at->strict_role != STRICT_ROLE_NO && at_check_fork(at) == OK &&
 	       capture_is_in_use(capture_known_mode(at->resource)) &&
@@ -149,6 +157,8 @@ bool no_xid_needs_engine(struct treaty_at *at, struct bytes sql)
 
 int no_xid_mark(struct treaty_at *at)
 {
+	if (at->proxy)
+		return OK;
 	return at_db_code(at, db_command(at->db, MARK_OUTSIDE),
 			  "marking the work as outside");
 }
@@ -172,6 +182,8 @@ static int run_copy(struct treaty_at *at, struct at_run *run)
 int no_xid_run_marked(struct treaty_at *at, struct at_run *run)
 {
 	const bool alone = !local_is_open(at);
+	const struct value outside_of = { VALUE_TEXT,
+					  bytes_of(kept_locks_outside_of(at)) };
 	struct at_ahead a = { .n = 0 };
 	struct at_done done = { 0 };
 	int rc;
@@ -180,7 +192,15 @@ int no_xid_run_marked(struct treaty_at *at, struct at_run *run)
 		return run_copy(at, run);
 	if (alone)
 		a.stmts[a.n++].sql = BYTES("BEGIN");
-	a.stmts[a.n++].sql = BYTES(MARK_OUTSIDE);
+	if (!at->proxy)
+		a.stmts[a.n++].sql = BYTES(MARK_OUTSIDE);
+	if (outside_of.data.len > 0)
+		a.stmts[a.n++] = (struct db_stmt){
+			.sql = BYTES(
+				"SELECT pg_catalog.set_config('treaty.outside_of', $1, true)"),
+			.params = &outside_of,
+			.n_params = 1
+		};
 	if (alone)
 		a.stmts[a.n + 1 + a.n_behind++].sql = BYTES("COMMIT");
 	run->request.plain = true;

@@ -1,6 +1,7 @@
 #include "rm-agent/at/gate/gate.h"
 
 #include "rm-agent/at/capture/statement.h"
+#include "rm-agent/at/dispatch/no_xid.h"
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/mysql/isolation.h"
 #include "rm-agent/at/postgres/audit.h"
@@ -512,6 +513,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	if (rc != OK)
 		return rc;
 	*route = AT_ROUTE_ENGINE;
+	if (at->captured && no_xid_needs_mark(at, utf8))
+		return OK;
 	if (at->captured)
 		return route_captured(g, scope, script, sql, route);
 	if (scope.respect_locks)
@@ -549,6 +552,10 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	g->implicit = false;
 	g->at->outside = NULL;
 	g->at->queues = scope.queues;
+	(void)snprintf(g->at->outside_of, sizeof g->at->outside_of, "%s",
+		       scope.respect_locks && scope.outside_of
+			       ? scope.outside_of
+			       : "");
 	arena_reset(&g->at->call_arena);
 	if (choose_route(g, scope, sql, &route) != OK) {
 		db_abort(g->at->db);

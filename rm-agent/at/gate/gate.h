@@ -63,6 +63,8 @@ struct at_gate_scope {
 	bool refuse_writes; /* without an xid: the client had to set one */
 	bool unbound;       /* with that: its hook found no binding */
 	bool respect_locks; /* without either: see protect/outside.h */
+	/* With that: the transaction that waits for the statement; NULL or "": none. */
+	const char *outside_of;
 };
 
 enum at_route {

@@ -195,6 +195,7 @@ static int keep_attempt(struct work *w)
 	int rc;
 
 	at_error_clear(at);
+	kept_locks_note_barrier(at);
 	local_drop_images(at);
 	if (local_is_open(at)) {
 		local_note_write(at);

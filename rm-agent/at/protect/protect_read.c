@@ -119,7 +119,7 @@ static int wait_outside(struct work *w, struct at_wait *wait, uint64_t until_ms,
 
 	if (wait->interrupted)
 		local_fail_on_server(w->at);
-	else if (rc != OK && c->holder[0])
+	else if (rc != OK && rc != E_STATE && c->holder[0])
 		return give_up(w, rc, c);
 	return rc;
 }

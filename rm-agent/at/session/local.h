@@ -78,6 +78,8 @@ struct local {
 	size_t n_values, cap_values;
 	struct kept_lock *kept; /* in the arena; only with .images */
 	size_t n_kept, cap_kept;
+	/* It is outside, and has written a barrier's row for this transaction. */
+	char barrier_gid[XID_LEN_MAX + 1];
 	struct savepoint *saves;
 	size_t n_saves, cap_saves;
 	/* Keys that a refused registration or lock check was about; in

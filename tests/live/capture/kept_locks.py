@@ -26,6 +26,7 @@ SCHEMA = [
     "CREATE TABLE card (id int PRIMARY KEY, customer int, FOREIGN KEY (customer) REFERENCES customer (id))",
     "CREATE TABLE job (id int PRIMARY KEY, state varchar(9))",
     "CREATE TABLE orders (id int PRIMARY KEY, customer int, total int)",
+    "CREATE TABLE barrier (gid varchar(128), branch_id varchar(9), op varchar(9), barrier_id varchar(9), PRIMARY KEY (gid, op))",
 ]
 ROWS = [
     *(f"DELETE FROM {table}" for table in ("card", "customer", "job", "orders")),
@@ -204,6 +205,36 @@ def test_the_holders_rollback_fails_no_waiter(way):
             waiting.result()
         way.end(waiter)
     check_equal("the credits", run(way.admin, "SELECT credit FROM customer ORDER BY id"), "101\n100\n100")
+
+
+def test_the_holders_own_outside_write_or_try_is_refused(ways):
+    for way in ways:
+        run(way.admin, *ROWS)
+        holder = way.hold(LOCK)
+        for comment, *texts in (
+            (f"/* outside {holder} */",),
+            (f"/* outside {holder} */", "BEGIN"),
+            ("", "BEGIN", f"INSERT INTO barrier VALUES ('{holder}', '1', 'try', '01')"),
+        ):
+            with closing(way.open(way.patient)) as session:
+                run(session, f"SET treaty_xid = '' {comment}", *texts)
+                answer = session.attempt(WRITE)
+                check(
+                    f"{way.name}: the write after {comment} {texts} names its cause, and is no conflict",
+                    answer.state != CONFLICT and "own outside block or TCC try" in answer.error["M"],
+                    answer.error,
+                )
+        with closing(way.open(way.patient)) as job:
+            waiting = threads.submit(run, job, "SET treaty_xid = '' /* outside another:1:1 */", WRITE)
+            time.sleep(0.7)
+            way.end(holder)
+            waiting.result()
+    library, holder = ways[0].libraries.get(), ways[0].hold(LOCK)
+    library.join(holder)
+    answer = library.attempt("OUTSIDE " + WRITE)
+    check("treaty_outside() in the holder", "own outside block" in answer.error["M"], answer.error)
+    ways[0].libraries.put(library)
+    ways[0].end(holder)
 
 
 def test_the_level_is_the_senders(ways):

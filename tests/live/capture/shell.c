@@ -5,7 +5,8 @@
  *
  * Each line of the input is "XID SQL". In place of an xid, "none" runs the text on a bare thread,
  * "outside" in treaty_outside(), and "exec" there by treaty_at_exec(). "barrier" calls a barrier
- * for the branch whose number follows. "XID XA SQL" runs the text as an XA branch.
+ * for the branch whose number follows. "XID XA SQL" runs the text as an XA branch,
+ * and "XID OUTSIDE SQL" in a treaty_outside() within that transaction.
  *
  * Each line of the output is the SQLSTATE, or 00000, then a
  * tab and the command tag or the message, then a tab before each row, whose values "|" separates.
@@ -74,6 +75,18 @@ static void run_line(struct treaty_at *at, PGconn *conn, const char *context,
 	}
 }
 
+static int run_outside(struct treaty *t, struct treaty_at *at, PGconn *conn,
+		       const char *text)
+{
+	struct treaty_tx *mark;
+	const int rc = treaty_outside(t, &mark);
+
+	if (rc != TREATY_OK)
+		return rc;
+	run_line(at, conn, "outside", text);
+	return treaty_release(mark);
+}
+
 static int run_lines(struct treaty *t, const char *dsn, struct treaty_at *at,
 		     PGconn *conn)
 {
@@ -99,6 +112,9 @@ static int run_lines(struct treaty *t, const char *dsn, struct treaty_at *at,
 		if (rc == TREATY_OK &&
 		    strncmp(line + xid_len + 1, "XA ", 3) == 0)
 			print_code(run_xa(t, dsn, line + xid_len + 4));
+		else if (rc == TREATY_OK &&
+			 strncmp(line + xid_len + 1, "OUTSIDE ", 8) == 0)
+			rc = run_outside(t, at, conn, line + xid_len + 9);
 		else if (rc == TREATY_OK)
 			run_line(at, conn, line, line + xid_len + 1);
 	}

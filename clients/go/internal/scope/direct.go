@@ -472,7 +472,7 @@ func (d *Direct) mark(ctx context.Context, conn Conn, outside bool) (err error) 
 		mark = "off"
 	}
 	if mark != l.mark && (outside || l.mark != "") {
-		if err = conn.Exec(ctx, "SET LOCAL treaty.strict = "+mark); err == nil {
+		if err = conn.Exec(ctx, "SET LOCAL treaty.strict = "+mark+l.scope.nameEnclosing()); err == nil {
 			l.mark = mark
 		}
 	}
@@ -494,7 +494,7 @@ func (st *Statement) wrap(conn Conn) error {
 	st.Wrapped, st.Watched, d.status = true, true, Open
 	d.local.adopt(st.ctx, st.scope)
 	if st.scope.XID == "" {
-		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off")
+		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off"+st.scope.nameEnclosing())
 	}
 	return d.join(st.ctx, conn, "BEGIN; ", st.scope)
 }

@@ -88,7 +88,8 @@ type Scope struct {
 	// Queues records that Retry will queue for a held row, so a statement waits only briefly.
 	Queues atomic.Bool
 
-	row atomic.Value // see Row
+	row       atomic.Value // see Row
+	enclosing *Scope       // see Outside
 
 	mutex           sync.Mutex
 	blocks          map[string]int // running blocks begun from this scope, by goroutine ("" for any)
@@ -165,10 +166,42 @@ func (s *Scope) SetStatement() (string, error) {
 		// Code that uses the outer context inside a block has lost the block's.
 		return unboundSet, nil
 	}
-	if s.Queues.Load() {
+	if xid := s.outsideOf(); xid != "" {
+		return "SET treaty_xid_once = '' /* outside " + xid + " */", nil
+	} else if s.Queues.Load() {
 		return "SET treaty_xid_once = '" + s.XID + "' /* queue */", nil
 	}
 	return "SET treaty_xid_once = '" + s.XID + "'", nil
+}
+
+// Outside returns the scope of code that deliberately leaves this one.
+func (s *Scope) Outside() *Scope {
+	if s.XID == "" {
+		return &Scope{enclosing: s.enclosing}
+	}
+	return &Scope{enclosing: s}
+}
+
+// outsideOf returns the transaction that waits for this outside code, which therefore must not wait for its rows.
+func (s *Scope) outsideOf() string {
+	outer := s.enclosing
+	if outer == nil || !outer.Has(KeepsRowLocks) || CheckXID(outer.XID) != nil {
+		return ""
+	}
+	outer.mutex.Lock()
+	defer outer.mutex.Unlock()
+	if outer.ended {
+		return ""
+	}
+	return outer.XID
+}
+
+// nameEnclosing returns what follows the mark of outside code.
+func (s *Scope) nameEnclosing() string {
+	if xid := s.outsideOf(); xid != "" {
+		return "; SET LOCAL treaty.outside_of = '" + xid + "'"
+	}
+	return ""
 }
 
 // Work is a write, local transaction, try or nested block that its scope waits for.

@@ -167,6 +167,7 @@ class Binding:
     resolve: "Callable[[], Binding] | None" = None  # picks a generator's binding or its consumer's
     execution: Execution | None = None
     barrier: BarrierWork | None = None
+    enclosing: "Binding | None" = None  # of outside(): the innermost binding around it that has an xid
     keys: list[str] = field(default_factory=list)  # from the receipts of its callees
     calls: dict[object, str] = field(default_factory=dict)
     streams: set[object] = field(default_factory=set)  # callees' responses that have not ended
@@ -199,6 +200,12 @@ class Binding:
         """True if a strict role or proxy should refuse its writes, including those inside a function."""
         is_unjoined = bool(self.execution and not self.xid)
         return self.unbound or is_unjoined and (self.is_read_only or process_compat().refuses_unjoined_writes)
+
+    @property
+    def outside_of(self) -> str | None:
+        """The transaction that waits for this outside code, which therefore must not wait for its rows."""
+        outer = self.enclosing
+        return outer.xid if outer and not outer.ended and outer.compat.keeps_row_locks else None
 
     @property
     def has_open_conflict(self) -> bool:
@@ -458,12 +465,13 @@ class Block(Generic[T]):
 
 @contextmanager
 def _outside() -> Iterator[None]:
-    own, generator = Binding(None), yielding_frame()
+    outer = current_binding()
+    own, generator = Binding(None, enclosing=outer if outer.xid else outer.enclosing), yielding_frame()
     if not generator:
         with enter(own):
             yield
         return
-    previous, outer, consumer = _binding.get(None), current_binding(), thread_or_task()
+    previous, consumer = _binding.get(None), thread_or_task()
 
     def resolve() -> Binding:
         is_consumer = thread_or_task() is consumer

@@ -477,6 +477,8 @@ class Session:
             mark = _Mark.SET if needs_mark else _Mark.UNSET
             if mark is not local.outside_mark:
                 commands.append(f"SET LOCAL treaty.strict = {'off' if needs_mark else 'on'}")
+                if needs_mark and (enclosing := binding.outside_of):
+                    commands.append(f"SET LOCAL treaty.outside_of = '{enclosing}'")
         if local.membership is _Membership.MUST_REJOIN or local.xid != xid:
             commands.append(self._join_sql(xid, binding))
             local.membership = _Membership.MUST_REJOIN

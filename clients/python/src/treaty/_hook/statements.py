@@ -45,6 +45,8 @@ def statement_binding() -> Binding:
 
 def set_xid_sql() -> str:
     binding = statement_binding()
+    if enclosing := binding.outside_of:
+        return f"SET treaty_xid_once = '' /* outside {enclosing} */"
     return f"SET treaty_xid_once = '{binding.xid or ''}'" + (
         " /* unbound */" if binding.must_not_write else " /* queue */" if binding.queues else ""
     )

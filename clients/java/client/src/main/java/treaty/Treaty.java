@@ -64,7 +64,7 @@ public final class Treaty implements AutoCloseable {
 
     /** Is {@link #outside} for code with a result. */
     public static <T, E extends Throwable> T callOutside(Computation<T, E> code) throws E {
-        return Context.OUTSIDE.call(code);
+        return Context.callOutside(code);
     }
 
     /**

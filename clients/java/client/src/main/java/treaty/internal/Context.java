@@ -20,6 +20,7 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
     public static final List<Predicate<Thread>> OUTSIDE_THREADS = new CopyOnWriteArrayList<>();
 
     private static final ThreadLocal<Context> BOUND = new ThreadLocal<>();
+    private static final ThreadLocal<Context> ENCLOSING = new ThreadLocal<>();
     private static final Context DEFAULT = fromEnvironment();
     private static volatile Consumer<String> observer = xid -> { };
 
@@ -70,6 +71,24 @@ public record Context(Scope scope, Coordinator coordinator, Scope.Work task) {
         } finally {
             previous.bind();
         }
+    }
+
+    /** Runs code outside, and remembers which transaction waits for it. */
+    public static <T, E extends Throwable> T callOutside(Computation<T, E> code) throws E {
+        Context previous = ENCLOSING.get();
+        Context current = current();
+        ENCLOSING.set(current.scope.xid() != null ? current : previous);
+        try {
+            return OUTSIDE.call(code);
+        } finally {
+            ENCLOSING.set(previous);
+        }
+    }
+
+    /** Returns the context around the thread's {@link #callOutside}, or null if that has no open transaction. */
+    public static Context enclosing() {
+        Context outer = ENCLOSING.get();
+        return outer == null || current().scope != Scope.OUTSIDE || outer.scope.hasEnded() ? null : outer;
     }
 
     /** Runs code that the scope waits for, if `work` is not null. */

@@ -247,7 +247,9 @@ final class DirectSession extends Session {
             String mark = context.scope() == Scope.UNBOUND ? "on" : "off";
             local = context;
             if (!mark.equals(strictMark)) {
-                send(begin + "SET LOCAL treaty.strict = " + mark);
+                String enclosing = hook.outsideOf();
+                send(begin + "SET LOCAL treaty.strict = " + mark
+                        + (enclosing == null ? "" : "; SET LOCAL treaty.outside_of = '" + enclosing + "'"));
                 strictMark = mark;
             }
         } else if (xid == null) {

@@ -11,6 +11,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
+import treaty.internal.Behaviour;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -99,6 +100,12 @@ public final class Hook {
         Context context = Context.current();
         return new Context(outsideByDefault && context.scope() == Scope.UNBOUND ? Scope.OUTSIDE : context.scope(),
                 context.coordinator(), null);
+    }
+
+    /** Returns the transaction that waits for the thread's outside code, which must not wait for its rows, or null. */
+    String outsideOf() {
+        Context outer = Context.enclosing();
+        return outer != null && coordinator(outer).compat().has(Behaviour.KEEPS_ROW_LOCKS) ? outer.scope().xid() : null;
     }
 
     Coordinator coordinator(Context context) {

@@ -34,8 +34,10 @@ final class ProxySession extends Session {
     }
 
     void announce(Scope scope) throws SQLException {
+        String enclosing = hook.outsideOf();
         String set = "SET treaty_xid = " + (scope.xid() != null ? "'" + scope.xid() + (scope.queues() ? "' /* queue */" : "'")
-                : scope == Scope.UNBOUND ? "'' /* unbound */" : "''");
+                : scope == Scope.UNBOUND ? "'' /* unbound */"
+                : enclosing != null ? "'' /* outside " + enclosing + " */" : "''");
         if (!set.equals(announced)) {
             announced = null;
             send(set);

@@ -31,6 +31,7 @@ import org.springframework.core.env.Environment;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.util.ReflectionUtils;
+import treaty.Computation;
 import treaty.Treaty;
 import treaty.UnknownOutcomeException;
 import treaty.internal.Context;
@@ -176,8 +177,10 @@ public final class AnnotationAdvice implements MethodInterceptor {
             context.task().finish(null);
         }
         try {
-            return (outside ? Context.OUTSIDE : context).call(
-                    () -> global == null || !transacts ? invocation.proceed() : transact(global, method, invocation));
+            Computation<Object, Throwable> code =
+                    () -> global == null || !transacts ? invocation.proceed() : transact(global, method, invocation);
+            // No transaction waits for an independent task.
+            return outside && !isTask ? Context.callOutside(code) : (outside ? Context.OUTSIDE : context).call(code);
         } catch (Throwable error) {
             if (isTask && !independent && method.getReturnType() == void.class) { // no caller gets this error
                 context.scope().lose("the @Async method " + method.getName() + " has failed", error);

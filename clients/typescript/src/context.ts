@@ -222,7 +222,7 @@ export function bind<F extends (...args: never[]) => unknown>(callback: F): F {
  */
 export function bindCallback<T>(callback: T): T {
 	if (typeof callback !== 'function') return callback;
-	const [xid, scope, place] = [store.getStore(), currentScope(), places.getStore()];
+	const [xid, scope, place] = [store.getStore(), outsideOf() ? scopes.getStore() : currentScope(), places.getStore()];
 	return function (this: unknown, ...args: unknown[]): unknown {
 		const call = (): unknown => Reflect.apply(callback, this, args);
 		return scopes.run(scope, () => places.run(place, () => store.run(xid, call)));

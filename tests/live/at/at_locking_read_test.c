@@ -303,6 +303,11 @@ static void test_a_read_is_repeated_unless_it_has_side_effects(void **state)
 			&w,
 			"SELECT n, ascii(s) FROM t ORDER BY id LIMIT 1 FOR UPDATE",
 			"10 97 ");
+		/* The reader keeps the row until its decision. */
+		assert_int_equal(
+			at_desk_commit(&w.desk,
+				       w.at->link.current(w.at->link.ctx)),
+			0);
 		hold_until_awaited(&w);
 		world_exec(
 			&w,

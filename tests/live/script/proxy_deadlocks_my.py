@@ -250,7 +250,7 @@ def a_stale_view_cancels_nothing() -> None:
 
     transfers = close_cycle(Cycle(), next(accounts))
     until("the cache has the cycle", lambda: time.sleep(0.11) or count_waits() == 2)
-    frozen = pool.submit(freeze)
+    threading.Thread(target=freeze, daemon=True).start()
     for transfer in transfers:
         admin.run(f"KILL QUERY {transfer.callee.id}")
         transfer.answer.result()
@@ -259,7 +259,6 @@ def a_stale_view_cancels_nothing() -> None:
     answers = [pool.submit(transfer.callee.query, sleep) for transfer in transfers]
     check_equal("their next statements run on", [answer.result().error for answer in answers], [None, None])
     stop.set()
-    frozen.result()
     abandon(*transfers)
 
 

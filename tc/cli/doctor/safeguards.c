@@ -97,6 +97,8 @@ static void check_innodb_deadlocks(struct exam *e)
 	struct doctor *d = e->doctor;
 	struct bytes lack = BYTES("");
 
+	if (strstr(e->proxy_report, " serves=no ")) /* DOCTOR_TABLES says so */
+		return;
 	if (e->route == ROUTE_DIRECT)
 		lack = bytes_of(my_wait_source_lacks(e->db, NULL));
 	else if (reported)
@@ -119,7 +121,7 @@ static void check_innodb_deadlocks(struct exam *e)
 			d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
 			lack.len > 0
 				? "a query for the privileges failed"
-				: "treaty-proxy does not serve this database, or is older than 0.9.0");
+				: "treaty-proxy did not report it, which needs 0.9.0 or later");
 }
 
 /* ---- under capture ---- */

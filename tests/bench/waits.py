@@ -55,6 +55,10 @@ def main(build: Path) -> None:
         "SET LOCAL jit = on; SELECT FROM account a WHERE id = 100000 AND treaty_at.wait(a) FOR UPDATE",
         100,
     )
+    text = READ.partition(";")[0]
+    plan = pg_wire.column(session.sql("EXPLAIN (VERBOSE, FORMAT JSON) " + text))[0]
+    keep = f"SET LOCAL treaty.keeps = on; SELECT treaty_at.before_read($plan${plan}$plan$); {READ}"
+    measure("The first read with a kept lock, from its plan", keep, 100)
     run("INSERT INTO request SELECT generate_series(1, 50000)", "COMMIT")
     measure("A locking read beside 50,000 undecided rows of another table", READ, 100)
     run("UPDATE account SET balance = 1 WHERE id <= 10", "COMMIT")

@@ -898,7 +898,11 @@ void phase_two_run(void *ctx, const struct agent_command *command,
 		identity_route(at_resource_identity(ctx), command->participant);
 	struct undoing u = { .r = r, .command = command, .result = result };
 
-	if (command->type == COMMAND_COMMIT && capture_owns(command))
+	if (bytes_equal(command->application_data, BYTES(AT_ONLY_LOCKS_DATA)))
+		result->status = command->type == COMMAND_COMMIT
+					 ? BRANCH_COMMITTED
+					 : BRANCH_ROLLBACKED;
+	else if (command->type == COMMAND_COMMIT && capture_owns(command))
 		commit_captured(r, command, result);
 	else if (command->type == COMMAND_COMMIT)
 		commit(r, command, result);

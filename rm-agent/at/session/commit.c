@@ -145,9 +145,10 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 			b.participant = identity_stamp(
 				at_resource_identity(at->resource), at->db,
 				stamp);
-		if (!b.only_locks)
-			b.application_data =
-				at_resource_branch_data(at->resource, data);
+		b.application_data =
+			b.only_locks
+				? BYTES(AT_ONLY_LOCKS_DATA)
+				: at_resource_branch_data(at->resource, data);
 		b.lock_keys = k.keys;
 		b.n_lock_keys = k.n;
 		b.n_shared_keys = k.n_shared;

@@ -586,6 +586,8 @@ def queue():
     call("commit", {}, 200, xid=holder)
     waits.join()
     call("queue", examples("queue")["queue"], 200, xid=b)
+    if "reason" in call("claimVerdict", {}, 200, xid=b).json:
+        complain("claimVerdict", "a reason for a transaction that was no victim")
     for xid in (a, b):
         call("rollback", {}, 200, xid=xid)
 

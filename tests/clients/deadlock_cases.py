@@ -75,8 +75,6 @@ def blocked_by(s: Service, xid: str) -> list[Any]:
 @in_every_way
 def a_deadlocks_victim_is_repeated(s: Service, hook: str) -> None:
     db = s.info["hooks"][hook]
-    if db != "postgresql":
-        return
     (first, second), other = new_items(s, hook, 2), s.tc.begin()
     before = s.world.sql[db](f"SELECT n + 1 FROM items WHERE id IN ('{first}', '{second}')")
     with ThreadPoolExecutor(1) as pool:

@@ -353,9 +353,8 @@ static int look_up_rows(struct work *w, const struct named_key *k,
 	put_lock_texts(&sql, w->target, k, BYTES("g"));
 	if (k->index > 0)
 		put_lock_texts(&sql, w->target, primary, BYTES("t"));
-	for (size_t i = 0; i < read.stmt.n_params; i++) {
-		const size_t c = i % k->n_columns;
-
+	for (size_t i = 0, c = 0; i < read.stmt.n_params; i++, c++) {
+		c = c < k->n_columns ? c : 0;
 		buf_put_text(&sql, c   ? ", "
 				   : i ? " UNION ALL SELECT "
 				       : " FROM (SELECT ");

@@ -226,11 +226,9 @@ static void add_edges(struct innodb_view *v, const struct db_result *waits,
 
 /* MySQL's BLOCKING_THREAD_ID is of no use: for a new row, it is the waiter's. Its table is not
  * cached, and scans all locks, so without a waiter the query only tests the privilege. */
-static int read_edges(struct innodb_view *v)
+static int query_waits(struct innodb_view *v, struct db_result *out)
 {
-	struct db_result waits;
 	char sql[400];
-	int rc;
 
 	(void)snprintf(
 		sql, sizeof sql, "SELECT DISTINCT %s%s",
@@ -241,7 +239,14 @@ static int read_edges(struct innodb_view *v)
 			  " blocking_engine_transaction_id, blocking_engine_lock_id"
 			  " FROM performance_schema.data_lock_waits",
 		v->has_waiter ? MY_ALL_ROWS : " LIMIT 0");
-	rc = query_view(v, sql, &waits);
+	return query_view(v, sql, out);
+}
+
+static int read_edges(struct innodb_view *v)
+{
+	struct db_result waits;
+	int rc = query_waits(v, &waits);
+
 	if (rc == OK && v->has_waiter)
 		rc = find_cancellable(v);
 	if (rc != OK)
@@ -305,7 +310,6 @@ const char *my_wait_source_lacks(struct db *db, const char *user)
 	int rc;
 
 	arena_init(&arena, &mem_heap, 0);
-	buf_init(&v.edges, &arena.as_mem);
 	rc = read_server(&v, &server);
 	if (rc == OK) {
 		tested = "process";
@@ -316,7 +320,7 @@ const char *my_wait_source_lacks(struct db *db, const char *user)
 	}
 	if (rc == OK) {
 		tested = "data_lock_waits";
-		rc = read_edges(&v);
+		rc = query_waits(&v, &any);
 	}
 	if (rc == OK && user &&
 	    !bytes_equal(db_value(&server, 0, SERVER_USER).data,

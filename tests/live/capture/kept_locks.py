@@ -127,7 +127,8 @@ class Way:
 def in_every_way(rule):
     def test(ways):
         for way in ways:
-            for way.in_library in (False, True)[: 1 if way.is_mysql else 2]:
+            for in_library in (False, True)[: 1 if way.is_mysql else 2]:
+                way.in_library = in_library
                 print("  ", way.name, "in libtreaty" * way.in_library, flush=True)
                 run(way.admin, *ROWS)
                 rule(way)

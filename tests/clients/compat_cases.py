@@ -325,6 +325,8 @@ NAMES = {
     "repeats a business key": "compares_saga_starts",
     "wrapped connection refuses": "refuses_unbound_writes",
     "`treaty_at_wait_keys()`": "waits_for_keys",
+    "`on_try` runs": "runs_tries_outside",
+    "is marked as outside": "outside_respects_locks",
     "waiting DDL": "conflicts_behind_waiting_ddl",
     "`treaty_xa_connect()`": "keeps_xa_settings",
     "A second XA branch": "refuses_second_xa_branch",

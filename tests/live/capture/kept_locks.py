@@ -429,7 +429,7 @@ def main():
     wanted = select_cases(tests, sys.argv[5:])
     w = CaptureWorld(*sys.argv[1:5], kinds=KINDS)
     captured, parsed = (w.database(";".join(SCHEMA), install=install, serve=False) for install in (True, False))
-    run(MySession(w.dsn["mysql"]), *SCHEMA)
+    w.sql(w.dsn["mysql"], ";".join(SCHEMA))
     ways = [Way(w, "capture", captured.dsn, captured), Way(w, "parser", parsed.dsn, parsed)]
     ways.append(Way(w, "MySQL", w.dsn["mysql"]))
     for name in wanted:

@@ -274,9 +274,21 @@ static void check_captured_deadlocks(struct exam *e)
 			   "capture's functions are older than 0.9.0");
 		return;
 	}
-	if (!exam_query(e, DOCTOR_DEADLOCKS,
-			"SELECT treaty_at.missing_detector_grant()", &r))
+	if (!exam_query(
+		    e, DOCTOR_DEADLOCKS,
+		    "SELECT treaty_at.missing_detector_grant(), count(*) FILTER (WHERE rolsuper AND rolname = session_user)"
+		    " > count(*) FILTER (WHERE rolsuper AND r.oid = p.proowner) FROM pg_catalog.pg_roles r, pg_catalog.pg_proc p"
+		    " WHERE p.oid = 'treaty_at.missing_detector_grant'::pg_catalog.regproc",
+		    &r))
 		return;
+	if (column_is(&r, 0, "") && column_is(&r, 1, "t")) {
+		doctor_add(
+			d, DOCTOR_DEADLOCKS, FOUND_WARNING,
+			"this role is a superuser and capture's admin is none, so a deadlock of this role's sessions can last for ever");
+		doctor_fix(d, "give the service a role that is no superuser",
+			   NULL);
+		return;
+	}
 	if (column_is(&r, 0, "")) {
 		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
 			   "capture's admin can see and end lock waits");

@@ -212,8 +212,8 @@ def test_a_holders_age_ends_no_wait_of_a_client_that_relies_on_the_detector(w):
 def test_a_managed_admin_needs_two_grants(w):
     db = w.database(SCHEMA, managed=True)
 
-    def finding():
-        said = subprocess.run([sys.argv[3], "doctor", "--json", db.dsn], capture_output=True, text=True, check=False)
+    def finding(dsn=db.dsn):
+        said = subprocess.run([sys.argv[3], "doctor", "--json", dsn], capture_output=True, text=True, check=False)
         return next(f for f in json.loads(said.stdout)["findings"] if f["code"] == "deadlocks")
 
     holder, ended = holding(direct(db, w.begin()), 1), w.begin()
@@ -225,6 +225,7 @@ def test_a_managed_admin_needs_two_grants(w):
     db.root.sql(warning["command"])
     fails("with them, it", waiting, "25000", "has ended")
     check_equal("the doctor", finding()["status"], "ok")
+    check("for a superuser, it warns", "is a superuser" in str(finding(db.dsn.replace("app@", "treaty@"))))
     holder.close()
     db.stop()
 

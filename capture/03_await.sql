@@ -165,8 +165,8 @@ BEGIN
       verdict := treaty_at.own_verdict();
     END IF;
     IF verdict = treaty_at.victim_lock(has_ended => true) THEN
-      RAISE 'the global transaction % has ended or timed out while this statement waited for a'
-        ' lock; roll back', me USING ERRCODE = 'invalid_transaction_state';
+      RAISE 'the global transaction % has ended, by a decision, its timeout or a restart of treatyd,'
+        ' while this statement waited for a lock; roll back', me USING ERRCODE = 'invalid_transaction_state';
     END IF;
     why := CASE
       WHEN reasons.holder_rolls_back THEN 'which is rolling back'

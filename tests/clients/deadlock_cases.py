@@ -107,7 +107,7 @@ def a_wait_for_the_own_caller_fails_only_with_0_9(s: Service) -> None:
 
         s.tc.decide(patients_xid, "rollback")
         error = waiting.result(10)["error"]
-        assert error["kind"] != "conflict" and "has ended or timed out" in error["text"], error
+        assert error["kind"] != "conflict" and "has ended, by" in error["text"], error
     s.tc.decide(stranger if is_direct(s) else xid, "rollback")
 
 

@@ -1,6 +1,5 @@
 #include "base/wire/wait_report.h"
 
-#include "base/hash.h"
 #include "base/xid.h"
 
 #include <inttypes.h>
@@ -78,17 +77,17 @@ void wait_reason_put_text(struct buf *out, enum wait_reason reason,
 	else if (reason == WAIT_OWN_CALLER)
 		buf_printf(
 			out,
-			"the statement waits for a lock of its own caller: another local transaction of %.*s has it, and has been idle for three seconds; no retry can succeed, so commit that local transaction before the call",
+			"the statement waits for a lock of its own caller, or of a parallel call: another local transaction of %.*s has it, and has been idle for three seconds; a retry would meet it again, so commit that local transaction before its call or pause",
 			(int)xid.len, (const char *)xid.data);
 	else
 		buf_printf(
 			out,
-			"the global transaction %.*s has ended or timed out while this statement waited for a lock; roll back",
+			"the global transaction %.*s has ended, by a decision, its timeout or a restart of treatyd, while this statement waited for a lock; roll back",
 			(int)xid.len, (const char *)xid.data);
 }
 
 void wait_victim_put_row(struct buf *out, struct bytes holder)
 {
-	buf_printf(out, "deadlock/%" PRIx64 "@%.*s", hash_bytes(0, holder),
-		   (int)holder.len, (const char *)holder.data);
+	buf_printf(out, WAIT_VICTIMS_TABLE "/0@%.*s", (int)holder.len,
+		   (const char *)holder.data);
 }

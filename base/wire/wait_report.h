@@ -77,7 +77,9 @@ bool wait_verdict_read(struct reader *r, struct wait_verdict *out);
 /* Appends the error of the statement of `xid` whose wait has ended for that reason. */
 void wait_reason_put_text(struct buf *out, enum wait_reason reason,
 			  struct bytes xid, struct bytes holder);
-/* Appends the name under which a deadlock's victim queues behind `holder`. */
+/* Appends the name under which a deadlock's victim queues behind `holder`. All victims share
+ * one row of this table: repeated together, those of one hot pair of rows would deadlock again. */
+#define WAIT_VICTIMS_TABLE "deadlock"
 void wait_victim_put_row(struct buf *out, struct bytes holder);
 
 #endif

@@ -3,6 +3,7 @@
 #include "base/lock_key.h"
 #include "base/wire/row_name.h"
 #include "base/wire/sql_summary.h"
+#include "base/wire/wait_report.h"
 #include "tc/core/database_waits.h"
 
 #define DOUBLINGS_MAX 10
@@ -64,20 +65,34 @@ int queue_prepare(struct core *c, struct gtx *g, const struct request *rq)
 	return OK;
 }
 
+static bool is_of_victim(const struct lock_set *set)
+{
+	struct bytes resource, table, values;
+
+	for (size_t i = 0; i < set->n; i++)
+		if (lock_key_parse(set->keys[i], &resource, &table, &values) ==
+			    OK &&
+		    bytes_equal(table, BYTES(WAIT_VICTIMS_TABLE)))
+			return true;
+	return false;
+}
+
 void queue_admit(struct core *c, struct gtx *g, const struct request *rq,
 		 struct lock_set *set)
 {
 	const uint32_t doublings = rq->queue.attempts - 1 < DOUBLINGS_MAX
 					   ? rq->queue.attempts - 1
 					   : DOUBLINGS_MAX;
+	uint64_t lapse_ms = (uint64_t)QUEUE_LAPSE_MS << doublings;
 
+	if (lapse_ms < QUEUE_VICTIM_LAPSE_MS && is_of_victim(set))
+		lapse_ms = QUEUE_VICTIM_LAPSE_MS;
 	REQUIRE(!g->queue->was_admitted);
 	lock_set_claim(set, &c->locks, &g->party);
 	g->queue->admission = set;
 	g->queue->was_admitted = true;
 	g->queue->attempts = rq->queue.attempts;
-	timer_set(c, &g->queue->lapse,
-		  c->now_ms + ((uint64_t)QUEUE_LAPSE_MS << doublings));
+	timer_set(c, &g->queue->lapse, c->now_ms + lapse_ms);
 }
 
 static bool has_written(const struct branch *b, const struct lock_set *set)

@@ -23,12 +23,14 @@
  *    Its rollback dismisses no waiter, because those hold no rows.
  *  - An admission lapses if the transaction has not written one of the rows' tables after
  *    QUEUE_LAPSE_MS, doubled for each further attempt. So attempts that write the hot row
- *    last, after slow calls, overlap.
+ *    last, after slow calls, overlap. That of a deadlock's victim lasts longer, so that the
+ *    next victim does not join a cycle that is still to be found.
  */
 
 #include "tc/core/model.h"
 
-#define QUEUE_LAPSE_MS 100
+#define QUEUE_LAPSE_MS        100
+#define QUEUE_VICTIM_LAPSE_MS 5000
 
 /* What a transaction has of the queue. */
 struct queue_locks {

@@ -9,6 +9,7 @@
 #include "base/wire/capture.h"
 #include "base/wire/row_name.h"
 #include "base/wire/sql_summary.h"
+#include "base/wire/wait_report.h"
 #include "base/xid.h"
 #include "tests/fakes/desk.h"
 
@@ -41,6 +42,7 @@ struct attempt {
 	struct bytes holder, previous;
 	uint32_t attempts; /* 0: 1 */
 	uint64_t wait_ms;  /* 0: 20 s */
+	const char *table; /* NULL: stock */
 };
 
 static uint64_t queue(struct desk *d, struct attempt a)
@@ -56,6 +58,7 @@ static uint64_t queue(struct desk *d, struct attempt a)
 			      .wait_ms = a.wait_ms ? a.wait_ms : 20000,
 			      .queue = { a.attempts ? a.attempts : 1,
 					 waiting_max, 0 } };
+	const char *table = a.table ? a.table : "stock";
 	struct bytes keys[3], coordinator;
 	struct buf texts[3];
 	uint64_t id;
@@ -65,7 +68,7 @@ static uint64_t queue(struct desk *d, struct attempt a)
 	for (size_t i = 0; i < 3; i++) {
 		buf_init(&texts[i], &mem_heap);
 		lock_key_begin(&texts[i], rq.resource,
-			       bytes_of(i == 0 ? "stock" : "rows of"));
+			       bytes_of(i == 0 ? table : "rows of"));
 		lock_key_value(&texts[i], values[i]);
 		keys[i] = buf_bytes(&texts[i]);
 	}
@@ -234,6 +237,38 @@ static void test_an_admission_lapses_until_the_table_is_written(void **state)
 	assert_waits(d, wl);
 }
 
+static uint64_t queue_victim(struct desk *d, struct bytes winner)
+{
+	char row[ROW_NAME_MAX] = "", table[ROW_NAME_MAX] = "";
+	struct row_name name;
+	struct buf text;
+
+	buf_init(&text, &mem_heap);
+	wait_victim_put_row(&text, winner);
+	assert_true(row_name_parse(&name, buf_bytes(&text)));
+	memcpy(row, name.id.data, name.id.len);
+	memcpy(table, name.table.data, name.table.len);
+	buf_fini(&text);
+	return queue(d, (struct attempt){ desk_begin(d), row, .holder = winner,
+					  .table = table });
+}
+
+static void test_victims_of_different_winners_take_turns(void **state)
+{
+	struct desk *d = *state;
+	const struct bytes one = desk_begin(d), other = desk_begin(d);
+	uint64_t second;
+
+	desk_ask_end(d, one, true, 0);
+	desk_ask_end(d, other, true, 0);
+	assert_answer(d, queue_victim(d, one), OK);
+	second = queue_victim(d, other);
+	desk_pass(d, 4999);
+	assert_waits(d, second);
+	desk_pass(d, 1);
+	assert_answer(d, second, OK);
+}
+
 static void test_attempts_that_met_each_other_run_apart(void **state)
 {
 	struct desk *d = *state;
@@ -313,6 +348,7 @@ int main(void)
 		TEST(test_a_request_that_is_repeated_gets_its_place_back),
 		TEST(test_a_full_queue_sends_its_last_one_away),
 		TEST(test_an_admission_lapses_until_the_table_is_written),
+		TEST(test_victims_of_different_winners_take_turns),
 		TEST(test_attempts_that_met_each_other_run_apart),
 		TEST(test_nobody_waits_for_a_hung_holder),
 		TEST(test_a_waiter_that_is_decided_leaves),

@@ -362,8 +362,9 @@ class LockingReads(Case):
         treaty.rollback(self.holder)
         self.assertEqual(outcome(self.holder), "Rollbacked")
         for read in readers:
-            with treaty.transaction("rival"), transaction():
+            with treaty.transaction("rival") as rival, transaction():
                 self.assertEqual([int(row[0]) for row in read()], list(range(1, 151)))
+            outcome(rival.xid)  # its locks last until phase two
 
     def run(self, result: Any = None) -> Any:
         admin("ALTER ROLE shop SET treaty.lock_wait = '1ms'")

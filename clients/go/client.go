@@ -41,7 +41,7 @@ type Config struct {
 	// ErrorLog receives failures that no call returns, such as a failed
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
-	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5", "0.6", "0.7" or
+	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5", "0.6", "0.7", "0.8" or
 	// "0.9", which new programs should set. The default is TREATY_COMPAT, or
 	// else "0.5". A higher value also applies to the process's code that belongs to no
 	// client, such as the database hooks and [WithXID].

@@ -430,6 +430,7 @@ void sides_ask(struct sides *s, const struct case_step *step,
 			     .treaty = true,
 			     .prepared = step->call == CALL_PREPARED,
 			     .exact = step->ordered };
+	struct treaty_tx *outside = NULL;
 	struct arena arena;
 	struct bound b;
 
@@ -439,6 +440,8 @@ void sides_ask(struct sides *s, const struct case_step *step,
 		at_desk_bind(tx);
 	else if (!s->proxied && tx)
 		REQUIRE(treaty_bind(tx) == TREATY_OK);
+	else if (!s->proxied)
+		REQUIRE(treaty_outside(s->proxy.treaty, &outside) == TREATY_OK);
 	if (s->proxied) {
 		proxy_side_ask(&s->proxy, step, tx, &b, out);
 	} else if (step->call == CALL_NEUTRAL) {
@@ -449,6 +452,7 @@ void sides_ask(struct sides *s, const struct case_step *step,
 		if (out->rc != OK && treaty_at_error(w->at)->code != TREATY_OK)
 			out->rc = treaty_at_error(w->at)->code;
 	}
+	REQUIRE(treaty_release(outside) == TREATY_OK);
 	if (s->captured)
 		(void)treaty_unbind(s->proxy.treaty);
 	if (step->call == CALL_NEUTRAL && !step->ordered)

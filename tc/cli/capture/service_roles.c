@@ -84,8 +84,8 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 
 void install_summary_put_json(struct json *j, const struct install_summary *s)
 {
-	json_text(j, "level",
-		  bytes_of(s->is_newest ? COMPAT_NEWEST_NAME : "0.5"));
+	/* Scripts compare this, and no later level changes capture's behaviour. */
+	json_text(j, "level", bytes_of(s->is_newest ? "0.8" : "0.5"));
 	json_array(j, "service_roles");
 	for (size_t i = 0; i < s->n_roles; i++) {
 		const struct service_role *role = &s->roles[i];

@@ -243,6 +243,8 @@ def each_part_of_the_install():
     check("the level", "Level: 0.5" in shell('treaty at install "$ADMIN_DSN"', TREATY_COMPAT="0.5").stdout)
     said = shell(expect({"capture_level": "problem"}, POOLED), TREATY_COMPAT="").stdout
     check("the level", f"Level: {ADVISED}" in said, said)
+    summary = shell('treaty at install "$ADMIN_DSN" --service-role shop --json').stdout
+    check("the level in JSON, as in 0.8.0", json.loads(summary)["level"] == "0.8", summary)
     admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
     unknown = dict.fromkeys(("old_sessions", "wide_waits", "deadlocks", "no_agent", "agents"), "not_checked")
     shell(expect({"capture_version": "problem"} | unknown, POOLED))

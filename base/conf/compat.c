@@ -3,6 +3,9 @@
 #include "base/log.h"
 
 #include <stdlib.h>
+#include <strings.h>
+
+#define URL_SEPARATORS ", \t\r\n"
 
 /* The first level of each behaviour. A test compares this with the upgrade page. */
 static const enum compat since[BEHAVIOURS] = {
@@ -57,11 +60,88 @@ enum compat compat_parse(struct bytes value)
 	return COMPAT_0_5;
 }
 
+static const char *nonempty_variable(const char *name)
+{
+	const char *value = getenv(name);
+
+	return value && *value ? value : NULL;
+}
+
+static bool cut_suffix(struct bytes *text, const char *suffix)
+{
+	const size_t len = strlen(suffix);
+
+	if (text->len < len ||
+	    memcmp(text->data + text->len - len, suffix, len) != 0)
+		return false;
+	text->len -= len;
+	return true;
+}
+
+/* Takes the next URL off a list, without a final slash or a default port. */
+static struct bytes take_url(const char **list)
+{
+	const char *start = *list;
+	struct bytes url = { (const uint8_t *)start,
+			     strcspn(start, URL_SEPARATORS) };
+
+	*list += url.len + strspn(start + url.len, URL_SEPARATORS);
+	while (cut_suffix(&url, "/"))
+		;
+	(void)cut_suffix(&url,
+			 strncasecmp(start, "https:", 6) == 0 ? ":443" : ":80");
+	return url;
+}
+
+static bool lists_all_urls(const char *list, const char *wanted)
+{
+	for (wanted += strspn(wanted, URL_SEPARATORS); *wanted;) {
+		const struct bytes url = take_url(&wanted);
+		bool found = false;
+
+		for (const char *rest = list; *rest && !found;) {
+			const struct bytes other = take_url(&rest);
+
+			found = other.len == url.len &&
+				strncasecmp((const char *)other.data,
+					    (const char *)url.data,
+					    url.len) == 0;
+		}
+		if (!found)
+			return false;
+	}
+	return true;
+}
+
+struct compat_environment compat_read_environment(void)
+{
+	const char *named = nonempty_variable("TREATY_COMPAT");
+	const char *server = nonempty_variable("TREATY_SERVER");
+	const char *url = nonempty_variable("TREATY_COORDINATOR_URL");
+	struct compat_environment e = { .url = server,
+					.url_variable = "TREATY_SERVER",
+					.level = COMPAT_0_5 };
+
+	e.urls_differ =
+		url && server &&
+		!(lists_all_urls(url, server) && lists_all_urls(server, url));
+	if (!server || (url && !e.urls_differ)) {
+		e.url = url;
+		e.url_variable = "TREATY_COORDINATOR_URL";
+	}
+	if (named && !compat_ignored_value()) {
+		e.level = compat_parse(bytes_of(named));
+		e.source = COMPAT_BY_VARIABLE;
+	} else if (url && !e.urls_differ) {
+		e.level = compat_strict();
+		e.source = COMPAT_BY_URL;
+	}
+	return e;
+}
+
 enum compat compat_from_env(void)
 {
-	const char *value = getenv("TREATY_COMPAT");
-
-	return compat_parse(bytes_of(value ? value : ""));
+	return compat_read_environment().level;
 }
 
 enum compat compat_strict(void)
@@ -84,4 +164,7 @@ void compat_log_ignored(void)
 
 	if (value)
 		LOG_WARN(COMPAT_IGNORED, LOG_S("value", value));
+	if (compat_read_environment().urls_differ)
+		LOG_WARN(COMPAT_URLS_DIFFER,
+			 LOG_S("variable", "TREATY_COORDINATOR_URL"));
 }

@@ -2,8 +2,9 @@
 #define BASE_CONF_COMPAT_H
 
 /*
- * The release whose defaults a program asks for, by TREATY_COMPAT or the header
- * Treaty-Compat. docs/operate/upgrade.md lists what each value changes.
+ * The release whose defaults a program asks for, by TREATY_COMPAT, by
+ * TREATY_COORDINATOR_URL or by the header Treaty-Compat. docs/operate/upgrade.md
+ * lists what each value changes.
  */
 
 #include "base/base.h"
@@ -50,14 +51,37 @@ enum behaviour {
 #define COMPAT_PAGE        "docs/operate/upgrade.md"
 /* For every message that recommends a level. */
 #define COMPAT_HINT "TREATY_COMPAT=" COMPAT_NEWEST_NAME " (see " COMPAT_PAGE ")"
+#define COMPAT_URLS_DIFFER                                                     \
+	"TREATY_SERVER and TREATY_COORDINATOR_URL differ, so TREATY_COORDINATOR_URL is ignored, and selects no level; unset TREATY_SERVER"
 #define COMPAT_IGNORED                                                         \
 	"TREATY_COMPAT has an unknown value, which is ignored; new programs set " COMPAT_HINT
 
 /* An empty or unknown value gives COMPAT_0_5, in every later release too. */
 enum compat compat_parse(struct bytes value);
+/* compat_read_environment().level */
 enum compat compat_from_env(void);
-/* The level of a handle from treaty_open_strict(). */
+/* The level of treaty_open_strict() and of TREATY_COORDINATOR_URL, in every later release too. */
 enum compat compat_strict(void);
+
+enum compat_source {
+	COMPAT_BY_DEFAULT,
+	COMPAT_BY_URL,      /* TREATY_COORDINATOR_URL */
+	COMPAT_BY_VARIABLE, /* a known value of TREATY_COMPAT, which always wins */
+};
+
+/* The texts belong to the environment. An empty variable counts as unset. */
+struct compat_environment {
+	const char *
+		url; /* the coordinator's, or a list with commas; NULL if unset */
+	const char *url_variable; /* the name of the variable that has it */
+	/* TREATY_SERVER names other nodes than TREATY_COORDINATOR_URL, which is then ignored. */
+	bool urls_differ;
+	enum compat level;
+	enum compat_source source;
+};
+
+/* Applies the rules of precedence, which the packages share. */
+struct compat_environment compat_read_environment(void);
 
 bool compat_has(enum compat level, enum behaviour behaviour);
 /* Whether the level lacks no behaviour, also none of the packages. */
@@ -65,7 +89,7 @@ bool compat_has_all(enum compat level);
 
 /* The value of TREATY_COMPAT if it is neither empty nor known, else NULL. */
 const char *compat_ignored_value(void);
-/* Logs a warning if there is such a value. */
+/* Logs a warning if there is such a value, or if the URLs differ. */
 void compat_log_ignored(void);
 
 #endif

@@ -18,9 +18,8 @@ import (
 
 // Config configures a [Client]. Each field is optional.
 type Config struct {
-	// Servers lists the coordinator's HTTP address, or that of each node of a
-	// cluster. The default is TREATY_SERVER, a list with commas, or else
-	// http://127.0.0.1:7091.
+	// Servers is like CoordinatorURL, but selects no level. It wins if the two differ.
+	// The default is TREATY_SERVER, a list with commas.
 	Servers []string
 	// Token is an API token. If it and TokenFile are empty, TREATY_TOKEN or
 	// else TREATY_TOKEN_FILE applies.
@@ -42,8 +41,8 @@ type Config struct {
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
 	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5", "0.6", "0.7", "0.8" or
-	// "0.9", which new programs should set. The default is TREATY_COMPAT, or
-	// else "0.5". A higher value also applies to the process's code that belongs to no
+	// "0.9". The default is TREATY_COMPAT, or else "0.9" with CoordinatorURL, and "0.5"
+	// without. A value above "0.5" also applies to the process's code that belongs to no
 	// client, such as the database hooks and [WithXID].
 	Compat string
 	// Traceparent returns the W3C traceparent of the context's span, or "". A
@@ -61,6 +60,10 @@ type Config struct {
 	// The default is TREATY_NO_RECEIPTS, a list with commas. The option also applies to the
 	// process's calls outside a block, such as those of a handler.
 	NoReceipts []string
+	// CoordinatorURL is the coordinator's HTTP address, or that of each node of a cluster,
+	// with commas. It selects level 0.9 for the whole process, so new programs use it.
+	// The default is TREATY_COORDINATOR_URL. Without any address, a client uses http://127.0.0.1:7091.
+	CoordinatorURL string
 }
 
 // Client talks to a coordinator or a cluster. It is safe for concurrent use and
@@ -96,13 +99,13 @@ func New(config Config) (*Client, error) {
 	if c.noReceipts, err = scope.SelectTargets(config.NoReceipts); err != nil {
 		return nil, err
 	}
-	servers := config.Servers
-	if list := os.Getenv("TREATY_SERVER"); len(servers) == 0 && list != "" {
-		servers = strings.Split(list, ",")
-	} else if len(servers) == 0 {
-		servers = []string{"http://127.0.0.1:7091"}
+	servers := scope.SelectServers("Config.Servers", strings.Join(config.Servers, ","), "Config.CoordinatorURL", config.CoordinatorURL)
+	if servers == "" && len(config.Servers) == 0 {
+		if servers = scope.ServersOfEnvironment(); servers == "" {
+			servers = "http://127.0.0.1:7091"
+		}
 	}
-	for i, text := range servers {
+	for i, text := range strings.Split(servers, ",") {
 		origin, ok := parseOrigin(text)
 		if !ok {
 			// The text may hold a password.

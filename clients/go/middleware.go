@@ -79,7 +79,7 @@ func serveIn(s *scope.Scope, next http.Handler, w http.ResponseWriter, r *http.R
 // An error response after a lock conflict is marked for the caller's [Client.Retry].
 //
 // If the caller asks for a receipt, it also holds an error response, and reports the request's
-// work to the coordinator that TREATY_SERVER names. See [WithholdReceipt].
+// work to the coordinator that TREATY_COORDINATOR_URL names. See [WithholdReceipt].
 func Middleware(next http.Handler) http.Handler { return MiddlewareWith(next, MiddlewareOptions{}) }
 
 // MiddlewareOptions configures [MiddlewareWith].

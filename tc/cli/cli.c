@@ -1,5 +1,6 @@
 #include "tc/cli/cli.h"
 
+#include "base/conf/compat.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
@@ -209,10 +210,10 @@ static int run(struct cli *c, int argc, char **argv)
 
 static void look_around(struct cli *c)
 {
-	const char *server = getenv("TREATY_SERVER");
+	const char *server = compat_read_environment().url;
 	struct winsize size;
 
-	cli_server(c, server && *server ? server : SERVER_DEFAULT);
+	cli_server(c, server ? server : SERVER_DEFAULT);
 	if (!isatty(STDOUT_FILENO))
 		return;
 	c->color = !getenv("NO_COLOR");

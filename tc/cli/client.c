@@ -246,8 +246,9 @@ static int no_answer(struct cli *c, CURLcode rc, const struct answer *a)
 	else if (!c->quiet)
 		complain("cannot reach %s: %s; check that treatyd is running "
 			 "and that this is its HTTP address (--server, "
-			 "TREATY_SERVER)",
-			 c->server, why);
+			 "%s)",
+			 c->server, why,
+			 compat_read_environment().url_variable);
 	return a->unknown ? EXIT_FAILED : EXIT_UNREACHABLE;
 }
 

@@ -202,6 +202,8 @@ int args_parse(struct cli *c, const char *command, struct args *a)
 		return rc;
 	if (compat_ignored_value())
 		complain("warning: " COMPAT_IGNORED);
+	if (compat_read_environment().urls_differ)
+		complain("warning: " COMPAT_URLS_DIFFER);
 	return a->anonymous ? find_server(c) : find_credentials(c);
 }
 

@@ -1,5 +1,6 @@
 #include "tc/cli/token.h"
 
+#include "base/conf/compat.h"
 #include "base/utf8.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
@@ -186,7 +187,8 @@ static int no_server(const char *path)
 
 int find_server(struct cli *c)
 {
-	bool given = c->server_given || (!c->data_dir && env("TREATY_SERVER"));
+	bool given = c->server_given ||
+		     (!c->data_dir && compat_read_environment().url);
 	const char *dir = c->data_dir ? c->data_dir : env("TREATY_DATA_DIR");
 	const char *server = dir ? server_of(c, dir) : NULL;
 

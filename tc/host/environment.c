@@ -26,6 +26,7 @@ static const char *const other_uses[] = {
 	"tls_key_file=*",
 	"xid=*",
 	"compat=*",
+	"coordinator_url=*",
 	"outside=*",
 	"proxy_*",
 	"database_*",

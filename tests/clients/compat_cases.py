@@ -399,6 +399,17 @@ def compat_takes_only_its_own_values(s: Service) -> None:
         assert "TREATY_COMPAT" in s.error["text"], s.error
 
 
+@slow
+@runs_in("direct")
+def the_coordinators_url_alone_selects_the_level(s: Service) -> None:
+    """clients/address_cases.txt has the precedence. The role is not strict, so a refusal is the package's own."""
+    env = {"POSTGRESQL_PROXY_URL": s.world.url("treaty"), "TREATY_COMPAT": None, "TREATY_SERVER": None}
+    with service_with(s, "url", env | {"TREATY_COORDINATOR_URL": s.tc.url}) as service:
+        # The first probe is a callee's, before the service has begun a block.
+        probes = keeps_a_lock, write_without_context, refuses_an_unjoined_read, missing_receipt
+        same([probe.__name__ for probe in probes if not probe(service)], [])
+
+
 @case
 def a_step_that_outlasts_the_deadline_is_cancelled_or_reported(s: Service) -> None:
     tc, note = hasty_coordinator(s.world), unique()

@@ -50,18 +50,37 @@ type Recorder struct {
 	published map[[2]string]string  // xids by name and idempotency key
 }
 
+// suite is the stand-in of Main, or nil.
+var suite *scope.Answerer
+
+// Main runs a package's tests in the test mode, at the level that TREATY_COORDINATOR_URL selects
+// in production. An explicit level wins. A test that wants a recorder calls [Start].
+//
+//	func TestMain(m *testing.M) { treatytest.Main(m) }
+func Main(m *testing.M) int {
+	answerer := scope.Answerer(newRecorder().answer)
+	suite = &answerer
+	scope.StandIn.Store(suite)
+	scope.ImpliesLevel.Store(true)
+	return m.Run()
+}
+
+func newRecorder() *Recorder {
+	return &Recorder{pending: map[string][]delivery{}, published: map[[2]string]string{}}
+}
+
 // Start turns the test mode on until the test ends. A block then runs its code once,
 // the hooks pass statements on unchanged, and calls need no receipts.
 //
 // The mode covers every client and hook of the process, so the test must not call t.Parallel.
 func Start(t testing.TB) *Recorder {
 	t.Helper()
-	r := &Recorder{pending: map[string][]delivery{}, published: map[[2]string]string{}}
+	r := newRecorder()
 	answerer := scope.Answerer(r.answer)
-	if !scope.StandIn.CompareAndSwap(nil, &answerer) {
+	if !scope.StandIn.CompareAndSwap(suite, &answerer) {
 		t.Fatal("treaty: the test mode is already on; it covers the whole process, so start it once, and do not call t.Parallel")
 	}
-	t.Cleanup(func() { scope.StandIn.Store(nil) })
+	t.Cleanup(func() { scope.StandIn.Store(suite) })
 	return r
 }
 

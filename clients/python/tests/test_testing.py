@@ -122,6 +122,8 @@ def test_an_unset_level_gives_a_warning_that_pytest_shows(
     treaty_test: Recorder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("TREATY_COMPAT", raising=False)
+    monkeypatch.delenv("TREATY_COORDINATOR_URL", raising=False)
+    monkeypatch.setattr("treaty._coordinator.Coordinator.implies_level", False)
     monkeypatch.setattr("treaty._coordinator._unset_warning", threading.Lock())
-    with pytest.warns(UserWarning, match="TREATY_COMPAT is not set"), treaty.transaction("pay"):
+    with pytest.warns(UserWarning, match="set TREATY_COORDINATOR_URL"), treaty.transaction("pay"):
         pass

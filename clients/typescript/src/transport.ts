@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { has, type CompatLevel, selectCompat, warnIfUnset } from './compat.js';
+import { has, type CompatLevel, selectCompat, selectServers, serversOfEnvironment, warnIfUnset } from './compat.js';
 import {
 	ConflictError,
 	type ErrorDetails,
@@ -124,7 +124,7 @@ function traceHeaders(): http.OutgoingHttpHeaders {
 }
 
 export class Transport {
-	readonly compat: CompatLevel;
+	readonly #compat: () => CompatLevel;
 	readonly #servers: string[];
 	readonly #token: string | undefined;
 	readonly #tokenFile: string | undefined;
@@ -138,10 +138,11 @@ export class Transport {
 	constructor(options: TreatyOptions) {
 		const env = (name: string) => process.env[name] || undefined;
 		const read = (file: string | undefined) => (file === undefined ? undefined : readFileSync(file));
-		this.#servers = parseServers(options.servers ?? env('TREATY_SERVER') ?? 'http://127.0.0.1:7091');
+		const given = selectServers('servers', options.servers, 'coordinatorUrl', options.coordinatorUrl);
+		this.#servers = parseServers(given ?? serversOfEnvironment() ?? 'http://127.0.0.1:7091');
 		this.#token = options.token ?? (options.tokenFile === undefined ? env('TREATY_TOKEN') : undefined);
 		this.#tokenFile = options.tokenFile ?? env('TREATY_TOKEN_FILE');
-		this.compat = selectCompat(options.compat);
+		this.#compat = selectCompat(options.compat);
 		this.#retryMs = options.retryMs ?? 30_000;
 		if (!(this.#retryMs >= 0)) throw new TypeError('retryMs must be zero or more');
 		const certFile = options.certFile ?? env('TREATY_CERT');
@@ -152,6 +153,10 @@ export class Transport {
 			cert: read(certFile),
 			key: read(options.keyFile ?? env('TREATY_KEY') ?? certFile),
 		});
+	}
+
+	get compat(): CompatLevel {
+		return this.#compat();
 	}
 
 	/** Repeats the request until a node answers it or the retry time is over. Every success has an xid and a status. */

@@ -6,7 +6,12 @@ export type Compat = '0.3' | '0.4' | '0.5' | '0.6' | '0.7' | '0.8' | '0.9';
 
 /** The options of `new Treaty()`. @interface */
 export type TreatyOptions = Optional<{
-	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
+	/**
+	 * The coordinator's URL, or those of all nodes. It selects level 0.9 for the whole process.
+	 * Default: TREATY_COORDINATOR_URL, separated by commas. Without any address, a client uses http://127.0.0.1:7091.
+	 */
+	coordinatorUrl: string | readonly string[];
+	/** The same, but it selects no level. It wins if the two differ. Default: TREATY_SERVER. */
 	servers: string | readonly string[];
 	/** An API token. Default: TREATY_TOKEN. */
 	token: string;
@@ -23,8 +28,8 @@ export type TreatyOptions = Optional<{
 	/** How long each call is retried. Default: 30,000. */
 	retryMs: number;
 	/**
-	 * The release whose behaviour applies; new programs should set `0.9`. Default: TREATY_COMPAT, or else `0.5`.
-	 * A higher value also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
+	 * The release whose behaviour applies. Default: TREATY_COMPAT, or else `0.9` with `coordinatorUrl`, and `0.5` without.
+	 * A value above `0.5` also applies to the process's code that belongs to no client, such as the database hooks and `withXid()`.
 	 */
 	compat: Compat;
 	/**

@@ -114,6 +114,11 @@ static void put_compat(struct buf *sql, const struct install_options *o)
 			"SELECT treaty_at.configure('{\"compat\": \"%s\"}');\n",
 			compat_has(compat, SPARES_OTHER_WRITERS) ? "0.6"
 								 : "0.5");
+	/* An earlier install's explicit level wins over the address. */
+	else if (compat_read_environment().source == COMPAT_BY_URL)
+		buf_put_text(
+			sql,
+			"SELECT treaty_at.configure('{\"compat\": \"0.6\"}') WHERE treaty_at.settings() ->> 'compat' IS NULL;\n");
 }
 
 /* Everything that locks no table of the application. */

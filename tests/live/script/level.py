@@ -13,6 +13,7 @@ LEVEL = os.environ.get("LEVEL") or NEWEST
 READS = os.environ.get("READS") or "wait"
 if LEVEL not in ("unset", "0.5", "0.6", "0.7", "0.8", NEWEST) or READS not in ("wait", "undecided"):
     raise SystemExit(f"LEVEL must be unset or from 0.5 to {NEWEST}, and READS must be wait or undecided")
+os.environ.pop("TREATY_COORDINATOR_URL", None)  # the developer's own would select a level, and a coordinator
 OFFSET = int(os.environ.get("OFFSET") or 0)  # moves a sample, so that CI tries another one in later series
 READS_WAIT = READS == "wait"
 INSTALL_OPTIONS = ("--wait-reads",) if READS_WAIT else ()
@@ -30,6 +31,6 @@ def at_least(since: str) -> str:
 
 
 def environ_at(level: str = LEVEL) -> dict[str, str]:
-    """This process's environment, with that level in place of its own TREATY_COMPAT."""
+    """This process's environment, with that level in place of its own."""
     inherited = {name: value for name, value in os.environ.items() if name != "TREATY_COMPAT"}
     return inherited if level == "unset" else inherited | {"TREATY_COMPAT": level}

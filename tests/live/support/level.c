@@ -24,6 +24,7 @@ __attribute__((constructor)) void level_reset(void)
 		level_reads_wait() ||
 		strcmp(variable_or("READS", ""), "undecided") == 0;
 
+	REQUIRE(unsetenv("TREATY_COORDINATOR_URL") == 0);
 	for (size_t i = 0; i < ARRAY_LEN(levels); i++)
 		if (reads_are_known && strcmp(level, levels[i]) == 0) {
 			level_set(level);

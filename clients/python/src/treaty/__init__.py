@@ -112,6 +112,6 @@ message = _default.message
 def configure(**settings: Unpack[Settings]) -> None:
     """Replaces the settings of the default client. Call it at startup.
 
-    The keywords are those of treaty.Settings, such as `servers`, `token_file` and `compat`.
+    The keywords are those of treaty.Settings, such as `coordinator_url` and `token_file`.
     """
     Coordinator.default = aio._coordinator = _default._core._coordinator = Coordinator(settings)

@@ -11,7 +11,7 @@ import time
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from typing import Any, ClassVar, TypedDict
 from urllib.parse import urlsplit
 
@@ -86,21 +86,53 @@ NEWEST_LEVEL = f"TREATY_COMPAT={Compat.V0_9!s} (see docs/operate/upgrade.md)"
 _unset_warning = threading.Lock()  # taken for good by the warning, or by a client that has the option
 
 
+def _nodes(urls: str | Sequence[str]) -> set[str]:
+    """The URLs in a form that compares equal for the same nodes."""
+    listed = urls.split(",") if isinstance(urls, str) else urls
+    plain = (url.strip().rstrip("/").lower() for url in listed if url.strip())
+    return {url.removesuffix(":443" if url.startswith("https:") else ":80") for url in plain}
+
+
+@cache
+def _warn_of_difference(old_name: str, new_name: str) -> None:
+    logging.getLogger("treaty").warning(
+        "%s and %s differ, so %s is ignored, and selects no level; unset %s", old_name, new_name, new_name, old_name
+    )
+
+
+def _select_urls(
+    old_name: str, old: str | Sequence[str] | None, new_name: str, new: str | Sequence[str] | None
+) -> str | Sequence[str] | None:
+    """The old setting wins if the two differ. Otherwise the new one selects the process's level."""
+    if old and new and _nodes(old) != _nodes(new):
+        _warn_of_difference(old_name, new_name)
+    elif new:
+        Coordinator.implies_level = True
+    return old or new
+
+
+def _urls_of_environment() -> str | Sequence[str] | None:
+    old, new = "TREATY_SERVER", "TREATY_COORDINATOR_URL"
+    return _select_urls(old, os.environ.get(old), new, os.environ.get(new))
+
+
 def warn_if_level_is_unset() -> None:
-    if _unset_warning.acquire(blocking=False) and not os.environ.get("TREATY_COMPAT"):
+    if not _unset_warning.acquire(blocking=False):
+        return
+    _urls_of_environment()
+    if not Coordinator.implies_level and not os.environ.get("TREATY_COMPAT"):
         text = (
-            "TREATY_COMPAT is not set, so Treaty's newer safeguards are off, and a repeated call can commit twice;"
-            f" set {NEWEST_LEVEL}, or 0.5 to keep this behaviour without the warning"
+            "no level is selected, so Treaty's newer safeguards are off, and a repeated call can commit twice;"
+            f" set TREATY_COORDINATOR_URL in place of TREATY_SERVER, or {NEWEST_LEVEL},"
+            " or 0.5 to keep this behaviour without the warning"
         )
         if in_test_mode():  # pytest hides the log of a test that passes
-            warnings.warn(text, stacklevel=1)
+            warnings.warn(f"{text}. In tests, use the plugin treaty.testing.suite, or start_suite()", stacklevel=1)
         else:
             logging.getLogger("treaty").warning("%s", text)
 
 
-def parse_compat(option: str | None) -> Compat:
-    """The option overrides the environment. With neither, the level is 0.5 in every release."""
-    value = option or os.environ.get("TREATY_COMPAT") or "0.5"
+def parse_compat(value: str) -> Compat:
     for level in Compat:
         if value == str(level):
             return level
@@ -111,7 +143,9 @@ class Settings(TypedDict, total=False):
     """The keyword arguments of configure(), Client and AsyncClient. They override the environment.
 
     Attributes:
-        servers: The URLs of all nodes, as a list or with commas. Default: TREATY_SERVER.
+        coordinator_url: The coordinator's URL, or those of all nodes, as a list or with commas. It selects level 0.9
+            for the whole process. Default: TREATY_COORDINATOR_URL.
+        servers: The same, but it selects no level. It wins if the two differ. Default: TREATY_SERVER.
         token: An API token. Default: TREATY_TOKEN.
         token_file: A file with the token, read for each request. Default: TREATY_TOKEN_FILE.
         ca_file: The CA for HTTPS. Default: TREATY_CA_FILE.
@@ -119,10 +153,12 @@ class Settings(TypedDict, total=False):
         key: The file of that certificate's key. Default: TREATY_KEY.
         application: This service's name, which the coordinator records with its transactions.
         retry_time: Seconds for which a request is repeated. Default: 30.
-        compat: The release whose behaviour applies, "0.3" to "0.9". Default: TREATY_COMPAT, or else "0.5".
+        compat: The release whose behaviour applies, "0.3" to "0.9". Default: TREATY_COMPAT, or else "0.9" with
+            coordinator_url, and "0.5" without.
         no_receipts: The services, routes and RPC methods that give no receipts. Default: TREATY_NO_RECEIPTS.
     """
 
+    coordinator_url: str | Sequence[str]
     servers: str | Sequence[str]
     token: str
     token_file: str
@@ -167,7 +203,8 @@ def _traceparent() -> str | None:
 
 class Coordinator:
     default: ClassVar["Coordinator"]  # that of the module's functions
-    opted_in: ClassVar[Compat | None] = None  # the highest option above 0.5 among the process's clients
+    opted_in: ClassVar[Compat | None] = None  # the highest option `compat` among the process's clients
+    implies_level: ClassVar[bool] = False  # by the address's new name, or by treaty.testing.start_suite()
     stand_in: ClassVar[Callable[..., dict[str, Any]] | None] = None  # only treaty.testing sets it
 
     def __init__(self, settings: Settings) -> None:
@@ -181,12 +218,25 @@ class Coordinator:
         if settings.get("compat"):
             _unset_warning.acquire(blocking=False)
         for level in Compat:
-            if settings.get("compat") == str(level) and level > (Coordinator.opted_in or Compat.V0_5):
+            if settings.get("compat") == str(level) and level > (Coordinator.opted_in or 0):
                 Coordinator.opted_in = level
+        self._given_urls = _select_urls(
+            "servers", settings.get("servers"), "coordinator_url", settings.get("coordinator_url")
+        )
 
     @cached_property
+    def _named_compat(self) -> Compat | None:
+        """The option overrides the environment, which is read at the first use."""
+        _urls_of_environment()
+        value = self._settings.get("compat") or os.environ.get("TREATY_COMPAT")
+        return parse_compat(value) if value else None
+
+    @property
     def compat(self) -> Compat:
-        return parse_compat(self._settings.get("compat"))
+        """A level that this or another client names wins over the implied one. Both defaults hold in every release."""
+        if level := self._named_compat:
+            return level
+        return (Coordinator.opted_in or Compat.V0_9) if Coordinator.implies_level else Compat.V0_5
 
     @property
     def no_receipts(self) -> Targets:
@@ -195,12 +245,12 @@ class Coordinator:
 
     @cached_property
     def _servers(self) -> list[str]:
-        given = self._settings.get("servers") or os.environ.get("TREATY_SERVER") or "http://127.0.0.1:7091"
+        given = self._given_urls or _urls_of_environment() or "http://127.0.0.1:7091"
         urls = [url.strip().rstrip("/") for url in (given.split(",") if isinstance(given, str) else given)]
         if not all(re.fullmatch(r"https?://[^/@?#\s]+(/[^?#\s]*)?", url) for url in urls):
             raise ValueError(
-                "each of servers (TREATY_SERVER) must be the coordinator's HTTP"
-                " address without a password, such as http://127.0.0.1:7091"
+                "each of coordinator_url (TREATY_COORDINATOR_URL) or servers (TREATY_SERVER) must be the coordinator's"
+                " HTTP address without a password, such as http://127.0.0.1:7091"
             )
         return urls
 
@@ -314,7 +364,8 @@ def process_compat() -> Compat:
 
     It is the highest level above 0.5 that an option has asked for, and otherwise that of the default client.
     """
-    return Coordinator.opted_in or Coordinator.default.compat
+    highest = Coordinator.opted_in
+    return highest if highest and highest > Compat.V0_5 else Coordinator.default.compat
 
 
 def _rejection(

@@ -1,5 +1,6 @@
 // The test mode, for unit tests without a coordinator.
 import { randomInt } from 'node:crypto';
+import { implyLevel } from '../compat.js';
 import { RejectedError, RolledBackError } from '../errors.js';
 import { parseObject } from '../json.js';
 import type { Delivery } from '../types.js';
@@ -19,8 +20,19 @@ export interface Recorder {
 	readonly blocks: readonly Readonly<RecordedBlock>[];
 	/** The deliveries of `publish()` and of committed blocks, with their data as decoded JSON. None is delivered. */
 	readonly messages: readonly Delivery[];
-	/** Turns the test mode off. It is safe to repeat. */
+	/** Turns the test mode off, unless `startSuite()` has turned it on. It is safe to repeat. */
 	readonly stop: () => void;
+}
+
+/**
+ * Turns the test mode on for the rest of the process, at the level that TREATY_COORDINATOR_URL selects in production.
+ * Call it in the suite's setup file. An explicit level wins. A test gets its own recorder from `withoutCoordinator()`.
+ */
+export function startSuite(): void {
+	implyLevel();
+	if (testMode.suite) return;
+	withoutCoordinator();
+	testMode.suite = testMode.standIn;
 }
 
 /**
@@ -28,7 +40,7 @@ export interface Recorder {
  * A block runs its code once, the hooks pass statements on unchanged, and calls need no receipts.
  */
 export function withoutCoordinator(): Recorder {
-	if (testMode.standIn)
+	if (testMode.standIn !== testMode.suite)
 		throw new Error("Treaty's test mode is already on; call stop() after each test, and run such tests one at a time");
 	const blocks: RecordedBlock[] = [];
 	const messages: Delivery[] = [];
@@ -75,7 +87,7 @@ export function withoutCoordinator(): Recorder {
 
 	testMode.standIn = standIn;
 	const stop = () => {
-		if (testMode.standIn === standIn) delete testMode.standIn;
+		if (testMode.standIn === standIn) testMode.standIn = testMode.suite;
 	};
 	return { blocks, messages, stop };
 }

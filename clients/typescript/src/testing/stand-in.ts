@@ -5,8 +5,10 @@ import type { ApiRequest } from '../transport.js';
 export type StandIn = (request: ApiRequest, payload: string | undefined) => { xid: string; status: string };
 
 const TEST_MODE = Symbol.for('treaty.testMode');
-/** Only withoutCoordinator() sets its member. */
-export const testMode = ((globalThis as { [TEST_MODE]?: { standIn?: StandIn } })[TEST_MODE] ??= {});
+/** Only the functions of `treaty/testing` set its members. `suite` is the stand-in that a test's own may replace. */
+export const testMode = ((
+	globalThis as { [TEST_MODE]?: { standIn?: StandIn | undefined; suite?: StandIn | undefined } }
+)[TEST_MODE] ??= {});
 
 export function inTestMode(): boolean {
 	return testMode.standIn !== undefined;

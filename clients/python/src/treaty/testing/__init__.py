@@ -12,7 +12,7 @@ from .._client import Delivery
 from .._coordinator import Coordinator
 from .._errors import Error, Rejected, RolledBack
 
-__all__ = ["RecordedBlock", "Recorder", "without_coordinator"]
+__all__ = ["RecordedBlock", "Recorder", "start_suite", "without_coordinator"]
 
 _STATUSES = {"open": "Begin", "committed": "Committed", "rolled back": "Rollbacked"}
 _mode_lock = threading.RLock()
@@ -89,6 +89,15 @@ def _new_xid() -> str:
 
 def _state(xid: str, outcome: str) -> dict[str, Any]:
     return {"xid": xid, "status": _STATUSES[outcome], "finished": outcome != "open"}
+
+
+def start_suite() -> None:
+    """Turns the test mode on for the rest of the process, at the level that TREATY_COORDINATOR_URL selects.
+
+    Call it in the suite's setup. An explicit level wins. A test gets its own recorder from without_coordinator().
+    """
+    Coordinator.implies_level = True
+    Coordinator.stand_in = Coordinator.stand_in or Recorder()._answer
 
 
 @contextmanager

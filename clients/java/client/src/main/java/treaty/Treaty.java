@@ -11,6 +11,7 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.sql.DataSource;
+import treaty.internal.Address;
 import treaty.internal.Clients;
 import treaty.internal.Compat;
 import treaty.internal.Context;
@@ -47,7 +48,7 @@ public final class Treaty implements AutoCloseable {
         this.outsideByDefault = options.outside;
     }
 
-    /** Returns a builder whose defaults come from the environment: {@code TREATY_SERVER} and so on. */
+    /** Returns a builder whose defaults come from the environment: {@code TREATY_COORDINATOR_URL} and so on. */
     public static Builder builder() {
         return new Builder();
     }
@@ -356,6 +357,7 @@ public final class Treaty implements AutoCloseable {
 
     /** Configures a client. Each option may be left out, or be null. */
     public static final class Builder {
+        private String coordinatorUrl;
         private List<String> servers;
         private String token;
         private Path tokenFile;
@@ -371,7 +373,16 @@ public final class Treaty implements AutoCloseable {
 
         private Builder() { }
 
-        /** Sets the coordinator's URL, or that of each node. The default is {@code TREATY_SERVER}. */
+        /**
+         * Sets the coordinator's URL, or that of each node, with commas. It selects level 0.9 for the whole JVM.
+         * The default is {@code TREATY_COORDINATOR_URL}.
+         */
+        public Builder coordinatorUrl(String url) {
+            coordinatorUrl = url;
+            return this;
+        }
+
+        /** Sets the same URLs, but selects no level. It wins if the two differ. The default is {@code TREATY_SERVER}. */
         public Builder servers(List<String> urls) {
             servers = urls;
             return this;
@@ -426,8 +437,8 @@ public final class Treaty implements AutoCloseable {
         }
 
         /**
-         * Names the release whose behaviour applies; new programs should set "0.8". The default is
-         * {@code TREATY_COMPAT}, or else "0.5". In Java, "0.3" and "0.4" mean "0.5".
+         * Names the release whose behaviour applies. The default is {@code TREATY_COMPAT}, or else "0.9" with
+         * {@link #coordinatorUrl}, and "0.5" without. In Java, "0.3" and "0.4" mean "0.5".
          */
         public Builder compat(String release) {
             compat = release;
@@ -455,8 +466,10 @@ public final class Treaty implements AutoCloseable {
 
         /** Returns the client, which does not connect yet. */
         public Treaty build() {
-            List<String> urls = servers != null && !servers.isEmpty() ? servers
-                    : List.of(Objects.requireNonNullElse(variable("TREATY_SERVER"), "http://127.0.0.1:7091").split(","));
+            List<String> urls = Address.select("servers", Objects.requireNonNullElse(servers, List.of()),
+                    "coordinatorUrl", Address.split(coordinatorUrl));
+            urls = urls.isEmpty() ? Address.OF_ENVIRONMENT : urls;
+            urls = urls.isEmpty() ? List.of("http://127.0.0.1:7091") : urls;
             boolean given = token != null || tokenFile != null;
             var options = new Coordinator.Options(application, outside, new NoReceipts(noReceipts != null ? noReceipts
                     : List.of(Objects.toString(variable("TREATY_NO_RECEIPTS"), "").split(","))), declines,

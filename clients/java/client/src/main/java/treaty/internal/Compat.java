@@ -22,36 +22,41 @@ public enum Compat {
     }
 
     /**
-     * Returns the level of the option, or else of TREATY_COMPAT; either may be null. An unknown value of the variable is
-     * ignored, as in 0.5.0, also when Spring has passed it on as the option.
+     * Returns the level of the option, or else of TREATY_COMPAT, or null if neither names one. An unknown value of the
+     * variable is ignored, as in 0.5.0, also when Spring has passed it on as the option.
      */
     public static Compat select(String option, String variable) {
         if (option != null && !option.isEmpty() && !option.equals(variable)) {
             return parse(option);
         }
         try {
-            return parse(variable);
+            return variable == null ? null : parse(variable);
         } catch (IllegalArgumentException e) {
-            Coordinator.LOG.log(Level.WARNING, e.getMessage() + ", so 0.5 applies");
-            return V0_5;
+            Coordinator.LOG.log(Level.WARNING, e.getMessage() + ", so " + unnamed() + " applies");
+            return null;
         }
     }
 
-    /** Takes an unknown value for 0.5, and leaves the complaint to {@link #select}. */
+    /** Takes an unknown value for none, and leaves the complaint to {@link #select}. */
     public static Compat lenient(String value) {
         try {
-            return parse(value);
+            return value == null ? unnamed() : parse(value);
         } catch (IllegalArgumentException e) {
-            return V0_5;
+            return unnamed();
         }
+    }
+
+    /** Returns the level of code that names none. Both values hold in every release. */
+    public static Compat unnamed() {
+        return Address.impliesLevel() || TestMode.impliesLevel() ? V0_9 : V0_5;
     }
 
     /**
-     * Null is 0.5 in every release. Java's package began with 0.5, so the older
+     * Java's package began with 0.5, so the older
      * values, which services in other languages may need in a shared environment, mean 0.5 too.
      */
     private static Compat parse(String value) {
-        return switch (value == null ? "0.5" : value) {
+        return switch (value) {
             case "0.3", "0.4", "0.5" -> V0_5;
             case "0.6" -> V0_6;
             case "0.7" -> V0_7;

@@ -116,7 +116,7 @@ public final class Coordinator {
         }
     }
 
-    /** The token and its file may be null. */
+    /** The token, its file and the level may be null. */
     public Coordinator(List<String> servers, String token, Path tokenFile, SSLContext tls, Duration retryTime,
             Compat compat, Options options) {
         this.servers = servers;
@@ -130,19 +130,20 @@ public final class Coordinator {
     }
 
     public Compat compat() {
-        return compat;
+        return compat != null ? compat : Compat.unnamed();
     }
 
     public Options options() {
         return options;
     }
 
-    /** Warns once in a process, if neither the option nor the variable names a level. */
+    /** Warns once in a process, if no option or variable selects a level. */
     public void warnIfLevelIsUnset() {
-        if (!options.hasLevel() && !WARNED_OF_LEVEL.get() && !WARNED_OF_LEVEL.getAndSet(true)) {
-            LOG.log(Level.WARNING, "TREATY_COMPAT (treaty.compat) is not set, so Treaty's newer safeguards are off, and a"
-                    + " repeated call can commit twice; set TREATY_COMPAT=" + Compat.ADVISED
-                    + ", or 0.5 to keep this behaviour without the warning");
+        if (!options.hasLevel() && compat() == Compat.V0_5 && !WARNED_OF_LEVEL.get() && !WARNED_OF_LEVEL.getAndSet(true)) {
+            LOG.log(Level.WARNING, "no level is selected, so Treaty's newer safeguards are off, and a repeated call can"
+                    + " commit twice; set TREATY_COORDINATOR_URL (treaty.coordinator-url) in place of TREATY_SERVER, or"
+                    + " TREATY_COMPAT=" + Compat.ADVISED + ", or 0.5 to keep this behaviour without the warning"
+                    + (TestMode.isOn() ? ". In tests, use @TreatyTest" : ""));
         }
     }
 
@@ -224,7 +225,7 @@ public final class Coordinator {
         if (request.key != null) {
             builder.header("Idempotency-Key", request.key);
         }
-        boolean traces = compat.has(Behaviour.JOINS_TRACES) && BEGIN_PATHS.contains(request.path);
+        boolean traces = compat().has(Behaviour.JOINS_TRACES) && BEGIN_PATHS.contains(request.path);
         String traceparent = traces ? Trace.traceparent() : null;
         if (traceparent != null) {
             builder.header("traceparent", traceparent);

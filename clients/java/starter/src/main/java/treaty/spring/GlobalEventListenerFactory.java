@@ -19,10 +19,10 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.util.ClassUtils;
 import org.springframework.util.PatternMatchUtils;
 import treaty.internal.Behaviour;
-import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
+import treaty.spring.internal.Levels;
 
 /** Makes a TransactionalEventListener wait for the global outcome. {@link GlobalTransaction} has the rules. */
 final class GlobalEventListenerFactory extends RestrictedTransactionalEventListenerFactory {
@@ -30,7 +30,7 @@ final class GlobalEventListenerFactory extends RestrictedTransactionalEventListe
     private final String[] allowedEarly;
 
     GlobalEventListenerFactory(Environment environment) {
-        refusesEarly = Compat.lenient(environment.getProperty("treaty.compat")).has(Behaviour.REFUSES_EARLY_LISTENERS);
+        refusesEarly = Levels.of(environment).has(Behaviour.REFUSES_EARLY_LISTENERS);
         allowedEarly = Binder.get(environment).bind("treaty.early-listeners", String[].class).orElse(new String[0]);
         setOrder(getOrder() - 1); // ahead of Spring's own
     }

@@ -40,6 +40,7 @@ import treaty.spring.internal.BulkheadPostProcessor;
 import treaty.spring.internal.CircuitBreakerPostProcessor;
 import treaty.spring.internal.DefaultClient;
 import treaty.spring.internal.HealthRegistrar;
+import treaty.spring.internal.Levels;
 import treaty.spring.internal.ListenerAdvisor;
 import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
@@ -57,7 +58,7 @@ public class TreatyAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     Treaty treaty(TreatyProperties properties, Environment environment, ListableBeanFactory beans) {
-        return Treaty.builder().servers(properties.server())
+        return Treaty.builder().servers(Levels.servers(environment))
                 .token(properties.token() == null || properties.token().isEmpty() ? null : properties.token())
                 .tokenFile(path(properties.tokenFile()))
                 .tls(Tls.context(path(properties.caFile()), path(properties.cert()), path(properties.key())))

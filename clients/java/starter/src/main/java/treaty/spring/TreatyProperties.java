@@ -8,9 +8,10 @@ import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
- * The properties {@code treaty.*}. The packages' environment variables, such as {@code TREATY_SERVER}, set them too.
+ * The properties {@code treaty.*}. The packages' environment variables, such as {@code TREATY_TOKEN}, set them too.
+ * New services give the coordinator's URL as {@code treaty.coordinator-url}, which selects level 0.9.
  *
- * @param server the coordinator's URL, or that of each node
+ * @param server the coordinator's URL, or that of each node; it selects no level
  * @param token an API token
  * @param tokenFile a file with the token, which is read for each request
  * @param caFile the PEM file of the coordinator's CA

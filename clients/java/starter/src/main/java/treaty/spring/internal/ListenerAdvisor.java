@@ -17,7 +17,6 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 import treaty.internal.Behaviour;
-import treaty.internal.Compat;
 import treaty.internal.Context;
 import treaty.internal.Coordinator;
 import treaty.internal.Scope;
@@ -30,7 +29,7 @@ public final class ListenerAdvisor extends StaticMethodMatcherPointcutAdvisor {
 
     public ListenerAdvisor(Environment environment) {
         super((MethodInterceptor) ListenerAdvisor::startOutside);
-        boolean isOn = Compat.lenient(environment.getProperty("treaty.compat")).has(Behaviour.STARTS_LISTENERS_OUTSIDE)
+        boolean isOn = Levels.of(environment).has(Behaviour.STARTS_LISTENERS_OUTSIDE)
                 && ClassUtils.isPresent(MAPPING, null);
         Map<Class<?>, Boolean> known = new ConcurrentHashMap<>();
         setClassFilter(type -> isOn && known.computeIfAbsent(ClassUtils.getUserClass(type), ListenerAdvisor::canAdvise));

@@ -31,7 +31,7 @@ public final class Safeguard {
         Boolean own = Binder.get(environment).bind(property, Boolean.class).orElse(null);
         this.property = property;
         this.chosen = own != null;
-        this.on = chosen ? own : Compat.lenient(environment.getProperty("treaty.compat")).has(BEHAVIOURS.get(property));
+        this.on = chosen ? own : Levels.of(environment).has(BEHAVIOURS.get(property));
     }
 
     public boolean isOn() {

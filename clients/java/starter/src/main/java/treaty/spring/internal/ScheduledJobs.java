@@ -8,7 +8,6 @@ import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.annotation.SchedulingConfigurer;
 import org.springframework.scheduling.config.ScheduledTaskRegistrar;
 import treaty.internal.Behaviour;
-import treaty.internal.Compat;
 
 /**
  * Starts Scheduled methods outside global transactions. It wraps the registrar's scheduler, because a proxy of the bean
@@ -18,7 +17,7 @@ public final class ScheduledJobs implements SchedulingConfigurer {
     private final boolean isOn;
 
     public ScheduledJobs(Environment environment) {
-        isOn = Compat.lenient(environment.getProperty("treaty.compat")).has(Behaviour.STARTS_LISTENERS_OUTSIDE);
+        isOn = Levels.of(environment).has(Behaviour.STARTS_LISTENERS_OUTSIDE);
     }
 
     @Override

@@ -27,14 +27,17 @@ public final class WebTestSlice implements ContextCustomizerFactory {
         boolean isSlice = all.stream().anyMatch(each -> each.getType().getSimpleName().equals("WebMvcTest"));
         boolean isInMode = all.stream("org.junit.jupiter.api.extension.ExtendWith")
                 .anyMatch(each -> List.of(each.getStringArray("value")).contains("treaty.junit.WithoutCoordinator"));
-        return isSlice && isInMode ? new Customizer() : null;
+        boolean isAtNewLevel = all.isPresent("treaty.junit.TreatyTest");
+        return isSlice && isInMode || isAtNewLevel ? new Customizer(isSlice, isAtNewLevel) : null;
     }
 
-    /** Is part of the key under which Spring caches the context. */
-    private record Customizer() implements ContextCustomizer {
+    /** Is part of the key under which Spring caches the context. Beans keep the level that they start with. */
+    private record Customizer(boolean isSlice, boolean isAtNewLevel) implements ContextCustomizer {
         @Override
         public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration merged) {
-            new AnnotatedBeanDefinitionReader((BeanDefinitionRegistry) context.getBeanFactory()).register(Beans.class);
+            if (isSlice) {
+                new AnnotatedBeanDefinitionReader((BeanDefinitionRegistry) context.getBeanFactory()).register(Beans.class);
+            }
         }
     }
 

@@ -1,0 +1,20 @@
+package treaty.junit;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Inherited;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/**
+ * Runs a class's tests {@linkplain WithoutCoordinator without a coordinator}, at the level that
+ * {@code TREATY_COORDINATOR_URL} selects in production. An explicit level wins. Subclasses and nested classes inherit it.
+ */
+@Documented
+@Inherited
+@Retention(RetentionPolicy.RUNTIME)
+@Target(ElementType.TYPE)
+@ExtendWith(WithoutCoordinator.class)
+public @interface TreatyTest { }

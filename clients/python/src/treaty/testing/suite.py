@@ -1,0 +1,13 @@
+"""The test mode for a whole pytest suite, at level 0.9.
+
+Put `pytest_plugins = ["treaty.testing.suite"]` into conftest.py. A test that wants a recorder names `treaty_test`.
+"""
+
+from . import start_suite
+
+pytest_plugins = ["treaty.testing.fixtures"]
+
+
+def pytest_configure() -> None:
+    """Runs before pytest imports the test modules."""
+    start_suite()

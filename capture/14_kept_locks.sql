@@ -1,7 +1,7 @@
 -- Keeps the rows of a locking read locked until the decision. README.md has the stored form.
 --
 -- No trigger fires for a row lock, and SQL cannot list a transaction's row locks. So the statement's
--- plan gives a query for the rows that it may have locked, and has_lock() tests each of those.
+-- plan gives a query for the rows that it may have locked (14_lock_searches.sql), and has_lock() tests each.
 --
 -- These settings last as long as the local transaction:
 --   treaty.keeps    'on' if the client wants this; it says so when it joins
@@ -33,199 +33,6 @@ CREATE OR REPLACE FUNCTION treaty_at.row_locked_tables() RETURNS oid[] LANGUAGE 
   SELECT ARRAY(SELECT l.relation FROM pg_catalog.pg_lock_status() l
                WHERE l.pid = pg_catalog.pg_backend_pid() AND l.mode = 'RowShareLock')
 $$;
-
--- What a plan's index scan knows beyond read_condition(): a condition that its rows meet, and their
--- order. A plan omits the predicate of a partial index. An index's expression is immutable.
-CREATE OR REPLACE FUNCTION treaty_at.read_index_scan(node jsonb, OUT test text, OUT sort text)
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-  i pg_index;
-  parts text[];
-  part text;
-  is_backward boolean := node ->> 'Scan Direction' = 'Backward';
-BEGIN
-  SELECT x.* INTO i FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
-  WHERE c.relname = coalesce(node ->> 'Index Name', node #>> '{Plans,0,Index Name}')::name
-    AND c.relnamespace = to_regnamespace(quote_ident(node ->> 'Schema'))
-    AND (node ? 'Index Name' OR node ? 'Recheck Cond');
-  IF NOT FOUND THEN
-    RETURN;
-  END IF;
-  test := pg_get_expr(i.indpred, i.indrelid);
-  IF i.indexprs IS NOT NULL AND NOT EXISTS (
-       SELECT FROM pg_collation WHERE treaty_at.is_user_object(oid) AND NOT collisdeterministic) THEN
-    parts := treaty_at.split_bracket(coalesce(node ->> 'Index Cond', node #>> '{Plans,0,Index Cond}'));
-    FOREACH part IN ARRAY CASE WHEN parts[2] = 'AND' THEN parts
-                               ELSE ARRAY['(' || array_to_string(parts, ' ') || ')'] END LOOP
-      parts := treaty_at.split_bracket(part);
-      IF cardinality(parts) = 3 AND parts[2] = '='
-         AND treaty_at.is_constant(regexp_replace(parts[3], '^(?:ANY |lower|upper)[(](.*)[)]$', E'\\1')) THEN
-        test := concat_ws(' AND ', test, part);
-      END IF;
-    END LOOP;
-  END IF;
-  IF node ->> 'Scan Direction' IN ('Forward', 'Backward') AND NOT node ? 'Order By' THEN
-    SELECT string_agg(concat('(', pg_get_indexdef(i.indexrelid, k, false), ')',
-      CASE WHEN pg_index_column_has_property(i.indexrelid, k, 'desc') <> is_backward THEN ' DESC' END,
-      CASE WHEN pg_index_column_has_property(i.indexrelid, k, 'nulls_first') <> is_backward
-           THEN ' NULLS FIRST' ELSE ' NULLS LAST' END), ', ' ORDER BY k)
-    INTO sort FROM generate_series(1, i.indnkeyatts) k
-    WHERE pg_index_column_has_property(i.indexrelid, k, 'orderable');
-  END IF;
-END $$;
-
--- A condition: the row has a partner in one of the `narrowed` scans, or NULL. The partner may have
--- changed since the statement, unless that has locked it too, so its former rows count.
-CREATE OR REPLACE FUNCTION treaty_at.locked_partner_sql(scan jsonb, narrowed jsonb) RETURNS text
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-  template CONSTANT text := $sql$EXISTS (
-    SELECT FROM (TABLE ONLY {table} UNION ALL SELECT r.*
-                 FROM treaty_at.former_images({oid}) i, pg_catalog.unnest(ARRAY[i::{table}]) r) {alias}
-    WHERE {tie} AND {test})$sql$;
-BEGIN
-  RETURN (
-    SELECT treaty_at.fill(template, 'table', (partner ->> 'rel')::oid::regclass::text,
-      'oid', partner ->> 'rel', 'alias', quote_ident(alias), 'tie', tie, 'test', partner ->> 'test')
-    FROM (SELECT t ->> 'alias', narrowed -> (t ->> 'alias'), string_agg(t ->> 'test', ' AND ')
-          FROM jsonb_array_elements(scan -> 'ties') t GROUP BY 1) ties (alias, partner, tie)
-    WHERE partner IS NOT NULL ORDER BY partner -> 'rows' LIMIT 1);
-END $$;
-
--- A query of the place, the lock and the key of a table's rows. The lock is NULL unless this transaction
--- may have locked the row; $2 is for may_be_locked(). NULL if the table's locks are not kept.
-CREATE OR REPLACE FUNCTION treaty_at.candidates_sql(rel regclass, alias text, aliases text, test text,
-                                                    sort text, lists_all boolean)
-RETURNS text LANGUAGE plpgsql AS $$
-DECLARE
-  key name[] := treaty_at.key_columns(rel);
-  suspect text := format('treaty_at.may_be_locked(%s.xmax, $2)', alias);
-BEGIN
-  IF key = '{}' OR NOT treaty_at.is_captured(rel) THEN
-    RETURN NULL;
-  END IF;
-  RETURN treaty_at.fill(
-    'SELECT {alias}.ctid, CASE WHEN {suspect} THEN {lock} END,'
-    ' CASE WHEN {suspect} THEN treaty_at.image(ROW({key})) END FROM ONLY {table} {aliases} WHERE {test}{sort}',
-    'alias', alias, 'suspect', suspect, 'lock', treaty_at.row_lock_sql(rel, alias),
-    'key', treaty_at.list_sql(alias, key), 'table', rel::text, 'aliases', aliases,
-    'test', concat_ws(' AND ', 'true', test, CASE WHEN NOT lists_all THEN suspect END),
-    'sort', ' ORDER BY ' || sort);
-END $$;
-
--- The searches for the rows that a plan locks, as an array of objects. The admin only writes them; the
--- caller runs them. Without a plan, they read each table in which the transaction has locked a row.
---   rel, query  a table, and the result of candidates_sql()
---   expected    if present, the statement has stopped at a LIMIT, after so many rows
---   needs_values  the plan of the statement's own values may give a shorter search
-CREATE OR REPLACE FUNCTION treaty_at.lock_searches(plan jsonb) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-SET plan_cache_mode = force_generic_plan SET jit = off AS $$
-DECLARE
-  searches jsonb := '[]';
-  can_test boolean := treaty_at.can_test_conditions();
-  locker jsonb;
-  limiter jsonb;
-  scans jsonb;
-  waiting jsonb;
-  narrowed jsonb;
-  alias text;
-  scan jsonb;
-  rel oid;
-  node jsonb;
-  index record;
-  test text;
-  partner text;
-  is_limited boolean;
-  expected float8;
-BEGIN
-  IF plan IS NULL THEN
-    RETURN (SELECT coalesce(jsonb_agg(jsonb_build_object(
-              'rel', t, 'query', treaty_at.candidates_sql(t, 't', 't', NULL, NULL, false))), '[]')
-            FROM unnest(treaty_at.row_locked_tables()) t);
-  END IF;
-  FOR locker IN SELECT jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "LockRows")') LOOP
-    SELECT l INTO limiter FROM jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "Limit")') l
-    WHERE l -> 'Plans' -> -1 = locker OR l -> 'Plans' -> 0 = locker;
-    scans := treaty_at.scans_in(jsonb_build_array(jsonb_build_object('Plan', locker)));
-    SELECT coalesce(jsonb_object_agg(key, treaty_at.read_scan(key, scans)), '{}') INTO waiting
-    FROM jsonb_each(scans) WHERE NOT value ? 'members';
-    narrowed := '{}';
-    WHILE waiting <> '{}' LOOP
-      -- As in narrow_scans(), a scan is narrowed only by an earlier one.
-      SELECT key, value INTO alias, scan FROM jsonb_each(waiting)
-      ORDER BY NOT EXISTS (SELECT FROM jsonb_array_elements(value -> 'ties') t
-                           WHERE narrowed ? (t ->> 'alias')),
-               value -> 'keys' = '{}', value ->> 'test' IS NULL, value -> 'rows' LIMIT 1;
-      waiting := waiting - alias;
-      rel := scan ->> 'rel';
-      partner := CASE WHEN narrowed <> '{}' THEN treaty_at.locked_partner_sql(scan, narrowed) END;
-      scan := scan || jsonb_build_object('test', CASE WHEN can_test
-                                         THEN nullif(concat_ws(' AND ', scan ->> 'test', partner), '') END);
-      IF waiting <> '{}' AND (scan -> 'named')::boolean AND scan ->> 'test' IS NOT NULL
-         AND treaty_at.can_test_images(rel) THEN
-        narrowed := narrowed || jsonb_build_object(alias, scan);
-      END IF;
-      -- Beside a partition's second alias, an index's unqualified columns would be ambiguous.
-      node := CASE WHEN can_test AND NOT (scan ? 'parent' AND partner IS NOT NULL)
-        THEN jsonb_path_query_first(locker, 'strict $.** ? (@.Alias == $alias)',
-                                    jsonb_build_object('alias', alias)) END;
-      index := treaty_at.read_index_scan(node);
-
-      -- A sort has read all rows anyway. The count is of one table, so that must have no second scan.
-      is_limited := limiter IS NOT NULL
-        AND NOT locker @? 'strict $.Plans[*] ? (@."Node Type" == "Sort")'
-        AND treaty_at.keys_sql(rel, scan -> 'keys') IS NULL
-        AND (SELECT count(*) = 1 FROM jsonb_each(scans) WHERE value -> 'rel' = scan -> 'rel');
-      -- A plan shows a LIMIT only as its estimate, if that is below the input's, and an OFFSET as a cost.
-      expected := CASE
-        WHEN NOT is_limited OR limiter -> 'Plan Rows' >= locker -> 'Plan Rows'
-             OR limiter -> 'Startup Cost' <> locker -> 'Startup Cost' THEN NULL
-        -- It has probably written the rows, which then need no lock, and may not meet the conditions.
-        WHEN plan @? format('strict $.** ? (@."Node Type" == "ModifyTable" && @."Relation Name" == %s)',
-                            to_json((treaty_at.names_of(rel))[2]))::jsonpath THEN 0
-        ELSE (limiter -> 'Plan Rows')::float8 END;
-      test := nullif(concat_ws(' AND ', scan ->> 'test', index.test), '');
-      IF expected IS NOT NULL AND node ->> 'Node Type' = 'Seq Scan' THEN
-        test := 'coalesce(' || test || ', false)'; -- an index would give another order
-      END IF;
-      searches := searches || jsonb_build_object(
-        'rel', rel, 'expected', expected, 'needs_values', is_limited,
-        'query', treaty_at.candidates_sql(rel, quote_ident(alias),
-          CASE WHEN partner IS NULL THEN quote_ident(alias) ELSE scan ->> 'aliases' END, test,
-          CASE WHEN expected IS NOT NULL THEN index.sort END, lists_all => expected IS NOT NULL));
-    END LOOP;
-  END LOOP;
-  RETURN searches;
-END $$;
-
--- For compile_text(): lock_searches() of a plan with disguised parameters, which then come from the
--- array $1. NULL if each run needs its own plan.
-CREATE OR REPLACE FUNCTION treaty_at.compile_lock_searches(plan jsonb, types text[]) RETURNS jsonb
-LANGUAGE plpgsql AS $$
-DECLARE
-  searches jsonb := treaty_at.lock_searches(plan);
-  query text;
-  part text[];
-  value text;
-BEGIN
-  IF searches @? '$[*] ? (@.needs_values == true)' THEN
-    RETURN NULL;
-  END IF;
-  FOR n IN 0..pg_catalog.jsonb_array_length(searches) - 1 LOOP
-    query := searches -> n ->> 'query';
-    CONTINUE WHEN query IS NULL;
-    FOR part IN SELECT DISTINCT pg_catalog.regexp_matches(query, $re$('treaty#([^']*)')$re$, 'g') LOOP
-      value := pg_catalog.regexp_replace(part[2], '[$]([0-9]+)', E'$1[\\1]', 'g');
-      FOR k IN 1..pg_catalog.cardinality(types) LOOP
-        value := pg_catalog.replace(value, '$1[' || k || ']', '($1[' || k || ']::' || types[k] || ')');
-      END LOOP;
-      query := pg_catalog.replace(query, part[1], '(' || value || ')');
-    END LOOP;
-    searches := pg_catalog.jsonb_set(searches, ARRAY[n::text, 'query'], pg_catalog.to_jsonb(query));
-  END LOOP;
-  RETURN searches;
-END $$;
 
 -- Whether this local transaction holds the row's lock exclusively, as after a write. NULL: not at all.
 CREATE OR REPLACE FUNCTION treaty_at.keeps_exclusively(need bigint) RETURNS boolean
@@ -291,6 +98,19 @@ BEGIN
       ' grant it SELECT and UPDATE on that table, or SET LOCAL treaty.keep_locks = off',
       rel, current_user USING ERRCODE = 'feature_not_supported';
   END IF;
+  IF search ->> 'scans' IS NOT NULL
+     AND nullif(pg_catalog.current_setting('treaty.scan_for_locks', true), '')::boolean IS NOT TRUE THEN
+    RAISE 'refused: to keep this statement''s row locks until the decision, Treaty would have to read all of %,'
+      ' because %; or allow that with SET treaty.scan_for_locks = on', rel, CASE search ->> 'scans'
+      WHEN 'plan' THEN 'the text has no single plan; send the locking read as a statement of its own'
+      WHEN 'settings' THEN 'it cannot repeat the conditions with this session''s DateStyle, IntervalStyle,'
+        ' extra_float_digits or operators; lock the rows by their key'
+      WHEN 'limit' THEN 'no condition narrows that table, and it cannot count the rows under this LIMIT or'
+        ' OFFSET; add a condition, or lock the rows by their key'
+      ELSE 'it cannot repeat a condition, such as one with a subquery, a function of yours or a list of VALUES;'
+        ' get the values first, and pass them as parameters, as in id = ANY ($1)' END
+      USING ERRCODE = 'feature_not_supported';
+  END IF;
   FOR place, need, key IN EXECUTE search ->> 'query'
     USING texts, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel)
   LOOP
@@ -335,6 +155,10 @@ BEGIN
       WHEN entry -> 'searches' <> 'null' AND (entry ->> 'epoch')::bigint = treaty_at.epoch()
            AND entry ->> 'surroundings' = treaty_at.surroundings() THEN entry -> 'searches'
       ELSE treaty_at.lock_searches(treaty_at.plan_with_values(entry, treaty_at.arguments_sql(texts))) END;
+    IF entry ? 'statement' AND searches @? '$[*] ? (@.scans == "plan")' THEN
+      RAISE 'a table has changed since this statement was planned; roll back and try again'
+        USING ERRCODE = 'serialization_failure', HINT = treaty_at.retry_hint();
+    END IF;
     -- FOR UPDATE OF leaves some of a plan's tables out.
     tables := CASE WHEN pg_catalog.jsonb_array_length(searches) > 1 THEN treaty_at.row_locked_tables() END;
     FOR k IN 0..pg_catalog.jsonb_array_length(searches) - 1 LOOP

@@ -83,3 +83,15 @@ def a_lock_is_kept_beside_undecided_reads_and_dropped_after_the_decision(s: Serv
     until("phase two", lambda: not kept(s, xid))
     s.run(sql(hook, "commit", lock(item)), xid=xid)
     same((kept(s, xid), s.world.admin(f"SELECT 1 FROM treaty_at.claim WHERE xid = '{xid}'")), ([], []))
+
+
+@direct_case
+@since("0.9")
+def a_locking_read_that_only_a_scan_could_follow_is_refused(s: Service, hook: str) -> None:
+    item, xid = new_item(s, hook), s.tc.begin()
+    text = f"SELECT n FROM items JOIN (VALUES ('{item}'), ('')) v (name) ON id = name FOR UPDATE OF items"
+    error = fetch(s.url + "/run", {"steps": [block(sql(hook, "commit", text))], "client": {}})[1]["error"]
+    assert error and "treaty.scan_for_locks" in error["text"], error
+    s.run(sql(hook, "commit", "SET LOCAL treaty.scan_for_locks = on", text), xid=xid)
+    same(kept(s, xid), [f"({item})"])
+    same(s.tc.decide(xid, "rollback"), "Rollbacked")

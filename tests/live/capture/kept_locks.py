@@ -350,7 +350,11 @@ CREATE TABLE "Odd One" ("Key" text, id int, PRIMARY KEY ("Key", id)); INSERT INT
 CREATE TABLE secret (id int PRIMARY KEY); INSERT INTO secret VALUES (1), (2);
 ALTER TABLE secret ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON secret USING (id = 1);
 CREATE TABLE keyless (id int); INSERT INTO keyless VALUES (1); CREATE TABLE excluded (id int PRIMARY KEY); INSERT INTO excluded VALUES (1);
-CREATE VIEW fresh AS SELECT id, kind FROM item WHERE state = 'new'; ANALYZE
+CREATE VIEW fresh AS SELECT id, kind FROM item WHERE state = 'new';
+CREATE TABLE pick (id int PRIMARY KEY, item int); INSERT INTO pick VALUES (1, 11), (2, 12);
+CREATE TABLE word (id int PRIMARY KEY, plain text UNIQUE, other text); CREATE INDEX ON word (other COLLATE "und-x-icu");
+INSERT INTO word SELECT n, 'w' || n, 'W' || n FROM generate_series(1, 5000) n;
+CREATE FUNCTION mine() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN 2; END'; ANALYZE
 """
 KEPT = "SELECT string_agg(substring(new_key, '([0-9]+)[)]$'), ' ') FROM treaty_at.change WHERE old_key = ''"
 READ = "SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0)) FROM pg_stat_xact_user_tables WHERE schemaname = 'public'"
@@ -374,13 +378,39 @@ NARROW = [
     "SELECT p.id FROM line l JOIN parted p ON p.id = l.item WHERE l.cart = 5 FOR UPDATE OF p",
     """SELECT id FROM "Odd One" WHERE "Key" = 'a "b", c' FOR UPDATE""",
     "SELECT id FROM secret FOR UPDATE",
+    "SELECT id FROM item WHERE id = length(current_setting('DateStyle')) + 1 FOR UPDATE",
+    "SELECT id FROM item WHERE state = 'new' AND due < extract(year FROM now())::int / 10000 - 19995 FOR UPDATE",
+    "SELECT id FROM item WHERE (id, kind) > (19997, 0) FOR UPDATE",
+    "SELECT id FROM item WHERE id = 7 AND kind > mine() FOR UPDATE",
+    "SELECT id FROM item WHERE ctid = '(0,3)' FOR UPDATE",
+    "SELECT id FROM word WHERE plain > 'w997' FOR UPDATE",
+    "SELECT id FROM item WHERE id IN (SELECT item FROM line WHERE cart = 5) FOR UPDATE",
+    "SELECT i.id FROM pick p JOIN item i ON i.id = p.item FOR UPDATE OF i",
+    "SELECT id FROM item i WHERE kind = 6 AND EXISTS (SELECT FROM item o WHERE o.id = i.id + 1 OFFSET 0) FOR UPDATE",
 ]
+# These are narrow where reads wait, and refused elsewhere.
+SUBQUERIES = [
+    "SELECT id FROM item WHERE id = (SELECT item FROM line WHERE id = 5) FOR UPDATE",
+    "SELECT id FROM item WHERE kind = (SELECT max(item) FROM line WHERE cart = 5) ORDER BY email FOR UPDATE",
+    "SELECT id FROM item WHERE id = (SELECT id FROM item WHERE kind = 3 ORDER BY due LIMIT 1) FOR UPDATE",
+    "SELECT id FROM pick WHERE id = (SELECT cart FROM line WHERE id = 5) FOR UPDATE",
+]
+# These read many rows themselves.
 WIDE = [
-    "SELECT id FROM item WHERE id = (SELECT max(item) FROM line) FOR UPDATE",
     "SELECT id FROM item WHERE id % 9000 = 0 ORDER BY id LIMIT 2 FOR UPDATE",
-    "SELECT a.id, b.id FROM item a JOIN item b ON b.id = a.id + 500 ORDER BY a.id LIMIT 1 FOR UPDATE",
     "SELECT id FROM item WHERE id < 300 FOR UPDATE",
 ]
+# Only a scan would find their rows. The value is a part of the refusal.
+REFUSED = {
+    "SELECT id FROM item WHERE id = (SELECT max(item) FROM line) FOR UPDATE": "a subquery",
+    "SELECT id FROM item WHERE id = mine() FOR UPDATE": "a function",
+    "SELECT id FROM pick WHERE id = mine() FOR UPDATE": "a function",
+    "SELECT id FROM item JOIN (VALUES (1), (2)) v (n) ON id = n FOR UPDATE OF item": "VALUES",
+    "SELECT id FROM pick JOIN (VALUES (1), (2)) v (n) ON id = n FOR UPDATE OF pick": "VALUES",
+    "SELECT id FROM item JOIN (SELECT 1 UNION ALL SELECT 2 OFFSET 0) v (n) ON id = n FOR UPDATE OF item": "a subquery",
+    """SELECT id FROM word WHERE other COLLATE "und-x-icu" > 'w997' FOR UPDATE""": "a condition",
+    "SELECT a.id, b.id FROM item a JOIN item b ON b.id = a.id + 500 ORDER BY a.id LIMIT 1 FOR UPDATE": "LIMIT",
+}
 
 
 def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
@@ -392,7 +422,14 @@ def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
     for reads in "wait", "DEFAULT":
         db.set_reads(reads)
         session = db.joined("")
-        for texts in *([text] for text in [*NARROW, *WIDE, *unkept, claim]), [cursor, "FETCH c", "FETCH 2 c"]:
+        refused = REFUSED | dict.fromkeys(SUBQUERIES * (reads != "wait"), "a subquery")
+        passing = [*NARROW, *SUBQUERIES, *WIDE, *unkept, claim]
+        xid = w.begin()
+        session.sql(f"SET treaty_xid = '{xid}'")
+        for text, cause in refused.items():
+            session.fails(text, "0A000", cause, "treaty.scan_for_locks")
+        w.finish(xid, "rollback")
+        for texts in *([text] for text in dict.fromkeys([*passing, *refused])), [cursor, "FETCH c", "FETCH 2 c"]:
             xid = w.begin()
             session.sql(f"SET treaty_xid = '{xid}'")
             session.sql("BEGIN")
@@ -400,11 +437,13 @@ def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
             before = int(session.sql(READ))
             if reads == "wait":
                 session.sql("SET LOCAL treaty.reads = 'wait'")
+            if texts[0] in refused:
+                session.sql("SET LOCAL treaty.scan_for_locks = on")
             ids = " ".join(session.sql(text) for text in texts).replace("|", " ").split()
             n_read = int(session.sql(READ)) - before
             session.sql("COMMIT")
             check_equal(f"the kept locks of {texts}", sorted(db.root.sql(KEPT).split()), sorted(ids))
-            check(f"{texts} reads few rows", n_read < 500 or texts[0] in WIDE, n_read)
+            check(f"{texts} reads few rows", n_read < 500 or texts[0] in (*WIDE, *refused), n_read)
             w.finish(xid, "rollback")
     check_equal("the rows left in capture's tables", db.undecided(), 0)
 

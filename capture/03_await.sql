@@ -153,7 +153,9 @@ BEGIN
 
     may_be_cycle := clock_timestamp() > started + cycle_wait;
     reasons := treaty_at.reasons_to_give_way(holder, any_session => may_be_cycle);
-    IF reasons.holder_rolls_back AND treaty_at.only_keeps(holder, rel, need) THEN
+    -- Its rollback may have finished since the loop's test.
+    IF reasons.holder_rolls_back AND (treaty_at.only_keeps(holder, rel, need)
+                                      OR NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.xid = holder)) THEN
       reasons.holder_rolls_back := false;
     END IF;
     IF is_job AND NOT has_checked_own AND clock_timestamp() > started + own_wait THEN

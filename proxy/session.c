@@ -460,7 +460,7 @@ static void put_report(const struct session *s, struct buf *out)
 	buf_printf(out, PROXY_REPORT_PREFIX "strict=%s wait_keys=%s serves=%s ",
 		   c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
 		   served ? "yes" : "no");
-	if (served && s->upstream->dialect == DIALECT_MYSQL)
+	if (served)
 		buf_printf(out, "detector_lacks=%s ",
 			   at_resource_detector_lacks(served, s->user));
 	buf_printf(out, "version_columns=%s;", c->version_columns);

@@ -10,7 +10,7 @@
  *   treaty-proxy has strict=yes wait_keys=no serves=yes version_columns=*.version;
  *
  * `serves` says whether it runs phase two for the connection's database.
- * If so, on MySQL, `detector_lacks` follows it, with the answer of my_wait_source_lacks().
+ * If so, `detector_lacks` follows it, with the answer of at_resource_detector_lacks().
  * A message without the final semicolon was cut.
  */
 

@@ -11,11 +11,18 @@
 
 #include "rm-agent/db/db.h"
 
+/* A timestamptz as the text of wait_edge.began_us. */
+#define PG_MICROSECONDS(time)                                                  \
+	"(EXTRACT(epoch FROM " time                                            \
+	")::pg_catalog.numeric * 1000000)::pg_catalog.int8::pg_catalog.text"
+
 struct wait_edge {
 	uint64_t waiter;
-	uint64_t holder;    /* 0: no session, as with a prepared transaction */
-	uint64_t wait;      /* stays the same during a wait, and differs in the
+	uint64_t holder; /* 0: no session, as with a prepared transaction */
+	uint64_t wait;   /* stays the same during a wait, and differs in the
 			    waiter's later transactions */
+	uint64_t
+		began_us; /* PostgreSQL: the start of that transaction; 0: not visible */
 	bool may_cancel;    /* this login may end the waiter's statement */
 	struct bytes table; /* for display; may be empty */
 };
@@ -43,10 +50,12 @@ struct wait_source {
 extern const struct wait_source pg_wait_source, my_wait_source;
 
 /*
- * MySQL, for the doctor: names the first thing that the login of `db` lacks to see and end the waits
- * of `user`, or with NULL its own: "process", "performance_schema", "data_lock_waits" or
- * "connection_admin". Otherwise "nothing", or "unknown" if a query fails.
+ * For the doctor: names the first thing that the login of `db` lacks to see and end the waits of
+ * `user`, or with NULL its own. Otherwise "nothing", or "unknown" if a query fails.
  */
+/* "direct_connection", "process", "performance_schema", "data_lock_waits" or "connection_admin" */
 const char *my_wait_source_lacks(struct db *db, const char *user);
+/* "superuser", "pg_signal_backend" or, behind a pooler, "pg_read_all_stats" */
+const char *pg_wait_source_lacks(struct db *db, const char *user);
 
 #endif

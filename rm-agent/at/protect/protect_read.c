@@ -134,7 +134,8 @@ static int step_in(struct treaty_at *at)
 		if (rc == OK)
 			local_move(at, LOCAL_EV_START);
 	}
-	return rc == OK ? OK : at_fail_db(at, rc, "locking rows");
+	return rc == OK ? activity_locate(at)
+			: at_fail_db(at, rc, "locking rows");
 }
 
 /* Give the rows back. `n_kept` locks were kept before step_in(). */

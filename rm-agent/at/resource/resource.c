@@ -210,7 +210,8 @@ const char *at_resource_detector_lacks(struct at_resource *r, const char *user)
 
 	if (!db)
 		return "unknown";
-	lack = my_wait_source_lacks(db, user);
+	lack = db_dialect(db) == DIALECT_MYSQL ? my_wait_source_lacks(db, user)
+					       : pg_wait_source_lacks(db, user);
 	resource_give(r, db);
 	return lack;
 }

@@ -58,6 +58,7 @@ struct wait_poll {
 	struct db *db; /* NULL until it is needed */
 	bool captured;
 	struct wait_row *sessions;
+	uint64_t *began_us; /* without capture, of each session */
 	size_t n_sessions;
 	struct wait_edge *edges;
 	size_t n_edges;
@@ -147,14 +148,17 @@ static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 	pthread_mutex_lock(&watch->lock);
 	LIST_EACH(node, &watch->sessions)
 		n++;
-	p->sessions = arena_array(&p->arena, n, sizeof *p->sessions);
+	p->began_us = arena_array(&p->arena, n, sizeof *p->began_us);
+	if (p->began_us)
+		p->sessions = arena_array(&p->arena, n, sizeof *p->sessions);
 	LIST_EACH(node, &watch->sessions) {
 		struct watched_session *s = session_at(node);
 
 		pthread_mutex_lock(&s->lock);
 		if (p->sessions && s->state.activity != SESSION_UNSEEN &&
 		    s->state.id && s->state.instance == w->instance &&
-		    s->since_ms + NOTICE_MS <= now_ms)
+		    s->since_ms + NOTICE_MS <= now_ms) {
+			p->began_us[p->n_sessions] = s->state.began_us;
 			p->sessions[p->n_sessions++] = (struct wait_row){
 				.state = states[s->state.activity],
 				.flags = WAIT_CAN_END | WAIT_IS_CONFLICT |
@@ -167,10 +171,29 @@ static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 				.xid = arena_bytes(&p->arena,
 						   bytes_of(s->state.xid)),
 			};
+		}
 		pthread_mutex_unlock(&s->lock);
 	}
 	pthread_mutex_unlock(&watch->lock);
 	return p->sessions ? OK : E_NOMEM;
+}
+
+/* Leaves out the sessions whose backend waits in another client's transaction. */
+static void drop_lent_sessions(struct wait_poll *p)
+{
+	size_t n = 0;
+
+	for (size_t k = 0; k < p->n_sessions; k++) {
+		bool is_lent = false;
+
+		for (size_t i = 0; p->began_us[k] && i < p->n_edges; i++)
+			is_lent |=
+				p->edges[i].waiter == p->sessions[k].session &&
+				p->edges[i].began_us != p->began_us[k];
+		if (!is_lent)
+			p->sessions[n++] = p->sessions[k];
+	}
+	p->n_sessions = n;
 }
 
 static int cancel_own_session(struct watcher *w, struct wait_poll *p,
@@ -192,7 +215,9 @@ static int cancel_own_session(struct watcher *w, struct wait_poll *p,
 		pthread_mutex_lock(&s->lock);
 		if (s->state.activity == SESSION_RUNNING &&
 		    s->state.id == v->session && s->statement == v->statement &&
-		    s->state.instance == w->instance) {
+		    s->state.instance == w->instance &&
+		    (!s->state.began_us ||
+		     s->state.began_us == p->edges[i].began_us)) {
 			victim = s;
 			break;
 		}
@@ -356,6 +381,8 @@ static int look(struct watcher *w, struct wait_poll *p)
 			     &p->arena, &p->edges, &p->n_edges);
 	if (!p->captured && (rc == OK || rc == E_AGAIN || rc == E_DENIED))
 		w->sees = rc != E_DENIED;
+	if (!p->captured && rc == OK)
+		drop_lent_sessions(p);
 	return rc == E_DENIED ? OK : rc;
 }
 

@@ -16,6 +16,8 @@
  *  - It looks at multiples of 250 ms of the wall clock. InnoDB renews its view only after a pause
  *    of all readers, so the agents must read together.
  *  - It cancels only the statement that it has reported, and only on the server that it has asked.
+ *  - A pooler may lend a backend anew before its owner has seen the end of the transaction. So such
+ *    a session's waits count only while the server shows the same start of the transaction.
  */
 
 #include "base/list.h"
@@ -36,7 +38,9 @@ enum session_activity {
 /* What a session's owner tells the watcher. */
 struct session_state {
 	enum session_activity activity;
-	uint64_t id;       /* db_facts.session */
+	uint64_t
+		id; /* db_facts.session, or the backend that a pooler has lent */
+	uint64_t began_us; /* with a lent one, wait_edge.began_us; else 0 */
 	uint64_t instance; /* instance_cached() */
 	bool refuses_self; /* WAIT_REFUSES_SELF */
 	char xid[XID_LEN_MAX + 1];

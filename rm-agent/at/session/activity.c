@@ -1,7 +1,9 @@
 #include "rm-agent/at/session/activity.h"
 
+#include "base/decimal.h"
 #include "base/wire/msg.h"
 #include "rm-agent/at/session/wrapped.h"
+#include "rm-agent/db/wait_source.h"
 #include "rm-agent/identity/instance.h"
 
 #include <stdio.h>
@@ -19,7 +21,9 @@ static void publish(struct treaty_at *at, enum session_activity activity)
 
 	if (xid[0]) {
 		state.activity = activity;
-		state.id = db_facts(at->db).session;
+		state.id = at->activity.backend ? at->activity.backend
+						: db_facts(at->db).session;
+		state.began_us = at->activity.began_us;
 		state.instance = instance_cached(at->db);
 		state.refuses_self = db_has(at->db, RELIES_ON_DETECTOR);
 		memcpy(state.xid, xid, strlen(xid) + 1);
@@ -48,11 +52,44 @@ void activity_note(struct treaty_at *at, enum session_activity activity)
 		publish(at, activity);
 }
 
+int activity_locate(struct treaty_at *at)
+{
+	const struct db_stmt stmts[] = {
+		{ .sql = BYTES("BEGIN") },
+		{ .sql = BYTES(
+			  "SELECT pg_catalog.pg_backend_pid()::pg_catalog.text, " PG_MICROSECONDS(
+				  "pg_catalog.now()")) },
+	};
+	struct db_result results[ARRAY_LEN(stmts)];
+	size_t place, done;
+	int rc;
+
+	if (at->activity.backend || !at->link.treatyd ||
+	    !db_facts(at->db).pooled)
+		return OK;
+	place = local_take_begin(at);
+	rc = db_exec_all(at->db, &stmts[1 - place], place + 1, &at->call_arena,
+			 results, &done);
+	if (rc != OK)
+		return at_fail_db(at, rc, "asking for the pooler's backend");
+	at->activity.backend =
+		decimal_prefix(db_value(&results[place], 0, 0).data);
+	at->activity.began_us =
+		decimal_prefix(db_value(&results[place], 0, 1).data);
+	activity_note(at, SESSION_RUNNING);
+	return OK;
+}
+
 void activity_forget(struct treaty_at *at)
 {
+	const bool was_located = at->activity.backend != 0;
+
 	at->activity.passes = false;
+	at->activity.backend = at->activity.began_us = 0;
 	if (at->activity.depth == 0)
 		publish(at, SESSION_UNSEEN);
+	else if (was_located) /* it keeps the reason of a cancel */
+		publish(at, SESSION_RUNNING);
 }
 
 void activity_pass(struct treaty_at *at)

@@ -13,6 +13,8 @@ struct activity {
 	struct watched_session watched;
 	unsigned depth; /* of calls that are under way */
 	bool passes;    /* a proxy has copied a text, and awaits its answer */
+	/* Behind a pooler, as in struct session_state; 0 until activity_locate(). */
+	uint64_t backend, began_us;
 };
 
 /* Around each call of the application; they may nest. `run` may be NULL. Returns `rc`, or the
@@ -23,6 +25,9 @@ int activity_end(struct treaty_at *at, struct at_run *run, int rc);
 /* During a call: it runs in the database, or waits at the coordinator. Also call it when the
  * connection has got its resource or its xid. */
 void activity_note(struct treaty_at *at, enum session_activity activity);
+/* Before a local transaction locks a row. Behind a pooler for PostgreSQL, the first call asks which
+ * backend it has got. */
+MUST_CHECK int activity_locate(struct treaty_at *at);
 /* Between calls: the local transaction may have ended, or goes on without an xid. */
 void activity_forget(struct treaty_at *at);
 

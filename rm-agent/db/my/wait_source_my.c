@@ -309,6 +309,8 @@ const char *my_wait_source_lacks(struct db *db, const char *user)
 	bool may_cancel = true;
 	int rc;
 
+	if (!db_facts(db).session)
+		return "direct_connection";
 	arena_init(&arena, &mem_heap, 0);
 	rc = read_server(&v, &server);
 	if (rc == OK) {

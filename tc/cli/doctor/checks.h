@@ -51,6 +51,10 @@ bool exam_knows_proxy(struct exam *e, enum finding_code code);
 
 void exam_safeguards(struct exam *e);
 
+/* ---- deadlocks.c: what the deadlock detector needs ---- */
+
+void exam_deadlocks(struct exam *e);
+
 /* ---- data.c: version columns, durable commits and purges ---- */
 
 void exam_data(struct exam *e);

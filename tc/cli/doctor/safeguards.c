@@ -1,11 +1,8 @@
 #include "tc/cli/doctor/checks.h"
 
 #include "base/conf/compat.h"
-#include "rm-agent/db/wait_source.h"
 
 #define FIX_PROXY "start each proxy of this database with"
-#define FIX_GRANT                                                              \
-	"run this as the admin, with that user for USER, and restart the proxy or service"
 #define FIX_RECONNECT                                                          \
 	"restart the role's services; behind PgBouncer, first run this in its console"
 
@@ -70,58 +67,6 @@ static void check_parser_reads(struct exam *e)
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM,
 		"reads by key do not wait, so a block can commit a value that was rolled back");
 	doctor_fix(d, FIX_PROXY, "--wait-keys");
-}
-
-/* Through a proxy it is about phase two's login, which only the proxy can try. */
-static void check_innodb_deadlocks(struct exam *e)
-{
-	static const struct {
-		const char *lack, *cause, *remedy, *command;
-	} lacks[] = {
-		{ "performance_schema",
-		  "the server runs without the performance schema",
-		  "restart the server with", "performance_schema = ON" },
-		{ "process",
-		  "phase two's user may not see InnoDB's transactions",
-		  FIX_GRANT, "GRANT PROCESS ON *.* TO 'USER'" },
-		{ "data_lock_waits",
-		  "phase two's user may not see InnoDB's lock waits", FIX_GRANT,
-		  "GRANT SELECT ON performance_schema.data_lock_waits TO 'USER'" },
-		{ "connection_admin",
-		  "the proxy's user may not cancel this user's statements",
-		  "put this user into the proxy's setting database, or grant that one CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN)",
-		  NULL },
-	};
-	static const char field[] = " detector_lacks=";
-	const char *reported = strstr(e->proxy_report, field);
-	struct doctor *d = e->doctor;
-	struct bytes lack = BYTES("");
-
-	if (strstr(e->proxy_report, " serves=no ")) /* DOCTOR_TABLES says so */
-		return;
-	if (e->route == ROUTE_DIRECT)
-		lack = bytes_of(my_wait_source_lacks(e->db, NULL));
-	else if (reported)
-		lack = bytes_of(reported + strlen(field));
-	for (size_t i = 0; i < ARRAY_LEN(lacks); i++) {
-		if (!bytes_has_prefix(lack, bytes_of(lacks[i].lack)))
-			continue;
-		doctor_add(
-			d, DOCTOR_DEADLOCKS, FOUND_WARNING,
-			"%s, so a deadlock across services lasts until innodb_lock_wait_timeout",
-			lacks[i].cause);
-		doctor_fix(d, lacks[i].remedy, lacks[i].command);
-		return;
-	}
-	if (bytes_has_prefix(lack, BYTES("nothing")))
-		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
-			   "phase two's user can see and end lock waits");
-	else
-		doctor_add(
-			d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
-			lack.len > 0
-				? "a query for the privileges failed"
-				: "treaty-proxy did not report it, which needs 0.9.0 or later");
 }
 
 /* ---- under capture ---- */
@@ -264,43 +209,6 @@ static void check_old_sessions(struct exam *e)
 	}
 }
 
-static void check_captured_deadlocks(struct exam *e)
-{
-	struct doctor *d = e->doctor;
-	struct db_result r;
-
-	if (e->capture->state.version < CAPTURE_VERSION_DETECTOR) {
-		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED,
-			   "capture's functions are older than 0.9.0");
-		return;
-	}
-	if (!exam_query(
-		    e, DOCTOR_DEADLOCKS,
-		    "SELECT treaty_at.missing_detector_grant(), count(*) FILTER (WHERE rolsuper AND rolname = session_user)"
-		    " > count(*) FILTER (WHERE rolsuper AND r.oid = p.proowner) FROM pg_catalog.pg_roles r, pg_catalog.pg_proc p"
-		    " WHERE p.oid = 'treaty_at.missing_detector_grant'::pg_catalog.regproc",
-		    &r))
-		return;
-	if (column_is(&r, 0, "") && column_is(&r, 1, "t")) {
-		doctor_add(
-			d, DOCTOR_DEADLOCKS, FOUND_WARNING,
-			"this role is a superuser and capture's admin is none, so a deadlock of this role's sessions can last for ever");
-		doctor_fix(d, "give the service a role that is no superuser",
-			   NULL);
-		return;
-	}
-	if (column_is(&r, 0, "")) {
-		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
-			   "capture's admin can see and end lock waits");
-		return;
-	}
-	doctor_add(
-		d, DOCTOR_DEADLOCKS, FOUND_WARNING,
-		"capture's admin may not see or cancel other roles' statements, so a deadlock across services can last for ever");
-	doctor_fix(d, "run this as a role that may grant them",
-		   arena_text(&d->cli->arena, db_value(&r, 0, 0).data));
-}
-
 static void check_wide_waits(struct exam *e)
 {
 	struct doctor *d = e->doctor;
@@ -331,15 +239,14 @@ void exam_safeguards(struct exam *e)
 	if (!e->capture->in_use) {
 		check_parser_reads(e);
 		check_strict_proxy(e);
-		if (db_dialect(e->db) == DIALECT_MYSQL)
-			check_innodb_deadlocks(e);
+		exam_deadlocks(e);
 		return;
 	}
 	check_level(e);
 	check_strict_role(e);
 	check_captured_reads(e);
 	check_old_sessions(e);
-	check_captured_deadlocks(e);
+	exam_deadlocks(e);
 	if (e->capture->state.wait_reads)
 		check_wide_waits(e);
 }

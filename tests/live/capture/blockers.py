@@ -9,14 +9,10 @@ The oracle is the waiting sessions themselves: their pids, and the errors that t
 
 import functools
 import json
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import urlsplit
 
-from capture_world import Agent, Session, check, check_equal, main, until
-from fixture import Process, free_port
-from proxy_world import with_port
+from capture_world import Agent, Session, check, check_equal, main, start_pooler, until
 
 SCHEMA = """CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock SELECT generate_series(1, 3), 100;
 CREATE TABLE log (id serial PRIMARY KEY)"""
@@ -247,18 +243,6 @@ def test_without_an_agent_committed_rows_are_shown_as_locked(w):
         ("no global locks\n", ALL_CLEAR, 0),
     )
     agent.stop()
-
-
-def start_pooler(w, db, size):
-    port, path = free_port(), f"{w.folder}/pgbouncer.ini"
-    with open(path, "w", encoding="ascii") as file:
-        file.write(
-            f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
-            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-            f"pool_mode = transaction\ndefault_pool_size = {size}\n"
-            + ("user = postgres\n" if os.geteuid() == 0 else "")
-        )
-    return Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port), with_port(db.dsn, port)
 
 
 def test_an_agent_needs_only_one_connection_of_a_pooler(w):

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
-from fixture import check, check_equal, fetch, output, select_cases, until  # noqa: E402
+from fixture import Process, check, check_equal, fetch, free_port, output, select_cases, until  # noqa: E402
 from level import INSTALL_OPTIONS, LEVEL, OFFSET, READS_WAIT, at_least, environ_at, has_level  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
@@ -215,6 +215,18 @@ class Database:
     def stop(self):
         if self.proxy:
             check_equal("the proxy's exit status", self.proxy.stop(), 0)
+
+
+def start_pooler(w, db, size):
+    port, path = free_port(), f"{w.folder}/pgbouncer.ini"
+    with open(path, "w", encoding="ascii") as file:
+        file.write(
+            f"[databases]\n{db.name} = host=127.0.0.1 port={urlsplit(db.dsn).port} user=app\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+            f"pool_mode = transaction\ndefault_pool_size = {size}\n"
+            + ("user = postgres\n" if os.geteuid() == 0 else "")
+        )
+    return Process(["pgbouncer", path], f"{w.folder}/pgbouncer.log").start().listening(port), with_port(db.dsn, port)
 
 
 class CaptureWorld(ProxyWorld):

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 
-from capture_world import Library, check, check_equal, main, threads, until
+from capture_world import Library, Session, check, check_equal, main, start_pooler, threads, until
 
 SCHEMA = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account SELECT generate_series(1, 20), 0"
 LONGER_THAN_A_VERDICT_S = 2.5
@@ -84,6 +84,11 @@ def close(w, xids, *sessions):
         session.close()
     for xid in xids:
         w.finish(xid, "rollback")
+
+
+def finding(dsn):
+    said = subprocess.run([sys.argv[3], "doctor", "--json", dsn], capture_output=True, text=True, check=False)
+    return next(f for f in json.loads(said.stdout)["findings"] if f["code"] == "deadlocks")
 
 
 def victims(w):
@@ -209,22 +214,74 @@ def test_a_holders_age_ends_no_wait_of_a_client_that_relies_on_the_detector(w):
     close(w, (old,), holder, *sessions)
 
 
+def test_the_parser_behind_a_pooler_ends_only_the_victims_wait(w):
+    db = w.database(SCHEMA, install=False, serve=False)
+    pooler, db.dsn = start_pooler(w, db, 20)
+    db.serve()
+    _, other = banks(w)
+
+    def meet(row, callee, text):
+        old, young = w.begin(), w.begin()
+        callers = holding(proxied(db, old), row), holding(proxied(other, young), row)
+        callees = proxied(other, old), callee(db, young)
+        winner, victim = later(callees[0], row), threads.submit(callees[1].attempt, text)
+        stranger = Session(db.dsn)
+        queued = later(stranger, row)
+        fails(f"{text} in {callee.__name__}", victim, "40001", f"{young} waits for a lock of {old}")
+        callers[1].sql("ROLLBACK")
+        succeeds("the winner", winner)
+        callers[0].sql("ROLLBACK")
+        succeeds("a session without an xid", queued)
+        close(w, (old, young), *callers, *callees, stranger)
+
+    def autocommit(db, xid):
+        return db.joined(xid)
+
+    cases = [(14, proxied, bump(14)), (15, library, bump(15)), (16, autocommit, bump(16))]
+    cases.append((17, proxied, "SELECT n FROM account WHERE id = 17 FOR UPDATE"))
+    for running in [threads.submit(meet, *case) for case in cases]:
+        running.result()
+
+    # The pooler lends the backend that was given back last, so the stranger waits on the ended transaction's.
+    ended, holder = w.begin(), Session(db.dsn)
+    holding(holder, 18).sql("BEGIN; " + bump(18))
+    former, stranger = holding(proxied(db, ended), 19), Session(db.dsn)
+    backend = former.sql("SELECT pg_backend_pid()")
+    former.sql("COMMIT")
+    check_equal("the stranger's backend", stranger.sql("BEGIN; SELECT pg_backend_pid()"), backend)
+    waiting = later(stranger, 18)
+    w.finish(ended, "commit")
+    time.sleep(1.5)
+    holder.sql("COMMIT")
+    succeeds("the stranger", waiting)
+    close(w, (), holder, former, stranger)
+    db.stop()
+    pooler.stop()
+
+
+def test_the_parsers_proxy_needs_the_right_to_cancel_another_role(w):
+    _, parsed = banks(w)
+    w.root.sql("CREATE ROLE clerk LOGIN")
+    clerk = parsed.proxied.replace("app@", "clerk@")
+    check_equal("for its own role", finding(parsed.proxied)["status"], "ok")
+    check("for a superuser, the doctor warns", "superuser" in finding(clerk.replace("clerk@", "treaty@"))["what"])
+    check("for another role, it advises", "pg_signal_backend" in finding(clerk)["remedy"])
+    w.root.sql("GRANT pg_signal_backend TO app")
+    check_equal("after that grant", finding(clerk)["status"], "ok")
+    w.root.sql("REVOKE pg_signal_backend FROM app")
+
+
 def test_a_managed_admin_needs_two_grants(w):
     db = w.database(SCHEMA, managed=True)
-
-    def finding(dsn=db.dsn):
-        said = subprocess.run([sys.argv[3], "doctor", "--json", dsn], capture_output=True, text=True, check=False)
-        return next(f for f in json.loads(said.stdout)["findings"] if f["code"] == "deadlocks")
-
     holder, ended = holding(direct(db, w.begin()), 1), w.begin()
     waiting = later(proxied(db, ended), 1)
     w.tc.decide(ended, "rollback")
-    warning = finding()
+    warning = finding(db.dsn)
     time.sleep(1)
     check("without them, the doctor warns and the wait goes on", warning["status"] == "warning" and not waiting.done())
     db.root.sql(warning["command"])
     fails("with them, it", waiting, "25000", "has ended")
-    check_equal("the doctor", finding()["status"], "ok")
+    check_equal("the doctor", finding(db.dsn)["status"], "ok")
     check("for a superuser, it warns", "is a superuser" in str(finding(db.dsn.replace("app@", "treaty@"))))
     holder.close()
     db.stop()

@@ -47,6 +47,13 @@ CREATE OR REPLACE FUNCTION treaty_at.has_compat_0_6() RETURNS boolean LANGUAGE s
   SELECT coalesce(treaty_at.settings() ->> 'compat' = '0.6', false)
 $$;
 
+-- Whether capture itself gives this login the settings of a service role; see 15_service_roles.sql.
+-- Without such roles the planner reduces this to a constant.
+CREATE OR REPLACE FUNCTION treaty_at.is_enforced(login name DEFAULT session_user) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+  SELECT coalesce(treaty_at.settings() -> 'enforced_roles' ? login::text, false)
+$$;
+
 -- Whether a list in the settings names a table or its column. A partition has its root's name too.
 CREATE OR REPLACE FUNCTION treaty_at.is_listed(list text, rel regclass, suffix text) RETURNS boolean
 LANGUAGE sql STABLE AS $$

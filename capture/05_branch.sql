@@ -101,7 +101,10 @@ BEGIN
     IF treaty_at.settings() ->> 'drains' IS NOT NULL THEN
       PERFORM treaty_at.check_pause(xid);
     END IF;
-    IF pg_catalog.current_setting('treaty.reads', true) <> '' THEN
+    IF treaty_at.waits_by_default(pg_catalog.current_setting('treaty.inherits', true) = 'on') THEN
+      ignored := pg_catalog.set_config('treaty.default_reads', 'wait', true);
+    END IF;
+    IF treaty_at.reads_setting() <> '' THEN
       ignored := CASE WHEN treaty_at.reads_wait() THEN -- for treaty_at.after_text()
         pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true) END;
     ELSIF treaty_at.settings() -> 'service_roles' ? session_user::text THEN

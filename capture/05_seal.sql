@@ -20,7 +20,7 @@ BEGIN
     RAISE 'capture is being uninstalled, so the local transaction of % is rolled back; try again',
       me USING ERRCODE = 'serialization_failure';
   END IF;
-  IF current_setting('treaty.reads', true) <> '' THEN
+  IF treaty_at.reads_setting() <> '' THEN
     PERFORM treaty_at.reads_wait(); -- it may have been set after the join
   END IF;
   IF n_rows > rows_max THEN

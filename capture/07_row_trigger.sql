@@ -89,7 +89,8 @@ DECLARE
   holds bigint[];
   ignored boolean;
 BEGIN
-  IF me = '' AND current_setting('treaty.strict', true) NOT IN ('', 'off') THEN
+  IF me = '' AND coalesce(nullif(current_setting('treaty.strict', true), '') <> 'off',
+                          treaty_at.is_enforced()) THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;
   ignored := CASE WHEN treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT'

@@ -55,7 +55,7 @@ BEGIN
   IF current_setting('treaty.xid', true) <> '' THEN
     RAISE 'refused: TRUNCATE of % cannot be undone; use DELETE', TG_RELID::regclass
       USING ERRCODE = 'feature_not_supported';
-  ELSIF current_setting('treaty.strict', true) <> '' THEN
+  ELSIF current_setting('treaty.strict', true) <> '' OR treaty_at.is_enforced() THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;
   PERFORM treaty_at.guard_table(TG_RELID);

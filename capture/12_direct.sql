@@ -190,11 +190,13 @@ BEGIN
   RETURN treaty_at.seal_now(xid);
 END $$;
 
--- For a write without an xid, in a session that has set treaty.strict.
+-- For a write without an xid, in a session that has set treaty.strict, or of an enforced role.
 CREATE OR REPLACE FUNCTION treaty_at.require_context(rel regclass) RETURNS void
 LANGUAGE plpgsql AS $$
+DECLARE
+  setting boolean := nullif(current_setting('treaty.strict', true), '');
 BEGIN
-  IF NOT current_setting('treaty.strict')::boolean THEN
+  IF NOT setting THEN
     RETURN;
   END IF;
   -- Work behind a barrier is outside on purpose, and has written the barrier's table first.
@@ -205,8 +207,11 @@ BEGIN
       ' so its code may have lost its context; run it in a block, on a connection with the hook,'
       ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
       ' with libtreaty 0.9: treaty_outside() and a wrapped call;'
-      ' otherwise: SET treaty.strict = off)',
-      rel USING ERRCODE = 'feature_not_supported';
+      ' otherwise: SET treaty.strict = off)%',
+      rel, CASE WHEN setting IS NULL THEN format(
+        '. %I is strict as a service role, so a client that has marked this write must reconnect,'
+        ' and one before 0.9.0 needs more: %s', session_user, treaty_at.old_client_remedy()) ELSE '' END
+      USING ERRCODE = 'feature_not_supported';
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);
 END $$;

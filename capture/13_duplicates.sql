@@ -283,7 +283,7 @@ DECLARE
 #variable_conflict use_column
 DECLARE
   skipped boolean := treaty_at.begin_insert(TG_RELID,
-    CASE WHEN treaty_at.keeps_former_rows() AND current_setting('treaty.reads', true) = 'wait'
+    CASE WHEN treaty_at.keeps_former_rows() AND treaty_at.reads_setting() = 'wait'
          THEN {sought_keys} END);
   holders text[];
   search_failed boolean;

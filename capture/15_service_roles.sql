@@ -5,6 +5,10 @@
 --   replaced   each setting that the option has changed or asked for, with its former value here, or null
 --   since      when an install made the settings, or found those that it had asked for
 --   asked      until then, when an install last found one missing and could not make it
+--
+-- An admin that is no superuser can rarely make them. The role then also enters `enforced_roles`,
+-- and capture assumes the wanted value in each of its sessions that has none: is_enforced() for
+-- treaty.strict, and waits_by_default() for treaty.reads.
 
 -- A setting of a role or of all roles (0), in a database or in all of them (0).
 CREATE OR REPLACE FUNCTION treaty_at.stored_setting(login oid, db oid, setting text) RETURNS text
@@ -41,11 +45,34 @@ RETURNS text LANGUAGE sql STABLE AS $$
                  ELSE format('SET %s = %L;', setting, value) END
 $$;
 
--- The statements that the role still needs.
+-- The statements that the role still needs. An enforced role needs one only against another value.
 CREATE OR REPLACE FUNCTION treaty_at.missing_settings(login name) RETURNS SETOF text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
   SELECT treaty_at.alter_role_sql(login, setting, wanted) FROM treaty_at.service_settings(login)
-  WHERE treaty_at.login_setting(login, setting) IS DISTINCT FROM wanted
+  WHERE coalesce(nullif(treaty_at.login_setting(login, setting), '') <> wanted,
+                 NOT treaty_at.is_enforced(login))
+$$;
+
+-- Whether the login is a member of a service role, also through other roles. pg_has_role() of the
+-- login itself would be true for every superuser.
+CREATE OR REPLACE FUNCTION treaty_at.is_service_member() RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  RETURN EXISTS (
+    SELECT FROM pg_auth_members m, jsonb_object_keys(treaty_at.settings() -> 'service_roles') service
+    WHERE m.member = to_regrole(quote_ident(session_user))
+      AND pg_has_role(m.roleid, to_regrole(quote_ident(service)), 'MEMBER'));
+END $$;
+
+-- Whether the session's reads wait while it has no treaty.reads. A client at level 0.9 `inherits`
+-- that from the login's groups, and sets treaty.inherits before it joins.
+CREATE OR REPLACE FUNCTION treaty_at.waits_by_default(inherits boolean) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+  SELECT CASE
+    WHEN NOT (treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles') THEN false
+    WHEN treaty_at.settings() -> 'service_roles' ? session_user::text THEN treaty_at.is_enforced()
+    WHEN inherits THEN treaty_at.is_service_member()
+    ELSE false END
 $$;
 
 -- The role's sessions from before its settings, and those whose start the caller may not see.
@@ -83,6 +110,7 @@ DECLARE
   roles jsonb;
   entry jsonb;
   s record;
+  is_denied boolean := false;
   detail text;
 BEGIN
   PERFORM treaty_at.lock_settings();
@@ -95,22 +123,45 @@ BEGIN
     BEGIN
       EXECUTE treaty_at.alter_role_sql(login, s.setting, s.wanted);
     EXCEPTION WHEN insufficient_privilege THEN
-      RAISE WARNING 'this admin lacks a right; ask a superuser to run: %',
-        treaty_at.alter_role_sql(login, s.setting, s.wanted);
+      is_denied := true;
     END;
   END LOOP;
-  IF entry ? 'asked' AND NOT EXISTS (SELECT FROM treaty_at.missing_settings(login)) THEN
+  IF entry ? 'asked' AND NOT is_denied THEN
     entry := (entry - 'asked') || jsonb_build_object('since', clock_timestamp());
   END IF;
   PERFORM treaty_at.configure(
     jsonb_build_object('service_roles', roles || jsonb_build_object(login, entry)));
-  IF has_table_privilege('pg_stat_activity', 'SELECT') THEN
+  IF is_denied AND NOT treaty_at.is_enforced(login) THEN
+    PERFORM treaty_at.configure(jsonb_build_object('enforced_roles',
+      coalesce(treaty_at.settings() -> 'enforced_roles', '[]') || to_jsonb(login)));
+  END IF;
+  FOR s IN SELECT * FROM treaty_at.missing_settings(login) statement LOOP
+    RAISE WARNING 'this admin lacks a right; ask a superuser to run: %', s.statement;
+  END LOOP;
+  IF treaty_at.is_enforced(login) THEN
+    RAISE NOTICE 'every session of % is strict from now on, and its reads wait; restart its services,'
+      ' which need a package or libtreaty of 0.9.0 or later', quote_ident(login);
+  ELSIF has_table_privilege('pg_stat_activity', 'SELECT') THEN
     detail := treaty_at.old_sessions(login, pg_backend_pid());
   END IF;
   IF detail IS NOT NULL THEN
     RAISE WARNING 'older sessions of % may lack its settings: %; restart its services, and run'
       ' RECONNECT in PgBouncer; or give the services a new role', quote_ident(login), detail;
   END IF;
+END $$;
+
+-- For the admin, as a RESET of both settings would be for another service role.
+CREATE OR REPLACE FUNCTION treaty_at.stop_enforcing(login name) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  PERFORM treaty_at.lock_settings();
+  IF NOT treaty_at.is_enforced(login) THEN
+    RAISE 'capture does not enforce the settings of %; use ALTER ROLE to reset them', quote_ident(login)
+      USING ERRCODE = 'undefined_object';
+  END IF;
+  PERFORM treaty_at.configure(jsonb_build_object(
+    'enforced_roles', (treaty_at.settings() -> 'enforced_roles') - login::text,
+    'service_roles', (treaty_at.settings() -> 'service_roles') - login::text));
 END $$;
 
 -- The statements that undo add_service_role(). A setting that was changed since then stays.
@@ -132,4 +183,24 @@ BEGIN
         THEN 'run "treaty at install" with --service-role again, then ' ELSE '' END
       USING ERRCODE = 'feature_not_supported';
   END IF;
+END $$;
+
+-- A client before 0.9.0 looks only at the two settings. Neither way to make them needs a right.
+CREATE OR REPLACE FUNCTION treaty_at.old_client_remedy() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+  SELECT 'upgrade it, or add options=-c%20treaty.strict%3Don%20-c%20treaty.reads%3Dwait to its URL;'
+    ' behind PgBouncer, instead give the database'
+    ' connect_query=''SET treaty.strict = on; SET treaty.reads = wait'''
+$$;
+
+-- For a join whose reads wait by default, from a client that has not promised the probes.
+CREATE OR REPLACE FUNCTION treaty_at.refuse_unaware_client() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.client_kind() = 0 THEN
+    RAISE 'refused: a session of % lacks treaty.reads, although % is a service role, and a client'
+      ' before 0.9.0 needs that setting; %', treaty_at.current_xid(), quote_ident(session_user),
+      treaty_at.old_client_remedy() USING ERRCODE = 'feature_not_supported';
+  END IF;
+  RAISE 'refused: the reads of % must wait, because % has become a service role or a member of one'
+    ' since its client connected; try again', treaty_at.current_xid(), quote_ident(session_user)
+    USING ERRCODE = 'feature_not_supported';
 END $$;

@@ -14,7 +14,7 @@
 CREATE OR REPLACE FUNCTION treaty_at.reads_wait() RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-  wanted text := coalesce(current_setting('treaty.reads', true), '');
+  wanted text := treaty_at.reads_setting();
   obstacle text;
 BEGIN
   IF wanted IN ('', 'undecided') OR treaty_at.current_xid() = '' THEN
@@ -28,7 +28,10 @@ BEGIN
     WHEN current_setting('treaty.probes', true) IS DISTINCT FROM 'on'
       THEN 'but this client does not wait; use a package, libtreaty or treaty-proxy of 0.7.0 or'
            ' later, and give the setting to the role before the client connects' END;
-  IF obstacle IS NOT NULL THEN
+  IF obstacle IS NOT NULL AND coalesce(current_setting('treaty.reads', true), '') = ''
+    AND treaty_at.keeps_former_rows() AND NOT pg_is_in_recovery() THEN
+    PERFORM treaty_at.refuse_unaware_client();
+  ELSIF obstacle IS NOT NULL THEN
     RAISE 'refused: a session of % has treaty.reads = %, %', treaty_at.current_xid(),
       quote_literal(wanted), obstacle USING ERRCODE = 'feature_not_supported';
   END IF;

@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION treaty_at.surroundings() RETURNS text LANGUAGE sql ST
     pg_catalog.current_setting('DateStyle'), pg_catalog.current_setting('IntervalStyle'),
     pg_catalog.current_setting('extra_float_digits'), pg_catalog.current_setting('array_nulls'),
     pg_catalog.current_setting('standard_conforming_strings'),
-    pg_catalog.current_setting('treaty.reads', true),
+    treaty_at.reads_setting(),
     nullif(pg_catalog.current_setting('treaty.compiled_probes', true), ''))
 $$;
 

@@ -261,6 +261,7 @@ ELSEWHERE = {
         "tests/clients/java/src/defaults/Checks.java",
         "openInViewLosesNoChangeOfAnEntityThatARetryHasDetached",
     ),
+    "member of a service role": ("tests/live/capture/service_role.py", "test_a_members_reads_wait_from_0_9_on"),
     "A Celery task": ("tests/clients/python/undecided_test.py", "test_a_callees_task_starts_only_after_the_commit"),
     "`on_commit()` in a block": ("tests/clients/python/work_test.py", "test_an_error_in_on_commit_undoes_the_block"),
     "`treaty tx resolve`": (
@@ -283,6 +284,7 @@ ELSEWHERE = {
 NAMES = {
     "its own idle caller": "relies_on_detector",
     "stay locked until the decision": "keeps_row_locks",
+    "member of a service role": "inherits_waiting_reads",
     "its callee has thrown": "hands_over_declines",
     "refuses reads": "refuses_unjoined_reads",
     "swallows or replaces": "fails_swallowed_conflicts",

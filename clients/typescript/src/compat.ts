@@ -12,6 +12,7 @@ export const NEWEST_SETTING = 'TREATY_COMPAT=0.9 (see docs/operate/upgrade.md)';
 const SINCE = {
 	reliesOnDetector: COMPAT['0.9'],
 	keepsRowLocks: COMPAT['0.9'],
+	inheritsWaitingReads: COMPAT['0.9'],
 	handsOverDeclines: COMPAT['0.8'],
 	refusesUnjoinedReads: COMPAT['0.8'],
 	failsSwallowedConflicts: COMPAT['0.8'],

@@ -71,13 +71,20 @@ export interface Target {
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
 const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
-/** It comes before the join in the same statement, so it costs no round trip, and holds behind PgBouncer. */
-const START_PROBES =
-	"CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'" +
-	" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL" +
-	" THEN pg_catalog.set_config('treaty.probes', 'on', true) || ', compiled'" +
-	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing'" +
-	" ELSE pg_catalog.set_config('treaty.probes', 'on', true) END";
+/**
+ * Withdraws the promise of probes unless reads wait, which the join may have decided. It follows the join in the same
+ * statement, so it costs no round trip, and holds behind PgBouncer.
+ */
+const CONFIRM_PROBES =
+	"CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true)," +
+	" pg_catalog.current_setting('treaty.default_reads', true)) = ''" +
+	" THEN pg_catalog.set_config('treaty.probes', 'off', true)" +
+	" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'" +
+	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
+/** The session's treaty.strict. Without one, capture may enforce it for the login. */
+const STRICT_SETTING =
+	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')," +
+	" CASE WHEN pg_catalog.to_regproc('treaty_at.is_enforced') IS NOT NULL THEN 'ask capture' END)";
 const AFTER_READ = 'treaty_at.after_read()';
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */
@@ -230,6 +237,8 @@ export class DirectSession {
 		} catch (error) {
 			failure = error as Error;
 			if ((Object(error) as ServerError).code === '57014') await issued.coordinator?.explainCancel(failure);
+			// The role may have become strict.
+			if (issued.xid === undefined && (Object(error) as ServerError).code === '0A000') delete this.role.strict;
 			// A cursor sends its own waits, so a missing function can surface anywhere.
 			if (isMissing(error)) {
 				this.target.canWait &&= undefined;
@@ -501,10 +510,12 @@ export class DirectSession {
 		const queue = scope?.queues ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : '';
 		const keeps = keepsRowLocks(scope) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : '';
 		const detects = has(scope?.compat ?? processCompat(), 'reliesOnDetector') ? 'full' : 'basic';
+		const inherits = has(scope?.compat ?? processCompat(), 'inheritsWaitingReads') ? 'on' : 'off';
+		const join =
+			`SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', '${inherits}', true),` +
+			` pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}${keeps}`;
 		try {
-			const probes = await this.wire.query(
-				`${before}SELECT ${START_PROBES}, pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}${keeps}`,
-			);
+			const probes = await this.wire.query(`${before}SELECT ${CONFIRM_PROBES} FROM (${join}) joined`);
 			if (probes === 'missing')
 				throw unsupported(
 					`a session of ${xid} has treaty.reads, but capture in the database ${this.wire.database} cannot make reads wait; run "treaty at install --wait-reads"`,
@@ -560,9 +571,11 @@ export class DirectSession {
 	/** Tells whether the caller is outside on purpose, and the role is strict. */
 	async #needsMark({ xid, unbound }: Issued): Promise<boolean> {
 		if (xid !== undefined || unbound) return false;
-		this.role.strict ??= /^\s*(?:on|t|y|1)/i.test(
-			(await this.wire.query("SELECT pg_catalog.current_setting('treaty.strict', true)")) ?? '',
-		);
+		if (this.role.strict === undefined) {
+			let setting = await this.wire.query(STRICT_SETTING);
+			if (setting === 'ask capture') setting = await this.wire.query('SELECT treaty_at.is_enforced()');
+			this.role.strict = /^\s*(?:on|t|y|1)/i.test(setting ?? '');
+		}
 		return this.role.strict;
 	}
 

@@ -100,20 +100,24 @@ static bool may_probe(struct treaty_at *at)
 	       capture_state_of(at->resource, false).wait_reads;
 }
 
-#define JOIN                                                                                         \
-	"pg_catalog.set_config('treaty.deadlocks', $4, true), "                                      \
-	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true)," \
+#define JOIN                                                                                                        \
+	"pg_catalog.set_config('treaty.deadlocks', $4, true), pg_catalog.set_config('treaty.inherits', $6, true), " \
+	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"                \
 	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $5, true)"
-/* Promises the probes if the session wants them, and tells whether it does. */
-#define PROBING_JOIN                                                           \
-	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN"              \
-	" pg_catalog.current_setting('treaty.reads', true) <> '' THEN 'on' ELSE 'off' END, true), " JOIN
+/* Promises the probes, and tells whether the session wants them, which the join may decide. If not,
+ * it withdraws the promise. */
+#define PROBING_JOIN                                                                                                  \
+	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN pg_catalog.concat("                                  \
+	"pg_catalog.current_setting('treaty.reads', true), pg_catalog.current_setting('treaty.default_reads', true))" \
+	" <> '' THEN 'on' ELSE 'off' END, true)"                                                                      \
+	" FROM (SELECT pg_catalog.set_config('treaty.probes', 'on', true), " JOIN                                     \
+	") joined"
 
 /* Appends the statement that joins `tx`, or leaves for none, unless the server has it so. */
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 5, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 6, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -140,10 +144,14 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	params[4] = (struct value){
 		VALUE_TEXT, bytes_of(kept_locks_apply(at, tx) ? "on" : "off")
 	};
+	params[5] = (struct value){
+		VALUE_TEXT,
+		bytes_of(db_has(at->db, INHERITS_WAITING_READS) ? "on" : "off")
+	};
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
-		.n_params = 5,
+		.n_params = 6,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */

@@ -103,21 +103,30 @@ bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql)
 
 /* ---- strict roles ---- */
 
-/* Any value counts, because the present one may be the SET LOCAL of a barrier or of the program. */
+/* Any value counts, because the present one may be the SET LOCAL of a barrier or of the program.
+ * Without one, capture may enforce it for the login. */
 static bool has_strict_setting(struct treaty_at *at)
 {
 	const enum db_state state = db_state(at->db);
 	struct db_result r;
 	struct arena arena;
+	int rc;
 
 	if (at->strict_role != STRICT_ROLE_UNKNOWN ||
 	    (state != DB_IDLE && state != DB_IN_TX))
 		return at->strict_role == STRICT_ROLE_YES;
 	arena_init(&arena, at->mem, 0);
-	if (capture_query(
-		    at->db,
-		    "SELECT pg_catalog.current_setting('treaty.strict', true)",
-		    NULL, &arena, &r) == OK)
+	rc = capture_query(
+		at->db,
+		"SELECT pg_catalog.current_setting('treaty.strict', true), pg_catalog.to_regproc('treaty_at.is_enforced')::pg_catalog.text",
+		NULL, &arena, &r);
+	if (rc == OK && db_value(&r, 0, 0).data.len == 0 &&
+	    db_value(&r, 0, 1).data.len > 0)
+		rc = capture_query(
+			at->db,
+			"SELECT CASE WHEN treaty_at.is_enforced() THEN 'on' END",
+			NULL, &arena, &r);
+	if (rc == OK)
 		at->strict_role = db_value(&r, 0, 0).data.len > 0
 					  ? STRICT_ROLE_YES
 					  : STRICT_ROLE_NO;

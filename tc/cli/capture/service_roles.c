@@ -14,8 +14,14 @@ static int read_role(struct service_role *role, struct admin *a)
 		"SELECT treaty_at.missing_settings($1::pg_catalog.text::pg_catalog.name)",
 		role->name, arena, &role->missing);
 
+	if (rc == OK)
+		rc = capture_query(
+			a->db,
+			"SELECT treaty_at.is_enforced($1::pg_catalog.text::pg_catalog.name)",
+			role->name, arena, &r);
 	if (rc != OK)
 		return rc;
+	role->is_enforced = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
 	rc = capture_query(
 		a->db,
 		"SELECT treaty_at.old_sessions($1::pg_catalog.text::pg_catalog.name, pg_catalog.pg_backend_pid())",
@@ -65,11 +71,18 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 			: "\nLevel: 0.5. The newest is " COMPAT_NEWEST_NAME
 			  "; see " COMPAT_PAGE ".\n");
 	for (size_t i = 0; i < s->n_roles; i++) {
-		if (s->roles[i].missing.n_rows > 0)
+		const struct service_role *role = &s->roles[i];
+
+		if (role->missing.n_rows > 0)
 			continue;
-		buf_put_text(&c->out, "New sessions of ");
-		put_safe(&c->out, bytes_of(s->roles[i].name));
+		buf_put_text(&c->out, role->is_enforced ? "All sessions of "
+							: "New sessions of ");
+		put_safe(&c->out, bytes_of(role->name));
 		buf_put_text(&c->out, " are strict, and their reads wait.\n");
+		if (role->is_enforced)
+			buf_put_text(
+				&c->out,
+				"Capture enforces that without the role's settings, so its services need a package or libtreaty of 0.9.0 or later.\n");
 	}
 	buf_put_text(
 		&c->out,
@@ -96,6 +109,7 @@ void install_summary_put_json(struct json *j, const struct install_summary *s)
 		for (size_t k = 0; k < role->missing.n_rows; k++)
 			json_text(j, NULL, db_value(&role->missing, k, 0).data);
 		json_end(j);
+		json_bool(j, "enforced", role->is_enforced);
 		json_text_or_null(j, "old_sessions", role->old_sessions);
 		json_end(j);
 	}
@@ -131,6 +145,10 @@ int install_summary_warn(struct cli *c, const struct install_summary *s)
 				"capture is installed, but %s is not ready until then; afterwards repeat this install, restart its services, and run RECONNECT in PgBouncer",
 				role->name);
 			rc = EXIT_NOT_READY;
+		} else if (role->old_sessions.len > 0 && role->is_enforced) {
+			complain(
+				"warning: the open sessions of %s are strict too, so restart its services: %s",
+				role->name, printable(c, role->old_sessions));
 		} else if (role->old_sessions.len > 0) {
 			complain(
 				"warning: older sessions of %s may lack its settings, and then cannot join a global transaction: %s",
@@ -142,7 +160,7 @@ int install_summary_warn(struct cli *c, const struct install_summary *s)
 	if (rc != EXIT_OK)
 		complain(
 			"%s",
-			"on a managed service, try its admin role, which on PostgreSQL 15 and later needs GRANT SET ON PARAMETER treaty.strict, treaty.reads; or add options=-c%20treaty.strict%3Don%20-c%20treaty.reads%3Dwait to the service's URL, which PgBouncer rejects");
+			"the role or its database has another value of that setting, which capture does not override; without a superuser, add options=-c%20treaty.strict%3Don%20-c%20treaty.reads%3Dwait to the service's URL, or in PgBouncer give the database connect_query='SET treaty.strict = on; SET treaty.reads = wait'");
 	return rc;
 }
 

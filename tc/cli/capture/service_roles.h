@@ -12,7 +12,8 @@
 struct service_role {
 	const char *name;
 	struct db_result
-		missing; /* the statements that the admin may not run */
+		missing;  /* the statements that the admin may not run */
+	bool is_enforced; /* capture stands in for its settings */
 	struct bytes old_sessions; /* a text that names them, or empty */
 };
 

@@ -46,6 +46,7 @@ __all__ = [
     "pg_wire",
     "threads",
     "until",
+    "with_port",
 ]
 
 ENVIRONMENT = {**environ_at(), "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}

@@ -1,12 +1,29 @@
 #!/usr/bin/env python3
 """A C service on the recommended setup: a service role without a grant, and `treaty agent`.
 
+The last tests have an admin that may not alter the role, so that capture enforces its settings.
+
 usage: service_role.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 
 import json
 
-from capture_world import Agent, CaptureWorld, Database, Library, check, check_equal, main, threads, until
+from capture_world import (
+    Agent,
+    CaptureWorld,
+    Database,
+    Library,
+    Session,
+    check,
+    check_equal,
+    has_level,
+    main,
+    output,
+    threads,
+    until,
+    with_port,
+)
+from level import environ_at
 
 SCHEMA = """
 CREATE TABLE wallet (id int PRIMARY KEY, balance int, parent int REFERENCES wallet INITIALLY DEFERRED);
@@ -118,6 +135,118 @@ def test_it_has_xa_branches_and_returns_to_the_parser(w: CaptureWorld) -> None:
     w.finish(xid, "rollback")
     check_equal("the balance after its own undo", db.root.sql(READ), "70")
     service.close()
+
+
+def set_up_managed(w: CaptureWorld) -> Database:
+    """`web` is to be the service role. `second` is its member through a group, and `stranger` is none."""
+    w.root.attempt(
+        "CREATE ROLE web LOGIN IN ROLE app; ALTER ROLE web SET role = app; CREATE ROLE rotated IN ROLE web;"
+        " CREATE ROLE second LOGIN IN ROLE rotated; CREATE ROLE stranger LOGIN IN ROLE app"
+    )
+    w.root.attempt("CREATE ROLE shop LOGIN")
+    return w.database(SCHEMA, managed=True, serve=False, reads_wait=False)
+
+
+def read_beside_a_holder(w: CaptureWorld, db: Database, reader: Library | Session, *texts: str) -> bool:
+    """Whether the last text waits for a debit of 30 from 100, which is then rolled back."""
+    holder, xid = Library(db, w.dsn_of("stranger", db.name)), w.begin()
+    passes(holder, held := w.begin(), DEBIT)
+    if isinstance(reader, Library):
+        reader.join(xid)
+    else:
+        reader.sql(f"SET treaty_xid = '{xid}'")
+    for text in texts[:-1]:
+        check(text, not reader.attempt(text).error)
+    read = threads.submit(reader.attempt, texts[-1])
+    sleepers = f"SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = '{db.name}'"
+    until("the read waits or ends", lambda: read.done() or db.root.sql(sleepers))
+    w.finish(held, "rollback")
+    holder.close()
+    answer = read.result()
+    if "BEGIN" in texts:
+        reader.attempt("ROLLBACK")
+    w.finish(xid, "rollback")
+    return {"100": True, "40001": True, "70": False}[answer.state or answer.rows]
+
+
+def test_capture_enforces_what_the_admin_cannot_set(w: CaptureWorld) -> None:
+    db = set_up_managed(w)
+    Agent(w, db)
+    web = Session(w.dsn_of("web", db.name))
+    web.sql("UPDATE wallet SET balance = 100")
+    w.tc.good("at", "install", db.admin_dsn, "--service-role", "web")
+    check_equal("stored settings", db.root.sql("SELECT treaty_at.login_setting('web', 'treaty.strict')"), "")
+
+    for text in DEBIT, "SELECT debit()", "TRUNCATE wallet", "INSERT INTO wallet VALUES (2)":
+        web.fails(text, "0A000", "has no xid", "connect_query")
+    web.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO wallet VALUES (2); COMMIT")
+    web.fails("DELETE FROM wallet WHERE id = 2", "0A000")
+    web.sql("SET treaty.strict = off; DELETE FROM wallet WHERE id = 2")
+    web.sql("RESET treaty.strict")
+    web.fails(DEBIT, "0A000")
+    for login in "second", "stranger", "treaty":
+        Session(w.dsn_of(login, db.name)).sql("UPDATE wallet SET balance = 100")
+    Session(w.dsn_of("second", db.name)).sql("SET ROLE web; UPDATE wallet SET balance = 100")
+
+    for level in "0.9", "0.8":
+        service = Library(db, w.dsn_of("web", db.name), level=level)
+        fails(service, "none", "SELECT debit()", "0A000")
+        passes(service, "outside", "SELECT debit()", "UPDATE wallet SET balance = 100")
+        check(f"a read at {level} waits", read_beside_a_holder(w, db, service, READ))
+        service.close()
+    service, opt_out = Library(db, w.dsn_of("web", db.name), level="0.9"), "SET LOCAL treaty.reads = 'undecided'"
+    check("its own setting wins", not read_beside_a_holder(w, db, service, "BEGIN", opt_out, READ))
+    check("until its RESET", read_beside_a_holder(w, db, service, "BEGIN", opt_out, READ, "RESET treaty.reads", READ))
+    service.close()
+    db.serve()
+    check(
+        "a read through the proxy waits",
+        read_beside_a_holder(w, db, Session(with_port(w.dsn_of("web", db.name), db.proxy.ports["postgresql"])), READ),
+    )
+    db.stop()
+
+    db.admin().sql("SELECT treaty_at.stop_enforcing('web')")
+    web.sql(DEBIT)
+
+
+def test_a_plain_upgrade_enforces_nothing(w: CaptureWorld) -> None:
+    db = set_up_managed(w)
+    # What 0.8.0 has stored when it exits with 9.
+    asked = {"wait_reads": True, "service_roles": {"web": {"asked": "2026-01-01", "replaced": {}}}}
+    w.tc.good("at", "install", db.admin_dsn, "--wait-reads")
+    db.admin().sql(f"SELECT treaty_at.configure('{json.dumps(asked)}')")
+    output(w.tc.program, "at", "install", db.admin_dsn, env=environ_at("0.9"))
+    web = Session(w.dsn_of("web", db.name), **{"treaty.probes": "on"})
+    web.sql(DEBIT)
+    web.fails("SELECT treaty_at.join('tc:7090:1', true)", "0A000", "lacks treaty.reads", "--service-role again")
+    db.admin().sql(w.tc.good("at", "install", "--sql", "--service-role", "web"))
+    web.fails(DEBIT, "0A000")
+    web.sql("BEGIN; SELECT treaty_at.join('tc:7090:1', true); ROLLBACK")
+
+
+def test_a_members_reads_wait_from_0_9_on(w: CaptureWorld) -> None:
+    for admin in "managed", "treaty":  # the second makes the settings
+        db = set_up_managed(w)
+        w.tc.good("at", "install", w.dsn_of(admin, db.name), "--service-role", "web")
+        db.serve()
+        for login, level, waits in (
+            ("second", "0.9", True),
+            ("second", "0.8", False),
+            ("stranger", "0.9", False),
+            ("treaty", "0.9", False),
+        ):
+            service = Library(db, w.dsn_of(login, db.name), level=level)
+            check_equal(f"whether {login} waits at {level}", read_beside_a_holder(w, db, service, READ), waits)
+            service.close()
+        proxied = Session(with_port(w.dsn_of("second", db.name), db.proxy.ports["postgresql"]))
+        proxied.sql("UPDATE wallet SET balance = 100")
+        check_equal("whether it waits through the proxy", read_beside_a_holder(w, db, proxied, READ), has_level("0.9"))
+        # A client that has not promised the probes.
+        promise = "set_config('treaty.inherits', 'on', true), set_config('treaty.deadlocks', 'full', true)"
+        Session(w.dsn_of("second", db.name)).fails(
+            f"SELECT {promise}, treaty_at.join('tc:7090:1', true)", "0A000", "a member"
+        )
+        db.stop()
 
 
 main(globals())

@@ -34,6 +34,7 @@ type Behaviour Compat
 const (
 	ReliesOnDetector           = Behaviour(Compat09)
 	KeepsRowLocks              = Behaviour(Compat09)
+	InheritsWaitingReads       = Behaviour(Compat09)
 	WidensBatchesAfterCalls    = Behaviour(Compat08)
 	HandsOverDeclines          = Behaviour(Compat08)
 	RefusesUnjoinedReads       = Behaviour(Compat08)

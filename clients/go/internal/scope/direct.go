@@ -124,10 +124,11 @@ type Direct struct {
 	target  *Target
 	status  Status // as far as the statements tell
 	strict  string // treaty.strict: "on", "off", or "" until it is needed
-	probes  string // likewise, whether treaty.reads has a value
+	probes  string // likewise, whether treaty.reads has a value or a default
 	local   local
 	current *Statement
 
+	inherits   bool // probes was learnt with InheritsWaitingReads
 	login      string              // the database and the role, if capture has compile_text()
 	firstTypes map[string][]uint32 // see keepsTypes
 }
@@ -451,7 +452,11 @@ func (d *Direct) isStrict(ctx context.Context, conn Conn) (bool, error) {
 	if d.strict != "" {
 		return d.strict == "on", nil
 	}
-	strict, err := conn.Query(ctx, "SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')::boolean, false)::text")
+	strict, err := conn.Query(ctx, "SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')::boolean::text,"+
+		" CASE WHEN pg_catalog.to_regproc('treaty_at.is_enforced') IS NULL THEN 'false' ELSE 'ask capture' END)")
+	if strict == "ask capture" {
+		strict, err = conn.Query(ctx, "SELECT treaty_at.is_enforced()::text")
+	}
 	if strict == "true" {
 		d.strict = "on"
 	} else if err == nil && d.status == Idle { // otherwise the value may be local
@@ -504,6 +509,9 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 		return err
 	} else if d.probes == "on" {
 		begin += "SET LOCAL treaty.probes = on; "
+	}
+	if s.Has(InheritsWaitingReads) {
+		begin += "SET LOCAL treaty.inherits = on; "
 	}
 	detects := "basic"
 	if s.Has(ReliesOnDetector) {
@@ -597,6 +605,9 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		}
 	}
 	st.ExplainCancel(err)
+	if st.scope.XID == "" && d.strict == "off" && SQLState(err) == "0A000" {
+		d.strict = "" // the role may have become strict
+	}
 	if st.Wrapped {
 		err = st.commit(conn, err)
 		if repeatable && st.awaitRepeat(err) {

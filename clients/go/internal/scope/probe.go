@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"strconv"
 	"strings"
 )
 
@@ -51,13 +52,20 @@ func Reusable(argument any) bool {
 
 // learnReads asks once whether the connection probes.
 func (d *Direct) learnReads(ctx context.Context, conn Conn, s *Scope) error {
-	if d.probes != "" {
+	inherits := s.Has(InheritsWaitingReads)
+	if d.probes == "on" || d.probes == "off" && (d.inherits || !inherits) {
 		return nil
 	}
-	probes, err := conn.Query(ctx, "SELECT CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = '' THEN 'off'"+
+	d.inherits = inherits
+	probes, err := conn.Query(ctx, "SELECT CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = ''"+
+		" THEN CASE WHEN pg_catalog.to_regproc('treaty_at.waits_by_default') IS NULL THEN 'off' ELSE 'ask capture' END"+
 		" WHEN pg_catalog.to_regprocedure('treaty_at.compile_text(text, oid[])') IS NOT NULL"+
 		" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user)"+
 		" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NOT NULL THEN 'on' END")
+	if probes == "ask capture" {
+		probes, err = conn.Query(ctx, "SELECT CASE WHEN treaty_at.waits_by_default("+strconv.FormatBool(inherits)+")"+
+			" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user) ELSE 'off' END")
+	}
 	if err == nil && probes == "" {
 		err = errors.New(`treaty: refused: the connection has treaty.reads, but capture's functions in its database are too old for that;` +
 			` run "treaty at install --wait-reads"`)

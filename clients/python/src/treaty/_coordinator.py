@@ -40,6 +40,7 @@ class _Behaviours:
 
     relies_on_detector = _Since(9)
     keeps_row_locks = _Since(9)
+    inherits_waiting_reads = _Since(9)
     hands_over_declines = _Since(8)
     refuses_unjoined_reads = _Since(8)
     fails_swallowed_conflicts = _Since(8)

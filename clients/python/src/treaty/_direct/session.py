@@ -65,6 +65,12 @@ _KEEPS_NO_LOCKS = (
 _ONLY_LOCKS = re.compile(r'"verb" *: *"LOCK"')  # in the result of a seal
 # For the cursor methods whose first argument is no SQL.
 METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY", "copy_to": "COPY t TO STDOUT"}
+# A session's value of a setting. Without one, _ASK if capture may have a default for its login.
+_ASK = "ask capture"
+_SETTING = (
+    "coalesce(nullif(pg_catalog.current_setting('{}', true), ''), CASE"
+    f" WHEN pg_catalog.to_regproc('treaty_at.waits_by_default') IS NOT NULL THEN '{_ASK}' END)"
+)
 _NO_WORK: AbstractContextManager[None] = nullcontext()
 
 
@@ -77,6 +83,7 @@ class Target:
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     probes: bool = False
     probes_until: float = 0.0  # as strict_until
+    inherits: bool = False  # a client at level 0.9 has used it
     can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
     can_keep: bool | None = None  # capture has keep_locked_rows(); only True is trusted
     can_pipeline: bool | None = None  # capture has seal_wrapped()
@@ -149,6 +156,7 @@ class Session:
         self.is_direct = target.is_direct
         self._is_strict: bool | None = None
         self._probes: bool | None = None
+        self._inherits = False  # as Target.inherits
         self._local: _Local | None = None
 
     # Detection
@@ -197,21 +205,31 @@ class Session:
         await link.flush()
         if link.status() is Status.FAILED:
             return False
-        setting = await link.ask_aside(link.value("pg_catalog.current_setting('treaty.strict', true)")) or ""
+        setting = await link.ask_aside(link.value(_SETTING.format("treaty.strict"))) or ""
+        if setting == _ASK:
+            setting = "on" if await link.ask_aside(link.test("treaty_at.is_enforced()")) else ""
         is_strict = setting.lower() not in ("", "off", "false", "no", "0")
         if is_strict or not setting or link.status() is Status.IDLE:  # else it may be the application's SET LOCAL
             self._is_strict = target.is_strict = is_strict
             target.strict_until = time.monotonic() + STRICT_REUSE_TIME
         return is_strict
 
-    async def probes(self) -> bool:
-        """True if the connection has treaty.reads. After a stale False, the server refuses the join."""
+    async def probes(self, binding: Binding) -> bool:
+        """True if the connection has treaty.reads, or a default. After a stale False, the server refuses the join."""
         target, link = self._target, self.link
+        inherits = binding.compat.inherits_waiting_reads
+        if inherits and not self._inherits:  # an earlier answer has left the login's groups out
+            self._inherits = True
+            self._probes = self._probes or None
+        if inherits and not target.inherits:
+            target.inherits, target.probes_until = True, 0
         if self._probes is None and self._is_short_lived and time.monotonic() < target.probes_until:
             self._probes = target.probes
         if self._probes is None:
             # A join follows, so the driver may begin.
-            probes = await link.test("pg_catalog.current_setting('treaty.reads', true) <> ''")
+            setting = await link.value(_SETTING.format("treaty.reads"))
+            default = f"treaty_at.waits_by_default({str(target.inherits).lower()})"
+            probes = await link.test(default) if setting == _ASK else bool(setting)
             if probes:
                 functions = await link.value(
                     "pg_catalog.concat(pg_catalog.to_regproc('treaty_at.before_read'),"
@@ -235,6 +253,11 @@ class Session:
         return (
             f"SELECT pg_catalog.set_config('treaty.deadlocks', '{detects}', true), "
             + ("pg_catalog.set_config('treaty.probes', 'on', true), " if self._probes else "")
+            + (
+                "pg_catalog.set_config('treaty.inherits', 'on', true), "
+                if binding.compat.inherits_waiting_reads
+                else ""
+            )
             + (f"treaty_at.enter('{xid}')" if in_pipeline else f"treaty_at.join('{xid}', seal => true)")
             + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else "")
             + (", pg_catalog.set_config('treaty.keeps', 'on', true)" if binding.compat.keeps_row_locks else "")
@@ -356,7 +379,7 @@ class Session:
         xid = binding.xid
         if not (xid and text.writes and not text.lock and self._needs_wrapper(text) and await self._can_pipeline()):
             return False
-        if await self.probes() and text.scans:
+        if await self.probes(binding) and text.scans:
             return False
         local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, membership=_Membership.JOINED)
         try:
@@ -469,7 +492,7 @@ class Session:
         if local.refusal:
             raise local.refusal
         xid, commands = binding.xid or "", []
-        if xid and not self._probes and await self.probes():
+        if xid and not self._probes and await self.probes(binding):
             local.membership = _Membership.MUST_REJOIN  # an earlier join has not set treaty.probes
         mark = local.outside_mark
         if not xid and (text.changes_rows or mark is not _Mark.UNSET):
@@ -803,7 +826,7 @@ class BlockingSession:
         if name == "stream":
             return self._stream(sql, send(), query)
         if name in ("copy_expert", "copy_to") and current_binding().xid:
-            if (text := classify(sql)).lock or text.scans and run(self.core.probes()):
+            if (text := classify(sql)).lock or text.scans and run(self.core.probes(current_binding())):
                 return spool_copy(send, partial(self.execute, sql))
         return self.execute(sql, send, repeatable, cursor, query=query)
 

@@ -4,6 +4,7 @@ package treaty.internal;
 public enum Behaviour {
     RELIES_ON_DETECTOR(Compat.V0_9),
     KEEPS_ROW_LOCKS(Compat.V0_9),
+    INHERITS_WAITING_READS(Compat.V0_9),
     HANDS_OVER_DECLINES(Compat.V0_8),
     REFUSES_UNJOINED_READS(Compat.V0_8),
     FAILS_SWALLOWED_CONFLICTS(Compat.V0_8),

@@ -269,12 +269,15 @@ final class DirectSession extends Session {
     private void join(String begin, Context context) throws SQLException {
         Scope scope = context.scope();
         boolean relies = hook.coordinator(Context.current()).compat().has(Behaviour.RELIES_ON_DETECTOR);
-        String start = ReadProbe.START + ", pg_catalog.set_config('treaty.deadlocks', '" + (relies ? "full" : "basic")
-                + "', true)";
+        boolean inherits = hook.coordinator(context).compat().has(Behaviour.INHERITS_WAITING_READS);
+        String join = "SELECT pg_catalog.set_config('treaty.probes', 'on', true)"
+                + (inherits ? ", pg_catalog.set_config('treaty.inherits', 'on', true)" : "")
+                + ", pg_catalog.set_config('treaty.deadlocks', '" + (relies ? "full" : "basic") + "', true)"
+                + ", treaty_at.join('" + scope.xid() + "', seal => true)"
+                + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
+                + (keepsRowLocks(context) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : "");
         try {
-            String reads = query(begin + "SELECT " + start + ", treaty_at.join('" + scope.xid()
-                    + "', seal => true)" + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
-                    + (keepsRowLocks(context) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : ""));
+            String reads = query(begin + "SELECT " + ReadProbe.CONFIRM + " FROM (" + join + ") joined");
             if (reads.equals("missing")) {
                 refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"
                         + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");

@@ -1,5 +1,6 @@
 #include "proxy/session.h"
 
+#include "base/conf/compat.h"
 #include "base/conf/proxy_report.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -460,6 +461,9 @@ static void put_report(const struct session *s, struct buf *out)
 	buf_printf(out, PROXY_REPORT_PREFIX "strict=%s wait_keys=%s serves=%s ",
 		   c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
 		   served ? "yes" : "no");
+	if (s->upstream->dialect == DIALECT_POSTGRES &&
+	    compat_has(compat_from_env(), INHERITS_WAITING_READS))
+		buf_put_text(out, "inherits=yes ");
 	if (served)
 		buf_printf(out, "detector_lacks=%s ",
 			   at_resource_detector_lacks(served, s->user));

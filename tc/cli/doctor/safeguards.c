@@ -6,14 +6,18 @@
 #define FIX_RECONNECT                                                          \
 	"restart the role's services; behind PgBouncer, first run this in its console"
 
-enum { LOGIN, IS_ADMIN, IS_STRICT, READS, ALTER_ROLE };
+enum { LOGIN, IS_ADMIN, IS_STRICT, READS, ALTER_ROLE, IS_ENFORCED };
+
+/* treaty_at.is_enforced(), for every version of capture. */
+#define ENFORCED "treaty_at.settings() -> 'enforced_roles' ? session_user::text"
 
 static const char session_sql[] =
 	"SELECT session_user::text, pg_catalog.pg_has_role(session_user,"
 	" (SELECT nspowner FROM pg_catalog.pg_namespace WHERE nspname = 'treaty_at'), 'USAGE'),"
-	" pg_catalog.lower(pg_catalog.current_setting('treaty.strict', true)) IN ('on', 'true', 'yes', 't', 'y', '1'),"
+	" coalesce(pg_catalog.lower(nullif(pg_catalog.current_setting('treaty.strict', true), ''))"
+	" IN ('on', 'true', 'yes', 't', 'y', '1'), " ENFORCED "),"
 	" pg_catalog.current_setting('treaty.reads', true),"
-	" pg_catalog.format('ALTER ROLE %I IN DATABASE %I', session_user, pg_catalog.current_database())";
+	" pg_catalog.format('ALTER ROLE %I IN DATABASE %I', session_user, pg_catalog.current_database()), " ENFORCED;
 
 static bool column_is(const struct db_result *r, size_t column,
 		      const char *text)
@@ -107,14 +111,25 @@ static void fix_role(struct exam *e, const struct db_result *session,
 			d,
 			"the role has the setting, so remove it from the URL's options, or else " FIX_RECONNECT,
 			"RECONNECT");
+	else if (column_is(session, IS_ENFORCED, "t") &&
+		 e->capture->state.wait_reads)
+		doctor_fix(
+			d,
+			doctor_format(
+				d,
+				"capture enforces %s only where it has no value, so remove that from the URL's options, PgBouncer's connect_query or the role, and reconnect",
+				setting),
+			NULL);
 	else if (
 		e->route !=
 		ROUTE_DIRECT) /* a strict role would refuse a proxy's outside writes */
-		doctor_fix(d, "run this as a superuser, and reconnect",
-			   doctor_format(
-				   d, "%.*s SET %s = '%s'",
-				   SPAN(db_value(session, 0, ALTER_ROLE).data),
-				   setting, wanted));
+		doctor_fix(
+			d,
+			"run this as a superuser, and reconnect; without one, make the role a member of a service role, and run \"treaty proxy\"",
+			doctor_format(
+				d, "%.*s SET %s = '%s'",
+				SPAN(db_value(session, 0, ALTER_ROLE).data),
+				setting, wanted));
 	else if (column_is(session, IS_ADMIN, "t"))
 		doctor_fix(
 			d,
@@ -148,6 +163,26 @@ static void check_strict_role(struct exam *e)
 	}
 }
 
+/* Whether a join makes the reads of a session without treaty.reads wait. Adds a finding if it fails. */
+static bool ask_default_reads(struct exam *e, bool *waits)
+{
+	const bool inherits =
+		e->route == ROUTE_DIRECT
+			? compat_has(compat_from_env(), INHERITS_WAITING_READS)
+			: strstr(e->proxy_report, " inherits=yes ") != NULL;
+	struct db_result r;
+
+	if (e->capture->state.version < CAPTURE_VERSION_ENFORCES)
+		return true;
+	if (!exam_query(e, DOCTOR_WAITING_READS,
+			inherits ? "SELECT treaty_at.waits_by_default(true)"
+				 : "SELECT treaty_at.waits_by_default(false)",
+			&r))
+		return false;
+	*waits = column_is(&r, 0, "t");
+	return true;
+}
+
 static void check_captured_reads(struct exam *e)
 {
 	struct doctor *d = e->doctor;
@@ -157,6 +192,8 @@ static void check_captured_reads(struct exam *e)
 	if (!exam_query(e, DOCTOR_WAITING_READS, session_sql, &session))
 		return;
 	waits = column_is(&session, READS, "wait");
+	if (column_is(&session, READS, "") && !ask_default_reads(e, &waits))
+		return;
 	if (waits && e->capture->state.wait_reads) {
 		doctor_add(d, DOCTOR_WAITING_READS, FOUND_OK,
 			   "reads wait for undecided rows");
@@ -182,15 +219,19 @@ static void check_old_sessions(struct exam *e)
 	if (!exam_query_capture(
 		    e, DOCTOR_OLD_SESSIONS,
 		    "SELECT treaty_at.old_sessions(session_user),"
-		    " treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since'"
+		    " treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since', " ENFORCED
 		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ?| '{since,asked}'"
-		    " AND pg_catalog.pg_has_role(session_user, 'USAGE')",
+		    " AND pg_catalog.pg_has_role(session_user, 'USAGE') OR " ENFORCED,
 		    &r))
 		return;
 	if (r.n_rows == 0) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
 			"the role's other sessions may have other settings; that shows only if --service-role has made them, and without SET ROLE");
+	} else if (column_is(&r, 2, "t")) {
+		doctor_add(
+			d, DOCTOR_OLD_SESSIONS, FOUND_OK,
+			"capture enforces the role's settings in every session, which needs clients of 0.9.0 or later");
 	} else if (column_is(&r, 0, "") && !column_is(&r, 1, "t")) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,

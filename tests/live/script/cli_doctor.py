@@ -386,29 +386,45 @@ def the_script_sets_a_role_up_and_the_uninstall_resets_only_that():
     check_equal("the roles", [settings_of(dsn) for dsn in (web, own)], ["off|", "on|undecided"])
 
 
-def an_admin_without_the_right_gets_the_statements():
-    admin("CREATE ROLE dba LOGIN SUPERUSER; CREATE ROLE web LOGIN; CREATE DATABASE managed OWNER dba")
-    dba, web = (url(role, database="managed") for role in ("dba", "web"))
+def an_admin_without_the_right_needs_no_superuser():
+    def findings(dsn, **variables):
+        return {
+            code: f
+            for code, f in not_ok(dsn, **variables).items()
+            if code in ("strict", "waiting_reads", "old_sessions")
+        }
+
+    admin("""CREATE ROLE dba LOGIN SUPERUSER; CREATE ROLE web LOGIN; CREATE ROLE web2 LOGIN IN ROLE web;
+        CREATE DATABASE managed OWNER dba""")
+    dba, web, member = (url(role, database="managed") for role in ("dba", "web", "web2"))
     w.tc.good("at", "install", dba, "--service-role", "shop")
     admin("ALTER ROLE dba NOSUPERUSER")
     pooled = url("web", POOLER_PORT, "managed")
-    w.sql(pooled, "SELECT 1")
+    pid = w.sql(pooled, "SELECT pg_backend_pid()")
+    said = shell(findings(pooled)["strict"]["command"], ADMIN_DSN=dba)
+    check("the install says so", "All sessions of web are strict" in said.stdout and f"pid {pid}" in said.stderr, said)
+    check_equal("without RECONNECT", (findings(pooled), settings_of(web)), ({}, "|"))
+    found = findings(web + "?options=-ctreaty.strict%3Doff%20-ctreaty.reads%3Dundecided")
+    check_equal(
+        "the session's own values",
+        {code: f["command"] for code, f in found.items()},
+        {"strict": None, "waiting_reads": None},
+    )
+    check_equal("a member", set(findings(member)), {"strict", "old_sessions"})
+    check("a member at 0.8", "waiting_reads" in findings(member, TREATY_COMPAT="0.8"))
+
+    admin("ALTER ROLE web SET treaty.reads = 'undecided'")
     done = w.tc.treaty("at", "install", dba, "--service-role", "web")
-    check("the install is incomplete", done.returncode == NOT_READY, done)
-    check("a join meanwhile", "lacks treaty.reads" in w.attempt(web, JOIN).stderr)
-    admin("".join(line.partition(" to run: ")[2] for line in done.stderr.splitlines()))
-    check_equal("the role", settings_of(web), "on|wait")
+    check("against another value the install is incomplete", done.returncode == NOT_READY, done)
     check("advice for a managed service", "options=-c%20treaty.strict" in done.stderr, done)
-    check_equal("without RECONNECT", not_ok(web)["old_sessions"]["status"], "problem")
-    reconnect(role="web")
-    found = not_ok(web)["old_sessions"]
-    check_equal("after it", found["status"], "not_checked")
-    shell(found["command"], ADMIN_DSN=dba, SERVICE_ROLE="web")
-    check("after another install", "old_sessions" not in not_ok(pooled))
+    admin("".join(line.partition(" to run: ")[2] for line in done.stderr.splitlines()))
+    check_equal("the role", settings_of(web), "|wait")
+    summary = json.loads(w.tc.good("at", "install", dba, "--service-role", "web", "--json"))["service_roles"]
+    check_equal("after it", [(role["enforced"], role["missing_statements"]) for role in summary], [(True, [])])
     said = shell(f"treaty at uninstall {dba}").stderr
     admin("".join(line.partition(" to run: ")[2] for line in said.splitlines()))
     check_equal("the first role", settings_of(url("shop", database="managed")), "|")
-    check_equal("the second role", settings_of(web), "|")
+    check_equal("the second role", settings_of(web), "|undecided")
 
 
 def start_pooler():
@@ -450,7 +466,7 @@ CASES = (
     receipt_targets,
     at_check_leaves_a_pooled_session_writable,
     the_script_sets_a_role_up_and_the_uninstall_resets_only_that,
-    an_admin_without_the_right_gets_the_statements,
+    an_admin_without_the_right_needs_no_superuser,
 )
 
 wallet = ThreadingHTTPServer(("127.0.0.1", 0), Participant)

@@ -1,4 +1,4 @@
-package treaty
+package scope_test
 
 import (
 	"fmt"
@@ -6,9 +6,11 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"reflect"
 	"strings"
 	"testing"
 
+	"treaty.invalid/treaty"
 	"treaty.invalid/treaty/internal/scope"
 )
 
@@ -43,16 +45,17 @@ func runAddressCase(t *testing.T, cells []string) {
 	}
 	var logged strings.Builder
 	log.SetOutput(&logged)
-	client, err := New(Config{CoordinatorURL: cells[3], Servers: strings.Fields(cells[4]), Compat: cells[5]})
+	client, err := treaty.New(treaty.Config{CoordinatorURL: cells[3], Servers: strings.Fields(cells[4]), Compat: cells[5]})
 	if err != nil {
 		t.Fatal(err)
 	}
 	level, _ := scope.ProcessCompat()
 	scope.WarnIfUnset()
-	server, _ := url.Parse(client.servers[0])
+	fields := reflect.ValueOf(client).Elem()
+	server, _ := url.Parse(fields.FieldByName("servers").Index(0).String())
 	warnings := strings.Repeat("differ,", strings.Count(logged.String(), " differ, ")) +
 		strings.Repeat("unset,", strings.Count(logged.String(), "set TREATY_COORDINATOR_URL"))
-	got := fmt.Sprintf("%s %s %s %s", server.Hostname(), client.compat, level, strings.TrimSuffix(warnings, ","))
+	got := fmt.Sprintf("%s %s %s %s", server.Hostname(), scope.Compat(fields.FieldByName("compat").Int()), level, strings.TrimSuffix(warnings, ","))
 	if want := strings.Join(cells[6:], " "); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -1,7 +1,7 @@
 install(FILES proxy.conf agent.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY grafana prometheus DESTINATION ${CMAKE_INSTALL_DOCDIR}/packaging)
 
-set(units treatyd treaty-proxy treaty-agent)
+set(units treatyd treaty-proxy treaty-strict-proxy treaty-agent)
 if(TARGET treaty-relay)
   list(APPEND units treaty-relay)
   install(FILES relay.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
@@ -14,6 +14,8 @@ foreach(name IN LISTS units)
     file(READ \"${CMAKE_CURRENT_SOURCE_DIR}/${name}.service\" unit)
     string(REPLACE /usr/local/sbin/
            \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_SBINDIR}/\" unit \"\${unit}\")
+    string(REPLACE /usr/local/bin/
+           \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_BINDIR}/\" unit \"\${unit}\")
     cmake_path(APPEND CMAKE_INSTALL_PREFIX \"${CMAKE_INSTALL_SYSCONFDIR}\"
                OUTPUT_VARIABLE etc)
     string(REPLACE /usr/local/etc/ \"\${etc}/\" unit \"\${unit}\")

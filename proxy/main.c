@@ -1,4 +1,5 @@
 /* treaty-proxy: AT for any client of PostgreSQL, MySQL and MariaDB. */
+#include "base/conf/compat.h"
 #include "base/credential.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -37,6 +38,7 @@ static const char usage[] =
 	"                         global transaction wait for global locks\n"
 	"  --wait-keys            MySQL: a statement that names a row by its key waits\n"
 	"                         until that row is decided\n"
+	"  --recommended          --strict and --wait-keys, at level 0.9 (treaty proxy)\n"
 	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"
@@ -219,6 +221,8 @@ static int run_action(struct proxy_config *c, struct buf *why)
 	treaty_set_log(c->action == ACTION_DEV ? dev_print_log_line
 					       : write_log_line,
 		       NULL, (enum treaty_log_level)level);
+	if (c->is_recommended)
+		compat_imply_level();
 	if (!proxy_config_wraps(c))
 		secret_hide_memory();
 	if (proxy_init(&proxy, c, why) != OK)
@@ -254,7 +258,7 @@ int main(int argc, char *argv[])
 	else if (config.action == ACTION_VERSION)
 		buf_put_text(&text, "treaty-proxy " TREATY_VERSION "\n");
 	else if (config.action == ACTION_PRINT_CONFIG)
-		proxy_config_print(&text);
+		proxy_config_print(&config, &text);
 	else
 		status = run_action(&config, &why);
 	(void)fputs(buf_text(&text), stdout);

@@ -199,7 +199,7 @@ static int read_listeners(struct proxy *p, struct buf *why)
 
 static int check_wait_keys(const struct proxy *p, struct buf *why)
 {
-	if (!p->config->wait_keys)
+	if (!p->config->wait_keys || p->config->is_recommended)
 		return OK;
 	for (size_t i = 0; i < p->n_databases; i++)
 		if (p->databases[i].upstream->dialect == DIALECT_MYSQL)

@@ -114,6 +114,13 @@ static bool lists_all_urls(const char *list, const char *wanted)
 	return true;
 }
 
+static bool is_level_implied;
+
+void compat_imply_level(void)
+{
+	is_level_implied = true;
+}
+
 struct compat_environment compat_read_environment(void)
 {
 	const char *named = nonempty_variable("TREATY_COMPAT");
@@ -133,7 +140,7 @@ struct compat_environment compat_read_environment(void)
 	if (named && !compat_ignored_value()) {
 		e.level = compat_parse(bytes_of(named));
 		e.source = COMPAT_BY_VARIABLE;
-	} else if (url && !e.urls_differ) {
+	} else if (is_level_implied || (url && !e.urls_differ)) {
 		e.level = compat_strict();
 		e.source = COMPAT_BY_URL;
 	}

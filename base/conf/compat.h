@@ -66,7 +66,7 @@ enum compat compat_strict(void);
 
 enum compat_source {
 	COMPAT_BY_DEFAULT,
-	COMPAT_BY_URL,      /* TREATY_COORDINATOR_URL */
+	COMPAT_BY_URL, /* TREATY_COORDINATOR_URL, or compat_imply_level() */
 	COMPAT_BY_VARIABLE, /* a known value of TREATY_COMPAT, which always wins */
 };
 
@@ -83,6 +83,9 @@ struct compat_environment {
 
 /* Applies the rules of precedence, which the packages share. */
 struct compat_environment compat_read_environment(void);
+/* Gives this process, but not its children, the level of TREATY_COORDINATOR_URL.
+ * Call it before any thread starts. */
+void compat_imply_level(void);
 
 bool compat_has(enum compat level, enum behaviour behaviour);
 /* Whether the level lacks no behaviour, also none of the packages. */

@@ -199,7 +199,7 @@ int dev_capture_install(const struct proxy *p, const struct dev_coordinator *c,
 		n_postgres++;
 		rc = install_in(c, &p->databases[i].url, only_new, why);
 	}
-	if (n_postgres > 0 || !c->config->capture)
+	if (n_postgres > 0 || !c->config->capture || c->config->is_recommended)
 		return rc;
 	buf_put_text(why, "--capture needs a PostgreSQL --database");
 	return E_INVALID;

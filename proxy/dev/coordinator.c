@@ -1,5 +1,6 @@
 #include "proxy/dev/coordinator.h"
 
+#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
 #include "proxy/dev/dev.h"
@@ -211,6 +212,12 @@ static bool find_program(const char *name, char *path, size_t size)
 	return false;
 }
 
+bool dev_coordinator_selects_level(const struct dev_coordinator *c)
+{
+	return c->config->is_recommended ||
+	       compat_read_environment().source == COMPAT_BY_URL;
+}
+
 static bool is_inherited(const char *entry, bool uses_libpq)
 {
 	static const char *const prefixes[] = { "LD_",       "PG",
@@ -234,7 +241,8 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		char *passed[VARIABLES_MAX];
 	} argv = { { program, "--data-dir", c->directory.path } },
 	  variables = { { NULL } };
-	char path[PATH_MAX + 32];
+	char path[PATH_MAX + 32], url[PATH_MAX];
+	size_t n = 0;
 	pid_t parent = getpid();
 	FILE *output;
 	int ends[2];
@@ -243,7 +251,12 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		REQUIRE(i + 4 < WORDS_MAX);
 		argv.given[i + 3] = words[i];
 	}
-	for (size_t i = 0, n = 0; environ[i] && n + 1 < VARIABLES_MAX; i++)
+	if (uses_libpq && dev_coordinator_selects_level(c)) {
+		(void)snprintf(url, sizeof url,
+			       "TREATY_COORDINATOR_URL=http://%s", c->http);
+		variables.given[n++] = url;
+	}
+	for (size_t i = 0; environ[i] && n + 1 < VARIABLES_MAX; i++)
 		if (is_inherited(environ[i], uses_libpq))
 			variables.given[n++] = environ[i];
 	if (!find_program(program, path, sizeof path)) {

@@ -258,6 +258,11 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 
 	buf_init(&variables, &config->arena.as_mem);
 	run_put_variable(&variables, "TREATY_SERVER=http://%s", c->http);
+	if (dev_coordinator_selects_level(c))
+		run_put_variable(&variables, "TREATY_COORDINATOR_URL=http://%s",
+				 c->http);
+	else
+		run_put_variable(&variables, "TREATY_COORDINATOR_URL");
 	run_put_variable(&variables, "TREATY_TOKEN=%s", c->token);
 	run_put_variable(&variables, "TREATY_KEY_FILE=%s", config->key_file);
 	run_put_variable(&variables, "TREATY_PROXY_COORDINATOR=%s",

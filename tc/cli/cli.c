@@ -110,6 +110,7 @@ static const struct {
 	{ "database", "purge", command_database_purge },
 	{ "run", NULL, command_run },
 	{ "dev", NULL, command_dev },
+	{ "proxy", NULL, command_proxy },
 	{ "top", NULL, command_top },
 	{ "bench", NULL, command_bench },
 	{ "status", NULL, command_status },

@@ -77,6 +77,7 @@ command_fn command_resolve;
 /* command/run.c */
 command_fn command_run;
 command_fn command_dev;
+command_fn command_proxy;
 command_fn command_agent_run;
 
 /* command/saga.c */

@@ -103,6 +103,7 @@ static const struct {
 	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
 	  "  treaty dev          run a coordinator and proxies for development\n"
+	  "  treaty proxy        run a service's database proxy, with its safeguards on\n"
 	  "\n"
 	  "Monitoring:\n"
 	  "  treaty status       incidents, counters and latency\n"
@@ -134,9 +135,8 @@ static const struct {
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
-	  "  -s, --server URL    coordinator URL (default: TREATY_SERVER, "
-	  "then\n"
-	  "                      " SERVER_DEFAULT ")\n"
+	  "  -s, --server URL    coordinator URL (default: TREATY_COORDINATOR_URL or\n"
+	  "                      TREATY_SERVER, then " SERVER_DEFAULT ")\n"
 	  "  --ca-file FILE      CA certificate for HTTPS (TREATY_CA_FILE)\n"
 	  "  --cert FILE, --key FILE\n"
 	  "                      client certificate for HTTPS (TREATY_CERT, "
@@ -870,7 +870,8 @@ static const struct {
 	  "or to change a list; a list that is not given stays.\n"
 	  "\n"
 	  "Give --service-role for each service that connects directly. Without it, the\n"
-	  "level is that of TREATY_COMPAT, or else stays.\n"
+	  "level is that of TREATY_COMPAT, or else stays. If no install has named one,\n"
+	  "TREATY_COORDINATOR_URL selects 0.9.\n"
 	  "\n"
 	  "  --service-role LIST  login roles that become strict, and whose reads wait,\n"
 	  "                      in this database. Implies --wait-reads and the newest\n"
@@ -945,8 +946,12 @@ static const struct {
 	  "\n"
 	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
 	  "  --password-file FILE  password for each URL that has none\n"
+	  "  --recommended       the manual's setup: --capture and --wait-reads for\n"
+	  "                      PostgreSQL, --wait-keys for MySQL, and level 0.9, which\n"
+	  "                      COMMAND gets by $TREATY_COORDINATOR_URL\n"
 	  "  --capture           install capture in each PostgreSQL database that lacks it;\n"
 	  "                      it stays until `treaty at uninstall`\n"
+	  "  --wait-reads        with --capture: that user's reads wait for undecided rows\n"
 	  "  --wait-keys         MySQL: a statement that names a row by its key waits until\n"
 	  "                      that row is decided\n"
 	  "  --data-dir DIR      keep the store there (default: a throw-away directory)\n"
@@ -957,6 +962,24 @@ static const struct {
 	  "\n"
 	  "Exit status: COMMAND's, or 0 without one. 122 replaces 0 if phase two is\n"
 	  "incomplete; 123 the coordinator died; 125 not started.\n" },
+	{ "proxy",
+	  "usage: treaty proxy --listen URL --database URL --coordinator ADDRESS [OPTION …]\n"
+	  "\n"
+	  "Run treaty-proxy(8) for a service, as the manual recommends it: strict, with\n"
+	  "waits by key on MySQL and MariaDB, at level 0.9. It takes the same settings.\n"
+	  "They override these defaults, and TREATY_COMPAT overrides the level.\n"
+	  "\n"
+	  "  --listen URL        postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT\n"
+	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
+	  "  --password-file FILE  password for each URL that has none\n"
+	  "  --coordinator ADDRESS  treatyd's agent listener, such as tcp://127.0.0.1:7090\n"
+	  "  --application NAME  name towards treatyd; required\n"
+	  "  --key-file FILE     that application's key, if treatyd requires one\n"
+	  "  --metrics-listen ADDRESS  serve /metrics, /healthz and /readyz there\n"
+	  "  -c, --config FILE   read settings from a file; options override it\n"
+	  "  --check-config      validate the settings and exit\n"
+	  "\n"
+	  "Exit status: 0 after SIGTERM or SIGINT; 2 if the settings are wrong.\n" },
 	{ "run",
 	  "usage: treaty run --database URL --coordinator ADDRESS [OPTION …] -- COMMAND …\n"
 	  "\n"
@@ -1211,7 +1234,9 @@ static const struct {
 	  "store backup /var/lib/treaty /backup/treaty-monday" },
 	{ "agent run",
 	  "agent --database postgresql://treaty@db/shop --coordinator tcp://tc:7090" },
-	{ "dev", "dev --database postgresql://me@localhost/shop -- pytest" },
+	{ "dev",
+	  "dev --recommended --database postgresql://me@localhost/shop -- pytest" },
+	{ "proxy", "proxy --config proxy.conf" },
 	{ "run",
 	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },
 };

@@ -2,6 +2,7 @@
 
 #include "base/conf/compat.h"
 #include "base/utf8.h"
+#include "tc/cli/client.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
@@ -185,6 +186,28 @@ static int no_server(const char *path)
 	return EXIT_UNREACHABLE;
 }
 
+void select_node(struct cli *c)
+{
+	const char *const *nodes = NULL;
+	const bool was_quiet = c->quiet;
+	int rc = EXIT_FAILED;
+
+	if (c->server_given || !env("TREATY_COORDINATOR_URL") ||
+	    !strchr(c->server, ',') || !args_split(c, c->server, &nodes))
+		return;
+	c->quiet = true;
+	for (; rc != EXIT_OK && *nodes; nodes++) {
+		struct answer a;
+		struct url u;
+
+		cli_server(c, *nodes + strspn(*nodes, " "));
+		url_init(&u, c, "/readyz");
+		rc = ask(c, &u, NULL, &a);
+		answer_free(&a);
+	}
+	c->quiet = was_quiet;
+}
+
 int find_server(struct cli *c)
 {
 	bool given = c->server_given ||
@@ -312,9 +335,10 @@ int find_credentials(struct cli *c)
 	const char *dir = env("TREATY_DATA_DIR");
 	int rc = find_server(c);
 
-	errno = 0;
 	if (rc != EXIT_OK)
 		return rc;
+	select_node(c);
+	errno = 0;
 	if (c->token_file)
 		return from_file(c, c->token_file);
 	if (c->data_dir)

@@ -28,6 +28,9 @@ const char *coordinator_says(struct cli *c, const char *name);
 
 /* Only c->server. */
 MUST_CHECK int find_server(struct cli *c);
+/* If TREATY_COORDINATOR_URL lists a cluster's nodes, selects the first that is ready, or
+ * else the last. find_credentials() calls it. */
+void select_node(struct cli *c);
 
 /* Credentials anew, for a command that goes on, and for its turn. */
 void renew_credentials(struct cli *turn, struct cli *c);

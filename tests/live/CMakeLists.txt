@@ -231,6 +231,7 @@ live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-p
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_ddl ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dumps ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(recommended ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dev ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_wait_keys ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

@@ -87,8 +87,7 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 	buf_put_text(
 		&c->out,
 		s->is_newest && s->has_service_role
-			? "Next: start \"treaty agent\", and give each service TREATY_COMPAT=" COMPAT_NEWEST_NAME
-			  ".\n"
+			? "Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n"
 			: "Next: install with --service-role ROLE for each service that connects directly.\n");
 	buf_put_text(
 		&c->out,

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 /*
- * treaty run, dev and agent: replace this process with `treaty-proxy --run`, `--dev` or
- * `--agent`, which parses the options and does the work.
+ * treaty run, dev, proxy and agent: replace this process with `treaty-proxy --run`, `--dev`,
+ * `--recommended` or `--agent`, which parses the options and does the work.
  */
 
 #define PROXY            "treaty-proxy"
@@ -67,6 +67,11 @@ int command_run(struct cli *c, int argc, char **argv)
 int command_dev(struct cli *c, int argc, char **argv)
 {
 	return exec_proxy(c, "dev", (char[]){ "--dev" }, argc, argv);
+}
+
+int command_proxy(struct cli *c, int argc, char **argv)
+{
+	return exec_proxy(c, "proxy", (char[]){ "--recommended" }, argc, argv);
 }
 
 int command_agent_run(struct cli *c, int argc, char **argv)

@@ -7,6 +7,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
+#include "tc/cli/token.h"
 
 /*
  * treaty status, treaty ping.
@@ -303,6 +304,7 @@ int command_ping(struct cli *c, int argc, char **argv)
 		print_help(c, "ping");
 		return EXIT_OK;
 	}
+	select_node(c);
 	url_init(&u, c, "/readyz");
 	rc = ask(c, &u, NULL, &a);
 	if (rc == EXIT_OK && c->json)

@@ -16,7 +16,7 @@ import (
 
 // A transfer between two databases. The program must also import their driver.
 func ExampleClient_Retry() {
-	client, err := treaty.New(treaty.Config{Application: "bank", Compat: "0.9"})
+	client, err := treaty.New(treaty.Config{Application: "bank"})
 	if err != nil {
 		log.Fatal(err)
 	}

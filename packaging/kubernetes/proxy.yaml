@@ -11,8 +11,6 @@ data:
   TREATY_PROXY_COORDINATOR: tcp://treaty-0.treaty-nodes:7090 # in a cluster, list every node
   TREATY_PROXY_APPLICATION: order
   TREATY_PROXY_KEY_FILE: /run/treaty/key/order.key
-  TREATY_PROXY_STRICT: "yes"
-  TREATY_PROXY_WAIT_KEYS: "no" # "yes" for MySQL and MariaDB
   TREATY_PROXY_METRICS_LISTEN: ":7093" # the kubelet probes the pod's address
   TREATY_PROXY_STOP_DELAY: 5s
   TREATY_PROXY_STOP_TIMEOUT: 10s
@@ -41,7 +39,7 @@ spec:
         - name: treaty-proxy
           image: REGISTRY/treaty:0.8.0
           restartPolicy: Always # a native sidecar: it starts before the service, and stops after it
-          command: [/usr/sbin/treaty-proxy]
+          command: [/usr/bin/treaty, proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
           ports: [{name: proxy-metrics, containerPort: 7093}]
           startupProbe:
@@ -62,7 +60,7 @@ spec:
           image: REGISTRY/order
           env:
             - {name: DATABASE_URL, value: "postgresql://order@127.0.0.1:6432/orders"}
-            - {name: TREATY_COMPAT, value: "0.9"}
+            - {name: TREATY_COORDINATOR_URL, value: "http://treaty:7091"}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumes:
         - name: database
@@ -93,7 +91,7 @@ spec:
       containers:
         - name: treaty-proxy
           image: REGISTRY/treaty:0.8.0
-          command: [/usr/sbin/treaty-proxy]
+          command: [/usr/bin/treaty, proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
           env: [{name: TREATY_PROXY_READY_NEEDS_DATABASE, value: "yes"}]
           ports: [{name: proxy-metrics, containerPort: 7093}]

@@ -2,7 +2,6 @@ import os
 
 import treaty.psycopg
 
-treaty.configure(compat="0.9")  # refuses a write that has lost its transaction
 bank_a = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_1"], autocommit=True)
 bank_b = treaty.psycopg.Connection.connect(os.environ["TREATY_DIRECT_2"], autocommit=True)
 

@@ -103,7 +103,8 @@ class PolyglotStack(Stack):
         return Process(
             name,
             [
-                os.path.join(self.build, "proxy/treaty-proxy"),
+                os.path.join(self.build, "tc/cli/treaty"),
+                "proxy",
                 "--listen",
                 f"{urlsplit(self.dsn[service]).scheme}://127.0.0.1:{port}",
                 "--database",
@@ -112,7 +113,6 @@ class PolyglotStack(Stack):
                 coordinator,
                 "--application",
                 service,
-                "--strict",
                 "--metrics-listen",
                 metrics,
             ],
@@ -123,7 +123,7 @@ class PolyglotStack(Stack):
     def variables(self, service: str) -> list[str]:
         """A callee needs the coordinator too, for its receipts."""
         token = f"{self.dir}/{service}.token"
-        return ["TREATY_COMPAT=0.9", f"TREATY_SERVER={self.url['treatyd']}", f"TREATY_TOKEN_FILE={token}"]
+        return [f"TREATY_COORDINATOR_URL={self.url['treatyd']}", f"TREATY_TOKEN_FILE={token}"]
 
     def command(self, service: str, proxy_port: int) -> list[str]:
         home = os.path.join(folder_of(self.build), service)

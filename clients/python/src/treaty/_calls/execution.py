@@ -84,7 +84,7 @@ async def _open(binding: Binding, execution: Execution, io: AsyncIO) -> None:
         binding.dropped = object()
         if error.code != "wrong_state":
             error.args = (
-                f"{error}; to give receipts, this service needs TREATY_SERVER and a token."
+                f"{error}; to give receipts, this service needs TREATY_COORDINATOR_URL and a token."
                 " Otherwise list it in its caller's TREATY_NO_RECEIPTS",
             )
         raise

@@ -75,7 +75,10 @@ def _may_run(name: str, xid: str) -> bool | None:
     except Exception as error:  # a wrong setting must not fail the task either
         if getattr(error, "code", None) not in ("transaction_not_found", "other_life"):
             log.error(
-                "the task %s waits for the outcome of %s: %s; check TREATY_SERVER and the token", name, xid, error
+                "the task %s waits for the outcome of %s: %s; check TREATY_COORDINATOR_URL and the token",
+                name,
+                xid,
+                error,
             )
             return None
     # Records expire, as before a task with a distant ETA. Dropping it could lose a committed order's task.

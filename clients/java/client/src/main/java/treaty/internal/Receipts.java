@@ -141,7 +141,7 @@ public final class Receipts {
         } catch (TreatyException e) {
             scope.drop(e, coordinator.compat());
             String text = e.getMessage() + "; the caller of " + route + " asks for a receipt, so this service needs"
-                    + " TREATY_SERVER and a token, unless the caller lists it in TREATY_NO_RECEIPTS";
+                    + " TREATY_COORDINATOR_URL and a token, unless the caller lists it in TREATY_NO_RECEIPTS";
             throw e instanceof UnavailableException ? new UnavailableException(text, e.xid(), e.code(), e.getCause())
                     : "wrong_state".equals(e.code()) ? e : new RejectedException(text, e.xid(), e.code(), null);
         }

@@ -127,6 +127,23 @@ static const char let_role_wait[] =
 	" EXECUTE pg_catalog.format('ALTER ROLE SESSION_USER IN DATABASE %I SET treaty.reads = wait',"
 	" pg_catalog.current_database()); END IF; END $$";
 
+/* A service role whose settings capture enforces, or a member, may lack the right to make them. */
+static bool waits_by_default(struct db *db)
+{
+	struct db_result r;
+	struct arena arena;
+	bool waits;
+
+	arena_init(&arena, &mem_heap, 0);
+	/* It fails with older functions. */
+	waits = capture_query(db,
+			      "SELECT 1 WHERE treaty_at.waits_by_default(true)",
+			      NULL, &arena, &r) == OK &&
+		r.n_rows > 0;
+	arena_fini(&arena);
+	return waits;
+}
+
 static int install_in(const struct dev_coordinator *c,
 		      const struct database_url *url, bool only_new,
 		      struct buf *why)
@@ -147,7 +164,9 @@ static int install_in(const struct dev_coordinator *c,
 		rc = find_undo_table(db, &skip);
 	skip |= only_new && capture_is_in_use(state.mode);
 	skip |= !c->config->capture && state.mode != CAPTURE_ON;
-	if (rc == OK && !skip && c->config->wait_reads)
+	if (rc == OK && !skip && c->config->wait_reads &&
+	    !(c->config->is_recommended && state.wait_reads &&
+	      waits_by_default(db)))
 		rc = db_command(db, let_role_wait);
 	if (rc != OK)
 		buf_printf(why, "cannot prepare capture in database %s: %s",

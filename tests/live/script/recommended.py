@@ -93,6 +93,14 @@ def treaty_dev_sets_each_database_up_and_exports_the_address() -> None:
         check_equal(dsn.partition(":")[0], done.stdout.split(), ["strict", "waits", "level"])
     check("the install has the level", has_level(shop))
 
+    # This user may not alter its role, but its reads wait as those of a service role's member.
+    managed = new_database("managed")
+    w.sql(managed, "CREATE ROLE web LOGIN; CREATE ROLE member LOGIN IN ROLE web; ALTER TABLE account OWNER TO member")
+    run(w.tc.program, "at", "install", managed, "--service-role", "web", "--grant", "member")
+    member = "postgresql://member@" + managed.partition("@")[2]
+    done = run(*dev, "--recommended", "--database", member, "--", "sh", "-ec", API + client + PROBES)
+    check_equal("a member", done.stdout.split(), ["strict", "waits", "level"])
+
     show = "--", "sh", "-c", 'echo "${TREATY_COORDINATOR_URL-unset} $TREATY_SERVER"'
     check_equal("without the option it exports none", run(*dev, *show).stdout.split()[0], "unset")
     url, server = run(*dev, *show, TREATY_COORDINATOR_URL=NOWHERE).stdout.split()

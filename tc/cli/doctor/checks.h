@@ -66,9 +66,9 @@ void exam_agents(struct exam *e);
 
 /* ---- coordinator.c ---- */
 
-/* Selects --server or else TREATY_SERVER, also with --data-dir. Of a list with commas, as the
+/* Selects --server or else the environment's address, also with --data-dir. Of a list with commas, as the
  * packages take it, selects the first that responds. */
-void doctor_select_server(struct cli *c);
+void doctor_select_server(struct doctor *d);
 /* A GET. If it fails, adds the code as not checked, which may be for lack of that scope.
  * answer_free() it in any case. */
 bool doctor_get(struct doctor *d, enum finding_code code, const char *path,

@@ -1,10 +1,9 @@
 #include "tc/cli/doctor/checks.h"
 
+#include "base/conf/compat.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
-
-#include <stdlib.h>
 
 #define FIX_RELOAD "add this to treatyd's configuration, and send it SIGHUP"
 
@@ -35,23 +34,23 @@ static void select_from_list(struct cli *c)
 /* NULL if it is unset, or if --server replaces it. */
 static const char *environment_server(const struct cli *c)
 {
-	const char *server = getenv("TREATY_SERVER");
-
-	return !c->server_given && server && *server ? server : NULL;
+	return c->server_given ? NULL : compat_read_environment().url;
 }
 
-void doctor_select_server(struct cli *c)
+void doctor_select_server(struct doctor *d)
 {
+	struct cli *c = d->cli;
 	const char *server = environment_server(c);
 
 	if (server)
 		cli_server(c, server);
+	d->servers = doctor_format(d, "%s", c->server);
 	select_from_list(c);
 	/* The directory's token must not go to another server. */
 	if (server && c->data_dir && !data_dir_is_of_server(c)) {
 		complain(
-			"warning: --data-dir is ignored, because TREATY_SERVER is not its address; if both are the same treatyd, use --token-file %s/token",
-			c->data_dir);
+			"warning: --data-dir is ignored, because %s is not its address; if both are the same treatyd, use --token-file %s/token",
+			compat_read_environment().url_variable, c->data_dir);
 		c->data_dir = NULL;
 	}
 }
@@ -209,7 +208,14 @@ static void check_store(struct doctor *d)
 	const int rc = get_path(d->cli, "/api/v1/group", &a);
 	const struct bytes replication = json_string(a.json, "replication");
 
-	if (rc == EXIT_NOT_FOUND) {
+	/* A gateway's 404 has another body. */
+	if (rc == EXIT_NOT_FOUND &&
+	    compat_has(compat_from_env(), ACCEPTS_LOCAL_STORE) &&
+	    bytes_equal(json_string(a.json, "code"), BYTES("not_found"))) {
+		doctor_add(
+			d, DOCTOR_STORE_REPLICATION, FOUND_OK,
+			"treatyd has one local store, so no failover loses a decision; keep it on a mirrored disk");
+	} else if (rc == EXIT_NOT_FOUND) {
 		doctor_add(
 			d, DOCTOR_STORE_REPLICATION, FOUND_UNCHECKED,
 			"a single treatyd cannot see whether its disk is mirrored");
@@ -230,32 +236,47 @@ static void check_store(struct doctor *d)
 	answer_free(&a);
 }
 
-static void check_tls(struct doctor *d)
+static bool is_private_url(const char *url)
 {
-	static const char *const local[] = {
+	static const char *const starts[] = {
+		"https://",
 		"http://127.0.0.1:", "http://localhost:", "http://[::1]:"
 	};
-	const struct bytes server = bytes_of(d->cli->server);
-	bool is_private = bytes_has_prefix(server, BYTES("https://"));
 
-	for (size_t i = 0; i < ARRAY_LEN(local); i++)
-		is_private |= bytes_has_prefix(server, bytes_of(local[i]));
+	for (size_t i = 0; i < ARRAY_LEN(starts); i++)
+		if (strncmp(url, starts[i], strlen(starts[i])) == 0)
+			return true;
+	return false;
+}
+
+static void check_tls(struct doctor *d)
+{
+	bool is_private = is_private_url(d->cli->server);
+
+	/* A failover leads to the others. */
+	for (const char *url = d->servers; strchr(d->servers, ',') && *url;
+	     url += strcspn(url, ",")) {
+		url += strspn(url, ", ");
+		is_private &= !*url || is_private_url(url);
+	}
 	if (is_private) {
 		doctor_add(d, DOCTOR_TLS, FOUND_OK,
 			   "its URL uses HTTPS or loopback");
 		return;
 	}
 	doctor_add(d, DOCTOR_TLS, FOUND_WARNING,
-		   "tokens travel to this URL unencrypted");
+		   "tokens travel to treatyd unencrypted");
 	doctor_fix(d, "serve HTTPS; see docs/operate/security.md", NULL);
 }
 
 void doctor_check_coordinator(struct doctor *d)
 {
 	struct answer a;
-	/* Unlike /readyz, a standby passes this request on to its leader. */
+	const char *variable = compat_read_environment().url_variable;
+	/* Unlike /readyz, a standby passes this request on to its leader. Any web server can send a 200. */
 	const bool responds =
-		get_path(d->cli, "/api/v1/login/methods", &a) == EXIT_OK;
+		get_path(d->cli, "/api/v1/login/methods", &a) == EXIT_OK &&
+		json_member(a.json, "oidc");
 
 	answer_free(&a);
 	d->subject = "Coordinator";
@@ -265,15 +286,19 @@ void doctor_check_coordinator(struct doctor *d)
 			"treatyd does not serve requests, so its settings were not checked");
 		doctor_fix(
 			d,
-			"start it, or correct TREATY_SERVER; this shows the error",
+			doctor_format(
+				d,
+				"start it, or correct %s; this shows the error",
+				variable),
 			"treaty ping");
 		return;
 	}
 	doctor_add(
-		d, DOCTOR_COORDINATOR, FOUND_OK, "treatyd responds%s",
+		d, DOCTOR_COORDINATOR, FOUND_OK,
 		environment_server(d->cli)
-			? " at TREATY_SERVER"
-			: ", but this address is not from TREATY_SERVER, so the service may use another");
+			? "treatyd responds at %s"
+			: "treatyd responds, but this address is not from %s, so the service may use another",
+		variable);
 	check_tls(d);
 	check_settings(d);
 	check_hold(d);

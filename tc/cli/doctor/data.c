@@ -26,6 +26,9 @@
 	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid"        \
 	" AND contype IN ('p', 'u', 'f') AND a.attnum = ANY (conkey))"
 
+#define FIX_IF_COUNTERS                                                        \
+	"a rollback never restores a declared column, so leave out any that is no counter; then "
+
 /* With more names than this, a finding gives *.COLUMN, which a shell and a setting can still take. */
 #define COUNTERS_LISTED_MAX 100
 
@@ -72,10 +75,13 @@ static const char *declared_counters(struct exam *e)
 }
 
 /* The undeclared ones among these rows, which are sorted by column and table, as a list for
- * --version-columns. The list has no schemas, so tables with one name share an entry. */
-static const char *list_counters(struct doctor *d, const struct db_result *r,
+ * --version-columns. The list has no schemas, so tables with one name share an entry.
+ * A name that the list would split gets a finding of its own. */
+static const char *list_counters(struct exam *e, const struct db_result *r,
 				 const char *declared)
 {
+	const char *separators = e->capture->in_use ? ",*" : ",* \t";
+	struct doctor *d = e->doctor;
 	struct bytes last_table = { 0 }, last_column = { 0 };
 	struct buf names, patterns;
 	size_t n_names = 0;
@@ -92,6 +98,21 @@ static const char *list_counters(struct doctor *d, const struct db_result *r,
 		if ((!is_new_column && bytes_equal(table, last_table)) ||
 		    table_list_has(declared, schema, table, column))
 			continue;
+		if (strpbrk(doctor_format(d, "%.*s", SPAN(table)),
+			    separators)) {
+			doctor_add(
+				d, DOCTOR_VERSION_COLUMNS, FOUND_WARNING,
+				"%.*s of the table \"%.*s\" looks like a version counter, but no list can name that table",
+				SPAN(column), SPAN(table));
+			doctor_fix(
+				d,
+				doctor_format(
+					d,
+					"rename the table, or if each such column is a counter, declare *.%.*s",
+					SPAN(column)),
+				NULL);
+			continue;
+		}
 		buf_printf(&names, "%s%.*s.%.*s", comma, SPAN(table),
 			   SPAN(column));
 		if (is_new_column)
@@ -110,6 +131,7 @@ static void check_version_columns(struct exam *e)
 	const char *sql = db_pg(e->db) ? PG_COUNTERS : my_counters;
 	const char *declared, *missing, *list;
 	struct doctor *d = e->doctor;
+	const struct finding *before = d->last;
 	struct db_result r;
 
 	if (!exam_query(e, DOCTOR_VERSION_COLUMNS,
@@ -121,7 +143,9 @@ static void check_version_columns(struct exam *e)
 	if (!declared)
 		return;
 	/* Under capture, the query has left out the declared ones. */
-	missing = list_counters(d, &r, captured ? "" : declared);
+	missing = list_counters(e, &r, captured ? "" : declared);
+	if (!*missing && d->last != before)
+		return;
 	if (!*missing) {
 		doctor_add(
 			d, DOCTOR_VERSION_COLUMNS, FOUND_OK, "%s",
@@ -137,9 +161,9 @@ static void check_version_columns(struct exam *e)
 	list = doctor_format(d, "%s%s%s", declared, *declared ? "," : "",
 			     missing);
 	doctor_fix(d,
-		   captured
-			   ? FIX_AS_ADMIN
-			   : "start each proxy and agent of this database with",
+		   captured ? FIX_IF_COUNTERS FIX_AS_ADMIN
+			    : FIX_IF_COUNTERS
+			   "start each proxy and agent of this database with",
 		   doctor_format(d, "%s--version-columns %s",
 				 captured ? FIX_INSTALL " " : "",
 				 doctor_shell_word(d, bytes_of(list))));
@@ -205,7 +229,6 @@ static void check_purges(struct exam *e)
 		return;
 	for (size_t i = 0; i < tables.n; i++) {
 		const struct purge_table *t = &tables.items[i];
-		const char *name = (t->barrier ? t->barrier : t)->full_name;
 		uint64_t n = 0;
 
 		rc = purge_count(e->db, t,
@@ -216,12 +239,15 @@ static void check_purges(struct exam *e)
 		doctor_add(d, DOCTOR_PURGE, FOUND_WARNING,
 			   "%s has %" PRIu64 " row%s older than %d days",
 			   t->full_name, n, n == 1 ? "" : "s", OVERDUE_DAYS);
-		doctor_fix(
-			d, "run this daily, with a token of scope read",
-			doctor_format(
+		if (purge_is_default(t))
+			doctor_fix(
+				d, "run this daily, with a token of scope read",
+				"treaty database purge \"$DSN\" --older-than 30d");
+		else
+			doctor_fix(
 				d,
-				"treaty database purge \"$DSN\" --older-than 30d --tables %s",
-				doctor_shell_word(d, bytes_of(name))));
+				"it only has the columns of Treaty's table, and may be an archive or another coordinator's; if this coordinator's services use it, add it to --tables of the daily \"treaty database purge\"",
+				NULL);
 	}
 	if (d->last == before)
 		doctor_add(

@@ -25,10 +25,10 @@ static struct db *open_service_url(struct doctor *d, const char *given,
 
 	if (database_read_dsn(d->cli, given, &text) == EXIT_OK) {
 		*url = service_url_read(d, text);
-		if (url->tls_dsn)
-			rc = db_open(&db, &mem_heap, url->tls_dsn, &error);
-		if (rc != OK && error.native != MY_ACCESS_DENIED)
-			rc = db_open(&db, &mem_heap, url->dsn, &error);
+		for (size_t i = 0; i < url->n_dsns && rc != OK; i++)
+			if (!url->drops_tls || error.native != MY_ACCESS_DENIED)
+				rc = db_open(&db, &mem_heap, url->dsns[i],
+					     &error);
 	}
 	if (rc == OK)
 		return db;
@@ -121,7 +121,7 @@ int command_doctor(struct cli *c, int argc, char **argv)
 	}
 	c->quiet = true;
 	c->timeout_ms = REQUEST_MS;
-	doctor_select_server(c);
+	doctor_select_server(&d);
 	/* A bad token in the environment is a finding, and one in an option is an error. */
 	rc = find_credentials(c);
 	if (rc != EXIT_OK && (c->token_file || c->data_dir))

@@ -5,32 +5,66 @@
 
 #include <stdlib.h>
 
+#define FIX_ORDER                                                              \
+	"; if the service already runs, follow the order in " COMPAT_PAGE
+
+static void fix_compat(struct doctor *d, const struct compat_environment *env)
+{
+	const char *named = getenv("TREATY_COMPAT");
+
+	if (named && *named)
+		doctor_fix(d, "set this for the service" FIX_ORDER,
+			   "export TREATY_COMPAT=" COMPAT_NEWEST_NAME);
+	else if (env->urls_differ)
+		doctor_fix(
+			d,
+			"put the right address into TREATY_COORDINATOR_URL, and remove TREATY_SERVER" FIX_ORDER,
+			NULL);
+	else
+		doctor_fix(
+			d,
+			"set this for the service, or only for the doctor if the service has the option in its code or calls treaty_open_strict()" FIX_ORDER,
+			env->url
+				? "export TREATY_COORDINATOR_URL=\"$TREATY_SERVER\""
+				: "export TREATY_COORDINATOR_URL=\"$COORDINATOR_URL\"");
+}
+
 static void check_compat(struct doctor *d)
 {
+	const struct compat_environment env = compat_read_environment();
 	const char *value = getenv("TREATY_COMPAT");
 
-	if (value && compat_has_all(compat_from_env())) {
+	/* Some packages reject an unknown value, also beside the URL. */
+	if (compat_ignored_value()) {
+		doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
+			   "TREATY_COMPAT has the unknown value %s", value);
+	} else if (env.source == COMPAT_BY_URL) {
+		doctor_add(d, DOCTOR_COMPAT, FOUND_OK,
+			   "TREATY_COORDINATOR_URL turns every safeguard on");
+		return;
+	} else if (env.source == COMPAT_BY_DEFAULT) {
+		doctor_add(
+			d, DOCTOR_COMPAT, FOUND_PROBLEM,
+			"%s, so a repeated call can commit twice",
+			env.urls_differ
+				? "TREATY_COORDINATOR_URL is ignored, because TREATY_SERVER differs"
+				: "neither TREATY_COORDINATOR_URL nor TREATY_COMPAT is set");
+	} else if (compat_has_all(env.level)) {
 		doctor_add(d, DOCTOR_COMPAT, FOUND_OK, "TREATY_COMPAT is %s",
 			   value);
 		return;
-	}
-	if (compat_ignored_value())
-		doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
-			   "TREATY_COMPAT has the unknown value %s", value);
-	else if (!compat_has(compat_from_env(), ASKS_FOR_RECEIPTS))
-		doctor_add(
-			d, DOCTOR_COMPAT, FOUND_PROBLEM,
-			"TREATY_COMPAT is %s, so a repeated call can commit twice",
-			value && *value ? value : "unset");
-	else
+	} else if (compat_has(env.level, ASKS_FOR_RECEIPTS)) {
 		doctor_add(
 			d, DOCTOR_COMPAT, FOUND_WARNING,
 			"TREATY_COMPAT is %s, which lacks the newest safeguards",
 			value);
-	doctor_fix(
-		d,
-		"set this for the service, or only for the doctor if the service calls treaty_open_strict(); if it already runs, follow the order in " COMPAT_PAGE,
-		"export TREATY_COMPAT=" COMPAT_NEWEST_NAME);
+	} else {
+		doctor_add(
+			d, DOCTOR_COMPAT, FOUND_PROBLEM,
+			"TREATY_COMPAT is %s, so a repeated call can commit twice",
+			value);
+	}
+	fix_compat(d, &env);
 }
 
 static bool token_may(const cJSON *me, const char *action)
@@ -77,7 +111,8 @@ static void check_token(struct doctor *d)
 		what = file && *file
 			       ? "TREATY_TOKEN_FILE names a file that is empty or unreadable"
 			       : "neither TREATY_TOKEN nor TREATY_TOKEN_FILE is set";
-	} else if (ask_as(d->cli, token, &a) != EXIT_OK) {
+	} else if (ask_as(d->cli, token, &a) != EXIT_OK ||
+		   !json_member(a.json, "may")) {
 		status = a.status == 401 ? FOUND_PROBLEM : FOUND_UNCHECKED;
 		what = a.status == 401
 			       ? "treatyd rejects the service's token"

@@ -181,8 +181,10 @@ void doctor_print(const struct doctor *d)
 	struct cli *c = d->cli;
 	const char *subject = NULL;
 	const size_t n_unchecked = doctor_count(d, FOUND_UNCHECKED);
-	const char *verdict =
-		n_unchecked ? "Partly checked" : "No problem found";
+	const char *verdict = n_unchecked ? "Partly checked"
+			      : doctor_count(d, FOUND_WARNING)
+				      ? "No problem found"
+				      : "This setup is safe";
 	size_t n_ignored = 0;
 
 	for (const struct finding *f = d->first; f; f = f->next) {

@@ -64,6 +64,7 @@ struct finding {
 struct doctor {
 	struct cli *cli;
 	const char *subject; /* of the next findings */
+	const char *servers; /* the coordinator's URLs, with commas */
 	bool ignored[DOCTOR_CODES];
 	bool needs_token; /* a check was denied for lack of a scope */
 	struct finding *first, *last;

@@ -109,6 +109,16 @@ static void check_heartbeat(struct exam *e)
 	struct doctor *d = e->doctor;
 	struct db_result r;
 
+	if (!exam_query(e, DOCTOR_NO_AGENT,
+			"SELECT 1 WHERE pg_catalog.pg_is_in_recovery()", &r))
+		return;
+	if (r.n_rows > 0) {
+		doctor_add(
+			d, DOCTOR_NO_AGENT, FOUND_PROBLEM,
+			"this server is a standby, so no global transaction can write here");
+		doctor_fix(d, "give the doctor the URL of the primary", NULL);
+		return;
+	}
 	if (!exam_query_capture(e, DOCTOR_NO_AGENT, NO_AGENT, &r))
 		return;
 	if (r.n_rows > 0 || !e->capture->has_agent) {
@@ -129,7 +139,7 @@ static void check_heartbeat(struct exam *e)
 			d, DOCTOR_NO_AGENT,
 			r.n_rows > 0 ? FOUND_OK : FOUND_UNCHECKED, "%s",
 			r.n_rows > 0
-				? "an agent has checked this database within 15 s; only the line \"agents\" shows whether it reaches treatyd"
+				? "an agent has checked this database within 15 s; the line \"agents\" shows whether it reaches treatyd"
 				: "capture covers no table yet");
 	}
 }
@@ -217,36 +227,56 @@ static size_t count_agents(const cJSON *agents, struct bytes id)
 	return n;
 }
 
+/* False after a finding that says why the number is unknown. */
+static bool ask_for_agents(struct doctor *d, struct bytes id, size_t *n)
+{
+	struct answer a;
+	struct url u;
+	bool is_known;
+
+	url_init(&u, d->cli, "/api/v1/agents/count");
+	url_param(&u, "resource", doctor_format(d, "%.*s", SPAN(id)));
+	is_known = ask(d->cli, &u, NULL, &a) == EXIT_OK &&
+		   cJSON_IsNumber(json_member(a.json, "count"));
+	if (is_known)
+		*n = (size_t)cJSON_GetNumberValue(json_member(a.json, "count"));
+	answer_free(&a);
+	if (is_known)
+		return true;
+	/* Before 0.9.0, treatyd has only the list. */
+	is_known = doctor_get(d, DOCTOR_AGENTS, "/api/v1/agents", "read", &a);
+	if (is_known)
+		*n = count_agents(json_member(a.json, "agents"), id);
+	answer_free(&a);
+	return is_known;
+}
+
 void exam_agents(struct exam *e)
 {
 	const struct bytes id = find_resource_id(e);
 	struct doctor *d = e->doctor;
-	struct answer a = { 0 };
+	size_t n = 0;
 
-	if (id.len > 0 &&
-	    doctor_get(d, DOCTOR_AGENTS, "/api/v1/agents", "read", &a)) {
-		const size_t n =
-			count_agents(json_member(a.json, "agents"), id);
-
-		if (n == 0)
-			doctor_add(
-				d, DOCTOR_AGENTS, FOUND_PROBLEM,
-				"no agent of this coordinator serves %.*s, so its rollbacks cannot finish",
-				SPAN(id));
-		else if (n == 1)
-			doctor_add(
-				d, DOCTOR_AGENTS, FOUND_WARNING,
-				"only one agent serves this database, so rows stay locked while it is down");
-		else
-			doctor_add(d, DOCTOR_AGENTS, FOUND_OK,
-				   "%zu agents serve this database", n);
-		if (n < 2)
-			doctor_fix(
-				d,
-				e->capture->in_use
-					? "run agents on two machines"
-					: "run agents on two machines, each with any --version-columns of the proxy",
-				FIX_AGENT);
+	if (id.len == 0 || !ask_for_agents(d, id, &n))
+		return;
+	if (n > 1) {
+		doctor_add(d, DOCTOR_AGENTS, FOUND_OK,
+			   "%zu agents serve this database", n);
+		return;
 	}
-	answer_free(&a);
+	if (n == 0)
+		doctor_add(
+			d, DOCTOR_AGENTS, FOUND_PROBLEM,
+			"no agent of %.*s is connected to this coordinator, so rollbacks cannot finish; if one runs, its log says why",
+			SPAN(id));
+	else
+		doctor_add(
+			d, DOCTOR_AGENTS, FOUND_WARNING,
+			"only one agent serves this database, so rows stay locked while it is down");
+	doctor_fix(
+		d,
+		e->capture->in_use
+			? "run agents on two machines"
+			: "run agents on two machines, each with any --version-columns of the proxy",
+		FIX_AGENT);
 }

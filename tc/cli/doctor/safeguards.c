@@ -2,7 +2,7 @@
 
 #include "base/conf/compat.h"
 
-#define FIX_PROXY "start each proxy of this database with"
+#define FIX_PROXY "run each proxy of this database as \"treaty proxy\", or add"
 #define FIX_RECONNECT                                                          \
 	"restart the role's services; behind PgBouncer, first run this in its console"
 
@@ -38,7 +38,10 @@ static void check_strict_proxy(struct exam *e)
 	doctor_add(
 		e->doctor, DOCTOR_STRICT, FOUND_PROBLEM,
 		"the proxy is not strict, so a write without the hook stays after a rollback");
-	doctor_fix(e->doctor, FIX_PROXY, "--strict");
+	doctor_fix(
+		e->doctor,
+		"give migrations and jobs without the hook a direct URL; then " FIX_PROXY,
+		"--strict");
 }
 
 static void check_parser_reads(struct exam *e)
@@ -53,7 +56,10 @@ static void check_parser_reads(struct exam *e)
 				? ", and a package cannot connect directly"
 				: "");
 		doctor_fix(
-			d, FIX_AS_ADMIN,
+			d,
+			e->route == ROUTE_DIRECT
+				? "give the services a role of their own, whose writes then need the hook, and " FIX_AS_ADMIN
+				: FIX_AS_ADMIN,
 			e->route == ROUTE_DIRECT ? FIX_INSTALL
 				" --grant \"$AGENT_ROLE\" --service-role \"$SERVICE_ROLE\""
 						 : FIX_INSTALL
@@ -100,6 +106,7 @@ static void fix_role(struct exam *e, const struct db_result *session,
 		     const char *setting, const char *wanted)
 {
 	struct doctor *d = e->doctor;
+	const struct bytes login_name = db_value(session, 0, LOGIN).data;
 	struct db_result login;
 
 	if (e->capture->state.version >= CAPTURE_VERSION_DOCTOR &&
@@ -135,13 +142,17 @@ static void fix_role(struct exam *e, const struct db_result *session,
 			d,
 			"this role is an admin, so give the services another, and " FIX_AS_ADMIN,
 			FIX_INSTALL " --service-role \"$SERVICE_ROLE\"");
+	else if (memchr(login_name.data, ',', login_name.len))
+		doctor_fix(
+			d,
+			"--service-role cannot take a name with a comma, so rename the role, or give the services another",
+			NULL);
 	else
 		doctor_fix(
-			d, FIX_AS_ADMIN,
-			doctor_format(
-				d, FIX_INSTALL " --service-role %s",
-				doctor_shell_word(
-					d, db_value(session, 0, LOGIN).data)));
+			d,
+			"this refuses every write of the role that has no hook, so first give migrations, jobs and unconverted services another role; then " FIX_AS_ADMIN,
+			doctor_format(d, FIX_INSTALL " --service-role %s",
+				      doctor_shell_word(d, login_name)));
 }
 
 static void check_strict_role(struct exam *e)
@@ -216,18 +227,33 @@ static void check_old_sessions(struct exam *e)
 	struct doctor *d = e->doctor;
 	struct db_result r;
 
+	if (strstr(e->proxy_report, " inherits=yes ") &&
+	    strstr(e->proxy_report, " strict=yes ") &&
+	    e->capture->state.version >= CAPTURE_VERSION_ENFORCES) {
+		if (!exam_query(e, DOCTOR_OLD_SESSIONS,
+				"SELECT treaty_at.waits_by_default(true)", &r))
+			return;
+		if (column_is(&r, 0, "t")) {
+			doctor_add(
+				d, DOCTOR_OLD_SESSIONS, FOUND_OK,
+				"this proxy's sessions need no setting of the role");
+			return;
+		}
+	}
+	/* After SET ROLE, a session may not see its own login's sessions. */
 	if (!exam_query_capture(
 		    e, DOCTOR_OLD_SESSIONS,
 		    "SELECT treaty_at.old_sessions(session_user),"
 		    " treaty_at.settings() -> 'service_roles' -> session_user::text ? 'since', " ENFORCED
+		    " FROM (SELECT pg_catalog.set_config('role', 'none', true) OFFSET 0) as_login"
 		    " WHERE treaty_at.settings() -> 'service_roles' -> session_user::text ?| '{since,asked}'"
-		    " AND pg_catalog.pg_has_role(session_user, 'USAGE') OR " ENFORCED,
+		    " OR " ENFORCED,
 		    &r))
 		return;
 	if (r.n_rows == 0) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
-			"the role's other sessions may have other settings; that shows only if --service-role has made them, and without SET ROLE");
+			"the role's other sessions may have other settings; that shows only if --service-role has made them, or for a member of a service role behind \"treaty proxy\"");
 	} else if (column_is(&r, 2, "t")) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_OK,

@@ -10,9 +10,10 @@
 #include "tc/cli/doctor/findings.h"
 
 struct service_url {
-	const char *dsn;
-	/* To try first, where the driver prefers TLS by default; or NULL. */
-	const char *tls_dsn;
+	/* To try in turn: with TLS and without, or by TCP and by the Unix socket. */
+	const char *dsns[2];
+	size_t n_dsns;
+	bool drops_tls; /* the second is not for a password that the server has rejected */
 	/* Parameter names, or "". Show them only after a login: they may be parts of a password. */
 	const char *ignored;
 };

@@ -137,10 +137,9 @@ static bool select_named(struct purge_run *p, const char *name)
 	return found;
 }
 
-/* The columns alone select no table: it may be an archive, or another coordinator's. */
 static int select_tables(struct purge_run *p, const char *const *names)
 {
-	bool found;
+	bool found = false;
 
 	for (size_t i = 0; names && names[i]; i++)
 		if (!select_named(p, names[i])) {
@@ -151,11 +150,10 @@ static int select_tables(struct purge_run *p, const char *const *names)
 		}
 	if (names)
 		return EXIT_OK;
-	found = select_named(p, "barrier");
-	found = select_named(p, "treaty_calls") || found;
 	for (size_t i = 0; i < p->tables.n; i++)
-		if (!p->outcomes[i].is_selected &&
-		    p->tables.items[i].kind != PURGE_RESULTS)
+		if (purge_is_default(&p->tables.items[i]))
+			found = p->outcomes[i].is_selected = true;
+		else if (p->tables.items[i].kind != PURGE_RESULTS)
 			complain(
 				"%s looks like one of Treaty's tables, but is purged only if --tables names it",
 				p->tables.items[i].full_name);

@@ -111,6 +111,15 @@ static int query_number(struct db *db, const struct buf *sql,
 	return rc;
 }
 
+bool purge_is_default(const struct purge_table *t)
+{
+	const struct purge_table *named = t->barrier ? t->barrier : t;
+
+	return named->kind != PURGE_RESULTS && named->is_visible &&
+	       (bytes_equal(named->name, BYTES("barrier")) ||
+		bytes_equal(named->name, BYTES("treaty_calls")));
+}
+
 int purge_read_clock(struct db *db, struct arena *arena, uint64_t *now_s)
 {
 	struct buf sql;

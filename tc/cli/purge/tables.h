@@ -41,6 +41,9 @@ struct purge_cursor {
 MUST_CHECK int purge_find_tables(struct db *db, bool all_databases,
 				 struct arena *arena, struct purge_tables *out);
 
+/* Whether a purge selects it without --tables. Any other may be an archive, or another coordinator's. */
+bool purge_is_default(const struct purge_table *t);
+
 MUST_CHECK int purge_read_clock(struct db *db, struct arena *arena,
 				uint64_t *now_s);
 MUST_CHECK int purge_count(struct db *db, const struct purge_table *t,

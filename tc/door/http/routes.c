@@ -64,6 +64,8 @@ const struct http_route http_routes[] = {
 	{ "GET", "/api/v1/blockers?", false, ACTION_READ,
 	  .serve = http_blockers },
 	{ "GET", "/api/v1/agents", false, ACTION_READ, .serve = http_agents },
+	{ "GET", "/api/v1/agents/count?", false, ACTION_STATUS,
+	  .serve = http_agent_count },
 	{ "GET", "/api/v1/setup", false, ACTION_ADMINISTER,
 	  .serve = http_setup },
 	{ "GET", "/api/v1/audit?", false, ACTION_OPERATE, .serve = http_audit },

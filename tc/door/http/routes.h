@@ -61,7 +61,7 @@ http_serve_fn http_openapi;
 /* http/route/action.c */
 http_serve_fn http_retry, http_resolve;
 /* http/route/agent.c */
-http_serve_fn http_agents;
+http_serve_fn http_agents, http_agent_count;
 /* http/route/audit.c */
 http_serve_fn http_audit;
 /* http/route/batch.c */

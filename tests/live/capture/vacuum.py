@@ -90,6 +90,8 @@ def test_each_blocker_of_vacuum_is_named_to_an_ordinary_role(w):
     age()
     is_named(f"the standby on walsender {pid} (role {role}, application {application})", "hot_standby_feedback")
     check_equal("a standby needs no agent", warnings(w, f"{replica_dsn.rpartition('/')[0]}/{db.name}", "no_agent"), [])
+    said = w.tc.treaty("doctor", f"{replica_dsn.rpartition('/')[0]}/{db.name}").stdout
+    check("the doctor names it", "no_agent: this server is a standby" in said, said)
     w.root.sql("SELECT pg_create_physical_replication_slot('stale')")
     configure("primary_slot_name = stale")
     until("the slot has feedback", lambda: w.root.sql("SELECT xmin FROM pg_replication_slots"))

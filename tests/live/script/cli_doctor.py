@@ -39,6 +39,10 @@ CONFIG = Path(w.folder, "treaty.conf")
 
 
 class Participant(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+
     def do_POST(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.send_response(200)
@@ -81,7 +85,8 @@ def doctor(*argv, **variables):
 
 def not_ok(*argv, **variables):
     """Without the codes that are never ok with this treatyd."""
-    standing = {"agents_auth": "warning", "webhook": "warning", "store_replication": "not_checked"}
+    standing = {"agents_auth": "warning", "webhook": "warning"}
+    standing |= {"store_replication": "not_checked"} if "TREATY_COMPAT" in variables else {}
     standing |= {} if argv else {"database": "not_checked"}
     return {f["code"]: f for f in doctor(*argv, **variables) if f["status"] not in ("ok", standing.get(f["code"]))}
 
@@ -125,18 +130,18 @@ def the_safe_setup_passes_and_the_pool_stays_as_it_was():
     before = w.sql(POOLED, state)
     with proxied(*SAFE_PROXY) as dsn:
         expect({}, POOLED, dsn, TREATY_SERVER=f"http://127.0.0.1:{free_port()},{ENV['TREATY_SERVER']}")
-        said = shell(f"treaty doctor --data-dir {w.tc.data} --ignore store_replication {POOLED} {dsn}").stdout
+        said = shell(f"treaty doctor --data-dir {w.tc.data} {POOLED} {dsn}").stdout
         check("the verdict", "\nNo problem found." in said, said)
         check("whose rights it checked", "the rights of this URL's user" in said, said)
     last = shell(f"treaty doctor {POOLED}").stdout.splitlines()[-1]
-    check("a service's token", all(text in last for text in ("Partly", " hold,", " agents.", "--token-file")), last)
+    check("a service's token", all(text in last for text in ("Partly", " hold,", "--token-file")), last)
     check("a service role need not run an agent", "cannot run" not in w.tc.good("at", "check", POOLED))
     check_equal("the pooled session", w.sql(POOLED, state), before)
     check("a write without the hook", "treaty.strict" in w.attempt(POOLED, WRITE).stderr)
 
 
 def what_it_cannot_see_is_never_ok():
-    hidden = dict.fromkeys(("receipt_targets", "agents_auth", "webhook", "hold", "agents"), "not_checked")
+    hidden = dict.fromkeys(("receipt_targets", "agents_auth", "webhook", "hold", "store_replication"), "not_checked")
     expect(hidden, POOLED, "--token-file", ENV["TREATY_TOKEN_FILE"])
     with proxied(*SAFE_PROXY):
         expect(dict.fromkeys(("strict", "waiting_reads", "version_columns"), "not_checked"), w.dsn[MY])
@@ -147,6 +152,52 @@ def what_it_cannot_see_is_never_ok():
     expect({"database": "problem"}, down)
     check("the password stays secret", "hunter2" not in str(doctor(down)))
     expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=f"http://127.0.0.1:{free_port()}")
+
+
+def a_right_setup_with_one_treatyd_is_safe():
+    named = {"TREATY_COMPAT": "", "TREATY_SERVER": "", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}
+    admin("CREATE ROLE owners; GRANT ALL ON account, barrier TO owners; GRANT owners TO shop")
+    admin("ALTER ROLE shop SET role = owners; CREATE ROLE proxied LOGIN IN ROLE shop")
+    reconnect()
+    command = f"treaty doctor --token-file {ADMIN_TOKEN} --ignore agents_auth,webhook "
+    with proxied(*SAFE_PROXY) as dsn:
+        said = shell(f"{command} {POOLED} {dsn}", **named).stdout
+        check("the verdict", "\nThis setup is safe." in said, said)
+    with proxied("--strict", kind=PG) as dsn:
+        said = shell(command + url("proxied", urlsplit(dsn).port), **named).stdout
+        check("the verdict through a proxy", "\nThis setup is safe." in said, said)
+    said = shell(command + POOLED, TREATY_COMPAT="0.8").stdout
+    check("at 0.8", "Still to check: store_replication." in said, said)
+    check_equal("the pooled session's role", w.sql(POOLED, "SELECT current_user"), "owners")
+    admin("ALTER ROLE shop RESET role")
+    reconnect()
+
+
+def a_web_server_is_no_coordinator_and_each_node_needs_tls():
+    expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=WALLET)
+    expect({"tls": "warning"}, TREATY_SERVER=ENV["TREATY_SERVER"] + ", http://127.0.0.2:1")
+
+
+def localhost_is_the_port_as_for_the_drivers():
+    lax = {"strict": "problem", "waiting_reads": "problem", "version_columns": "warning"}
+    with proxied() as dsn:
+        local = dsn.replace("127.0.0.1", "localhost")
+        for scheme in "mysql", "mysql+pymysql", "mariadb+aiomysql":
+            expect(lax, local.replace("mysql", scheme, 1))
+    expect({"database": "problem"}, local)
+
+
+def a_long_url_takes_little_memory():
+    for query in "&".join(f"p{n}=1" for n in range(15000)), "&".join(["sslmode=disable"] * 7000), "a=" + ":" * 60000:
+        said = shell('ulimit -d 100000; treaty doctor "$URL" || true', URL=f"{url('shop')}?{query}").stdout
+        check("the doctor has reached the database", "the session is strict" in said, said[-500:])
+
+
+def a_name_that_a_list_would_split_gets_no_command():
+    admin('CREATE TABLE "x,keep" (id int PRIMARY KEY, version int); CREATE ROLE "with,comma" LOGIN')
+    check_equal("a table", expect({"version_columns": "warning"}, POOLED), None)
+    check_equal("a role", not_ok(url("with%2Ccomma"))["strict"]["command"], None)
+    admin('DROP TABLE "x,keep"')
 
 
 def a_malformed_url_keeps_its_password_secret():
@@ -167,6 +218,7 @@ def the_urls_of_drivers():
     found = not_ok(jdbc + "&schema=public&options=-c+treaty.strict=off&prepareThreshold=0")
     check_equal("the options apply", set(found), {"strict", "url_parameters"})
     check("only names", found["url_parameters"]["what"].endswith(": schema, prepareThreshold"), found)
+    expect({}, jdbc, PGOPTIONS="-c treaty.strict=off")
     for tls in "ssl=true", "sslmode=verify-full", "sslaccept=strict":
         expect({"database": "problem"}, f"{jdbc}&{tls}")
     with proxied(*SAFE_PROXY) as dsn:
@@ -196,11 +248,14 @@ def each_variable_of_the_environment():
     for code, wrong in (
         ("compat", {"TREATY_COMPAT": ""}),
         ("compat", {"TREATY_COMPAT": "0.7.0"}),
+        ("compat", {"TREATY_COMPAT": "0.6", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}),
         ("outside", {"TREATY_OUTSIDE": "yes"}),
     ):
         shell(expect({code: "problem"}, **wrong) + "; treaty doctor", **wrong)
         said = shell(f"treaty doctor --ignore {code}", **wrong).stderr
         check_equal("a warning of the ignored value", "is ignored" in said, "0.7.0" in wrong.values())
+    differing = not_ok(TREATY_COMPAT="", TREATY_COORDINATOR_URL=WALLET)["compat"]
+    check("two addresses", differing["status"] == "problem" and "differs" in differing["what"], differing)
     for level in ADVISED, NEWEST:
         expect({}, TREATY_COMPAT=level)
     expect({"compat": "warning"}, TREATY_COMPAT="0.7")
@@ -310,7 +365,12 @@ def the_daily_purge():
     with proxied(*SAFE_PROXY) as through_proxy:
         for kind, dsn in (PG, POOLED), (MY, through_proxy):
             w.sql(w.dsn[kind], "INSERT INTO barrier (gid, create_time) VALUES ('old', '2020-01-01')")
-            shell(expect({"purge": "warning"}, dsn), DSN=dsn, TREATY_TOKEN_FILE=ADMIN_TOKEN)
+            w.sql(w.dsn[kind], "CREATE TABLE barrier_2020 AS SELECT * FROM barrier")
+            fixes = [f["command"] for f in doctor(dsn) if f["code"] == "purge"]
+            check_equal("which tables get a command", [bool(fix) for fix in fixes], [True, False])
+            shell(fixes[0], DSN=dsn, TREATY_TOKEN_FILE=ADMIN_TOKEN)
+            check_equal("the archive", w.sql(w.dsn[kind], "SELECT gid FROM barrier_2020"), "old")
+            w.sql(w.dsn[kind], "DROP TABLE barrier_2020")
             expect({}, dsn)
 
 
@@ -336,6 +396,11 @@ def each_agent():
     until("their sessions end", lambda: not admin("SELECT pid FROM pg_stat_activity WHERE usename = 'agent'"))
     admin("UPDATE treaty_at.uncovered SET listed = listed - interval '1min'")
     first = expect({"no_agent": "problem", "agents": "problem"}, POOLED)
+    cut_off = start_agent(url("agent"), first.replace("$COORDINATOR", f"tcp://127.0.0.1:{free_port()}"))
+    until("it has checked the database", lambda: "no_agent" not in not_ok(POOLED))
+    found = not_ok(POOLED, "--token-file", ENV["TREATY_TOKEN_FILE"])
+    check_equal("a service's token shows that it is cut off", found["agents"]["status"], "problem")
+    cut_off.kill()
     agents.extend(start_agent(url("agent"), fix) for fix in (first, second))
     until("both serve the database", lambda: not not_ok(POOLED))
 
@@ -450,6 +515,11 @@ def at_check_leaves_a_pooled_session_writable():
 CASES = (
     the_safe_setup_passes_and_the_pool_stays_as_it_was,
     what_it_cannot_see_is_never_ok,
+    a_right_setup_with_one_treatyd_is_safe,
+    a_web_server_is_no_coordinator_and_each_node_needs_tls,
+    localhost_is_the_port_as_for_the_drivers,
+    a_long_url_takes_little_memory,
+    a_name_that_a_list_would_split_gets_no_command,
     a_malformed_url_keeps_its_password_secret,
     the_urls_of_drivers,
     a_wrong_server_database_or_grant,

@@ -171,7 +171,8 @@ static const char *const services[] = {
 /* The list of sagas shows a service only its own, by business key. */
 static const char *const looks[] = { "GET " TX "/{}", "GET /api/v1/messages/{}",
 				     "GET /api/v1/sagas",
-				     "GET /api/v1/sagas/{}" };
+				     "GET /api/v1/sagas/{}",
+				     "GET /api/v1/agents/count" };
 
 static const char *const audits[] = { "/api/v1/audit", "/api/v1/export/audit" };
 

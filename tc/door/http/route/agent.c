@@ -1,6 +1,7 @@
 #include "tc/door/http/route/agent.h"
 
 #include "base/credential.h"
+#include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/route/waiting.h"
 #include "tc/door/http/routes.h"
@@ -213,6 +214,61 @@ enum http_verdict http_agents(const struct http_api *api,
 		put_row(&j, &rows.rows[i], &waiting, api->port);
 	json_end(&j);
 	waiting_put_missing(&j, "missing", &waiting);
+	json_end(&j);
+	return HTTP_ANSWERED;
+}
+
+/* ---- GET /api/v1/agents/count, which a service may ask too ---- */
+
+struct agent_count {
+	const struct core *core;
+	struct bytes resource;
+	size_t n;
+};
+
+static const char *take_count_param(void *ctx, struct target_param p)
+{
+	struct agent_count *count = ctx;
+
+	if (!bytes_equal(p.name, BYTES("resource")))
+		return "resource";
+	count->resource = p.value;
+	return NULL;
+}
+
+static bool count_resource(void *ctx, struct bytes name)
+{
+	struct agent_count *count = ctx;
+
+	count->n += bytes_equal(name, count->resource);
+	return true;
+}
+
+static bool count_peer(void *ctx, struct peer_view peer)
+{
+	struct agent_count *count = ctx;
+
+	if (!peer.suspect)
+		REQUIRE(core_peer_resources(count->core, peer.peer,
+					    count_resource, count) == OK);
+	return true;
+}
+
+enum http_verdict http_agent_count(const struct http_api *api,
+				   struct http_call *call,
+				   struct http_answer *answer,
+				   struct request *request)
+{
+	struct agent_count count = { .core = api->port->core(api->port->ctx) };
+	struct json j;
+
+	(void)request;
+	if (!query_read(call, answer, take_count_param, &count))
+		return HTTP_ANSWERED;
+	core_peers(count.core, count_peer, &count);
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	json_number(&j, "count", count.n);
 	json_end(&j);
 	return HTTP_ANSWERED;
 }

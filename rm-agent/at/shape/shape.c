@@ -9,6 +9,8 @@ int shape_to_utf8(struct treaty_at *at, struct bytes text, struct bytes *out)
 
 	if (rc == OK)
 		return OK;
+	if (rc != E_INVALID && rc != E_NOMEM)
+		return at_fail_db(at, rc, "reading the statement");
 	return at_fail(at, rc,
 		       rc == E_INVALID ? "the statement's text is not in the "
 					 "session's character set"

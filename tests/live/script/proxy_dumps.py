@@ -115,6 +115,7 @@ def mysql_dumps_load():
     under_run(
         my, MARIADB, "SET @old = 'gbk'; SET character_set_client = @old; UPDATE owner SET name = id", 1, "character set"
     )
+    under_run(my, MARIADB + " --default-character-set=gbk", "UPDATE owner SET name = id", 1, "SET NAMES utf8mb4")
     for setting in (
         "SET NAMES cp1251",
         "SET @old = 'cp1251'; SET character_set_client = @old, character_set_connection = @old",

@@ -29,6 +29,7 @@ from ._context import (
     Binding,
     Block,
     Outcome,
+    ScopeKind,
     blocks,
     checked,
     current_binding,
@@ -385,7 +386,9 @@ class AsyncClient:
         else:
             xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
         outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
-        binding = blocks[xid] = Binding(xid, outcome=outcome, pid=os.getpid(), coordinator=self._coordinator)
+        binding = blocks[xid] = Binding(
+            xid, ScopeKind.BLOCK, outcome=outcome, pid=os.getpid(), coordinator=self._coordinator
+        )
         if in_dependency():
             _hold_response(outer, binding, outcome)
         committing = False

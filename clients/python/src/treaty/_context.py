@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from contextvars import ContextVar
 from copy import deepcopy
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import cache, wraps
 from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
@@ -119,12 +120,28 @@ class BarrierWork:
     connections: set[object] = field(default_factory=set)  # one for each hook on that connection
 
 
+class ScopeKind(Enum):
+    """The origin of a Binding."""
+
+    EXPLICIT = auto()  # bind(), outside() or the environment
+    UNBOUND = auto()  # the code has lost its context, or never had one
+    REQUEST = auto()  # a middleware
+    BLOCK = auto()  # it began the transaction
+
+
+@dataclass(eq=False, frozen=True)
+class Dropped:
+    """The failures that Treaty has caused since a request's last write. Each failure makes a new one."""
+
+    is_conflict: bool
+
+
 @dataclass(eq=False)
 class Binding:
     """The part of one block or request in a global transaction, or in none.
 
-    1. It starts. A block sets `outcome` and `pid`. A middleware sets `is_request`, and
-       `execution` if the caller asks for a receipt.
+    1. It starts. A block sets `outcome` and `pid`. A middleware sets `execution` if the
+       caller asks for a receipt.
     2. Its code runs. Work registers in `calls`, `streams` or watch(), and receipts fill `keys`.
        Each of these then prevents a success:
        - `failed`: a nested block or a try has rolled the transaction back.
@@ -143,7 +160,7 @@ class Binding:
     """
 
     xid: str | None
-    unbound: bool = False  # no block, middleware or outside() has bound this code
+    kind: ScopeKind = ScopeKind.EXPLICIT
     forked: bool = False  # inherited through fork(), so a statement under it gets a warning
     outcome: Outcome | None = None
     pid: int | None = None  # of the process whose block began the transaction
@@ -154,12 +171,10 @@ class Binding:
     undone: bool = False  # the rollback is known to be complete
     conflicted: bool = False  # the request or a callee has met a lock conflict
     callee_conflicted: bool = False  # no later write overcomes that
-    dropped_conflict: bool = False  # the dropped work has met a conflict
     conflict_row: str | None = None  # of the last conflict that named one
     conflicts: dict[object, object] = field(default_factory=dict)  # each one's statement, if that is comparable
     decline: str | None = None  # names the first call whose thrown decline the code has received
-    is_request: bool = False
-    dropped: object = None  # identifies the last failure that Treaty caused, until the request writes again
+    dropped: Dropped | None = None
     queues: bool = False  # retry() will queue for a held row, so a statement waits only briefly
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
@@ -181,6 +196,10 @@ class Binding:
     @property
     def compat(self) -> Compat:
         return self.client.compat
+
+    @property
+    def unbound(self) -> bool:
+        return self.kind is ScopeKind.UNBOUND
 
     @property
     def is_callee(self) -> bool:
@@ -209,7 +228,7 @@ class Binding:
 
     @property
     def has_open_conflict(self) -> bool:
-        return self.callee_conflicted or self.dropped_conflict or bool(self.conflicts)
+        return self.callee_conflicted or bool(self.dropped and self.dropped.is_conflict) or bool(self.conflicts)
 
     def check_conflicts(self) -> None:
         if self.conflicts:
@@ -244,21 +263,24 @@ class Binding:
         """
         if self.xid:
             self.conflict_row = conflict_row(error) or self.conflict_row
-        if self.xid and self.pid is None and is_conflict(error):
+        if self.xid and self.kind is not ScopeKind.BLOCK and is_conflict(error):
             self.conflicted = True
         if self.execution and self.is_read_only and is_refusal(error):  # a write inside a function
             self.execution.refusal = "the database has refused a write for a participant's call"
         if conflict_key(error) in self.conflicts:  # a write does not overcome that one, and a read may
             return
-        if self.xid and self.is_request and (is_conflict(error) or is_refusal(error)):
-            self.dropped = object()
-            self.dropped_conflict |= is_conflict(error)
+        if self.xid and self.kind is ScopeKind.REQUEST and (is_conflict(error) or is_refusal(error)):
+            self.drop_work(is_conflict(error))
+
+    def drop_work(self, is_conflict: bool = False) -> None:
+        had_conflict = bool(self.dropped and self.dropped.is_conflict)
+        self.dropped = Dropped(had_conflict or is_conflict)
 
     def note_statement_error(self, error: BaseException, statement: object = None) -> None:
         """As note_error(), for a hook. If several layers see one conflict, the innermost names its statement."""
         if (
             self.xid
-            and (self.pid or self.is_request)
+            and self.kind in (ScopeKind.BLOCK, ScopeKind.REQUEST)
             and self.compat.fails_swallowed_conflicts
             and is_conflict(error)
             and conflict_key(error) not in self.conflicts
@@ -297,7 +319,7 @@ class Binding:
         with self.in_flight(WRITE):
             yield
         if self.dropped is repeats:
-            self.dropped, self.dropped_conflict = None, False
+            self.dropped = None
 
     def unfinished(self, final: bool = True, reports_success: bool = True) -> str | None:
         """The reason why the work is not complete, or None.
@@ -357,7 +379,8 @@ def current_binding() -> Binding:
     binding = _binding.get(None)
     if not binding:
         xid = inherited_xid()
-        return Binding(xid, unbound=not xid and os.environ.get("TREATY_OUTSIDE") != "yes")
+        is_explicit = xid or os.environ.get("TREATY_OUTSIDE") == "yes"
+        return Binding(xid, ScopeKind.EXPLICIT if is_explicit else ScopeKind.UNBOUND)
     return _innermost(binding)
 
 
@@ -480,7 +503,7 @@ def _outside() -> Iterator[None]:
             return _innermost(own)
         if is_consumer:
             return previous.resolve() if previous and previous.resolve else outer
-        return Binding(None, unbound=True)  # either of the two may have started this task
+        return Binding(None, ScopeKind.UNBOUND)  # either of the two may have started this task
 
     try:
         with enter(Binding(None, resolve=resolve)):
@@ -562,7 +585,7 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
 def request_binding(xid: str | None, queue_header: str | None) -> Binding:
     if xid:
         warn_if_level_is_unset()
-    return Binding(xid, is_request=True, queues=bool(xid) and queue_header == xid)
+    return Binding(xid, ScopeKind.REQUEST, queues=bool(xid) and queue_header == xid)
 
 
 def xid_headers() -> dict[str, str]:

@@ -6,18 +6,22 @@ Each wallet has a login check and a catch-all exception handler that answer 200.
 import asyncio
 import logging
 import socket
+import sqlite3
 import threading
 import unittest
+import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial, wraps
 from typing import Any
+from unittest import mock
 
 import fastapi
 import flask
 import grpc
 import httpx
+import httpx2
 import litestar
 import uvicorn
 from django.core.asgi import get_asgi_application
@@ -309,6 +313,33 @@ class Receipts(unittest.TestCase):
             self.assertEqual(self.order(*(partial(http.post, url + to) for to in ("form", "far/2"))), ("Committed", 2))
             self.assertEqual(self.order(partial(http.post, url + "guarded")), ("Rollbacked", 0))
             self.assertEqual(self.order(lambda start=open_stream: list(start().iter_lines())), ("Committed", 1))
+
+    def test_httpx2_serves_as_httpx_does(self) -> None:
+        async def post(route: str) -> None:
+            async with treaty.httpx.install(httpx2.AsyncClient(trust_env=False, timeout=LIMIT_S), [URL]) as client:
+                await client.post(url + route)
+
+        self.serve_wsgi(flask_wallet())
+        url = URL + "/joined/"
+        client = self.enterContext(treaty.httpx.install(httpx2.Client(trust_env=False, timeout=LIMIT_S), [URL]))
+        for call in (lambda route: client.post(url + route)), (lambda route: asyncio.run(post(route))):
+            self.assertEqual(self.order(partial(call, "pay")), ("Committed", 1))
+            self.assertEqual(self.order(partial(call, "guarded")), ("Rollbacked", 0))
+
+    def test_a_refusal_that_a_participant_swallows_is_logged(self) -> None:
+        def paid(db: object, call: treaty.Call) -> None:
+            with suppress(treaty.Error):
+                self.http.post(URL + "/public/pay")
+
+        self.serve_wsgi(flask_wallet())
+        barrier = treaty.DBAPIBarrier(lambda: sqlite3.connect(ENV["SQLITE_PATH"]), "sqlite")
+        barrier.create_table()
+        consumer = treaty.Participant(barrier)
+        consumer.on("action")(paid)
+        with mock.patch.object(logging.getLogger("treaty"), "warning") as warning:
+            response = consumer.handle("POST", f"gid={uuid.uuid4().hex}&branch_id=1&trans_type=msg&op=action", b"{}")
+        self.assertEqual(response.status, 200)
+        self.assertRegex(str(warning.call_args_list), "POST .*/public/pay has refused a write.*outside")
 
     def test_a_callee_in_the_callers_task_is_called_from_an_except_clause(self) -> None:
         async def pay() -> None:

@@ -1,11 +1,14 @@
-"""Passes the xid on with httpx."""
+"""Passes the xid on with httpx or httpx2."""
 
+import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import suppress
-from typing import Any, TypeVar
+from functools import cache
+from importlib import import_module
+from types import ModuleType
+from typing import Any, Protocol, TypeVar
 
 import anyio
-import httpx
 
 from ._calls.origins import Origins
 from ._calls.outgoing import Outgoing
@@ -15,13 +18,25 @@ from ._io import AsyncIO, BlockingIO, run
 
 __all__ = ["install"]
 
-Client = TypeVar("Client", bound=httpx.Client | httpx.AsyncClient)
+
+class _AnyClient(Protocol):
+    """A Client or AsyncClient of either library. A program may have only one of them."""
+
+    follow_redirects: bool
+
+    @property
+    def event_hooks(self) -> dict[str, list[Any]]: ...
+
+    def send(self, request: Any) -> Any: ...
+
+
+Client = TypeVar("Client", bound=_AnyClient)
 
 _OUTGOING = "treaty.outgoing"  # in a request's extensions
 _FOLLOWS = "treaty.follows_redirects"  # there too; a redirect copies them
 
 
-class _Body(httpx.SyncByteStream):
+class _Body:
     def __init__(self, inner: Any, binding: Binding) -> None:
         self._inner, self._stream = inner, Stream(binding)
         self._chunks = self._stream.chunks(inner)
@@ -33,7 +48,7 @@ class _Body(httpx.SyncByteStream):
         self._stream.close(self._chunks, self._inner.close)
 
 
-class _AsyncBody(httpx.AsyncByteStream):
+class _AsyncBody:
     def __init__(self, inner: Any, binding: Binding) -> None:
         self._inner, self._stream = inner, Stream(binding)
         self._chunks = self._read()
@@ -55,7 +70,7 @@ class _AsyncBody(httpx.AsyncByteStream):
             await self._inner.aclose()
 
 
-class _ReceiptBody(httpx.SyncByteStream, httpx.AsyncByteStream):
+class _ReceiptBody:
     """Holds the keys of a response's receipt once its body has ended whole."""
 
     def __init__(self, inner: Any, outgoing: Outgoing) -> None:
@@ -77,29 +92,44 @@ class _ReceiptBody(httpx.SyncByteStream, httpx.AsyncByteStream):
         await self._inner.aclose()
 
 
+def _library_of(client: object) -> ModuleType:
+    fork = sys.modules.get("httpx2")
+    return fork if fork and isinstance(client, fork.Client | fork.AsyncClient) else import_module("httpx")
+
+
+@cache
+def _stream_class(body: type, *bases: type) -> type:
+    """Each library accepts only streams of its own classes."""
+    return type(body.__name__, (body, *bases), {})
+
+
 def install(client: Client, origins: Iterable[str]) -> Client:
-    """Makes the client send the caller's xid to those origins only, and returns it."""
-    allowed, is_async = Origins(origins), isinstance(client, httpx.AsyncClient)
+    """Makes a client of httpx or httpx2 send the caller's xid to those origins only, and returns it."""
+    library = _library_of(client)
+    allowed, is_async = Origins(origins), isinstance(client, library.AsyncClient)
+    body = _stream_class(_Body, library.SyncByteStream)
+    async_body = _stream_class(_AsyncBody, library.AsyncByteStream)
+    receipt_body = _stream_class(_ReceiptBody, library.SyncByteStream, library.AsyncByteStream)
     io = AsyncIO() if is_async else BlockingIO()
 
-    async def on_request(request: httpx.Request) -> None:
+    async def on_request(request: Any) -> None:
         outgoing = await allowed.start_hop(io, request.method, str(request.url), request.headers)
         request.extensions = {**request.extensions, _OUTGOING: outgoing}
 
-    async def on_response(response: httpx.Response) -> None:
+    async def on_response(response: Any) -> None:
         if outgoing := response.request.extensions.pop(_OUTGOING, None):
             await allowed.check_response(outgoing, io, response, response.request.extensions.get(_FOLLOWS, True))
             if response.is_closed:
                 await outgoing.hold_keys(io)
             elif outgoing.keys:
-                response.stream = _ReceiptBody(response.stream, outgoing)
+                response.stream = receipt_body(response.stream, outgoing)
 
     response_hook = on_response if is_async else lambda response: run(on_response(response))
 
     # No event hook runs when a request fails.
     unhooked: Any = client.send
 
-    def inner(request: httpx.Request, **options: Any) -> Any:
+    def inner(request: Any, **options: Any) -> Any:
         # It comes first, because the application's hooks may raise. They may also have replaced the list.
         if response_hook not in (hooks := client.event_hooks["response"]):
             hooks.insert(0, response_hook)
@@ -107,18 +137,18 @@ def install(client: Client, origins: Iterable[str]) -> Client:
         request.extensions[_FOLLOWS] = follows if isinstance(follows, bool) else client.follow_redirects
         return unhooked(request, **options)
 
-    def send(request: httpx.Request, **options: Any) -> Any:
+    def send(request: Any, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = inner(request, **options)
             if (binding := responded(response)) and not response.is_closed:
-                response.stream = _Body(response.stream, binding)
+                response.stream = body(response.stream, binding)
         return response
 
-    async def async_send(request: httpx.Request, **options: Any) -> Any:
+    async def async_send(request: Any, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = await inner(request, **options)
             if (binding := responded(response)) and not response.is_closed:
-                response.stream = _AsyncBody(response.stream, binding)
+                response.stream = async_body(response.stream, binding)
         return response
 
     client.event_hooks["request"].append(on_request if is_async else lambda request: run(on_request(request)))

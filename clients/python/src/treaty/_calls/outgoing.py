@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Mapping
 
-from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding
+from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding, log
 from .._coordinator import NEWEST_LEVEL, in_test_mode, process_compat
 from .._errors import Conflict, Diagnosis, Error, RolledBack, row_token
 from .._escape import PARTICIPANT_REMEDY, check_unbound_call, warn_once
@@ -74,6 +74,8 @@ class Outgoing:
             why = f"{self._name} has refused a write: {PARTICIPANT_REMEDY}"
             if self.binding.execution:
                 self.binding.execution.refusal = why
+            else:  # nothing else remains of it, if the participant's code swallows the error
+                log.warning("%s", why)
             return why
         if not self._compat.refuses_unjoined_reads:
             return None

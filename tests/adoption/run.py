@@ -71,6 +71,7 @@ class Service:
             DATABASE_URL=self.new_url,
             PROXY=f"mysql://127.0.0.1:{self.proxy_port}",
             COORDINATOR=self.w.coordinator,
+            DATA_DIR=self.w.tc.data,
         )
         return shlex.split(text)
 
@@ -190,7 +191,7 @@ class Adoption:
     def go_there_and_back(self):
         self.serve("plain services")
         for service in self.services:
-            service.run("token create")
+            service.run("token create", {k: v for k, v in self.w.tc.environment().items() if "TOKEN" not in k})
             service.prepare()
         self.deploy(3, *self.services)
         self.deploy(4, *self.services)

@@ -217,8 +217,15 @@ PROBES: dict[str, Callable[[Service], bool]] = {
     "listed service cannot write": calls_read_only,
 }
 STRICT_TESTS = "tests/live/at/at_strict_test.c"
+SESSION_TESTS = "tests/clients/python/session_test.py"
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
+    "its request's session": (SESSION_TESTS, "test_only_the_outermost_block_acts_and_none_in_the_test_mode_or_below"),
+    "the package's own error": (SESSION_TESTS, "test_the_drivers_error_is_the_cause_only_with_0_9"),
+    "leaves its own local transaction open": (
+        "clients/python/tests/test_testing.py",
+        "test_a_block_must_end_its_own_local_transaction",
+    ),
     "its own idle caller": ("tests/clients/deadlock_cases.py", "a_wait_for_the_own_caller_fails_only_with_0_9"),
     "wrapped connection refuses": (STRICT_TESTS, "test_the_variables_decide_for_an_ordinary_handle"),
     "`treaty_at_wait_keys()`": (STRICT_TESTS, "test_a_read_by_key_waits_on_a_strict_handle"),
@@ -283,6 +290,9 @@ ELSEWHERE = {
 }
 # The name of each row in the packages, which spell it in their own case.
 NAMES = {
+    "its request's session": "renews_sessions",
+    "the package's own error": "wraps_driver_errors",
+    "leaves its own local transaction open": "fails_open_test_transactions",
     "its own idle caller": "relies_on_detector",
     "stay locked until the decision": "keeps_row_locks",
     "member of a service role": "inherits_waiting_reads",

@@ -22,7 +22,11 @@ LANGUAGES = ["python", "go", "typescript", "java"]
 REPEAT_EVERY = len(LANGUAGES)  # so one language repeats each case
 # Modules of `check` that repeat another one on a second driver, version or database.
 REPEATED_MODULES = {
-    "python": ["psycopg2/direct_test.LockingReads/undecided", "sqlalchemy-2.1/sqlalchemy_test"],
+    "python": [
+        "psycopg2/direct_test.LockingReads/undecided",
+        "sqlalchemy-2.1/sqlalchemy_test",
+        "sqlalchemy-2.1/session_test",
+    ],
     "typescript": ["postgres/undecided"],
     "java": ["open-in-view/mysql"],
 }

@@ -10,6 +10,7 @@ import httpx
 import pytest
 from sqlalchemy import create_engine, text
 from sqlalchemy.exc import OperationalError
+from sqlalchemy.orm import Session
 
 import treaty
 import treaty.httpx
@@ -127,3 +128,38 @@ def test_an_unset_level_gives_a_warning_that_pytest_shows(
     monkeypatch.setattr("treaty._coordinator._unset_warning", threading.Lock())
     with pytest.warns(UserWarning, match="set TREATY_COORDINATOR_URL"), treaty.transaction("pay"):
         pass
+
+
+@pytest.mark.parametrize("in_fixture", [False, True])
+def test_a_block_must_end_its_own_local_transaction(
+    treaty_test: Recorder, client: treaty.Client, in_fixture: bool
+) -> None:
+    engine, newest = treaty.sqlalchemy.install(create_engine("sqlite://")), treaty.Client(compat="0.9")
+    write = text("INSERT INTO t VALUES (1)")
+    with engine.connect() as db:
+        db.execute(text("CREATE TABLE t (n)"))
+        db.execute(write) if in_fixture else db.commit()
+        session = Session(db, join_transaction_mode="create_savepoint")
+        newest.retry("commits", lambda: (session.execute(write), session.commit(), session.execute(text("SELECT 1"))))
+        session.rollback()
+        with pytest.raises(treaty.RolledBack, match="still open"):
+            newest.retry("forgets", lambda: session.execute(write))
+        newest.retry("began earlier", lambda: session.execute(write))
+        session.rollback()
+        client.retry("released", lambda: session.execute(write))
+    assert [block.outcome for block in treaty_test.blocks] == ["committed", "rolled back", "committed", "committed"]
+
+
+def test_a_session_that_has_only_read_is_no_fixture(treaty_test: Recorder, client: treaty.Client) -> None:
+    newest, write = treaty.Client(compat="0.9"), text("INSERT INTO t VALUES (1)")
+    with Session(treaty.sqlalchemy.install(create_engine("sqlite://"))) as session:
+        session.execute(text("CREATE TABLE t (n)"))
+        newest.retry("after a fixture's write", lambda: session.execute(write))
+        session.commit()
+        with session.begin():
+            newest.retry("in a fixture's begin()", lambda: session.execute(write))
+        session.execute(text("SELECT * FROM t"))
+        transaction = session.get_transaction()
+        with pytest.raises(treaty.RolledBack, match="still open"):
+            newest.retry("after a login", lambda: session.execute(write))
+        assert session.get_transaction() is transaction

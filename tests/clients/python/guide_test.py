@@ -76,6 +76,7 @@ class Guide(unittest.TestCase):
                 "views.py",
                 "tests.py",
                 "pools.py",
+                "buy.py",
                 "api.py",
                 "wallet.py",
                 "routes.py",
@@ -183,6 +184,13 @@ class Guide(unittest.TestCase):
         result, xid = checkout(treaty.current_xid)
         self.assertEqual((result, outcome(xid)), ("done", "Committed"))
         self.assertEqual(checkout(lambda: treaty.rollback(treaty.current_xid())), ("failed", None))
+        for error, expected in (
+            (psycopg.errors.SerializationFailure, "busy"),
+            (treaty.Unavailable("down"), "busy"),
+            (treaty.Refused("no", code="NoMoney"), "declined"),
+        ):
+            with mock.patch("treaty._client.backoff", return_value=0):
+                self.assertEqual(checkout(mock.Mock(side_effect=error))[0], expected)
 
     def test_effects(self):
         calls = mock.Mock(**{"work.side_effect": [treaty.Conflict("locked"), 7]})
@@ -258,6 +266,23 @@ class Guide(unittest.TestCase):
         self.assertEqual(asyncio.run(take_twice(app, {})), [400, 400])
         self.assertEqual(asyncio.run(take_twice(app, {"Idempotency-Key": "apple"})), [200, 200])
         self.assertEqual(SQL["mysql"]("SELECT n FROM stock"), [("3",)])
+
+    def test_a_route_buys_with_the_session_of_its_login(self) -> None:
+        class Base(sqlalchemy.orm.DeclarativeBase):
+            pass
+
+        class Buyer(Base):
+            __tablename__ = "buyers"
+            id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+            balance = sqlalchemy.Column(sqlalchemy.Integer)
+
+        async def buy() -> int:
+            async with httpx.AsyncClient(transport=httpx.ASGITransport(scope["app"])) as client:
+                return (await client.post(URL + "/buy")).status_code
+
+        SQL["mysql"]("CREATE TABLE buyers (id int PRIMARY KEY, balance int); INSERT INTO buyers VALUES (1, 100)")
+        scope = example("buy.py", example("api.py", {"Buyer": Buyer}))
+        self.assertEqual((asyncio.run(buy()), SQL["mysql"]("SELECT balance FROM buyers")), (200, [("70",)]))
 
     def serve_wallet(self, serves=True):
         """Returns the scope of wallet.py, and a function that reads balance and frozen."""

@@ -275,8 +275,9 @@ class Handlers(Case):
 class SessionOutlivesTheAttempt(Case):
     """As Flask-SQLAlchemy's db.session does, which lasts as long as the request."""
 
-    def run_against_a_rival(self, engine: sqlalchemy.Engine, style: str, rolls_back: bool) -> None:
+    def run_against_a_rival(self, engine: sqlalchemy.Engine, style: str, rolls_back: bool, is_newest: bool) -> None:
         self.setUp()
+        client = treaty.Client(compat="0.9" if is_newest else "0.8")
         with treaty.outside(), engine.begin() as db:
             db.execute(sqlalchemy.insert(Item).values(id=self.prefix))
         increment = sqlalchemy.update(Item).where(Item.id == self.prefix).values(n=Item.n + 1)
@@ -303,18 +304,18 @@ class SessionOutlivesTheAttempt(Case):
                 raise
 
         with Session(engine) as session:
-            if rolls_back:
-                treaty.retry("test", work)
+            if rolls_back or is_newest:
+                client.retry("test", work)
             else:
                 with self.assertRaises(Exception) as caught:
-                    treaty.retry("test", work)
+                    client.retry("test", work)
                 self.assertIn("must call rollback()", str(getattr(caught.exception, "__notes__", caught.exception)))
         self.assertGreater(len(xids), 1)
-        self.assertEqual(outcome(xids[-1]), "Committed" if rolls_back else "Rollbacked")
+        self.assertEqual(outcome(xids[-1]), "Committed" if rolls_back or is_newest else "Rollbacked")
         with treaty.outside(), Session(engine) as fresh:
-            self.assertEqual(fresh.get_one(Item, self.prefix).n, 1 + rolls_back)
+            self.assertEqual(fresh.get_one(Item, self.prefix).n, 1 + (rolls_back or is_newest))
 
-    def test_it_needs_a_rollback_and_the_error_says_so(self) -> None:
+    def test_below_0_9_it_needs_a_rollback_and_the_error_says_so(self) -> None:
         for way, driver in (
             ("POSTGRESQL_PROXY", "psycopg"),
             ("POSTGRESQL_DIRECT", "psycopg"),
@@ -323,6 +324,6 @@ class SessionOutlivesTheAttempt(Case):
             url = ENV[way + "_URL"].replace(":", f"+{driver}:", 1)
             engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(url))
             self.addCleanup(engine.dispose)
-            for style, rolls_back in product(("update", "orm", "callee"), (True, False)):
-                with self.subTest((way, style, rolls_back)):
-                    self.run_against_a_rival(engine, style, rolls_back)
+            for case in product(("update", "orm", "callee"), (True, False), (True, False)):
+                with self.subTest((way, *case)):
+                    self.run_against_a_rival(engine, *case)

@@ -12,8 +12,9 @@ import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
+from itertools import product
 from typing import Annotated
 from unittest import mock
 
@@ -198,11 +199,14 @@ class UnfinishedWork(Case):
             lambda item: setattr(item, "n", 70),
             session.delete,
         ):
-            for why in ("unflushed", None):
+            for why, is_in_begin in product(("unflushed", None), (True, False)):
+                if is_in_begin:  # so the failed block does not roll it back
+                    session.begin()
                 item = session.get(Item, self.prefix)
                 with self.undone(why):
                     change(item)
-                with treaty.outside(), self.assertRaisesRegex(treaty.Error, "session.rollback"):
+                refusal = self.assertRaisesRegex(treaty.Error, "session.rollback") if is_in_begin else nullcontext()
+                with treaty.outside(), refusal:
                     session.commit()
                 session.rollback()
         with treaty.transaction("test"):

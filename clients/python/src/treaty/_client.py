@@ -52,6 +52,8 @@ from ._errors import (
     rollback_hung,
 )
 from ._escape import check_beside_barrier, check_independent_call, check_unjoined
+from ._hook.attempts import Attempt, new_attempt
+from ._hook.driver_errors import comes_from_conflict, is_driver_error, may_follow_rollback
 from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run
 from ._queue import Queue, QueueFailed, QueueTimeout
 
@@ -62,6 +64,7 @@ T = TypeVar("T")
 ROLLBACK_WAIT = 3.0
 IN_FLIGHT_WAIT = 2.0
 UNDO_POLL = 0.25
+STATUS_TIME = 2.0
 COMMIT_STATUSES = (
     "Committing",
     "AsyncCommitting",
@@ -121,6 +124,7 @@ class Transaction:
 
     xid: str
     _binding: Binding = field(default_factory=current_binding, repr=False, compare=False)
+    _attempt: Attempt = field(default_factory=Attempt, repr=False, compare=False)
 
     @property
     def hung(self) -> bool:
@@ -191,6 +195,12 @@ def _hold_response(request: Binding, block: Binding, outcome: Outcome) -> None:
 def _add_note(error: BaseException, note: str) -> None:
     """Unlike add_note(), this also works on a frozen dataclass."""
     vars(error)["__notes__"] = [*getattr(error, "__notes__", ()), note]
+
+
+def _may_come_from_reused_session(error: Exception, failed: Attempt) -> bool:
+    if failed.kept_session and type(error) is Error:  # a flush of the failed attempt's changes is refused
+        return True
+    return not isinstance(error, RolledBack) and may_come_from_open_transaction(error)
 
 
 def _mark_hung(error: BaseException, note: str) -> None:
@@ -338,9 +348,10 @@ class AsyncClient:
         with suppress(RolledBack):
             await self._post("transactions", xid, "rollback", {"why": why, "wait_ms": _ms(wait)})
 
-    async def _read(self, xid: str) -> dict[str, Any]:
+    async def _read(self, xid: str, within: float | None = None) -> dict[str, Any]:
+        path = "transactions/" + quote(checked(xid), safe=":")
         return await self._coordinator.request(
-            self._io, f"reading {xid}", "transactions/" + quote(checked(xid), safe=":"), None, xid=xid, harmless=True
+            self._io, f"reading {xid}", path, None, xid=xid, harmless=True, within=within
         )
 
     async def status(self, xid: str) -> str:
@@ -372,6 +383,7 @@ class AsyncClient:
 
         Raises:
             RolledBack: The transaction could not commit.
+            Conflict: It has met a lock conflict. Below compat 0.9, a statement's is the driver's own error.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid.
         """
         outer = current_binding()
@@ -381,6 +393,8 @@ class AsyncClient:
                 async with self._join(outer, outer.xid):
                     yield Transaction(outer.xid, outer)
             return
+        attempt = new_attempt(outer, self._coordinator.compat, is_async=not isinstance(self._io, BlockingIO))
+        await attempt.prepare()
         if new and not outer.barrier and not outer.is_read_only:
             xid = await self._begin(name, timeout, ordered, business_key)
         else:
@@ -393,8 +407,9 @@ class AsyncClient:
             _hold_response(outer, binding, outcome)
         committing = False
         try:
-            async with self._body(binding):
-                yield Transaction(xid, binding)
+            with attempt.running(binding):
+                async with self._body(binding):
+                    yield Transaction(xid, binding, attempt)
             committing = True
             await self._commit(xid, wait)
         except BaseException as error:
@@ -402,15 +417,41 @@ class AsyncClient:
                 if not isinstance(error, Exception):  # a cancellation cannot carry the xid
                     log.warning("commit of %s was interrupted; its outcome is unknown", xid)
                 raise
-            await self._fail(binding, xid, error)
-            _report_hung(binding, error)
-            if binding.outcome:
-                await self._io.shield(outcome.decide(False))
+            replacement = None
+            try:
+                if isinstance(error, Exception):
+                    await attempt.roll_back()  # first, because the undo needs the rows that a session has locked
+                    replacement = await self._documented_error(binding, xid, error)
+            finally:
+                await self._fail(binding, xid, error)
+                _report_hung(binding, replacement or error)
+                if binding.outcome:
+                    await self._io.shield(outcome.decide(False))
+            if replacement and binding.outcome:  # else it was committed by its xid
+                raise replacement from error
             if isinstance(error, Unknown) and error.xid == xid:
                 # After Unknown the caller would repeat the commit, here of half the work.
                 raise RolledBack(f"{xid} is rolled back: {error}", xid=xid) from error
             raise
         await self._io.shield(outcome.decide(True))
+
+    async def _documented_error(self, binding: Binding, xid: str, error: Exception) -> Error | None:
+        """The error that leaves a block in place of a driver's. It must precede the block's own rollback."""
+        if not (binding.compat.wraps_driver_errors and is_driver_error(error)):
+            return None
+        if comes_from_conflict(error, has_swallowed_one=bool(binding.conflicts)):
+            cause = str(error).partition("\n")[0]
+            why = f"{xid} has failed with a lock conflict; run the transaction again: {cause}"
+            return Conflict(why, xid=xid, code="lock_conflict")
+        if may_follow_rollback(error):
+            with suppress(Error):  # unconfirmed, so the driver's error says more
+                if "Rollback" in (status := (await self._read(xid, STATUS_TIME))["status"]):
+                    return RolledBack(
+                        f"{xid} was rolled back ({status}) before its block ended, so a statement was refused;"
+                        " begin a new transaction",
+                        xid=xid,
+                    )
+        return None
 
     @asynccontextmanager
     async def _join(self, binding: Binding, xid: str) -> AsyncIterator[None]:
@@ -457,8 +498,8 @@ class AsyncClient:
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
         A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a session
-        or connection that outlives it, such as Flask-SQLAlchemy's db.session.
+        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a connection
+        that outlives it. Below 0.9, that includes a session such as Flask-SQLAlchemy's db.session.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
@@ -473,6 +514,7 @@ class AsyncClient:
 
         Raises:
             RolledBack: The transaction could not commit.
+            Conflict: A lock conflict has outlasted the attempts. Below compat 0.9, a statement's is the driver's error.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
         """
         if attempts < 1:
@@ -483,13 +525,15 @@ class AsyncClient:
         queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat.queues_for_rows)
         failures = 0
         conflict: Exception | None = None
+        failed = Attempt()  # the last one that has run work()
         while True:
-            block = Binding(None)
+            block, attempt = Binding(None), Attempt()
             try:
                 async with self.transaction(name, **options) as transaction:
-                    block = transaction._binding
+                    block, attempt = transaction._binding, transaction._attempt
                     if not joins:
                         await queue.take_turn(block, transaction.xid, is_last=failures + 1 >= attempts)
+                        await attempt.follow(failed)
                     return await work()
             except QueueTimeout as timeout:
                 assert conflict
@@ -501,8 +545,9 @@ class AsyncClient:
                 failures, conflict = failures + 1, error
                 hidden_conflict = block.conflicts or block.conflicted and block.compat.retries_callee_conflicts
                 conflicted = is_conflict(error) or block.failed and hidden_conflict
-                if failures > 1 and not conflicted and may_come_from_open_transaction(error):
-                    _add_note(error, _REUSED_SESSION)
+                if failures > 1 and not conflicted and _may_come_from_reused_session(error, failed):
+                    _add_note(error, failed.kept_session or _REUSED_SESSION)
+                failed = attempt
                 if (
                     joins
                     or failures >= attempts
@@ -517,6 +562,9 @@ class AsyncClient:
                         f"retry gave up, because the rollback of {block.xid} {why}; some of its"
                         f" changes may remain, see `treaty tx show {block.xid}`",
                     )
+                    raise
+                if attempt.lost_change:
+                    _add_note(error, attempt.lost_change)
                     raise
                 if queue.note_conflict(block, error):
                     continue
@@ -901,6 +949,7 @@ class Client:
 
         Raises:
             RolledBack: The transaction could not commit.
+            Conflict: It has met a lock conflict. Below compat 0.9, a statement's is the driver's own error.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid.
         """
         return Block(
@@ -917,8 +966,8 @@ class Client:
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
         A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a session
-        or connection that outlives it, such as Flask-SQLAlchemy's db.session.
+        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a connection
+        that outlives it. Below 0.9, that includes a session such as Flask-SQLAlchemy's db.session.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
@@ -933,6 +982,7 @@ class Client:
 
         Raises:
             RolledBack: The transaction could not commit.
+            Conflict: A lock conflict has outlasted the attempts. Below compat 0.9, a statement's is the driver's error.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
         """
 

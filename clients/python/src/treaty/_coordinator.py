@@ -38,6 +38,9 @@ class _Since:
 class _Behaviours:
     """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
 
+    renews_sessions = _Since(9)
+    wraps_driver_errors = _Since(9)
+    fails_open_test_transactions = _Since(9)
     relies_on_detector = _Since(9)
     keeps_row_locks = _Since(9)
     inherits_waiting_reads = _Since(9)

@@ -36,6 +36,7 @@ from ._hook.statements import (
     set_xid_sql,
     text_of,
 )
+from ._hook.test_mode import watch_own_write
 from ._hook.unbound import lacks_context, refuse_stray_sql
 
 log = logging.getLogger("treaty")
@@ -129,8 +130,21 @@ def _run_direct(connection: Any, session: BlockingSession, statement: Callable[[
     return result
 
 
+def _watch_in_test_mode(connection: Any, sql: Any) -> None:
+    """atomic() turns autocommit off, as an application's manual transaction does."""
+    if not connection.autocommit:
+        writes = vars(connection).setdefault("treaty_test_writes", object())  # until the local transaction ends
+        watch_own_write(
+            sql,
+            getattr(connection, "treaty_began_in", None),
+            connection,
+            lambda: vars(connection).get("treaty_test_writes") is writes,
+        )
+
+
 def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
     if in_test_mode():
+        _watch_in_test_mode(context["connection"], sql)
         return execute(sql, params, many, context)
     with noting_statement((sql, params)):
         return _execute_hooked(execute, sql, params, many, context)
@@ -243,6 +257,7 @@ def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -
 
 def _end_in_session(verb: str, end: Callable[..., None], connection: Any) -> None:
     _proxied(connection).note(verb)
+    vars(connection).pop("treaty_test_writes", None)
     if not (session := _session(connection)):
         return end(connection)
     was_involved = session.core.is_involved
@@ -299,6 +314,8 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
 
 def _set_autocommit(set_autocommit: Callable[..., None], connection: Any, *args: Any, **kwargs: Any) -> None:
     _proxied(connection).note("SET autocommit")
+    if in_test_mode():
+        connection.treaty_began_in = current_binding().xid
     set_autocommit(connection, *args, **kwargs)
 
 

@@ -184,8 +184,13 @@ def may_come_from_open_transaction(error: BaseException) -> bool:
     )
 
 
+def has_errno(error: BaseException, number: int) -> bool:
+    """True if the error or its cause is MySQL's error of that number."""
+    return any(cause.args[:1] == (number,) for cause in _causes(error))
+
+
 def is_mysql_duplicate(error: BaseException) -> bool:
-    return any(cause.args[:1] == (1062,) for cause in _causes(error))
+    return has_errno(error, 1062)
 
 
 def conflict_key(error: BaseException) -> object:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import partial, partialmethod
+from itertools import count
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -33,9 +34,11 @@ from ._hook.statements import (
     text_of,
 )
 from ._hook.unbound import refuse_stray_sql
+from ._sessions.held import held_after
 
 T = TypeVar("T")
 
+clock = count(1)  # orders checkouts and the transactions of sessions
 _KEY = "treaty.raw"  # in the pool entry's record_info
 _LOCK_KEY = "treaty.lock"  # there too, but it outlives the checkout
 _SETS_XID = re.compile(r"\s*SET\s+(?:SESSION\s+)?treaty_xid", re.IGNORECASE)
@@ -100,7 +103,13 @@ class ConnectionLock:
         link = _link(dialect, dbapi) if dialect.name == "postgresql" else None
         self.session = link and BlockingSession(Session(link, _targets.setdefault(dialect, Target())))
         self.proxied = ProxiedWrites()
+        self.checked_out_at = 0
+        self.holds: str | None = None  # what the end of this checkout's local transaction would store or drop
         self._io = _GreenletIO(dbapi) if dialect.is_async else BlockingIO()
+
+    def note_statement(self, sql: str, is_stream: bool) -> None:
+        if not self.holds:
+            self.holds = "is streaming a result" if is_stream else held_after(sql)
 
     def tracking(self, dialect: Dialect, sql: str, cursor: Any) -> AbstractContextManager[None]:
         """Surrounds a statement through a proxy; see ProxiedWrites.statement()."""
@@ -222,6 +231,7 @@ class _Checkout:
         cursor = self._dbapi.cursor(*args, **kwargs)
         if sys._getframe(1).f_globals.get("__name__", "").startswith("sqlalchemy."):
             return cursor  # the engine's events cover it
+        self.lock.holds = self.lock.holds or "has lent its connection to a driver's cursor"
         if in_test_mode() and self._dialect.name == "sqlite":  # its cursor cannot change its class
             return cursor
         # A subclass passes the type checks of the driver's helpers, which a wrapper would fail.
@@ -369,6 +379,7 @@ class _Checkout:
 
 def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
     checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
+    checkout.lock.checked_out_at, checkout.lock.holds = next(clock), None
     vars(pooled).update(
         cursor=checkout.cursor, commit=partial(checkout.end, "commit"), rollback=partial(checkout.end, "rollback")
     )

@@ -4,7 +4,7 @@ A block does not commit while such a change is unflushed, and no flush stores it
 Nor does a barrier commit while a session on its connection has one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache, partial, wraps
 from typing import Any
@@ -21,6 +21,7 @@ hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its 
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
 # The changed sessions of each barrier's connection. A handler's session would be freed when it returns.
 _barrier_sessions: dict[object, set[Session]] = {}
+before_change: list[Callable[[Session, InstanceState[Any]], None]] = []  # for an object that is about to change
 
 
 @contextmanager
@@ -52,32 +53,32 @@ def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
         session.info.setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
         binding.watch(
             session,
-            partial(_has_unflushed, session, binding.xid),
+            partial(has_unflushed, session, binding.xid),
             "an ORM session has unflushed changes; commit the session before the block or the request ends",
         )
 
 
-def _is_hooked(session: Session, state: InstanceState[Any]) -> bool:
+def is_hooked(session: Session, state: InstanceState[Any]) -> bool:
     try:
         return session.get_bind(state.mapper).dialect in hooked
     except Exception:  # a sharded session cannot tell from the mapper alone
         return True
 
 
-def _has_unflushed(session: Session, xid: str) -> bool:
+def has_unflushed(session: Session, xid: str) -> bool:
     deleted = session.deleted
     return any(
         (instance := state.obj()) is not None
         and state.session is session
         and (state.pending or instance in deleted or session.is_modified(instance))
-        and _is_hooked(session, state)
+        and is_hooked(session, state)
         for state in list(session.info.get(_KEY, {}).get(xid, ()))
     )
 
 
 def _before_flush(session: Session, *rest: Any) -> None:
     for xid in session.info.get(_KEY, ()):
-        if xid != current_xid() and _has_unflushed(session, xid):
+        if xid != current_xid() and has_unflushed(session, xid):
             raise Error(
                 f"this session has changes that were made in {xid}, and cannot store them"
                 " outside it; call session.rollback() after a block has failed",
@@ -107,12 +108,17 @@ def install() -> None:
 
     @wraps(modified)
     def on_modified(state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
+        if session := state.session:
+            for listener in before_change:
+                listener(session, state)
         modified(state, *args, **kwargs)
         if state.session_id:
             _note_change(state.session, state)
 
     @wraps(delete)
     def on_delete(session: Session, state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
+        for listener in before_change:
+            listener(session, state)
         delete(session, state, *args, **kwargs)
         _note_change(session, state)
 

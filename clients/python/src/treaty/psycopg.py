@@ -32,6 +32,7 @@ from ._hook.conflicts import noting_statement
 from ._hook.private import require, require_call, unsupported
 from ._hook.proxied import ProxiedWrites
 from ._hook.statements import LocalTransaction, ends_transaction, may_write, set_xid_sql, text_of
+from ._hook.test_mode import watch_own_write
 from ._hook.unbound import refuse_stray_sql
 
 if TYPE_CHECKING:
@@ -100,7 +101,10 @@ class _Hook(psycopg.BaseConnection[Any]):
     # Through a proxy.
     _local: LocalTransaction | None = None
     _writing = False  # the last statement was a write
-    # Without one.
+    # In the test mode.
+    _began_in: str | None = None  # the xid under which the open local transaction began
+    _begins = 0  # tells that one from later ones
+    # Without a proxy.
     _in_statement = False
     _recorded: list[str] | None = None  # the commands of a generator that controls the transaction
     _stream: tuple[AbstractAsyncContextManager[Stream], Stream] | None = None  # of an unfinished copy() or stream()
@@ -336,8 +340,21 @@ class _Hook(psycopg.BaseConnection[Any]):
                 self._local.before_commit()
         self._writing = False
 
+    def _watch_in_test_mode(self, sql: str) -> None:
+        if self.pgconn.transaction_status == TransactionStatus.IDLE:  # the next local transaction begins here
+            self._began_in, self._begins = current_binding().xid, self._begins + 1
+        begins = self._begins
+        if classify(sql).kind is Kind.QUERY:
+            watch_own_write(
+                sql,
+                self._began_in,
+                self,
+                lambda: self._begins == begins and self.pgconn.transaction_status in _IN_TRANSACTION,
+            )
+
     def _exec_command(self, command: Any, *args: Any, **kwargs: Any) -> PQGen[Any]:
         if in_test_mode():
+            self._watch_in_test_mode("")
             return super()._exec_command(command, *args, **kwargs)
         if self._recorded is not None:
             self._recorded.append(
@@ -354,7 +371,11 @@ class _Hook(psycopg.BaseConnection[Any]):
         return super()._exec_command(command, *args, **kwargs)
 
     def _start_query(self) -> PQGen[None]:
-        if self._in_statement or in_test_mode():
+        if in_test_mode():
+            yield from super()._start_query()
+            query = sys._getframe(1).f_locals.get("query")
+            return self._watch_in_test_mode("" if query is None else text_of(query, self))
+        if self._in_statement:
             return (yield from super()._start_query())
         if self._treaty.is_direct:
             raise unsupported("psycopg", "it runs a statement in an operation that the hook does not know")

@@ -4,13 +4,14 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar
-from weakref import WeakValueDictionary
+from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
-from sqlalchemy import Connection, Engine, TextClause, event, text
+from sqlalchemy import Connection, Engine, TextClause, Transaction, event, text
 from sqlalchemy.engine.default import DefaultExecutionContext
 
 from . import _barrier, _raw, _session
-from ._context import current_binding
+from ._sessions import attempt
+from ._context import current_binding, current_xid
 from ._coordinator import in_test_mode
 from ._direct.links import query_of
 from ._direct.session import iterate
@@ -24,6 +25,7 @@ from ._hook.statements import (
     ends_transaction,
     may_write,
 )
+from ._hook.test_mode import watch_own_write
 from ._hook.unbound import refuse_stray_sql
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
@@ -35,6 +37,9 @@ AnyEngine = TypeVar("AnyEngine", bound="Engine | AsyncEngine")
 
 # An entry lives as long as the block or the request that watches it.
 _locals: WeakValueDictionary[int, LocalTransaction] = WeakValueDictionary()
+# In the test mode: the xid under which each transaction or savepoint began, and each connection's latest.
+_began_in: WeakKeyDictionary[Transaction | Connection, str | None] = WeakKeyDictionary()
+_written: WeakSet[Transaction] = WeakSet()  # in the test mode too
 
 
 def install(engine: AnyEngine) -> AnyEngine:
@@ -45,12 +50,15 @@ def install(engine: AnyEngine) -> AnyEngine:
     target: Any = getattr(engine, "sync_engine", engine)
     require("SQLAlchemy", DefaultExecutionContext, "_is_server_side")
     _session.install()
+    attempt.install()
     if target.dialect not in _session.hooked:
         event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))
         event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
     _listen_once(target.dialect, handle_error=_on_error, **_EXECUTORS)
-    _listen_once(target, after_cursor_execute=_after_execute, commit=_before_commit)
+    _listen_once(
+        target, after_cursor_execute=_after_execute, commit=_before_commit, begin=_note_begin, savepoint=_note_begin
+    )
     return engine
 
 
@@ -84,15 +92,48 @@ class _ServerCursor:
     __iter__ = iterate
 
 
+def _open_transactions(connection: Connection) -> Sequence[Transaction]:
+    """The root and the innermost savepoint. A new one has no object yet at its event, so it gets its xid here."""
+    found = [each for each in (connection.get_transaction(), connection.get_nested_transaction()) if each]
+    for transaction in found:
+        _began_in.setdefault(transaction, _began_in.get(connection))
+    return found
+
+
+def _note_begin(connection: Connection, *savepoint: object) -> None:
+    if in_test_mode():
+        _open_transactions(connection)
+        _began_in[connection] = current_xid()
+
+
+def _watch_in_test_mode(connection: Connection, statement: str) -> None:
+    """Inside a fixture's transaction, a session's own transaction is a savepoint."""
+    with suppress(NotImplementedError):  # the test's dialect cannot tell
+        if _in_autocommit(connection):
+            return
+    if attempt.is_in_outer_begin(connection):
+        return
+    if (root := connection.get_transaction()) and root not in _written:
+        if attempt.is_implicit_transaction(connection):  # after a login's read, production would begin anew
+            _began_in[root] = current_xid()
+        if may_write(statement):
+            _written.add(root)
+    for transaction in _open_transactions(connection):
+        watch_own_write(statement, _began_in[transaction], transaction, partial(getattr, transaction, "is_active"))
+
+
 def _run_statement(method: str, cursor: Any, statement: str, *rest: Any) -> bool:
     """Replaces the dialect's `method`, so that the SET and the statement run under one lock."""
     if in_test_mode():
+        _watch_in_test_mode(rest[-1].root_connection, statement)
         return False
     context, binding = rest[-1], current_binding()
     connection: Connection = context.root_connection
     dialect: Any = connection.dialect
     dbapi, needs_xid = connection.connection.dbapi_connection, not ends_transaction(statement)
     lock = _raw.lock_of(dialect, connection.connection)
+    attempt.note_statement(connection)
+    lock.note_statement(statement, is_stream=context._is_server_side)
     listeners = list(getattr(dialect.dispatch, method))
     later = listeners[listeners.index(_EXECUTORS[method]) + 1 :]
     noting = noting_statement((statement, rest[:-1]))

@@ -1,0 +1,38 @@
+"""The points of a block at which an ORM's hook looks after the sessions that outlive it."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+
+from .._context import Binding
+from .._coordinator import Compat, in_test_mode
+
+
+class Attempt:
+    """One run of an outermost block. This class does nothing; _sessions/attempt.py has SQLAlchemy's."""
+
+    kept_session: str | None = None  # after roll_back(): the note for an error of the next attempt
+    lost_change: str | None = None  # after roll_back(): why no attempt may follow
+
+    async def prepare(self) -> None:
+        """Runs before the global transaction begins."""
+
+    def running(self, block: Binding) -> AbstractContextManager[None]:
+        """Surrounds the block's code."""
+        return nullcontext()
+
+    async def follow(self, failed: "Attempt") -> None:
+        """Runs in the block, after retry() has queued and before the application's code."""
+
+    async def roll_back(self) -> None:
+        """Runs after a failure, before the global rollback. It raises no Exception."""
+
+
+factories: list[Callable[[bool], Attempt]] = []  # at most one; it takes `is_async`
+
+
+def new_attempt(outer: Binding, compat: Compat, is_async: bool) -> Attempt:
+    """The sessions around an inner block belong to the enclosing one, and those in the test mode to a fixture."""
+    is_inner = outer.xid or outer.barrier or outer.enclosing and not outer.enclosing.ended
+    if not factories or is_inner or in_test_mode() or not compat.renews_sessions:
+        return Attempt()
+    return factories[0](is_async)

@@ -1,0 +1,1 @@
+"""Lets a block use the SQLAlchemy sessions of its request. clients/README.md has the rules."""

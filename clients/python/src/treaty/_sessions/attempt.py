@@ -1,0 +1,356 @@
+"""What an outermost block does to the sessions that outlive it.
+
+- At its start, it ends the local transactions of its caller's sessions that have only read.
+- While it runs, a query or get() reloads the objects from before it.
+- After a failure, it rolls back the local transactions that began in it.
+"""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import cache, partial
+from typing import Any
+from weakref import WeakKeyDictionary, ref
+
+from sqlalchemy import Connection, event, inspect
+from sqlalchemy.orm import Mapper, QueryContext, Session, SessionTransaction, SessionTransactionOrigin
+from sqlalchemy.util.concurrency import in_greenlet
+
+from .. import _raw, _session
+from .._context import Binding, current_binding, log
+from .._coordinator import in_test_mode
+from .._hook import attempts
+from .objects import EarlierObjects, State
+from .owner import Owner, watch_requests
+
+_KEY = "treaty.transaction"  # in Session.info
+_BOUND = "is bound to a connection"
+_FOREIGN = "belongs to another task or thread"
+_LOST_CHANGE = (
+    "treaty.retry() did not run this function again: its session had unflushed changes from before the block, which"
+    " the next attempt would lack. Commit them before the block, or make them inside it"
+)
+
+
+@dataclass(eq=False)
+class _Local:
+    """The open transaction of a session."""
+
+    owner: Owner  # its latest user
+    attempt: "_Attempt | None"  # in which it began
+    began_at: int
+    connections: list[Connection] = field(default_factory=list)
+    is_flushing: bool = False
+    outer_begin: SessionTransaction | None = None  # in the test mode: a fixture's
+
+
+@dataclass(eq=False)
+class _Use:
+    """A session that a block has used."""
+
+    objects: EarlierObjects
+    has_earlier_change: bool  # unflushed at the block's start
+    why_kept: str | None = None  # of a transaction from before the block
+    has_lost_change: bool = False  # the earlier change was flushed in the block, or discarded
+    has_connected: bool = False  # to a hooked engine
+    is_rolled_back: bool = False
+
+
+_open: dict[int, ref[Session]] = {}  # the sessions whose transaction has a hooked connection
+_users: WeakKeyDictionary[Connection, ref[Session]] = WeakKeyDictionary()  # of those connections
+_running: dict[Binding, "_Attempt"] = {}
+
+
+def _local(session: Session) -> _Local | None:
+    return session.info.get(_KEY)
+
+
+def _session_of(connection: Connection) -> Session | None:
+    return reference() if (reference := _users.get(connection)) else None
+
+
+def _has_changes(session: Session) -> bool:
+    return bool(session.new or session.deleted or any(map(session.is_modified, session.dirty)))
+
+
+def _is_bound(session: Session, local: _Local) -> bool:
+    """The application has checked a bound connection out before the session's transaction began."""
+    return isinstance(session.bind, Connection) or any(
+        _raw.lock_of(each.dialect, each.connection).checked_out_at < local.began_at
+        for each in local.connections
+        if each.dialect in _session.hooked and not each.invalidated and not each.closed
+    )
+
+
+def _held_by(connection: Connection) -> str | None:
+    if connection.dialect not in _session.hooked:
+        return "also uses an engine without Treaty's hook"
+    if connection.invalidated or connection.closed:
+        return "has lost its connection"
+    if connection.get_execution_options() != connection.engine.get_execution_options():
+        return "has set options of its connection"
+    return _raw.lock_of(connection.dialect, connection.connection).holds
+
+
+def _why_kept(session: Session, local: _Local) -> str | None:
+    """None if the session has only read, so that ending its transaction stores and drops nothing."""
+    transaction = session.get_transaction()
+    if _is_bound(session, local):
+        return _BOUND
+    if session.in_nested_transaction() or transaction and transaction.origin is not SessionTransactionOrigin.AUTOBEGIN:
+        return "is inside begin()"
+    if _has_changes(session):
+        return "has unflushed changes"
+    if not session.is_active:
+        return "has a failed flush"
+    return next(filter(None, map(_held_by, local.connections)), None)
+
+
+def _end_reading(session: Session) -> None:
+    """A rollback would expire the objects."""
+    expires, session.expire_on_commit = session.expire_on_commit, False
+    try:
+        session.commit()
+    finally:
+        session.expire_on_commit = expires
+
+
+def _is_async(session: Session) -> bool:
+    extension = sys.modules.get("sqlalchemy.ext.asyncio")
+    return bool(extension and extension.async_session(session))
+
+
+async def _drive(session: Session, function: Callable[[], object]) -> None:
+    if _is_async(session) and not in_greenlet():
+        await sys.modules["sqlalchemy.ext.asyncio"].async_session(session).run_sync(lambda _: function())
+    else:
+        function()
+
+
+def _roll_back(session: Session, use: _Use) -> None:
+    session.rollback()
+    session.expire_all()  # the global rollback also undoes what the session has committed
+    use.objects.restore(can_load_lazily=not _is_async(session))
+    use.is_rolled_back = True
+
+
+class _Attempt(attempts.Attempt):
+    def __init__(self, is_async: bool) -> None:
+        self._is_async = is_async
+        self._xid = ""
+        self._uses: dict[Session, _Use] = {}
+
+    def use(self, session: Session) -> _Use:
+        """Must precede the block's first change of the session."""
+        if use := self._uses.get(session):
+            return use
+        use = self._uses[session] = _Use(EarlierObjects(session), _has_changes(session))
+        if (local := _local(session)) and local.attempt is not self:
+            use.why_kept = _why_kept(session, local) or (_FOREIGN if local.connections else None)
+            if not use.why_kept:  # it has neither a statement nor a change
+                local.attempt = self
+        return use
+
+    def _can_drive(self, session: Session) -> bool:
+        return self._is_async or not _is_async(session) or in_greenlet()
+
+    async def prepare(self) -> None:
+        caller = Owner.current()
+        for reference in _open.copy().values():
+            session = reference()
+            if not session or not (local := _local(session)) or not local.owner.precedes(caller):
+                continue
+            if self._can_drive(session) and not _why_kept(session, local):
+                await _drive(session, partial(_end_reading, session))
+
+    @contextmanager
+    def running(self, block: Binding) -> Iterator[None]:
+        self._xid, _running[block] = block.xid or "", self
+        try:
+            yield
+        finally:
+            del _running[block]
+            for use in self._uses.copy().values():
+                use.objects.end()
+
+    async def follow(self, failed: attempts.Attempt) -> None:
+        """A rival has changed rows meanwhile, so a repeated `user.balance -= 5` must not start from the old value."""
+        for session, earlier in failed._uses.items() if isinstance(failed, _Attempt) else ():
+            if not earlier.is_rolled_back:
+                continue
+            use = self.use(session)
+            use.has_connected = True  # so another failure restores the objects
+            if not _is_async(session):
+                session.expire_all()
+                continue
+            for state in earlier.objects.changed():
+                await _drive(session, partial(session.get, state.mapper, state.identity))
+                use.objects.add_stale(state)  # a locking read must still refresh it
+
+    async def roll_back(self) -> None:
+        caller = Owner.current()
+        for session, use in self._uses.copy().items():
+            if not (use.has_connected or use.objects.changed() or _session.has_unflushed(session, self._xid)):
+                continue
+            if use.has_lost_change:
+                self.lost_change = _LOST_CHANGE
+            if why := self._why_not_rolled_back(session, use, caller):
+                self.kept_session = (
+                    "treaty.retry() ran this function again after a lock conflict, but could not roll back its"
+                    f" session, which {why}. End that session's transaction before the block, or give the block a"
+                    " session of its own"
+                )
+                continue
+            try:
+                await _drive(session, partial(_roll_back, session, use))
+            except Exception as error:  # the block's own error matters more
+                log.warning("the rollback of a session in %s failed: %s", self._xid, error)
+
+    def _why_not_rolled_back(self, session: Session, use: _Use, caller: Owner) -> str | None:
+        if local := _local(session):
+            if _is_bound(session, local):
+                return _BOUND
+            if local.attempt is not self:
+                return use.why_kept or "began its transaction outside the block"
+            if not (local.owner.precedes(caller) or local.owner.has_ended()):
+                return _FOREIGN
+        return None if self._can_drive(session) else "is asynchronous, although the block is not"
+
+
+def _current_attempt() -> _Attempt | None:
+    return _running.get(current_binding()) if _running else None
+
+
+def _current_use(session: Session) -> _Use | None:
+    attempt = _current_attempt()
+    return attempt.use(session) if attempt else None
+
+
+def _on_lookup(instance: object) -> None:
+    state: State = inspect(instance, raiseerr=True)
+    session = state.session
+    if not session or not (use := _current_use(session)) or not use.objects.is_stale(state):
+        return
+    local = _local(session)
+    # A flush loads nothing, and neither can an attribute's lazy load under asyncio.
+    can_load = not (local and local.is_flushing) and (in_greenlet() or not _is_async(session))
+    if can_load and _session.is_hooked(session, state):
+        use.objects.expire(state)
+
+
+@cache
+def _watching_map(base: Any) -> type:
+    """IdentityMap.get() precedes each object that a query, get() or a many-to-one returns. No event does."""
+
+    def get(identity_map: object, *args: Any, **kwargs: Any) -> object:
+        instance = base.get(identity_map, *args, **kwargs)
+        if _running and instance is not None:
+            _on_lookup(instance)
+        return instance
+
+    return type(base.__name__, (base,), {"get": get, "is_watched": True})
+
+
+def _watch_lookups(session: Session) -> None:
+    """close() gives a session a new map."""
+    if not hasattr(session.identity_map, "is_watched"):
+        base: Any = type(session.identity_map)
+        session.identity_map.__class__ = _watching_map(base)
+
+
+def _on_transaction_create(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None:
+        _watch_lookups(session)
+        session.info[_KEY] = _Local(Owner.current(), _current_attempt(), next(_raw.clock))
+        _current_use(session)
+    elif transaction.origin is SessionTransactionOrigin.SUBTRANSACTION and (local := _local(session)):
+        local.is_flushing = True
+    is_explicit = transaction.origin in (SessionTransactionOrigin.BEGIN, SessionTransactionOrigin.BEGIN_NESTED)
+    if is_explicit and in_test_mode() and not current_binding().xid and (local := _local(session)):
+        local.outer_begin = local.outer_begin if local.outer_begin and local.outer_begin.is_active else transaction
+
+
+def _on_transaction_end(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None:
+        _may_lose_change(session)
+        session.info.pop(_KEY, None)
+        _open.pop(id(session), None)
+    elif local := _local(session):
+        local.is_flushing = False
+
+
+def _on_begin(session: Session, transaction: SessionTransaction, connection: Connection) -> None:
+    if not (local := _local(session)):  # it began before install()
+        return
+    use, key = _current_use(session), id(session)
+    if connection not in local.connections:
+        local.connections.append(connection)
+    if connection.dialect in _session.hooked:
+        _open[key] = _users[connection] = ref(session, lambda _: _open.pop(key, None))
+        if use:
+            use.has_connected = True
+
+
+def _on_use(session: Session) -> _Use | None:
+    use = _current_use(session)
+    if local := _local(session):
+        local.owner = Owner.current()
+        if use and id(session) in _open:
+            use.has_connected = True
+    return use
+
+
+def note_statement(connection: Connection) -> None:
+    """The engine's hook calls it. A listener for do_orm_execute would change how SQLAlchemy passes options on."""
+    if session := _session_of(connection):
+        _on_use(session)
+
+
+def is_in_outer_begin(connection: Connection) -> bool:
+    """True if its session is in a begin() from outside any block, which may have connected only inside one."""
+    session = _session_of(connection)
+    return bool(session and (local := _local(session)) and local.outer_begin and local.outer_begin.is_active)
+
+
+def is_implicit_transaction(connection: Connection) -> bool:
+    """True if a session has begun the connection's transaction by itself, so that its commit() ends it."""
+    session = _session_of(connection)
+    if not session or not (local := _local(session)) or not (transaction := session.get_transaction()):
+        return False
+    return transaction.origin is SessionTransactionOrigin.AUTOBEGIN and not _is_bound(session, local)
+
+
+def _may_lose_change(session: Session, *flush: object) -> None:
+    if use := _on_use(session):
+        use.has_lost_change = use.has_earlier_change
+
+
+def _before_change(session: Session, state: State) -> None:
+    if (use := _current_use(session)) and _session.is_hooked(session, state):
+        use.objects.note_change(state)
+
+
+def _before_attach(session: Session, state: State) -> None:
+    if (use := _current_use(session)) and state.key:  # another session has loaded it
+        use.objects.add_stale(state)
+
+
+def _on_refresh(state: State, context: QueryContext | None, keys: object) -> None:
+    if _running and isinstance(context, QueryContext) and (use := _current_use(context.session)):
+        options = context.execution_options or {}
+        is_stream = context.yield_per or options.get("stream_results")
+        use.objects.complete(state, bool(is_stream))
+
+
+@cache
+def install() -> None:
+    watch_requests()
+    event.listen(Session, "after_transaction_create", _on_transaction_create)
+    event.listen(Session, "after_transaction_end", _on_transaction_end)
+    event.listen(Session, "after_begin", _on_begin)
+    event.listen(Session, "before_flush", _may_lose_change)
+    event.listen(Session, "before_attach", _before_attach, raw=True)
+    event.listen(Mapper, "refresh", _on_refresh, raw=True, restore_load_context=True)
+    _session.before_change.append(_before_change)
+    attempts.factories.append(_Attempt)

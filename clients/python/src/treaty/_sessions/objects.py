@@ -1,0 +1,93 @@
+"""Reloads the objects that a session had before a block, once a query or get() in the block finds them.
+
+Expiring them at the block's start would be simpler. But reading `user.id` would then fail under asyncio, and
+otherwise take a connection. So an object keeps its values until SQLAlchemy looks it up in order to return it.
+"""
+
+from collections.abc import Iterable
+from typing import Any, TypeAlias
+
+from sqlalchemy import inspect
+from sqlalchemy.orm import InstanceState, Session
+from sqlalchemy.orm.attributes import set_committed_value
+from sqlalchemy.orm.collections import collection_adapter
+
+State: TypeAlias = InstanceState[Any]
+Values = dict[str, Any]
+
+
+def _stored_values(state: State) -> Values:
+    """The loaded attributes that have no unflushed change."""
+    mapper, loaded = state.mapper, state.dict
+    if state.expired and loaded.keys().isdisjoint(state.manager):  # as most are in a job that commits in a loop
+        return {}
+    unmodified = state.unmodified
+    values = {key: loaded[key] for key in mapper.column_attrs.keys() if key in loaded and key in unmodified}
+    for key, relationship in mapper.relationships.items():
+        if key in loaded and key in unmodified and relationship.lazy not in ("dynamic", "write_only"):
+            values[key] = list(collection_adapter(loaded[key])) if relationship.uselist else loaded[key]
+    return values
+
+
+def _restore(state: State, values: Values) -> None:
+    if (instance := state.obj()) is not None:
+        for key in values.keys() & state.unloaded:
+            set_committed_value(instance, key, values[key])
+
+
+class EarlierObjects:
+    """The objects of one session at its first use in a block."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        states: list[State] = [inspect(instance, raiseerr=True) for instance in session.identity_map.values()]
+        self._values = {state: _stored_values(state) for state in states}
+        self._stale: set[State] = set(self._values)
+        self._loading: dict[State, Values] = {}  # expired, and not loaded again yet
+        self._changed: set[State] = set()
+
+    def add_stale(self, state: State) -> None:
+        self._stale.add(state)
+
+    def note_change(self, state: State) -> None:
+        if state in self._values:
+            self._changed.add(state)
+
+    def is_stale(self, state: State) -> bool:
+        return state in self._stale
+
+    def expire(self, state: State) -> None:
+        """The lookup's caller then loads the object. Expiring by name neither cascades nor drops a change."""
+        self._stale.discard(state)
+        if values := _stored_values(state):
+            self._loading[state] = values
+            self._session.expire(state.obj(), list(values))
+            state.expired = True  # get() tests it
+
+    def complete(self, state: State, is_stream: bool) -> None:
+        """After a row has refreshed the object, loads the relationships and deferred columns that it had."""
+        missing = self._loading.pop(state, {}).keys() & state.unloaded
+        if missing and not is_stream:  # on MySQL, another statement would cut the stream
+            self._session.refresh(state.obj(), list(missing))
+
+    def end(self) -> None:
+        """Some lookups load nothing, such as that of merge()."""
+        while self._loading:
+            _restore(*self._loading.popitem())
+
+    def restore(self, can_load_lazily: bool) -> None:
+        """Gives the objects their values from before the block, after its rollback has expired them."""
+        for state, values in self._values.items():
+            if state.session is not self._session:
+                continue
+            if state not in self._changed:
+                _restore(state, values)
+            elif not can_load_lazily:  # a JSON value may have been changed in place
+                _restore(state, {key: value for key, value in values.items() if not _is_mutable(state, key, value)})
+
+    def changed(self) -> Iterable[State]:
+        return [state for state in self._changed if state.session is self._session and state.obj() is not None]
+
+
+def _is_mutable(state: State, key: str, value: object) -> bool:
+    return key in state.mapper.column_attrs and isinstance(value, dict | list | set)

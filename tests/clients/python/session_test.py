@@ -1,0 +1,438 @@
+"""A request's SQLAlchemy session inside a block, and the errors that leave a block. The oracle is an admin's session.
+
+Most cases run with Session and with AsyncSession. The latter's calls go through run_sync(), as its own methods do,
+but attributes are read outside it, where a lazy load would fail.
+"""
+
+import asyncio
+import contextvars
+import threading
+import unittest
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from itertools import product
+from typing import Any
+
+import psycopg
+import sqlalchemy
+from package_test import Case, Failure
+from sqlalchemy import ForeignKey, select, text
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, joinedload, mapped_column, relationship, selectinload
+from steps import ENV
+from support import SQL, outcome
+from world import LIMIT_S, Shell
+
+import treaty
+import treaty.psycopg
+import treaty.sqlalchemy
+from treaty.testing import without_coordinator
+
+admin = Shell(ENV["POSTGRESQL_ADMIN_URL"])
+DIRECT = ENV["POSTGRESQL_DIRECT_URL"]
+WAYS = {
+    "direct": DIRECT.replace(":", "+psycopg:", 1),
+    "postgresql": ENV["POSTGRESQL_PROXY_URL"].replace(":", "+psycopg:", 1),
+    "mysql": ENV["MYSQL_PROXY_URL"].replace(":", "+pymysql:", 1),
+}
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Buyer(Base):
+    __tablename__ = "buyer"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    discount: Mapped[int]
+    balance: Mapped[int]
+    cards: Mapped[list["Card"]] = relationship(back_populates="buyer", cascade="all")
+
+
+class Card(Base):
+    __tablename__ = "card"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    buyer_id: Mapped[int] = mapped_column(ForeignKey("buyer.id"))
+    points: Mapped[int]
+    buyer: Mapped[Buyer] = relationship(back_populates="cards")
+
+
+def setUpModule() -> None:
+    admin(
+        "SET ROLE shop; DROP TABLE IF EXISTS card, buyer;"
+        " CREATE TABLE buyer (id int PRIMARY KEY, discount int, balance int);"
+        " CREATE TABLE card (id int PRIMARY KEY, buyer_id int, points int); RESET ROLE"
+    )
+
+
+def hooked(url: str = WAYS["direct"], **options: Any) -> sqlalchemy.Engine:
+    engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(url, **options))
+    unittest.addModuleCleanup(engine.dispose)
+    return engine
+
+
+rivals = {way: hooked(url) for way, url in WAYS.items()}
+
+
+def hold(sql: str, way: str = "direct") -> str:
+    """Returns an undecided transaction that has run the statement."""
+    xid = treaty.begin("rival")
+    with treaty.bind(xid), rivals[way].begin() as db:
+        db.execute(text(sql))
+    return xid
+
+
+def stored(column: str) -> int:
+    return int(admin(f"SELECT {column} FROM buyer WHERE id = 1")[0][0])
+
+
+class Request:
+    """One session, with the retry() that fits it."""
+
+    def __init__(self, engine: Any, **options: Any) -> None:
+        self.engine, self.is_async = engine, not isinstance(engine, sqlalchemy.Engine)
+        self.outer = AsyncSession(engine, **options) if self.is_async else Session(engine, **options)
+        self.session: Session = self.outer.sync_session if self.is_async else self.outer
+
+    async def run(self, function: Callable[[Session], Any]) -> Any:
+        return await self.outer.run_sync(function) if self.is_async else function(self.session)
+
+    async def retry(self, work: Callable[[], Awaitable[Any]], **options: Any) -> Any:
+        if self.is_async:
+            return await treaty.aio.retry("test", work, **options)
+
+        def blocking() -> Any:
+            try:
+                work().__await__().send(None)
+            except StopIteration as done:
+                return done.value
+
+        return treaty.retry("test", blocking, **options)
+
+    async def login(self) -> Buyer:
+        return await self.run(lambda s: s.get_one(Buyer, 1, options=[selectinload(Buyer.cards)]))
+
+
+def with_each_session(test: Callable[[Any, Callable[..., Request]], Awaitable[None]]) -> Callable[[Any], None]:
+    """The test gets a function that resets the tables and makes a request."""
+
+    async def run(case: Any, driver: str | None) -> None:
+        url, requests = DIRECT.replace(":", f"+{driver}:", 1), []
+        engine = treaty.sqlalchemy.install(create_async_engine(url)) if driver else hooked()
+
+        def new_request(**options: Any) -> Request:
+            case.setUp()
+            requests.append(Request(engine, **options))
+            return requests[-1]
+
+        try:
+            await test(case, new_request)
+        finally:
+            for request in requests:
+                await request.run(Session.close)
+            if driver:
+                await engine.dispose()
+
+    def each(case: Any) -> None:
+        for driver in None, "asyncpg", "psycopg":
+            with case.subTest(driver):
+                asyncio.run(run(case, driver))
+
+    return each
+
+
+class WithBuyer(unittest.TestCase):
+    def setUp(self) -> None:
+        admin("DELETE FROM card; DELETE FROM buyer; INSERT INTO buyer VALUES (1, 0, 100)")
+        admin("INSERT INTO card VALUES (1, 1, 0)")
+
+
+class EarlierObjects(WithBuyer):
+    @with_each_session
+    async def test_a_query_or_get_refreshes_what_the_login_has_loaded(self, new_request: Any) -> None:
+        buyers = select(Buyer)
+        loads: dict[str, Callable[[Session], Any]] = {
+            "get": lambda s: s.get(Buyer, 1),
+            "select": lambda s: s.scalars(buyers).one(),
+            "for update": lambda s: s.get(Buyer, 1, with_for_update=True),
+            "joined": lambda s: s.scalars(buyers.options(joinedload(Buyer.cards))).unique().one(),
+            "selectin": lambda s: s.scalars(buyers.options(selectinload(Buyer.cards))).one(),
+            "many-to-one": lambda s: s.get_one(Card, 2).buyer,
+        }
+        for (name, load), has_committed in product(loads.items(), (False, True)):
+            request = new_request(expire_on_commit=False)
+            rival = hold("UPDATE buyer SET discount = 50")
+            user = await request.login()
+            if has_committed:
+                await request.run(Session.commit)
+            treaty.rollback(rival)
+            admin("UPDATE card SET points = 7; INSERT INTO card VALUES (2, 1, 8)")
+
+            async def work(request: Request = request, user: Buyer = user, load: Any = load) -> Any:
+                before = user.discount, len(user.cards), request.engine.pool.checkedout()
+                self.assertIs(await request.run(load), user)
+                return before, user.discount, sorted(card.points for card in user.cards)
+
+            self.assertEqual((name, await request.retry(work)), (name, ((50, 1, 0), 0, [7, 8])))
+            await request.run(Session.close)
+            self.assertEqual((user.balance, len(user.cards)), (100, 2))
+
+    @with_each_session
+    async def test_a_refresh_keeps_an_unflushed_change(self, new_request: Any) -> None:
+        request = new_request(autoflush=False)
+        user = await request.login()
+        admin("UPDATE buyer SET discount = 5")
+
+        async def work() -> None:
+            user.balance, user.cards[0].points = 1, 2
+            await request.run(lambda s: s.scalars(select(Buyer)).all())
+            self.assertEqual((user.discount, user.balance), (5, 1))
+            await request.run(Session.commit)
+
+        await request.retry(work)
+        self.assertEqual((stored("balance"), admin("SELECT points FROM card")), (1, [("2",)]))
+
+    @with_each_session
+    async def test_an_object_of_another_session_is_refreshed_too(self, new_request: Any) -> None:
+        request = new_request()
+        user = await request.login()
+        await request.run(Session.close)
+        admin("UPDATE buyer SET discount = 5")
+
+        async def work() -> int:
+            request.session.add(user)
+            return (await request.run(lambda s: s.get_one(Buyer, 1))).discount
+
+        self.assertEqual(await request.retry(work), 5)
+
+    @with_each_session
+    async def test_a_repeat_starts_from_the_rivals_value(self, new_request: Any) -> None:
+        for reads_again in True, False:
+            request = new_request()
+            user = await request.login()
+            rival, runs = hold("UPDATE buyer SET balance = balance - 30"), []
+
+            async def work(request: Request, user: Buyer, rival: str, runs: list[int], reads_again: bool) -> None:
+                runs.append(user.id)
+                treaty.after_rollback(lambda: treaty.commit(rival))
+                if reads_again:
+                    await request.run(lambda s: s.get(Buyer, 1))
+                user.balance -= 5
+                await request.run(Session.commit)
+
+            await request.retry(partial(work, request, user, rival, runs, reads_again))
+            self.assertEqual((runs, stored("balance")), ([1, 1], 65))
+
+    @with_each_session
+    async def test_objects_are_readable_after_a_failure_and_lack_its_changes(self, new_request: Any) -> None:
+        for end, expires in product((None, Session.flush, Session.commit), (True, False)):
+            request = new_request(expire_on_commit=expires)
+            user = await request.login()
+
+            async def work(request: Request = request, user: Buyer = user, end: Any = end) -> None:
+                user.balance -= 5
+                user.cards.append(Card(id=2, points=0))
+                if end:
+                    await request.run(end)
+                raise Failure
+
+            with self.assertRaises(Failure):
+                await request.retry(work)
+            self.assertEqual(request.engine.pool.checkedout(), 0)
+            self.assertEqual((user.balance, [card.id for card in user.cards], stored("balance")), (100, [1], 100))
+            await request.run(Session.close)
+
+
+class EarlierWork(WithBuyer):
+    """A block leaves alone whatever a session has done before it, apart from reading."""
+
+    @with_each_session
+    async def test_a_change_a_lock_or_a_setting_stays(self, new_request: Any) -> None:
+        def run(sql: str) -> Callable[[Session], Any]:
+            return lambda s: s.execute(text(sql))
+
+        earlier: dict[str, Callable[[Session], Any]] = {
+            "has uncommitted writes": run("UPDATE card SET points = 1"),
+            "has called put()": run("SELECT put('earlier')"),
+            "has called pg_advisory_xact_lock()": run("SELECT pg_advisory_xact_lock(5)"),
+            "has called set_config()": run("SELECT set_config('app.tenant', 'a', true)"),
+            "has changed a setting": run("/* tenant */ SET LOCAL app.tenant = 'a'"),
+            "holds a lock": lambda s: s.get(Card, 1, with_for_update=True),
+            "has set options": lambda s: s.connection(execution_options={"isolation_level": "READ COMMITTED"}),
+            "has lent its connection": lambda s: s.connection().connection.cursor().execute("SELECT 1"),
+            "is inside begin()": lambda s: s.begin() and s.get(Card, 1),
+            "is streaming": lambda s: s.scalars(select(Card).execution_options(yield_per=1)),
+        }
+        for why, act in earlier.items():
+            request = new_request()
+            with treaty.outside():
+                result = await request.run(act)
+            transaction = request.session.get_transaction()
+            await request.retry(nothing)
+            self.assertEqual((why, request.session.get_transaction()), (why, transaction))
+            rival = hold("UPDATE buyer SET balance = 1")
+
+            async def work(request: Request = request, rival: str = rival) -> None:
+                treaty.after_rollback(lambda: treaty.commit(rival))
+                await request.run(run("UPDATE buyer SET balance = 2"))
+
+            with self.assertRaises(sqlalchemy.exc.DBAPIError) as caught:
+                await request.retry(work)
+            self.assertIn("could not roll back its session, which " + why, caught.exception.__notes__[0])
+            self.assertIs(request.session.get_transaction(), transaction)
+            if isinstance(result, sqlalchemy.ScalarResult):
+                await request.run(lambda _, result=result: result.close())
+            await request.run(Session.close)
+
+    @with_each_session
+    async def test_an_earlier_change_that_a_rollback_undoes_prevents_the_repeat(self, new_request: Any) -> None:
+        for conflicts in False, True:
+            request, runs = new_request(), []
+            (await request.login()).discount = 9
+
+            async def work(request: Request = request, runs: list[int] = runs, conflicts: bool = conflicts) -> None:
+                runs.append(1)
+                await request.run(Session.commit)
+                if conflicts:
+                    raise treaty.Conflict("in another service")
+
+            try:
+                await request.retry(work)
+            except treaty.Conflict as error:
+                self.assertIn("unflushed changes from before the block", error.__notes__[0])
+            self.assertEqual((runs, stored("discount")), ([1], 0 if conflicts else 9))
+
+    def test_a_session_on_a_connection_is_not_ended(self) -> None:
+        for options in (lambda db: {"bind": db}), (lambda db: {"binds": {Buyer: db}}):
+            with hooked().connect() as db, Session(**options(db)) as session:
+                session.get(Buyer, 1)
+                transaction = session.get_transaction()
+                with self.assertRaises(Failure), treaty.transaction("test"):
+                    session.get(Buyer, 1)
+                    raise Failure
+                self.assertIs(session.get_transaction(), transaction)
+
+    def test_another_tasks_or_threads_session_is_not_ended(self) -> None:
+        async def in_tasks() -> None:
+            engine = treaty.sqlalchemy.install(create_async_engine(DIRECT.replace(":", "+asyncpg:", 1)))
+            async with AsyncSession(engine) as session:
+                await session.get(Buyer, 1)
+                await asyncio.create_task(treaty.aio.retry("test", nothing))
+                self.assertTrue(session.in_transaction())
+                await treaty.aio.retry("test", nothing)
+                self.assertFalse(session.in_transaction())
+            await engine.dispose()
+
+        asyncio.run(in_tasks())
+        with Session(hooked()) as session:
+            session.get(Buyer, 1)
+            thread = threading.Thread(target=contextvars.copy_context().run, args=(treaty.retry, "test", list))
+            thread.start()
+            thread.join(LIMIT_S)
+            self.assertTrue(session.in_transaction())
+
+    def test_only_the_outermost_block_acts_and_none_in_the_test_mode_or_below_0_9(self) -> None:
+        with Session(hooked()) as session:
+            with treaty.transaction("outer"):
+                user = session.get_one(Buyer, 1)
+                transaction = session.get_transaction()
+                treaty.retry("joins", list)
+                treaty.retry("new", list, new=True)
+                treaty.outside()(treaty.retry)("outside", list)
+            admin("UPDATE buyer SET discount = 5")
+            with without_coordinator():
+                treaty.retry("test mode", lambda: session.get(Buyer, 1))
+            treaty.Client(compat="0.8").retry("released", lambda: session.get(Buyer, 1))
+            self.assertEqual((session.get_transaction(), user.discount), (transaction, 0))
+
+
+async def nothing() -> None:
+    pass
+
+
+class Errors(Case):
+    def insert(self, way: str, suffix: str = "") -> None:
+        with rivals[way].begin() as db:
+            db.execute(text(f"INSERT INTO items (id) VALUES ('{self.prefix}{suffix}')"))
+
+    def test_a_lasting_conflict_leaves_the_block_as_conflict(self) -> None:
+        def write(way: str) -> None:
+            with rivals[way].begin() as db:
+                db.execute(text(change))
+
+        def replace(way: str) -> None:
+            try:
+                write(way)
+            except sqlalchemy.exc.OperationalError as error:  # inside the block it is still the ORM's
+                raise Failure from error
+
+        def swallow(way: str) -> None:
+            with rivals[way].connect() as db:
+                with suppress(sqlalchemy.exc.OperationalError):
+                    db.execute(text(change))
+                db.execute(text("SELECT 1"))
+
+        change = f"UPDATE items SET n = n + 1 WHERE id = '{self.prefix}'"
+        for way in WAYS:
+            treaty.outside()(self.insert)(way)
+            rival = hold(change, way)
+            self.addCleanup(treaty.rollback, rival)
+            # Through a proxy, the conflict comes only at the COMMIT.
+            for work in (write, replace, swallow) if way == "direct" else (write, replace):
+                kind = Failure if work is replace else treaty.Conflict
+                with self.subTest((way, work)), self.assertRaises(kind) as caught:
+                    treaty.retry("test", partial(work, way), timeout=0.4)
+                self.assertIsInstance(caught.exception.__cause__, sqlalchemy.exc.DBAPIError)
+
+    def test_the_drivers_error_is_the_cause_only_with_0_9(self) -> None:
+        def fail() -> None:
+            with treaty.psycopg.Connection.connect(DIRECT) as db:
+                db.execute("DO 'BEGIN RAISE serialization_failure; END'")
+
+        with self.assertRaises(treaty.Conflict) as caught, treaty.transaction("test") as transaction:
+            self.assertRaises(psycopg.errors.SerializationFailure, treaty.retry, "joins", fail)
+            raise psycopg.errors.SerializationFailure
+        self.assertIsInstance(caught.exception.__cause__, psycopg.errors.SerializationFailure)
+        self.assertEqual((caught.exception.xid, caught.exception.code), (transaction.xid, "lock_conflict"))
+        released = treaty.Client(compat="0.5")
+        self.assertRaises(psycopg.errors.SerializationFailure, released.retry, "test", fail, attempts=1)
+
+    def test_a_write_after_the_timeout_leaves_the_block_as_rolled_back(self) -> None:
+        for way in WAYS:
+            with self.subTest(way), self.assertRaisesRegex(treaty.RolledBack, "TimeoutRollback") as caught:
+                with treaty.transaction("test", timeout=0.05) as transaction:
+                    outcome(transaction.xid)
+                    self.insert(way)
+            self.assertIsInstance(caught.exception.__cause__, sqlalchemy.exc.DBAPIError)
+            self.assertEqual((SQL.get(way) or admin)(f"SELECT 1 FROM items WHERE id = '{self.prefix}'"), [])
+
+    def test_25000_without_a_rollback_stays_the_drivers_error(self) -> None:
+        with self.assertRaises(psycopg.errors.InvalidTransactionState), treaty.transaction("test") as transaction:
+            with treaty.psycopg.Connection.connect(DIRECT) as db:
+                db.execute("DO 'BEGIN RAISE invalid_transaction_state; END'")
+        self.assertEqual(outcome(transaction.xid), "Rollbacked")
+
+
+class TestMode(Case):
+    """SQLAlchemy's cases need no server, and are among the package's own tests."""
+
+    def test_psycopg_and_django_fail_a_block_that_leaves_its_own_transaction_open(self) -> None:
+        from django.db import connection, transaction
+
+        insert = f"INSERT INTO items (id) VALUES ('{self.prefix}' || random())"
+        with without_coordinator(), treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db:
+            with self.assertRaisesRegex(treaty.RolledBack, "still open"):
+                treaty.retry("own", lambda: db.execute(insert))
+            treaty.retry("in an earlier transaction", lambda: db.execute(insert))
+            db.rollback()
+            treaty.retry("commits", lambda: (db.execute(insert), db.commit(), db.execute("SELECT 1")))
+        insert = "DELETE FROM items WHERE false"
+        with without_coordinator(), connection.cursor() as cursor:
+            cursor.execute("SET treaty_xid = ''")
+            with transaction.atomic():
+                treaty.retry("in a fixture", lambda: cursor.execute(insert))
+            treaty.retry("commits", transaction.atomic(lambda: cursor.execute(insert)))
+            with self.assertRaisesRegex(treaty.RolledBack, "still open"):
+                treaty.retry("own", lambda: (transaction.set_autocommit(False), cursor.execute(insert)))
+        connection.close()

@@ -418,7 +418,11 @@ def compat_takes_only_its_own_values(s: Service) -> None:
 def the_coordinators_url_alone_selects_the_level(s: Service) -> None:
     """clients/address_cases.txt has the precedence. The role is not strict, so a refusal is the package's own."""
     env = {"POSTGRESQL_PROXY_URL": s.world.url("treaty"), "TREATY_COMPAT": None, "TREATY_SERVER": None}
-    with service_with(s, "url", env | {"TREATY_COORDINATOR_URL": s.tc.url}) as service:
+    if s.language == "java":  # that file covers the variable, but not Spring's property
+        env["SPRING_APPLICATION_JSON"] = json.dumps({"treaty.coordinator-url": s.tc.url})
+    else:
+        env["TREATY_COORDINATOR_URL"] = s.tc.url
+    with service_with(s, "url", env) as service:
         # The first probe is a callee's, before the service has begun a block.
         probes = keeps_a_lock, write_without_context, refuses_an_unjoined_read, missing_receipt
         same([probe.__name__ for probe in probes if not probe(service)], [])

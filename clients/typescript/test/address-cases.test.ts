@@ -44,7 +44,7 @@ function runNode(script: string, env: Record<string, string | undefined>, words:
 	return done;
 }
 
-test('the settings select an address and a level', () => {
+void test('the settings select an address and a level', () => {
 	const lines = readFileSync('../address_cases.txt', 'utf8').trim().split('\n');
 	for (const line of lines.filter((each) => !each.startsWith('#'))) {
 		const cells = line.split(/ +/);
@@ -57,6 +57,6 @@ test('the settings select an address and a level', () => {
 	}
 });
 
-test('one line gives a suite the test mode and the level', () => {
+void test('one line gives a suite the test mode and the level', () => {
 	assert.equal(runNode(SUITE, {}, []).stderr, '');
 });

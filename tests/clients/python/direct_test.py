@@ -367,12 +367,14 @@ class LockingReads(Case):
             outcome(rival.xid)  # its locks last until phase two
 
     def run(self, result: Any = None) -> Any:
-        admin("ALTER ROLE shop SET treaty.lock_wait = '1ms'")
+        admin(
+            "ALTER ROLE shop SET treaty.lock_wait = '1ms'; ALTER ROLE shop SET treaty.scan_for_locks = on"
+        )  # for COPY
         try:
             return super().run(result)
         finally:
             connections.close_all()
-            admin("ALTER ROLE shop RESET treaty.lock_wait")
+            admin("ALTER ROLE shop RESET treaty.lock_wait; ALTER ROLE shop RESET treaty.scan_for_locks")
 
     def test_no_reader_gets_an_undecided_row(self) -> None:
         def check(case: Any, db: Db) -> None:

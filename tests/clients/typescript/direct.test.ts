@@ -274,6 +274,8 @@ for (const [name, read] of Object.entries(READERS)) {
 		await admin.query(`INSERT INTO items SELECT '${p}' || i, i FROM generate_series(1, 3) i`);
 		await withXid(holder, () => client.query(`UPDATE items SET n = 1000 WHERE id = '${p}3'`));
 		await client.query("SET treaty.lock_wait = '1ms'");
+		// These texts have no single plan.
+		if (name === 'row events' || name === 'COPY TO') await client.query('SET treaty.scan_for_locks = on');
 		const seen: unknown[] = [];
 		const lock = () =>
 			read(client, `SELECT n FROM items WHERE starts_with(id, '${p}') ORDER BY n FOR UPDATE`, (n) => seen.push(n));

@@ -58,6 +58,14 @@ add_test(NAME clients/mixed_go
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/mixed.py ${treaty_BINARY_DIR} go)
 set_tests_properties(clients/mixed_go PROPERTIES LABELS clients TIMEOUT 1500)
 
+# Only Go's also builds the last release's service, because it does that fastest.
+foreach(language python "go;released" typescript java)
+  list(GET language 0 name)
+  add_test(NAME clients/safe_default_${name}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/safe_default.py ${treaty_BINARY_DIR} ${language})
+  set_tests_properties(clients/safe_default_${name} PROPERTIES LABELS clients TIMEOUT 1500)
+endforeach()
+
 # libtreaty's end of calls between services.
 add_executable(c-service c/service.c)
 target_link_libraries(c-service PRIVATE treaty PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON

@@ -103,11 +103,12 @@ class Direct:
 class Pooled:
     """A Direct behind PgBouncer in transaction mode, which gives each transaction another server connection."""
 
-    def __init__(self, direct: Direct) -> None:
-        self.direct, port, path = direct, free_port(), direct.folder + "/pgbouncer.ini"
+    def __init__(self, direct: Direct, options: str = "") -> None:
+        self.direct, port = direct, free_port()
+        path = f"{direct.folder}/pgbouncer-{port}.ini"
         with open(path, "w", encoding="ascii") as file:
             file.write(
-                f"[databases]\n{direct.name} = host=127.0.0.1 port={direct.port} user=shop\n"
+                f"[databases]\n{direct.name} = host=127.0.0.1 port={direct.port} user=shop {options}\n"
                 f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
                 "pool_mode = transaction\ndefault_pool_size = 30\nmin_pool_size = 3\nmax_client_conn = 300\n"
                 "server_round_robin = 1\nlog_connections = 0\nlog_disconnections = 0\n"

@@ -128,7 +128,7 @@ type Direct struct {
 	local   local
 	current *Statement
 
-	inherits   bool // probes was learnt with InheritsWaitingReads
+	inherits   bool                // probes was learnt with InheritsWaitingReads
 	login      string              // the database and the role, if capture has compile_text()
 	firstTypes map[string][]uint32 // see keepsTypes
 }

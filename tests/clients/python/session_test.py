@@ -158,6 +158,7 @@ class EarlierObjects(WithBuyer):
             "for update": lambda s: s.get(Buyer, 1, with_for_update=True),
             "joined": lambda s: s.scalars(buyers.options(joinedload(Buyer.cards))).unique().one(),
             "selectin": lambda s: s.scalars(buyers.options(selectinload(Buyer.cards))).one(),
+            "merge": lambda s: s.merge(Buyer(id=1)),
             "many-to-one": lambda s: s.get_one(Card, 2).buyer,
         }
         for (name, load), has_committed in product(loads.items(), (False, True)):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache, partial
+from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary, ref
 
@@ -227,7 +228,7 @@ def _current_use(session: Session) -> _Use | None:
     return attempt.use(session) if attempt else None
 
 
-def _on_lookup(instance: object) -> None:
+def _on_lookup(instance: object, caller: FrameType) -> None:
     state: State = inspect(instance, raiseerr=True)
     session = state.session
     if not session or not (use := _current_use(session)) or not use.objects.is_stale(state):
@@ -237,6 +238,8 @@ def _on_lookup(instance: object) -> None:
     can_load = not (local and local.is_flushing) and (in_greenlet() or not _is_async(session))
     if can_load and _session.is_hooked(session, state):
         use.objects.expire(state)
+        if caller.f_globals.get("__name__") == Session.__module__:  # merge() does not load what it finds
+            use.objects.complete(state, is_stream=False)
 
 
 @cache
@@ -246,7 +249,7 @@ def _watching_map(base: Any) -> type:
     def get(identity_map: object, *args: Any, **kwargs: Any) -> object:
         instance = base.get(identity_map, *args, **kwargs)
         if _running and instance is not None:
-            _on_lookup(instance)
+            _on_lookup(instance, sys._getframe(1))
         return instance
 
     return type(base.__name__, (base,), {"get": get, "is_watched": True})

@@ -71,7 +71,7 @@ class EarlierObjects:
             self._session.refresh(state.obj(), list(missing))
 
     def end(self) -> None:
-        """Some lookups load nothing, such as that of merge()."""
+        """A lookup's caller may load nothing, or fail."""
         while self._loading:
             _restore(*self._loading.popitem())
 

@@ -23,7 +23,7 @@ sys.dont_write_bytecode = True
 sys.path.append(sys.argv[1] + "/clients/python/src")
 import treaty
 from fixture import Process, check, check_equal, free_port, select_cases, until
-from level import ADVISED, NEWEST
+from level import ADVISED, NEWEST, has_level
 from proxy_world import ProxyWorld, client_command
 
 USAGE, REFUSED, NOT_READY = 2, 5, 9
@@ -347,6 +347,10 @@ def a_proxy_under_capture():
         fix = expect({"strict": "problem"} | unknown, dsn)
     with proxied(fix, kind=PG) as dsn:
         expect(unknown, dsn)
+        admin("CREATE ROLE rotated LOGIN IN ROLE shop")
+        # The proxy's level counts, and not the doctor's.
+        found = not_ok(url("rotated", urlsplit(dsn).port), TREATY_COMPAT="0.8")
+        check_equal("whether a member's reads wait", "waiting_reads" not in found, has_level("0.9"))
 
 
 def durable_commits():

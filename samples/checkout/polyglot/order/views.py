@@ -75,7 +75,7 @@ def checkout(request: HttpRequest) -> JsonResponse:
             call("POST", settings.USER_URL + "/deduct", json={"user": cart["user"], "amount": amount})
             if cart["hold_ms"] and demo.pause(cart["token"], cart["hold_ms"] / 1000):
                 raise Declined("refused at the last moment")
-    except (Declined, DatabaseError) as error:
+    except (Declined, DatabaseError, treaty.Conflict) as error:
         # A concurrent request with this token may have been first.
         return earlier_checkout(cart["token"], tx.xid) or failure(409, error, tx.xid)
     except treaty.RolledBack as error:

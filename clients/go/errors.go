@@ -1,9 +1,12 @@
 package treaty
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
+	"time"
 
 	"treaty.invalid/treaty/internal/scope"
 )
@@ -123,4 +126,70 @@ func (r *Refusal) Error() string { return "refused: " + r.Name + ": " + r.Messag
 func (r *Refusal) Is(target error) bool {
 	t, ok := target.(*Refusal)
 	return ok && t != nil && r.Name == t.Name && (t.Message == "" || r.Message == t.Message)
+}
+
+// statusTime bounds the request that decides how a block reports a driver's error.
+const statusTime = 2 * time.Second
+
+// wrapperPackages have errors that only add a text or a stack to the one that they wrap.
+var wrapperPackages = []string{
+	"github.com/pkg/errors", "github.com/friendsofgo/errors",
+	"github.com/jackc/", "gorm.io/", "entgo.io/", "github.com/uptrace/bun",
+}
+
+// isDriverError reports whether err is a server's error, as its driver, an ORM or fmt.Errorf passes it on.
+// An error of the application's own type is not, and neither is one that wraps several.
+func isDriverError(err error) bool {
+	for ; err != nil; err = errors.Unwrap(err) {
+		kind := reflect.TypeOf(err)
+		if kind.Kind() == reflect.Pointer {
+			kind = kind.Elem()
+		}
+		switch err.(type) {
+		case interface{ SQLState() string }, interface{ Field(byte) string }:
+			return true
+		}
+		if kind.Name() == "MySQLError" {
+			return true
+		}
+		isWrapper := kind.PkgPath() == "fmt"
+		for _, prefix := range wrapperPackages {
+			isWrapper = isWrapper || strings.HasPrefix(kind.PkgPath(), prefix)
+		}
+		if !isWrapper {
+			break
+		}
+	}
+	return false
+}
+
+// explainRefusal returns ErrRolledBack for a driver's error if a rollback has caused it, and otherwise err.
+// Call it before the block's own rollback, because the same SQLSTATE has other meanings.
+func (c *Client) explainRefusal(xid string, err error) error {
+	if !isDriverError(err) || !scope.MayMeanRollback(err) {
+		return err
+	}
+	status := c.statusOf(xid)
+	if !status.RolledBack() {
+		return err
+	}
+	detail := fmt.Sprintf("its status was %s before its block ended, so a statement was refused; begin a new transaction", status)
+	return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Status: status, Detail: detail, Err: err}
+}
+
+// explainConflict returns ErrConflict for a driver's lock conflict, and otherwise err. Call it after the block's rollback.
+func (c *Client) explainConflict(block *scope.Scope, err error) error {
+	// A repeat would apply the work twice if other code has committed the xid.
+	if !isDriverError(err) || !IsConflict(err) || !block.Undone.Load() && c.statusOf(block.XID).Committed() {
+		return err
+	}
+	return &Error{Kind: ErrConflict, Op: "transaction", XID: block.XID, Code: "lock_conflict", Detail: "run the transaction again", Err: err}
+}
+
+// statusOf returns "" if the coordinator does not tell.
+func (c *Client) statusOf(xid string) Status {
+	ctx, cancel := context.WithTimeout(context.Background(), statusTime)
+	defer cancel()
+	state, _ := c.State(ctx, xid)
+	return state.Status
 }

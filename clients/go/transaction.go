@@ -75,6 +75,8 @@ type TxOptions struct {
 // From [Config.Compat] 0.7 on, it also rolls back unless it has the receipt of each call
 // that has left work, and returns [ErrConflict] if body has ignored a callee's conflict.
 // With 0.8, so it does after a statement's conflict, unless the same statement has succeeded since.
+// With 0.9, a driver's error for a lock conflict becomes [ErrConflict], and that for a write after a
+// rollback becomes [ErrRolledBack]. Both wrap body's error. One of the application's own type passes unchanged.
 //
 // If ctx is in a global transaction already, body joins it: the block commits
 // nothing, and a failure rolls the whole transaction back.
@@ -118,7 +120,15 @@ func (c *Client) runBlock(ctx context.Context, endBlock func(), options TxOption
 		if began {
 			callbacks = s.End()
 		}
-		if why != "" && c.abandon(ctx, why).Hung && !errors.Is(err, ErrRollbackHung) {
+		wraps := began && why != "" && c.compat.Has(scope.WrapsDriverErrors)
+		if wraps {
+			err = c.explainRefusal(xid, err)
+		}
+		isHung := why != "" && c.abandon(ctx, why).Hung
+		if wraps {
+			err = c.explainConflict(s, err)
+		}
+		if isHung && !errors.Is(err, ErrRollbackHung) {
 			err = &hungError{xid, "the rollback is hung", err}
 		}
 		if began {

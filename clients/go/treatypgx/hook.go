@@ -134,6 +134,7 @@ type connection struct {
 	pg       *pgconn.PgConn
 	wire     *wire
 	session  scope.Session
+	test     scope.TestSession
 	proxied  bool // a proxy has answered
 	direct   *scope.Direct
 	prepared map[string]string
@@ -173,10 +174,16 @@ func (h hook) connection(c *pgx.Conn) *connection {
 
 // start ties a call to the global transaction of ctx.
 func (c *connection) start(ctx context.Context, kind callKind, args [][]any, queries ...string) context.Context {
-	if ctx.Value(scope.HandledKey{}) != nil || scope.InTestMode() {
+	if ctx.Value(scope.HandledKey{}) != nil {
 		return ctx
 	}
 	texts := c.texts(queries)
+	if scope.InTestMode() {
+		for _, text := range texts {
+			c.test.Note(ctx, text)
+		}
+		return ctx
+	}
 	issued := scope.Issue(args, texts...)
 	if c.proxied || !c.direct.Active() {
 		err := c.tellProxy(ctx, queries)

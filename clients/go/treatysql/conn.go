@@ -18,6 +18,7 @@ import (
 type conn struct {
 	inner   driver.Conn
 	session scope.Session
+	test    scope.TestSession
 	direct  *scope.Direct
 	binding *scope.Binding // without a query; nil until it is needed
 	proxied bool           // a proxy has answered on this connection
@@ -48,7 +49,10 @@ func (c *conn) unwrap() driver.Conn { return c.inner }
 // joined runs a statement in the global transaction of ctx.
 func joined[R any](ctx context.Context, c *conn, query string, args []driver.NamedValue, run func(context.Context) (R, error)) (result R, err error) {
 	if scope.InTestMode() {
-		return run(ctx)
+		if result, err = run(ctx); err == nil || scope.VerbOf(query) == scope.Commit {
+			c.test.Note(ctx, query)
+		}
+		return result, err
 	}
 	if c.isDirect() {
 		return runDirect(ctx, c, query, args, run)
@@ -203,6 +207,7 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 
 func (c *conn) Close() error {
 	c.session.End(scope.Rollback, nil)
+	c.test.End(scope.Rollback)
 	defer c.direct.Abandon(errors.New("a connection was closed during a local transaction"))
 	if c.broken {
 		return nil
@@ -247,6 +252,7 @@ func (t *tx) Rollback() error { return t.end("ROLLBACK", t.inner.Rollback) }
 func (t *tx) end(query string, run func() error) error {
 	t.conn.tx, t.conn.begun = nil, false
 	if t.unhooked {
+		defer t.conn.test.End(scope.VerbOf(query))
 		return run()
 	}
 	if t.conn.isDirect() {

@@ -16,6 +16,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/gin-gonic/gin"
 	_ "github.com/go-sql-driver/mysql"
@@ -27,6 +28,7 @@ import (
 	"treaty.invalid/treaty"
 	"treaty.invalid/treaty/treatypgx"
 	"treaty.invalid/treaty/treatysql"
+	"treaty.invalid/treaty/treatytest"
 )
 
 type object = map[string]any
@@ -165,7 +167,16 @@ func openSQLite() *sql.DB {
 	return must(sql.Open("sqlite3", os.Getenv("SQLITE_PATH")+"?_busy_timeout=60000&_txlock=immediate"))
 }
 
+// wholeProcess is a test that never ends.
+type wholeProcess struct{ testing.TB }
+
+func (wholeProcess) Helper()        {}
+func (wholeProcess) Cleanup(func()) {}
+
 func main() {
+	if os.Getenv("TEST_MODE") != "" {
+		treatytest.Start(wholeProcess{})
+	}
 	const insert = "INSERT INTO effects (gid, op, note, bound) VALUES "
 	pool := must(pgxpool.New(context.Background(), os.Getenv("POSTGRESQL_URL")))
 	insertByPgx := func(ctx context.Context, tx pgx.Tx, args ...any) error {

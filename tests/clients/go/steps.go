@@ -175,6 +175,12 @@ func (r *run) step(ctx context.Context, s step) error {
 			_ = r.steps(ctx, s.Steps)
 		}()
 		return nil
+	case "leave_open":
+		tx := must(openSQL("postgresql").BeginTx(context.WithoutCancel(ctx), nil))
+		for _, statement := range s.Statements {
+			must(tx.ExecContext(ctx, statement))
+		}
+		return nil
 	case "sleep":
 		time.Sleep(s.WaitMS * time.Millisecond)
 		return nil

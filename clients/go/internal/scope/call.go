@@ -105,7 +105,9 @@ func (c *Call) Check(r Response) ([]string, error) {
 	refused, thrown := r.Marks.hasMark(RefusedMark, c.Token), r.Marks.hasMark(ThrownMark, c.Token)
 	if refused && c.ReadOnly {
 		s.changeExecution(func(e *Execution) { e.refused = true })
-		return nil, fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
+		err := fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
+		log.Print(err) // the participant may ignore the error
+		return nil, err
 	} else if refused && s.Has(RefusesUnjoinedReads) {
 		err := fmt.Errorf("treaty: %s has refused a read, because its route does not join the transaction;"+
 			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm."+

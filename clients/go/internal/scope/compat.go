@@ -32,6 +32,8 @@ var NewestSetting = "TREATY_COMPAT=" + newestCompat.String() + " (see docs/opera
 type Behaviour Compat
 
 const (
+	WrapsDriverErrors          = Behaviour(Compat09)
+	FailsOpenTestTransactions  = Behaviour(Compat09)
 	ReliesOnDetector           = Behaviour(Compat09)
 	KeepsRowLocks              = Behaviour(Compat09)
 	InheritsWaitingReads       = Behaviour(Compat09)

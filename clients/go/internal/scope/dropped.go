@@ -19,6 +19,11 @@ func isRefusal(err error) bool {
 	return state == "0A000" || state == "25000" || state == "58000" || MySQLNumber(err) == 29999
 }
 
+// MayMeanRollback reports whether err has the code of a write after a rollback. One without an xid has it too.
+func MayMeanRollback(err error) bool {
+	return SQLState(err) == "25000" || protocolField(err, 'C') == "25000" || MySQLNumber(err) == 29999
+}
+
 // drop records a request's failure that Treaty has caused, and that a framework may swallow. It ignores nil.
 func (s *Scope) drop(err error) {
 	if err == nil || s.Kind != Request || s.XID == "" {

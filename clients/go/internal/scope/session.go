@@ -20,6 +20,8 @@ const (
 	Rollback
 )
 
+const stillOpen = "a local transaction that has written is still open"
+
 var (
 	firstWords   = regexp.MustCompile(`^(?:[\s(]|(?:--|#).*|/\*(?s:.*?)\*/)*(\w+)(?i:\s+(?:WORK|TRANSACTION))?\s*(\w*)`)
 	furtherWrite = regexp.MustCompile(`(?i)[();]\s*(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\s`)
@@ -124,7 +126,7 @@ func (c *Session) After(changed, inTransaction bool, err error) {
 	c.scope.NoteError(err)
 	if c.statement != nil && c.open == nil && inTransaction && changed && err == nil {
 		// Start fails only if the block has rolled back meanwhile.
-		c.open, _ = c.scope.Start("a local transaction that has written is still open")
+		c.open, _ = c.scope.Start(stillOpen)
 	}
 	c.statement.Finish(err)
 	c.statement = nil

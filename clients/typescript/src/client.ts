@@ -18,7 +18,7 @@ import {
 	withScope,
 } from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
-import { ConflictError, hungErrors, isConflict, rollbackHung, warn } from './errors.js';
+import { ConflictError, hungErrors, isConflict, isDriverError, mayMeanRollback, rollbackHung, warn } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
 import { checkIndependentCall, placeRefusal } from './receipts/escape.js';
 import { givesReceipts, listNoReceipts, MISSING_ADVICE, PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
@@ -45,6 +45,8 @@ function pathOf(collection: string, xid: string): string {
 
 /** How long a block waits for work that its function left unfinished. */
 const SETTLE_MS = 2000;
+/** How long a block waits for the status that decides how it reports a driver's error. */
+const STATUS_MS = 2000;
 const UNDO_POLL_MS = 250;
 /** The statuses of a branch that has left no write. */
 const UNDONE = ['PhaseTwo_Rollbacked', 'PhaseOne_Failed', 'PhaseOne_RDONLY'];
@@ -92,6 +94,9 @@ export class Treaty {
 	 *
 	 * Before it commits, the block waits up to two seconds for unfinished writes, local transactions and tries,
 	 * and rolls back unless they succeed. `rollbackHung(error)` tells whether a rollback needs an operator.
+	 *
+	 * With compat 0.9, a driver's or an ORM's error becomes the `cause` of a ConflictError after a lock conflict, and of a
+	 * RolledBackError after a write that came too late. A block that only joins passes it on.
 	 *
 	 * @throws RolledBackError if the transaction could not commit.
 	 * @throws UnknownOutcomeError if it may have committed; `commit(error.xid)` asks again.
@@ -150,6 +155,8 @@ export class Treaty {
 			// If the commit found a rollback, the rollback request below finds out whether it is hung.
 			if (committing && !(error instanceof RolledBackError)) throw error;
 			callbacks = block.callbacks.rollback;
+			if (has(block.compat, 'wrapsDriverErrors') && isDriverError(error))
+				throw await this.#abandonAfterStatement(block, error);
 			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw await this.#abandon(xid, error);
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
 			throw await this.#abandon(
@@ -515,6 +522,27 @@ export class Treaty {
 			scope.lost ??= new Error('a part of the transaction failed, and so did the rollback request');
 		if (block) block.undone = state?.finished === true && !('ended' in state);
 		return state?.hung ? markHung(error, `the rollback of ${xid} is hung; see \`treaty tx show ${xid}\``) : error;
+	}
+
+	/** Is `#abandon()` for a driver's error, which it reports as the cause of a ConflictError or a RolledBackError if it can. */
+	async #abandonAfterStatement(block: Scope, cause: Error): Promise<unknown> {
+		const { xid } = block;
+		const readStatus = () =>
+			this.status(xid, { signal: AbortSignal.timeout(STATUS_MS) }).then(
+				({ status }) => status,
+				() => '',
+			);
+		// After the block's own rollback, the status would not tell why a statement was refused.
+		const status = mayMeanRollback(cause) ? await readStatus() : '';
+		await this.#abandon(xid, cause);
+		// A repeat would apply the work twice if other code has committed the xid.
+		if (isConflict(cause) && (block.undone || !(await readStatus()).includes('Commit'))) {
+			const message = `${xid} has failed with a lock conflict; run the transaction again: ${String(cause.message).split('\n')[0]}`;
+			return new ConflictError(message, { xid, code: 'lock_conflict', cause });
+		}
+		if (!status.includes('Rollback')) return cause;
+		const message = `${xid} was rolled back (${status}) before its block ended, so a statement was refused; begin a new transaction`;
+		return new RolledBackError(message, { xid, transactionStatus: status, cause });
 	}
 
 	/** Sends a request that begins something, with one idempotency key for all attempts. */

@@ -119,6 +119,33 @@ export function isConflict(error: unknown): boolean {
 	);
 }
 
+/** The members by which the errors of each driver and ORM are known. A bundler may rename their classes. */
+const DRIVER_MEMBERS = [
+	['severity', 'code'], // node-pg and postgres.js; MikroORM copies a driver's members
+	['sqlState', 'errno'], // mysql2
+	['query', 'params', 'cause'], // Drizzle
+	['query', 'driverError'], // TypeORM
+	['sql', 'original'], // Sequelize
+	['clientVersion'], // Prisma
+];
+
+/** Tells whether the error itself is a driver's or an ORM's. The application's own is not, whatever its cause. */
+export function isDriverError(error: unknown): error is Error {
+	if (typeof error !== 'object' || error === null || error instanceof TreatyError) return false;
+	const isPrismas = (error as Error).name === 'DriverAdapterError';
+	return isPrismas || DRIVER_MEMBERS.some((members) => members.every((name) => name in error));
+}
+
+/** Tells whether the error or a cause of it fits a write after a rollback. One without an xid has the same code. */
+export function mayMeanRollback(error: unknown): boolean {
+	return causesOf(error).some(
+		(link) =>
+			(link['originalCode'] ?? link['code']) === '25000' ||
+			link['errno'] === 29999 ||
+			(link['driverError'] ?? link) instanceof RolledBackError,
+	);
+}
+
 /** Returns the text, if it is a row's name for the coordinator's queue. */
 export function rowToken(text: unknown): string | undefined {
 	return typeof text === 'string' && /^(?=.*@)[!-~]{1,300}$/.test(text) ? text : undefined;

@@ -14,6 +14,7 @@ import {
 	transactionGuard,
 	WorkTracker,
 } from './hook.js';
+import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
@@ -97,7 +98,8 @@ function hookConnection(connection: Connection): void {
 	const guard = transactionGuard();
 	const tracker = new WorkTracker(connection);
 	let inTransaction = false;
-	connection.stream?.on('close', () => tracker.rolledBack());
+	const testSession = new TestSession();
+	connection.stream?.on('close', () => (tracker.rolledBack(), testSession.end('rollback')));
 
 	/** Reports the command to the tracker. */
 	const track = (command: Command) => {
@@ -150,7 +152,10 @@ function hookConnection(connection: Connection): void {
 		if ('values' in command) requireMembers('mysql2', command, 'sql');
 		command.onResult &&= bindCallback(command.onResult);
 		bindEmitter(command);
-		if (inTestMode()) return addCommand(command);
+		if (inTestMode()) {
+			testSession.note(command.sql ?? command.statement?.query);
+			return addCommand(command);
+		}
 		const { refusal, opened } = 'sql' in command ? track(command) : {};
 		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
 		if (!opened && !waiting) return submit(command, sql, refusal);

@@ -14,6 +14,7 @@ import {
 	WorkTracker,
 } from './hook.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
+import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
 /** What answered at each address. A new connection to a server with capture sends no SET, which the server would log as an error. */
@@ -61,7 +62,8 @@ function hookClient(client: Client): void {
 	let previous = Promise.resolve();
 	const guard = transactionGuard();
 	const tracker = new WorkTracker(client);
-	client.connection?.on('end', () => tracker.rolledBack());
+	const testSession = new TestSession();
+	client.connection?.on('end', () => (tracker.rolledBack(), testSession.end('rollback')));
 	let isChecked = false;
 	const namedTexts = new Map<string, string>();
 
@@ -173,7 +175,10 @@ function hookClient(client: Client): void {
 	bindCallbacksOf(client, 'connect');
 	const unhooked = client.query.bind(client);
 	client.query = (config, values, callback) => {
-		if (inTestMode()) return unhooked(config, bindCallback(values), bindCallback(callback));
+		if (inTestMode()) {
+			testSession.note((config as Partial<Submittable> | undefined)?.text ?? config);
+			return unhooked(config, bindCallback(values), bindCallback(callback));
+		}
 		if (config === null || config === undefined) return wire.submit(config);
 		const { query, result } = toSubmittable(client, config, values, callback);
 		const set = setStatementFor(query.text);

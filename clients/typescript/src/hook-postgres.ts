@@ -28,6 +28,7 @@ import {
 	textOf,
 	valuesOf,
 } from './postgres-wire.js';
+import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
 
 /** A query whose handler has this member goes there instead of to the driver. */
@@ -36,6 +37,8 @@ const ROUTE = Symbol.for('treaty.route');
 const ROLE_MS = 10_000;
 /** The driver's own handlers that have a route. The test mode ignores it. */
 const poolHandlers = new WeakSet<object>();
+/** In the test mode, by the handler of each reserved connection and of each `begin()`. */
+const testSessions = new WeakMap<object, TestSession>();
 
 type Route = (query: Query) => void;
 type Work = (sql: Sql) => unknown;
@@ -46,6 +49,10 @@ interface Pool extends Target {
 	database: string | undefined;
 	peer: 'proxy' | 'capture' | undefined;
 	role: { strict?: boolean; since: number };
+	/** Each resolves when its lease has given the connection back. */
+	leases: Set<Promise<void>>;
+	/** In version 3, `end()` is waiting for them. */
+	isEnding: boolean;
 }
 
 /**
@@ -69,7 +76,10 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 		database: sql.options.database,
 		peer: undefined,
 		role: { since: performance.now() },
+		leases: new Set(),
+		isEnding: false,
 	};
+	if (!hasMethod(sql, 'batch')) drainBeforeEnd(pool);
 
 	const route: Route = (query) => {
 		if (query.parts)
@@ -102,11 +112,60 @@ export function hookPostgres<T extends { unsafe: unknown; reserve: unknown; begi
 			return reserved;
 		},
 	};
+	const inTests = testMethods(sql);
 	for (const [name, hooked] of Object.entries(methods)) {
-		const unhooked = Reflect.get(sql, name) as typeof hooked;
-		Reflect.set(sql, name, (...args: unknown[]): unknown => Reflect.apply(inTestMode() ? unhooked : hooked, sql, args));
+		const inTest = inTests[name as keyof typeof methods];
+		Reflect.set(sql, name, (...args: unknown[]): unknown => Reflect.apply(inTestMode() ? inTest : hooked, sql, args));
 	}
 	return target;
+}
+
+/** Version 3 never ends a connection that is reserved when `end()` or `close()` is called, so these wait for the leases. */
+function drainBeforeEnd(pool: Pool): void {
+	for (const name of ['end', 'close']) {
+		const unhooked = Reflect.get(pool.sql, name) as (options: object) => Promise<void>;
+		Reflect.set(pool.sql, name, async ({ timeout }: { timeout?: number | null } = {}) => {
+			const deadline = performance.now() + (timeout ?? Infinity) * 1000;
+			const left = () => Math.max(0, deadline - performance.now());
+			let timer: NodeJS.Timeout | undefined;
+			const expiry = new Promise((resolve) => left() < Infinity && (timer = setTimeout(resolve, left(), 'expired')));
+			pool.isEnding ||= name === 'end';
+			try {
+				while (pool.leases.size > 0) if ((await Promise.race([expiry, Promise.all(pool.leases)])) === 'expired') break;
+				await unhooked(timer ? { timeout: left() / 1000 } : {});
+			} finally {
+				clearTimeout(timer);
+				if (name === 'end') pool.isEnding = false;
+			}
+		});
+	}
+}
+
+/** Returns the driver's own methods, whose local transactions report to a `TestSession`. */
+function testMethods(sql: PoolSql) {
+	type Method = (...args: unknown[]) => Promise<unknown>;
+	const [file, begin, reserve] = ['file', 'begin', 'reserve'].map((name) => Reflect.get(sql, name) as Method);
+	return {
+		file: file!,
+		async begin(...args: unknown[]) {
+			const session = new TestSession();
+			const work = args.pop() as Work;
+			session.note('BEGIN');
+			try {
+				return await begin!(...args, (tx: Sql) => (testSessions.set(tx.unsafe('').handler, session), work(tx)));
+			} catch (error) {
+				session.end('rollback');
+				throw error;
+			} finally {
+				session.end('commit');
+			}
+		},
+		async reserve(...args: unknown[]) {
+			const reserved = (await reserve!(...args)) as Sql;
+			testSessions.set(reserved.unsafe('').handler, new TestSession());
+			return reserved;
+		},
+	};
 }
 
 /** Makes the driver's queries follow the route of their handler, and proves without a connection that they do. */
@@ -130,6 +189,7 @@ function installRouting(sql: Sql, sample: Query): void {
 		const handle = Reflect.get(prototype, 'handle');
 		prototype.handle = function (this: Query) {
 			const route = Reflect.get(this.handler, ROUTE) as Route | undefined;
+			if (!this.executed) testSessions.get(this.handler)?.note(textOf(this));
 			if (!route || (inTestMode() && poolHandlers.has(this.handler))) return handle.call(this);
 			if (this.executed) return undefined;
 			this.executed = true;
@@ -286,6 +346,7 @@ class Lease {
 	#previous: Promise<unknown>;
 	#peer: Pool['peer'];
 	#released = false;
+	#leave!: () => void;
 	readonly #calls = new Set<PostgresCall>();
 	readonly #guard = transactionGuard();
 	readonly #tracker = new WorkTracker();
@@ -296,7 +357,12 @@ class Lease {
 		private readonly single = false,
 	) {
 		if (performance.now() - pool.role.since > ROLE_MS) pool.role = { since: performance.now() };
-		this.connected = pool.reserve().then((sql) => {
+		const left: Promise<void> = new Promise((resolve) => (this.#leave = () => (pool.leases.delete(left), resolve())));
+		pool.leases.add(left);
+		const reserved = pool.isEnding
+			? Promise.reject(driverError('CONNECTION_ENDED', 'the pool is ending'))
+			: pool.reserve();
+		this.connected = reserved.then((sql) => {
 			const wire: PostgresWire = new PostgresWire(sql, pool.database, () => {
 				this.#tracker.rolledBack();
 				session.lost();
@@ -304,7 +370,7 @@ class Lease {
 			const session = new DirectSession(wire, pool, () => (pool.peer = undefined), pool.role);
 			return { wire, session };
 		});
-		this.#previous = this.connected.catch(() => undefined);
+		this.#previous = this.connected.catch(this.#leave);
 	}
 
 	/** Call it in the caller's context. */
@@ -384,6 +450,9 @@ class Lease {
 		if (this.#released) return;
 		this.#released = true;
 		const giveBack = ({ wire }: { wire: PostgresWire }) => (wire.inTransaction ? wire.destroy() : wire.release());
-		void this.#previous.then(() => this.connected).then(giveBack, () => undefined);
+		void this.#previous
+			.then(() => this.connected)
+			.then(giveBack, () => undefined)
+			.finally(this.#leave);
 	}
 }

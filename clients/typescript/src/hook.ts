@@ -15,6 +15,7 @@ import { LocalClaims, mayWriteUnseen, type Outcome, withoutLead } from './receip
 import type { ValuesOf } from './receipts/swallowed.js';
 import type { Finish, Scope } from './scope.js';
 
+export const STILL_OPEN = 'a local transaction that has written is still open';
 const ENDS_TRANSACTION =
 	/^\s*(?:(?:COMMIT|END|ABORT|ROLLBACK)(?:\s+(?:WORK|TRANSACTION))?|ROLLBACK\s+(?:(?:WORK|TRANSACTION)\s+)?TO\s[^;]*[^;\s])\s*(?:;\s*)?$/i;
 
@@ -129,7 +130,7 @@ export class WorkTracker {
 			if (writer && inTransaction && changed && !error)
 				this.#open ??= {
 					scope: writer,
-					finish: writer.start('a local transaction that has written is still open'),
+					finish: writer.start(STILL_OPEN),
 					deadlocked: false,
 				};
 			finish?.(error);

@@ -12,11 +12,12 @@ import type { BoundText } from './probes/values.js';
 type Result = unknown[] & { command?: string | null; count?: number | null };
 type DriverError = Error & { code?: string; severity?: string };
 
-/** Version 3 has `terminate()` and `onclose`, and version 4 `destroy()`. */
+/** Version 3 has `terminate()`, `onclose` and `reserved`, and version 4 `destroy()`. */
 interface Connection {
 	terminate?(): unknown;
 	destroy?(): unknown;
 	onclose?: (() => void) | null;
+	reserved?: unknown;
 }
 
 export interface Query extends PromiseLike<unknown> {
@@ -277,8 +278,10 @@ export class PostgresWire implements Wire {
 	destroy(): void {
 		if (this.status === 'lost') return;
 		this.#lose();
-		if (this.#connection?.terminate) this.#connection.terminate();
-		else this.#connection?.destroy?.();
+		if (!this.#connection?.terminate) return void this.#connection?.destroy?.();
+		// Until its socket has closed, the pool's end() would wait for it as for a reserved connection, and for good.
+		this.#connection.reserved = null;
+		this.#connection.terminate();
 	}
 
 	#lose(): void {

@@ -87,7 +87,9 @@ for (const [version, connect] of [
 		['proxy', 'POSTGRESQL_PROXY_URL', 'POSTGRESQL_URL'],
 		['capture', 'POSTGRESQL_DIRECT_URL', 'POSTGRESQL_ADMIN_URL'],
 	]) {
-		const sql = hookPostgres(connect(env(url), { max: 2, onnotice() {} }));
+		// A COPY has no plan, so capture must scan for the rows that it has locked.
+		const connection: Record<string, string> = way === 'capture' ? { 'treaty.scan_for_locks': 'on' } : {};
+		const sql = hookPostgres(connect(env(url), { max: 2, onnotice() {}, connection }));
 		const admin = new pg.Pool({ connectionString: env(adminUrl) });
 		const check = (name: string, work: (p: string) => Promise<void>) =>
 			test(`postgres.js ${version}, ${way}: ${name}`, { timeout: 60_000 }, () => work(randomUUID()));
@@ -223,5 +225,37 @@ for (const [version, connect] of [
 
 		await Promise.all([sql.end(), admin.end()]);
 	}
+}
+
+for (const url of ['POSTGRESQL_PROXY_URL', 'POSTGRESQL_DIRECT_URL']) {
+	const uses: Record<string, (sql: Sql) => PromiseLike<unknown>> = {
+		'a query': (sql) => sql`SELECT 1`,
+		'a query with a parameter': (sql) => sql`SELECT ${1}::int`,
+		'a query that fails': (sql) => assert.rejects(sql`SELECT 1 / 0`, { code: '22012' }),
+		'begin()': (sql) => sql.begin((tx) => tx`SELECT 1`),
+		'close()': (sql) => sql`SELECT 1`.then(() => (sql as unknown as { close(): Promise<void> }).close()),
+		'reserve()': async (sql) => (await sql.reserve()).release(),
+	};
+	for (const [name, use] of Object.entries(uses))
+		await test(`postgres.js 3, ${url}: end() returns right after ${name}`, { timeout: 30_000 }, async () => {
+			const sql = hookPostgres((postgres3 as unknown as typeof postgres)(env(url)));
+			await use(sql);
+			await sql.end();
+		});
+	await test(`postgres.js 3, ${url}: end() lets a running query finish`, { timeout: 30_000 }, async () => {
+		const sql = hookPostgres((postgres3 as unknown as typeof postgres)(env(url)));
+		await sql`SELECT 1`;
+		const [[row]] = await Promise.all([sql`SELECT ${7}::int AS n, pg_sleep(0.05)`.execute(), sql.end()]);
+		assert.equal(row.n, 7);
+	});
+	await test(
+		`postgres.js 3, ${url}: end() keeps its timeout, and takes no more queries`,
+		{ timeout: 30_000 },
+		async () => {
+			const sql = hookPostgres((postgres3 as unknown as typeof postgres)(env(url)));
+			await sql.reserve();
+			await Promise.all([sql.end({ timeout: 0.05 }), assert.rejects(sql`SELECT 1`, { code: 'CONNECTION_ENDED' })]);
+		},
+	);
 }
 rmSync(folder, { recursive: true });

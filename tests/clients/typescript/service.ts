@@ -16,6 +16,7 @@ import postgres3 from 'postgres3';
 import { Barrier, bind, type BarrierKey, checkBack, type Compat, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, web, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { hookMysql2, hookPg, outside } from 'treaty';
+import { startSuite } from 'treaty/testing';
 import { orderSaga } from './order-saga.js';
 import { buy, once, order, pay, type Purchase, reserve, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
@@ -77,6 +78,7 @@ class ApplicationError extends Error {}
 
 const env = (name: string) => process.env[name]!;
 const onHono = process.argv.includes('hono');
+if (env('TEST_MODE')) startSuite();
 const peerFetch = xidFetch(env('PEERS').split(','));
 const peerAxios = axios.create({ adapter: 'fetch', env: { fetch: peerFetch } });
 const openers = styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL'));
@@ -165,6 +167,12 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return unbound(() => runSteps(treaty, step.steps, results));
 		case 'outside':
 			return outside(() => runSteps(treaty, step.steps, results));
+		case 'leave_open': {
+			const db = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL') }));
+			await db.connect();
+			for (const statement of ['BEGIN', ...step.statements]) await db.query(statement);
+			return undefined;
+		}
 		case 'sleep':
 			return sleep(step.wait_ms);
 		case 'call':

@@ -3,7 +3,7 @@ import { Coordinator } from '../branch.js';
 import { type CompatLevel, has, processCompat } from '../compat.js';
 import { CONFLICT_HEADER } from '../conflict.js';
 import { currentPlace, currentScope, currentUnjoined, currentXid } from '../context.js';
-import { ConflictError, RejectedError, RolledBackError, warnOnce } from '../errors.js';
+import { ConflictError, RejectedError, RolledBackError, warn, warnOnce } from '../errors.js';
 import { inTestMode } from '../testing/stand-in.js';
 import { unboundCallRefusal } from './escape.js';
 import { noteThrown } from './execution.js';
@@ -63,9 +63,9 @@ export class ServiceCall {
 		const isRefused = headers.get(wire.REFUSED_HEADER) === token;
 		if (isRefused && this.readOnly) {
 			if (this.#unjoined) this.#unjoined.refused = true;
-			throw new RejectedError(`${this.#name} has refused a write, because ${wire.READ_ONLY_ADVICE}`, {
-				code: 'would_escape',
-			});
+			const why = `${this.#name} has refused a write, because ${wire.READ_ONLY_ADVICE}`;
+			warn(why); // the participant may ignore the error
+			throw new RejectedError(why, { code: 'would_escape' });
 		}
 		if (isRefused && has(this.#level, 'refusesUnjoinedReads')) {
 			const why =

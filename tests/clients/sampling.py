@@ -28,7 +28,7 @@ REPEATED_MODULES = {
         "sqlalchemy-2.1/session_test",
     ],
     "typescript": ["postgres/undecided"],
-    "java": ["open-in-view/mysql"],
+    "java": ["open-in-view/mysql", "checkouts/mysql"],
 }
 # Further files and folders of some modules of Java.
 SOURCES = {"traces": "spec", "reads": "spec", "defaults": "slices", "guide": "guide_test"}

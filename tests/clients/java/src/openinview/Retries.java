@@ -4,6 +4,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.LockModeType;
+import jakarta.persistence.Tuple;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
@@ -16,12 +17,15 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 import openinview.Model.Customer;
 import openinview.Model.Region;
 import openinview.Model.Stock;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
+import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.ApplicationContext;
@@ -382,6 +386,106 @@ public final class Retries {
         statistics.clear();
         retry(() -> { });
         same(statistics.getPrepareStatementCount(), 2L);
+    }
+
+    public void eachKindOfReadRefreshesAnEntityOfTheRequest() {
+        String byId = "SELECT c FROM Customer c WHERE c.id = ?1";
+        List<Supplier<Object>> reads = List.of(this::customer,
+                () -> entities.find(Customer.class, id, LockModeType.PESSIMISTIC_WRITE),
+                () -> entities.createQuery(byId).setParameter(1, id).getSingleResult(),
+                () -> entities.createQuery(byId).setParameter(1, id).setLockMode(LockModeType.PESSIMISTIC_WRITE).getResultList().get(0),
+                () -> entities.createQuery(byId, Customer.class).setParameter(1, id).getResultStream().toList().get(0),
+                () -> entities.createQuery("SELECT c, 1 FROM Customer c WHERE c.id = ?1", Tuple.class).setParameter(1, id)
+                        .getSingleResult().get(0),
+                () -> entities.createNativeQuery("SELECT * FROM view_customer WHERE id = ?1", Customer.class).setParameter(1, id)
+                        .getSingleResult(),
+                () -> entities.createQuery("SELECT p FROM Purchase p WHERE p.customer.id = ?1", Model.Purchase.class)
+                        .setParameter(1, id).getSingleResult().customer);
+        Customer customer = customer();
+        for (int i = 1; i <= reads.size(); i++) {
+            Supplier<Object> read = reads.get(i - 1);
+            oracle.update("UPDATE view_customer SET points = ? WHERE id = ?", i, id);
+            retry(() -> ((Customer) read.get()).card.stamps = customer.points);
+            row("card", "stamps", i);
+        }
+        same(List.of(customer.purchases.size(), customer.tags.size()), List.of(1, 1));
+    }
+
+    public void aReadWithoutALocalTransactionRefreshesToo() {
+        Customer customer = customer();
+        oracle.update("UPDATE view_customer SET points = 5 WHERE id = ?", id);
+        same(treaty.transaction("read").call(() -> customer().points), 5);
+        same(customer.tags.size(), 1);
+    }
+
+    public void aLockingReadRefreshesAfterAPlainOne() {
+        customer();
+        treaty.transaction("pay").run(() -> {
+            customer();
+            oracle.update("UPDATE view_customer SET points = 5 WHERE id = ?", id);
+            local(() -> entities.find(Customer.class, id, LockModeType.PESSIMISTIC_WRITE).points++);
+        });
+        row("customer", "points", 6);
+    }
+
+    public void aReadRefreshesALoadedCollection() {
+        same(customer().tags.size(), 1);
+        oracle.update("INSERT INTO view_tag (customer_id, tags) VALUES (?, 'late')", id);
+        retry(() -> customer().points = customer().tags.size());
+        row("customer", "points", 2);
+    }
+
+    public void aRefreshDropsNoChange() {
+        customer().name = "new";
+        oracle.update("UPDATE view_customer SET points = 5 WHERE id = ?", id);
+        fails(OptimisticLockingFailureException.class, "unsaved change", () -> retry(this::customer));
+        customer().card.stamps = 3; // the refresh cascades to the card
+        oracle.update("UPDATE view_customer SET points = 6 WHERE id = ?", id);
+        retry(() -> customer().points++);
+        row("customer", "points", 7);
+        row("card", "stamps", 3);
+    }
+
+    public void aRefreshKeepsTheOptimisticLock() {
+        for (Consumer<Stock> change : List.<Consumer<Stock>>of(stock -> stock.sold++, entities::remove)) {
+            entities.find(Stock.class, id);
+            oracle.update("UPDATE view_stock SET sold = sold + 5, version = version + 1 WHERE id = ?", id);
+            fails(OptimisticLockingFailureException.class, "@Version", () -> retry(() -> change.accept(entities.find(Stock.class, id))));
+        }
+        entities.find(Stock.class, id);
+        oracle.update("UPDATE view_stock SET sold = sold + 5, version = version + 1 WHERE id = ?", id);
+        retry(() -> customer().points = entities.find(Stock.class, id).sold);
+        row("customer", "points", 15);
+    }
+
+    public void anEntityWhoseRowHasGoneIsRefused() {
+        entities.find(Stock.class, id);
+        oracle.update("DELETE FROM view_shelf WHERE stock_id = ?", id);
+        oracle.update("DELETE FROM view_stock WHERE id = ?", id);
+        fails(OptimisticLockingFailureException.class, "deleted or rolled back", () -> retry(() -> entities.find(Stock.class, id)));
+    }
+
+    public void anOldValueBehindALazyCollectionIsRefused() {
+        customer();
+        Runnable copy = () -> {
+            Region region = Hibernate.unproxy(entities.find(Region.class, id), Region.class);
+            region.add(region.customers.get(0).points + 1);
+        };
+        oracle.update("UPDATE view_customer SET points = 5 WHERE id = ?", id);
+        fails(OptimisticLockingFailureException.class, "lazy association", () -> retry(copy));
+        row("region", "sales", 0);
+        customer();
+        retry(copy);
+        row("region", "sales", 6);
+    }
+
+    public void anAttemptStartsWithoutTheRequestsConnectionUnlessThatHasState() {
+        Supplier<Boolean> isConnected = () -> treaty.transaction("look").call(() -> entities.unwrap(SessionImplementor.class)
+                .getJdbcCoordinator().getLogicalConnection().isPhysicallyConnected());
+        customer();
+        same(isConnected.get(), false);
+        entities.createNativeQuery("SELECT lower('a function may set a tenant')").getResultList();
+        same(isConnected.get(), true);
     }
 
     /** Runs the code in three attempts. A rival commits the statements before the last one. */

@@ -34,6 +34,7 @@ import treaty.Once;
 import treaty.Participant;
 import treaty.RefusedException;
 import treaty.Treaty;
+import treaty.internal.TestMode;
 import treaty.spring.SpringTransactions;
 import treaty.spring.TreatyRoutes;
 
@@ -68,6 +69,10 @@ public class Service {
     static class OwnMvc extends WebMvcConfigurationSupport { }
 
     public static void main(String[] arguments) {
+        if (System.getenv("TEST_MODE") != null) { // the extension's stand-in needs JUnit
+            TestMode.CURRENT.set(new TestMode((action, path, xid, key, body) -> Map.of("xid", "test:1:1", "finished", true,
+                    "status", Map.of("commit", "Committed", "rollback", "Rollbacked").getOrDefault(action, "Begin")), null, false));
+        }
         var application = new SpringApplication(Service.class);
         application.setDefaultProperties(Map.of("server.address", "127.0.0.1", "server.port", "${PORT}",
                 "treaty.origins", "${PEERS}," + OWN_URL, "treaty.data-sources", "postgresql,mysql,shopPool",

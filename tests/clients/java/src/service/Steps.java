@@ -222,6 +222,13 @@ class Steps {
                     tasks.add(task);
                 }
                 case "unbound" -> inThread(() -> all(step), Duration.ofDays(1));
+                case "leave_open" -> {
+                    var db = treaty.hook(Pools.of("POSTGRESQL_PROXY_URL", 1)).getConnection();
+                    db.setAutoCommit(false);
+                    for (String statement : step.texts("statements")) {
+                        db.createStatement().execute(statement);
+                    }
+                }
                 case "sleep" -> Thread.sleep(step.time("wait_ms").toMillis());
                 case "call" -> results.add(Boolean.FALSE.equals(step.get("checks")) ? callUnchecked(step) : call(step));
                 case "sql" -> sql(step);

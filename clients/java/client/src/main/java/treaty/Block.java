@@ -25,6 +25,9 @@ import treaty.internal.TestMode;
  * <p>The block commits when the code returns, after it has waited two seconds for unfinished work. If the code throws,
  * the block rolls back and passes the exception on. If the thread is in a global transaction already, the code joins
  * it: the block commits nothing and ignores its options, and a failure rolls the whole transaction back.
+ *
+ * <p>With compat 0.9, a block that began its transaction reports a driver's or an ORM's exception as the cause of a
+ * {@link ConflictException} after a lock conflict, and of a {@link RolledBackException} after a write that came too late.
  */
 public final class Block {
     private static final Duration SETTLE_TIME = Duration.ofSeconds(2);
@@ -130,16 +133,21 @@ public final class Block {
         var queue = new RetryQueue(treaty.coordinator(), treaty.framework());
         Framework.Snapshot loaded = attempts > 1 && treaty.coordinator().compat().has(Behaviour.RESETS_LOADED_ENTITIES)
                 ? treaty.framework().beforeAttempts(arguments) : Framework.Snapshot.EMPTY;
+        boolean refreshes = treaty.coordinator().compat().has(Behaviour.REFRESHES_LOADED_ENTITIES) && !TestMode.isOn()
+                && Context.current().scope().xid() == null && Context.enclosing() == null;
+        Computation<T, E> attemptsCode = refreshes ? () -> treaty.framework().aroundAttempt(code) : code;
         Throwable lastConflict = null;
         int attempt = 1;
         while (true) {
             Scope scope = Scope.began(begin());
+            scope.setAwaitsTestTransactions(treaty.coordinator().compat().has(Behaviour.FAILS_OPEN_TEST_TRANSACTIONS)
+                    && !treaty.framework().isInTestTransaction());
             boolean isFirst = attempt == 1;
             boolean isLast = attempt == attempts || TestMode.isOn();
             try {
                 T result = runAndDecide(scope, () -> {
                     queue.takeTurn(scope, isLast);
-                    return isFirst ? code.call() : repeat(scope, loaded, code);
+                    return isFirst ? attemptsCode.call() : repeat(scope, loaded, attemptsCode);
                 });
                 scope.decision().complete(null);
                 return result;
@@ -278,7 +286,16 @@ public final class Block {
         try {
             result = runToEnd(scope, code);
         } catch (Throwable error) {
+            boolean wraps = treaty.coordinator().compat().has(Behaviour.WRAPS_DRIVER_ERRORS) && DriverErrors.isDrivers(error);
+            // After the block's own rollback, the status would not tell why a statement was refused.
+            String status = wraps && DriverErrors.mayMeanRollback(error) ? treaty.coordinator().statusOf(scope.xid()) : "";
             end(scope, error);
+            if (wraps && Treaty.isConflict(error)
+                    && (scope.isUndone() || !treaty.coordinator().statusOf(scope.xid()).contains("Commit"))) {
+                throw DriverErrors.asConflict(scope.xid(), error);
+            } else if (status.contains("Rollback")) {
+                throw DriverErrors.asRolledBack(scope.xid(), status, error);
+            }
             throw error;
         }
         if (scope.isRollbackOnly()) {

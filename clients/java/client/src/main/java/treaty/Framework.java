@@ -17,6 +17,16 @@ public interface Framework {
         return false;
     }
 
+    /** Returns whether the test mode is on, and the thread is in a local transaction that belongs to the test. */
+    default boolean isInTestTransaction() {
+        return false;
+    }
+
+    /** With compat 0.9, runs each attempt of an outermost block, so that it gets no data that its request has cached. */
+    default <T, E extends Throwable> T aroundAttempt(Computation<T, E> attempt) throws E {
+        return attempt.call();
+    }
+
     /** Returns whether the status of the thread's request has been sent. */
     default boolean hasResponded() {
         return false;

@@ -2,6 +2,9 @@ package treaty.internal;
 
 /** The rows of the table in docs/operate/upgrade.md, each with the first level that has it. */
 public enum Behaviour {
+    REFRESHES_LOADED_ENTITIES(Compat.V0_9),
+    WRAPS_DRIVER_ERRORS(Compat.V0_9),
+    FAILS_OPEN_TEST_TRANSACTIONS(Compat.V0_9),
     RELIES_ON_DETECTOR(Compat.V0_9),
     KEEPS_ROW_LOCKS(Compat.V0_9),
     INHERITS_WAITING_READS(Compat.V0_9),

@@ -323,6 +323,16 @@ public final class Coordinator {
                 Duration.ofSeconds(2));
     }
 
+    /** Returns a transaction's status, or "" if the coordinator does not tell it promptly. */
+    public String statusOf(String xid) {
+        try {
+            return Json.text(send(new Request("status", "transactions/{xid}", xid, null).harmless(), Duration.ofSeconds(2)),
+                    "status");
+        } catch (TreatyException unknown) {
+            return "";
+        }
+    }
+
     /** Announces a local transaction that has written. */
     public void openWork(String xid, String key) {
         send(workRequest(xid, key, "open"));

@@ -74,6 +74,7 @@ public final class Scope {
     private volatile boolean conflicted;
     private volatile String conflictRow;
     private volatile boolean queues;
+    private volatile boolean awaitsTestTransactions;
     private volatile Context owner;
     private volatile boolean rollbackOnly;
 
@@ -277,6 +278,15 @@ public final class Scope {
 
     public boolean queues() {
         return queues;
+    }
+
+    /** Records whether, in the test mode, a local transaction that begins in this scope counts as its work. */
+    public void setAwaitsTestTransactions(boolean value) {
+        awaitsTestTransactions = value;
+    }
+
+    public boolean awaitsTestTransactions() {
+        return awaitsTestTransactions;
     }
 
     /** Returns whether the next attempt will queue for the error's row. */

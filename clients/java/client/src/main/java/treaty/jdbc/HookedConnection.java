@@ -30,6 +30,7 @@ final class HookedConnection extends Forwarder {
 
     private final Hook hook;
     private final Connection inner;
+    private final TestModeSession testSession = new TestModeSession();
     private Connection self;
     private Session session;
     private boolean hookedBelow;
@@ -43,8 +44,21 @@ final class HookedConnection extends Forwarder {
 
     static Connection wrap(Hook hook, Connection inner) {
         var handler = new HookedConnection(hook, inner);
+        if (TestMode.isOn()) {
+            handler.beginUnlessAutoCommit();
+        }
         handler.self = proxy(handler, Connection.class);
         return handler.self;
+    }
+
+    /** A pool may have turned autocommit off, so that a local transaction begins with the checkout. */
+    private void beginUnlessAutoCommit() {
+        try {
+            if (!inner.getAutoCommit()) {
+                testSession.begin();
+            }
+        } catch (SQLException broken) { // the application's first call reports it
+        }
     }
 
     boolean isPinned() {
@@ -74,6 +88,11 @@ final class HookedConnection extends Forwarder {
                 if ((Boolean) arguments[0] && session != null && session.isBusy() && !inner.getAutoCommit()) {
                     self.commit(); // the driver would commit past the hook
                 }
+                if ((Boolean) arguments[0]) {
+                    testSession.end(null);
+                } else if (TestMode.isOn() && inner.getAutoCommit()) {
+                    testSession.begin();
+                }
                 return original.call();
             case "setSchema", "setCatalog":
                 pinned |= Treaty.xid() == null;
@@ -85,6 +104,7 @@ final class HookedConnection extends Forwarder {
                     }
                 } finally {
                     session = null;
+                    testSession.end(TestMode.isOn() ? new SQLException("a connection was closed in a local transaction") : null);
                     original.call();
                 }
                 return null;
@@ -96,12 +116,28 @@ final class HookedConnection extends Forwarder {
     }
 
     private Object end(String sql, Computation<Object, SQLException> call) throws SQLException {
-        return session == null || inner.getAutoCommit() ? call.call() : run(List.of(sql), false, call);
+        return session == null && !TestMode.isOn() || inner.getAutoCommit() ? call.call() : run(List.of(sql), false, call);
     }
 
     private Object run(List<String> sql, boolean repeatable, Computation<Object, SQLException> call)
             throws SQLException {
-        return hasSession() ? session.run(sql, repeatable, call) : call.call();
+        if (hasSession()) {
+            return session.run(sql, repeatable, call);
+        } else if (!TestMode.isOn()) {
+            return call.call();
+        }
+        var text = new SqlText(sql, true, false);
+        Object result;
+        try {
+            result = call.call();
+        } catch (SQLException e) {
+            if (text.ends()) {
+                testSession.end(e);
+            }
+            throw e;
+        }
+        testSession.note(text, inner.getAutoCommit(), result);
+        return result;
     }
 
     /** The driver's own objects can write past the hook, as pgJDBC's CopyManager does. */

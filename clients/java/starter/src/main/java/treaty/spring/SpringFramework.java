@@ -13,6 +13,7 @@ import treaty.spring.internal.CommittedTransactions;
 import treaty.spring.internal.HibernateConnections;
 import treaty.spring.internal.HibernateNames;
 import treaty.spring.internal.HibernateSnapshot;
+import treaty.spring.internal.RequestSessions;
 import treaty.spring.internal.Synchronizations;
 
 /** Keeps Spring's local transactions and persistence contexts from outliving a block. */
@@ -44,6 +45,20 @@ final class SpringFramework implements Framework {
     @Override
     public boolean isInLocalTransaction() {
         return Synchronizations.isUndecided();
+    }
+
+    @Override
+    public boolean isInTestTransaction() {
+        return Synchronizations.isTestTransaction();
+    }
+
+    @Override
+    public <T, E extends Throwable> T aroundAttempt(Computation<T, E> attempt) throws E {
+        if (!HAS_HIBERNATE || !Jpa.isBound()) {
+            return attempt.call();
+        }
+        HibernateConnections.releaseQuietly(); // the attempt may need a connection of its own, or call a service that does
+        return unsupported == null ? RequestSessions.run(attempt) : attempt.call();
     }
 
     @Override

@@ -1,11 +1,15 @@
 package treaty.junit;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
@@ -20,6 +24,7 @@ import org.springframework.boot.autoconfigure.web.client.RestClientAutoConfigura
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.test.annotation.DirtiesContext;
@@ -41,7 +46,7 @@ import treaty.spring.TreatyAutoConfiguration;
 
 /** The test mode, as a Spring application's tests use it on H2. */
 @SpringBootTest(classes = WithoutCoordinatorTest.Shop.class, webEnvironment = SpringBootTest.WebEnvironment.NONE,
-        properties = {"treaty.compat=0.8", "treaty.origins=http://stock.invalid"})
+        properties = {"treaty.compat=0.9", "treaty.origins=http://stock.invalid"})
 @DirtiesContext // later tests must not find its client
 final class WithoutCoordinatorTest {
     @Configuration(proxyBeanMethods = false)
@@ -116,6 +121,38 @@ final class WithoutCoordinatorTest {
                     recorder.blocks().stream().map(block -> block.name() + " " + block.outcome()).toList());
             assertEquals(List.of(Map.of("topic", "orders", "data", Map.of("id", 7L)), Map.of("to", "msg:mail")),
                     recorder.messages());
+        }
+
+        @Test
+        void onlyABlocksOwnOpenTransactionFailsIt(@Autowired DataSource pool) throws SQLException {
+            try (Connection fixture = pool.getConnection(); Connection own = pool.getConnection()) {
+                fixture.setAutoCommit(false);
+                client.transaction("in a fixture").run(() -> fixture.createStatement().execute("INSERT INTO orders VALUES (1)"));
+                fixture.rollback();
+                client.transaction("commits, then reads").run(() -> {
+                    own.setAutoCommit(false);
+                    own.createStatement().execute("INSERT INTO orders VALUES (2)");
+                    own.createStatement().execute("DELETE FROM orders WHERE id = 2");
+                    own.commit();
+                    own.createStatement().execute("SELECT 1");
+                });
+                own.rollback();
+                var failure = assertThrows(RolledBackException.class, () -> client.transaction("forgets")
+                        .run(() -> own.createStatement().execute("INSERT INTO orders VALUES (3)")));
+                assertTrue(failure.getMessage().contains("still open"));
+                own.rollback();
+            }
+        }
+
+        @Test
+        void aDriversConflictBecomesACauseButTheApplicationsPasses() {
+            var drivers = new CannotAcquireLockException("held", new SQLException("held", "40001"));
+            assertSame(drivers, assertThrows(ConflictException.class, () -> orders.place(() -> {
+                throw drivers;
+            })).getCause());
+            assertThrows(IllegalStateException.class, () -> orders.place(() -> {
+                throw new IllegalStateException("sold out", drivers);
+            }));
         }
 
         @Test

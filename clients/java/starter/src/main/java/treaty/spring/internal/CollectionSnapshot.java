@@ -96,12 +96,12 @@ final class CollectionSnapshot {
         }
     }
 
-    /** Compares the members with those of the owner's copy, which the session must have loaded. */
-    boolean isCurrent() {
+    /** Compares the members with those of the owner's copy, which the reader must have loaded. */
+    boolean isCurrent(SessionImplementor reader) {
         if (!wasLoaded) {
             return true;
         }
-        PersistentCollection<?> current = session.getPersistenceContext().getCollection(new CollectionKey(mapping, key));
+        PersistentCollection<?> current = reader.getPersistenceContext().getCollection(new CollectionKey(mapping, key));
         if (wasDirty || current == null) {
             return false;
         }

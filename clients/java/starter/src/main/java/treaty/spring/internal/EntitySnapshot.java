@@ -13,6 +13,7 @@ import org.hibernate.annotations.DynamicUpdate;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.EntityKey;
 import org.hibernate.engine.spi.ManagedEntity;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
 import org.hibernate.persister.entity.EntityPersister;
@@ -90,8 +91,9 @@ final class EntitySnapshot {
         int at = versionProperty();
         boolean[] isWritable = mapping.getPropertyUpdateability();
         if (!version.equals(current[at])
-                && IntStream.of(fields).allMatch(i -> i == at || !isWritable[i] || matches(types[i], stored[i], current[i]))
-                && collections.stream().allMatch(CollectionSnapshot::isCurrent)) {
+                && IntStream.of(fields).allMatch(i -> i == at || !isWritable[i]
+                        || matches(session.getFactory(), types[i], stored[i], current[i]))
+                && collections.stream().allMatch(collection -> collection.isCurrent(session))) {
             version = current[at];
         }
     }
@@ -119,7 +121,7 @@ final class EntitySnapshot {
             return;
         }
         for (int i : writtenFields()) {
-            if (isStale(types[i], stored[i], current[i])) {
+            if (isStale(session.getFactory(), types[i], stored[i], current[i])) {
                 throw new ObjectOptimisticLockingFailureException(entityName(), id(), Treaty.xid() + " cannot retry,"
                         + " because " + entityName() + "." + mapping.getPropertyNames()[i] + " differs from its row."
                         + " Either the retry would overwrite a rival's change or rollback, or the database has stored"
@@ -137,17 +139,18 @@ final class EntitySnapshot {
         return changed.length == 0 || mapping.getMappedClass().isAnnotationPresent(DynamicUpdate.class) ? changed : columns;
     }
 
-    private boolean isStale(Type type, Object known, Object read) {
+    /** Returns whether a value that the request knows certainly differs from one that has been read since. */
+    static boolean isStale(SessionFactoryImplementor factory, Type type, Object known, Object read) {
         if (type instanceof ComponentType parts) {
-            return IntStream.range(0, parts.getSubtypes().length).anyMatch(
-                    i -> isStale(parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
+            return IntStream.range(0, parts.getSubtypes().length).anyMatch(i -> isStale(factory,
+                    parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
         }
-        return !matches(type, known, read) && (known == null || read == null || hasEquality(type, known));
+        return !matches(factory, type, known, read) && (known == null || read == null || hasEquality(factory, type, known));
     }
 
     /** Two reads of a Blob, or of a class without equals(), always differ. */
-    private boolean hasEquality(Type type, Object value) {
-        Object copy = type.deepCopy(value, session.getFactory());
+    private static boolean hasEquality(SessionFactoryImplementor factory, Type type, Object value) {
+        Object copy = type.deepCopy(value, factory);
         if (copy != value) {
             return type.isEqual(value, copy);
         }
@@ -155,10 +158,10 @@ final class EntitySnapshot {
     }
 
     /** Allows for the database's rounding of a value that this request has saved. */
-    private boolean matches(Type type, Object known, Object read) {
+    private static boolean matches(SessionFactoryImplementor factory, Type type, Object known, Object read) {
         if (type instanceof ComponentType parts) {
-            return IntStream.range(0, parts.getSubtypes().length).allMatch(
-                    i -> matches(parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
+            return IntStream.range(0, parts.getSubtypes().length).allMatch(i -> matches(factory,
+                    parts.getSubtypes()[i], parts.getPropertyValue(known, i), parts.getPropertyValue(read, i)));
         } else if (known instanceof BigDecimal exact && read instanceof BigDecimal rounded && rounded.scale() > 0) {
             return exact.setScale(rounded.scale(), RoundingMode.HALF_UP).equals(rounded);
         } else if (known instanceof Temporal exact && read instanceof Temporal rounded
@@ -166,7 +169,7 @@ final class EntitySnapshot {
             ChronoUnit precision = rounded.get(ChronoField.NANO_OF_SECOND) == 0 ? ChronoUnit.SECONDS : ChronoUnit.MICROS;
             return Duration.between(exact, rounded).abs().compareTo(precision.getDuration()) < 0;
         }
-        return type.isCollectionType() || type.isEqual(known, read, session.getFactory());
+        return type.isCollectionType() || type.isEqual(known, read, factory);
     }
 
     private int versionProperty() {

@@ -3,6 +3,7 @@ package treaty.spring.internal;
 import java.lang.System.Logger.Level;
 import java.sql.SQLException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.resource.jdbc.spi.LogicalConnectionImplementor;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -18,26 +19,35 @@ public final class HibernateConnections {
 
     /** Returns the thread's idle connections to their pools. A session takes a new one for its next statement. */
     public static void release() {
+        release(HibernateConnections::warn);
+    }
+
+    /** Is release() for an attempt that does not queue, and so keeps a connection no longer than without Treaty. */
+    public static void releaseQuietly() {
+        release(why -> { });
+    }
+
+    private static void release(Consumer<String> onKept) {
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
             if (resource instanceof EntityManagerHolder holder && holder.getEntityManager().isOpen()) {
                 try {
-                    release(holder.getEntityManager().unwrap(SessionImplementor.class));
+                    release(holder.getEntityManager().unwrap(SessionImplementor.class), onKept);
                 } catch (SQLException | RuntimeException | LinkageError e) {
-                    warn("its release failed with " + e);
+                    onKept.accept("its release failed with " + e);
                 }
             }
         }
     }
 
-    private static void release(SessionImplementor session) throws SQLException {
+    private static void release(SessionImplementor session, Consumer<String> onKept) throws SQLException {
         LogicalConnectionImplementor connection = session.getJdbcCoordinator().getLogicalConnection();
         if (!connection.isPhysicallyConnected()) {
             return;
         }
         if (session.isTransactionInProgress() || connection.getResourceRegistry().hasRegisteredResources()) {
-            warn("it has an open transaction or cursor");
+            onKept.accept("it has an open transaction or cursor");
         } else if (Hook.isPinned(connection.getPhysicalConnection())) {
-            warn("the request may have changed its session before the global transaction, as SET does");
+            onKept.accept("the request may have changed its session before the global transaction, as SET does");
         } else {
             connection.manualDisconnect();
         }

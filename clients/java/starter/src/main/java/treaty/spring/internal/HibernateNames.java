@@ -8,7 +8,7 @@ import treaty.Framework;
 import treaty.Treaty;
 import treaty.internal.Coordinator;
 
-/** Checks the internals of Hibernate that {@link HibernateSnapshot} uses. It links to none of them. */
+/** Checks the internals of Hibernate that {@link HibernateSnapshot} and {@link RequestEntities} use. It links to none of them. */
 public final class HibernateNames {
     /** Each is a class below org.hibernate with its members: a field, or a method and its number of parameters. */
     private static final List<String> NAMES = List.of(
@@ -16,12 +16,12 @@ public final class HibernateNames {
             "property.access.internal.PropertyAccessStrategyBackRefImpl UNKNOWN",
             "engine.spi.PersistenceContext addEntity/9 addUninitializedCollection/3 addInitializedDetachedCollection/2"
                     + " reassociateProxy/2 reentrantSafeEntityEntries/0 getEntityHoldersByKey/0 forEachCollectionEntry/2",
-            "engine.spi.EntityEntry getLoadedState/0 getEntityKey/0",
+            "engine.spi.EntityEntry getLoadedState/0 getEntityKey/0 isExistsInDatabase/0",
             "engine.spi.CollectionEntry getLoadedPersister/0 getLoadedKey/0 getSnapshot/0",
             "collection.spi.PersistentCollection initializeEmptyCollection/1 setSnapshot/3 queuedAdditionIterator/0",
             "collection.spi.CollectionSemantics instantiateWrapper/3",
             "persister.collection.CollectionPersister getElementType/0",
-            "persister.entity.EntityPersister getPropertyTypes/0 getPropertyUpdateability/0",
+            "persister.entity.EntityPersister getPropertyTypes/0 getPropertyUpdateability/0 getPropertyLaziness/0 findDirty/4",
             "Session byMultipleIds/1");
 
     private HibernateNames() { }
@@ -35,7 +35,8 @@ public final class HibernateNames {
         }
         String why = " cannot retry under open-in-view, because this version of Hibernate lacks " + missing
                 + "; upgrade Treaty, or set spring.jpa.open-in-view=false";
-        Coordinator.LOG.log(Level.WARNING, "with treaty.compat=0.6 or later, a transaction" + why);
+        Coordinator.LOG.log(Level.WARNING, "with treaty.compat=0.6 or later, a transaction" + why
+                + ". Nor does it refresh the entities that its request has loaded");
         return new Framework.Snapshot() {
             @Override
             public void restore() {

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cases import FAIL, Service, block, case, catch, insert, runs_in, same, slow, sql, unique
+from error_cases import wraps_a_conflict
 from escape_cases import independent_call, unbound_call, write_beside_barrier
 from lock_cases import keeps_a_lock
 from mark_cases import (
@@ -194,6 +195,7 @@ def unjoined_write(s: Service) -> bool:
 # Each key is a part of one row's behaviour.
 PROBES: dict[str, Callable[[Service], bool]] = {
     "stay locked until the decision": keeps_a_lock,
+    "the package's own error": wraps_a_conflict,
     "a call is still running": late_call,
     "a write in autocommit": late_write,
     "repeats a business key": other_start,
@@ -221,7 +223,6 @@ SESSION_TESTS = "tests/clients/python/session_test.py"
 XA_TESTS = "tests/live/modes/xa_program_test.c"
 ELSEWHERE = {
     "its request's session": (SESSION_TESTS, "test_only_the_outermost_block_acts_and_none_in_the_test_mode_or_below"),
-    "the package's own error": (SESSION_TESTS, "test_the_drivers_error_is_the_cause_only_with_0_9"),
     "leaves its own local transaction open": (
         "clients/python/tests/test_testing.py",
         "test_a_block_must_end_its_own_local_transaction",
@@ -232,6 +233,10 @@ ELSEWHERE = {
     "`on_try` runs": (STRICT_TESTS, "test_only_its_cancel_undoes_a_try"),
     "is marked as outside": (STRICT_TESTS, "test_an_outside_write_waits_for_an_undecided_row"),
     "`store_replication`": ("tests/live/script/cli_doctor.py", "a_right_setup_with_one_treatyd_is_safe"),
+    "refreshes an entity": (
+        "tests/clients/java/src/openinview/Retries.java",
+        "eachKindOfReadRefreshesAnEntityOfTheRequest",
+    ),
     "a bare `false`": ("tests/clients/java/neighbours/run.py", "a_participant_that_returns_false_has_failed"),
     "load balancer resolves": ("tests/clients/java/neighbours/run.py", "a_balanced_name_must_be_listed"),
     "`@Scheduled`": ("tests/clients/java/neighbours/run.py", "listeners_and_scheduled_methods_start_outside"),
@@ -301,6 +306,7 @@ NAMES = {
     "refuses reads": "refuses_unjoined_reads",
     "swallows or replaces": "fails_swallowed_conflicts",
     "listed service cannot write": "refuses_participant_writes",
+    "refreshes an entity": "refreshes_loaded_entities",
     "a bare `false`": "fails_false_results",
     "load balancer resolves": "refuses_unlisted_names",
     "`@Scheduled`": "starts_listeners_outside",

@@ -240,6 +240,15 @@ def mark_of_a_participant_fails_its_call_that_writes(s: Service, caller: str) ->
     same(order.books(), {"paid": 1, "fee": 1})
 
 
+@since("0.8")
+@case
+def mark_of_a_refused_call_is_logged_even_if_the_participant_swallows_it(s: Service) -> None:
+    shop, refused = services_of(s).shop, marked(s, "TX-Refused")
+    same(in_participant(shop, catch(refused | {"url": refused["url"] + "?key=hidden"})), None)
+    until("the warning", lambda: logged(shop, "POST " + refused["url"], "idempotency key"))
+    same(logged(shop, "key=hidden"), 0)
+
+
 # Swallowed conflicts
 
 

@@ -29,6 +29,7 @@ import cases  # noqa: E402
 import compat_cases  # noqa: E402, F401
 import deadlock_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
+import error_cases  # noqa: E402, F401
 import escape_cases  # noqa: E402, F401
 import lock_cases  # noqa: E402, F401
 import mark_cases  # noqa: E402, F401

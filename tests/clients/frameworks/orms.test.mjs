@@ -9,7 +9,7 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { ApolloClient, ApolloLink, gql, HttpLink, InMemoryCache } from '@apollo/client';
 import { BatchHttpLink } from '@apollo/client/link/batch-http';
-import { EntitySchema as MikroSchema, MikroORM, raw, RequestContext } from '@mikro-orm/postgresql';
+import { EntitySchema as MikroSchema, LockMode, MikroORM, raw, RequestContext } from '@mikro-orm/postgresql';
 import { eq, sql } from 'drizzle-orm';
 import { int, mysqlTable, text as mysqlText } from 'drizzle-orm/mysql-core';
 import { drizzle as onMysql } from 'drizzle-orm/mysql2';
@@ -21,7 +21,7 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
 import { afterRollback, currentXid, hookPg, hookPostgres, isConflict, outside, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
-import { Barrier, participant, RefusedError } from 'treaty';
+import { Barrier, ConflictError, participant, RefusedError, RolledBackError } from 'treaty';
 import { DataSource, EntitySchema } from 'typeorm';
 import { newItem, stored, treaty } from './support.mjs';
 
@@ -46,7 +46,8 @@ function drizzleCalls(db) {
 
 const Item = new EntitySchema({ name: 'items', columns: { id: { type: 'varchar', primary: true }, n: { type: 'int' } } });
 const MikroItem = new MikroSchema({ name: 'Items', properties: { id: { type: 'string', primary: true }, n: { type: 'number' } } });
-const openMikro = () => fromGuide('MikroORM.init', { MikroORM, RequestContext, currentXid, outside, entities: [MikroItem] });
+const MikroOrder = new MikroSchema({ name: 'Orders', properties: { id: { type: 'string', primary: true }, buyer: { kind: 'm:1', entity: 'Items' } } });
+const openMikro = () => fromGuide('MikroORM.init', { MikroORM, RequestContext, currentXid, outside, entities: [MikroItem, MikroOrder] });
 const ORMS = {
 	Kysely() {
 		const db = fromGuide('new Kysely', { Kysely, PostgresDialect });
@@ -128,6 +129,16 @@ for (const [name, open] of Object.entries(ORMS)) {
 		for (const xid of [waiter, holder]) await treaty.rollback(xid, { waitMs: 60_000 });
 		assert.deepEqual(await stored(id), { '': 10 });
 	});
+
+	await test(`${name}: a block ends with the documented errors`, async () => {
+		const [id, holder] = [await newItem(), await treaty.begin('holder')];
+		const late = async (xid) => (await treaty.rollback(xid), transaction(db, (tx) => take(tx, id)));
+		await assert.rejects(treaty.transaction('late', late), RolledBackError);
+		await withXid(holder, () => take(db, id));
+		const busy = treaty.retry('busy', () => transaction(db, (tx) => take(tx, id)), { timeoutMs: 500 });
+		await assert.rejects(busy, (error) => error instanceof ConflictError && isConflict(error.cause));
+		await treaty.rollback(holder, { waitMs: 60_000 });
+	});
 	await end();
 }
 
@@ -162,6 +173,34 @@ for (const [form, flushed] of Object.entries(flushes)) {
 			assert.deepEqual(await stored(id), { '': 10, '-new': 10 });
 		}));
 }
+for (const [form, use] of Object.entries({
+	'reads it again': () => {},
+	'refers to it first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }, { persist: false }),
+	'persists a reference first': (buyer) => orm.em.create(MikroOrder, { id: randomUUID(), buyer }),
+}))
+	await test(`MikroORM: a block that ${form} gets no value of the login's that was rolled back`, () =>
+		RequestContext.create(orm.em, async () => {
+			const [id, holder] = [await newItem(), await treaty.begin('promotion')];
+			await withXid(holder, () => orm.em.nativeUpdate(MikroItem, id, { n: 50 }));
+			const buyer = await orm.em.findOneOrFail(MikroItem, id);
+			await treaty.rollback(holder, { waitMs: 60_000 });
+			const seen = await treaty.retry('buy', async () => (use(buyer), (await orm.em.findOneOrFail(MikroItem, id)).n));
+			assert.equal(seen, 10);
+		}));
+
+await test('MikroORM: 40 checkouts of one item behind a login, more than the pool has connections', async () => {
+	const id = await newItem();
+	const checkout = async () => {
+		const buyer = await orm.em.findOneOrFail(MikroItem, await newItem());
+		const buy = async (em) => {
+			for (const each of [id, buyer.id]) (await em.findOneOrFail(MikroItem, each, { lockMode: LockMode.PESSIMISTIC_WRITE })).n--;
+		};
+		await treaty.retry('checkout', () => orm.em.transactional(buy));
+		return stored(buyer.id);
+	};
+	const buyers = await Promise.all(Array.from({ length: 40 }, () => RequestContext.create(orm.em, checkout)));
+	assert.deepEqual([buyers, await stored(id)], [Array(40).fill({ '': 9 }), { '': -30 }]);
+});
 await orm.close();
 
 for (const [dialect, drizzle, pool, items] of [

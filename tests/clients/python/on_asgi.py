@@ -134,6 +134,8 @@ class Service(steps.Service):
                     self.tasks.append(asyncio.create_task(self.steps(client, [step | {"do": "catch"}], results)))
                 case "unbound":
                     await asyncio.create_task(self.steps(client, step["steps"], results), context=contextvars.Context())
+                case "leave_open":
+                    steps.leave_open(step["statements"])
                 case "sleep":
                     await asyncio.sleep(seconds(step, "wait_ms"))
                 case "call":

@@ -22,7 +22,9 @@ import order_saga
 import sqlalchemy
 
 import treaty
+import treaty.psycopg
 import treaty.sqlalchemy
+import treaty.testing
 
 ENV = os.environ
 LONG = bool(ENV.get("LONG"))
@@ -30,6 +32,18 @@ POOLED = bool(ENV.get("POOLER"))
 PEERS = ENV["PEERS"].split(",")
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 OPS = ("try", "confirm", "cancel", "action", "compensate")
+LEFT_OPEN: list[object] = []
+
+if ENV.get("TEST_MODE"):
+    treaty.testing.start_suite()
+
+
+def leave_open(statements: list[str]) -> None:
+    LEFT_OPEN.append(db := treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+    for statement in statements:
+        db.execute(statement.encode())
+
+
 KINDS = {
     treaty.RolledBack: "rolled_back",
     treaty.Unknown: "unknown",
@@ -215,6 +229,8 @@ class Service:
                     self.tasks.append(task)
                 case "unbound":
                     contextvars.Context().run(self.steps, client, step["steps"], results)
+                case "leave_open":
+                    leave_open(step["statements"])
                 case "sleep":
                     time.sleep(seconds(step, "wait_ms"))
                 case "call":

@@ -102,8 +102,8 @@ export function warnIfUnset(): void {
 	serversOfEnvironment();
 	if (shared[IMPLIES_LEVEL] || process.env['TREATY_COMPAT']) return;
 	warn(
-		'no level is selected, so a repeated call can commit twice; set TREATY_COORDINATOR_URL in place of TREATY_SERVER,' +
-			` or ${NEWEST_SETTING}, or 0.5 to keep this behaviour without the warning` +
+		'TREATY_COORDINATOR_URL is not in use, and TREATY_COMPAT is unset, so a repeated call can commit twice;' +
+			` set TREATY_COORDINATOR_URL in place of TREATY_SERVER, or ${NEWEST_SETTING}, or 0.5 to keep this behaviour without the warning` +
 			(inTestMode() ? ". In tests, call startSuite() from 'treaty/testing'" : ''),
 	);
 }

@@ -169,7 +169,7 @@ class Undecided(unittest.TestCase):
             chain = self.send_on_commit(paid, (task.si("paid") | task.si("next")).delay)
             dropped = send(declined, "declined")
             self.send_on_commit(paid, lambda: joined.delay("joined"))
-            with mock.patch.object(Coordinator.default, "_named_compat", Compat.V0_5):
+            with mock.patch.object(Coordinator.default, "compat", Compat.V0_5):
                 send(paid, "0.5")
             with treaty.bind(paid):
                 task.delay("direct").get(LIMIT_S, interval=0.01)
@@ -227,7 +227,7 @@ class Undecided(unittest.TestCase):
             self.assertEqual(ran, [])
             with override_settings(TREATY_EARLY_ON_COMMIT=["shop.*"]):
                 mail.delay_on_commit()
-            with mock.patch.object(Coordinator.default, "_named_compat", Compat.V0_6):
+            with mock.patch.object(Coordinator.default, "compat", Compat.V0_6):
                 self.assertWarns(RuntimeWarning, mail.delay_on_commit)
         self.assertEqual(ran, ["mail"] * 2)
 
@@ -267,7 +267,7 @@ class Undecided(unittest.TestCase):
         self.assertEqual((call(), call(TREATY_EARLY_ON_COMMIT="cacheops.*"), mails), (500, 500, []))
         self.assertEqual((call(TREATY_EARLY_ON_COMMIT=["*.mail"]), len(mails)), (200, 1))
         with (
-            mock.patch.object(Coordinator.default, "_named_compat", Compat.V0_5),
+            mock.patch.object(Coordinator.default, "compat", Compat.V0_5),
             self.assertWarns(RuntimeWarning) as warned,
         ):
             self.assertEqual((call(), len(mails)), (200, 2))

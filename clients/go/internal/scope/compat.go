@@ -118,8 +118,8 @@ func WarnIfUnset() {
 	if StandIn.Load() != nil {
 		inTests = ". In tests, call treatytest.Main from TestMain"
 	}
-	log.Printf("treaty: no level is selected, so a repeated call can commit twice; set TREATY_COORDINATOR_URL in place of TREATY_SERVER,"+
-		" or %s, or 0.5 to keep this behaviour without the warning%s", NewestSetting, inTests)
+	log.Printf("treaty: TREATY_COORDINATOR_URL is not in use, and TREATY_COMPAT is unset, so a repeated call can commit twice;"+
+		" set TREATY_COORDINATOR_URL in place of TREATY_SERVER, or %s, or 0.5 to keep this behaviour without the warning%s", NewestSetting, inTests)
 }
 
 // SelectCompat returns the level of a client or a middleware, whose option overrides TREATY_COMPAT.

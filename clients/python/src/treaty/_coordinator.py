@@ -126,7 +126,8 @@ def warn_if_level_is_unset() -> None:
     _urls_of_environment()
     if not Coordinator.implies_level and not os.environ.get("TREATY_COMPAT"):
         text = (
-            "no level is selected, so Treaty's newer safeguards are off, and a repeated call can commit twice;"
+            "TREATY_COORDINATOR_URL is not in use, and TREATY_COMPAT is not set,"
+            " so Treaty's newer safeguards are off, and a repeated call can commit twice;"
             f" set TREATY_COORDINATOR_URL in place of TREATY_SERVER, or {NEWEST_LEVEL},"
             " or 0.5 to keep this behaviour without the warning"
         )
@@ -205,7 +206,18 @@ def _traceparent() -> str | None:
     return f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}"
 
 
+class _ClientLevel:
+    """The attribute Coordinator.compat. It is computed at each use, but a test can replace it, unlike a property."""
+
+    def __get__(self, client: "Coordinator", owner: type) -> Compat:
+        """A level that this or another client names wins over the implied one. Both defaults hold in every release."""
+        if level := client._named_compat:
+            return level
+        return (Coordinator.opted_in or Compat.V0_9) if Coordinator.implies_level else Compat.V0_5
+
+
 class Coordinator:
+    compat = _ClientLevel()
     default: ClassVar["Coordinator"]  # that of the module's functions
     opted_in: ClassVar[Compat | None] = None  # the highest option `compat` among the process's clients
     implies_level: ClassVar[bool] = False  # by the address's new name, or by treaty.testing.start_suite()
@@ -234,13 +246,6 @@ class Coordinator:
         _urls_of_environment()
         value = self._settings.get("compat") or os.environ.get("TREATY_COMPAT")
         return parse_compat(value) if value else None
-
-    @property
-    def compat(self) -> Compat:
-        """A level that this or another client names wins over the implied one. Both defaults hold in every release."""
-        if level := self._named_compat:
-            return level
-        return (Coordinator.opted_in or Compat.V0_9) if Coordinator.implies_level else Compat.V0_5
 
     @property
     def no_receipts(self) -> Targets:

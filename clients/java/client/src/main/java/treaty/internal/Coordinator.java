@@ -140,7 +140,8 @@ public final class Coordinator {
     /** Warns once in a process, if no option or variable selects a level. */
     public void warnIfLevelIsUnset() {
         if (!options.hasLevel() && compat() == Compat.V0_5 && !WARNED_OF_LEVEL.get() && !WARNED_OF_LEVEL.getAndSet(true)) {
-            LOG.log(Level.WARNING, "no level is selected, so Treaty's newer safeguards are off, and a repeated call can"
+            LOG.log(Level.WARNING, "TREATY_COORDINATOR_URL is not in use, and TREATY_COMPAT (treaty.compat) is not set,"
+                    + " so Treaty's newer safeguards are off, and a repeated call can"
                     + " commit twice; set TREATY_COORDINATOR_URL (treaty.coordinator-url) in place of TREATY_SERVER, or"
                     + " TREATY_COMPAT=" + Compat.ADVISED + ", or 0.5 to keep this behaviour without the warning"
                     + (TestMode.isOn() ? ". In tests, use @TreatyTest" : ""));

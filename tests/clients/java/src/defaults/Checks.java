@@ -185,7 +185,7 @@ final class Checks {
         return active.get() > 0;
     }
 
-    public void aConflictWithOneAttemptKeepsItsExceptionAndNamesAttempts() {
+    public void aConflictWithOneAttemptKeepsItsCauseAndNamesAttempts() {
         var conflict = new CannotAcquireLockException("held", new SQLException("held", "40001"));
         var declined = new Declined();
         for (Exception thrown : List.of(conflict, conflict, declined)) {
@@ -194,12 +194,11 @@ final class Checks {
                     throw thrown;
                 });
             } catch (Exception caught) {
-                same(caught, thrown);
+                same(caught instanceof ConflictException ? caught.getCause() : caught, thrown);
+                same(Stream.of(caught.getSuppressed()).map(note -> note.getMessage().contains("@GlobalTransaction(attempts = "))
+                        .toList(), thrown == conflict ? List.of(true) : List.of());
             }
         }
-        same(Stream.of(conflict.getSuppressed())
-                .map(note -> note.getMessage().contains("@GlobalTransaction(attempts = ")).toList(), List.of(true));
-        same(declined.getSuppressed().length, 0);
     }
 
     public void openInViewLosesNoChangeOfAnEntityThatARetryHasDetached() {

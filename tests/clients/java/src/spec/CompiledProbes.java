@@ -21,6 +21,7 @@ import java.util.TimeZone;
 import java.util.UUID;
 import java.util.stream.Collectors;
 import service.Pools;
+import treaty.ConflictException;
 import treaty.Action;
 import treaty.Computation;
 import treaty.Treaty;
@@ -192,6 +193,8 @@ record CompiledProbes(Connection admin, Connection connection, String mode) {
             });
         } catch (SQLException e) {
             result = Treaty.isConflict(e) ? e.getSQLState() : e.toString();
+        } catch (ConflictException e) {
+            result = ((SQLException) e.getCause()).getSQLState();
         }
         return result + (probeRuns() > before ? " compiled" : " planned");
     }

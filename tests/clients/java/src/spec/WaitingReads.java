@@ -14,6 +14,7 @@ import javax.sql.DataSource;
 import org.postgresql.PGConnection;
 import org.postgresql.util.PGobject;
 import service.Pools;
+import treaty.ConflictException;
 import treaty.Treaty;
 
 /** Each way in which JDBC takes a parameter, under treaty.reads = 'wait'. A holder has deleted one of two rows. */
@@ -126,6 +127,8 @@ public final class WaitingReads {
             });
         } catch (SQLException e) {
             return e.getSQLState();
+        } catch (ConflictException e) {
+            return ((SQLException) e.getCause()).getSQLState();
         }
     }
 

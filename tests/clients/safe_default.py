@@ -153,7 +153,8 @@ def a_released_package_is_refused_with_a_remedy(s: Service, hook: str) -> None:
         advice = old.error["text"]
     assert "lacks treaty.reads" in advice, advice
     options, connect_query = (re.findall(pattern, advice)[0] for pattern in (r"options=\S+", "connect_query='.*?'"))
-    for url in f"{s.world.url('shop')}?{options}", Pooled(s.world.direct, connect_query).pooled_url:
+    direct = [f"{s.world.url('shop')}?{options}"] * (s.language != "java")  # its service drops a URL's query
+    for url in *direct, Pooled(s.world.direct, connect_query).pooled_url:
         with released(url) as old:
             a_lost_write_is_refused(old, hook)
             an_undecided_row_is_waited_for(old, hook)

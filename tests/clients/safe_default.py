@@ -150,7 +150,7 @@ def a_released_package_is_refused_with_a_remedy(s: Service, hook: str) -> None:
         old.run(outside(sql(hook, "auto", "UPDATE items SET n = n")), error=direct_cases.ANY)
         assert not old.error or "connect_query" in old.error["text"], old.error  # Java marks every such write
         old.run(block(sql(hook, "auto", insert(unique()))), error="database")
-        advice = old.error["text"]
+        advice = old.error["text"].replace("\\'", "'")  # Python's service sends a repr
     assert "lacks treaty.reads" in advice, advice
     options, connect_query = (re.findall(pattern, advice)[0] for pattern in (r"options=\S+", "connect_query='.*?'"))
     direct = [f"{s.world.url('shop')}?{options}"] * (s.language != "java")  # its service drops a URL's query

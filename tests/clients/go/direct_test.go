@@ -333,7 +333,8 @@ func TestNoRowsOfDatabaseSQLPrecedeTheWaitOfALockingRead(t *testing.T) {
 		return n, rows.Err()
 	}
 	for _, driver := range []string{"pgx", "postgres"} {
-		db := must(treatysql.Open(driver, serverURL+"?sslmode=disable"+impatient))
+		// A text with several statements has no plan, so capture must scan for the rows that it has locked.
+		db := must(treatysql.Open(driver, serverURL+"?sslmode=disable&treaty.scan_for_locks=on"+impatient))
 		defer db.Close()
 		checkLockingReads(t, func(ctx context.Context, query string) (int, error) {
 			if driver == "postgres" {

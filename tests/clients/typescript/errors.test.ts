@@ -54,12 +54,15 @@ await test("the test mode fails only a block's own open transaction", { concurre
 		t.test(name, async (own) => {
 			const db = await open();
 			own.after(() => db.end());
-			const block = (statements: string[], client = treaty) =>
-				client
-					.transaction(name, async () => {
+			const block = async (statements: string[], client = treaty) => {
+				try {
+					await client.transaction(name, async () => {
 						for (const statement of statements) await db.query(statement);
-					})
-					.finally(() => db.query('ROLLBACK'));
+					});
+				} finally {
+					await db.query('ROLLBACK');
+				}
+			};
 			await db.query('BEGIN');
 			await block(['SAVEPOINT fixture', insert()]);
 			await block(['BEGIN', insert(), 'COMMIT']);
@@ -78,9 +81,10 @@ await test("the test mode fails only a block's own open transaction", { concurre
 				await new Promise<void>((resolve) => ((finish = resolve), hasWritten()));
 			});
 		await assert.rejects(
-			treaty.transaction('unawaited', () => new Promise<void>(leaveOpen)).finally(() => (finish(), sql.end())),
+			treaty.transaction('unawaited', () => new Promise<void>(leaveOpen)).finally(() => finish()),
 			STILL_OPEN,
 		);
+		await sql.end();
 	});
 	await Promise.all([...checks, unawaited]);
 });

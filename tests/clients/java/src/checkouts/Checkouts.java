@@ -239,7 +239,8 @@ public final class Checkouts {
     private void insertRows(int buyers, int products) {
         IntStream.range(0, buyers).forEach(
                 i -> oracle.update("INSERT INTO checkout_buyer (id, balance, discount) VALUES (?, ?, 0)", run + i, FUNDS));
-        IntStream.range(0, products).forEach(i -> oracle.update("INSERT INTO checkout_product (id, stock) VALUES (?, 0)", run + i));
+        IntStream.range(0, products).forEach(
+                i -> oracle.update("INSERT INTO checkout_product (id, stock) VALUES (?, 0)", run + i));
     }
 
     private void requireBooks(int buyer, int sales) {
@@ -250,8 +251,9 @@ public final class Checkouts {
     }
 
     private CompletableFuture<Integer> buy(int buyer, int product, boolean isDeclined) {
-        var request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + System.getenv("PORT") + "/buy?product=" + run + product
-                + "&declined=" + isDeclined)).header("User", run + buyer).POST(HttpRequest.BodyPublishers.noBody()).build();
+        var request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + System.getenv("PORT") + "/buy?product="
+                + run + product + "&declined=" + isDeclined))
+                .header("User", run + buyer).POST(HttpRequest.BodyPublishers.noBody()).build();
         return HTTP.sendAsync(request, HttpResponse.BodyHandlers.discarding()).thenApply(HttpResponse::statusCode);
     }
 

@@ -393,7 +393,8 @@ public final class Retries {
         List<Supplier<Object>> reads = List.of(this::customer,
                 () -> entities.find(Customer.class, id, LockModeType.PESSIMISTIC_WRITE),
                 () -> entities.createQuery(byId).setParameter(1, id).getSingleResult(),
-                () -> entities.createQuery(byId).setParameter(1, id).setLockMode(LockModeType.PESSIMISTIC_WRITE).getResultList().get(0),
+                () -> entities.createQuery(byId).setParameter(1, id).setLockMode(LockModeType.PESSIMISTIC_WRITE)
+                        .getResultList().get(0),
                 () -> entities.createQuery(byId, Customer.class).setParameter(1, id).getResultStream().toList().get(0),
                 () -> entities.createQuery("SELECT c, 1 FROM Customer c WHERE c.id = ?1", Tuple.class).setParameter(1, id)
                         .getSingleResult().get(0),
@@ -450,7 +451,8 @@ public final class Retries {
         for (Consumer<Stock> change : List.<Consumer<Stock>>of(stock -> stock.sold++, entities::remove)) {
             entities.find(Stock.class, id);
             oracle.update("UPDATE view_stock SET sold = sold + 5, version = version + 1 WHERE id = ?", id);
-            fails(OptimisticLockingFailureException.class, "@Version", () -> retry(() -> change.accept(entities.find(Stock.class, id))));
+            fails(OptimisticLockingFailureException.class, "@Version",
+                    () -> retry(() -> change.accept(entities.find(Stock.class, id))));
         }
         entities.find(Stock.class, id);
         oracle.update("UPDATE view_stock SET sold = sold + 5, version = version + 1 WHERE id = ?", id);
@@ -462,7 +464,8 @@ public final class Retries {
         entities.find(Stock.class, id);
         oracle.update("DELETE FROM view_shelf WHERE stock_id = ?", id);
         oracle.update("DELETE FROM view_stock WHERE id = ?", id);
-        fails(OptimisticLockingFailureException.class, "deleted or rolled back", () -> retry(() -> entities.find(Stock.class, id)));
+        fails(OptimisticLockingFailureException.class, "deleted or rolled back",
+                () -> retry(() -> entities.find(Stock.class, id)));
     }
 
     public void anOldValueBehindALazyCollectionIsRefused() {

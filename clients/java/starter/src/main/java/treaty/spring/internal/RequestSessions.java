@@ -45,7 +45,8 @@ public final class RequestSessions {
         replaced.removeIf(each -> each.entities().isEmpty());
         try {
             for (Replaced each : replaced) {
-                bind(each.key(), new EntityManagerHolder((EntityManager) watch(each.holder().getEntityManager(), each.entities())));
+                var watched = (EntityManager) watch(each.holder().getEntityManager(), each.entities());
+                bind(each.key(), new EntityManagerHolder(watched));
             }
             T result = attempt.call();
             replaced.forEach(each -> each.entities().requireCurrent());

@@ -81,10 +81,11 @@ const CONFIRM_PROBES =
 	" THEN pg_catalog.set_config('treaty.probes', 'off', true)" +
 	" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'" +
 	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
-/** The session's treaty.strict. Without one, capture may enforce it for the login. */
+/** The session's treaty.strict. Without one, capture may enforce it for the login, if its settings have that list. */
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')," +
-	" CASE WHEN pg_catalog.to_regproc('treaty_at.is_enforced') IS NOT NULL THEN 'ask capture' END)";
+	" (SELECT 'ask capture' FROM pg_catalog.pg_proc WHERE oid = pg_catalog.to_regproc('treaty_at.settings')" +
+	" AND pg_catalog.strpos(prosrc, 'enforced_roles') > 0))";
 const AFTER_READ = 'treaty_at.after_read()';
 const UNWRITTEN = 'nothing written';
 /** In the seal's result for a branch that has changed nothing. */

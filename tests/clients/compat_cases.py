@@ -233,6 +233,7 @@ ELSEWHERE = {
     "`on_try` runs": (STRICT_TESTS, "test_only_its_cancel_undoes_a_try"),
     "is marked as outside": (STRICT_TESTS, "test_an_outside_write_waits_for_an_undecided_row"),
     "`store_replication`": ("tests/live/script/cli_doctor.py", "a_right_setup_with_one_treatyd_is_safe"),
+    "MikroORM's": ("tests/clients/frameworks/orms.test.mjs", "the hook alone is refused"),
     "refreshes an entity": (
         "tests/clients/java/src/openinview/Retries.java",
         "eachKindOfReadRefreshesAnEntityOfTheRequest",
@@ -306,6 +307,7 @@ NAMES = {
     "refuses reads": "refuses_unjoined_reads",
     "swallows or replaces": "fails_swallowed_conflicts",
     "listed service cannot write": "refuses_participant_writes",
+    "MikroORM's": "refuses_shared_entity_managers",
     "refreshes an entity": "refreshes_loaded_entities",
     "a bare `false`": "fails_false_results",
     "load balancer resolves": "refuses_unlisted_names",

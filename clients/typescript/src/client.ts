@@ -20,6 +20,7 @@ import {
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { ConflictError, hungErrors, isConflict, isDriverError, mayMeanRollback, rollbackHung, warn } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
+import { checkMikroOrm } from './orms/mikro-orm.js';
 import { checkIndependentCall, placeRefusal } from './receipts/escape.js';
 import { givesReceipts, listNoReceipts, MISSING_ADVICE, PARTICIPANT_RECEIPT, RECEIPT_HEADER } from './receipts/wire.js';
 import { Scope } from './scope.js';
@@ -131,7 +132,10 @@ export class Treaty {
 		let callbacks: (() => unknown)[] = [];
 		try {
 			// run() awaits inside the scope, because query builders such as Knex's start only when they are awaited.
-			const result = await withScope(block, () => run(xid));
+			const result = await withScope(block, () => {
+				if (has(block.compat, 'refusesSharedEntityManagers')) checkMikroOrm(xid);
+				return run(xid);
+			});
 			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
 			if (unfinished && block.hasConflict && has(block.compat, 'asksForReceipts'))
 				throw new ConflictError(`${xid} is rolled back, because ${unfinished.message}; run it again, as retry() does`, {

@@ -11,6 +11,7 @@ export const NEWEST_SETTING = 'TREATY_COMPAT=0.9 (see docs/operate/upgrade.md)';
 /** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
 const SINCE = {
 	wrapsDriverErrors: COMPAT['0.9'],
+	refusesSharedEntityManagers: COMPAT['0.9'],
 	failsOpenTestTransactions: COMPAT['0.9'],
 	reliesOnDetector: COMPAT['0.9'],
 	keepsRowLocks: COMPAT['0.9'],

@@ -13,6 +13,7 @@ import {
 	verbOf,
 	WorkTracker,
 } from './hook.js';
+import { findMikroOrm } from './orms/mikro-orm.js';
 import { type Callback, checkQuery, type Client, endAbandoned, PgCall, PgWire, type Submittable } from './pg-wire.js';
 import { TestSession } from './testing/session.js';
 import { inTestMode, isMock } from './testing/stand-in.js';
@@ -27,6 +28,7 @@ const addressOf = ({ host, port, database, user }: Client) => JSON.stringify([ho
  * connect to PostgreSQL with capture, or to treaty-proxy. Call it before the first query. It returns its argument.
  */
 export function hookPg<T extends { query: unknown; connect: unknown }>(target: T): T {
+	findMikroOrm();
 	if ('totalCount' in target && hasMethod(target, 'prependListener')) {
 		if (!markHooked(target)) return target;
 		let address = '';

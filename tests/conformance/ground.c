@@ -636,6 +636,10 @@ bool ground_open(struct ground *g, enum database database, bool proxied,
 	buf_init(&g->pristine, &mem_heap);
 	return start_server(g) && open_eye(g) && make_tables(g, folder) &&
 	       captured_install(g->dsn, captured) &&
+	       /* The cases have locking reads that only a scan can follow. */
+	       (!captured ||
+		run_one(g,
+			"ALTER ROLE treaty SET treaty.scan_for_locks = on")) &&
 	       treatyd_start(&g->treatyd, "--lazy=1ms", NULL) && open_hand(g) &&
 	       open_twin(g);
 }

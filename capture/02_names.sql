@@ -4,7 +4,7 @@
 -- These settings last as long as the local transaction, and follow its savepoints:
 --   treaty.xid       the global transaction that it has joined
 --   treaty.branch    '' at first, then 'written', then 'sealed'. In a rollback it is 'undoing'
---                    (restore()), or 'reverting' and a table's oid (revert_updates())
+--                    (restore()), or 'reverting' or 'deleting' and a table's oid (revert_table())
 --   treaty.internal  'true' while capture runs its own DDL
 --   treaty.large_images  in a rollback, where the large images are stored (map_large_images())
 --   treaty.ended_renames  the renames that had no stale writer at the join (note_ended_renames())

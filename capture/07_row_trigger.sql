@@ -52,6 +52,26 @@ BEGIN
   RETURN true;
 END $$;
 
+-- The same for an UPDATE without an xid where reads wait: one statement does the work of keep_former() and
+-- guard_all().
+CREATE OR REPLACE FUNCTION treaty_at.try_other_writer(target regclass, old_lock bigint, old_image text)
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.may_be_hidden(old_lock) OR NOT treaty_at.is_in_use() THEN
+    RETURN false;
+  END IF;
+  INSERT INTO treaty_at.former SELECT target, pg_current_xact_id(), NULL, old_image
+  WHERE NOT EXISTS (SELECT FROM treaty_at.change c WHERE c.lock = old_lock);
+  RETURN CASE WHEN FOUND
+    THEN set_config('treaty.former_rows', (treaty_at.former_count() + 1)::text, true) <> '' ELSE false END;
+END $$;
+
+-- Whether revert_table() is deleting rows of this table, and checks that itself.
+CREATE OR REPLACE FUNCTION treaty_at.is_deleting(target regclass) RETURNS boolean LANGUAGE sql AS $$
+  SELECT CASE WHEN treaty_at.branch_state() = 'deleting ' || target::oid THEN treaty_at.may_run_phase_two()
+              ELSE false END
+$$;
+
 -- Waits until no other global transaction holds one of these locks. Both arrays may have NULLs.
 CREATE OR REPLACE FUNCTION treaty_at.guard_all(me text, target regclass, needs bigint[],
                                                deferred_needs bigint[])
@@ -93,6 +113,12 @@ BEGIN
                           treaty_at.is_enforced()) THEN
     PERFORM treaty_at.require_context(TG_RELID);
   END IF;
+  IF (CASE WHEN treaty_at.keeps_former_rows() AND me = '' AND TG_OP = 'UPDATE' AND unknown_locks IS NULL
+             AND treaty_at.former_count() < 100 AND NOT {constraint_changed}
+             AND {settings_fit} AND pg_column_size({old_row}) <= 8192
+           THEN treaty_at.try_other_writer(TG_RELID, {old_row_lock}, format('%s', {old_row})) END) THEN
+    RETURN NEW;
+  END IF;
   ignored := CASE WHEN treaty_at.keeps_former_rows() AND TG_OP <> 'INSERT'
                   THEN treaty_at.keep_former(TG_RELID, {old_row}) END;
 
@@ -102,6 +128,8 @@ BEGIN
               THEN ARRAY[{key_text}, format('%s', {old_row}), format('%s', {new_row})] END) THEN
       RETURN NEW;
     END IF;
+  ELSIF TG_OP = 'DELETE' AND treaty_at.is_deleting(TG_RELID) THEN
+    RETURN NEW;
   ELSIF unknown_locks IS NOT NULL THEN
     EXECUTE unknown_locks INTO needs, holds USING OLD, NEW, TG_OP;
   END IF;{apart}

@@ -161,6 +161,12 @@ LANGUAGE plpgsql AS $$
 DECLARE
   actions CONSTANT "char"[] := '{c,n,d}'; -- CASCADE, SET NULL, SET DEFAULT
 BEGIN
+  -- Most tables have no such key, and the recursive query is slow to start.
+  PERFORM FROM pg_constraint k WHERE k.confrelid = ANY (tables::oid[])
+    AND (k.confdeltype = ANY (actions) OR k.confupdtype = ANY (actions)) LIMIT 1;
+  IF NOT FOUND THEN
+    RETURN tables;
+  END IF;
   RETURN ARRAY(
     WITH RECURSIVE reached (rel) AS (
       SELECT unnest(tables)::oid

@@ -1,5 +1,5 @@
--- The short path of a rollback, for rows that were each updated once, and hold no further lock.
--- Their changes are their own net effect, so one UPDATE for each table reverses them.
+-- The short path of a rollback, for rows that were each inserted or updated once, if no UPDATE holds a
+-- further lock. Their changes are their own net effect, so one statement for each table and kind reverses them.
 
 -- Lets revert_table() read images as the table's owner. An array would copy each large value.
 CREATE OR REPLACE FUNCTION treaty_at.updates_of(me text, rel regclass)
@@ -11,38 +11,52 @@ BEGIN
   WHERE c.rel = updates_of.rel AND c.new_image IS NOT NULL;
 END $$;
 
--- Writes the old image to each row that is still in its place, and equals its new image byte for
--- byte. Returns how many rows then equal their old image, or 0 if any other row was updated too.
-CREATE OR REPLACE FUNCTION treaty_at.revert_table(me text, rel regclass) RETURNS bigint
+-- How many rows of a table this local transaction has updated, or deleted.
+CREATE OR REPLACE FUNCTION treaty_at.rows_written(rel regclass, deletes boolean) RETURNS bigint
+LANGUAGE sql AS $$
+  SELECT CASE WHEN deletes THEN pg_catalog.pg_stat_get_xact_tuples_deleted(rel)
+              ELSE pg_catalog.pg_stat_get_xact_tuples_updated(rel) END
+$$;
+
+-- Takes back each UPDATE, or with `deletes` each INSERT, whose row is still in its place, and equals its new
+-- image byte for byte. Returns how many rows are then as before, or 0 if any other row was written too.
+CREATE OR REPLACE FUNCTION treaty_at.revert_table(me text, rel regclass, deletes boolean) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-  template CONSTANT text := $sql$
+  update_rows CONSTANT text := $sql$
     WITH reverted AS (
       UPDATE ONLY {table} t SET {assignments}
       FROM (SELECT place, (SELECT old_image::{table}) AS r, (SELECT new_image::{table}) AS expected
-            FROM treaty_at.updates_of({xid}, {oid}::oid) OFFSET 0) s
+            FROM treaty_at.updates_of({xid}, {oid}::oid) WHERE old_image IS NOT NULL OFFSET 0) s
       WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected}))
       RETURNING pg_catalog.record_image_eq(ROW({present}), ROW({target})) AS is_exact)
     SELECT pg_catalog.count(*)::int, NULL::tid, NULL::text FROM reverted WHERE is_exact$sql$;
+  delete_rows CONSTANT text := $sql$
+    WITH reverted AS (
+      DELETE FROM ONLY {table} t
+      USING (SELECT place, (SELECT new_image::{table}) AS expected
+             FROM treaty_at.updates_of({xid}, {oid}::oid) WHERE old_image IS NULL OFFSET 0) s
+      WHERE t.ctid = s.place AND pg_catalog.record_image_eq(ROW({present}), ROW({expected})) RETURNING 1)
+    SELECT pg_catalog.count(*)::int, NULL::tid, NULL::text FROM reverted$sql$;
   columns name[] := treaty_at.plain_columns(rel);
-  assignments text := treaty_at.assignments_sql(rel);
-  updated_before bigint := pg_stat_get_xact_tuples_updated(rel);
+  assignments text := CASE WHEN deletes THEN '' ELSE treaty_at.assignments_sql(rel) END;
+  written_before bigint := treaty_at.rows_written(rel, deletes);
   statement text;
   reverted bigint;
 BEGIN
   IF assignments IS NULL THEN
     RETURN 0;
   END IF;
-  statement := treaty_at.fill(template,
+  statement := treaty_at.fill(CASE WHEN deletes THEN delete_rows ELSE update_rows END,
     'table', rel::text, 'oid', rel::oid::text, 'xid', quote_literal(me),
     'assignments', assignments,
     'present', treaty_at.list_sql('t', columns),
     'expected', treaty_at.list_sql('(s.expected)', columns),
-    'target', treaty_at.list_sql('(s.r)', columns));
-  -- The row trigger's short path now skips this table, so the server's counter must agree.
-  PERFORM set_config('treaty.branch', 'reverting ' || rel::oid, true);
+    'target', CASE WHEN NOT deletes THEN treaty_at.list_sql('(s.r)', columns) END);
+  -- The row trigger now skips this kind of write to this table, so the server's counter must agree.
+  PERFORM set_config('treaty.branch', CASE WHEN deletes THEN 'deleting ' ELSE 'reverting ' END || rel::oid, true);
   SELECT n INTO reverted FROM treaty_at.as_owner(rel, statement, NULL);
-  IF pg_stat_get_xact_tuples_updated(rel) <> updated_before + reverted THEN
+  IF treaty_at.rows_written(rel, deletes) <> written_before + reverted THEN
     RETURN 0;
   END IF;
   RETURN reverted;
@@ -54,30 +68,39 @@ CREATE OR REPLACE FUNCTION treaty_at.revert_updates(me text) RETURNS boolean LAN
 DECLARE
   tables regclass[];
   n_changes bigint;
-  n_updated_rows bigint;
+  n_rows bigint;
+  has_new_parents boolean;
   n_reverted bigint := 0;
-  one_table regclass;
+  part record;
   resume text;
 BEGIN
-  -- An updated row counts once, by its lock. A second UPDATE of it, an INSERT, a DELETE and a
-  -- further lock each count only as a change.
-  SELECT coalesce(array_agg(DISTINCT rel ORDER BY rel), '{}'), count(*),
-         count(DISTINCT lock) FILTER (WHERE old_key = new_key AND old_image IS NOT NULL)
-  INTO tables, n_changes, n_updated_rows FROM treaty_at.change
-  WHERE xid = me AND NOT treaty_at.is_kept(old_key);
-  -- A transaction without further locks has freed no unique value, and removed no reference.
-  IF n_updated_rows <> n_changes THEN
+  -- A row counts once, by its lock. A second write of it, a DELETE, a changed key and a further lock of an
+  -- UPDATE each count only as a change. A further lock has the keys of its write.
+  SELECT coalesce(array_agg(DISTINCT rel ORDER BY rel), '{}'), count(*) FILTER (WHERE NOT is_of_insert),
+         count(DISTINCT lock) FILTER (WHERE new_image IS NOT NULL AND (old_image IS NULL OR old_key = new_key)),
+         bool_or(is_of_insert)
+  INTO tables, n_changes, n_rows, has_new_parents
+  FROM (SELECT *, new_image IS NULL AND old_key IS NULL AND new_key IS NOT NULL AS is_of_insert
+        FROM treaty_at.change WHERE xid = me AND NOT treaty_at.is_kept(old_key)) c;
+  -- Such a transaction has freed no unique value, and removed no reference.
+  IF n_rows <> n_changes THEN
     RETURN false;
   END IF;
 
   resume := treaty_at.open_tables(tables);
-  IF EXISTS (SELECT FROM treaty_at.application_triggers(tables)) THEN
+  IF (CASE WHEN has_new_parents THEN NOT treaty_at.can_keep_foreign_keys(me, tables)
+           ELSE EXISTS (SELECT FROM treaty_at.application_triggers(tables)) END) THEN
     resume := treaty_at.silence(tables, treaty_at.enter_replica_role(me, tables)) || resume;
   END IF;
   SET CONSTRAINTS ALL IMMEDIATE; -- so that they run as the owner
   PERFORM set_config('treaty.xid', me, true);
-  FOREACH one_table IN ARRAY tables LOOP
-    n_reverted := n_reverted + treaty_at.revert_table(me, one_table);
+  -- Children are usually inserted after their parents, so the newest table's rows are deleted first.
+  FOR part IN
+    SELECT rel, old_image IS NULL AS deletes FROM treaty_at.change
+    WHERE xid = me AND new_image IS NOT NULL GROUP BY 1, 2
+    ORDER BY 2, min(changed) FILTER (WHERE old_image IS NULL) DESC, 1
+  LOOP
+    n_reverted := n_reverted + treaty_at.revert_table(me, part.rel, part.deletes);
   END LOOP;
 
   IF n_reverted <> n_changes

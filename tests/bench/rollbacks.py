@@ -29,6 +29,12 @@ WRITES = [
     ("One inserted row", "INSERT INTO request VALUES (1)", 21),
     ("One inserted row with a foreign key", "INSERT INTO entry VALUES (1, 1)", 21),
     ("One inserted row of a referenced table", "INSERT INTO account VALUES (0, 0)", 21),
+    (
+        "An updated row, and three new ones with a reference",
+        "UPDATE account SET balance = 1 WHERE id = 1; INSERT INTO account VALUES (0, 0);"
+        " INSERT INTO entry VALUES (1, 0); INSERT INTO request VALUES (1)",
+        21,
+    ),
     ("10,000 updated rows", "UPDATE account SET balance = 1 WHERE id <= 10000", 3),
     ("10,000 inserted rows", "INSERT INTO request SELECT generate_series(1, 10000)", 3),
     ("An updated row with a 4 MB value", "UPDATE file SET seen = true WHERE mb = 4", 1),

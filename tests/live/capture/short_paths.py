@@ -17,6 +17,16 @@ DEBIT = "UPDATE account SET balance = balance - 30"
 AUDIT = """CREATE TABLE audit (n int); CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS
     'BEGIN IF NEW.balance = 100 THEN INSERT INTO audit VALUES (1); END IF; RETURN NEW; END';
     CREATE TRIGGER audit BEFORE UPDATE ON account FOR EACH ROW EXECUTE FUNCTION audit()"""
+ENTRY = "CREATE TABLE entry (id int PRIMARY KEY, account int REFERENCES account ON DELETE CASCADE);"
+OPEN = "INSERT INTO account VALUES (3, 0), (4, 0); INSERT INTO entry VALUES (1, 3), (2, 1)"
+ADOPT = "INSERT INTO account VALUES (3, 0); UPDATE account SET parent = 3 WHERE id = 1"
+EXTRAS = (
+    "",
+    "CREATE INDEX ON entry (account)",
+    "ALTER TABLE entry ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY adds ON entry FOR INSERT WITH CHECK (true)",
+    """CREATE FUNCTION keeps() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''append only''; END';
+    CREATE TRIGGER keeps BEFORE DELETE ON entry EXECUTE FUNCTION keeps()""",
+)
 SETTINGS = "SELECT string_agg(name || setting, ',' ORDER BY name) FROM pg_settings WHERE name NOT LIKE 'plpgsql.%'"
 xids = (f"tc:7090:{n}" for n in itertools.count(1))
 
@@ -39,7 +49,7 @@ def hold(session, text):
     return xid
 
 
-def test_only_rows_that_were_updated_once_take_the_short_undo(w):
+def test_only_rows_that_were_inserted_or_updated_once_take_the_short_undo(w):
     for managed, schema, write, afterwards, is_short in (
         (False, "", DEBIT, "", True),
         (False, AUDIT, DEBIT, "", True),
@@ -52,6 +62,19 @@ def test_only_rows_that_were_updated_once_take_the_short_undo(w):
             "",
             True,
         ),
+        *((managed, ENTRY + more, f"{DEBIT}; {OPEN}", "", True) for managed in (False, True) for more in EXTRAS),
+        (False, "ALTER TABLE account ADD parent int REFERENCES account", ADOPT, "", False),
+        (False, "CREATE TABLE note (n int)", "INSERT INTO note VALUES (1), (2)", "", True),
+        (False, ENTRY + EXTRAS[1], f"INSERT INTO entry VALUES (9, 1); {OPEN}", "", False),  # its cascade is recorded
+        (
+            False,
+            "CREATE INDEX down ON account (id DESC); ALTER TABLE account CLUSTER ON down",
+            "INSERT INTO account VALUES (3, 0)",
+            "CLUSTER account",
+            False,
+        ),
+        (False, ENTRY, f"{OPEN}; {DEBIT}", "", False),
+        (False, "", "INSERT INTO account VALUES (3, 0); DELETE FROM account WHERE id = 1", "", False),
         (False, "", f"{DEBIT}; {DEBIT}", "", False),
         (False, "", DEBIT, "VACUUM FULL account", False),
         (
@@ -177,6 +200,18 @@ def test_an_image_ignores_the_settings_of_the_session(w):
         db.root.sql(f"SELECT treaty_at.undo('{xid}')")
 
 
+def test_another_writer_keeps_each_former_row_once_and_waits_for_a_holder(w):
+    db = w.database(ACCOUNT, serve=False, reads_wait=True)
+    writer, former = Session(db.dsn), "SELECT string_agg(image, ' ' ORDER BY image) FROM treaty_at.former"
+    writer.sql(DEBIT)
+    check_equal("the former rows", db.root.sql(former), "(1,100) (2,100)")
+    xid = hold(db.direct(), DEBIT + " WHERE id = 2")
+    waiting = db.blocked(writer, DEBIT)
+    db.root.sql(f"SELECT treaty_at.release('{xid}')")
+    check_equal("the writer's error", waiting.result().error, None)
+    check_equal("the former rows", db.root.sql(former), "(1,100) (1,70) (2,100) (2,40) (2,70)")
+
+
 def test_only_phase_two_may_use_the_short_undo(w):
     w.root.sql("CREATE ROLE web LOGIN")
     db, service = prepare(w, ACCOUNT + "GRANT USAGE ON SCHEMA app TO web; GRANT ALL ON account TO web")
@@ -184,7 +219,8 @@ def test_only_phase_two_may_use_the_short_undo(w):
     xid = hold(
         web,
         "SET search_path = app; SELECT set_config('treaty.branch', 'reverting ' || 'account'::regclass::oid, true);"
-        + DEBIT,
+        + DEBIT
+        + "; SELECT set_config('treaty.branch', 'deleting ' || 'account'::regclass::oid, true); DELETE FROM account",
     )
     for call in f"updates_of('{xid}', 'account')", f"release_many('{{{xid}}}')", "in_full('#')":
         web.fails("SELECT treaty_at." + call, "42501")

@@ -17,6 +17,7 @@
   </modules>
 
   <properties>
+    <httpcore.version>5.3.6</httpcore.version>
     <maven.compiler.release>17</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <!-- A copy of this folder lacks the files of cases. In a clone, each module's profile turns its tests on. -->

@@ -9,6 +9,13 @@
   <artifactId>treaty-client</artifactId>
 
   <dependencies>
+    <!-- The jar has its own renamed copy, so an application neither needs this nor meets a second version. -->
+    <dependency>
+      <groupId>org.apache.httpcomponents.core5</groupId>
+      <artifactId>httpcore5</artifactId>
+      <version>${httpcore.version}</version>
+      <optional>true</optional>
+    </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
       <artifactId>postgresql</artifactId>
@@ -28,6 +35,34 @@
       <optional>true</optional>
     </dependency>
   </dependencies>
+
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-jar-plugin</artifactId>
+        <configuration><forceCreation>true</forceCreation></configuration> <!-- or the last build's jar is shaded again -->
+      </plugin>
+      <plugin>
+        <artifactId>maven-shade-plugin</artifactId>
+        <version>3.6.0</version>
+        <executions><execution><goals><goal>shade</goal></goals></execution></executions>
+        <configuration>
+          <createDependencyReducedPom>false</createDependencyReducedPom>
+          <minimizeJar>true</minimizeJar>
+          <artifactSet><includes><include>org.apache.httpcomponents.core5:httpcore5</include></includes></artifactSet>
+          <filters>
+            <filter>
+              <artifact>org.apache.httpcomponents.core5:httpcore5</artifact>
+              <excludes><exclude>META-INF/MANIFEST.MF</exclude></excludes>
+            </filter>
+          </filters>
+          <relocations>
+            <relocation><pattern>org.apache.hc.core5</pattern><shadedPattern>treaty.internal.httpcore</shadedPattern></relocation>
+          </relocations>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
 
   <profiles>
     <profile>

@@ -120,6 +120,13 @@
       <activation><file><exists>${basedir}/../../receipt_cases.txt</exists></file></activation>
       <properties><maven.test.skip>false</maven.test.skip></properties>
       <dependencies>
+        <!-- `mvn test` uses the client's classes, which are not yet shaded. -->
+        <dependency>
+          <groupId>org.apache.httpcomponents.core5</groupId>
+          <artifactId>httpcore5</artifactId>
+          <version>${httpcore.version}</version>
+          <scope>test</scope>
+        </dependency>
         <dependency>
           <groupId>org.junit.jupiter</groupId>
           <artifactId>junit-jupiter-engine</artifactId>

@@ -5,14 +5,11 @@ import java.lang.System.Logger.Level;
 import java.net.ConnectException;
 import java.net.URI;
 import java.net.URLEncoder;
-import java.net.http.HttpClient;
-import java.net.http.HttpConnectTimeoutException;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -51,7 +48,7 @@ public final class Coordinator {
     private final Duration retryTime;
     private final Compat compat;
     private final Options options;
-    private final HttpClient http;
+    private final Connections connections;
     private final ExecutorService reports = Executors.newCachedThreadPool(task -> {
         var thread = new Thread(task, "treaty-report");
         thread.setDaemon(true);
@@ -105,14 +102,14 @@ public final class Coordinator {
     }
 
     /** One transmission. Without a complete response, the status is 0 and the cause says why. */
-    private record Attempt(boolean sent, int status, HttpResponse<String> response, Map<String, Object> body,
+    private record Attempt(boolean sent, int status, Connections.Response response, Map<String, Object> body,
             Exception cause) {
         static Attempt failed(boolean sent, Exception cause) {
             return new Attempt(sent, 0, null, Map.of(), cause);
         }
 
         String header(String name) {
-            return response == null ? "" : response.headers().firstValue(name).orElse("");
+            return response == null ? "" : response.header(name);
         }
     }
 
@@ -125,7 +122,7 @@ public final class Coordinator {
         this.retryTime = retryTime;
         this.compat = compat;
         this.options = options;
-        this.http = Http.client().sslContext(tls).build();
+        this.connections = new Connections(tls);
         this.answeredLast = servers.get(0);
     }
 
@@ -155,8 +152,7 @@ public final class Coordinator {
         }
         return Stream.concat(Stream.of(answeredLast), servers.stream()).distinct().anyMatch(server -> {
             try {
-                return Http.send(http, HttpRequest.newBuilder(URI.create(server + "/readyz")), PROBE_TIMEOUT)
-                        .statusCode() == 200;
+                return connections.send(URI.create(server + "/readyz"), Map.of(), null, PROBE_TIMEOUT).status() == 200;
             } catch (IOException e) {
                 return false;
             } catch (InterruptedException e) {
@@ -219,27 +215,28 @@ public final class Coordinator {
     }
 
     private Attempt attempt(String server, Request request) {
-        var builder = HttpRequest.newBuilder(URI.create(server + "/api/v1/" + request.path));
+        Map<String, String> headers = new HashMap<>();
         if (request.body != null) {
-            builder.header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(request.body));
+            headers.put("Content-Type", "application/json");
         }
         if (request.key != null) {
-            builder.header("Idempotency-Key", request.key);
+            headers.put("Idempotency-Key", request.key);
         }
         boolean traces = compat().has(Behaviour.JOINS_TRACES) && BEGIN_PATHS.contains(request.path);
         String traceparent = traces ? Trace.traceparent() : null;
         if (traceparent != null) {
-            builder.header("traceparent", traceparent);
+            headers.put("traceparent", traceparent);
         }
         try {
-            authorize(builder);
+            authorize(headers);
         } catch (IOException e) {
             return Attempt.failed(false, e);
         }
         try {
-            HttpResponse<String> response = Http.send(http, builder, RESPONSE_TIMEOUT.plus(request.wait));
-            return new Attempt(true, response.statusCode(), response, Json.parseObject(response.body()), null);
-        } catch (ConnectException | HttpConnectTimeoutException e) {
+            var response = connections.send(URI.create(server + "/api/v1/" + request.path), headers, request.body,
+                    RESPONSE_TIMEOUT.plus(request.wait));
+            return new Attempt(true, response.status(), response, Json.parseObject(response.body()), null);
+        } catch (ConnectException e) {
             return Attempt.failed(false, new IOException("cannot connect to " + server, e));
         } catch (SSLHandshakeException e) {
             return Attempt.failed(false, new IOException("TLS with " + server + " failed; check the certificates: "
@@ -252,7 +249,7 @@ public final class Coordinator {
         }
     }
 
-    private void authorize(HttpRequest.Builder builder) throws IOException {
+    private void authorize(Map<String, String> headers) throws IOException {
         if (token == null && tokenFile == null) {
             return;
         }
@@ -262,10 +259,10 @@ public final class Coordinator {
         } catch (IOException e) {
             throw new IOException("cannot read the token: " + e, e);
         }
-        if (!word.matches("[!-~]+")) { // the JDK's own error would show it
+        if (!word.matches("[!-~]+")) {
             throw new IOException("the token is empty, or is not printable ASCII");
         }
-        builder.header("Authorization", "Bearer " + word);
+        headers.put("Authorization", "Bearer " + word);
     }
 
     private static TreatyException failure(Request request, Attempt attempt, boolean maybeApplied, boolean refused) {
@@ -371,5 +368,6 @@ public final class Coordinator {
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         }
+        connections.closeIdle();
     }
 }

@@ -207,7 +207,7 @@ BEGIN
       ' so its code may have lost its context; run it in a block, on a connection with the hook,'
       ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
       ' with libtreaty 0.9: treaty_outside() and a wrapped call;'
-      ' otherwise: SET treaty.strict = off)%',
+      ' otherwise, in a transaction: SET LOCAL treaty.strict = off)%',
       rel, CASE WHEN setting IS NULL THEN format(
         '. %I is strict as a service role, so a client that has marked this write must reconnect,'
         ' and one before 0.9.0 needs more: %s', session_user, treaty_at.old_client_remedy()) ELSE '' END

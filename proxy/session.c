@@ -464,6 +464,8 @@ static void put_report(const struct session *s, struct buf *out)
 	if (s->upstream->dialect == DIALECT_POSTGRES &&
 	    compat_has(compat_from_env(), INHERITS_WAITING_READS))
 		buf_put_text(out, "inherits=yes ");
+	if (!treaty_connected(s->proxy->agent))
+		buf_put_text(out, "connected=no ");
 	if (served)
 		buf_printf(out, "detector_lacks=%s ",
 			   at_resource_detector_lacks(served, s->user));

@@ -154,6 +154,7 @@ static int install_in(const struct dev_coordinator *c,
 	struct db_error error = { 0 };
 	struct db *db = NULL;
 	const char *argv[7] = { "at", "install" };
+	const char *remedy = "";
 	size_t argc = 2;
 	bool skip = false;
 	int rc = db_open(&db, &mem_heap, url->dsn, &error);
@@ -166,11 +167,16 @@ static int install_in(const struct dev_coordinator *c,
 	skip |= !c->config->capture && state.mode != CAPTURE_ON;
 	if (rc == OK && !skip && c->config->wait_reads &&
 	    !(c->config->is_recommended && state.wait_reads &&
-	      waits_by_default(db)))
+	      waits_by_default(db))) {
 		rc = db_command(db, let_role_wait);
+		if (rc != OK && db_error(db)->class == DB_PERMISSION)
+			remedy =
+				"; without a superuser, run \"treaty at install --service-role ROLE\" first, make this user a member of ROLE, and use --recommended";
+	}
 	if (rc != OK)
-		buf_printf(why, "cannot prepare capture in database %s: %s",
-			   url->name, (db ? db_error(db) : &error)->message);
+		buf_printf(why, "cannot prepare capture in database %s: %s%s",
+			   url->name, (db ? db_error(db) : &error)->message,
+			   remedy);
 	db_free(db);
 	/* A repeated install changes these two options, and nothing else. */
 	if (rc != OK || skip ||

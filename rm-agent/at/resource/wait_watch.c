@@ -149,8 +149,9 @@ static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 	LIST_EACH(node, &watch->sessions)
 		n++;
 	p->began_us = arena_array(&p->arena, n, sizeof *p->began_us);
-	if (p->began_us)
-		p->sessions = arena_array(&p->arena, n, sizeof *p->sessions);
+	p->sessions = p->began_us
+			      ? arena_array(&p->arena, n, sizeof *p->sessions)
+			      : NULL;
 	LIST_EACH(node, &watch->sessions) {
 		struct watched_session *s = session_at(node);
 

@@ -5,6 +5,8 @@
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
 
+#include <strings.h>
+
 #define FIX_RELOAD "add this to treatyd's configuration, and send it SIGHUP"
 
 static int get_path(struct cli *c, const char *path, struct answer *out)
@@ -175,7 +177,7 @@ static void check_settings(struct doctor *d)
 			   "treatyd sends no alert about a hung transaction");
 		doctor_fix(
 			d,
-			"set webhook_url, or load the alert rules of docs/operate/monitoring.md",
+			"set webhook_url and webhook_secret_file, or load the alert rules of docs/operate/monitoring.md",
 			NULL);
 	}
 	answer_free(&a);
@@ -269,6 +271,22 @@ static void check_tls(struct doctor *d)
 	doctor_fix(d, "serve HTTPS; see docs/operate/security.md", NULL);
 }
 
+/* The CLI completes such an address, but the packages reject it. */
+static bool lacks_scheme(const struct doctor *d)
+{
+	bool lacks = false;
+
+	if (!environment_server(d->cli) ||
+	    strcmp(compat_read_environment().url_variable, "TREATY_SERVER") ==
+		    0)
+		return false;
+	for (const char *url = environment_server(d->cli);
+	     *(url += strspn(url, ", ")); url += strcspn(url, ","))
+		lacks |= strncasecmp(url, "http://", 7) != 0 &&
+			 strncasecmp(url, "https://", 8) != 0;
+	return lacks;
+}
+
 void doctor_check_coordinator(struct doctor *d)
 {
 	struct answer a;
@@ -280,6 +298,14 @@ void doctor_check_coordinator(struct doctor *d)
 
 	answer_free(&a);
 	d->subject = "Coordinator";
+	if (lacks_scheme(d)) {
+		doctor_add(
+			d, DOCTOR_COORDINATOR, FOUND_PROBLEM,
+			"%s has an address without a scheme, which the packages reject",
+			variable);
+		doctor_fix(d, "put https:// or http:// in front of it", NULL);
+		return;
+	}
 	if (!responds) {
 		doctor_add(
 			d, DOCTOR_COORDINATOR, FOUND_PROBLEM,

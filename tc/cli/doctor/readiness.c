@@ -257,6 +257,16 @@ void exam_agents(struct exam *e)
 	struct doctor *d = e->doctor;
 	size_t n = 0;
 
+	if (strstr(e->proxy_report, " connected=no ")) {
+		doctor_add(
+			d, DOCTOR_AGENTS, FOUND_PROBLEM,
+			"this proxy is not connected to a coordinator, so it refuses global writes");
+		doctor_fix(
+			d,
+			"read the proxy's log, and correct its --coordinator or its key",
+			NULL);
+		return;
+	}
 	if (id.len == 0 || !ask_for_agents(d, id, &n))
 		return;
 	if (n > 1) {

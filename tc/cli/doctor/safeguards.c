@@ -40,7 +40,7 @@ static void check_strict_proxy(struct exam *e)
 		"the proxy is not strict, so a write without the hook stays after a rollback");
 	doctor_fix(
 		e->doctor,
-		"give migrations and jobs without the hook a direct URL; then " FIX_PROXY,
+		"let jobs without the hook first SET treaty_xid = '', and give migrations the database's own URL; then " FIX_PROXY,
 		"--strict");
 }
 

@@ -24,7 +24,7 @@ sys.path.append(sys.argv[1] + "/clients/python/src")
 import treaty
 from fixture import Process, check, check_equal, free_port, select_cases, until
 from level import ADVISED, NEWEST, has_level
-from proxy_world import ProxyWorld, client_command
+from proxy_world import ProxyWorld, client_command, with_port
 
 USAGE, REFUSED, NOT_READY = 2, 5, 9
 ACCOUNT = "CREATE TABLE account (id int PRIMARY KEY, n int, version int); INSERT INTO account VALUES (1, 0, 1);"
@@ -175,6 +175,8 @@ def a_right_setup_with_one_treatyd_is_safe():
 
 def a_web_server_is_no_coordinator_and_each_node_needs_tls():
     expect({"coordinator": "problem", "token": "not_checked"}, TREATY_SERVER=WALLET)
+    bare = ENV["TREATY_SERVER"].removeprefix("http://")
+    expect({"coordinator": "problem"}, TREATY_SERVER="", TREATY_COORDINATOR_URL=bare)
     expect({"tls": "warning"}, TREATY_SERVER=ENV["TREATY_SERVER"] + ", http://127.0.0.2:1")
 
 
@@ -185,6 +187,16 @@ def localhost_is_the_port_as_for_the_drivers():
         for scheme in "mysql", "mysql+pymysql", "mariadb+aiomysql":
             expect(lax, local.replace("mysql", scheme, 1))
     expect({"database": "problem"}, local)
+
+
+def a_proxy_that_is_cut_off_is_a_problem_beside_other_agents():
+    port = free_port()
+    argv = [w.proxy_program, *SAFE_PROXY, f"--database={w.dsn[MY]}", f"--listen=mysql://127.0.0.1:{port}"]
+    proxy = Process([*argv, f"--coordinator=tcp://127.0.0.1:{free_port()}"], f"{w.folder}/cut-off.log").start()
+    proxy.listening(port)
+    found = not_ok(with_port(w.dsn[MY], port))["agents"]
+    check("the finding", found["status"] == "problem" and "this proxy is not connected" in found["what"], found)
+    proxy.kill()
 
 
 def a_long_url_takes_little_memory():
@@ -522,6 +534,7 @@ CASES = (
     a_right_setup_with_one_treatyd_is_safe,
     a_web_server_is_no_coordinator_and_each_node_needs_tls,
     localhost_is_the_port_as_for_the_drivers,
+    a_proxy_that_is_cut_off_is_a_problem_beside_other_agents,
     a_long_url_takes_little_memory,
     a_name_that_a_list_would_split_gets_no_command,
     a_malformed_url_keeps_its_password_secret,

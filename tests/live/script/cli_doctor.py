@@ -192,7 +192,8 @@ def localhost_is_the_port_as_for_the_drivers():
 def a_proxy_that_is_cut_off_is_a_problem_beside_other_agents():
     port = free_port()
     argv = [w.proxy_program, *SAFE_PROXY, f"--database={w.dsn[MY]}", f"--listen=mysql://127.0.0.1:{port}"]
-    proxy = Process([*argv, f"--coordinator=tcp://127.0.0.1:{free_port()}"], f"{w.folder}/cut-off.log").start()
+    argv += ["--application=cut-off", f"--coordinator=tcp://127.0.0.1:{free_port()}"]
+    proxy = Process(argv, f"{w.folder}/cut-off.log").start()
     proxy.listening(port)
     found = not_ok(with_port(w.dsn[MY], port))["agents"]
     check("the finding", found["status"] == "problem" and "this proxy is not connected" in found["what"], found)

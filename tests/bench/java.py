@@ -1,0 +1,257 @@
+#!/usr/bin/env python3
+"""What one Java program costs with plain SQL, with Seata's client on treatyd, and with Treaty's package.
+
+Treaty takes its default paths: capture with reads that wait on PostgreSQL, and strict proxies with --wait-keys on MySQL.
+A transfer is one UPDATE in each of two databases. A checkout has the 15 statements of packages/checkout.txt.
+
+The paths share one warm JVM, and take turns. Each turn begins with a second of load that does not count, so that timed
+caches are in their steady state. A figure is the median CPU time for one committed transaction, with phase two and without
+the JIT compiler. A ratio compares the runs of one turn. The books are checked after each run.
+"""
+
+import argparse
+import contextlib
+import hashlib
+import os
+import re
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+sys.dont_write_bytecode = True
+from measure import ROOT, machine, table  # noqa: E402
+from transfer import cpu_us  # noqa: E402
+
+sys.path += [str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
+from fixture import Process, Treatyd, check, check_equal, free_port, output, until  # noqa: E402
+from world import Shell  # noqa: E402
+
+HERE = ROOT / "tests/bench"
+LEVEL = {"TREATY_COMPAT": "0.9"}
+DATABASES = {"postgresql": "PostgreSQL", "mysql": "MySQL", "mariadb": "MariaDB"}
+WORKS = ("transfer", "checkout")
+ACCOUNTS = f"""CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL);
+INSERT INTO account VALUES {", ".join(f"({n}, 0)" for n in range(4000))}"""
+UNDO_LOG = """CREATE TABLE undo_log ({}branch_id bigint NOT NULL, xid varchar(128) NOT NULL, context varchar(128) NOT NULL,
+  rollback_info {} NOT NULL, log_status int NOT NULL, log_created timestamp NOT NULL, log_modified timestamp NOT NULL,
+  UNIQUE (xid, branch_id))"""
+# Rewrites packages/checkout.sql. InnoDB indexes each foreign key by itself.
+TO_MYSQL = {
+    r"\A": "SET sql_mode = CONCAT(@@sql_mode, ',PIPES_AS_CONCAT');\n",
+    "INTO customer": "INTO customer (id, email, name)",
+    "INTO product": "INTO product (id, category_id, name, price, stock)",
+    "bigserial": "bigint AUTO_INCREMENT",
+    "timestamptz": "datetime",
+    r"(\w+)( bigint NOT NULL) REFERENCES (\w+)": r"\1\2, FOREIGN KEY (\1) REFERENCES \3 (id)",
+    r"generate_series\(0, (\d+)\) (\w+)": r"(SELECT id AS \2 FROM account WHERE id <= \1) series",
+    "CREATE INDEX.*\n": "",
+    "ANALYZE": "ANALYZE TABLE customer, address, category, product, cart_line, orders, order_line, shipment",
+}
+
+
+class Run(NamedTuple):
+    rate: float
+    cpu_ms: float  # the sum of the next three
+    java_ms: float
+    database_ms: float
+    treaty_ms: float  # treatyd, and the agents or proxies
+
+
+class Site(NamedTuple):
+    """The payer's and the payee's database of one path."""
+
+    way: str
+    jvm: subprocess.Popen[str]
+    urls: list[str]
+    shells: list[Shell]
+    server_pid: int
+    daemon_pids: list[int]
+
+
+def class_path(out: Path, commit: str | None) -> str:
+    """Builds the program with the client of that commit, or of the work tree."""
+    pom = HERE / "java/pom.xml"
+    jars = out / ("jars-" + hashlib.sha256(pom.read_bytes()).hexdigest()[:16])
+    tree = out / (commit or "tree")
+    shutil.rmtree(tree, ignore_errors=True)
+    tree.mkdir(parents=True)
+    if not jars.exists():
+        output("mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={tree}/jars")
+        (tree / "jars").rename(jars)
+    if commit:
+        archive = subprocess.check_output(["git", "archive", commit, "clients/java"], cwd=ROOT)
+        subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
+    else:
+        shutil.copytree(ROOT / "clients/java", tree / "clients/java", ignore=shutil.ignore_patterns("target"))
+    skips = "-Dmaven.javadoc.skip", "-Dmaven.source.skip"
+    output("mvn", "-q", "-B", "-pl", "client", "-am", *skips, "package", cwd=tree / "clients/java")
+    (client,) = tree.glob("clients/java/client/target/treaty-client-*.jar")
+    path = f"{tree}:{client}:{jars}/*"
+    output("javac", "-proc:none", "-cp", path, "-d", tree, HERE / "java/Load.java")
+    return path
+
+
+def java_cpu_us(pid: int) -> float:
+    """Without the compiler's threads."""
+    total = float(cpu_us(pid))
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if "Compiler" in (task / "comm").read_text():
+                total -= int((task / "schedstat").read_text().split()[0]) / 1000
+    return total
+
+
+class Bench:
+    def __init__(self, stack: contextlib.ExitStack, build: Path, folder: Path, databases: list[str]) -> None:
+        self.stack, self.bin, self.folder, self.seata_port = stack, build / "bin", folder, free_port()
+        command = [str(ROOT / "scripts/servers"), "run", f"{folder}/db", str(os.getpid()), *databases]
+        servers = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+        stack.callback(servers.terminate)
+        assert servers.stdout
+        self.urls = dict(line.split() for line in servers.stdout if " " in line)
+        flags = f"--seata-listen=tcp://127.0.0.1:{self.seata_port}", "--http-rate-known=0", "--log-level=error"
+        self.tc = Treatyd(self.bin / "treatyd", f"{folder}/tc", *flags).start().ready()
+        stack.callback(self.tc.kill)
+
+    def start_jvm(self, path: str, clients: int, has_seata: bool) -> subprocess.Popen[str]:
+        options = ["-XX:-UseDynamicNumberOfCompilerThreads", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+        if has_seata:
+            options += ["-Dorg.slf4j.simpleLogger.log.org.apache.seata.config=off"]  # it misses Spring
+            options += ["-Dconfig.type=file", "-Dregistry.type=file", "-Dservice.vgroupMapping.bench=default"]
+            options += ["-Dconfig.file.name=file.conf", f"-Dservice.default.grouplist=127.0.0.1:{self.seata_port}"]
+        env = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
+        env |= LEVEL | {"TREATY_SERVER": self.tc.url, "TREATY_TOKEN_FILE": self.tc.data + "/token"}
+        argv = ["java", *options, "-cp", path, "Load", str(HERE / "packages/checkout.txt"), str(clients)]
+        pipe = subprocess.PIPE
+        return self.stack.enter_context(subprocess.Popen(argv, stdin=pipe, stdout=pipe, text=True, env=env))
+
+    def add_site(self, database: str, name: str, way: str, jvm: subprocess.Popen[str]) -> Site:
+        server, admin = urlsplit(self.urls[database]), Shell(self.urls[database])
+        is_postgresql = database == "postgresql"
+        pid_file = admin("SHOW data_directory")[0][0] + "/postmaster.pid" if is_postgresql else None
+        pid = int(Path(pid_file or admin("SELECT @@pid_file")[0][0]).read_text("ascii").split()[0])
+        site = Site(way, jvm, [], [], pid, [self.tc.process.pid])
+        for side in "payer", "payee":
+            admin(f"CREATE DATABASE {name}_{side}")
+            sql = Shell(url := server._replace(path=f"/{name}_{side}").geturl())
+            sql(ACCOUNTS)
+            if side == "payer":
+                schema = (HERE / "packages/checkout.sql").read_text("utf-8")
+                for pattern, replacement in () if is_postgresql else TO_MYSQL.items():
+                    schema = re.sub(pattern, replacement, schema)
+                sql(schema.rstrip(";\n"))
+            port = server.port
+            if way == "seata":
+                sql(UNDO_LOG.format(*(("id serial PRIMARY KEY, ", "bytea") if is_postgresql else ("", "longblob"))))
+            elif way == "treaty":
+                if is_postgresql:
+                    env = LEVEL | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
+                    output(self.bin / "treaty", "at", "install", "--wait-reads", url, env=env)
+                    sql(f"ALTER DATABASE {name}_{side} SET treaty.reads = 'wait'")
+                    argv = [self.bin / "treaty", "agent"]
+                else:
+                    listens = f"--listen=mysql://127.0.0.1:{(port := free_port())}"
+                    argv = [self.bin / "treaty-proxy", "--strict", "--wait-keys", "--application=shop", listens]
+                argv += ["--database", url, "--coordinator", self.tc.address]
+                daemon = Process(argv, f"{self.folder}/{database}_{name}_{side}.log", LEVEL).start()
+                self.stack.callback(daemon.kill)
+                daemon.says("agent ready" if is_postgresql else "proxy ready")
+                site.daemon_pids.append(daemon.process.pid)
+            login = "user=treaty&password=treaty&sslMode=DISABLED&allowPublicKeyRetrieval=true"
+            site.urls.append(f"jdbc:{server.scheme}://127.0.0.1:{port}/{name}_{side}?{login}")
+            site.shells.append(sql)
+        return site
+
+    def load(self, site: Site, work: str, seconds: float) -> tuple[int, int]:
+        """Returns the numbers of commits and declines."""
+        assert site.jvm.stdout
+        print(site.way, *site.urls, work, seconds, file=site.jvm.stdin, flush=True)
+        answer = site.jvm.stdout.readline()
+        check(f"each {work} with {site.way} commits or is declined", bool(answer))
+        until("phase two", lambda: not self.tc.api("transactions?limit=1")["transactions"])
+        committed, declined = map(int, answer.split())
+        return committed, declined
+
+    def measure(self, site: Site, work: str, seconds: float) -> Run:
+        def books() -> list[int]:
+            payer, payee = site.shells
+            money = "SELECT sum(balance) FROM account"
+            spent = money if work == "transfer" else "SELECT sum(stock) FROM product"
+            return [-int(payer(spent)[0][0]), int(payee(money)[0][0])]
+
+        def drain() -> None:
+            """Seata's client deletes undo records once a second."""
+            left = "SELECT count(*) FROM undo_log WHERE log_status = 0"
+            while site.way == "seata" and any(int(sql(left)[0][0]) for sql in site.shells):
+                check("Seata's client deletes its undo records", time.monotonic() < began + seconds + 60)
+                time.sleep(0.2)
+
+        def clocks() -> list[float]:
+            return [java_cpu_us(site.jvm.pid), cpu_us(site.server_pid), sum(map(cpu_us, site.daemon_pids))]
+
+        (paid, received), began = books(), time.monotonic()
+        lead_in = self.load(site, work, 1)
+        drain()
+        before, began = clocks(), time.monotonic()
+        committed, declined = self.load(site, work, seconds)
+        rate = committed / (time.monotonic() - began)
+        drain()
+        cpu_ms = [(end - start) / 1000 / committed for start, end in zip(before, clocks(), strict=True)]
+        kept = declined + lead_in[1] if site.way == "plain" else 0  # plain SQL undoes no declined order
+        moved = committed + lead_in[0]
+        check_equal("the books", books(), [paid + moved + kept, received + moved])
+        return Run(rate, sum(cpu_ms), *cpu_ms)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("build", type=Path)
+    parser.add_argument("--databases", nargs="+", choices=list(DATABASES), default=["postgresql", "mysql"])
+    parser.add_argument("--works", nargs="+", choices=WORKS, default=WORKS)
+    parser.add_argument("--old", metavar="COMMIT", help="also measure that commit's Java client, in a second JVM")
+    parser.add_argument("--clients", type=int, default=8)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=5)
+    parser.add_argument("--warm-up", type=float, default=10, metavar="SECONDS", help="of load for each row")
+    args, load = parser.parse_args(), os.getloadavg()[0]
+    build = args.build.resolve()
+    paths = {commit: class_path(build.parent / "bench/java", commit) for commit in {None, args.old}}
+    runs: dict[tuple[str, str, str], list[Run]] = defaultdict(list)
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-java-")))
+        folder.chmod(0o755)  # under root, the databases run as other users
+        bench = Bench(stack, build, folder, args.databases)
+        jvm = bench.start_jvm(paths[None], args.clients, has_seata=True)
+        ways = {"Plain SQL": ("plain", jvm), "Seata's client": ("seata", jvm), "Treaty": ("treaty", jvm)}
+        if args.old:
+            ways[f"Treaty, {args.old}"] = "treaty", bench.start_jvm(paths[args.old], args.clients, has_seata=False)
+        sites = {
+            (database, title): bench.add_site(database, f"site{n}", *way)
+            for database in args.databases
+            for n, (title, way) in enumerate(ways.items())
+        }
+        rows = [(database, work, title) for database in args.databases for work in args.works for title in ways]
+        for database, work, title in rows:
+            bench.load(sites[database, title], work, args.warm_up)
+        for turn in range(args.rounds):
+            for database, work, title in rows[:: -1 if turn % 2 else 1]:
+                runs[database, work, title].append(bench.measure(sites[database, title], work, args.seconds))
+    lines = []
+    for (database, work, title), own in runs.items():
+        rate, *cpu_ms = map(statistics.median, zip(*own, strict=True))
+        ratios = [a.cpu_ms / b.cpu_ms for a, b in zip(own, runs[database, work, "Plain SQL"], strict=True)]
+        ratio = f"{statistics.median(ratios):.1f} ({min(ratios):.1f} to {max(ratios):.1f})"
+        lines.append([DATABASES[database], work, title, f"{rate:.0f}", *(f"{ms:.1f}" for ms in cpu_ms), ratio])
+    headings = ["Database", "Work", "Path", "Commits/s", "CPU, ms", "JVM", "Database server", "Treaty's daemons"]
+    print(machine(load), table([*headings, "CPU over plain SQL's"], lines), sep="\n\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -717,7 +717,7 @@ static int load_unlisted(struct build *b, struct bytes schema,
 }
 
 static int load_columns(struct build *b, const struct bytes names[2],
-			enum my_sight sight)
+			enum my_sight sight, const struct db_result *referring)
 {
 	struct db_result columns = { 0 }, keys = { 0 };
 	int rc = build_query(b, about_columns, names, 2, &columns);
@@ -738,7 +738,7 @@ static int load_columns(struct build *b, const struct bytes names[2],
 	if (rc == OK && !b->shape_only)
 		rc = my_judge_triggers(b);
 	if (rc == OK)
-		rc = my_judge_foreign_keys(b, sight,
+		rc = my_judge_foreign_keys(b, sight, referring,
 					   has_more_indexed(b, &keys));
 	if (rc == OK)
 		spell_locks(b, &columns);
@@ -750,7 +750,7 @@ int catalog_load_my(struct build *b, struct bytes schema, struct bytes name)
 {
 	struct bytes names[2] = { schema, name };
 	enum my_sight sight = MY_BLIND;
-	struct db_result r = { 0 };
+	struct db_result r = { 0 }, referring = { 0 };
 	int rc = build_query(b, about_table, names, 2, &r);
 
 	if (rc == OK && r.n_rows == 0)
@@ -761,13 +761,13 @@ int catalog_load_my(struct build *b, struct bytes schema, struct bytes name)
 	names[1] = b->table->name = db_value(&r, 0, 1).data;
 	b->unchecked = value_is(db_value(&r, 0, 5), "0");
 	judge_table(b, &r);
-	rc = my_look(b, db_value(&r, 0, 3), &sight);
-	if (rc == OK)
+	rc = my_look(b, db_value(&r, 0, 3), &sight, &referring);
+	if (rc == OK && !b->shape_only)
 		rc = make_probe(b, schema, sight);
 	if (rc == OK && !build_is_refused(b))
 		rc = judge_rights(b);
 	if (rc == OK && !build_is_refused(b))
 		rc = judge_temporary(b, "a temporary table of this name hides "
 					"it");
-	return rc == OK ? load_columns(b, names, sight) : rc;
+	return rc == OK ? load_columns(b, names, sight, &referring) : rc;
 }

@@ -28,18 +28,19 @@ void my_put_sql(struct buf *out, const char *sql, const char *schema,
 const char *my_literal(struct build *b, struct bytes text);
 
 /* Where the foreign keys that refer to the table can be read. `engine` is the
- * table's. Codes as db_exec(). */
-MUST_CHECK int my_look(struct build *b, struct value engine,
-		       enum my_sight *out);
+ * table's. With MY_INNODB, *referring lists them. Codes as db_exec(). */
+MUST_CHECK int my_look(struct build *b, struct value engine, enum my_sight *out,
+		       struct db_result *referring);
 
 /* An expression for the probe that changes with those foreign keys. */
 const char *my_foreign_probe(const struct build *b, enum my_sight sight);
 /* The text of catalog_table.foreign_scan_sql, for my_put_sql(). */
 const char *my_foreign_scan(const struct build *b);
 
-/* Columns beside the key have an index: a foreign key can refer to them.
- * Codes as db_exec(). */
+/* Columns beside the key have an index: a foreign key can refer to them. `referring`
+ * is from my_look(). Codes as db_exec(). */
 MUST_CHECK int my_judge_foreign_keys(struct build *b, enum my_sight sight,
+				     const struct db_result *referring,
 				     bool more_indexed);
 
 /* Codes as db_exec(). */

@@ -245,14 +245,14 @@ static const char *innodb_list(const struct build *b)
 	return db_is_mariadb(b->db) ? mariadb_list : mysql_list;
 }
 
-int my_look(struct build *b, struct value engine, enum my_sight *out)
+int my_look(struct build *b, struct value engine, enum my_sight *out,
+	    struct db_result *referring)
 {
-	struct db_result r;
 	bool all = false;
 	int rc;
 
 	if (value_is(engine, "InnoDB") && !is_cut(b)) {
-		rc = ask(b, innodb_list(b), "", &r);
+		rc = ask(b, innodb_list(b), "", referring);
 		if (rc == OK)
 			*out = MY_INNODB;
 		if (rc == OK || !is_silent(b, rc))
@@ -341,12 +341,15 @@ static int list_foreign_keys(struct build *b, struct db_result *out)
 }
 
 int my_judge_foreign_keys(struct build *b, enum my_sight sight,
-			  bool more_indexed)
+			  const struct db_result *referring, bool more_indexed)
 {
-	struct db_result r;
-	int rc = sight == MY_INNODB ? ask(b, innodb_list(b), "", &r)
-				    : list_foreign_keys(b, &r);
+	struct db_result r = *referring;
+	int rc = OK;
 
+	if (sight != MY_INNODB)
+		rc = list_foreign_keys(b, &r);
+	else if (!b->shape_only) /* it must not be older than the probe */
+		rc = ask(b, innodb_list(b), "", &r);
 	if (rc == OK)
 		rc = build_links(b, &r);
 	if (rc == OK)

@@ -132,12 +132,14 @@ static int renew_for_all(struct work *w, struct at_wait *wait,
 {
 	struct targets *targets = &w->at->targets;
 	struct target *t = w->target;
+	uint64_t *checked_ms =
+		target_is_only_read(t) ? &t->seen_ms : &t->full_check_ms;
 	uint64_t true_ms;
 	int rc;
 
 	targets_take_check(targets, t);
-	if (clock_ms() - t->full_check_ms < CACHE_EXPIRY_MS) {
-		t->seen_ms = t->full_check_ms;
+	if (clock_ms() - *checked_ms < CACHE_EXPIRY_MS) {
+		t->seen_ms = *checked_ms;
 		return OK;
 	}
 	rc = split_probe_confirm(w, wait, shared, &true_ms);
@@ -145,7 +147,7 @@ static int renew_for_all(struct work *w, struct at_wait *wait,
 		return rc;
 	if (!true_ms)
 		return renew_by_whole_probe(w);
-	t->seen_ms = t->full_check_ms = t->true_ms = true_ms;
+	t->seen_ms = *checked_ms = t->true_ms = true_ms;
 	/* A later count may include DDL that the scan has missed. */
 	if (targets->ddl_ms < true_ms)
 		t->ddl_count = targets->ddl_count;
@@ -158,9 +160,10 @@ static int renew_for_all(struct work *w, struct at_wait *wait,
 static int renew_check(struct work *w)
 {
 	const struct target *t = w->target;
+	const bool was_checked =
+		target_is_only_read(t) || (t->full_check_ms && t->definition);
 	struct shared_table *shared =
-		t->seen_ms && t->full_check_ms && t->definition &&
-				!t->cat.temporary
+		t->seen_ms && was_checked && !t->cat.temporary
 			? targets_hold_shared(&w->at->targets, t)
 			: NULL;
 	struct at_wait wait = { .at = w->at,

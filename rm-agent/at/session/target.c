@@ -22,6 +22,8 @@ static void free_target(struct targets *t, struct target *target)
 void targets_drop(struct targets *t, struct target *target)
 {
 	targets_put_facts(t, SHARED_TABLE, target->schema, target->name, NULL);
+	targets_put_facts(t, SHARED_READ_TABLE, target->schema, target->name,
+			  NULL);
 	map_remove(&t->map, &target->node);
 	free_target(t, target);
 }
@@ -221,6 +223,22 @@ static bool lacks_rights(const struct catalog_table *cat)
 	return false;
 }
 
+bool target_is_only_read(const struct target *target)
+{
+	return target->table->dialect == DIALECT_MYSQL && !target->definition;
+}
+
+static enum shared_kind shared_kind_of(const struct target *target)
+{
+	return target_is_only_read(target) ? SHARED_READ_TABLE : SHARED_TABLE;
+}
+
+/* Copies that were only read are equal if their probes are; see shared_facts_cover(). */
+static uint64_t shared_definition(const struct target *target)
+{
+	return target_is_only_read(target) ? 1 : target->definition;
+}
+
 void targets_share(struct targets *t, const struct target *target)
 {
 	struct shared_facts facts = { .table = target->source,
@@ -228,35 +246,40 @@ void targets_share(struct targets *t, const struct target *target)
 				      .ddl_count = has_expired(t->ddl_ms)
 							   ? 0
 							   : target->ddl_count,
-				      .definition = target->definition };
+				      .definition = shared_definition(target) };
 
-	if (!target->full_check_ms || target->cat.temporary ||
-	    lacks_rights(&target->cat))
+	if ((!target->full_check_ms && !target_is_only_read(target)) ||
+	    target->cat.temporary || lacks_rights(&target->cat))
 		return;
 	memcpy(facts.tallied_ms, target->tallied_ms, sizeof facts.tallied_ms);
-	targets_put_facts(t, SHARED_TABLE, target->schema, target->name,
-			  &facts);
+	targets_put_facts(t, shared_kind_of(target), target->schema,
+			  target->name, &facts);
 }
 
 void targets_take_check(struct targets *t, struct target *target)
 {
-	struct shared_facts facts =
-		get_facts(t, SHARED_TABLE, target->schema, target->name);
+	struct shared_facts facts = get_facts(t, shared_kind_of(target),
+					      target->schema, target->name);
 
 	/* Without .seen_ms, DDL may have followed that check. */
-	if (shared_facts_cover(&facts, target->source, target->definition) &&
-	    target->seen_ms && facts.true_ms > target->seen_ms)
-		target->seen_ms = target->full_check_ms = facts.true_ms;
+	if (shared_facts_cover(&facts, target->source,
+			       shared_definition(target)) &&
+	    target->seen_ms && facts.true_ms > target->seen_ms) {
+		target->seen_ms = facts.true_ms;
+		if (!target_is_only_read(target))
+			target->full_check_ms = facts.true_ms;
+	}
 	shared_table_release(facts.table);
 }
 
 struct shared_table *targets_hold_shared(struct targets *t,
 					 const struct target *target)
 {
-	struct shared_facts facts =
-		get_facts(t, SHARED_TABLE, target->schema, target->name);
+	struct shared_facts facts = get_facts(t, shared_kind_of(target),
+					      target->schema, target->name);
 
-	if (shared_facts_cover(&facts, target->source, target->definition))
+	if (shared_facts_cover(&facts, target->source,
+			       shared_definition(target)))
 		return facts.table;
 	shared_table_release(facts.table);
 	return NULL;

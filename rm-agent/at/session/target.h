@@ -118,6 +118,9 @@ MUST_CHECK int targets_get(struct targets *t, struct db *db,
 			   struct bytes schema, struct bytes name,
 			   struct target **out);
 
+/* MySQL: no write has checked it on this connection, so it lacks .definition. Checks of such
+ * descriptions are shared apart from the others, and never set .full_check_ms. */
+bool target_is_only_read(const struct target *target);
 /* Offers a checked description to other connections. */
 void targets_share(struct targets *t, const struct target *target);
 /* MySQL: takes over another connection's later check of the same description. */
@@ -128,7 +131,12 @@ struct shared_table *targets_hold_shared(struct targets *t,
 
 /* ---- facts about other names, on MySQL ---- */
 
-enum shared_kind { SHARED_TABLE, SHARED_FUNCTION, SHARED_RELATION };
+enum shared_kind {
+	SHARED_TABLE,
+	SHARED_READ_TABLE,
+	SHARED_FUNCTION,
+	SHARED_RELATION
+};
 
 /* True if another connection found *out less than CACHE_EXPIRY_MS ago, and the server has
  * started no DDL since. */

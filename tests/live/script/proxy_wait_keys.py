@@ -344,6 +344,35 @@ def a_new_leader_hides_no_rollback() -> None:
         play(grouped, number, move)
 
 
+def readers_share_the_checks_of_a_table_and_see_its_new_key() -> None:
+    readers = [alone.connect() for _ in range(6)]
+    alone.admin.run(
+        "CREATE TABLE coupon (id int PRIMARY KEY, code int, uses int)", "INSERT INTO coupon VALUES (1, 5, 0)"
+    )
+
+    def read_after_expiry(condition: str) -> list[Result]:
+        time.sleep(1.05)
+        return [reader.query(f"SELECT uses FROM coupon WHERE {condition}") for reader in readers]
+
+    for reader in readers:
+        alone.begin(reader, "SELECT uses FROM coupon WHERE id = 1", mark="/* queue */")
+    read_after_expiry("id = 1")
+    alone.admin.run("SET GLOBAL log_output = 'TABLE'", "SET GLOBAL general_log = ON")
+    began = time.monotonic()
+    check_equal("the rows", [got.rows for got in read_after_expiry("id = 1")], [[("0",)]] * len(readers))
+    seconds = time.monotonic() - began
+    alone.admin.run("SET GLOBAL general_log = OFF")
+    logged = "SELECT COUNT(*) FROM mysql.general_log WHERE command_type <> 'Prepare' AND argument LIKE '%.STATISTICS%'"
+    probes = int(alone.admin.run(logged).rows[0][0])
+    check("one probe in a second serves all connections", 1 <= probes <= seconds, probes)
+
+    alone.admin.run("ALTER TABLE coupon ADD UNIQUE (code)")
+    holder = alone.begin(alone.holder, "UPDATE coupon SET code = 6 WHERE id = 1")
+    for got in read_after_expiry("code = 5"):
+        check("each reader waits by the new key", holder in got.message, got)
+    alone.end(holder, "rollback")
+
+
 def the_wait_is_the_usual_one() -> None:
     reader, holder = alone.connect(NEW | MULTI_STATEMENTS), alone.begin(alone.holder, PAY)
     alone.begin(reader, "PREPARE p FROM 'SELECT paid FROM orders WHERE id = ?'", "SET @k = 7", mark="/* queue */")
@@ -458,6 +487,7 @@ CASES = [
     the_option_is_refused_for_postgresql,
     other_statements_work_as_without_the_option,
     the_wait_is_the_usual_one,
+    readers_share_the_checks_of_a_table_and_see_its_new_key,
     each_spelling_of_a_key_finds_its_holder,
     a_timestamp_is_found_in_any_time_zone,
     a_column_may_have_the_name_of_a_clause,

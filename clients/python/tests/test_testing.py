@@ -3,13 +3,14 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 from unittest.mock import Mock
 from wsgiref.types import StartResponse, WSGIEnvironment
 
 import httpx
 import pytest
 from sqlalchemy import create_engine, text
-from sqlalchemy.exc import OperationalError
+from sqlalchemy.exc import InvalidRequestError, OperationalError
 from sqlalchemy.orm import Session
 
 import treaty
@@ -163,3 +164,37 @@ def test_a_session_that_has_only_read_is_no_fixture(treaty_test: Recorder, clien
         with pytest.raises(treaty.RolledBack, match="still open"):
             newest.retry("after a login", lambda: session.execute(write))
         assert session.get_transaction() is transaction
+
+
+@pytest.mark.parametrize("mode", ["create_savepoint", "conditional_savepoint"])
+def test_a_savepoint_that_has_only_read_is_no_fixture(treaty_test: Recorder, client: treaty.Client, mode: Any) -> None:
+    newest, write = treaty.Client(compat="0.9"), text("INSERT INTO t VALUES (1)")
+    with treaty.sqlalchemy.install(create_engine("sqlite://")).connect() as db:
+        db.execute(text("CREATE TABLE t (n)"))
+        db.begin_nested()
+        session = Session(db, join_transaction_mode=mode)
+
+        def write_nested() -> None:
+            with session.begin_nested():
+                session.execute(write)
+
+        for forgets in lambda: session.execute(write), write_nested:
+            session.execute(text("SELECT * FROM t"))
+            with pytest.raises(treaty.RolledBack, match="still open"):
+                newest.retry("after a login", forgets)
+            session.rollback()
+        session.execute(text("SELECT * FROM t"))
+        newest.retry("commits", lambda: (session.execute(write), session.commit()))
+        session.execute(write)
+        newest.retry("after a fixture's write", lambda: session.execute(write))
+
+
+def test_a_begin_after_a_login_fails_with_the_cause(treaty_test: Recorder, client: treaty.Client) -> None:
+    newest = treaty.Client(compat="0.9")
+    with Session(treaty.sqlalchemy.install(create_engine("sqlite://"))) as session:
+        session.execute(text("SELECT 1"))
+        with pytest.raises(InvalidRequestError, match=r"test mode does not.* commit\(\) before the block"):
+            newest.retry("after a login", session.begin)
+        session.commit()
+        with newest.transaction("after the remedy"), session.begin():
+            session.execute(text("SELECT 1"))

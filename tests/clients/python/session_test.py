@@ -17,8 +17,9 @@ from typing import Any
 import psycopg
 import sqlalchemy
 from package_test import Case, Failure
-from sqlalchemy import ForeignKey, select, text
+from sqlalchemy import JSON, ForeignKey, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, joinedload, mapped_column, relationship, selectinload
 from steps import ENV
 from support import SQL, outcome
@@ -47,6 +48,7 @@ class Buyer(Base):
     id: Mapped[int] = mapped_column(primary_key=True)
     discount: Mapped[int]
     balance: Mapped[int]
+    tally: Mapped[dict[str, int]] = mapped_column(MutableDict.as_mutable(JSON))
     cards: Mapped[list["Card"]] = relationship(back_populates="buyer", cascade="all")
 
 
@@ -61,7 +63,7 @@ class Card(Base):
 def setUpModule() -> None:
     admin(
         "SET ROLE shop; DROP TABLE IF EXISTS card, buyer;"
-        " CREATE TABLE buyer (id int PRIMARY KEY, discount int, balance int);"
+        " CREATE TABLE buyer (id int PRIMARY KEY, discount int, balance int, tally json DEFAULT '{\"n\": 0}');"
         " CREATE TABLE card (id int PRIMARY KEY, buyer_id int, points int); RESET ROLE"
     )
 
@@ -243,6 +245,155 @@ class EarlierObjects(WithBuyer):
             self.assertEqual(request.engine.pool.checkedout(), 0)
             self.assertEqual((user.balance, [card.id for card in user.cards], stored("balance")), (100, [1], 100))
             await request.run(Session.close)
+
+
+class StaleChanges(WithBuyer):
+    """The login has seen a rival's deposit, and the block changes the buyer without reading it again."""
+
+    async def stale_login(self, request: Request, end: Callable[[str], object] = treaty.rollback) -> Buyer:
+        rival = hold("UPDATE buyer SET balance = balance + 1000, tally = json_build_object('n', 5)")
+        user = await request.login()
+        self.assertEqual(user.balance, 1100)
+        end(rival)
+        return user
+
+    @with_each_session
+    async def test_the_block_is_repeated_only_if_the_row_differs(self, new_request: Any) -> None:
+        def pay(session: Session, user: Buyer) -> None:
+            user.balance -= 30
+
+        def pay_and_get(session: Session, user: Buyer) -> None:
+            pay(session, user)
+            session.get(Buyer, 1, with_for_update=True)
+
+        def derive_and_refresh(session: Session, user: Buyer) -> None:
+            user.discount = user.balance
+            with session.no_autoflush:
+                session.get(Buyer, 1)
+
+        def pay_and_add(session: Session, user: Buyer) -> None:
+            pay(session, user)
+            session.add(user)
+
+        def pay_twice(session: Session, user: Buyer) -> None:
+            pay(session, user)
+            session.flush()
+            session.execute(text("UPDATE buyer SET discount = 1"))
+            pay(session, user)
+
+        def swallow(session: Session, user: Buyer) -> None:
+            pay(session, user)
+            try:
+                session.flush()
+            except treaty.Conflict:
+                session.rollback()
+
+        changes: list[tuple[Callable[[Session, Buyer], None], str, int, int]] = [
+            (pay, "balance", 70, 1070),
+            (pay_and_get, "balance", 70, 1070),
+            (derive_and_refresh, "discount", 100, 1100),
+            (pay_and_add, "balance", 70, 1070),
+            (pay_twice, "balance", 40, 1040),
+            (lambda _, user: user.tally.update(n=user.tally["n"] + 1), "tally ->> 'n'", 1, 6),
+            (swallow, "balance", 70, 1070),
+            (lambda _, user: setattr(user, "balance", 1100), "balance", 1100, 1100),
+            (lambda session, user: session.delete(user) if user.balance > 500 else None, "count(*)", 1, 0),
+        ]
+        for (change, column, *results), is_undone in product(changes, (True, False)):
+            request, runs = new_request(), []
+            user = await self.stale_login(request, treaty.rollback if is_undone else treaty.commit)
+            if change is pay_and_add:
+                await request.run(Session.close)
+
+            async def work(request: Request, user: Buyer, change: Any, runs: list[int]) -> None:
+                runs.append(1)
+                await request.run(lambda s: (change(s, user), s.commit()))
+
+            await request.retry(partial(work, request, user, change, runs))
+            expected = (2, results[0]) if is_undone else (1, results[1])
+            self.assertEqual((change, len(runs), stored(column)), (change, *expected))
+
+    @with_each_session
+    async def test_a_change_that_no_repeat_could_correct_is_a_conflict_at_once(self, new_request: Any) -> None:
+        for how, is_undone in product(("merge", "earlier", "earlier and detached"), (True, False)):
+            request, runs = new_request(), []
+            user = await self.stale_login(request, treaty.rollback if is_undone else treaty.commit)
+            if how != "earlier":
+                await request.run(Session.close)
+            if how != "merge":
+                user.balance -= 30
+
+            def pay(session: Session, user: Buyer = user, how: str = how, runs: list[int] = runs) -> None:
+                runs.append(1)
+                if how == "merge":
+                    session.merge(user).balance -= 30
+                else:
+                    session.add(user)
+                session.commit()
+
+            if is_undone:
+                with self.assertRaisesRegex(treaty.Conflict, "Buyer 1, .* differs in balance") as caught:
+                    await request.retry(partial(request.run, pay))
+                self.assertIn("did not run this function again", caught.exception.__notes__[0])
+            else:
+                await request.retry(partial(request.run, pay))
+            self.assertEqual((how, runs, stored("balance")), (how, [1], 100 if is_undone else 1070))
+
+    @with_each_session
+    async def test_a_block_that_reads_again_or_leaves_the_row_alone_runs_once(self, new_request: Any) -> None:
+        def read_again(session: Session, user: Buyer) -> None:
+            session.add(Card(id=2, points=0, buyer=user))
+            session.get_one(Buyer, 1).balance -= 30
+
+        for change, balance in (read_again, 70), (lambda _, user: user.cards.append(Card(id=2, points=0)), 100):
+            request = new_request()
+            user = await self.stale_login(request)
+            work = partial(request.run, lambda s, change=change, user=user: (change(s, user), s.commit()))
+            await request.retry(work, attempts=1)
+            self.assertEqual(stored("balance"), balance)
+
+
+class Item(Base):
+    __tablename__ = "items"
+    id: Mapped[str] = mapped_column(primary_key=True)
+    n: Mapped[int]
+
+
+class ThroughEachWay(Case):
+    def add_item(self, way: str) -> str:
+        with treaty.outside(), Session(rivals[way]) as session:
+            session.add(Item(id=self.prefix + way[0], n=100))
+            session.commit()
+        return self.prefix + way[0]
+
+    def test_a_stale_change_waits_for_the_rival_and_is_repeated(self) -> None:
+        def pay(session: Session, item: Item, rival: str) -> None:
+            if item.n == 1100:
+                treaty.after_rollback(partial(treaty.rollback, rival))
+            item.n -= 30
+            session.commit()
+
+        for way, is_held in product(WAYS, (False, True)):
+            with self.subTest((way, is_held)), Session(rivals[way]) as session:
+                self.prefix += "x"
+                key = self.add_item(way)
+                rival = hold(f"UPDATE items SET n = n + 1000 WHERE id = '{key}'", way)
+                item = session.get_one(Item, key)
+                if not is_held:
+                    treaty.rollback(rival)
+                treaty.retry("test", partial(pay, session, item, rival))
+                self.assertEqual((SQL.get(way) or admin)(f"SELECT n FROM items WHERE id = '{key}'"), [("70",)])
+
+    def test_the_refusal_after_an_uncommitted_write_names_the_session(self) -> None:
+        for way in "mysql", "postgresql":
+            with self.subTest(way), Session(rivals[way]) as session:
+                key = self.add_item(way)
+                with treaty.outside():
+                    session.get_one(Item, key).n = 1
+                    session.flush()
+                with self.assertRaises(sqlalchemy.exc.DBAPIError) as caught:
+                    treaty.retry("test", partial(session.get, Item, key, with_for_update=True))
+                self.assertRegex(caught.exception.__notes__[0], "has uncommitted writes. Commit that session before")
 
 
 class EarlierWork(WithBuyer):

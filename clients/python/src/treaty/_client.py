@@ -422,6 +422,8 @@ class AsyncClient:
                 if isinstance(error, Exception):
                     await attempt.roll_back()  # first, because the undo needs the rows that a session has locked
                     replacement = await self._documented_error(binding, xid, error)
+                    if note := attempt.explain(error):
+                        _add_note(error, note)
             finally:
                 await self._fail(binding, xid, error)
                 _report_hung(binding, replacement or error)

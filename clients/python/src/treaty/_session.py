@@ -21,7 +21,7 @@ hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its 
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
 # The changed sessions of each barrier's connection. A handler's session would be freed when it returns.
 _barrier_sessions: dict[object, set[Session]] = {}
-before_change: list[Callable[[Session, InstanceState[Any]], None]] = []  # for an object that is about to change
+before_change: list[Callable[[Session | None, InstanceState[Any]], None]] = []  # for an object about to change
 
 
 @contextmanager
@@ -108,9 +108,9 @@ def install() -> None:
 
     @wraps(modified)
     def on_modified(state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
-        if session := state.session:
+        if state.session_id or state.key:
             for listener in before_change:
-                listener(session, state)
+                listener(state.session, state)
         modified(state, *args, **kwargs)
         if state.session_id:
             _note_change(state.session, state)

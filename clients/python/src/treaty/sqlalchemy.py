@@ -113,12 +113,14 @@ def _watch_in_test_mode(connection: Connection, statement: str) -> None:
             return
     if attempt.is_in_outer_begin(connection):
         return
-    if (root := connection.get_transaction()) and root not in _written:
-        if attempt.is_implicit_transaction(connection):  # after a login's read, production would begin anew
-            _began_in[root] = current_xid()
-        if may_write(statement):
-            _written.add(root)
-    for transaction in _open_transactions(connection):
+    transactions = {*_open_transactions(connection)}
+    if implicit := attempt.implicit_transaction(connection):
+        transactions.add(implicit)
+        if implicit not in _written:  # after a login's read, production would begin anew
+            _began_in[implicit] = current_xid()
+    if may_write(statement):
+        _written.update(transactions)
+    for transaction in transactions:
         watch_own_write(statement, _began_in[transaction], transaction, partial(getattr, transaction, "is_active"))
 
 

@@ -26,6 +26,21 @@ class Attempt:
     async def roll_back(self) -> None:
         """Runs after a failure, before the global rollback. It raises no Exception."""
 
+    def explain(self, error: Exception) -> str | None:
+        """A note for the block's error, if a session from before the block has caused it."""
+        return None
+
+
+class _TestAttempt(Attempt):
+    def explain(self, error: Exception) -> str | None:
+        if type(error).__name__ != "InvalidRequestError" or "already begun on this Session" not in str(error):
+            return None
+        return (
+            "In production, a block first ends the transaction of a session that has only read, as for a login check."
+            " Treaty's test mode does not, because it may be a fixture's. Call the session's commit() before the"
+            " block, or use commit() in place of begin() inside it"
+        )
+
 
 factories: list[Callable[[bool], Attempt]] = []  # at most one; it takes `is_async`
 
@@ -33,6 +48,6 @@ factories: list[Callable[[bool], Attempt]] = []  # at most one; it takes `is_asy
 def new_attempt(outer: Binding, compat: Compat, is_async: bool) -> Attempt:
     """The sessions around an inner block belong to the enclosing one, and those in the test mode to a fixture."""
     is_inner = outer.xid or outer.barrier or outer.enclosing and not outer.enclosing.ended
-    if not factories or is_inner or in_test_mode() or not compat.renews_sessions:
+    if not factories or is_inner or not compat.renews_sessions:
         return Attempt()
-    return factories[0](is_async)
+    return _TestAttempt() if in_test_mode() else factories[0](is_async)

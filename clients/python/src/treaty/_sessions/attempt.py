@@ -1,29 +1,32 @@
 """What an outermost block does to the sessions that outlive it.
 
 - At its start, it ends the local transactions of its caller's sessions that have only read.
-- While it runs, a query or get() reloads the objects from before it.
+- While it runs, a query or get() reloads the objects from before it. stale.py checks the others before a flush.
 - After a failure, it rolls back the local transactions that began in it.
 """
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import cache, partial, wraps
 from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary, ref
 
-from sqlalchemy import Connection, event, inspect
+from sqlalchemy import Connection, Transaction, event, inspect
 from sqlalchemy.orm import Mapper, QueryContext, Session, SessionTransaction, SessionTransactionOrigin
 from sqlalchemy.util.concurrency import in_greenlet
 
 from .. import _raw, _session
 from .._context import Binding, current_binding, log
 from .._coordinator import in_test_mode
+from .._errors import Conflict, is_refusal
 from .._hook import attempts
+from .._hook.private import require_call
 from .objects import EarlierObjects, State
 from .owner import Owner, watch_requests
+from .stale import StaleCheck
 
 _KEY = "treaty.transaction"  # in Session.info
 _BOUND = "is bound to a connection"
@@ -31,6 +34,10 @@ _FOREIGN = "belongs to another task or thread"
 _LOST_CHANGE = (
     "treaty.retry() did not run this function again: its session had unflushed changes from before the block, which"
     " the next attempt would lack. Commit them before the block, or make them inside it"
+)
+_STALE_MERGE = (
+    "treaty.retry() did not run this function again: it cannot refresh the object that merge() was given. Get the"
+    " object in the block instead"
 )
 
 
@@ -44,6 +51,7 @@ class _Local:
     connections: list[Connection] = field(default_factory=list)
     is_flushing: bool = False
     outer_begin: SessionTransaction | None = None  # in the test mode: a fixture's
+    savepoints: dict[Connection, Transaction] = field(default_factory=dict)  # in the test mode: its own, in a fixture
 
 
 @dataclass(eq=False)
@@ -141,6 +149,7 @@ class _Attempt(attempts.Attempt):
         self._is_async = is_async
         self._xid = ""
         self._uses: dict[Session, _Use] = {}
+        self.stale = StaleCheck()
 
     def use(self, session: Session) -> _Use:
         """Must precede the block's first change of the session."""
@@ -162,6 +171,7 @@ class _Attempt(attempts.Attempt):
             session = reference()
             if not session or not (local := _local(session)) or not local.owner.precedes(caller):
                 continue
+            self.stale.copy_mutable_values(session)
             if self._can_drive(session) and not _why_kept(session, local):
                 await _drive(session, partial(_end_reading, session))
 
@@ -207,6 +217,16 @@ class _Attempt(attempts.Attempt):
                 await _drive(session, partial(_roll_back, session, use))
             except Exception as error:  # the block's own error matters more
                 log.warning("the rollback of a session in %s failed: %s", self._xid, error)
+
+    def explain(self, error: Exception) -> str | None:
+        if is_refusal(error) and "open local transaction" in str(error):
+            for use in self._uses.copy().values():
+                if use.why_kept and use.has_connected:
+                    return (
+                        f"The block could not end the earlier transaction of its session, which {use.why_kept}."
+                        " Commit that session before the block"
+                    )
+        return None
 
     def _why_not_rolled_back(self, session: Session, use: _Use, caller: Owner) -> str | None:
         if local := _local(session):
@@ -289,6 +309,9 @@ def _on_begin(session: Session, transaction: SessionTransaction, connection: Con
     use, key = _current_use(session), id(session)
     if connection not in local.connections:
         local.connections.append(connection)
+        if in_test_mode() and session.join_transaction_mode in ("create_savepoint", "conditional_savepoint"):
+            if savepoint := connection.get_nested_transaction():
+                local.savepoints[connection] = savepoint
     if connection.dialect in _session.hooked:
         _open[key] = _users[connection] = ref(session, lambda _: _open.pop(key, None))
         if use:
@@ -316,12 +339,14 @@ def is_in_outer_begin(connection: Connection) -> bool:
     return bool(session and (local := _local(session)) and local.outer_begin and local.outer_begin.is_active)
 
 
-def is_implicit_transaction(connection: Connection) -> bool:
-    """True if a session has begun the connection's transaction by itself, so that its commit() ends it."""
+def implicit_transaction(connection: Connection) -> Transaction | None:
+    """The transaction or savepoint that a session has begun by itself, so that its commit() ends it."""
     session = _session_of(connection)
     if not session or not (local := _local(session)) or not (transaction := session.get_transaction()):
-        return False
-    return transaction.origin is SessionTransactionOrigin.AUTOBEGIN and not _is_bound(session, local)
+        return None
+    if transaction.origin is not SessionTransactionOrigin.AUTOBEGIN:
+        return None
+    return local.savepoints.get(connection) if _is_bound(session, local) else connection.get_transaction()
 
 
 def _may_lose_change(session: Session, *flush: object) -> None:
@@ -329,17 +354,62 @@ def _may_lose_change(session: Session, *flush: object) -> None:
         use.has_lost_change = use.has_earlier_change
 
 
-def _before_change(session: Session, state: State) -> None:
-    if (use := _current_use(session)) and _session.is_hooked(session, state):
-        use.objects.note_change(state)
+def _before_change(session: Session | None, state: State) -> None:
+    if attempt := _current_attempt():
+        attempt.stale.note_change(state)
+        if session is not None and (use := attempt.use(session)) and _session.is_hooked(session, state):
+            use.objects.note_change(state)
 
 
 def _before_attach(session: Session, state: State) -> None:
-    if (use := _current_use(session)) and state.key:  # another session has loaded it
-        use.objects.add_stale(state)
+    if not (attempt := _current_attempt()):
+        return
+    use = attempt.use(session)
+    if not state.key:
+        attempt.stale.note_read(state)  # it is new
+        return
+    use.objects.add_stale(state)  # another session has loaded it
+    use.has_earlier_change |= attempt.stale.has_earlier_change(state)
+    if state.modified:
+        use.objects.note_change(state)
 
 
-def _on_refresh(state: State, context: QueryContext | None, keys: object) -> None:
+def _before_write(mapper: object, connection: Connection, state: State, *, deletes: bool) -> None:
+    if (attempt := _current_attempt()) and connection.dialect in _session.hooked:
+        attempt.stale.before_write(connection, state, deletes)
+
+
+def _watch_merges() -> None:
+    """No event reports a merge, or the objects to which it cascades."""
+    require_call("SQLAlchemy", Session, "merge", "_merge")
+    merge = Session._merge
+
+    @wraps(merge)
+    def on_merge(session: Session, source: State, *args: Any, **options: Any) -> Any:
+        attempt = _current_attempt()
+        if not attempt or not source.key or source.session is session or not _session.is_hooked(session, source):
+            return merge(session, source, *args, **options)
+        if not options["load"]:  # the copied values count as loaded
+            merged = merge(session, source, *args, **options)
+            attempt.stale.forget(inspect(merged))
+            return merged
+        try:
+            attempt.stale.before_merge(session.connection({"mapper": source.mapper, "instance": source.obj()}), source)
+        except Conflict:
+            attempt.lost_change = _STALE_MERGE
+            raise
+        return merge(session, source, *args, **options)
+
+    Session._merge = on_merge  # type: ignore[method-assign,assignment]
+
+
+def _on_load(state: State, context: QueryContext | None, keys: Iterable[str] | None = None) -> None:
+    if isinstance(context, QueryContext) and (attempt := _current_attempt()):
+        attempt.stale.note_read(state, keys)
+
+
+def _on_refresh(state: State, context: QueryContext | None, keys: Iterable[str] | None) -> None:
+    _on_load(state, context, keys)
     if _running and isinstance(context, QueryContext) and (use := _current_use(context.session)):
         options = context.execution_options or {}
         is_stream = context.yield_per or options.get("stream_results")
@@ -355,5 +425,9 @@ def install() -> None:
     event.listen(Session, "before_flush", _may_lose_change)
     event.listen(Session, "before_attach", _before_attach, raw=True)
     event.listen(Mapper, "refresh", _on_refresh, raw=True, restore_load_context=True)
+    event.listen(Mapper, "load", _on_load, raw=True)
+    event.listen(Mapper, "before_update", partial(_before_write, deletes=False), raw=True)
+    event.listen(Mapper, "before_delete", partial(_before_write, deletes=True), raw=True)
+    _watch_merges()
     _session.before_change.append(_before_change)
     attempts.factories.append(_Attempt)

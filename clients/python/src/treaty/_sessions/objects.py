@@ -48,6 +48,7 @@ class EarlierObjects:
 
     def add_stale(self, state: State) -> None:
         self._stale.add(state)
+        self._values.setdefault(state, _stored_values(state))
 
     def note_change(self, state: State) -> None:
         if state in self._values:

@@ -26,6 +26,7 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Lazy;
+import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.data.jpa.repository.JpaRepository;
 import org.springframework.data.jpa.repository.Lock;
 import org.springframework.data.jpa.repository.config.EnableJpaRepositories;
@@ -57,6 +58,9 @@ public final class Checkouts {
     /** Each login counts it down, and then waits for it. */
     private static volatile CountDownLatch logins;
 
+    /** Whether a request changes its user before the checkout, and leaves that to the next flush. */
+    private static volatile boolean notesLogins;
+
     private final String run = UUID.randomUUID().toString().substring(0, 8);
     private final JdbcTemplate oracle;
 
@@ -67,6 +71,7 @@ public final class Checkouts {
         String id;
         int balance;
         int discount;
+        Long lastLogin;
     }
 
     @Entity(name = "Product")
@@ -164,10 +169,15 @@ public final class Checkouts {
 
         @PostMapping("/buy")
         ResponseEntity<String> buy(@RequestAttribute Buyer user, String product, boolean declined) {
+            if (notesLogins) {
+                user.lastLogin = System.currentTimeMillis();
+            }
             try {
                 shop.buy(user.id, product, declined);
             } catch (Declined e) {
                 return ResponseEntity.status(402).body(user.id);
+            } catch (OptimisticLockingFailureException e) {
+                return ResponseEntity.status(409).body(user.id);
             }
             return ResponseEntity.ok(user.id);
         }
@@ -194,10 +204,14 @@ public final class Checkouts {
                 "--spring.jpa.hibernate.ddl-auto=update", "--spring.main.banner-mode=off", "--logging.level.root=off",
                 "--logging.level.org.apache.catalina=error")) {
             var oracle = new JdbcTemplate(pool);
-            passed = check("a rolled-back discount is not stored", () -> new Checkouts(oracle)
-                            .rolledBackDiscount(context.getBean(Treaty.class), context.getBean(JdbcTemplate.class)))
+            Treaty treaty = context.getBean(Treaty.class);
+            JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
+            passed = check("a rolled-back discount is not stored", () -> new Checkouts(oracle).rolledBackDiscount(treaty, jdbc))
                     & check("40 checkouts of one product", () -> new Checkouts(oracle).rush(40, 8, 1))
                     & check("30 buyers who share no row", () -> new Checkouts(oracle).rush(30, 30, 30));
+            notesLogins = true;
+            passed &= check("nor is it flushed with a login's change", () -> new Checkouts(oracle).rolledBackDiscount(treaty, jdbc))
+                    & check("15 changed buyers of one product", () -> new Checkouts(oracle).rush(15, 15, 1));
         }
         System.exit(passed ? 0 : 1);
     }
@@ -214,8 +228,8 @@ public final class Checkouts {
             return response;
         });
         logins.countDown();
-        same(status.join(), 200);
-        requireBooks(0, 1);
+        same(status.join(), notesLogins ? 409 : 200);
+        requireBooks(0, notesLogins ? 0 : 1);
     }
 
     /** The first logins hold every connection. Each fifth checkout is declined after its local commit. */

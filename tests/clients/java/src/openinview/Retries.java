@@ -4,6 +4,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.LockModeType;
+import jakarta.persistence.OptimisticLockException;
 import jakarta.persistence.Tuple;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
@@ -16,8 +17,10 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 import java.util.function.Supplier;
 import openinview.Model.Customer;
 import openinview.Model.Region;
@@ -33,6 +36,7 @@ import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.orm.jpa.support.OpenEntityManagerInViewInterceptor;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.context.request.ServletWebRequest;
 import service.Pools;
@@ -48,8 +52,15 @@ import treaty.spring.internal.HibernateNames;
  * <p>Arguments: the variables with the application's URL and the oracle's, which has no Treaty.
  */
 public final class Retries {
+    /** Below level 0.9, these are refused by a retry's own check. */
+    private static final Set<String> ALSO_AT_0_8 = Set.of("aRetryDoesNotOverwriteARivalsNumber",
+            "aRetryDoesNotWriteARolledBackValueAgain", "aDynamicUpdateKeepsARivalsOtherColumns",
+            "aValueThatTheDatabaseHasRewrittenIsNamedAsACause", "aValueWithoutEqualsIsNotTakenForARivalsChange",
+            "aLockingRefreshWorksInEachAttempt");
+
     private String id = UUID.randomUUID().toString();
     private final JdbcTemplate oracle;
+    private final JdbcTemplate jdbc;
     private final EntityManager entities;
     private final EntityManagerFactory factory;
     private final TransactionTemplate transactions;
@@ -68,6 +79,7 @@ public final class Retries {
     private Retries(ApplicationContext context, JdbcTemplate oracle, boolean commitsLocally) {
         this.oracle = oracle;
         this.commitsLocally = commitsLocally;
+        jdbc = context.getBean(JdbcTemplate.class);
         entities = context.getBean(EntityManager.class);
         factory = context.getBean(EntityManagerFactory.class);
         transactions = context.getBean(TransactionTemplate.class);
@@ -76,6 +88,10 @@ public final class Retries {
     }
 
     public static void main(String[] arguments) throws Exception {
+        System.exit(runAt("0.9", name -> true, arguments) & runAt("0.8", ALSO_AT_0_8::contains, arguments) ? 0 : 1);
+    }
+
+    private static boolean runAt(String level, Predicate<String> isChosen, String[] arguments) throws Exception {
         var application = new SpringApplication(Application.class);
         try (HikariDataSource given = Pools.of(arguments[0], 1)) {
             application.setDefaultProperties(Map.of("spring.datasource.url", given.getJdbcUrl(),
@@ -87,18 +103,18 @@ public final class Retries {
             }
         }
         boolean passed = true;
-        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run(
+        try (HikariDataSource oracle = Pools.of(arguments[1], 1); var context = application.run("--treaty.compat=" + level,
                 "--treaty.version-columns-configured=true", "--treaty.outside=true", "--spring.flyway.enabled=false",
                 "--spring.jpa.hibernate.ddl-auto=update", "--spring.jpa.properties.hibernate.generate_statistics=true",
                 "--spring.main.web-application-type=none", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
             for (Method check : Retries.class.getDeclaredMethods()) {
-                if (check.getModifiers() == Modifier.PUBLIC) {
+                if (check.getModifiers() == Modifier.PUBLIC && isChosen.test(check.getName())) {
                     passed &= new Retries(context, new JdbcTemplate(oracle), false).request(check);
                     passed &= new Retries(context, new JdbcTemplate(oracle), true).request(check);
                 }
             }
         }
-        System.exit(passed ? 0 : 1);
+        return passed;
     }
 
     public void lazyFieldsLoadAfterTheBlock() {
@@ -362,7 +378,8 @@ public final class Retries {
         var invoice = new Model.Invoice();
         invoice.id = id;
         local(() -> entities.persist(invoice));
-        fails(OptimisticLockingFailureException.class, "has stored another value", () -> retry(() -> invoice.paid++));
+        // The type depends on the level, and on whether the attempt flushes by itself.
+        fails(RuntimeException.class, "has stored another value", () -> retry(() -> invoice.paid++));
         Model.Invoice loaded = entities.find(Model.Invoice.class, id);
         retry(() -> loaded.paid++);
         row("invoice", "paid, currency", 1, "EUR");
@@ -489,6 +506,133 @@ public final class Retries {
         same(isConnected.get(), false);
         entities.createNativeQuery("SELECT lower('a function may set a tenant')").getResultList();
         same(isConnected.get(), true);
+    }
+
+    public void anAutoFlushWritesNoRolledBackValue() {
+        undecidedCustomer().name = "seen";
+        refuses(OptimisticLockException.class, () -> entities.createQuery("SELECT c FROM Customer c WHERE c.id = ?1",
+                Customer.class).setParameter(1, id).setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult().points -= 30);
+    }
+
+    public void aCommitWritesNoRolledBackValueOfAnEntityThatTheBlockIgnores() {
+        undecidedCustomer().name = "seen";
+        refuses(OptimisticLockingFailureException.class, () -> { });
+    }
+
+    public void anArgumentIsNotWrittenWithARolledBackValue() {
+        Customer customer = undecidedCustomer();
+        refuses(OptimisticLockingFailureException.class, () -> customer.points -= 30);
+    }
+
+    public void aReferenceIsNotWrittenWithARolledBackValue() {
+        undecidedCustomer();
+        refuses(OptimisticLockingFailureException.class, () -> entities.getReference(Customer.class, id).points -= 30);
+    }
+
+    public void aMergeWritesNoRolledBackValue() {
+        Customer managed = undecidedCustomer();
+        refuses(OptimisticLockingFailureException.class, () -> entities.merge(managed).name = "seen");
+        Customer cleared = undecidedCustomer();
+        refuses(OptimisticLockException.class, () -> {
+            entities.clear();
+            entities.merge(cleared);
+        });
+        Customer foreign = undecidedCustomer();
+        var separate = new TransactionTemplate(transactions.getTransactionManager());
+        separate.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
+        refuses(OptimisticLockException.class, () -> separate.executeWithoutResult(status -> entities.merge(foreign)));
+    }
+
+    public void anEntityWithARolledBackValueIsNotDeleted() {
+        Model.Card card = readUndecided("card SET stamps = 1000", () -> entities.find(Model.Card.class, id));
+        fails(OptimisticLockingFailureException.class, "Card.stamps", () -> once(() -> entities.remove(card.customer)));
+        row("card", "stamps", 0);
+    }
+
+    public void anEntityThatEqualsItsRowIsWrittenByEachRoute() {
+        Customer customer = customer();
+        customer.name = "seen";
+        once(() -> entities.createQuery("SELECT c FROM Customer c WHERE c.id = ?1", Customer.class).setParameter(1, id)
+                .setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult().points++);
+        once(() -> customer.points++);
+        once(() -> entities.getReference(Customer.class, id).points++);
+        once(() -> {
+            entities.clear();
+            entities.merge(customer).points++;
+        });
+        row("customer", "name, points", "seen", 4);
+        Customer last = customer();
+        once(() -> entities.remove(last));
+        same(oracle.queryForList("SELECT id FROM view_customer WHERE id = ?", id), List.of());
+    }
+
+    public void aValueThatTheDatabaseRewritesInTheAttemptIsNoRivalsChange() {
+        oracle.update("INSERT INTO view_invoice (id, paid, tax, currency) VALUES (?, 0, 0, 'EUR')", id);
+        Model.Invoice invoice = entities.find(Model.Invoice.class, id);
+        once(() -> {
+            invoice.currency = "nok";
+            entities.flush();
+            invoice.paid++;
+        });
+        row("invoice", "paid, currency", 1, "NOK");
+    }
+
+    public void aDynamicUpdateIsRefusedOnlyForAnOldColumnThatItWrites() {
+        Region region = readUndecided("region SET sales = 1000", () -> entities.find(Region.class, id));
+        fails(OptimisticLockingFailureException.class, "Region.sales", () -> once(() -> {
+            region.name = "first";
+            entities.flush();
+            region.add(30);
+        }));
+        readUndecided("region SET sales = 1000", () -> entities.find(Region.class, id)).name = "seen";
+        once(() -> entities.createQuery("SELECT r FROM Region r WHERE r.id = ?1", Region.class).setParameter(1, id)
+                .setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult().add(30));
+        row("region", "sales, name", 30, "seen");
+    }
+
+    public void outsideABlockADynamicUpdateOrAVersionKeepsARolledBackValueOut() {
+        Region region = readUndecided("region SET sales = 1000", () -> entities.find(Region.class, id));
+        local(() -> entities.merge(region).name = "seen");
+        same(region.sales, 1000);
+        row("region", "sales, name", 0, "seen");
+        Stock stock = readUndecided("stock SET sold = 1000, version = version + 1", () -> entities.find(Stock.class, id));
+        fails(OptimisticLockingFailureException.class, "", () -> local(() -> entities.merge(stock).price = BigDecimal.ONE));
+        row("stock", "sold", 0);
+    }
+
+    private Customer undecidedCustomer() {
+        Customer customer = readUndecided("customer SET points = 1000", this::customer);
+        same(customer.points, 1000);
+        return customer;
+    }
+
+    /** Reads while a rival's update is undecided, and returns when its rollback has finished. */
+    private <T> T readUndecided(String update, Supplier<T> read) {
+        var hasWritten = new CompletableFuture<String>();
+        var wasRead = new CompletableFuture<Void>();
+        CompletableFuture<Void> rival = CompletableFuture.runAsync(() -> treaty.transaction("rival").run(() -> {
+            jdbc.update("UPDATE view_" + update + " WHERE id = ?", id);
+            hasWritten.complete(Treaty.xid());
+            wasRead.join();
+            treaty.setRollbackOnly();
+        }));
+        CompletableFuture.anyOf(hasWritten, rival).join();
+        try {
+            return read.get();
+        } finally {
+            wasRead.complete(null);
+            rival.join();
+            same(treaty.rollback(hasWritten.join(), null).finished(), true);
+        }
+    }
+
+    private void refuses(Class<?> type, Runnable code) {
+        fails(type, "Customer.points", () -> once(code));
+        row("customer", "name, points", "old", 0);
+    }
+
+    private void once(Runnable code) {
+        treaty.transaction("once").run(() -> local(code));
     }
 
     /** Runs the code in three attempts. A rival commits the statements before the last one. */

@@ -22,6 +22,10 @@ public final class HibernateNames {
             "collection.spi.CollectionSemantics instantiateWrapper/3",
             "persister.collection.CollectionPersister getElementType/0",
             "persister.entity.EntityPersister getPropertyTypes/0 getPropertyUpdateability/0 getPropertyLaziness/0 findDirty/4",
+            "event.spi.EventEngine getListenerRegistry/0",
+            "event.spi.PreUpdateEvent getEntity/0 getState/0",
+            "event.spi.PreDeleteEvent getEntity/0",
+            "event.spi.MergeEvent getSession/0 getOriginal/0",
             "Session byMultipleIds/1");
 
     private HibernateNames() { }
@@ -36,7 +40,7 @@ public final class HibernateNames {
         String why = " cannot retry under open-in-view, because this version of Hibernate lacks " + missing
                 + "; upgrade Treaty, or set spring.jpa.open-in-view=false";
         Coordinator.LOG.log(Level.WARNING, "with treaty.compat=0.6 or later, a transaction" + why
-                + ". Nor does it refresh the entities that its request has loaded");
+                + ". Nor does it refresh or check the entities that its request has loaded");
         return new Framework.Snapshot() {
             @Override
             public void restore() {

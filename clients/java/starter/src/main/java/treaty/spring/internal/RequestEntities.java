@@ -1,9 +1,11 @@
 package treaty.spring.internal;
 
 import jakarta.persistence.LockModeType;
+import jakarta.persistence.OptimisticLockException;
 import jakarta.persistence.Tuple;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
@@ -15,10 +17,12 @@ import java.util.stream.IntStream;
 import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
+import org.hibernate.annotations.DynamicUpdate;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.CollectionEntry;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.PersistenceContext;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.ComponentType;
@@ -32,7 +36,7 @@ import treaty.Treaty;
  * leads to is compared with its row, and is refreshed if it differs.
  *
  * <p>An entity that equals its row is not touched, because a refresh replaces its collections. Neither is one that the
- * attempt only gets from the controller: see {@link HibernateSnapshot}.
+ * attempt only gets from the controller: see {@link HibernateSnapshot}. But each is compared before the attempt writes it.
  */
 final class RequestEntities {
     private final SessionImplementor session;
@@ -45,6 +49,10 @@ final class RequestEntities {
     private final Set<Object> lazy = identitySet();
     /** The new versions of refreshed entities. The request holds an optimistic lock on the old ones. */
     private final Map<Object, Object> versions = new IdentityHashMap<>();
+    /** The entries outlive a clear() of the session, after which the attempt may merge their entities. */
+    private final Map<Object, EntityEntry> entries = new IdentityHashMap<>();
+    /** By entity, the properties that the attempt has written. The database may have stored other values for them. */
+    private final Map<Object, BitSet> written = new IdentityHashMap<>();
 
     RequestEntities(SessionImplementor session) {
         this.session = session;
@@ -52,6 +60,7 @@ final class RequestEntities {
         for (Map.Entry<Object, EntityEntry> each : context.reentrantSafeEntityEntries()) {
             if (each.getValue().isExistsInDatabase()) {
                 unread.add(each.getKey());
+                entries.put(each.getKey(), each.getValue());
             }
         }
         unlocked.addAll(unread);
@@ -64,6 +73,10 @@ final class RequestEntities {
 
     boolean isEmpty() {
         return unlocked.isEmpty();
+    }
+
+    SessionFactoryImplementor factory() {
+        return session.getFactory();
     }
 
     /** Brings the result of a query or of find() up to date. The lock is the one that it has taken, or null. */
@@ -81,6 +94,53 @@ final class RequestEntities {
             }
         }
         follow(values, false);
+    }
+
+    /** Is beforeWrite() for the request's own session. */
+    void beforeFlush(Object entity, Object[] values) {
+        if (session.getPersistenceContext().getEntry(entity) != null) {
+            beforeWrite(session, entity, values);
+        }
+    }
+
+    /**
+     * Throws if a write would rest on a value that the row no longer has. The values are those of an UPDATE, or null for a
+     * DELETE or a merge. The exception is JPA's, because Spring translates no other one that a commit's flush throws.
+     */
+    void beforeWrite(SessionImplementor writer, Object entity, Object[] values) {
+        if (!unlocked.contains(entity) || entries.get(entity).getPersister().isVersioned()) { // Hibernate checks a version
+            return;
+        }
+        EntityEntry managed = session.getPersistenceContext().getEntry(entity);
+        EntityEntry entry = managed != null ? managed : entries.get(entity);
+        EntityPersister mapping = entry.getPersister();
+        Object[] known = loadedState(entity, entry);
+        Type[] types = mapping.getPropertyTypes();
+        boolean isWholeRow = values == null || !mapping.getMappedClass().isAnnotationPresent(DynamicUpdate.class);
+        BitSet own = written.computeIfAbsent(entity, each -> new BitSet());
+        int[] columns = IntStream.of(EntitySnapshot.fieldsOf(mapping, entity))
+                .filter(i -> !own.get(i) && mapping.getPropertyUpdateability()[i] && !mapping.getPropertyLaziness()[i])
+                .filter(i -> !types[i].isCollectionType() && (isWholeRow || types[i].isDirty(known[i], values[i], writer)))
+                .toArray();
+        if (columns.length == 0) {
+            return;
+        }
+        // The lock waits for an undecided rival, and keeps the row as it is until the write.
+        LockModeType lock = writer.isTransactionInProgress() ? LockModeType.PESSIMISTIC_WRITE : LockModeType.NONE;
+        try (Session reader = openReader(writer, lock)) {
+            Object copy = Hibernate.unproxy(reader.find(mapping.getMappedClass(), entry.getId(), lock));
+            if (copy == null) {
+                throw new OptimisticLockException(explain(entity, "its row has been deleted or rolled back"));
+            }
+            for (int i : columns) {
+                if (EntitySnapshot.isStale(factory(), types[i], known[i], mapping.getValue(copy, i))) {
+                    throw new OptimisticLockException(explain(entity, "the transaction would write it with the old "
+                            + entity.getClass().getSimpleName() + "." + mapping.getPropertyNames()[i] + " (a rival has changed"
+                            + " that or rolled back, or the database has stored another value than this request saved)"));
+                }
+            }
+        }
+        IntStream.of(columns).forEach(own::set);
     }
 
     /** Is called when the attempt's code has returned. Throws if it has used an old value, or broken an optimistic lock. */
@@ -168,7 +228,8 @@ final class RequestEntities {
         } else {
             session.refresh(entity, lock);
         }
-        Object current = session.getPersistenceContext().getEntry(entity).getVersion();
+        entries.put(entity, session.getPersistenceContext().getEntry(entity));
+        Object current = entries.get(entity).getVersion();
         if (version != null && !version.equals(current)) {
             versions.put(entity, current);
         }
@@ -185,13 +246,22 @@ final class RequestEntities {
         return entry.getLoadedState() != null && mapping.findDirty(values, entry.getLoadedState(), entity, session) != null;
     }
 
-    /** Reads the row in a second session on the same connection, which leaves the request's own objects alone. */
+    private static Object[] loadedState(Object entity, EntityEntry entry) {
+        return entry.getLoadedState() != null ? entry.getLoadedState() : entry.getPersister().getValues(entity);
+    }
+
+    /** Opens a second session on the same connection, which leaves the request's own objects alone. */
+    private static Session openReader(SessionImplementor owner, LockModeType lock) {
+        Session reader = owner.sessionWithOptions().connection().openSession();
+        reader.setCacheMode(CacheMode.IGNORE);
+        reader.setDefaultReadOnly(lock == LockModeType.NONE);
+        return reader;
+    }
+
     private boolean isStale(Object entity, EntityEntry entry, LockModeType lock) {
         EntityPersister mapping = entry.getPersister();
-        Object[] known = entry.getLoadedState() != null ? entry.getLoadedState() : mapping.getValues(entity);
-        try (Session reader = session.sessionWithOptions().connection().openSession()) {
-            reader.setCacheMode(CacheMode.IGNORE);
-            reader.setDefaultReadOnly(lock == LockModeType.NONE);
+        Object[] known = loadedState(entity, entry);
+        try (Session reader = openReader(session, lock)) {
             Object copy = Hibernate.unproxy(reader.find(mapping.getMappedClass(), entry.getId(), lock));
             if (copy == null) {
                 throw refusal(entity, "its row has been deleted or rolled back");
@@ -212,11 +282,14 @@ final class RequestEntities {
     }
 
     private RuntimeException refusal(Object entity, String why) {
-        Object id = session.getFactory().getPersistenceUnitUtil().getIdentifier(entity);
-        return new ObjectOptimisticLockingFailureException(entity.getClass(), id, Treaty.xid() + " cannot use the "
-                + entity.getClass().getSimpleName() + " " + id + " that its request loaded earlier: it differs from its row,"
-                + " and " + why + ". Load it by its id at the start of the transaction, and change it only there; or set"
-                + " spring.jpa.open-in-view=false", null);
+        return new ObjectOptimisticLockingFailureException(entity.getClass(), entries.get(entity).getId(),
+                explain(entity, why), null);
+    }
+
+    private String explain(Object entity, String why) {
+        return Treaty.xid() + " cannot use the " + entity.getClass().getSimpleName() + " " + entries.get(entity).getId()
+                + " that its request loaded earlier: it differs from its row, and " + why + ". Load it by its id at the start"
+                + " of the transaction, and change it only there; or set spring.jpa.open-in-view=false";
     }
 
     private static Set<Object> identitySet() {

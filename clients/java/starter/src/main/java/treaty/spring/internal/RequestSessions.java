@@ -48,7 +48,7 @@ public final class RequestSessions {
                 var watched = (EntityManager) watch(each.holder().getEntityManager(), each.entities());
                 bind(each.key(), new EntityManagerHolder(watched));
             }
-            T result = attempt.call();
+            T result = RequestWrites.watch(replaced.stream().map(Replaced::entities).toList(), attempt);
             replaced.forEach(each -> each.entities().requireCurrent());
             return result;
         } finally {

@@ -134,6 +134,7 @@ def test_undecided_rows_of_other_tables_are_not_read(w):
     db.joined(xid).sql("UPDATE account SET balance = 1000 WHERE id = 1")
     session = db.joined(w.begin())
     session.sql("PREPARE locks AS SELECT FROM account FOR UPDATE")
+    session.sql("SET treaty.scan_for_locks = on")  # a COPY has no plan
     for text in (
         "EXECUTE locks",
         "DO $$ BEGIN PERFORM FROM account FOR UPDATE; END $$",

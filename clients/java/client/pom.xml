@@ -48,6 +48,8 @@
         <executions><execution><goals><goal>shade</goal></goals></execution></executions>
         <configuration>
           <createDependencyReducedPom>false</createDependencyReducedPom>
+          <!-- Or the unshaded jar would lie beside the real one, where target/*.jar finds it. -->
+          <outputDirectory>${project.build.directory}/shade</outputDirectory>
           <minimizeJar>true</minimizeJar>
           <artifactSet><includes><include>org.apache.httpcomponents.core5:httpcore5</include></includes></artifactSet>
           <filters>

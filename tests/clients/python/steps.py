@@ -22,7 +22,6 @@ import order_saga
 import sqlalchemy
 
 import treaty
-import treaty.psycopg
 import treaty.sqlalchemy
 import treaty.testing
 
@@ -39,7 +38,9 @@ if ENV.get("TEST_MODE"):
 
 
 def leave_open(statements: list[str]) -> None:
-    LEFT_OPEN.append(db := treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+    from treaty.psycopg import Connection  # some modules run without psycopg 3
+
+    LEFT_OPEN.append(db := Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
     for statement in statements:
         db.execute(statement.encode())
 

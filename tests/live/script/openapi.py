@@ -59,7 +59,7 @@ RACES |= {(name, code) for name in OIDC for code in (
 # Of people who are logged in: no token will do.
 OWN = {"logout", "changePassword"}
 # Who may ask for anything may ask for these; but for the first login.
-ALL_MAY = {"showTransaction", "showMessage", "showSaga", "me"}
+ALL_MAY = {"countAgents", "showTransaction", "showMessage", "showSaga", "me"}
 with open(os.path.join(source, "docs/openapi.json"), "rb") as file:
     text = file.read()
 doc = json.loads(text)

@@ -1,7 +1,8 @@
 -- The short path of a rollback, for rows that were each inserted or updated once, if no UPDATE holds a
 -- further lock. Their changes are their own net effect, so one statement for each table and kind reverses them.
 
--- Lets revert_table() read images as the table's owner. An array would copy each large value.
+-- Lets revert_table() read the images of a table's updates and inserts as its owner. An array would copy
+-- each large value.
 CREATE OR REPLACE FUNCTION treaty_at.updates_of(me text, rel regclass)
 RETURNS TABLE (place tid, old_image text, new_image text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$

@@ -11,6 +11,7 @@
 
 /*
  * GET /api/v1/agents: agents that are connected, and origins that are called.
+ * GET /api/v1/agents/count: how many agents serve one resource.
  */
 
 /* ---- reading ---- */

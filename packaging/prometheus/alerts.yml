@@ -130,7 +130,7 @@ groups:
           summary: "{{ $labels.blocker }} holds vacuum back in {{ $labels.database }} at {{ $labels.server }}"
           description: >-
             Treaty's tables grow, and hot rows get slower, until it ends.
-            `treaty at check` has the remedy; see docs/operate/capture.md.
+            `treaty at check` has the remedy; see docs/operate/databases.md.
 
       - alert: TreatyOrphanedBranches
         expr: treaty_orphaned_branches > 0

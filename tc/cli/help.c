@@ -859,7 +859,7 @@ static const struct {
 	  "  --undo-table NAME   the service's option undo_table\n"
 	  "  --strict            also exit with 9 if a write is only partly protected\n"
 	  "\n"
-	  "See docs/operate/schema-check.md.\n" },
+	  "See docs/operate/doctor.md.\n" },
 	{ "at install",
 	  "usage: treaty at install DSN|@FILE [OPTION …]\n"
 	  "       treaty at install --sql [OPTION …]\n"

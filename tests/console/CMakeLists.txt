@@ -64,7 +64,7 @@ if(TARGET checkout-order)
   add_test(NAME console/tour
            COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/tour.mjs ${CONSOLE_OUT}
                    ${treaty_SOURCE_DIR}/samples/checkout/demo
-                   ${treaty_BINARY_DIR} ${treaty_SOURCE_DIR}/docs/start/console-tour.md
+                   ${treaty_BINARY_DIR} ${treaty_SOURCE_DIR}/docs/operate/console.md
                    ${CONSOLE_OUT}-tour)
   set_tests_properties(console/tour PROPERTIES LABELS console TIMEOUT 600)
 endif()

@@ -1,12 +1,12 @@
 #!/usr/bin/env node
 /*
- * The five-minute tour of docs/start/console-tour.md, walked: tour.mjs CONSOLE_OUT DEMO BUILD
+ * The five-minute tour of docs/operate/console.md, walked: tour.mjs CONSOLE_OUT DEMO BUILD
  * PAGE PICTURES
  *
  * Runs the demo so that it stays up, and does in a browser what the page tells
  * its reader to do. A picture is taken where the page shows one, and its name
  * must be one of the page's. To renew the pictures of the page copy them from
- * PICTURES to docs/start/tour/, and shrink them with pngquant.
+ * PICTURES to docs/operate/tour/, and shrink them with pngquant.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -51,7 +51,7 @@ function found(pattern) {
 async function picture(page, name) {
 	assert.ok(readFileSync(tour, 'utf8').includes(`tour/${name}.png`), `the page has no picture ${name}`);
 	await page.screenshot({ path: join(pictures, `${name}.png`) });
-	assert.ok(existsSync(join(dirname(tour), 'tour', `${name}.png`)), `docs/start/tour/${name}.png is not there; copy it`);
+	assert.ok(existsSync(join(dirname(tour), 'tour', `${name}.png`)), `docs/operate/tour/${name}.png is not there; copy it`);
 }
 
 async function menu(page, name, wait) {

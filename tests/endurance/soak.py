@@ -164,7 +164,7 @@ class Soak:
         migration = ["psql", "-qX", self.pg, "-c", f"ALTER TABLE orders {column}"]
         self.cli("at", "drain", self.pg, "--timeout=60s", "--", *migration)
         self.query("mysql", f"ALTER TABLE wallet {column}")
-        page = Path(self.w.source, "docs/operate/capture.md").read_text("utf-8")
+        page = Path(self.w.source, "docs/operate/databases.md").read_text("utf-8")
         recipe = re.search(r"# Shrink the tables.*?```sql\n(.*?)```", page, re.DOTALL)[1]
         until("the tables are shrunk", lambda: self.w.attempt(self.pg, recipe).returncode == 0)
         self.wait_for(1)

@@ -8,7 +8,8 @@ comments behind a command), the same tables and the same links to files, and
 link to each other. The links of every page lead to a file, and to a heading in
 it, each file or folder that a page names is there, and docs/README.md leads to every
 page in docs/. Every column of a table has a heading, and every page that code, a
-man page or a dashboard names exists.
+man page or a dashboard names exists, with the heading if it names one. Each page
+of a released manual exists, or the site redirects it to one that does.
 """
 
 import glob
@@ -109,12 +110,33 @@ for name in [*PAGES, *pages, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md",
 index = ["README.md", *links(read("docs/README.md"))]
 wrong += ["docs/README.md does not lead to " + name
           for name in pages if name.removeprefix("docs/") not in index]
-named = subprocess.run(["git", "-C", source, "grep", "-oE", r"\bdocs/[a-z/-]+\.md"],
-                       check=True, capture_output=True, text=True).stdout
-for line in sorted(set(named.splitlines())):
-    name, path = line.split(":")
-    if path not in pages:
-        wrong.append("%s: there is no %s" % (name, path))
+
+
+def exists(address):
+    path, _, anchor = address.partition("#")
+    return path in pages and (not anchor or anchor in anchors(read(path)))
+
+
+naming = subprocess.run(["git", "-C", source, "grep", "-lIE", r"docs/|\.md"],
+                        check=True, capture_output=True, text=True).stdout
+for name in naming.splitlines():
+    # A long message is several string literals, which can split a path.
+    text = re.sub(r"""["'][ \t+\\]*\n[\s+]*["']""", "", read(name))
+    wrong += ["%s: there is no %s" % (name, address) for address in
+              sorted(set(re.findall(r"\bdocs/[a-z0-9/-]+\.md(?:#[\w-]+)?", text)))
+              if not exists(address)]
+
+redirects = dict(line.split() for line in
+                 read("scripts/manual/redirects.txt").splitlines()
+                 if line and not line.startswith("#"))
+for old, new in redirects.items():
+    if exists("docs/" + old):
+        wrong.append("redirects.txt: the redirect would replace the page " + old)
+    if not exists("docs/" + new):
+        wrong.append("redirects.txt: there is no " + new)
+wrong += ["scripts/manual/redirects.txt does not say where %s is now" % old
+          for old in read("tests/tidy/released_pages.txt").split()
+          if not exists("docs/" + old) and old not in redirects]
 
 for line in wrong:
     print(line)

@@ -137,7 +137,7 @@ def test_the_tables_are_measured_and_shrink_beside_undecided_rows(w):
     db.joined(held).sql("DELETE FROM t WHERE id = 1")
 
     largest = size()
-    page = Path(w.source, "docs/operate/capture.md").read_text("utf-8")
+    page = Path(w.source, "docs/operate/databases.md").read_text("utf-8")
     recipe = re.search(r"# Shrink the tables.*?```sql\n(.*?)```", page, re.DOTALL)[1]
     until("the recipe shrinks it", lambda: not w.attempt(db.admin_dsn, recipe).returncode and size() < largest / 4)
     until("the metric follows", lambda: metric("bytes") == size())

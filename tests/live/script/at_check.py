@@ -5,7 +5,7 @@ usage: at_check.py SOURCE TREATY [CASE…]
 
 Verdicts for tables of each kind; the options; missing privileges, and that the
 printed GRANT statements supply them; that the check writes nothing; and the
-example of docs/operate/schema-check.md.
+example of docs/operate/doctor.md.
 """
 
 import atexit
@@ -277,7 +277,7 @@ GRANT CREATE ON SCHEMA public TO shop;
 GRANT ALL ON cart, event, invoice TO shop;
 GRANT SELECT, INSERT, UPDATE ON note TO shop;""",
     )
-    with open(source + "/docs/operate/schema-check.md", encoding="utf-8") as f:
+    with open(source + "/docs/operate/doctor.md", encoding="utf-8") as f:
         shown = f.read().split("$ treaty at check ")[1].split("\n", 1)[1].split("\n\nHere ")[0]
     said = run(9, shop.removesuffix("postgres") + "shop")
     check("the manual's example", said == textwrap.dedent(shown) + "\n", said)

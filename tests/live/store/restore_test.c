@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 /*
- * A backup of the coordinator is put back, as docs/operate/running.md says. What it
+ * A backup of the coordinator is put back, as docs/operate/install.md says. What it
  * has never heard of is unknown, and payments go on moving money: the numbers in
  * the barrier's rows are not given a second time. A store in a database is refused
  * before that, until somebody accepts the loss.

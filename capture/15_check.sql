@@ -161,7 +161,7 @@ LANGUAGE sql STABLE AS $$
   SELECT format('%s belongs to the job queue %s, whose workers wait for a job that a global'
                 ' transaction inserts, and can exit if it rolls back',
                 min(c.oid::regclass::text), known.queue),
-         'enqueue by a transactional message; see docs/guides/queues.md'
+         'enqueue by a transactional message; see docs/guides/messages.md'
   FROM (VALUES ('Procrastinate', NULL, 'procrastinate_jobs'),
                ('PgQueuer', NULL, 'pgqueuer'),
                ('django-tasks', NULL, 'django_tasks_database_dbtaskresult'),

@@ -10,7 +10,7 @@
  *    once, from any thread, also within send(): DONE when the broker has
  *    acknowledged it, REFUSED when it never will, RETRY for everything else.
  *  - What may have arrived without being acknowledged is RETRY. Whether that
- *    makes a second entry is what docs/guides/brokers.md says about each broker.
+ *    makes a second entry is what docs/guides/events.md says about each broker.
  *  - inflight_end_if_stale() comes immediately before every write of a delivery.
  *  - close() ends every delivery that is still there.
  */

@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/guides/queues.md, each with its queue's own worker.
+"""Runs the recipes of docs/guides/messages.md, each with its queue's own worker.
 
 Each service takes orders at /order, and loses its first response to a delivery. A job adds a row to `mails`.
 """
@@ -13,7 +13,7 @@ from world import ROOT, Process, World, fetch, output, until
 
 HERE = Path(__file__).resolve().parent
 OUT = Path(ROOT, "build/applications/node")
-PAGE = Path(ROOT, "docs/guides/queues.md").read_text(encoding="utf-8")
+PAGE = Path(ROOT, "docs/guides/messages.md").read_text(encoding="utf-8").split("\n## Job queues\n")[1]
 
 
 def install_node() -> None:
@@ -81,7 +81,7 @@ def run_recipe(world: World, queue: str, interpreter: str, source: str, language
     for table in "orders", "mails":
         assert db.admin(f"SELECT id FROM {table} ORDER BY 1") == [("1",), ("3",), ("4",)], table
     said = output(world.build + "/bin/treaty", "at", "check", db.url("agent"))
-    assert said.count(f"job queue {queue}") == 1 and "docs/guides/queues.md" in said, said
+    assert said.count(f"job queue {queue}") == 1 and "docs/guides/messages.md" in said, said
     for process in service, worker, db.agent:
         process.kill()
     print(queue, "ok", flush=True)

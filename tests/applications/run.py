@@ -4,7 +4,7 @@
 usage: run.py BUILD_DIR history|queues
 
 history  applies all of Wagtail's migrations, each in a drain, while 16 workers commit and roll back
-queues   runs the recipes of docs/guides/queues.md with Procrastinate and pg-boss
+queues   runs the recipes of docs/guides/messages.md with Procrastinate and pg-boss
 """
 
 import os

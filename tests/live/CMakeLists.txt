@@ -102,7 +102,7 @@ set(treatyd $<TARGET_FILE:treatyd>)
 set(treaty $<TARGET_FILE:treaty_cli>)
 
 # What the pages show: the client in Python that docs/reference/protocol.md ends with, and
-# its bytes; the participant in Python of docs/guides/http-participants.md; the
+# its bytes; the participant in Python of docs/guides/tcc.md; the
 # sessions of docs/operate/runbook.md, with the trouble that they repair.
 live_script(protocol_docs ${source} ${treatyd})
 live_script(nanomsg_sample ${treatyd} ${treaty} $<TARGET_FILE:nanomsg-publish>)
@@ -111,12 +111,12 @@ live_script(http_participant_docs ${source} ${treatyd})
 live_script(testing_docs ${source} ${treatyd} ${treaty})
 live_script(runbook_docs ${source} ${treatyd} ${treaty})
 
-# live_page(name page steps): the commands of a page, at least so many, print what it
+# live_page(name page steps [session]): the commands of a page, at least so many, print what it
 # shows. script/doc_page.py says how to write them.
 function(live_page name page steps)
   add_test(NAME live/${name}
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/doc_page.py
-                   ${source} ${treaty_BINARY_DIR} ${page} ${steps})
+                   ${source} ${treaty_BINARY_DIR} ${page} ${steps} ${ARGN})
   set_tests_properties(live/${name} PROPERTIES LABELS live TIMEOUT 600)
 endfunction()
 
@@ -127,7 +127,7 @@ live_script(shop_docs ${source} ${treaty_BINARY_DIR})
 live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
 live_script(spring_boot_docs ${source} ${treaty_BINARY_DIR})
 live_page(http_docs docs/reference/http-api.md 70)
-live_page(direct_docs docs/reference/direct.md 13)
+live_page(direct_docs docs/reference/http-api.md 13 1)
 
 # The barrier for Redis, and its two pages.
 live_script(barrier_redis ${source})

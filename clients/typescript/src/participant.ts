@@ -1,4 +1,4 @@
-// HTTP handlers for the coordinator's calls, as docs/guides/http-participants.md specifies them.
+// HTTP handlers for the coordinator's calls, as docs/guides/tcc.md specifies them.
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout } from 'node:timers/promises';
 import {

@@ -2,7 +2,7 @@
 #define TC_DOOR_CALLER_REQUEST_H
 
 /*
- * The HTTP request that a command becomes (docs/guides/http-participants.md).
+ * The HTTP request that a command becomes (docs/guides/tcc.md).
  *
  *   COMMIT, ROLLBACK   POST the URL that was registered for it
  *   CHECK              GET the check URL

@@ -33,7 +33,7 @@ def guides() -> str:
     """The guides whose Python examples guide_test.py runs."""
     return "".join(
         Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8")
-        for page in ("python", "at", "tcc", "sagas", "messages", "errors", "sagas-as-code", "recipes")
+        for page in ("python", "at", "tcc", "sagas", "messages", "errors", "recipes")
     )
 
 

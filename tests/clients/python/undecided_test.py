@@ -130,7 +130,7 @@ class Undecided(unittest.TestCase):
 
     def test_celery_repeats_an_unchanged_task(self):
         app = celery_app()
-        page = Path(ROOT, "docs/guides/queues.md").read_text(encoding="utf-8")
+        page = Path(ROOT, "docs/guides/messages.md").read_text(encoding="utf-8")
         exec(re.search(r"app\.conf\..*", page)[0], {"app": app, "OperationalError": psycopg.OperationalError})
 
         def add_interest():

@@ -414,7 +414,7 @@ def test_the_install_and_the_check_name_job_queues(w):
     )
     for said in db.install("--exclude", "oban_jobs"), w.tc.good("at", "check", db.dsn):
         check_equal("the queues", sorted(re.findall(r"job queue ([\w-]+)", said)), ["River", "graphile-worker"])
-        check("the remedy", "docs/guides/queues.md" in said, said)
+        check("the remedy", "docs/guides/messages.md" in said, said)
 
 
 def test_the_install_and_the_check_name_published_tables_that_refuse_a_delete(w):

@@ -7,7 +7,7 @@ import time
 
 from world import DROPPED, Redis, barrier_key, check, main, until
 
-GUIDE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/guides/brokers.md")
+GUIDE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/guides/events.md")
 
 
 def add_documented_users(redis):

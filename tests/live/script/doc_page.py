@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A page of the manual is true: its commands print what it shows.
 
-usage: doc_page.py SOURCE_DIR BUILD_DIR PAGE STEPS
+usage: doc_page.py SOURCE_DIR BUILD_DIR PAGE STEPS [SESSION]
 
 Runs the page's commands in one bash, in a folder that looks like a clone after
 `make`, and compares what they print (standard output and standard error). The
@@ -16,6 +16,9 @@ page must have at least STEPS steps. A step is one of:
 A block directly below "<!-- not run -->" is skipped. In expected output "…"
 stands for any text within a line, and a line of only "…" for any lines. Ids,
 instants, durations and the width of columns are made the same first.
+
+The comment "<!-- new session -->" starts steps that need a shell of their own.
+SESSION selects those by their number; the page begins with session 0.
 
 The ports of PORTS are replaced by free ones, also where treatyd and treaty use
 them by default. Processes that the page leaves running are killed.
@@ -168,10 +171,10 @@ def run(steps, source, build, variables=None):
     return re.split(r"<<<\d+>>>\n", printed)[1:]
 
 
-def check(source, build, page, least, variables=None):
+def check(source, build, page, least, variables=None, session=0):
     """Runs the page and reports each difference; returns an exit status."""
     with open(os.path.join(source, page), encoding="utf-8") as f:
-        steps = steps_of(f.read())
+        steps = steps_of(f.read().split("<!-- new session -->")[session])
     if len(steps) < least:
         sys.exit(f"{page} has only {len(steps)} steps")
     printed = run(steps, os.path.abspath(source), os.path.abspath(build), variables)
@@ -202,4 +205,4 @@ def check_with_servers(source, build, page, least, variables=None):
 
 
 if __name__ == "__main__":
-    sys.exit(check(*sys.argv[1:4], int(sys.argv[4])))
+    sys.exit(check(*sys.argv[1:4], int(sys.argv[4]), session=int(sys.argv[5]) if sys.argv[5:] else 0))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/guides/http-participants.md is true: its example works against a treatyd, and so
+"""docs/guides/tcc.md is true: its example works against a treatyd, and so
 do certificates.
 
 usage: http_participant_docs.py SOURCE_DIR TREATYD [CASE…]

@@ -89,7 +89,7 @@ struct treaty_consume_options {
 	const char *password;
 	/* "name", "value", …, NULL. Kafka: further settings of librdkafka, TLS among
 	 * them. Redis: sentinel.master, sentinel.user, sentinel.password, tls.ca_file,
-	 * tls.cert_file, tls.key_file, tls.server_name (docs/guides/brokers.md). */
+	 * tls.cert_file, tls.key_file, tls.server_name (docs/guides/events.md). */
 	const char *const *properties;
 	uint32_t database; /* Redis: the database number */
 	/* Redis: this process's name in the group. After a restart with the same name it

@@ -1,4 +1,4 @@
-"""Runs the table of TREATY_COMPAT in docs/operate/upgrade.md.
+"""Runs the table of TREATY_COMPAT in docs/operate/older-releases.md.
 
 The table is the oracle. Each row has a probe, which tells whether a service has the row's behaviour,
 or names the test that covers it for a program other than the test service.
@@ -41,7 +41,7 @@ class Row(NamedTuple):
 
 
 def table() -> list[Row]:
-    page = Path(ROOT, "docs/operate/upgrade.md").read_text(encoding="utf-8")
+    page = Path(ROOT, "docs/operate/older-releases.md").read_text(encoding="utf-8")
     lines = (
         page.partition("| From | Behaviour | With a lower value | Programs |\n")[2]
         .partition("\n\n")[0]

@@ -8,7 +8,7 @@ export type CompatLevel = (typeof COMPAT)[keyof typeof COMPAT];
 /** What every hint advises: the newest level that has behaviours of its own. */
 export const NEWEST_SETTING = 'TREATY_COMPAT=0.9 (see docs/operate/upgrade.md)';
 
-/** The first level of each behaviour. Each is a row of the table in docs/operate/upgrade.md. */
+/** The first level of each behaviour. Each is a row of the table in docs/operate/older-releases.md. */
 const SINCE = {
 	wrapsDriverErrors: COMPAT['0.9'],
 	refusesSharedEntityManagers: COMPAT['0.9'],

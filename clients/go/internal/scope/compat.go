@@ -28,7 +28,7 @@ const (
 // NewestSetting is what every hint advises.
 var NewestSetting = "TREATY_COMPAT=" + newestCompat.String() + " (see docs/operate/upgrade.md)"
 
-// Behaviour is a row of the table in docs/operate/upgrade.md. Its value is the first level that has it.
+// Behaviour is a row of the table in docs/operate/older-releases.md. Its value is the first level that has it.
 type Behaviour Compat
 
 const (

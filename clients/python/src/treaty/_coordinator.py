@@ -36,7 +36,7 @@ class _Since:
 
 
 class _Behaviours:
-    """The rows of the table in docs/operate/upgrade.md, each with the minor version of its first level."""
+    """The rows of the table in docs/operate/older-releases.md, each with the minor version of its first level."""
 
     renews_sessions = _Since(9)
     wraps_driver_errors = _Since(9)

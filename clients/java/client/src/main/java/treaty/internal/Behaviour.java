@@ -1,6 +1,6 @@
 package treaty.internal;
 
-/** The rows of the table in docs/operate/upgrade.md, each with the first level that has it. */
+/** The rows of the table in docs/operate/older-releases.md, each with the first level that has it. */
 public enum Behaviour {
     REFRESHES_LOADED_ENTITIES(Compat.V0_9),
     WRAPS_DRIVER_ERRORS(Compat.V0_9),

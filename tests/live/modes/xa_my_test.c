@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 /* XA on a real MariaDB. M1 … M13 are the facts of this server that a resource
- * manager has to live with; docs/guides/xa.md lists them. */
+ * manager has to live with; rm-agent/xa/README.md lists them. */
 
 static int start_servers(void **state)
 {

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 /* XA on a real PostgreSQL. P1 … P15 are the facts of this server that a
- * resource manager has to live with; docs/guides/xa.md lists them. */
+ * resource manager has to live with; rm-agent/xa/README.md lists them. */
 
 static int start_servers(void **state)
 {

@@ -88,11 +88,11 @@ class Guide(unittest.TestCase):
                 "hold.py",
                 "card.py",
                 "saga.py",
-                "send.py",
-                "outcomes.py",
                 "checkout.py",
                 "cart.py",
                 "version.py",
+                "send.py",
+                "outcomes.py",
                 "tortoise_config.py",
             ],
         )

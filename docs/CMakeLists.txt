@@ -7,8 +7,8 @@ if(TARGET treaty-relay)
   install(FILES man/treaty-relay.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 endif()
 
-# The manual keeps the layout of the source tree, so that its links, its tutorial for two
-# services and the paths in error messages work from the documentation folder.
+# The manual keeps the layout of the source tree, so that its links, its C guide
+# and the paths in error messages work from the documentation folder.
 install(DIRECTORY ./ DESTINATION ${CMAKE_INSTALL_DOCDIR}/docs PATTERN CMakeLists.txt EXCLUDE)
 # The source tarball comes with the site; see scripts/dist.
 install(DIRECTORY ../scripts/manual/built/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/html OPTIONAL)

@@ -1,4 +1,4 @@
-# A coordinator, a proxy, and the two services of docs/start/two-services.md with their databases.
+# A coordinator, a proxy, and samples/two-services with their databases.
 # It is for trying Treaty on your own machine; see docs/operate/containers.md.
 name: treaty
 

@@ -1,4 +1,4 @@
-# docs/start/two-services.md compiles these by hand; here they get our warnings.
+# The container image compiles these by hand; here they get our warnings.
 add_library(two-services STATIC service.c)
 target_include_directories(two-services PUBLIC ${treaty_SOURCE_DIR})
 target_link_libraries(two-services PUBLIC

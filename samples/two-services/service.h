@@ -2,7 +2,7 @@
 #define SAMPLES_TWO_SERVICES_SERVICE_H
 
 /*
- * What both services of docs/start/two-services.md share: a Treaty handle, one
+ * What the sender and the receiver share: a Treaty handle, one
  * wrapped PostgreSQL connection and an HTTP server. Requests are handled one at
  * a time; a real service would keep a pool of wrapped connections, and replace
  * those that break.

@@ -38,7 +38,7 @@ def typedoc_pages() -> dict[str, str]:
 
 
 def on_files(files: Any, config: Any) -> None:
-    page = files.get_file_from_path("reference/typescript-api.md")
+    page = files.get_file_from_path("reference/typescript.md")
     if not page:
         return
     for name, text in typedoc_pages().items():

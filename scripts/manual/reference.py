@@ -4,7 +4,7 @@
 The programs print their tables with --help and --print-config. That output fills the
 @placeholders@ of the *.md.in files here, and the Markdown is then translated to mdoc.
 The metrics' descriptions come from their HELP texts in the source, the HTTP routes from
-openapi.json, and the opening of the manual's front page from README.md.
+openapi.json.
 """
 
 import argparse
@@ -227,16 +227,7 @@ def from_template(name: str, fill: Callable[[str], str]) -> tuple[str, str]:
     return f"{title}\n\n{notice}\n{body}", body
 
 
-def front_page() -> str:
-    """docs/README.md, with README.md from its first code block through the table of languages."""
-    readme = (DOCS.parent / "README.md").read_text("utf-8")
-    opening = readme[readme.index("```") : readme.index("## What runs beside")].replace("](docs/", "](")
-    before, notice, rest = (DOCS / "README.md").read_text("utf-8").partition(" from ../README.md. -->\n")
-    return f"{before}{notice}\n{opening}{rest[rest.index('<!-- end of the copy') :]}"
-
-
 def generate(programs: Path) -> Iterator[tuple[Path, str]]:
-    yield DOCS / "README.md", front_page()
     treaty = programs / "treaty"
     relay, section = output(programs / "treaty-relay", "--print-config").split("# [redis://cache]\n")
     parts = {

@@ -87,7 +87,7 @@ def main() -> None:
             "BUYERS": str(args.buyers),
             "SHAPE": args.shape,
             "TIMEOUT": str(max(60, args.buyers)),
-            "GUIDE": str(SOURCE / "docs/guides/typescript.md"),
+            "GUIDE": str(SOURCE / "docs/reference/typescript.md"),
         }
     )
 

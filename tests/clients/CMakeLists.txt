@@ -38,7 +38,7 @@ foreach(language python go typescript java)
   set_tests_properties(packages/${language} PROPERTIES LABELS packages TIMEOUT 900)
 endforeach()
 set_tests_properties(clients/go_extras PROPERTIES
-                     REQUIRED_FILES "${CMAKE_CURRENT_SOURCE_DIR}/go;${treaty_SOURCE_DIR}/docs/guides/go.md")
+                     REQUIRED_FILES "${CMAKE_CURRENT_SOURCE_DIR}/go;${treaty_SOURCE_DIR}/docs/reference/go.md")
 # In CI, Go runs each released level, and the other languages two of the three.
 set_tests_properties(clients/python_at_0.6 clients/typescript_at_0.7 clients/java_at_0.6
                      PROPERTIES LABELS extra)

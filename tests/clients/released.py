@@ -122,8 +122,8 @@ def synchronize_racing_steps(tree: Path) -> None:
 def upgrade_guides_pom(tree: Path, release: str) -> None:
     """The pom.xml in a release's guide names that release's starter, so Maven would not take today's."""
     version = re.findall(r"<version>.*?</version>", (ROOT / "clients/java/pom.xml").read_text())[0]
-    guide = tree / "docs/guides/java.md"
-    guide.write_text(guide.read_text().replace(f"<version>{release}</version>", version))
+    for guide in tree.glob("docs/*/java.md"):
+        guide.write_text(guide.read_text().replace(f"<version>{release}</version>", version))
 
 
 def words_of_share(tree: Path, language: str, share: str) -> list[str]:

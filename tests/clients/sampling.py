@@ -71,7 +71,10 @@ def has_module(share: str, modules: list[str], module: str, language: str) -> bo
         return True
     names = {part.partition(".")[0].replace("-", "") for part in module.split("/")}
     names |= {SOURCES[name] for name in names if name in SOURCES}
-    folders = f"tests/clients/{language}/", *["docs/guides/"] * module.startswith("guide")
+    folders = (
+        f"tests/clients/{language}/",
+        *["docs/guides/", f"docs/reference/{language}.md"] * module.startswith("guide"),
+    )
     return any(
         path.startswith("docs/") or names.intersection(re.split("[/.]", path.removeprefix(folders[0])))
         for path in series()[1]

@@ -20,8 +20,8 @@ assert.equal(built.status, 0, built.stderr);
 
 // The API references have the source's names and comments.
 for (const [page, ...texts] of [
-	['python-api', 'id="treaty.retry"', 'The most runs of work()', 'id="treaty.Barrier.ddl"', 'id="treaty.django.Once"'],
-	['typescript-api', 'href="typescript-api/index.html"'],
+	['python', 'id="treaty.retry"', 'The most runs of work()', 'id="treaty.Barrier.ddl"', 'id="treaty.django.Once"'],
+	['typescript', 'href="typescript-api/index.html"'],
 	['typescript-api/index', 'id="hookpg"', 'The most transactions to begin', 'TREATY_TOKEN_FILE'],
 ]) {
 	const html = readFileSync(join(tools, `html/reference/${page}.html`), 'utf8');

@@ -60,7 +60,7 @@ live_runs(group TREATY_BINARY treaty_cli)
 target_link_libraries(live_operator_test PRIVATE PkgConfig::CURL
                                                  PkgConfig::CJSON)
 
-# The programs in samples/minimal, which docs/guides/c.md refers to …
+# The programs in samples/minimal, which docs/reference/c.md refers to …
 foreach(mode tcc msg saga)
   add_executable(example_${mode} ${treaty_SOURCE_DIR}/samples/minimal/${mode}.c)
   target_link_libraries(example_${mode} PRIVATE treaty_agent)
@@ -78,7 +78,7 @@ foreach(mode at xa)
   file(GLOB source */${mode}_example_test.c)
   string(TOUPPER ${mode}_PAGE macro)
   target_compile_definitions(live_${mode}_example_test PRIVATE
-    ${macro}="${treaty_SOURCE_DIR}/docs/guides/c.md"
+    ${macro}="${treaty_SOURCE_DIR}/docs/reference/c.md"
     SOURCE="${source}")
 endforeach()
 
@@ -121,11 +121,13 @@ function(live_page name page steps)
 endfunction()
 
 live_script(quickstart_docs ${source} ${treaty_BINARY_DIR})
-live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
-            ${CMAKE_C_FLAGS})
-live_script(shop_docs ${source} ${treaty_BINARY_DIR})
-live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
-live_script(spring_boot_docs ${source} ${treaty_BINARY_DIR})
+foreach(language python go typescript java c)
+  add_test(NAME live/${language}_guide_docs
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/guide_docs.py
+                   ${source} ${treaty_BINARY_DIR} docs/guides/${language}.md ${CMAKE_C_COMPILER}
+                   ${CMAKE_C_FLAGS})
+  set_tests_properties(live/${language}_guide_docs PROPERTIES LABELS live TIMEOUT 600)
+endforeach()
 live_page(http_docs docs/reference/http-api.md 70)
 live_page(direct_docs docs/reference/http-api.md 13 1)
 
@@ -286,5 +288,6 @@ endforeach()
 add_dependencies(asan_tests treatyd treaty_cli treaty-proxy)
 
 set_tests_properties(live/failover_bank live/orm live/store_my_test PROPERTIES LABELS extra)
-set_tests_properties(live/django_and_go_docs live/spring_boot_docs PROPERTIES LABELS extra)
+set_tests_properties(live/go_guide_docs live/typescript_guide_docs live/java_guide_docs
+                     PROPERTIES LABELS extra)
 treaty_label_slow()

@@ -227,7 +227,7 @@ def lint_python(root, build, files):
     yield run([tools + "/ruff", "check", *RUFF, *files], root)
     product = [f for f in files if not f.startswith("tests/")]
     # These have modules with the same names as others, so mypy must see them apart.
-    apart = [f for f in product if f.startswith(("samples/django-and-go/", "samples/shop/", "packaging/"))]
+    apart = [f for f in product if f.startswith("packaging/")]
     for group in (apart, [f for f in product if f not in apart]):
         if group:
             yield run([tools + "/mypy", *MYPY, *group], root)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/guides/c.md names each call that stands in for a native one, and no other.
+"""docs/reference/c.md names each call that stands in for a native one, and no other.
 
 porting.py SOURCE
 """
@@ -25,13 +25,13 @@ def declared(source: str) -> set[str]:
 
 
 def main(source: str) -> int:
-    page = read(source, "docs/guides/c.md").split("### Calls to replace")[1].split("\n#")[0]
+    page = read(source, "docs/reference/c.md").split("### Calls to replace")[1].split("\n#")[0]
     named = set(re.findall(r"`(treaty_\w+)`", page))
     calls = declared(source)
     for name in sorted(calls - named):
-        print(f"docs/guides/c.md does not name {name}")
+        print(f"docs/reference/c.md does not name {name}")
     for name in sorted(named - calls):
-        print(f"docs/guides/c.md names {name}, which no header has")
+        print(f"docs/reference/c.md names {name}, which no header has")
     return 1 if calls != named or not calls else 0
 
 

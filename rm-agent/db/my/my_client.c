@@ -415,7 +415,7 @@ int db_of_mysql(struct db **out, const struct mem *mem, struct st_mysql *conn,
 			error, rc, DB_OTHER, "", 0,
 			"the MYSQL handle comes from " MYCLIENT_OTHER
 			", but this libtreaty was built with " MYCLIENT_NAME
-			"; build both with the same library (see docs/guides/c.md)");
+			"; build both with the same library (see docs/reference/c.md)");
 	if (myclient_reconnects(conn))
 		return error_set(error, E_UNSUPPORTED, DB_OTHER, "", 0,
 				 "MYSQL_OPT_RECONNECT is on: a lost "

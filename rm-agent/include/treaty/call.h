@@ -5,7 +5,7 @@
  * Calls between services, with any HTTP or RPC library. A status does not prove
  * that a call ran once: a gateway can repeat it, or answer in the callee's
  * place. These functions pass the xid, receipts and lock conflicts, as the
- * packages do (docs/guides/receipts.md).
+ * packages do (docs/reference/packages.md#receipts).
  *
  *   caller                                   callee
  *   treaty_call_start(t, "POST", url, …)

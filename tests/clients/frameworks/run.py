@@ -227,7 +227,7 @@ def main(build, *parts):
     direct = Direct(world)
     direct.install()
     world.need_proxy("postgresql")
-    common = os.environ | {"GUIDE": ROOT + "/docs/guides/typescript.md", "NEXT_TELEMETRY_DISABLED": "1"}
+    common = os.environ | {"GUIDE": ROOT + "/docs/reference/typescript.md", "NEXT_TELEMETRY_DISABLED": "1"}
     ways = [
         common | world.service_env() | {"POSTGRESQL_ADMIN_URL": world.urls["postgresql"]},
         common | direct.service_env() | {"POSTGRESQL_ADMIN_URL": direct.url("treaty")},

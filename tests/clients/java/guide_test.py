@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Builds the guide's pom.xml, properties and classes as a project outside the clone, runs it, and counts the money.
+"""Builds the reference's pom.xml, properties and classes as a project outside the clone, runs it, and counts the money.
 
-It runs on MySQL through the proxy. LONG=1 adds PostgreSQL under capture, and BOOT=4 follows the guide's note for Boot 4.
+It runs on MySQL through the proxy. LONG=1 adds PostgreSQL under capture, and BOOT=4 follows its note for Boot 4.
 """
 
 import os
@@ -17,7 +17,7 @@ sys.path.append(str(Path(__file__).resolve().parent.parent))
 from cases import same  # noqa: E402
 from world import LONG, ROOT, Process, Shell, fetch, until  # noqa: E402
 
-GUIDE = Path(ROOT, "docs/guides/java.md").read_text(encoding="utf-8")
+GUIDE = Path(ROOT, "docs/reference/java.md").read_text(encoding="utf-8").partition("\n## Spring Cloud\n")[0]
 PORT = os.environ["PORT"]
 HEAD = "package bank;\n" + "".join(
     f"import {name}.*;\n"

@@ -78,6 +78,7 @@ class Guide(unittest.TestCase):
                 "pools.py",
                 "buy.py",
                 "api.py",
+                "tortoise_config.py",
                 "wallet.py",
                 "routes.py",
                 "django_step.py",
@@ -93,7 +94,6 @@ class Guide(unittest.TestCase):
                 "version.py",
                 "send.py",
                 "outcomes.py",
-                "tortoise_config.py",
             ],
         )
 

@@ -32,8 +32,8 @@ def outcome(xid):
 def guides() -> str:
     """The guides whose Python examples guide_test.py runs. tests/applications/queues.py runs that of job queues."""
     return "".join(
-        Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8").split("\n## Job queues\n")[0]
-        for page in ("python", "at", "tcc", "sagas", "messages", "errors", "recipes")
+        Path(ROOT, f"docs/{page}.md").read_text(encoding="utf-8").split("\n## Job queues\n")[0]
+        for page in ("reference/python", "guides/at", "guides/tcc", "guides/sagas", "guides/messages", "guides/errors")
     )
 
 

@@ -16,7 +16,7 @@
 #include <mysql.h>
 #include <treaty/pq.h>
 
-/* The example of docs/guides/c.md, which must be this very text: with a sale that
+/* The example of docs/reference/c.md, which must be this very text: with a sale that
  * works, ones that are refused on either side, and many at once. */
 
 /* Sells pens: they leave the shelf in PostgreSQL and are paid from a wallet in

@@ -331,7 +331,7 @@ static void test_each_effect_happens_once_in_postgresql(void **state)
 	db_free(db);
 }
 
-/* ---- the example of docs/guides/c.md ---- */
+/* ---- the example of docs/reference/c.md ---- */
 
 static void test_the_example_counts_each_sum_once(void **state)
 {

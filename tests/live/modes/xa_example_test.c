@@ -10,7 +10,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
-/* The example of docs/guides/c.md, which must be this very text, and a heap of
+/* The example of docs/reference/c.md, which must be this very text, and a heap of
  * transfers by several threads whose sum must stay what it was. */
 
 /* example { */

@@ -11,7 +11,9 @@ page must have at least STEPS steps. A step is one of:
     it as the next block, or else nothing;
   - a line behind "$ " in a ```console block, with its "> " continuation lines.
     It prints the lines below it;
-  - a comment "<!-- run: COMMAND -->", which readers do not see. It prints nothing.
+  - a comment "<!-- run: COMMAND -->", which readers do not see. It prints nothing;
+  - in a language guide, a listing. Its first line is a comment with the name of the
+    file that the step writes. A guide has no block that is not run.
 
 A block directly below "<!-- not run -->" is skipped. In expected output "…"
 stands for any text within a line, and a line of only "…" for any lines. Ids,
@@ -21,7 +23,7 @@ The comment "<!-- new session -->" starts steps that need a shell of their own.
 SESSION selects those by their number; the page begins with session 0.
 
 The ports of PORTS are replaced by free ones, also where treatyd and treaty use
-them by default. Processes that the page leaves running are killed.
+them by default; a guide names every address itself. Processes that the page leaves running are killed.
 """
 
 import contextlib
@@ -59,7 +61,15 @@ def commands(blocks):
     return [(command, "\n".join(said)) for command, said in out]
 
 
-def steps_of(text):
+def save_listing(block):
+    """The command that writes a listing to the file that it names."""
+    name = re.match(r"(?:#|//|<!--) ([\w/.]+\.\w+)(?: -->)?\n", block)
+    if not name:
+        sys.exit(f"this block is not run, because it names no file:\n{block}")
+    return f"cat > {name[1]} <<'END_OF_LISTING'\n{block}END_OF_LISTING"
+
+
+def steps_of(text, guide=False):
     """[(command, what it prints)] of a whole page."""
     steps, previous = [], None
     for hidden, skipped, language, block in re.findall(
@@ -67,7 +77,7 @@ def steps_of(text):
     ):
         if hidden:
             steps.append((hidden, ""))
-        elif skipped:
+        elif skipped and not guide:
             language = None
         elif language == "console":
             steps += commands([block])
@@ -75,6 +85,8 @@ def steps_of(text):
             steps.append((block.rstrip(), ""))
         elif language == "text" and previous == "sh":
             steps[-1] = (steps[-1][0], block)
+        elif guide:
+            steps.append((save_listing(block), ""))
         previous = language
     return steps
 
@@ -131,7 +143,7 @@ def make_clone(folder, source, build, ports):
         os.fchmod(f.fileno(), 0o755)
 
 
-def run(steps, source, build, variables=None):
+def run(steps, source, build, variables=None, guide=False):
     """What each step printed. `variables` are added to the environment."""
     ports = {port: str(free_port()) for port in PORTS}
     script = "".join(f"echo '<<<{i}>>>'\n{with_ports(command, ports)}\n" for i, (command, _) in enumerate(steps))
@@ -147,6 +159,10 @@ def run(steps, source, build, variables=None):
             XDG_STATE_HOME=folder,
             TMPDIR=folder,
         )
+        if guide:
+            del env["TREATY_SERVER"]
+            os.remove(f"{folder}/clone/build/dev/{TREATYD}")
+            os.symlink(f"{build}/{TREATYD}", f"{folder}/clone/build/dev/{TREATYD}")
         env.update(variables or {})
         shell = subprocess.Popen(
             ["bash", "-c", script],
@@ -171,13 +187,13 @@ def run(steps, source, build, variables=None):
     return re.split(r"<<<\d+>>>\n", printed)[1:]
 
 
-def check(source, build, page, least, variables=None, session=0):
+def check(source, build, page, least, variables=None, session=0, guide=False):
     """Runs the page and reports each difference; returns an exit status."""
     with open(os.path.join(source, page), encoding="utf-8") as f:
-        steps = steps_of(f.read().split("<!-- new session -->")[session])
+        steps = steps_of(f.read().split("<!-- new session -->")[session], guide)
     if len(steps) < least:
         sys.exit(f"{page} has only {len(steps)} steps")
-    printed = run(steps, os.path.abspath(source), os.path.abspath(build), variables)
+    printed = run(steps, os.path.abspath(source), os.path.abspath(build), variables, guide)
     wrong = [
         f"$ {command}\n{page} says:\n{said}\nbut it is:\n{really}"
         for (command, said), really in zip(steps, printed, strict=False)
@@ -190,13 +206,13 @@ def check(source, build, page, least, variables=None, session=0):
     return 1 if wrong else 0
 
 
-def check_with_servers(source, build, page, least, variables=None):
+def check_with_servers(source, build, page, least, variables=None, guide=False):
     """check() for a page that runs scripts/servers in a folder from mktemp."""
     with tempfile.TemporaryDirectory(prefix="treaty-page-") as folder:
         # Under root, the servers run as other users.
         os.chmod(folder, 0o711)
         try:
-            return check(source, build, page, least, {**(variables or {}), "TMPDIR": folder})
+            return check(source, build, page, least, {**(variables or {}), "TMPDIR": folder}, guide=guide)
         finally:
             # The servers leave the shell's process group, so they outlive a
             # page that did not reach its last step.

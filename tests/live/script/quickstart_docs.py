@@ -1,28 +1,35 @@
 #!/usr/bin/env python3
-"""The first tutorial and `make quickstart` print what the page shows, and the page and
-the README quote the script that they run.
+"""`make quickstart` restores both databases, and the README quotes the script that it runs.
 
 usage: quickstart_docs.py SOURCE_DIR BUILD_DIR
 """
 
 import os
+import re
 import subprocess
 import sys
 import textwrap
 from pathlib import Path
 
 import doc_page
-from django_and_go_docs import blocks
 
-PAGE = "docs/start/first-transaction.md"
+PRINTS = """treaty dev: ready
+  console      http://127.0.0.1:…
+…
+before [('ann', 100), ('bob', 100)]
+during [('ann', 70), ('bob', 130)]
+…
+after  [('ann', 100), ('bob', 100)]
+…
+"""
 
 
 def main(source: str, build: str) -> int | str:
-    page, sample = Path(source, PAGE), Path(source, "samples/quickstart")
+    sample = Path(source, "samples/quickstart")
     script = (sample / "rollback.py").read_text()
-    (excerpt,) = blocks(Path(source, "README.md"), "python")
-    if blocks(page, "python") != [script] or textwrap.indent(excerpt, "    ") not in script:
-        return f"{PAGE} or README.md differs from {sample}/rollback.py"
+    (excerpt,) = re.findall(r"(?ms)^```python\n(.*?)^```", Path(source, "README.md").read_text())
+    if textwrap.indent(excerpt, "    ") not in script:
+        return f"README.md differs from {sample}/rollback.py"
     done = subprocess.run(
         [sample / "run"],
         stdout=subprocess.PIPE,
@@ -33,9 +40,9 @@ def main(source: str, build: str) -> int | str:
     )
     # Another process writes this line, before or after the script's last one.
     logged = "name=transfer status=Rollbacked\n" in done.stdout
-    if done.returncode != 0 or not logged or not doc_page.fits(blocks(page, "text")[0], done.stdout):
+    if done.returncode != 0 or not logged or not doc_page.fits(PRINTS, done.stdout):
         return f"{sample}/run exits with {done.returncode}, and prints:\n{done.stdout}"
-    return doc_page.check_with_servers(source, build, PAGE, 4, {"PIP_CONSTRAINT": str(sample / "requirements.txt")})
+    return 0
 
 
 if __name__ == "__main__":

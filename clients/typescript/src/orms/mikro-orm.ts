@@ -30,6 +30,6 @@ export function checkMikroOrm(xid: string): void {
 		if (em.config.get('context')(name) === em)
 			throw new TypeError(
 				`${xid} is refused, because it would get the entities that its request has loaded, and a retry would flush a failed attempt's changes;` +
-					' give MikroORM.init() the options context and subscribers of docs/guides/typescript.md',
+					' give MikroORM.init() the options context and subscribers of docs/reference/typescript.md',
 			);
 }

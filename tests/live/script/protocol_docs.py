@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/reference/protocol.md is true: its client works, its bytes are the real ones.
+"""docs/reference/protocol.md is true: its client works, and the bytes in its README are the real ones.
 
 usage: protocol_docs.py SOURCE_DIR TREATYD
 
@@ -66,7 +66,7 @@ class Tap:
 
 def example():
     """What the worked example says: {direction: bytes}."""
-    with open(os.path.join(source, "docs/reference/protocol.md"), encoding="utf-8") as f:
+    with open(os.path.join(source, "samples/other-languages/README.md"), encoding="utf-8") as f:
         text = f.read().split("## A worked example")[1].split("\n## ")[0]
     said = {">": b"", "<": b""}
     for block in re.findall(r"```hex\n(.*?)```", text, re.S):

@@ -49,7 +49,8 @@ static const char changed_promises[] =
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
 	const char *const *service_roles;
-	bool allow_publication, wait_reads, no_wait_reads;
+	const char *native_library; /* NULL without --native */
+	bool allow_publication, wait_reads, no_wait_reads, no_native;
 };
 
 /* ---- the script ---- */
@@ -147,6 +148,18 @@ static const char *wait_reads_sql(const struct install_options *o)
 				  : "";
 }
 
+/* Likewise. It comes last, so that a missing library leaves a working installation. */
+static void put_native(struct buf *sql, const struct install_options *o)
+{
+	if (o->no_native) {
+		buf_put_text(sql, "SELECT treaty_at.set_native(NULL);\n");
+	} else if (o->native_library) {
+		buf_put_text(sql, "SELECT treaty_at.set_native(");
+		put_literal(sql, o->native_library);
+		buf_put_text(sql, ");\n");
+	}
+}
+
 static void print_script(struct cli *c, const struct install_options *o)
 {
 	buf_put_text(
@@ -168,6 +181,7 @@ static void print_script(struct cli *c, const struct install_options *o)
 		"SELECT treaty_at.switch('on');\n");
 	buf_put_text(&c->out, wait_reads_sql(o));
 	put_role_calls(&c->out, "add_service_role", o->service_roles);
+	put_native(&c->out, o);
 }
 
 /* ---- install ---- */
@@ -253,14 +267,17 @@ static int install(struct admin *a, const struct install_options *o)
 {
 	/* A damaged installation cannot tell its state until the script has repaired it. */
 	const bool knows_state = capture_read_state(a->db, &a->state) == OK;
-	struct buf sql, roles_sql;
+	struct buf sql, roles_sql, native_sql;
 	int rc;
 
 	buf_init(&sql, &a->cli->arena.as_mem);
 	put_schema(&sql, o);
 	buf_init(&roles_sql, &a->cli->arena.as_mem);
 	put_role_calls(&roles_sql, "add_service_role", o->service_roles);
-	if (buf_error(&sql) != OK || buf_error(&roles_sql) != OK) {
+	buf_init(&native_sql, &a->cli->arena.as_mem);
+	put_native(&native_sql, o);
+	if (buf_error(&sql) != OK || buf_error(&roles_sql) != OK ||
+	    buf_error(&native_sql) != OK) {
 		complain("out of memory");
 		return EXIT_FAILED;
 	}
@@ -284,6 +301,12 @@ static int install(struct admin *a, const struct install_options *o)
 	if (rc == EXIT_OK && o->service_roles)
 		rc = admin_run(a, buf_text(&roles_sql),
 			       "--service-role was not applied");
+	if (rc == EXIT_OK && (o->native_library || o->no_native))
+		rc = admin_run(
+			a, buf_text(&native_sql),
+			o->no_native
+				? "capture is installed, but --no-native was not applied"
+				: "capture is installed, but --native was not applied");
 	return rc == EXIT_OK ? print_result(a, o) : rc;
 }
 
@@ -292,7 +315,7 @@ int command_at_install(struct cli *c, int argc, char **argv)
 	const char *grant = NULL, *exclude = NULL, *versions = NULL;
 	const char *roles = NULL, *wait = "30s";
 	struct install_options o = { .allow_publication = false };
-	bool print_sql = false;
+	bool print_sql = false, native = false;
 	const struct option options[] = {
 		{ "service-role", 0, &roles, NULL },
 		{ "grant", 0, &grant, NULL },
@@ -301,6 +324,9 @@ int command_at_install(struct cli *c, int argc, char **argv)
 		{ "allow-publication", 0, NULL, &o.allow_publication },
 		{ "wait-reads", 0, NULL, &o.wait_reads },
 		{ "no-wait-reads", 0, NULL, &o.no_wait_reads },
+		{ "native", 0, NULL, &native },
+		{ "native-library", 0, &o.native_library, NULL },
+		{ "no-native", 0, NULL, &o.no_native },
 		{ "wait", 0, &wait, NULL },
 		{ "sql", 0, NULL, &print_sql },
 	};
@@ -327,6 +353,12 @@ int command_at_install(struct cli *c, int argc, char **argv)
 	if (o.wait_reads && o.no_wait_reads) {
 		complain("give either %s or --no-wait-reads",
 			 roles ? "--service-role" : "--wait-reads");
+		return EXIT_USAGE;
+	}
+	if (native && !o.native_library)
+		o.native_library = "$libdir/treaty_native";
+	if (o.native_library && o.no_native) {
+		complain("give either --native or --no-native");
 		return EXIT_USAGE;
 	}
 	if (print_sql) {

@@ -45,7 +45,7 @@ if(TREATY_PROGRAMS)
   pkg_check_modules(RABBITMQ IMPORTED_TARGET librabbitmq)
   list(APPEND TREATY_FOLDERS tc/auth tc/saga tc/core tc/store tc/console tc/door
                              tc/host tc/cli base/sidecar brokers/redis brokers/relay
-                             brokers/consume proxy
+                             brokers/consume proxy capture/native
                              samples/checkout samples/two-services samples/nanomsg
                              tests docs packaging)
 endif()

@@ -25,6 +25,7 @@ foreach(name IN LISTS units)
 endforeach()
 
 add_custom_target(programs DEPENDS treaty_cli treatyd treaty-proxy)
+add_dependencies(programs extension)
 
 # Only the portable tree loads this library; see portable/pack.
 if(NOT TREATY_LIBMYSQLCLIENT AND CRYPTO_VERSION VERSION_GREATER_EQUAL 3)

@@ -38,3 +38,4 @@ target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
 
 add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
                                 bench_bulk bench_caller bench_saga bench_relay archive_fill)
+add_dependencies(bench extension)

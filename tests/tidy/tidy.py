@@ -91,6 +91,8 @@ ARROW = {
     **{f: ["proxy/dev", "proxy/run", *PROXY] for f in ("proxy/dev", "proxy/main.c")},
     **{f"proxy/{p}": [f"proxy/{p}", *PROXY] for p in ("pg", "my")},
     **{f"proxy/{p}/wire": [f"proxy/{p}/wire", *PROXY_PURE] for p in ("pg", "my")},
+    # it runs inside PostgreSQL, and links nothing of ours
+    "capture/native": ["capture/native"],
     "samples": ["samples", "treaty"],
     # the checkout's services share only common/
     **{f"samples/checkout/{s}": [f"samples/checkout/{s}", *CHECKOUT]
@@ -294,6 +296,12 @@ def check_format(root, files):
             yield "clang-format", 0, "failed"
 
 
+def server_options():
+    """What capture's extension needs: the server's headers, which are not ISO C."""
+    folder = subprocess.check_output(["pg_config", "--includedir-server"], text=True).strip()
+    return ["-std=gnu11", "-Wno-pedantic", "-isystem", folder]
+
+
 def check_alone(root, cc, headers):
     def compile_one(header):
         return subprocess.run([cc, "-std=c11", "-Wall", "-Wextra", "-Wpedantic",
@@ -301,8 +309,9 @@ def check_alone(root, cc, headers):
                                "-Irm-agent/include", "-Ibrokers/consume/include",
                                "-I/usr/include/postgresql",
                                "-I/usr/include/mariadb",
-                               "-I/usr/include/cjson", "-fsyntax-only", "-x",
-                               "c", "-"],
+                               "-I/usr/include/cjson",
+                               *(server_options() if header.startswith("capture/") else []),
+                               "-fsyntax-only", "-x", "c", "-"],
                               # ISO C wants a declaration; a header may be all macros.
                               input=f'#include "{header}"\nextern int alone;\n', text=True,
                               cwd=root, capture_output=True)

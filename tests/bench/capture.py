@@ -26,6 +26,7 @@ sys.dont_write_bytecode = True
 import measure  # noqa: E402
 from measure import ROOT, Server, free_port, table  # noqa: E402
 from fixture import fetch  # noqa: E402
+from level import native_options  # noqa: E402
 from transfer import ACCOUNTS, LIMIT_S, Databases, cpu_us  # noqa: E402
 
 WORKERS = 16
@@ -69,7 +70,8 @@ class Bench:
             )
             if name.startswith(("capture", "waiting")):
                 reads = "--wait-reads" if name.startswith("waiting") else "--no-wait-reads"
-                Databases.output("env", "TREATY_COMPAT=0.9", measure.treaty, "at", "install", reads, self.dsn(name))
+                options = reads, *native_options(measure.treaty), self.dsn(name)
+                Databases.output("env", "TREATY_COMPAT=0.9", measure.treaty, "at", "install", *options)
         self.sql("baseline_payer", "CREATE TABLE decision (client int, number bigint, PRIMARY KEY (client, number))")
 
     @staticmethod

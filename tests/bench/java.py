@@ -31,6 +31,7 @@ from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, free_port, output, until  # noqa: E402
+from level import native_options  # noqa: E402
 from world import Shell  # noqa: E402
 
 HERE = ROOT / "tests/bench"
@@ -153,7 +154,8 @@ class Bench:
             elif way == "treaty":
                 if is_postgresql:
                     env = LEVEL | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
-                    output(self.bin / "treaty", "at", "install", "--wait-reads", url, env=env)
+                    treaty = self.bin / "treaty"
+                    output(treaty, "at", "install", "--wait-reads", *native_options(treaty), url, env=env)
                     sql(f"ALTER DATABASE {name}_{side} SET treaty.reads = 'wait'")
                     argv = [self.bin / "treaty", "agent"]
                 else:

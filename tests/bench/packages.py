@@ -37,6 +37,7 @@ from transfer import DISTANCE_US, Databases, cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
+from level import native_options  # noqa: E402
 from python_env import python_env  # noqa: E402
 from world import Relay, Shell  # noqa: E402
 
@@ -123,7 +124,8 @@ class Bench:
                 if pair in ("capture", "waiting", "uncompiled"):
                     env = {"TREATY_COMPAT": LEVEL, "PATH": f"{build}/bin:{os.environ['PATH']}"}
                     reads = "--no-wait-reads" if pair == "capture" else "--wait-reads"
-                    output(build / "bin/treaty", "at", "install", reads, near, env=env)
+                    treaty = build / "bin/treaty"
+                    output(treaty, "at", "install", reads, *native_options(treaty), near, env=env)
                     if pair != "capture":
                         sql(f"ALTER DATABASE {name} SET treaty.reads = 'wait'")
                     if pair == "uncompiled":

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
-from world import READS_WAIT, TABLES, Process, Shell, World, free_port, output, until
+from world import READS_WAIT, TABLES, Process, Shell, World, free_port, native_options, output, until
 
 GATE = 64  # an advisory lock
 SCHEMA = [
@@ -57,7 +57,7 @@ class Direct:
         return f"postgresql://{role}@127.0.0.1:{port or self.port}/{self.name}"
 
     def install(self, reads_wait: bool = READS_WAIT) -> None:
-        options = ["--grant", "agent", *["--wait-reads"] * reads_wait]
+        options = ["--grant", "agent", *["--wait-reads"] * reads_wait, *native_options(self.build + "/bin/treaty")]
         output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), *options, env=self.agent.env)
         if reads_wait:
             self.admin(f"ALTER ROLE shop IN DATABASE {self.name} SET treaty.reads = 'wait'")

@@ -25,7 +25,19 @@ from runner.series import SHARES  # noqa: E402
 
 RELEASES = {"0.4.0": "16aaf0e8", "0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef"}
 # A release's tests choose their own levels and libraries.
-DROPPED_VARIABLES = "LEVEL", "READS", "TREATY_COMPAT", "LONG", "ROUNDS", "WAYS", "NEWEST", "OLDEST", "OFFSET", "SHARE"
+DROPPED_VARIABLES = (
+    "CAPTURE_NATIVE",
+    "LEVEL",
+    "READS",
+    "TREATY_COMPAT",
+    "LONG",
+    "ROUNDS",
+    "WAYS",
+    "NEWEST",
+    "OLDEST",
+    "OFFSET",
+    "SHARE",
+)
 # Words for run.py. Today's tests have these cases too.
 SLOW = [
     "-saga_code_survives",

@@ -26,7 +26,7 @@ from mixed import build_service, gateway  # noqa: E402
 from queue_cases import service_with  # noqa: E402
 from receipt_cases import Order, call, repeat  # noqa: E402
 from released import RELEASES, ROOT, export  # noqa: E402
-from world import ENV, LONG, Process, World, free_port, output  # noqa: E402
+from world import ENV, LONG, Process, World, free_port, native_options, output  # noqa: E402
 
 DATABASES = {"postgresql", "mysql"}
 
@@ -46,7 +46,7 @@ class Managed(Direct):
         super().__init__(world)
         install = self.build + "/bin/treaty", "at", "install", self.url("dba")
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
-        output(*install, env=without_level(ENV))
+        output(*install, *native_options(install[0]), env=without_level(ENV))
         self.admin("ALTER ROLE dba NOSUPERUSER")
         output(*install, "--grant", "agent", "--service-role", "shop", env=without_level(ENV))
         same(self.admin("SELECT setconfig FROM pg_db_role_setting WHERE setconfig::text ~ 'treaty'"), [])

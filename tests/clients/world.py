@@ -22,9 +22,10 @@ from urllib.parse import urlsplit
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
 from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
-from level import ADVISED, LEVEL_ENV, NEWEST, OFFSET, READS_WAIT, has_level  # noqa: E402
+from level import ADVISED, LEVEL_ENV, NEWEST, OFFSET, READS_WAIT, has_level, native_options  # noqa: E402
 
-__all__ = ["ADVISED", "LIMIT_S", "NEWEST", "OFFSET", "READS_WAIT", "fetch", "has_level", "output"]  # for the cases
+# For the cases.
+__all__ = ["ADVISED", "LIMIT_S", "NEWEST", "OFFSET", "READS_WAIT", "fetch", "has_level", "native_options", "output"]
 
 LONG = bool(os.environ.get("LONG"))
 SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG
@@ -41,7 +42,7 @@ TABLES = [
 def command_for(script, build, *words, **variables):
     """The command that runs these cases again from the clone's root, with this run's settings."""
     names = "LEVEL READS LONG NEWEST OLDEST BOOT SEED TESTS PROBES SERVERS_MARIADB SERVERS_POSTGRESQL".split()
-    variables = {name: os.environ.get(name) for name in names} | variables
+    variables = {name: os.environ.get(name) for name in [*names, "CAPTURE_NATIVE"]} | variables
     settings = [f"{name}={shlex.quote(value)}" for name, value in variables.items() if value]
     return " ".join([*settings, shlex.join([os.path.relpath(script, ROOT), os.path.relpath(build, ROOT), *words])])
 

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import sqlalchemy
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "clients"))
-from world import LONG, NEWEST, ROOT, Process, Shell, World, free_port, output, until  # noqa: E402
+from world import LONG, NEWEST, ROOT, Process, Shell, World, free_port, native_options, output, until  # noqa: E402
 
 __all__ = ["KIND", "LONG", "ROOT", "SEED", "Database", "await_decisions", "query", "run_clients", "treaty", "world"]
 
@@ -39,7 +39,8 @@ class Database:
             self.admin(";\n".join(["SET ROLE shop", *schema, "RESET ROLE", "ANALYZE"]))
             self.url = f"postgresql+psycopg://shop@{urlsplit(server).netloc.partition('@')[2]}/{name}"
             env, cli = {"PATH": world.build + "/bin" + os.pathsep + os.environ["PATH"]}, world.build + "/bin/treaty"
-            output(cli, "at", "install", self.admin.url, "--grant", "agent", "--service-role", "shop", env=env)
+            options = "--grant", "agent", "--service-role", "shop", *native_options(cli)
+            output(cli, "at", "install", self.admin.url, *options, env=env)
             url = self.admin.url.replace("treaty@", "agent@")
             agent = Process([cli, "agent", "--database", url, "--coordinator", world.tc.address], log, env).start()
             until("the agent is ready", lambda: "agent ready" in agent.log_text())

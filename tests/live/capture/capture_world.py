@@ -9,6 +9,7 @@
 The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
 With managed=True the admin is no superuser either, so it cannot set session_replication_role.
 An install has the level of level.py, and makes the reads of `app` wait unless that file says no.
+With CAPTURE_NATIVE=yes it has the extension, unless its own options decide that.
 """
 
 import itertools
@@ -24,12 +25,14 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import Process, check, check_equal, fetch, free_port, output, select_cases, until  # noqa: E402
-from level import INSTALL_OPTIONS, LEVEL, OFFSET, READS_WAIT, at_least, environ_at, has_level  # noqa: E402
+from level import INSTALL_OPTIONS, LEVEL, NATIVE, OFFSET, READS_WAIT, at_least, environ_at, has_level, native_options  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [
     "ENVIRONMENT",
     "INSTALL_OPTIONS",
+    "NATIVE",
+    "NATIVE_OPTIONS",
     "OFFSET",
     "READS_WAIT",
     "Agent",
@@ -50,6 +53,7 @@ __all__ = [
 ]
 
 ENVIRONMENT = {**environ_at(), "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
+NATIVE_OPTIONS = native_options(sys.argv[3])
 threads = ThreadPoolExecutor(32)
 
 
@@ -157,6 +161,8 @@ class Database:
 
     def install(self, *options, compat=LEVEL, reads_wait=READS_WAIT):
         argv = ["at", "install", self.admin_dsn, "--grant", "app", *["--wait-reads"] * reads_wait, *options]
+        if not any("-native" in option for option in options):
+            argv += NATIVE_OPTIONS
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
         self.root.sql("ALTER ROLE managed SUPERUSER")
         said = output(self.w.tc.program, *argv, env=environ_at(compat))

@@ -14,7 +14,18 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from capture_world import INSTALL_OPTIONS, READS_WAIT, Database, Session, check, check_equal, main, output, until
+from capture_world import (
+    INSTALL_OPTIONS,
+    NATIVE_OPTIONS,
+    READS_WAIT,
+    Database,
+    Session,
+    check,
+    check_equal,
+    main,
+    output,
+    until,
+)
 from fixture import Process, Treatyd, free_port
 from proxy_world import Proxy, with_port
 
@@ -733,7 +744,7 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
 
 
 def test_the_printed_script_installs_and_can_be_repeated(w):
-    script = w.tc.good("at", "install", "--sql", "--grant", "app", *INSTALL_OPTIONS)
+    script = w.tc.good("at", "install", "--sql", "--grant", "app", *INSTALL_OPTIONS, *NATIVE_OPTIONS)
     for options in (("-1",), ()):
         db = w.database(SCHEMA, install=False, serve=False)
         before = rows(db)

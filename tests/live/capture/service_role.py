@@ -9,6 +9,7 @@ usage: service_role.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME
 import json
 
 from capture_world import (
+    NATIVE_OPTIONS,
     Agent,
     CaptureWorld,
     Database,
@@ -42,7 +43,7 @@ def set_up(w: CaptureWorld) -> tuple[Database, Library]:
     """The database's DSN is the agent's."""
     w.root.attempt("CREATE ROLE shop LOGIN; CREATE ROLE treaty_agent LOGIN")
     db = w.database(SCHEMA, install=False, serve=False)
-    w.tc.good("at", "install", db.admin_dsn, "--grant", "treaty_agent", "--service-role", "shop")
+    w.tc.good("at", "install", db.admin_dsn, "--grant", "treaty_agent", "--service-role", "shop", *NATIVE_OPTIONS)
     db.dsn = w.dsn_of("treaty_agent", db.name)
     return db, Library(db, w.dsn_of("shop", db.name), level="0.9")
 

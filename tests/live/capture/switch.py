@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from capture_world import INSTALL_OPTIONS, READS_WAIT, check, check_equal, main, until
+from capture_world import INSTALL_OPTIONS, NATIVE_OPTIONS, READS_WAIT, check, check_equal, main, until
 from fixture import Process
 from load import COMMITTED, ROLLED_BACK, Coordinator, Link, Workers
 
@@ -31,7 +31,7 @@ SEATA_UNDO_LOG = """
 
 def start(db, verb, *options):
     """`treaty at install` or `treaty at uninstall`, in the background."""
-    setup = ["--grant", "app", *INSTALL_OPTIONS] if verb == "install" else []
+    setup = ["--grant", "app", *INSTALL_OPTIONS, *NATIVE_OPTIONS] if verb == "install" else []
     return Process(
         [db.w.tc.program, "at", verb, db.admin_dsn, *setup, *options], f"{db.w.folder}/{db.name}-{verb}.log"
     ).start()

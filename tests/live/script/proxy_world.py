@@ -19,7 +19,7 @@ import urllib.error
 from urllib.parse import urlsplit
 
 from fixture import World, check, free_port, opener, until
-from level import INSTALL_OPTIONS, READS_WAIT, environ_at
+from level import INSTALL_OPTIONS, READS_WAIT, environ_at, native_options
 
 KINDS = ("postgresql", "mysql")
 
@@ -159,7 +159,7 @@ class ProxyWorld:
 
     def install_capture(self, admin_dsn, role, *options):
         """Installs it as the manual says, for a service that connects as `role`."""
-        self.tc.good("at", "install", admin_dsn, *INSTALL_OPTIONS, *options)
+        self.tc.good("at", "install", admin_dsn, *INSTALL_OPTIONS, *native_options(self.tc.program), *options)
         if READS_WAIT:
             name = urlsplit(admin_dsn).path[1:]
             self.sql(admin_dsn, f"ALTER ROLE {role} IN DATABASE {name} SET treaty.reads = 'wait'")

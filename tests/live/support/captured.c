@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <libpq-fe.h>
+#include <limits.h>
 #include <regex.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -78,12 +79,37 @@ static bool create_undo_table(const char *dsn)
 	return created;
 }
 
+/* The library's copy lies beside the data folder, and so is removed with the server. */
+static bool install_native(const char *admin_dsn)
+{
+	PGconn *conn = PQconnectdb(admin_dsn);
+	PGresult *r = PQexec(conn, "SHOW data_directory");
+	char command[2 * PATH_MAX], option[PATH_MAX] = "--native-library=";
+	char *path = option + strlen(option);
+	FILE *printed;
+	bool copied;
+
+	REQUIRE(PQntuples(r) == 1);
+	(void)snprintf(command, sizeof command, "'%s' library '%s/..' '%s'",
+		       TREATY_SERVERS, PQgetvalue(r, 0, 0), BUILD_FOLDER);
+	PQclear(r);
+	PQfinish(conn);
+	printed = popen(command, "r");
+	REQUIRE(printed);
+	copied = fgets(path, (int)(option + sizeof option - path), printed);
+	path[strcspn(path, "\n")] = '\0';
+	return pclose(printed) == 0 && copied &&
+	       run_cli("at", "install", admin_dsn, option);
+}
+
 static bool install_as(const char *admin_dsn)
 {
 	static const char set_reads[] =
 		"DO $$ BEGIN EXECUTE format('ALTER ROLE treaty IN DATABASE %I "
 		"SET treaty.reads = wait', current_database()); END $$";
 
+	if (level_is_native() && !install_native(admin_dsn))
+		return false;
 	if (!level_reads_wait())
 		return run_cli("at", "install", admin_dsn, NULL);
 	return run_cli("at", "install", admin_dsn, "--wait-reads") &&

@@ -54,13 +54,19 @@ bool level_reads_wait(void)
 	return strcmp(variable_or("READS", "wait"), "wait") == 0;
 }
 
+bool level_is_native(void)
+{
+	return strcmp(variable_or("CAPTURE_NATIVE", ""), "yes") == 0;
+}
+
 const char *level_variables(void)
 {
-	static char text[40];
+	static char text[60];
 	const char *level = variable_or("LEVEL", "");
 
-	(void)snprintf(text, sizeof text, "%s%s%s%s", *level ? "LEVEL=" : "",
+	(void)snprintf(text, sizeof text, "%s%s%s%s%s", *level ? "LEVEL=" : "",
 		       level, *level ? " " : "",
-		       level_reads_wait() ? "" : "READS=undecided ");
+		       level_reads_wait() ? "" : "READS=undecided ",
+		       level_is_native() ? "CAPTURE_NATIVE=yes " : "");
 	return text;
 }

@@ -3,7 +3,7 @@
 
 /*
  * The setup that the tests run on: the newest TREATY_COMPAT, with reads that wait.
- * LEVEL and READS select another one, as in tests/live/script/level.py.
+ * LEVEL, READS and CAPTURE_NATIVE select another one, as in tests/live/script/level.py.
  */
 
 #include <stdbool.h>
@@ -19,6 +19,7 @@ void level_set(const char *level);
 bool level_has(const char *since);
 
 bool level_reads_wait(void);
+bool level_is_native(void);
 
 /* The variables that repeat this run's setup, each with a space after it; "" by default. */
 const char *level_variables(void);

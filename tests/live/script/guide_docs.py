@@ -27,6 +27,7 @@ def main(source, build, page, compiler, *flags):
             "PIP_CONSTRAINT": f"{source}/tests/clients/python/requirements.txt {source}/clients/python/tests/requirements.txt",
             "PIP_DISABLE_PIP_VERSION_CHECK": "1",
             "PIP_COMPILE": "0",
+            "PYTHONDONTWRITEBYTECODE": "",  # four processes import the same libraries
             "MAVEN_OPTS": "-XX:TieredStopAtLevel=1 -Djansi.noreset=true",
         }
         return doc_page.check_with_servers(source, build, page, 17, variables, guide=True)

@@ -18,6 +18,7 @@ import psycopg
 import sqlalchemy
 from package_test import Case, Failure
 from sqlalchemy import JSON, ForeignKey, select, text
+from sqlalchemy.engine.result import IteratorResult, SimpleResultMetaData
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, joinedload, mapped_column, relationship, selectinload
@@ -338,6 +339,59 @@ class StaleChanges(WithBuyer):
             else:
                 await request.retry(partial(request.run, pay))
             self.assertEqual((how, runs, stored("balance")), (how, [1], 100 if is_undone else 1070))
+
+    @with_each_session
+    async def test_each_kind_of_merge_checks_the_objects_to_which_it_cascades(self, new_request: Any) -> None:
+        def frozen(card: Card) -> Any:
+            return IteratorResult(SimpleResultMetaData(["Card"]), iter([(card,)])).freeze()
+
+        merges: dict[str, Callable[[Session, Card], object]] = {
+            "cascade": lambda s, card: s.merge(instance=card),
+            "from a new object": lambda s, card: s.merge(Card(id=2, points=0, buyer=card.buyer)),
+            "frozen": lambda s, card: sqlalchemy.orm.merge_frozen_result(s, select(Card), frozen(card)),
+        }
+        if hasattr(Session, "merge_all"):
+            merges["all"] = lambda s, card: getattr(s, "merge_all")(each for each in [card])  # noqa: B009
+        else:
+            merges["legacy"] = lambda s, card: s.query(Card).merge_result(each for each in [card])
+        for (how, merge), is_undone in product(merges.items(), (True, False)):
+            request = new_request()
+            user = await self.stale_login(request, treaty.rollback if is_undone else treaty.commit)
+            card = await request.run(lambda _, user=user: (user.cards[0], user.cards[0].buyer)[0])
+            await request.run(Session.close)
+            user.discount = 7
+            work = partial(request.run, lambda s, merge=merge, card=card: (merge(s, card), s.commit()))
+            if is_undone:
+                with self.assertRaisesRegex(treaty.Conflict, "Buyer 1, .* differs in balance", msg=how):
+                    await request.retry(work)
+            else:
+                await request.retry(work)
+            expected = (100, False) if is_undone else (1100, True)
+            self.assertEqual((how, stored("balance"), stored("discount") == 7), (how, *expected))
+
+    @with_each_session
+    async def test_values_that_a_merge_copies_without_loading_are_checked(self, new_request: Any) -> None:
+        def pay(session: Session, user: Buyer) -> None:
+            current = session.get_one(Buyer, 1)
+            session.merge(user.cards[0], load=False)
+            current.balance -= 30
+            session.commit()
+
+        request = new_request()
+        user = await self.stale_login(request)
+        await request.run(lambda _: user.cards[0].buyer)
+        await request.run(Session.close)
+        with self.assertRaisesRegex(treaty.Conflict, "Buyer 1, .* differs in balance"):
+            await request.retry(partial(request.run, partial(pay, user=user)), attempts=1)
+        self.assertEqual(stored("balance"), 100)
+
+    @with_each_session
+    async def test_a_delete_that_cascades_to_an_old_object_is_repeated(self, new_request: Any) -> None:
+        request = new_request()
+        user = await request.login()
+        admin("UPDATE card SET points = points + 1")
+        await request.retry(partial(request.run, lambda s: (s.delete(user), s.commit())), attempts=2)
+        self.assertEqual((stored("count(*)"), int(admin("SELECT count(*) FROM card")[0][0])), (0, 0))
 
     @with_each_session
     async def test_a_block_that_reads_again_or_leaves_the_row_alone_runs_once(self, new_request: Any) -> None:

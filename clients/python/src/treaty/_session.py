@@ -4,7 +4,7 @@ A block does not commit while such a change is unflushed, and no flush stores it
 Nor does a barrier commit while a session on its connection has one.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache, partial, wraps
 from typing import Any
@@ -21,7 +21,6 @@ hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its 
 _KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
 # The changed sessions of each barrier's connection. A handler's session would be freed when it returns.
 _barrier_sessions: dict[object, set[Session]] = {}
-before_change: list[Callable[[Session | None, InstanceState[Any]], None]] = []  # for an object about to change
 
 
 @contextmanager
@@ -108,17 +107,12 @@ def install() -> None:
 
     @wraps(modified)
     def on_modified(state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
-        if state.session_id or state.key:
-            for listener in before_change:
-                listener(state.session, state)
         modified(state, *args, **kwargs)
         if state.session_id:
             _note_change(state.session, state)
 
     @wraps(delete)
     def on_delete(session: Session, state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
-        for listener in before_change:
-            listener(session, state)
         delete(session, state, *args, **kwargs)
         _note_change(session, state)
 

@@ -9,13 +9,20 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import cache, partial, wraps
+from functools import cache, partial
 from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary, ref
 
 from sqlalchemy import Connection, Transaction, event, inspect
-from sqlalchemy.orm import Mapper, QueryContext, Session, SessionTransaction, SessionTransactionOrigin
+from sqlalchemy.orm import (
+    Mapper,
+    QueryableAttribute,
+    QueryContext,
+    Session,
+    SessionTransaction,
+    SessionTransactionOrigin,
+)
 from sqlalchemy.util.concurrency import in_greenlet
 
 from .. import _raw, _session
@@ -23,7 +30,7 @@ from .._context import Binding, current_binding, log
 from .._coordinator import in_test_mode
 from .._errors import Conflict, is_refusal
 from .._hook import attempts
-from .._hook.private import require_call
+from . import calls
 from .objects import EarlierObjects, State
 from .owner import Owner, watch_requests
 from .stale import StaleCheck
@@ -361,6 +368,11 @@ def _before_change(session: Session | None, state: State) -> None:
             use.objects.note_change(state)
 
 
+def _on_attribute_change(state: State, *details: object) -> None:
+    if _running and (state.session_id or state.key):
+        _before_change(state.session, state)
+
+
 def _before_attach(session: Session, state: State) -> None:
     if not (attempt := _current_attempt()):
         return
@@ -376,31 +388,26 @@ def _before_attach(session: Session, state: State) -> None:
 
 def _before_write(mapper: object, connection: Connection, state: State, *, deletes: bool) -> None:
     if (attempt := _current_attempt()) and connection.dialect in _session.hooked:
+        if deletes and state.session:  # it may be an orphan, or a cascade's
+            attempt.use(state.session).objects.note_change(state)
         attempt.stale.before_write(connection, state, deletes)
 
 
-def _watch_merges() -> None:
-    """No event reports a merge, or the objects to which it cascades."""
-    require_call("SQLAlchemy", Session, "merge", "_merge")
-    merge = Session._merge
-
-    @wraps(merge)
-    def on_merge(session: Session, source: State, *args: Any, **options: Any) -> Any:
-        attempt = _current_attempt()
-        if not attempt or not source.key or source.session is session or not _session.is_hooked(session, source):
-            return merge(session, source, *args, **options)
-        if not options["load"]:  # the copied values count as loaded
-            merged = merge(session, source, *args, **options)
-            attempt.stale.forget(inspect(merged))
-            return merged
-        try:
+@contextmanager
+def _merging(session: Session, sources: list[State], load: bool) -> Iterator[None]:
+    attempt = _current_attempt()
+    assert attempt
+    sources = [source for source in sources if _session.is_hooked(session, source)]
+    try:
+        for source in sources if load else ():
             attempt.stale.before_merge(session.connection({"mapper": source.mapper, "instance": source.obj()}), source)
-        except Conflict:
-            attempt.lost_change = _STALE_MERGE
-            raise
-        return merge(session, source, *args, **options)
-
-    Session._merge = on_merge  # type: ignore[method-assign,assignment]
+    except Conflict:
+        attempt.lost_change = _STALE_MERGE
+        raise
+    yield
+    for source in () if load else sources:  # the copied values count as loaded
+        if source.key and source.key in session.identity_map:
+            attempt.stale.forget(inspect(session.identity_map[source.key]))
 
 
 def _on_load(state: State, context: QueryContext | None, keys: Iterable[str] | None = None) -> None:
@@ -428,6 +435,8 @@ def install() -> None:
     event.listen(Mapper, "load", _on_load, raw=True)
     event.listen(Mapper, "before_update", partial(_before_write, deletes=False), raw=True)
     event.listen(Mapper, "before_delete", partial(_before_write, deletes=True), raw=True)
-    _watch_merges()
-    _session.before_change.append(_before_change)
+    for name in "set", "append", "remove", "bulk_replace", "modified":
+        event.listen(QueryableAttribute, name, _on_attribute_change, raw=True)
+    calls.watch_deletes(_current_attempt, _before_change)
+    calls.watch_merges(_current_attempt, _merging)
     attempts.factories.append(_Attempt)

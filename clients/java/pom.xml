@@ -55,7 +55,7 @@
         <configuration>
           <doclint>none</doclint> <!-- the lint suite checks the comments -->
           <detectOfflineLinks>false</detectOfflineLinks>
-          <excludePackageNames>treaty.internal:treaty.jdbc:treaty.spring.internal</excludePackageNames>
+          <excludePackageNames>treaty.internal:treaty.jdbc:treaty.spring.internal:treaty.spring.internal.jpa</excludePackageNames>
           <additionalJOption>-J-XX:TieredStopAtLevel=1</additionalJOption>
         </configuration>
         <executions><execution><goals><goal>jar</goal></goals></execution></executions>

@@ -9,6 +9,7 @@
   <properties>
     <boot.version>3.5.16</boot.version>
     <cloud.version>2025.0.0</cloud.version>
+    <eclipselink.version>4.0.9</eclipselink.version>
   </properties>
 
   <dependencyManagement>
@@ -42,6 +43,7 @@
     <dependency><groupId>org.springframework.data</groupId><artifactId>spring-data-jdbc</artifactId></dependency>
     <dependency><groupId>com.baomidou</groupId><artifactId>mybatis-plus-core</artifactId><version>3.5.18</version></dependency>
     <dependency><groupId>org.mybatis</groupId><artifactId>mybatis</artifactId><version>3.5.19</version></dependency>
+    <dependency><groupId>org.eclipse.persistence</groupId><artifactId>org.eclipse.persistence.jpa</artifactId><version>${eclipselink.version}</version></dependency>
   </dependencies>
 
   <build>
@@ -76,6 +78,7 @@
       <properties>
         <boot.version>4.2.0</boot.version>
         <cloud.version>2026.0.0</cloud.version>
+        <eclipselink.version>5.0.1</eclipselink.version>
       </properties>
       <dependencies>
         <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-restclient</artifactId></dependency>

@@ -5,6 +5,7 @@ import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
 import jakarta.persistence.LockModeType;
 import jakarta.persistence.Table;
+import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.net.URI;
@@ -24,6 +25,7 @@ import java.util.function.BooleanSupplier;
 import java.util.stream.IntStream;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.dao.OptimisticLockingFailureException;
@@ -60,6 +62,9 @@ public final class Checkouts {
 
     /** Whether a request changes its user before the checkout, and leaves that to the next flush. */
     private static volatile boolean notesLogins;
+
+    /** Whether a servlet filter loads the user, ahead of open-in-view. The checkout then saves that detached entity. */
+    private static volatile boolean logsInByFilter;
 
     private final String run = UUID.randomUUID().toString().substring(0, 8);
     private final JdbcTemplate oracle;
@@ -139,6 +144,12 @@ public final class Checkouts {
                 throw new Declined();
             }
         }
+
+        @GlobalTransaction
+        public void save(Buyer buyer) {
+            buyer.lastLogin = System.currentTimeMillis();
+            buyers.save(buyer);
+        }
     }
 
     @EnableAutoConfiguration
@@ -159,10 +170,22 @@ public final class Checkouts {
             registry.addInterceptor(this).order(1); // inside open-in-view
         }
 
+        @Bean
+        Filter login() {
+            return (request, response, chain) -> {
+                if (logsInByFilter) {
+                    request.setAttribute("user", buyers.findById(((HttpServletRequest) request).getHeader("User")).orElseThrow());
+                }
+                chain.doFilter(request, response);
+            };
+        }
+
         @Override
         public boolean preHandle(HttpServletRequest request, HttpServletResponse response, Object handler)
                 throws InterruptedException {
-            request.setAttribute("user", buyers.findById(request.getHeader("User")).orElseThrow());
+            if (!logsInByFilter) {
+                request.setAttribute("user", buyers.findById(request.getHeader("User")).orElseThrow());
+            }
             logins.countDown();
             return logins.await(LIMIT_S, TimeUnit.SECONDS);
         }
@@ -173,6 +196,9 @@ public final class Checkouts {
                 user.lastLogin = System.currentTimeMillis();
             }
             try {
+                if (logsInByFilter) {
+                    shop.save(user);
+                }
                 shop.buy(user.id, product, declined);
             } catch (Declined e) {
                 return ResponseEntity.status(402).body(user.id);
@@ -212,6 +238,9 @@ public final class Checkouts {
             notesLogins = true;
             passed &= check("nor is it flushed with a login's change", () -> new Checkouts(oracle).rolledBackDiscount(treaty, jdbc))
                     & check("15 changed buyers of one product", () -> new Checkouts(oracle).rush(15, 15, 1));
+            logsInByFilter = true;
+            passed &= check("nor saved with a filter's user", () -> new Checkouts(oracle).rolledBackDiscount(treaty, jdbc))
+                    & check("10 buyers from a filter", () -> new Checkouts(oracle).rush(10, 10, 1));
         }
         System.exit(passed ? 0 : 1);
     }

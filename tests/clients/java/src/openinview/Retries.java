@@ -5,6 +5,7 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.LockModeType;
 import jakarta.persistence.OptimisticLockException;
+import jakarta.persistence.RollbackException;
 import jakarta.persistence.Tuple;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
@@ -20,30 +21,44 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 import openinview.Model.Customer;
 import openinview.Model.Region;
 import openinview.Model.Stock;
+import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
+import org.hibernate.LockMode;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
 import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.query.Order;
+import org.hibernate.query.Page;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.ApplicationContext;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.orm.jpa.JpaSystemException;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.support.OpenEntityManagerInViewInterceptor;
+import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletWebRequest;
+import org.springframework.web.context.request.WebRequestInterceptor;
 import service.Pools;
 import treaty.ConflictException;
 import treaty.Treaty;
 import treaty.spring.GlobalTransaction;
-import treaty.spring.internal.HibernateNames;
+import treaty.spring.internal.jpa.HibernateNames;
 
 /**
  * Each public method is a request under open-in-view that loads entities and then runs a block three times. It runs
@@ -58,6 +73,12 @@ public final class Retries {
             "aValueThatTheDatabaseHasRewrittenIsNamedAsACause", "aValueWithoutEqualsIsNotTakenForARivalsChange",
             "aLockingRefreshWorksInEachAttempt");
 
+    /** These also run with HibernateTransactionManager and its own open-in-view. */
+    private static final Set<String> ALSO_NATIVE = Set.of("eachKindOfReadRefreshesAnEntityOfTheRequest",
+            "eachReadOfHibernatesOwnApiRefreshesAnEntity", "changesBeforeInsideAndAfterTheBlockAreSavedOnce",
+            "anArgumentIsNotWrittenWithARolledBackValue", "anEntityThatEqualsItsRowIsWrittenByEachRoute",
+            "aDetachedEntityIsNotSavedWithARolledBackValue");
+
     private String id = UUID.randomUUID().toString();
     private final JdbcTemplate oracle;
     private final JdbcTemplate jdbc;
@@ -67,6 +88,7 @@ public final class Retries {
     private final Treaty treaty;
     private final Application service;
     private final boolean commitsLocally;
+    private final boolean isNative;
 
     @EnableAutoConfiguration
     static class Application {
@@ -76,15 +98,30 @@ public final class Retries {
         }
     }
 
-    private Retries(ApplicationContext context, JdbcTemplate oracle, boolean commitsLocally) {
+    private Retries(ApplicationContext context, JdbcTemplate oracle, boolean commitsLocally, boolean isNative)
+            throws ReflectiveOperationException {
         this.oracle = oracle;
         this.commitsLocally = commitsLocally;
         jdbc = context.getBean(JdbcTemplate.class);
-        entities = context.getBean(EntityManager.class);
-        factory = context.getBean(EntityManagerFactory.class);
-        transactions = context.getBean(TransactionTemplate.class);
+        this.isNative = isNative;
+        if (isNative) {
+            factory = context.getBean(EntityManagerFactory.class).unwrap(SessionFactory.class);
+            entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
+            transactions = new TransactionTemplate((PlatformTransactionManager) nativeManager()
+                    .getConstructor(SessionFactory.class).newInstance(factory));
+        } else {
+            factory = context.getBean(EntityManagerFactory.class);
+            entities = context.getBean(EntityManager.class);
+            transactions = context.getBean(TransactionTemplate.class);
+        }
         treaty = context.getBean(Treaty.class);
         service = context.getBean(Application.class);
+    }
+
+    /** Spring 7 has moved it. */
+    private static Class<?> nativeManager() throws ClassNotFoundException {
+        String old = "org.springframework.orm.hibernate5.HibernateTransactionManager";
+        return Class.forName(ClassUtils.isPresent(old, null) ? old : old.replace("hibernate5", "jpa.hibernate"));
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -109,10 +146,14 @@ public final class Retries {
                 "--spring.main.web-application-type=none", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
             for (Method check : Retries.class.getDeclaredMethods()) {
                 if (check.getModifiers() == Modifier.PUBLIC && isChosen.test(check.getName())) {
-                    passed &= new Retries(context, new JdbcTemplate(oracle), false).request(check);
-                    passed &= new Retries(context, new JdbcTemplate(oracle), true).request(check);
+                    passed &= new Retries(context, new JdbcTemplate(oracle), false, false).request(check);
+                    passed &= new Retries(context, new JdbcTemplate(oracle), true, false).request(check);
+                    if (ALSO_NATIVE.contains(check.getName())) {
+                        passed &= new Retries(context, new JdbcTemplate(oracle), false, true).request(check);
+                    }
                 }
             }
+            passed &= new EclipseLink(context, new JdbcTemplate(oracle)).run(level);
         }
         return passed;
     }
@@ -524,9 +565,85 @@ public final class Retries {
         refuses(OptimisticLockingFailureException.class, () -> customer.points -= 30);
     }
 
-    public void aReferenceIsNotWrittenWithARolledBackValue() {
+    public void aReferenceIsRefreshed() {
         undecidedCustomer();
-        refuses(OptimisticLockingFailureException.class, () -> entities.getReference(Customer.class, id).points -= 30);
+        once(() -> entities.getReference(Customer.class, id).points -= 30);
+        row("customer", "points", -30);
+    }
+
+    @SuppressWarnings({"deprecation", "removal"}) // in Hibernate 7
+    public void eachReadOfHibernatesOwnApiRefreshesAnEntity() {
+        String byId = "FROM Customer WHERE id = ?1";
+        List<Function<Session, Object>> reads = List.of(session -> session.get(Customer.class, id),
+                session -> session.get(Customer.class, id, LockMode.PESSIMISTIC_WRITE),
+                session -> session.byId(Customer.class).with(CacheMode.IGNORE).loadOptional(id).orElseThrow(),
+                session -> session.byMultipleIds(Customer.class).multiLoad(List.of(id)).get(0),
+                session -> session.createQuery(byId, Customer.class).setParameter(1, id).uniqueResultOptional().orElseThrow(),
+                session -> session.createSelectionQuery(byId, Customer.class).setParameter(1, id).getSingleResult(),
+                session -> session.createSelectionQuery(byId, Customer.class).setParameter(1, id)
+                        .getKeyedResultList(Page.first(1).keyedBy(Order.asc(Customer.class, "id"))).getResultList().get(0),
+                session -> {
+                    try (var rows = session.createSelectionQuery(byId, Customer.class).setParameter(1, id).scroll()) {
+                        rows.next();
+                        return rows.get();
+                    }
+                });
+        List<Supplier<Session>> sessions = List.of(() -> entities.unwrap(Session.class), () -> (Session) entities.getDelegate());
+        int points = 0;
+        for (Supplier<Session> session : sessions) {
+            for (Function<Session, Object> read : reads) {
+                customer();
+                int current = ++points;
+                oracle.update("UPDATE view_customer SET points = ? WHERE id = ?", current, id);
+                once(() -> same(((Customer) read.apply(session.get())).points, current));
+            }
+        }
+    }
+
+    public void aDetachedEntityIsNotSavedWithARolledBackValue() {
+        for (boolean isReadOnly : List.of(true, false)) {
+            Customer customer = readUndecided("customer SET points = 1000", () -> detachedCustomer(isReadOnly));
+            customer.name = "seen";
+            refuses(OptimisticLockException.class, () -> entities.merge(customer));
+            refuses(OptimisticLockException.class, () -> entities.merge(customer));
+        }
+        Customer cleared = undecidedCustomer();
+        entities.clear();
+        refuses(OptimisticLockException.class, () -> entities.merge(cleared));
+        Method update = ClassUtils.getMethodIfAvailable(Session.class, "update", Object.class);
+        if (update != null) { // before Hibernate 7
+            refuses(OptimisticLockingFailureException.class,
+                    () -> ReflectionUtils.invokeMethod(update, entities.unwrap(Session.class), cleared));
+        }
+    }
+
+    public void aDetachedEntityThatEqualsItsRowIsSavedAgainAndAgain() {
+        Customer customer = detachedCustomer(true);
+        customer.words.add("b");
+        customer.wallet.cents = 5;
+        retry(() -> entities.merge(customer));
+        once(() -> {
+            customer.points++;
+            entities.merge(customer);
+        });
+        Customer savedOutside = detachedCustomer(false);
+        savedOutside.points++;
+        local(() -> entities.merge(savedOutside));
+        once(() -> entities.merge(savedOutside).points++);
+        row("customer", "points, cents, words", 3, 5, "a+b");
+        var built = new Region(); // as from a request's body
+        built.id = id;
+        built.sales = 9;
+        once(() -> entities.merge(built));
+        row("region", "sales", 9);
+    }
+
+    /** Loads it as a servlet filter does. Spring Data's findById() is read-only there. */
+    private Customer detachedCustomer(boolean isReadOnly) {
+        try (EntityManager own = factory.createEntityManager()) {
+            own.unwrap(Session.class).setDefaultReadOnly(isReadOnly);
+            return own.find(Customer.class, id);
+        }
     }
 
     public void aMergeWritesNoRolledBackValue() {
@@ -632,7 +749,12 @@ public final class Retries {
     }
 
     private void once(Runnable code) {
-        treaty.transaction("once").run(() -> local(code));
+        try {
+            treaty.transaction("once").run(() -> local(code));
+        } catch (RollbackException | JpaSystemException e) { // HibernateTransactionManager does not translate the cause
+            throw isNative && NestedExceptionUtils.getRootCause(e) instanceof OptimisticLockException cause
+                    ? new OptimisticLockingFailureException(cause.getMessage()) : e;
+        }
     }
 
     /** Runs the code in three attempts. A rival commits the statements before the last one. */
@@ -669,12 +791,21 @@ public final class Retries {
         };
     }
 
-    private boolean request(Method check) throws IllegalAccessException {
+    private boolean request(Method check) throws Exception {
         local(this::insertRows);
-        var openInView = new OpenEntityManagerInViewInterceptor();
-        openInView.setEntityManagerFactory(factory);
+        WebRequestInterceptor openInView;
+        String own = "org.springframework.orm.hibernate5.support.OpenSessionInViewInterceptor"; // Spring 7 has only JPA's
+        if (isNative && ClassUtils.isPresent(own, null)) {
+            openInView = (WebRequestInterceptor) Class.forName(own).getConstructor().newInstance();
+            new DirectFieldAccessor(openInView).setPropertyValue("sessionFactory", factory);
+        } else {
+            var ofJpa = new OpenEntityManagerInViewInterceptor();
+            ofJpa.setEntityManagerFactory(factory);
+            openInView = ofJpa;
+        }
         var request = new ServletWebRequest(new MockHttpServletRequest());
-        String name = check.getName() + (commitsLocally ? ", after a local commit" : "");
+        String name = check.getName() + (commitsLocally ? ", after a local commit" : "") + (isNative ? ", natively" : "");
+        RequestContextHolder.setRequestAttributes(request);
         openInView.preHandle(request);
         try {
             check.invoke(this);
@@ -686,6 +817,7 @@ public final class Retries {
             return false;
         } finally {
             openInView.afterCompletion(request, null);
+            RequestContextHolder.resetRequestAttributes();
         }
     }
 
@@ -722,7 +854,7 @@ public final class Retries {
         return oracle.queryForObject("SELECT count(*) FROM view_" + table + " WHERE customer_id = ?", Integer.class, id);
     }
 
-    private static void fails(Class<?> type, String text, Runnable code) {
+    static void fails(Class<?> type, String text, Runnable code) {
         try {
             code.run();
         } catch (RuntimeException e) {
@@ -734,7 +866,7 @@ public final class Retries {
         throw new AssertionError("expected " + type.getName());
     }
 
-    private static void same(Object got, Object expected) {
+    static void same(Object got, Object expected) {
         if (!Objects.equals(got, expected)) {
             throw new AssertionError("got " + got + ", expected " + expected);
         }

@@ -10,11 +10,12 @@ import org.springframework.web.context.request.ServletRequestAttributes;
 import treaty.Computation;
 import treaty.Framework;
 import treaty.spring.internal.CommittedTransactions;
-import treaty.spring.internal.HibernateConnections;
-import treaty.spring.internal.HibernateNames;
-import treaty.spring.internal.HibernateSnapshot;
-import treaty.spring.internal.RequestSessions;
 import treaty.spring.internal.Synchronizations;
+import treaty.spring.internal.jpa.HibernateConnections;
+import treaty.spring.internal.jpa.HibernateNames;
+import treaty.spring.internal.jpa.HibernateSnapshot;
+import treaty.spring.internal.jpa.OtherProviders;
+import treaty.spring.internal.jpa.RequestSessions;
 
 /** Keeps Spring's local transactions and persistence contexts from outliving a block. */
 final class SpringFramework implements Framework {
@@ -26,6 +27,11 @@ final class SpringFramework implements Framework {
 
     /** Replaces the snapshots if Hibernate lacks a name that they need. Otherwise it is null. */
     private final Snapshot unsupported = HAS_HIBERNATE ? HibernateNames.probe(getClass().getClassLoader()) : null;
+    private final boolean refreshesEntities;
+
+    SpringFramework(boolean refreshesEntities) {
+        this.refreshesEntities = refreshesEntities;
+    }
 
     @Override
     public <T, E extends Throwable> T aroundBlock(Computation<T, E> block) throws E {
@@ -54,7 +60,10 @@ final class SpringFramework implements Framework {
 
     @Override
     public <T, E extends Throwable> T aroundAttempt(Computation<T, E> attempt) throws E {
-        if (!HAS_HIBERNATE || !Jpa.isBound()) {
+        if (HAS_JPA) {
+            OtherProviders.refreshEntities();
+        }
+        if (!HAS_HIBERNATE) {
             return attempt.call();
         }
         HibernateConnections.releaseQuietly(); // the attempt may need a connection of its own, or call a service that does
@@ -85,7 +94,8 @@ final class SpringFramework implements Framework {
         if (unsupported != null) {
             return Jpa.isBound() ? unsupported : Snapshot.EMPTY;
         }
-        return HAS_HIBERNATE ? HibernateSnapshot.take(arguments) : Snapshot.EMPTY;
+        Snapshot snapshot = HAS_HIBERNATE ? HibernateSnapshot.take(arguments) : Snapshot.EMPTY;
+        return HAS_JPA && refreshesEntities ? OtherProviders.refusingChanges(snapshot) : snapshot;
     }
 
     private static final class Servlets {

@@ -2,6 +2,7 @@ package treaty.spring;
 
 import static treaty.spring.TreatyProperties.path;
 
+import jakarta.persistence.EntityManagerFactory;
 import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
@@ -9,6 +10,7 @@ import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -33,6 +35,7 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
 import treaty.Barrier;
 import treaty.Once;
 import treaty.Treaty;
+import treaty.internal.Behaviour;
 import treaty.internal.Tls;
 import treaty.spring.internal.AdvicePostProcessor;
 import treaty.spring.internal.AnnotationAdvice;
@@ -46,6 +49,8 @@ import treaty.spring.internal.ScheduledJobs;
 import treaty.spring.internal.Synchronizations;
 import treaty.spring.internal.ThreadSetup;
 import treaty.spring.internal.UnlistedNames;
+import treaty.spring.internal.jpa.HibernateNames;
+import treaty.spring.internal.jpa.RequestSessions;
 
 /** Configures the client, the annotations, and the hooks for DataSources, executors, routes and HTTP clients. */
 @AutoConfiguration
@@ -65,7 +70,8 @@ public class TreatyAutoConfiguration {
                 .retryTime(properties.retryTime()).outside(properties.outside()).compat(properties.compat())
                 .noReceipts(Binder.get(environment).bind("treaty.no-receipts", Bindable.listOf(String.class)).orElse(null))
                 .declines(declines(environment)).application(environment.getProperty("spring.application.name"))
-                .json(new JacksonMapper(beans)).framework(new SpringFramework()).build();
+                .json(new JacksonMapper(beans))
+                .framework(new SpringFramework(Levels.of(environment).has(Behaviour.REFRESHES_LOADED_ENTITIES))).build();
     }
 
     private static List<Class<? extends Exception>> declines(Environment environment) {
@@ -153,6 +159,21 @@ public class TreatyAutoConfiguration {
     @Bean
     VersionCheck treatyVersionCheck(ListableBeanFactory beans, TreatyProperties properties) {
         return new VersionCheck(beans, properties);
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = {"org.hibernate.Session", "org.springframework.orm.jpa.EntityManagerHolder"})
+    static class HibernateLoads {
+        @Bean
+        static SmartInitializingSingleton treatyHibernateLoads(ObjectProvider<EntityManagerFactory> factories,
+                Environment environment) {
+            return () -> {
+                if (Levels.of(environment).has(Behaviour.REFRESHES_LOADED_ENTITIES)
+                        && HibernateNames.missing(HibernateLoads.class.getClassLoader()).isEmpty()) {
+                    factories.forEach(RequestSessions::listenTo);
+                }
+            };
+        }
     }
 
     @Configuration(proxyBeanMethods = false)

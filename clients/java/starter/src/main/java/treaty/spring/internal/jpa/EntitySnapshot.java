@@ -1,4 +1,4 @@
-package treaty.spring.internal;
+package treaty.spring.internal.jpa;
 
 import java.math.BigDecimal;
 import java.math.RoundingMode;

@@ -1,4 +1,4 @@
-package treaty.spring.internal;
+package treaty.spring.internal.jpa;
 
 import java.lang.System.Logger.Level;
 import java.util.List;
@@ -25,6 +25,7 @@ public final class HibernateNames {
             "event.spi.EventEngine getListenerRegistry/0",
             "event.spi.PreUpdateEvent getEntity/0 getState/0",
             "event.spi.PreDeleteEvent getEntity/0",
+            "event.spi.PostLoadEvent getSession/0 getEntity/0 getPersister/0",
             "event.spi.MergeEvent getSession/0 getOriginal/0",
             "Session byMultipleIds/1");
 
@@ -32,8 +33,7 @@ public final class HibernateNames {
 
     /** Returns null if all exist. Otherwise it warns, and returns a snapshot that refuses each retry. */
     public static Framework.Snapshot probe(ClassLoader loader) {
-        List<String> missing = NAMES.stream().map(line -> line.split(" ")).flatMap(words -> Stream.of(words).skip(1)
-                .filter(member -> !has(loader, words[0], member)).map(member -> words[0] + "." + member)).toList();
+        List<String> missing = missing(loader);
         if (missing.isEmpty()) {
             return null;
         }
@@ -47,6 +47,11 @@ public final class HibernateNames {
                 throw new IllegalStateException(Treaty.xid() + why);
             }
         };
+    }
+
+    public static List<String> missing(ClassLoader loader) {
+        return NAMES.stream().map(line -> line.split(" ")).flatMap(words -> Stream.of(words).skip(1)
+                .filter(member -> !has(loader, words[0], member)).map(member -> words[0] + "." + member)).toList();
     }
 
     private static boolean has(ClassLoader loader, String name, String member) {

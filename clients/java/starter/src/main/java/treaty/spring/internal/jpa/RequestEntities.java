@@ -1,4 +1,4 @@
-package treaty.spring.internal;
+package treaty.spring.internal.jpa;
 
 import jakarta.persistence.LockModeType;
 import jakarta.persistence.OptimisticLockException;
@@ -12,6 +12,7 @@ import java.util.Deque;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.stream.IntStream;
 import org.hibernate.CacheMode;
@@ -75,6 +76,10 @@ final class RequestEntities {
         return unlocked.isEmpty();
     }
 
+    Map<Object, EntityEntry> entries() {
+        return entries;
+    }
+
     SessionFactoryImplementor factory() {
         return session.getFactory();
     }
@@ -118,29 +123,42 @@ final class RequestEntities {
         Type[] types = mapping.getPropertyTypes();
         boolean isWholeRow = values == null || !mapping.getMappedClass().isAnnotationPresent(DynamicUpdate.class);
         BitSet own = written.computeIfAbsent(entity, each -> new BitSet());
-        int[] columns = IntStream.of(EntitySnapshot.fieldsOf(mapping, entity))
-                .filter(i -> !own.get(i) && mapping.getPropertyUpdateability()[i] && !mapping.getPropertyLaziness()[i])
-                .filter(i -> !types[i].isCollectionType() && (isWholeRow || types[i].isDirty(known[i], values[i], writer)))
-                .toArray();
+        int[] columns = updatableColumns(mapping, entity)
+                .filter(i -> !own.get(i) && (isWholeRow || types[i].isDirty(known[i], values[i], writer))).toArray();
         if (columns.length == 0) {
             return;
         }
+        String why = compareForWrite(writer, entity, entry, known, columns);
+        if (why != null) {
+            throw new OptimisticLockException(explain(entity, why));
+        }
+        IntStream.of(columns).forEach(own::set);
+    }
+
+    /** Says how the row differs from the known values of those columns, or returns null. */
+    static String compareForWrite(SessionImplementor writer, Object entity, EntityEntry entry, Object[] known, int[] columns) {
+        EntityPersister mapping = entry.getPersister();
         // The lock waits for an undecided rival, and keeps the row as it is until the write.
         LockModeType lock = writer.isTransactionInProgress() ? LockModeType.PESSIMISTIC_WRITE : LockModeType.NONE;
         try (Session reader = openReader(writer, lock)) {
             Object copy = Hibernate.unproxy(reader.find(mapping.getMappedClass(), entry.getId(), lock));
             if (copy == null) {
-                throw new OptimisticLockException(explain(entity, "its row has been deleted or rolled back"));
+                return "its row has been deleted or rolled back";
             }
             for (int i : columns) {
-                if (EntitySnapshot.isStale(factory(), types[i], known[i], mapping.getValue(copy, i))) {
-                    throw new OptimisticLockException(explain(entity, "the transaction would write it with the old "
-                            + entity.getClass().getSimpleName() + "." + mapping.getPropertyNames()[i] + " (a rival has changed"
-                            + " that or rolled back, or the database has stored another value than this request saved)"));
+                if (EntitySnapshot.isStale(writer.getFactory(), mapping.getPropertyTypes()[i], known[i], mapping.getValue(copy, i))) {
+                    return "the transaction would write it with the old " + entity.getClass().getSimpleName() + "."
+                            + mapping.getPropertyNames()[i] + " (a rival has changed that or rolled back, or the database has"
+                            + " stored another value than this request saved)";
                 }
             }
+            return null;
         }
-        IntStream.of(columns).forEach(own::set);
+    }
+
+    static IntStream updatableColumns(EntityPersister mapping, Object entity) {
+        return IntStream.of(EntitySnapshot.fieldsOf(mapping, entity)).filter(i -> mapping.getPropertyUpdateability()[i]
+                && !mapping.getPropertyLaziness()[i] && !mapping.getPropertyTypes()[i].isCollectionType());
     }
 
     /** Is called when the attempt's code has returned. Throws if it has used an old value, or broken an optimistic lock. */
@@ -200,6 +218,8 @@ final class RequestEntities {
     private static void flatten(Object result, Collection<Object> values) {
         if (result instanceof Tuple tuple) {
             flatten(tuple.toArray(), values);
+        } else if (result instanceof Optional<?> row) {
+            flatten(row.orElse(null), values);
         } else if (result instanceof Object[] columns) {
             for (Object column : columns) {
                 flatten(column, values);

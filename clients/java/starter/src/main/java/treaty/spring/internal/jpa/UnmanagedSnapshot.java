@@ -1,4 +1,4 @@
-package treaty.spring.internal;
+package treaty.spring.internal.jpa;
 
 import java.util.ArrayDeque;
 import java.util.ArrayList;

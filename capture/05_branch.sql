@@ -82,6 +82,12 @@ DECLARE
   number bigint;
   ignored text;
 BEGIN
+  -- The extension starts its hook even if it leaves the rest to this function.
+  IF treaty_at.is_native() THEN
+    IF treaty_at.native(treaty_at.version(), 'enter', xid) IS NOT NULL THEN
+      RETURN;
+    END IF;
+  END IF;
   IF nullif(pg_catalog.current_setting('treaty.xid', true), '') <> xid THEN
     IF treaty_at.has_written() THEN
       RAISE 'refused: the open local transaction has written in the global transaction %;'

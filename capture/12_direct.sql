@@ -113,6 +113,11 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.join(xid text, seal boolean DEFAULT false) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+  IF seal AND treaty_at.is_native() THEN
+    IF treaty_at.native(treaty_at.version(), 'join', xid) IS NOT NULL THEN
+      RETURN NULL;
+    END IF;
+  END IF;
   IF xid IS NULL OR NOT (
        xid = '' AND seal
        OR xid LIKE '_%:_%' AND length(xid) <= 128 AND rtrim(xid, '0123456789') LIKE '%:') THEN
@@ -131,6 +136,9 @@ BEGIN
   -- could fire a trigger of ours earlier. The session keeps the cursor until its next join.
   IF EXISTS (SELECT FROM pg_cursor() WHERE name = 'treaty_at_commit') THEN
     EXECUTE 'CLOSE treaty_at_commit';
+  END IF;
+  IF current_setting('treaty.commit_check', true) = 'callback' THEN
+    PERFORM set_config('treaty.commit_check', 'cursor', true);
   END IF;
   IF xid <> '' THEN
     EXECUTE 'DECLARE treaty_at_commit NO SCROLL CURSOR WITH HOLD'
@@ -161,7 +169,14 @@ CREATE OR REPLACE FUNCTION treaty_at.close_and_describe(me text) RETURNS text LA
 DECLARE
   changes json[];
   change record;
+  body text;
 BEGIN
+  IF treaty_at.is_native() THEN
+    body := treaty_at.native(treaty_at.version(), 'seal', me);
+    IF body IS NOT NULL THEN
+      RETURN nullif(body, '');
+    END IF;
+  END IF;
   FOR change IN
     SELECT * FROM treaty_at.close_branch(me, treaty_at.rows_max(), keys_max => 100, sealed => true)
   LOOP
@@ -177,7 +192,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
   body text := treaty_at.close_and_describe(me);
 BEGIN
-  EXECUTE 'CLOSE treaty_at_commit'; -- so on_commit() does not run
+  IF current_setting('treaty.commit_check', true) IS DISTINCT FROM 'callback' THEN
+    EXECUTE 'CLOSE treaty_at_commit'; -- so on_commit() does not run
+  END IF;
   RETURN body;
 END $$;
 

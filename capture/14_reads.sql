@@ -2,6 +2,8 @@
 --
 -- No trigger fires for a row lock, so the client calls wait_for_locked_rows() after the statement,
 -- before the application sees its rows. The row lock keeps the holder's rollback from finishing.
+--
+-- A query that starts with /* treaty_at */ is capture's own, so the extension's hook lets it pass.
 
 -- The id of the current subtransaction, which the caller must roll back.
 CREATE OR REPLACE FUNCTION treaty_at.subxact_id() RETURNS xid LANGUAGE sql SECURITY DEFINER
@@ -15,9 +17,9 @@ $$;
 CREATE OR REPLACE FUNCTION treaty_at.has_lock(rel regclass, place tid, strength text)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-  read_xmax text := pg_catalog.format('SELECT xmax FROM ONLY %s WHERE ctid = $1', rel);
-  try_lock text := pg_catalog.format('SELECT true FROM ONLY %s WHERE ctid = $1 FOR %s SKIP LOCKED',
-                                     rel, strength);
+  read_xmax text := pg_catalog.format('/* treaty_at */ SELECT xmax FROM ONLY %s WHERE ctid = $1', rel);
+  try_lock text := pg_catalog.format(
+    '/* treaty_at */ SELECT true FROM ONLY %s WHERE ctid = $1 FOR %s SKIP LOCKED', rel, strength);
   xmax_before xid;
   xmax_after xid;
   prober xid;
@@ -74,12 +76,13 @@ DECLARE
 BEGIN
   FOR place IN
     EXECUTE pg_catalog.format(
-      'SELECT ctid FROM ONLY %s WHERE ctid = ANY ($1) AND treaty_at.may_be_locked(xmax, $2)', rel)
+      '/* treaty_at */ SELECT ctid FROM ONLY %s WHERE ctid = ANY ($1) AND treaty_at.may_be_locked(xmax, $2)',
+      rel)
     USING places, (SELECT relminmxid FROM pg_catalog.pg_class WHERE oid = rel)
   LOOP
     CONTINUE WHEN NOT treaty_at.has_locked(rel, place, key_share);
     IF key_share THEN
-      EXECUTE pg_catalog.format('SELECT true FROM ONLY %s WHERE ctid = $1 FOR SHARE', rel)
+      EXECUTE pg_catalog.format('/* treaty_at */ SELECT true FROM ONLY %s WHERE ctid = $1 FOR SHARE', rel)
         INTO is_current USING place;
       IF is_current IS NULL THEN
         RAISE 'an undecided row of % has changed since it was read; roll back and try again', rel
@@ -158,7 +161,7 @@ BEGIN
       LOOP
         IF only_new_keys THEN
           EXECUTE format(
-            'SELECT array_agg(t.ctid) FROM ONLY %s t WHERE t.ctid = ANY ($1) AND (%s) = ANY ($2)',
+            '/* treaty_at */ SELECT array_agg(t.ctid) FROM ONLY %s t WHERE t.ctid = ANY ($1) AND (%s) = ANY ($2)',
             rel, treaty_at.row_lock_sql(rel, 't'))
           INTO suspects USING suspects, treaty_at.rows_with_new_key(holder, rel, key);
         END IF;
@@ -198,19 +201,27 @@ BEGIN
   PERFORM treaty_at.await(treaty_at.current_xid(), holder, rel);
 END $$;
 
--- Call it after a locking read; `key_share` says that the read was FOR KEY SHARE. It runs as the
--- caller, who can see the rows that it has locked where row-level security hides them from the
--- admin.
+-- Call it after a locking read; `key_share` says that the read was FOR KEY SHARE.
 CREATE OR REPLACE FUNCTION treaty_at.wait_for_locked_rows(key_share boolean DEFAULT false)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF treaty_at.is_hooked() THEN
+    RETURN;
+  ELSIF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+    PERFORM treaty_at.keep_locked_rows(key_share);
+  END IF;
+  PERFORM treaty_at.await_locked_holders(key_share);
+END $$;
+
+-- It runs as the caller, who can see the rows that it has locked where row-level security hides them
+-- from the admin.
+CREATE OR REPLACE FUNCTION treaty_at.await_locked_holders(key_share boolean)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   h record;
   holders text[] := '{}';
   tables regclass[] := '{}';
 BEGIN
-  IF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
-    PERFORM treaty_at.keep_locked_rows(key_share);
-  END IF;
   -- A row lock needs a transaction id.
   IF pg_catalog.pg_current_xact_id_if_assigned() IS NULL THEN
     RETURN;

@@ -270,6 +270,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
     WHERE c.relkind IN ('r', 'p', 'f')
       AND entry IN (c.relname || suffix, '*' || suffix, n.nspname || '.' || c.relname || suffix,
                     n.nspname || '.*' || suffix))
+  UNION ALL
+  SELECT false, 'capture runs in PL/pgSQL, because its extension does not serve this database: ' || cause,
+         'install the library of this release and run "treaty at install --native",'
+         ' or run "treaty at install --no-native"'
+  FROM treaty_at.native_problem() cause WHERE cause IS NOT NULL
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.publication_hazards()

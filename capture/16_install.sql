@@ -216,6 +216,11 @@ BEGIN
     treaty_at.epoch, treaty_at.surroundings, treaty_at.compiled_probes_max, treaty_at.arguments_sql,
     treaty_at.plan_of, treaty_at.plan_with_values, treaty_at.disguise_parameters, treaty_at.only_compares,
     treaty_at.finds_nothing, treaty_at.without_case, treaty_at.names_parent_table,
+    treaty_at.find_fitting, treaty_at.await_found, treaty_at.check_read_time,
+    -- The extension does only what the functions above let the caller do.
+    treaty_at.native, treaty_at.is_native, treaty_at.load_native, treaty_at.native_problem,
+    treaty_at.is_hooked, treaty_at.await_for_hook, treaty_at.keep_for_hook, treaty_at.search_for_row,
+    treaty_at.await_locked_holders,
     -- Reports, which show no value of a row.
     treaty_at.state, treaty_at.settings, treaty_at.version, treaty_at.has_agent,
     treaty_at.holders, treaty_at.coverage, treaty_at.problems, treaty_at.agent_problems,

@@ -86,23 +86,17 @@ BEGIN
   RETURN true;
 END $$;
 
--- Probes for one entry of treaty.plans, and waits. Returns the entry, with the probe for next time.
-CREATE OR REPLACE FUNCTION treaty_at.await_fitting(entry jsonb) RETURNS jsonb
-LANGUAGE plpgsql SET jit = off AS $$
+-- Probes for one entry of treaty.plans, under its caller's snapshot. Returns the entry, with the probe for
+-- next time, and in `fitting` any holders, each with a table and a lock.
+CREATE OR REPLACE FUNCTION treaty_at.find_fitting(entry jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET jit = off AS $$
 DECLARE
   by_holder CONSTANT text :=
-    'SELECT pg_catalog.array_agg(holder), pg_catalog.array_agg(rel), pg_catalog.array_agg(lock)'
+    'SELECT pg_catalog.jsonb_agg(pg_catalog.jsonb_build_array(holder, rel, lock))'
     ' FROM (SELECT DISTINCT ON (holder) * FROM (%s) fitting (holder, rel, lock)) h';
   contested oid[] := treaty_at.contested(
     coalesce((entry ->> 'tables')::oid[], treaty_at.tables_of(NULL)));
-  holders text[];
-  tables oid[];
-  locks bigint[];
-  widened text;
-  detail text;
-  hint text;
-  row_name text;
-  ignored boolean;
+  fitting jsonb;
 BEGIN
   IF contested = '{}' THEN
     RETURN entry;
@@ -113,7 +107,7 @@ BEGIN
         'probe', treaty_at.probe_sql(entry -> 'plan', contested));
     END IF;
     IF entry ->> 'probe' IS NOT NULL THEN
-      EXECUTE pg_catalog.format(by_holder, entry ->> 'probe') INTO holders, tables, locks;
+      EXECUTE pg_catalog.format(by_holder, entry ->> 'probe') INTO fitting;
     END IF;
   EXCEPTION
     WHEN transaction_rollback THEN RAISE;
@@ -124,26 +118,63 @@ BEGIN
   IF entry ->> 'probe' IS NULL THEN
     EXECUTE pg_catalog.format(by_holder,
       'SELECT holder, t, lock FROM pg_catalog.unnest($1) t, treaty_at.rival_images(t, NULL)')
-    INTO holders, tables, locks USING contested;
+    INTO fitting USING contested;
   END IF;
-  FOR n IN 1..coalesce(pg_catalog.cardinality(holders), 0) LOOP
+  RETURN CASE WHEN fitting IS NULL THEN entry ELSE entry || pg_catalog.jsonb_build_object('fitting', fitting) END;
+END $$;
+
+-- Waits for the holders in a result of find_fitting().
+CREATE OR REPLACE FUNCTION treaty_at.await_found(entry jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  fitting jsonb := entry -> 'fitting';
+  rel oid;
+  widened text;
+  detail text;
+  hint text;
+  row_name text;
+  ignored boolean;
+BEGIN
+  FOR n IN 0..pg_catalog.jsonb_array_length(fitting) - 1 LOOP
+    rel := fitting -> n ->> 1;
     BEGIN
-      ignored := treaty_at.await_commit(holders[n], tables[n], locks[n]);
+      ignored := treaty_at.await_commit(fitting -> n ->> 0, rel, (fitting -> n ->> 2)::bigint);
     EXCEPTION WHEN serialization_failure OR lock_not_available THEN
       GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
         row_name = CONSTRAINT_NAME;
-      widened := coalesce(treaty_at.widened_by(entry -> 'plan', tables[n]),
+      widened := coalesce(treaty_at.widened_by(entry -> 'plan', rel),
         CASE WHEN entry ->> 'probe' IS NULL THEN 'a condition, such as a cast, has failed on an undecided row' END);
       IF widened IS NULL THEN
         RAISE;
       END IF;
       RAISE '%; the wait on % was widened, because %; add a condition on a key, or if this read may see'
         ' undecided rows, SET LOCAL treaty.reads = ''undecided''', SQLERRM,
-        coalesce(pg_catalog.pg_partition_root(tables[n]), tables[n]), widened
+        coalesce(pg_catalog.pg_partition_root(rel), rel), widened
         USING ERRCODE = SQLSTATE, DETAIL = detail, HINT = hint, CONSTRAINT = row_name;
     END;
   END LOOP;
-  RETURN entry;
+  RETURN true;
+END $$;
+
+-- Probes and waits. Returns the entry, with the probe for next time.
+CREATE OR REPLACE FUNCTION treaty_at.await_fitting(entry jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+  ignored boolean;
+BEGIN
+  entry := treaty_at.find_fitting(entry);
+  ignored := CASE WHEN entry ? 'fitting' THEN treaty_at.await_found(entry) END;
+  RETURN entry - 'fitting';
+END $$;
+
+-- Fails a statement whose snapshot is from `started`, if the former rows since then may be gone.
+CREATE OR REPLACE FUNCTION treaty_at.check_read_time(started timestamptz) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF pg_catalog.clock_timestamp() - treaty_at.former_rows_time() > started AND treaty_at.reads_wait() THEN
+    RAISE 'the statement has run for over %, so a change that it saw may be undone and forgotten;'
+      ' split it, or run it after SET LOCAL treaty.reads = ''undecided''',
+      treaty_at.former_rows_time() USING ERRCODE = 'serialization_failure';
+  END IF;
+  RETURN true;
 END $$;
 
 -- A plan's entry of treaty.plans. A rule makes several plans, whose aliases overlap.
@@ -177,7 +208,9 @@ DECLARE
   seen_at timestamptz;
   may_lock boolean := coalesce(pg_catalog.strpos(plan, '"LockRows"') > 0, true);
 BEGIN
-  IF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
+  IF treaty_at.is_hooked() THEN
+    RETURN treaty_at.reads_wait(); -- after true, an older client compiles the text, which saves its EXPLAIN
+  ELSIF pg_catalog.current_setting('treaty.keeps', true) = 'on' THEN
     PERFORM treaty_at.note_locking(CASE WHEN may_lock AND plan IS NOT NULL
       THEN pg_catalog.jsonb_build_object('plan', plan::jsonb) END, may_lock);
   END IF;
@@ -221,31 +254,35 @@ BEGIN
   IF NOT entry ? 'arguments' THEN
     ignored := treaty_at.reads_wait(); -- fails after --no-wait-reads, which also outdates a compiled probe
   END IF;
-  IF pg_catalog.clock_timestamp() - treaty_at.former_rows_time()
-     > pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8)
-     AND treaty_at.reads_wait() THEN
-    RAISE 'the statement has run for over %, so a change that it saw may be undone and forgotten;'
-      ' split it, or run it after SET LOCAL treaty.reads = ''undecided''',
-      treaty_at.former_rows_time() USING ERRCODE = 'serialization_failure';
-  END IF;
+  ignored := treaty_at.check_read_time(
+    pg_catalog.to_timestamp(pg_catalog.current_setting('treaty.seen_at')::float8));
   ignored := pg_catalog.set_config('treaty.plans', '', true)
           || pg_catalog.set_config('treaty.seen', '', true);
 END $$;
 
 -- An INSERT has no scan, but its constraints look for its primary key and for those of its parents.
--- This is an array of their literals, for the table's trigger.
+-- These are the table's columns for each such key.
+CREATE OR REPLACE FUNCTION treaty_at.sought_keys(rel regclass) RETURNS SETOF name[]
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN QUERY
+  SELECT DISTINCT ARRAY(
+    SELECT a.attname FROM unnest(p.conkey) WITH ORDINALITY k (attnum, n)
+    JOIN pg_attribute a ON a.attrelid = rel
+     AND a.attnum = c.conkey[array_position(coalesce(c.confkey, c.conkey), k.attnum)]
+    ORDER BY k.n)
+  FROM pg_constraint c
+  JOIN pg_constraint p ON p.contype = 'p' AND p.conrelid = coalesce(nullif(c.confrelid, 0), rel)
+  WHERE c.conrelid = rel AND (c.contype = 'p' OR c.confkey @> p.conkey);
+END $$;
+
+-- An array of their literals, for the table's trigger.
 CREATE OR REPLACE FUNCTION treaty_at.sought_keys_sql(rel regclass) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN format('ARRAY[%s]::text[]', array_to_string(ARRAY(
-    SELECT DISTINCT format('treaty_at.image(ROW(%s))', treaty_at.list_sql('NEW', ARRAY(
-      SELECT a.attname FROM unnest(p.conkey) WITH ORDINALITY k (attnum, n)
-      JOIN pg_attribute a ON a.attrelid = rel
-       AND a.attnum = c.conkey[array_position(coalesce(c.confkey, c.conkey), k.attnum)]
-      ORDER BY k.n)))
-    FROM pg_constraint c
-    JOIN pg_constraint p ON p.contype = 'p' AND p.conrelid = coalesce(nullif(c.confrelid, 0), rel)
-    WHERE c.conrelid = rel AND (c.contype = 'p' OR c.confkey @> p.conkey) ORDER BY 1), ', '));
+    SELECT format('treaty_at.image(ROW(%s))', treaty_at.list_sql('NEW', k))
+    FROM treaty_at.sought_keys(rel) k ORDER BY 1), ', '));
 END $$;
 
 -- Waits for the holders that have removed one of those keys, so that the INSERT does not fail for

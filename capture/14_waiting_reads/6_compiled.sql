@@ -56,12 +56,18 @@ END $$;
 CREATE OR REPLACE FUNCTION treaty_at.before_text(compiled text, texts text[]) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-  probe jsonb := compiled;
-  arguments text := treaty_at.arguments_sql(texts);
-  seen pg_snapshot := pg_catalog.pg_current_snapshot();
+  probe jsonb;
+  arguments text;
+  seen pg_snapshot;
   is_clear boolean;
   ignored boolean;
 BEGIN
+  IF treaty_at.is_hooked() THEN
+    RETURN 'clear';
+  END IF;
+  probe := compiled;
+  arguments := treaty_at.arguments_sql(texts);
+  seen := pg_catalog.pg_current_snapshot();
   is_clear := pg_catalog.current_setting('treaty.reads', true) = 'undecided';
   IF is_clear IS NOT TRUE THEN
     is_clear := treaty_at.finds_nothing(probe, arguments);
@@ -91,7 +97,7 @@ DECLARE
   is_clear boolean;
   ignored text := pg_catalog.set_config('treaty.since', pg_catalog.pg_current_snapshot()::text, true);
 BEGIN
-  IF pg_catalog.current_setting('treaty.reads', true) = 'undecided' THEN
+  IF pg_catalog.current_setting('treaty.reads', true) = 'undecided' OR treaty_at.is_hooked() THEN
     RETURN 'clear';
   ELSIF since = '' OR pg_catalog.current_setting('treaty.plans', true) <> '' THEN
     RETURN 'found';

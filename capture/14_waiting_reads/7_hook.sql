@@ -1,0 +1,55 @@
+-- Decides and waits for the extension's hook, once that has found a rival's change (native/reads.c and
+-- native/locks.c). These functions have the rights of the statement.
+
+-- The hook calls this under the statement's snapshot, which is from `started`. It names one of:
+--   plan      the statement, whose probe decides
+--   rel       a table that is read whole
+--   holder    with `rel` and `need`, a change that is known to matter
+-- That snapshot shows each change and each partner that a scan can see, so the probe needs no former rows.
+-- With `has_run`, the statement may have followed newer versions of rows, and gets a second probe.
+CREATE OR REPLACE FUNCTION treaty_at.await_for_hook(plan text, rel oid, holder text, need bigint,
+                                                    has_run boolean, started timestamptz)
+RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  seen text := pg_catalog.pg_current_snapshot();
+  entry jsonb;
+  ignored text;
+BEGIN
+  IF holder IS NULL THEN
+    entry := CASE WHEN plan IS NULL THEN pg_catalog.jsonb_build_object('tables', ARRAY[rel]::text)
+                  ELSE treaty_at.entry_of(plan::jsonb) END;
+  END IF;
+  IF holder IS NULL AND NOT has_run THEN
+    entry := treaty_at.find_fitting(entry);
+    IF NOT entry ? 'fitting' THEN
+      RETURN false;
+    END IF;
+  END IF;
+  ignored := pg_catalog.set_config('treaty.seen', seen, true);
+  ignored := CASE WHEN holder IS NOT NULL THEN treaty_at.await_commit(holder, rel, need)
+                  WHEN has_run THEN treaty_at.await_fitting(entry) IS NULL
+                  ELSE treaty_at.await_found(entry) END;
+  ignored := pg_catalog.set_config('treaty.seen', '', true);
+  RETURN treaty_at.check_read_time(started);
+END $$;
+
+-- The result of lock_searches() for one row, or NULL if the table's locks are not kept.
+CREATE OR REPLACE FUNCTION treaty_at.search_for_row(rel regclass, place tid) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+  query text := treaty_at.candidates_sql(rel, 't', 't', format('t.ctid = %L', place), NULL, lists_all => false);
+BEGIN
+  RETURN CASE WHEN query IS NOT NULL THEN jsonb_build_object('rel', rel::oid, 'query', query) END;
+END $$;
+
+-- Keeps the lock of a row that the statement has just locked.
+CREATE OR REPLACE FUNCTION treaty_at.keep_for_hook(rel oid, place tid, key_share boolean) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+  search jsonb := treaty_at.search_for_row(rel, place);
+BEGIN
+  IF search IS NOT NULL AND treaty_at.is_on('treaty.keep_locks') THEN
+    PERFORM treaty_at.keep_found(search, NULL, key_share);
+  END IF;
+  RETURN true;
+END $$;

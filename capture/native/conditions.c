@@ -1,0 +1,532 @@
+#include "capture/native/conditions.h"
+
+#include "capture/native/literal.h"
+
+#include <access/transam.h>
+#include <catalog/partition.h>
+#include <catalog/pg_proc.h>
+#include <nodes/makefuncs.h>
+#include <nodes/nodeFuncs.h>
+#include <optimizer/optimizer.h>
+#include <utils/array.h>
+#include <utils/typcache.h>
+
+enum { KEYS_MAX = 1000 };
+
+/* The input functions that read an image's text the same under all settings. */
+static bool is_parseable(Oid type)
+{
+	Oid input, parameter;
+
+	getTypeInputInfo(getBaseType(type), &input, &parameter);
+	switch (input) {
+	case F_BOOLIN:
+	case F_INT2IN:
+	case F_INT4IN:
+	case F_INT8IN:
+	case F_NUMERIC_IN:
+	case F_FLOAT4IN:
+	case F_FLOAT8IN:
+	case F_TEXTIN:
+	case F_VARCHARIN:
+	case F_BPCHARIN:
+	case F_BYTEAIN:
+	case F_UUID_IN:
+	case F_INET_IN:
+	case F_DATE_IN:
+	case F_TIME_IN:
+	case F_TIMESTAMP_IN:
+	case F_TIMESTAMPTZ_IN:
+	case F_ENUM_IN:
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* Whether a function may get an image's value. Only a superuser can declare one leakproof. */
+static bool is_harmless_function(Oid function)
+{
+	switch (function) {
+	case F_LOWER_TEXT:
+	case F_UPPER_TEXT:
+	case F_TEXTLIKE:
+	case F_TEXTICLIKE:
+		return true;
+	default:
+		return function < FirstNormalObjectId &&
+		       get_func_leakproof(function) &&
+		       func_volatile(function) != PROVOLATILE_VOLATILE;
+	}
+}
+
+/* Also the order of a type's default B-tree, which only a superuser can define. */
+static bool is_harmless_operator(Oid operator, const List * arguments)
+{
+	Oid family;
+
+	if (is_harmless_function(get_opcode(operator)))
+		return true;
+	family = lookup_type_cache(exprType(linitial(arguments)),
+				   TYPECACHE_BTREE_OPFAMILY)
+			 ->btree_opf;
+	return family && (op_in_opfamily(operator, family) ||
+			  op_in_opfamily(get_negator(operator), family));
+}
+
+static bool is_foreign_function(Oid function, void *unused)
+{
+	return function >= FirstNormalObjectId ||
+	       func_volatile(function) == PROVOLATILE_VOLATILE;
+}
+
+/* What a walk over one expression has found. */
+struct findings {
+	const struct conditions *c;
+	bool computes_values;
+	Bitmapset *columns, *params;
+};
+
+static bool is_unknown_column(const Var *var, struct findings *f)
+{
+	TupleDesc table = RelationGetDescr(f->c->scan->ss_currentRelation);
+
+	if (var->varno == INNER_VAR || var->varno == OUTER_VAR)
+		return var->varattno <= 0;
+	if (var->varattno <= 0 || var->varattno > table->natts ||
+	    TupleDescAttr(table, var->varattno - 1)->attgenerated ||
+	    !is_parseable(var->vartype))
+		return true;
+	f->columns = bms_add_member(f->columns, var->varattno - 1);
+	return false;
+}
+
+static bool is_unknown_param(const Param *param, struct findings *f)
+{
+	if (param->paramkind == PARAM_EXTERN)
+		return false;
+	f->params = bms_add_member(f->params, param->paramid);
+	return param->paramkind != PARAM_EXEC || !f->c->takes_params;
+}
+
+/* A node that calls a function. On values alone, any of the server's will do. */
+static bool is_unknown_call(Node *node, struct findings *f)
+{
+	if (!contain_var_clause(node)) {
+		f->computes_values = true;
+		return check_functions_in_node(node, is_foreign_function, NULL);
+	}
+	switch (nodeTag(node)) {
+	case T_FuncExpr:
+		return !is_harmless_function(((FuncExpr *)node)->funcid);
+	case T_OpExpr:
+	case T_DistinctExpr:
+		return !is_harmless_operator(((OpExpr *)node)->opno,
+					     ((OpExpr *)node)->args);
+	case T_ScalarArrayOpExpr:
+		return !is_harmless_operator(((ScalarArrayOpExpr *)node)->opno,
+					     ((ScalarArrayOpExpr *)node)->args);
+	default:
+		return true;
+	}
+}
+
+static bool is_untestable(Node *node, void *findings)
+{
+	if (!node)
+		return false;
+	switch (nodeTag(node)) {
+	case T_Var:
+		return is_unknown_column((Var *)node, findings);
+	case T_Param:
+		return is_unknown_param((Param *)node, findings);
+	case T_FuncExpr:
+	case T_OpExpr:
+	case T_DistinctExpr:
+	case T_ScalarArrayOpExpr:
+	case T_NullIfExpr:
+	case T_CoerceViaIO:
+	case T_ArrayCoerceExpr:
+	case T_SQLValueFunction:
+	case T_CaseTestExpr:
+		if (is_unknown_call(node, findings))
+			return true;
+		break;
+	case T_List:
+	case T_Const:
+	case T_RelabelType:
+	case T_ArrayExpr:
+	case T_BoolExpr:
+	case T_NullTest:
+	case T_BooleanTest:
+	case T_CoalesceExpr:
+		break;
+	default:
+		return true;
+	}
+	return expression_tree_walker(node, is_untestable, findings);
+}
+
+static List *weaken_all(struct conditions *c, const List *clauses);
+
+/* A clause that passes at least the same rows, or NULL for one that passes all. */
+static Expr *weaken(struct conditions *c, Expr *clause)
+{
+	struct findings f = { .c = c };
+	List *parts;
+
+	check_stack_depth();
+	if (!is_untestable((Node *)clause, &f)) {
+		c->columns = bms_join(c->columns, f.columns);
+		c->is_constant &= !f.computes_values && !f.params;
+		c->params = bms_join(c->params, f.params);
+		return clause;
+	}
+	c->is_exact = false;
+	if (!is_andclause(clause) && !is_orclause(clause))
+		return NULL;
+	parts = weaken_all(c, ((BoolExpr *)clause)->args);
+	if (is_andclause(clause))
+		return parts ? make_ands_explicit(parts) : NULL;
+	return list_length(parts) == list_length(((BoolExpr *)clause)->args)
+		       ? make_orclause(parts)
+		       : NULL;
+}
+
+static List *weaken_all(struct conditions *c, const List *clauses)
+{
+	List *kept = NIL;
+
+	for (int i = 0; i < list_length(clauses); i++) {
+		Expr *clause = weaken(c, list_nth(clauses, i));
+
+		if (clause)
+			kept = lappend(kept, clause);
+	}
+	return kept;
+}
+
+/* Replaces each Var of `varno` by that entry of a target list. */
+struct substitution {
+	int varno;
+	const List *entries;
+};
+
+static Node *substitute(Node *node, void *substitution)
+{
+	const struct substitution *s = substitution;
+
+	if (node && IsA(node, Var) && ((Var *)node)->varno == s->varno) {
+		const TargetEntry *entry =
+			list_nth(s->entries, ((Var *)node)->varattno - 1);
+
+		return (Node *)entry->expr;
+	}
+	return expression_tree_mutator(node, substitute, substitution);
+}
+
+static List *in_table_terms(const Plan *plan, List *clauses)
+{
+	if (!IsA(plan, IndexOnlyScan))
+		return clauses;
+	return (List *)substitute(
+		(Node *)clauses,
+		&(struct substitution){ INDEX_VAR,
+					((IndexOnlyScan *)plan)->indextlist });
+}
+
+static List *clauses_of(const Plan *plan)
+{
+	switch (nodeTag(plan)) {
+	case T_IndexScan:
+		return list_concat_copy(((IndexScan *)plan)->indexqualorig,
+					plan->qual);
+	case T_IndexOnlyScan:
+		return list_concat_copy(((IndexOnlyScan *)plan)->recheckqual,
+					plan->qual);
+	case T_BitmapHeapScan:
+		return list_concat_copy(
+			((BitmapHeapScan *)plan)->bitmapqualorig, plan->qual);
+	case T_SeqScan:
+	case T_TidScan:
+	case T_TidRangeScan:
+	case T_SampleScan:
+		return plan->qual;
+	default:
+		return NIL;
+	}
+}
+
+/* Equal values of these have the same text. */
+static bool is_key_equality(Oid operator, Oid collation)
+{
+	switch (get_opcode(operator)) {
+	case F_INT2EQ:
+	case F_INT4EQ:
+	case F_INT8EQ:
+	case F_INT24EQ:
+	case F_INT28EQ:
+	case F_INT42EQ:
+	case F_INT48EQ:
+	case F_INT82EQ:
+	case F_INT84EQ:
+	case F_UUID_EQ:
+		return true;
+	case F_TEXTEQ:
+		return collation && get_collation_isdeterministic(collation);
+	default:
+		return false;
+	}
+}
+
+static bool is_column(Node *node, int at)
+{
+	while (IsA(node, RelabelType))
+		node = (Node *)((RelabelType *)node)->arg;
+	return IsA(node, Var) && ((Var *)node)->varattno == at + 1;
+}
+
+/* The value, or the array of values, that a test wants in a column, or NULL. */
+static Expr *value_for(const Node *test, int at, bool *is_array)
+{
+	const ScalarArrayOpExpr *any = (ScalarArrayOpExpr *)test;
+	const OpExpr *op = (OpExpr *)test;
+	Node *value = NULL;
+
+	*is_array = IsA(test, ScalarArrayOpExpr);
+	if (*is_array) {
+		if (any->useOr && is_column(linitial(any->args), at) &&
+		    is_key_equality(any->opno, any->inputcollid))
+			value = lsecond(any->args);
+	} else if (IsA(test, OpExpr) &&
+		   is_key_equality(op->opno, op->inputcollid)) {
+		if (is_column(linitial(op->args), at))
+			value = lsecond(op->args);
+		else if (is_column(lsecond(op->args), at))
+			value = linitial(op->args);
+	}
+	return value && !contain_var_clause(value) ? (Expr *)value : NULL;
+}
+
+static bool find_key(struct conditions *c, const struct columns *key)
+{
+	Expr *values[RULE_COLUMNS_MAX] = { 0 };
+
+	for (int k = 0; k < key->n; k++) {
+		for (int i = 0; !values[k] && i < list_length(c->tests); i++) {
+			bool is_array;
+			Expr *value = value_for(list_nth(c->tests, i),
+						key->at[k], &is_array);
+
+			if (!value || (is_array && c->array_key >= 0))
+				continue;
+			values[k] = value;
+			if (is_array)
+				c->array_key = k;
+		}
+		if (!values[k])
+			return false;
+	}
+	for (c->n_keys = 0; c->n_keys < key->n; c->n_keys++)
+		c->keys[c->n_keys] = ExecInitExpr(values[c->n_keys], NULL);
+	return true;
+}
+
+static bool may_read_all(Relation table)
+{
+	return !table->rd_rel->relrowsecurity &&
+	       pg_class_aclcheck(RelationGetRelid(table), GetUserId(),
+				 ACL_SELECT) == ACLCHECK_OK;
+}
+
+/* As may_read_images(). */
+static bool may_read_images(Relation table)
+{
+	List *ancestors;
+	Relation root;
+	bool may_read = may_read_all(table);
+
+	if (may_read || !table->rd_rel->relispartition)
+		return may_read;
+	ancestors = get_partition_ancestors(RelationGetRelid(table));
+	if (!ancestors)
+		return false;
+	root = RelationIdGetRelation(llast_oid(ancestors));
+	may_read = root && may_read_all(root);
+	if (root)
+		RelationClose(root);
+	return may_read;
+}
+
+struct conditions *conditions_new(ScanState *scan, bool takes_params)
+{
+	MemoryContext previous =
+		MemoryContextSwitchTo(scan->ps.state->es_query_cxt);
+	struct conditions *c = palloc(sizeof(*c));
+	Relation table = scan->ss_currentRelation;
+	const Plan *plan = scan->ps.plan;
+	struct rules *rules;
+
+	*c = (struct conditions){ .may_test = may_read_images(table),
+				  .is_exact = true,
+				  .is_constant = true,
+				  .scan = scan,
+				  .takes_params = takes_params,
+				  .context = CreateExprContext(scan->ps.state),
+				  .array_key = -1 };
+	c->tests = weaken_all(c, in_table_terms(plan, clauses_of(plan)));
+	c->is_exact &= c->tests != NIL;
+	/* As may_seek_keys(): an INSERT would also tell that the key exists. */
+	if (c->tests &&
+	    (c->may_test ||
+	     pg_class_aclcheck(RelationGetRelid(table), GetUserId(),
+			       ACL_INSERT) == ACLCHECK_OK) &&
+	    (rules = rules_dup(table))) {
+		c->has_key = find_key(c, &rules->key);
+		pfree(rules);
+	}
+	MemoryContextSwitchTo(previous);
+	return c;
+}
+
+bool conditions_add_join(struct conditions *c, List *clauses, int side)
+{
+	const Plan *plan = c->scan->ps.plan;
+	MemoryContext previous =
+		MemoryContextSwitchTo(c->scan->ps.state->es_query_cxt);
+
+	clauses = (List *)substitute(
+		(Node *)clauses,
+		&(struct substitution){ side, plan->targetlist });
+	c->takes_params = false;
+	c->ties = weaken_all(c, in_table_terms(plan, clauses));
+	c->tie = ExecInitQual(c->ties, NULL);
+	MemoryContextSwitchTo(previous);
+	return c->ties != NIL;
+}
+
+static char *text_of(Datum value, Oid type)
+{
+	bool is_varlena;
+	Oid output;
+
+	getTypeOutputInfo(type, &output, &is_varlena);
+	return OidOutputFunctionCall(output, value);
+}
+
+bool conditions_keys(struct conditions *c, List **keys)
+{
+	char *fields[RULE_COLUMNS_MAX];
+	ArrayType *array = NULL;
+	Datum *elements;
+	bool *nulls, is_by_value;
+	int16 size;
+	char alignment;
+	int n;
+
+	*keys = NIL;
+	ResetExprContext(c->context);
+	for (int k = 0; k < c->n_keys; k++) {
+		bool is_null;
+		Datum value = ExecEvalExprSwitchContext(c->keys[k], c->context,
+							&is_null);
+
+		if (is_null)
+			return true;
+		if (k == c->array_key)
+			array = DatumGetArrayTypeP(value);
+		else
+			fields[k] = text_of(value,
+					    exprType((Node *)c->keys[k]->expr));
+	}
+	if (!array) {
+		*keys = list_make1(literal_join(fields, c->n_keys));
+		return true;
+	}
+	if (ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)) > KEYS_MAX)
+		return false;
+	get_typlenbyvalalign(ARR_ELEMTYPE(array), &size, &is_by_value,
+			     &alignment);
+	deconstruct_array(array, ARR_ELEMTYPE(array), size, is_by_value,
+			  alignment, &elements, &nulls, &n);
+	for (int i = 0; i < n; i++) {
+		if (nulls[i])
+			continue;
+		fields[c->array_key] =
+			text_of(elements[i], ARR_ELEMTYPE(array));
+		*keys = lappend(*keys, literal_join(fields, c->n_keys));
+	}
+	return true;
+}
+
+struct parsed_image *conditions_parse(const struct conditions *c, Datum image)
+{
+	TupleDesc table = RelationGetDescr(c->scan->ss_currentRelation);
+	struct parsed_image *parsed;
+	List *fields;
+	int n = 0;
+
+	if (!c->may_test || (!c->tests && !c->ties))
+		return NULL;
+	fields = literal_split(image);
+	for (int at = 0; at < table->natts; at++)
+		n += !TupleDescAttr(table, at)->attisdropped;
+	if (n != list_length(fields)) /* an old snapshot's, from before DDL */
+		return NULL;
+
+	parsed = palloc(sizeof(*parsed));
+	parsed->values = palloc0(table->natts * sizeof(Datum));
+	parsed->nulls = palloc(table->natts * sizeof(bool));
+	n = 0;
+	for (int at = 0; at < table->natts; at++) {
+		Form_pg_attribute a = TupleDescAttr(table, at);
+		char *field = a->attisdropped ? NULL : list_nth(fields, n++);
+		Oid input, parameter;
+
+		parsed->nulls[at] = !field || !bms_is_member(at, c->columns);
+		if (parsed->nulls[at])
+			continue;
+		getTypeInputInfo(getBaseType(a->atttypid), &input, &parameter);
+		parsed->values[at] =
+			OidInputFunctionCall(input, field, parameter, -1);
+	}
+	return parsed;
+}
+
+static void show_image(struct conditions *c, const struct parsed_image *image)
+{
+	TupleDesc table = RelationGetDescr(c->scan->ss_currentRelation);
+
+	if (!c->slot) {
+		EState *estate = c->scan->ps.state;
+		MemoryContext previous =
+			MemoryContextSwitchTo(estate->es_query_cxt);
+
+		c->test = ExecInitQual(c->tests, NULL);
+		c->slot = ExecInitExtraTupleSlot(
+			estate, CreateTupleDescCopy(table), &TTSOpsVirtual);
+		MemoryContextSwitchTo(previous);
+	}
+	CHECK_FOR_INTERRUPTS();
+	ExecClearTuple(c->slot);
+	memcpy(c->slot->tts_values, image->values,
+	       table->natts * sizeof(Datum));
+	memcpy(c->slot->tts_isnull, image->nulls, table->natts * sizeof(bool));
+	c->context->ecxt_scantuple = ExecStoreVirtualTuple(c->slot);
+}
+
+bool conditions_pass(struct conditions *c, const struct parsed_image *image)
+{
+	if (!image)
+		return true;
+	show_image(c, image);
+	return ExecQualAndReset(c->test, c->context);
+}
+
+bool conditions_join(struct conditions *c, const struct parsed_image *image,
+		     TupleTableSlot *partner)
+{
+	show_image(c, image);
+	c->context->ecxt_innertuple = c->context->ecxt_outertuple = partner;
+	return ExecQualAndReset(c->tie, c->context);
+}

@@ -1,0 +1,301 @@
+#include "capture/native/hook.h"
+
+#include "capture/native/locks.h"
+#include "capture/native/reads.h"
+#include "capture/native/triggers.h"
+
+#include <access/parallel.h>
+#include <access/transam.h>
+#include <catalog/namespace.h>
+#include <nodes/nodeFuncs.h>
+#include <tcop/utility.h>
+
+static ExecutorStart_hook_type next_start;
+static ExecutorRun_hook_type next_run;
+static ExecutorFinish_hook_type next_finish;
+static ProcessUtility_hook_type next_utility;
+
+/* How many statements enclose the one that starts now. DECLARE and the like do not count. */
+static int depth;
+
+/* The statement that starts at this depth is a DECLARE's, or -1. */
+static int declaring_depth = -1;
+
+static bool is_hooked(void)
+{
+	const char *hooked;
+
+	if (sql_is_running() || IsParallelWorker())
+		return false;
+	hooked = setting_value("treaty.hooked");
+	return *hooked && setting_is("treaty.xid", hooked);
+}
+
+/* As reads_wait(), which raises the errors. */
+static bool reads_wait(void)
+{
+	const char *reads = setting_reads();
+
+	if (!*reads || !strcmp(reads, "undecided"))
+		return false;
+	if (strcmp(reads, "wait") != 0 || !session_facts()->keeps_former_rows)
+		sql_call("reads_wait", GetActiveSnapshot(), 0, NULL);
+	return true;
+}
+
+/* A foreign key's check or action, or a search of capture's own. */
+static bool is_internal(const QueryDesc *desc, int flags)
+{
+	static const char mark[] = "/* treaty_at */";
+
+	if (InNoForceRLSOperation() && (flags & EXEC_FLAG_SKIP_TRIGGERS))
+		return true;
+	return depth > 0 &&
+	       (!strncmp(desc->sourceText, mark, strlen(mark)) ||
+		list_member_oid(
+			desc->plannedstmt->relationOids,
+			get_relname_relid("change", session_facts()->schema)));
+}
+
+static bool scans_table(const PlanState *node)
+{
+	Relation table;
+
+	switch (nodeTag(node)) {
+	case T_SeqScanState:
+	case T_SampleScanState:
+	case T_IndexScanState:
+	case T_IndexOnlyScanState:
+	case T_BitmapHeapScanState:
+	case T_TidScanState:
+	case T_TidRangeScanState:
+	case T_CustomScanState:
+		table = ((ScanState *)node)->ss_currentRelation;
+		break;
+	default:
+		return false;
+	}
+	return table && RelationGetRelid(table) >= FirstNormalObjectId &&
+	       table->rd_rel->relkind == RELKIND_RELATION &&
+	       table->rd_rel->relpersistence != RELPERSISTENCE_TEMP &&
+	       RelationGetNamespace(table) != session_facts()->schema;
+}
+
+struct walk {
+	QueryDesc *desc;
+	struct query *q; /* made at the first node that needs it */
+	bool waits, decides_at_once;
+	JoinState *join;
+	Bitmapset *seen; /* several nodes can share a subplan */
+};
+
+static struct query *query_of(struct walk *w)
+{
+	if (!w->q) {
+		w->q = query_new(w->desc);
+		w->q->is_nested = depth > 0;
+		w->q->decides_at_once = w->decides_at_once;
+	}
+	return w->q;
+}
+
+static bool watch_node(PlanState *node, void *walk)
+{
+	struct walk *w = walk;
+	JoinState *join = w->join;
+
+	if (!node || bms_is_member(node->plan->plan_node_id, w->seen))
+		return false;
+	w->seen = bms_add_member(w->seen, node->plan->plan_node_id);
+	if (w->waits && scans_table(node))
+		reads_add_scan(query_of(w), (ScanState *)node, join);
+	else if (IsA(node, LockRowsState))
+		locks_add_node(query_of(w), (LockRowsState *)node);
+
+	if (IsA(node, HashJoinState) || IsA(node, NestLoopState))
+		w->join = (JoinState *)node;
+	else if (!IsA(node, HashState) && !IsA(node, MaterialState))
+		w->join = NULL;
+	watch_node(outerPlanState(node), w);
+	watch_node(innerPlanState(node), w);
+	w->join = NULL; /* for its subplans and members */
+	planstate_tree_walker(node, watch_node, w);
+	w->join = join;
+	return false;
+}
+
+static void watch_statement(QueryDesc *desc, bool waits)
+{
+	const List *subplans = desc->estate->es_subplanstates;
+	/* A worker has no hook, and a cursor's rows may be read after the seal. */
+	struct walk w = { .desc = desc,
+			  .waits = waits,
+			  .decides_at_once =
+				  desc->plannedstmt->parallelModeNeeded ||
+				  declaring_depth == depth };
+
+	watch_node(desc->planstate, &w);
+	for (int i = 0; i < list_length(subplans); i++)
+		watch_node(list_nth(subplans, i), &w);
+	if (w.q)
+		reads_start(w.q);
+}
+
+static void attach_triggers(const QueryDesc *desc)
+{
+	const List *in_ctes = desc->estate->es_auxmodifytables;
+
+	if (IsA(desc->planstate, ModifyTableState))
+		triggers_attach((ModifyTableState *)desc->planstate);
+	for (int i = 0; i < list_length(in_ctes); i++)
+		triggers_attach(list_nth(in_ctes, i));
+}
+
+static bool calls_own_function(const PlannedStmt *plan)
+{
+	for (int i = 0; i < list_length(plan->invalItems); i++)
+		if (list_nth_node(PlanInvalItem, plan->invalItems, i)
+			    ->cacheId == PROCOID)
+			return true;
+	return false;
+}
+
+static void on_start(QueryDesc *desc, int flags)
+{
+	const PlannedStmt *plan = desc->plannedstmt;
+	bool runs = !(flags & EXEC_FLAG_EXPLAIN_ONLY) && !sql_is_running();
+	bool is_watched = runs &&
+			  (plan->relationOids || plan->parallelModeNeeded) &&
+			  is_hooked() && !is_internal(desc, flags);
+	bool waits = is_watched && reads_wait();
+	MemoryContext previous;
+
+	/* A function may read tables, and nothing can wait in parallel mode. */
+	if (waits && plan->parallelModeNeeded && calls_own_function(plan)) {
+		desc->plannedstmt =
+			memcpy(palloc(sizeof(*plan)), plan, sizeof(*plan));
+		desc->plannedstmt->parallelModeNeeded = false;
+	}
+	(next_start ? next_start : standard_ExecutorStart)(desc, flags);
+	if (!runs)
+		return;
+	previous = MemoryContextSwitchTo(desc->estate->es_query_cxt);
+	attach_triggers(desc);
+	if (is_watched)
+		watch_statement(desc, waits);
+	MemoryContextSwitchTo(previous);
+}
+
+static void check_after_run(const QueryDesc *desc)
+{
+	struct query *q = query_find(desc->estate);
+	MemoryContext previous;
+
+	if (!q)
+		return;
+	previous = MemoryContextSwitchTo(q->estate->es_query_cxt);
+	locks_finish_run(q);
+	reads_check_newer(q);
+	MemoryContextSwitchTo(previous);
+}
+
+static void on_run(QueryDesc *desc, RUN_PARAMETERS)
+{
+	depth++;
+	PG_TRY();
+	{
+		(next_run ? next_run : standard_ExecutorRun)(desc,
+							     RUN_ARGUMENTS);
+		check_after_run(desc);
+	}
+	PG_FINALLY();
+	{
+		depth--;
+	}
+	PG_END_TRY();
+}
+
+/* The triggers fire here, and a write in a CTE completes. */
+static void on_finish(QueryDesc *desc)
+{
+	depth++;
+	PG_TRY();
+	{
+		(next_finish ? next_finish : standard_ExecutorFinish)(desc);
+		if (desc->plannedstmt->hasModifyingCTE)
+			check_after_run(desc);
+	}
+	PG_FINALLY();
+	{
+		depth--;
+	}
+	PG_END_TRY();
+}
+
+/* COPY of a table has no plan, and reads under the active snapshot. */
+static void await_copied_table(const CopyStmt *copy)
+{
+	Oid rel;
+
+	if (copy->is_from || !copy->relation || !is_hooked() || !reads_wait())
+		return;
+	rel = RangeVarGetRelid(copy->relation, AccessShareLock, true);
+	if (rel)
+		reads_await_table(rel);
+}
+
+/* Whether the statement's query is the client's own. */
+static bool only_wraps_query(const Node *statement)
+{
+	switch (nodeTag(statement)) {
+	case T_DeclareCursorStmt:
+	case T_ExecuteStmt:
+	case T_CreateTableAsStmt:
+	case T_ExplainStmt:
+		return true;
+	case T_CopyStmt:
+		return !((CopyStmt *)statement)->is_from;
+	default:
+		return false;
+	}
+}
+
+static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
+		       ProcessUtilityContext context, ParamListInfo params,
+		       QueryEnvironment *environment, DestReceiver *receiver,
+		       QueryCompletion *completion)
+{
+	const Node *statement = plan->utilityStmt;
+	int outer_depth = depth, outer_declaring = declaring_depth;
+
+	if (IsA(statement, CopyStmt))
+		await_copied_table((CopyStmt *)statement);
+	if (IsA(statement, DeclareCursorStmt))
+		declaring_depth = depth;
+	if (!only_wraps_query(statement))
+		depth++;
+	PG_TRY();
+	{
+		(next_utility ? next_utility : standard_ProcessUtility)(
+			plan, source, is_read_only, context, params,
+			environment, receiver, completion);
+	}
+	PG_FINALLY();
+	{
+		depth = outer_depth;
+		declaring_depth = outer_declaring;
+	}
+	PG_END_TRY();
+}
+
+void hook_init(void)
+{
+	next_start = ExecutorStart_hook;
+	next_run = ExecutorRun_hook;
+	next_finish = ExecutorFinish_hook;
+	next_utility = ProcessUtility_hook;
+	ExecutorStart_hook = on_start;
+	ExecutorRun_hook = on_run;
+	ExecutorFinish_hook = on_finish;
+	ProcessUtility_hook = on_utility;
+}

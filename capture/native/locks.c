@@ -1,0 +1,232 @@
+#include "capture/native/locks.h"
+
+#include "capture/native/literal.h"
+#include "capture/native/store.h"
+
+/* One table of a locking clause. */
+struct locked_table {
+	const ExecRowMark *mark;
+	struct rules *rules; /* or NULL */
+	bool may_keep; /* false if keep_found() must look at the role's rights */
+	TupleTableSlot *row;
+};
+
+struct locker {
+	struct query *q;
+	LockRowsState *node;
+	List *tables;
+	bool keeps, has_key_share;
+	bool must_await; /* a row's lock was unknown */
+	MemoryContext per_row;
+};
+
+/* Who has a row's lock. */
+struct holders {
+	bool has_rival;
+	bool is_own, is_own_exclusively; /* by this local transaction */
+};
+
+static struct holders find_holders(const char *me, int64 lock)
+{
+	uint64 xact = U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
+	struct holders found = { 0 };
+	struct search s;
+
+	if (!search_begin(&s, CHANGE_BY_LOCK, SnapshotSelf, 1))
+		return (struct holders){ .has_rival = true };
+	search_equal(&s, &(Datum){ Int64GetDatum(lock) });
+	while (search_next(&s)) {
+		if (!text_is(s.values[CHANGE_XID], me)) {
+			found.has_rival = true;
+		} else if (DatumGetUInt64(s.values[CHANGE_XACT]) == xact) {
+			found.is_own = true;
+			found.is_own_exclusively |= !s.nulls[CHANGE_PLACE];
+		}
+	}
+	search_end(&s);
+	return found;
+}
+
+/* As keep_lock(), where nobody else has the lock. False if it has stored nothing. */
+static bool store_kept_lock(const char *me, Datum *v, bool *nulls)
+{
+	Relation changes;
+	bool can_store;
+
+	if (IsolationUsesXactSnapshot() ||
+	    setting_is("treaty.branch", "sealed"))
+		return false;
+	changes = store_open(STORE_CHANGE, RowExclusiveLock);
+	can_store = changes && session_facts()->is_native &&
+		    session_facts()->is_steady;
+	if (can_store) {
+		v[CHANGE_XID] = CStringGetTextDatum(me);
+		v[CHANGE_XACT] =
+			FullTransactionIdGetDatum(GetTopFullTransactionId());
+		v[CHANGE_TIME] = TimestampTzGetDatum(GetCurrentTimestamp());
+		v[CHANGE_OLD_KEY] = CStringGetTextDatum("");
+		nulls[CHANGE_OLD_IMAGE] = nulls[CHANGE_NEW_IMAGE] = true;
+		store_insert(STORE_CHANGE, changes, v, nulls);
+		setting_set_local("treaty.kept", "true");
+	}
+	store_close(changes);
+	return can_store;
+}
+
+static void keep_lock(const struct locker *l, const struct locked_table *t,
+		      int64 lock, struct holders holders)
+{
+	bool is_exclusive = t->mark->markType == ROW_MARK_EXCLUSIVE ||
+			    t->mark->markType == ROW_MARK_NOKEYEXCLUSIVE;
+	Datum v[CHANGE_COLUMNS] = { 0 };
+	bool nulls[CHANGE_COLUMNS] = { 0 };
+	int level;
+
+	if (holders.is_own_exclusively || (holders.is_own && !is_exclusive))
+		return;
+	level = literal_fix_settings(t->rules);
+	v[CHANGE_NEW_KEY] = literal_of_row(t->row, &t->rules->key);
+	literal_restore_settings(level);
+	v[CHANGE_REL] = ObjectIdGetDatum(t->mark->relid);
+	v[CHANGE_LOCK] = Int64GetDatum(lock);
+	v[CHANGE_PLACE] = PointerGetDatum(&t->mark->curCtid);
+	nulls[CHANGE_PLACE] = !is_exclusive;
+	if (holders.has_rival || !store_kept_lock(l->q->me, v, nulls))
+		sql_call("keep_lock", l->q->estate->es_snapshot, 4,
+			 (struct sql_argument[]){
+				 { REGCLASSOID, v[CHANGE_REL], false },
+				 { INT8OID, v[CHANGE_LOCK], false },
+				 { TEXTOID, v[CHANGE_NEW_KEY], false },
+				 { TIDOID, v[CHANGE_PLACE], !is_exclusive } });
+}
+
+static void keep_lock_by_sql(const struct locker *l,
+			     const struct locked_table *t)
+{
+	bool is_key_share = t->mark->markType == ROW_MARK_KEYSHARE;
+
+	sql_call("keep_for_hook", l->q->estate->es_snapshot, 3,
+		 (struct sql_argument[]){
+			 { OIDOID, ObjectIdGetDatum(t->mark->relid), false },
+			 { TIDOID, PointerGetDatum(&t->mark->curCtid), false },
+			 { BOOLOID, BoolGetDatum(is_key_share), false } });
+}
+
+static void await_holders(const struct locker *l)
+{
+	sql_call("await_locked_holders", l->q->estate->es_snapshot, 1,
+		 &(struct sql_argument){
+			 BOOLOID, BoolGetDatum(l->has_key_share), false });
+}
+
+/* Returns whether a rival has the row's lock. */
+static bool settle_row(struct locker *l, const struct locked_table *t)
+{
+	Relation table = t->mark->relation;
+	ItemPointerData place = t->mark->curCtid;
+	struct holders holders;
+	int64 lock;
+
+	if (t->rules &&
+	    table_tuple_fetch_row_version(table, &place, SnapshotAny, t->row))
+		slot_getallattrs(t->row);
+	if (TTS_EMPTY(t->row) ||
+	    !lock_compute(&t->rules->row_lock, t->row, &lock)) {
+		/* That call sets rd_pkindex. */
+		if (l->keeps && RelationGetIndexList(table) &&
+		    table->rd_pkindex)
+			keep_lock_by_sql(l, t);
+		l->must_await = true;
+		return false;
+	}
+	holders = find_holders(l->q->me, lock);
+	if (l->keeps && t->may_keep)
+		keep_lock(l, t, lock, holders);
+	else if (l->keeps)
+		keep_lock_by_sql(l, t);
+	ExecClearTuple(t->row);
+	return holders.has_rival;
+}
+
+static void after_locked_row(void *locker, TupleTableSlot *row)
+{
+	struct locker *l = locker;
+	MemoryContext previous = MemoryContextSwitchTo(l->per_row);
+	bool has_rival = false;
+
+	for (int i = 0; row && i < list_length(l->tables); i++) {
+		const struct locked_table *t = list_nth(l->tables, i);
+
+		if (t->mark->ermActive)
+			has_rival |= settle_row(l, t);
+	}
+	if (has_rival)
+		await_holders(l);
+	MemoryContextSwitchTo(previous);
+	MemoryContextReset(l->per_row);
+}
+
+static bool has_right(Oid rel, Oid role, AclMode right)
+{
+	return pg_class_aclcheck(rel, role, right) == ACLCHECK_OK;
+}
+
+/* A function's locks are not kept, just as without the extension. */
+static bool keeps_locks(const struct query *q)
+{
+	const char *wanted = setting_value("treaty.keep_locks");
+	bool is_wanted = true;
+
+	if (q->is_nested || !setting_is("treaty.keeps", "on"))
+		return false;
+	if (*wanted)
+		is_wanted = DatumGetBool(
+			DirectFunctionCall1(boolin, CStringGetDatum(wanted)));
+	return is_wanted;
+}
+
+void locks_add_node(struct query *q, LockRowsState *node)
+{
+	struct locker *l = palloc0(sizeof(*l));
+
+	for (int i = 0; i < list_length(node->lr_arowMarks); i++) {
+		const ExecAuxRowMark *aux = list_nth(node->lr_arowMarks, i);
+		const ExecRowMark *mark = aux->rowmark;
+		struct locked_table *t;
+
+		if (!mark->relation || !rules_trigger(mark->relation))
+			continue;
+		t = palloc(sizeof(*t));
+		t->mark = mark;
+		t->rules = rules_dup(mark->relation);
+		t->may_keep = has_right(mark->relid, GetUserId(), ACL_SELECT) &&
+			      has_right(mark->relid, GetUserId(), ACL_UPDATE) &&
+			      GetUserId() == GetOuterUserId();
+		t->row = table_slot_create(mark->relation,
+					   &q->estate->es_tupleTable);
+		l->tables = lappend(l->tables, t);
+		l->has_key_share |= mark->markType == ROW_MARK_KEYSHARE;
+	}
+	if (!l->tables)
+		return;
+	l->q = q;
+	l->node = node;
+	l->keeps = keeps_locks(q);
+	l->per_row = AllocSetContextCreate(
+		q->estate->es_query_cxt, "treaty lock", ALLOCSET_DEFAULT_SIZES);
+	q->lockers = lappend(q->lockers, l);
+	query_watch_node(q, &node->ps,
+			 (struct node_callbacks){ NULL, after_locked_row, l });
+}
+
+void locks_finish_run(struct query *q)
+{
+	for (int i = 0; i < list_length(q->lockers); i++) {
+		struct locker *l = list_nth(q->lockers, i);
+
+		/* The server also locks a newer version that then fails the conditions. */
+		if (l->must_await || l->node->lr_epqstate.recheckplanstate)
+			await_holders(l);
+		l->must_await = false;
+	}
+}

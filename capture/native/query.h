@@ -1,0 +1,50 @@
+#ifndef CAPTURE_NATIVE_QUERY_H
+#define CAPTURE_NATIVE_QUERY_H
+
+/*
+ * A statement that the hook watches, and callbacks around its plan's nodes. All of it lives
+ * in the executor's memory, and ends with that.
+ */
+
+#include "capture/native/session.h"
+
+#pragma GCC visibility push(hidden)
+
+struct query {
+	QueryDesc *desc;
+	EState *estate;
+	const char *me;
+	TimestampTz started;  /* no later than its snapshot */
+	bool is_nested;       /* in a function, trigger or procedure */
+	bool decides_at_once; /* nothing may wait once it runs */
+	bool is_decided;      /* the probe has covered all scans */
+	List *scans;          /* of reads.c */
+	List *lockers;        /* of locks.c */
+
+	/* Private. */
+	struct query *next;
+	int n_nodes;
+	struct watched_node *nodes; /* by plan_node_id */
+	MemoryContextCallback end;
+};
+
+/* Either callback may be NULL. `row` is NULL when the node has no more. */
+struct node_callbacks {
+	void (*before_row)(void *argument);
+	void (*after_row)(void *argument, TupleTableSlot *row);
+	void *argument;
+};
+
+/* After standard_ExecutorStart(). */
+struct query *query_new(QueryDesc *desc);
+
+/* NULL if the statement is not watched. */
+struct query *query_find(const EState *estate);
+
+/* A node takes up to two sets of callbacks. */
+void query_watch_node(struct query *q, PlanState *node,
+		      struct node_callbacks callbacks);
+
+#pragma GCC visibility pop
+
+#endif

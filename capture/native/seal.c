@@ -1,0 +1,412 @@
+/*
+ * Seals a local transaction, as close_branch() and registration() do. It only reads and
+ * locks until it knows that the branch is a usual one.
+ */
+
+#include "capture/native/branch.h"
+
+#include "capture/native/literal.h"
+#include "capture/native/store.h"
+
+#include <access/heapam.h>
+#include <access/xlog.h>
+#include <catalog/partition.h>
+#include <catalog/pg_event_trigger.h>
+#include <commands/dbcommands.h>
+#include <pgstat.h>
+#include <utils/array.h>
+#include <utils/json.h>
+
+enum {
+	CHANGES_MAX = 100, /* the keys_max of close_and_describe() */
+	SMALL_BRANCH_BYTES = 2048,
+	IMAGE_BYTES_MAX = 256 * 1024 * 1024,
+};
+
+/* The columns of treaty_at.server. */
+enum {
+	SERVER_STARTED = 1,
+	SERVER_DATABASE,
+	SERVER_NAME,
+	SERVER_RESOURCE,
+	SERVER_LABEL,
+	SERVER_REFUSAL,
+	SERVER_INSTANCE,
+	SERVER_TELLS_LSN,
+	SERVER_COLUMNS
+};
+
+struct seal {
+	const char *xid;
+	Snapshot snapshot;
+	StringInfoData changes; /* the members of a JSON array */
+	int n_changes, n_kept;
+	int64 image_bytes;
+	List *tables; /* the latest one first */
+	int64 written_locks[CHANGES_MAX], kept_locks[CHANGES_MAX];
+	ItemPointerData kept_rows[CHANGES_MAX];
+	Datum server[SERVER_COLUMNS];
+};
+
+/* The elements of an oid[] or xid[], or NULL if one is NULL. */
+static const uint32 *elements_of(Datum value, int *n)
+{
+	ArrayType *array = DatumGetArrayTypeP(value);
+
+	*n = ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array));
+	return ARR_HASNULL(array) ? NULL : (uint32 *)ARR_DATA_PTR(array);
+}
+
+static bool has_same_watchers(Datum listed, Snapshot snapshot)
+{
+	Relation catalog = table_open(EventTriggerRelationId, AccessShareLock);
+	TableScanDesc scan = table_beginscan(catalog, snapshot, 0, NULL);
+	int n_listed, n = 0;
+	const uint32 *watchers = elements_of(listed, &n_listed);
+	bool is_same = watchers != NULL;
+	HeapTuple row;
+
+	while (is_same && (row = heap_getnext(scan, ForwardScanDirection)))
+		is_same =
+			n < n_listed &&
+			watchers[n++] == HeapTupleHeaderGetRawXmin(row->t_data);
+	table_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return is_same && n == n_listed;
+}
+
+static bool may_have_written_any(Datum listed)
+{
+	static const PGFunction counters[] = {
+		pg_stat_get_xact_tuples_inserted,
+		pg_stat_get_xact_tuples_updated, pg_stat_get_xact_tuples_deleted
+	};
+	int n;
+	const uint32 *tables = elements_of(listed, &n);
+
+	for (int i = 0; tables && i < n; i++) {
+		CHECK_FOR_INTERRUPTS();
+		if (!find_tabstat_entry(tables[i]))
+			continue;
+		for (size_t c = 0; c < lengthof(counters); c++)
+			if (DatumGetInt64(DirectFunctionCall1(
+				    counters[c], ObjectIdGetDatum(tables[i]))))
+				return true;
+	}
+	return !tables;
+}
+
+/* As may_have_escaped(). */
+static bool may_have_escaped(Snapshot snapshot)
+{
+	enum { RELATIONS, WATCHERS, LISTED };
+	bool may_have = true;
+	struct search s;
+
+	if (!pgstat_track_counts ||
+	    (PG_VERSION_NUM >= 170000 && setting_is("event_triggers", "off")) ||
+	    !search_begin(&s, UNCOVERED_BY_TIME, snapshot, 0))
+		return true;
+	search_from_newest(&s);
+	if (search_next(&s) && !s.nulls[RELATIONS] && !s.nulls[WATCHERS] &&
+	    !s.nulls[LISTED])
+		may_have = DatumGetTimestampTz(s.values[LISTED]) <=
+				   GetCurrentStatementStartTimestamp() -
+					   USECS_PER_MINUTE ||
+			   !has_same_watchers(s.values[WATCHERS], snapshot) ||
+			   may_have_written_any(s.values[RELATIONS]);
+	search_end(&s);
+	return may_have;
+}
+
+/* As may_see_keys(). */
+static bool may_see_keys(Oid changes, Oid root)
+{
+	Oid caller = GetOuterUserId();
+	HeapTuple row;
+	bool may_see;
+
+	if (pg_class_aclcheck(changes, caller, ACL_SELECT) == ACLCHECK_OK)
+		return true;
+	row = SearchSysCache1(RELOID, ObjectIdGetDatum(root));
+	may_see = !((Form_pg_class)GETSTRUCT(row))->relrowsecurity;
+	ReleaseSysCache(row);
+	return may_see &&
+	       pg_class_aclcheck(root, caller, ACL_SELECT) == ACLCHECK_OK &&
+	       DatumGetBool(DirectFunctionCall3(
+		       has_schema_privilege_id_id, ObjectIdGetDatum(caller),
+		       ObjectIdGetDatum(get_rel_namespace(root)),
+		       CStringGetTextDatum("USAGE")));
+}
+
+static void put_json(StringInfo out, const char *before, const char *value)
+{
+	appendStringInfoString(out, before);
+	escape_json(out, value ? value : "");
+}
+
+static void describe_change(StringInfo out, const struct search *s, Oid root)
+{
+	int key = s->nulls[CHANGE_NEW_KEY] ? CHANGE_OLD_KEY : CHANGE_NEW_KEY;
+	int image = CHANGE_NEW_IMAGE;
+	const char *verb = s->nulls[CHANGE_OLD_IMAGE] ? "INSERT" : "UPDATE";
+	List *values;
+
+	if (s->nulls[CHANGE_NEW_IMAGE]) {
+		image = CHANGE_OLD_IMAGE;
+		verb = "DELETE";
+	}
+	if (!s->nulls[key] && may_see_keys(RelationGetRelid(s->table), root))
+		values = literal_split(s->values[key]);
+	else
+		values = list_make1(
+			pnstrdup(TextDatumGetCString(DirectFunctionCall1(
+					 md5_text, s->values[image])),
+				 16));
+	put_json(out, out->len ? ",{\"schema\" : " : "{\"schema\" : ",
+		 get_namespace_name(get_rel_namespace(root)));
+	put_json(out, ", \"table\" : ", get_rel_name(root));
+	put_json(out, ", \"verb\" : ", verb);
+	appendStringInfoString(out, ", \"rows\" : 1, \"key\" : [");
+	for (int i = 0; i < list_length(values); i++)
+		put_json(out, i ? "," : "", list_nth(values, i));
+	appendStringInfoString(out, "]}");
+}
+
+static bool add_change(struct seal *seal, const struct search *s)
+{
+	Oid rel = DatumGetObjectId(s->values[CHANGE_REL]);
+	List *ancestors;
+
+	if (seal->n_changes == CHANGES_MAX ||
+	    !SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rel)))
+		return false;
+	ancestors = get_rel_relispartition(rel) ? get_partition_ancestors(rel)
+						: NIL;
+	describe_change(&seal->changes, s,
+			ancestors ? llast_oid(ancestors) : rel);
+	seal->tables = lcons_oid(rel, list_delete_oid(seal->tables, rel));
+	for (int c = CHANGE_OLD_IMAGE; c <= CHANGE_NEW_IMAGE; c++)
+		if (!s->nulls[c])
+			seal->image_bytes += DatumGetInt32(DirectFunctionCall1(
+				textoctetlen, s->values[c]));
+	/* A DELETE has no lock here, and no kept lock is odd. */
+	seal->written_locks[seal->n_changes++] =
+		s->nulls[CHANGE_LOCK] ? 1
+				      : DatumGetInt64(s->values[CHANGE_LOCK]);
+	return true;
+}
+
+static bool add_kept_lock(struct seal *seal, const struct search *s)
+{
+	if (seal->n_kept == CHANGES_MAX)
+		return false;
+	seal->kept_locks[seal->n_kept] = DatumGetInt64(s->values[CHANGE_LOCK]);
+	seal->kept_rows[seal->n_kept++] = s->slot->tts_tid;
+	return true;
+}
+
+/* False if there are too many. */
+static bool list_changes(struct seal *seal)
+{
+	FullTransactionId xact = GetTopFullTransactionIdIfAny();
+	bool is_usual = true;
+	struct search s;
+
+	if (!FullTransactionIdIsValid(xact))
+		return true;
+	if (!search_begin(&s, CHANGE_BY_XID, seal->snapshot, 2))
+		return false;
+	search_equal(&s, (Datum[]){ CStringGetTextDatum(seal->xid),
+				    FullTransactionIdGetDatum(xact) });
+	while (is_usual && search_next(&s)) {
+		if (!s.nulls[CHANGE_OLD_IMAGE] || !s.nulls[CHANGE_NEW_IMAGE])
+			is_usual = add_change(seal, &s);
+		else if (!s.nulls[CHANGE_OLD_KEY] &&
+			 text_is(s.values[CHANGE_OLD_KEY], ""))
+			is_usual = add_kept_lock(seal, &s);
+	}
+	search_end(&s);
+	return is_usual;
+}
+
+/* Any other kept lock needs its claims. */
+static bool has_written_kept_rows(const struct seal *seal)
+{
+	for (int k = 0; k < seal->n_kept; k++) {
+		int w = 0;
+
+		while (w < seal->n_changes &&
+		       seal->written_locks[w] != seal->kept_locks[k])
+			w++;
+		if (w == seal->n_changes)
+			return false;
+	}
+	return true;
+}
+
+/* Whether check_branch() would pass. */
+static bool is_within_limits(const struct seal *seal)
+{
+	enum { BRANCH_IMAGE_BYTES = 2 };
+	const char *rows_max = setting_value("treaty.rows_max");
+	int64 bytes = seal->image_bytes;
+	struct search s;
+	char *end;
+
+	if (*rows_max &&
+	    (strtoll(rows_max, &end, 10) < Max(seal->n_changes, 1) || *end))
+		return false;
+	if (bytes <= SMALL_BRANCH_BYTES)
+		return true;
+	if (!setting_reads_are_valid(session_facts()) ||
+	    !search_begin(&s, BRANCH_BY_XID, seal->snapshot, 1))
+		return false;
+	search_equal(&s, &(Datum){ CStringGetTextDatum(seal->xid) });
+	while (search_next(&s))
+		bytes += DatumGetInt64(s.values[BRANCH_IMAGE_BYTES]);
+	search_end(&s);
+	return bytes <= IMAGE_BYTES_MAX;
+}
+
+/* As this_server(), if an agent has accepted it. */
+static bool read_server(struct seal *seal)
+{
+	Relation table = store_open(STORE_SERVER, AccessShareLock);
+	HeapTuple row = table ? store_first_row(table, seal->snapshot) : NULL;
+	const Datum *v = seal->server;
+	bool nulls[SERVER_COLUMNS], is_accepted = row != NULL;
+
+	if (row)
+		heap_deform_tuple(row, RelationGetDescr(table), seal->server,
+				  nulls);
+	store_close(table);
+	for (int c = 0; is_accepted && c < SERVER_COLUMNS; c++)
+		is_accepted = nulls[c] == (c == SERVER_REFUSAL);
+	return is_accepted &&
+	       DatumGetTimestampTz(v[SERVER_STARTED]) == PgStartTime &&
+	       DatumGetObjectId(v[SERVER_DATABASE]) == MyDatabaseId &&
+	       !namestrcmp(DatumGetName(v[SERVER_NAME]),
+			   get_database_name(MyDatabaseId));
+}
+
+static bool try_lock_shared(int32 first_key, int32 second_key)
+{
+	return DatumGetBool(DirectFunctionCall2(
+		pg_try_advisory_xact_lock_shared_int4, Int32GetDatum(first_key),
+		Int32GetDatum(second_key)));
+}
+
+/* Whether check_renames() would pass. It looks after it has the locks. */
+static bool excludes_renames(const struct seal *seal)
+{
+	Snapshot snapshot;
+	bool may_meet;
+
+	if (!session_facts()->lists_renames)
+		return true;
+	for (int i = 0; i < list_length(seal->tables); i++)
+		if (!try_lock_shared(RENAME_LOCK,
+				     (int32)list_nth_oid(seal->tables, i)))
+			return false;
+	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	may_meet = branch_may_meet_rename(snapshot);
+	UnregisterSnapshot(snapshot);
+	return !may_meet;
+}
+
+static void insert_branch(const struct seal *seal, Relation branches)
+{
+	int n = list_length(seal->tables);
+	Datum tables[CHANGES_MAX];
+
+	for (int i = 0; i < n; i++)
+		tables[i] = ObjectIdGetDatum(list_nth_oid(seal->tables, i));
+	store_insert(
+		STORE_BRANCH, branches,
+		(Datum[]){ CStringGetTextDatum(seal->xid),
+			   FullTransactionIdGetDatum(GetTopFullTransactionId()),
+			   Int64GetDatum(seal->image_bytes), BoolGetDatum(true),
+			   PointerGetDatum(construct_array(
+				   tables, n, REGCLASSOID, sizeof(Oid), true,
+				   TYPALIGN_INT)) },
+		(bool[5]){ false });
+}
+
+/* False if it has written nothing. */
+static bool store_branch(struct seal *seal)
+{
+	Relation branches = store_open(STORE_BRANCH, RowExclusiveLock);
+	Relation changes = store_open(STORE_CHANGE, RowExclusiveLock);
+	bool can_store =
+		branches && changes && read_server(seal) &&
+		excludes_renames(seal) && session_facts()->is_native &&
+		session_facts()->is_steady &&
+		try_lock_shared(SEAL_LOCK,
+				text_hash(seal->xid, strlen(seal->xid)));
+
+	if (can_store) {
+		for (int k = 0; k < seal->n_kept; k++)
+			simple_table_tuple_delete(changes, &seal->kept_rows[k],
+						  seal->snapshot);
+		insert_branch(seal, branches);
+	}
+	store_close(branches);
+	store_close(changes);
+	return can_store;
+}
+
+/* The text of registration(), with the spacing of json_build_object(). */
+static const char *describe_branch(const struct seal *seal)
+{
+	const Datum *server = seal->server;
+	int64 unix_ms = (GetCurrentTimestamp() + 500) / 1000 +
+			(int64)(POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) *
+				SECS_PER_DAY * 1000;
+	XLogRecPtr lsn = DatumGetBool(server[SERVER_TELLS_LSN])
+				 ? GetFlushRecPtr(NULL)
+				 : 0;
+	StringInfo out = makeStringInfo();
+
+	put_json(out, "{\"mode\" : \"AT\", \"resource\" : ",
+		 TextDatumGetCString(server[SERVER_RESOURCE]));
+	put_json(out,
+		 ", \"capture\" : {\"installation\" : ", session_facts()->id);
+	put_json(out, ", \"instance\" : ",
+		 psprintf("%s.%llx.%llx.%x",
+			  TextDatumGetCString(server[SERVER_INSTANCE]),
+			  (unsigned long long)unix_ms, (unsigned long long)lsn,
+			  MyDatabaseId));
+	put_json(out, ", \"database\" : ",
+		 TextDatumGetCString(server[SERVER_LABEL]));
+	put_json(out,
+		 ", \"user\" : ", GetUserNameFromId(GetSessionUserId(), false));
+	put_json(out, ", \"application\" : ", application_name);
+	appendStringInfo(out, ", \"changes\" : [%s]}}", seal->changes.data);
+	return out->data;
+}
+
+const char *branch_seal(const char *xid)
+{
+	const char *state = setting_value("treaty.branch");
+	struct seal *seal;
+	bool is_sealed;
+
+	if ((*state && strcmp(state, "written") != 0) || !*xid ||
+	    !setting_is("treaty.xid", xid) || IsolationUsesXactSnapshot() ||
+	    RecoveryInProgress() || !session_facts()->is_native)
+		return NULL;
+	seal = palloc0(sizeof(*seal));
+	seal->xid = xid;
+	initStringInfo(&seal->changes);
+	CommandCounterIncrement();
+	seal->snapshot = RegisterSnapshot(GetLatestSnapshot());
+	is_sealed = !may_have_escaped(seal->snapshot) && list_changes(seal) &&
+		    has_written_kept_rows(seal) && is_within_limits(seal) &&
+		    (!seal->tables || store_branch(seal));
+	UnregisterSnapshot(seal->snapshot);
+	if (!is_sealed)
+		return NULL;
+	setting_set_local("treaty.branch", "sealed");
+	return seal->tables ? describe_branch(seal) : "";
+}

@@ -1,0 +1,70 @@
+#ifndef CAPTURE_NATIVE_SESSION_H
+#define CAPTURE_NATIVE_SESSION_H
+
+/*
+ * What the session knows of the installation, its settings (02_names.sql), and calls of
+ * capture's SQL functions.
+ */
+
+#include "capture/native/server.h"
+
+#pragma GCC visibility push(hidden)
+
+/* The treaty_at.version() whose functions this library imitates. */
+#define NATIVE_VERSION 5
+
+/* The result of treaty_at.native_facts(). All are false in a database without it. */
+struct facts {
+	Oid schema;
+	bool is_native; /* the option is on, and the versions match */
+	bool is_steady; /* capture is on, without a drain or a switch */
+	bool keeps_former_rows;
+	bool lists_renames; /* has_compat_0_6() */
+	bool has_service_roles;
+	bool is_service_role, is_enforced; /* the session's login */
+	char id[64];
+};
+
+void session_init(void);
+
+/* As new as the session's last lock. Borrowed until the next call. */
+const struct facts *session_facts(void);
+
+/* Grows whenever a function is created, replaced or dropped. */
+uint64 session_generation(void);
+
+/* A setting's value, or "". Borrowed until that setting changes. */
+const char *setting_value(const char *name);
+bool setting_is(const char *name, const char *value);
+void setting_set_local(const char *name, const char *value);
+
+/* As treaty_at.reads_setting(). */
+const char *setting_reads(void);
+
+/* Whether treaty_at.reads_wait() would return without an error. */
+bool setting_reads_are_valid(const struct facts *facts);
+
+bool text_is(Datum value, const char *wanted);
+
+/* As hashtext() under a deterministic collation. */
+int32 text_hash(const char *bytes, size_t size);
+
+struct sql_argument {
+	Oid type;
+	Datum value;
+	bool is_null;
+};
+
+/*
+ * Calls a function of treaty_at as the current user, and drops its result. It gets
+ * `snapshot` as its caller's. No hook acts on its statements.
+ */
+void sql_call(const char *name, Snapshot snapshot, int n_arguments,
+	      const struct sql_argument *arguments);
+
+/* Whether the session is inside such a call. */
+bool sql_is_running(void);
+
+#pragma GCC visibility pop
+
+#endif

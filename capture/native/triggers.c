@@ -1,0 +1,458 @@
+#include "capture/native/triggers.h"
+
+#include "capture/native/literal.h"
+#include "capture/native/store.h"
+
+#include <catalog/pg_trigger.h>
+#include <commands/trigger.h>
+#include <pgstat.h>
+
+/* PL/pgSQL keeps 100. Only a probe needs them, and the hook seldom calls for one. */
+enum { FORMER_IMAGES_MAX = 4, FORMER_SIZE_MAX = 2000, FORMER_MARKS_MAX = 16 };
+
+/* One trigger of one statement. */
+struct attached {
+	FmgrInfo definition; /* looked up at the first handover */
+	bool has_looked;
+	struct rules *rules;
+};
+
+/* What this local transaction has stored in treaty_at.former. */
+static struct {
+	int n_images, n_marks;
+	Oid marks[FORMER_MARKS_MAX];
+} former;
+
+static void on_transaction_event(XactEvent event, void *unused)
+{
+	former.n_images = former.n_marks = 0;
+}
+
+/* A mark may be gone, and a second one is harmless. */
+static void on_savepoint_event(SubXactEvent event, SubTransactionId own,
+			       SubTransactionId parent, void *unused)
+{
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+		former.n_marks = 0;
+}
+
+void triggers_init(void)
+{
+	RegisterXactCallback(on_transaction_event, NULL);
+	RegisterSubXactCallback(on_savepoint_event, NULL);
+}
+
+static Datum hand_over(FunctionCallInfo fcinfo)
+{
+	struct attached *a = fcinfo->flinfo->fn_extra;
+	PgStat_FunctionCallUsage usage;
+	LOCAL_FCINFO(call, 0);
+	Datum result;
+
+	if (!a->definition.fn_oid)
+		fmgr_info_cxt(fcinfo->flinfo->fn_oid, &a->definition,
+			      fcinfo->flinfo->fn_mcxt);
+	InitFunctionCallInfoData(*call, &a->definition, 0, InvalidOid,
+				 fcinfo->context, NULL);
+	pgstat_init_function_usage(call, &usage);
+	result = FunctionCallInvoke(call);
+	pgstat_end_function_usage(&usage, true);
+	fcinfo->isnull = call->isnull;
+	return result;
+}
+
+static bool is_usual_install(void)
+{
+	const struct facts *facts = session_facts();
+
+	return facts->is_native && facts->is_steady;
+}
+
+/* The table's rules, or NULL unless the session is in the usual state. */
+static const struct rules *usual_rules(FunctionCallInfo fcinfo)
+{
+	const TriggerData *event = (TriggerData *)fcinfo->context;
+	struct attached *a = fcinfo->flinfo->fn_extra;
+	const char *state;
+
+	if (!a->has_looked) {
+		MemoryContext previous =
+			MemoryContextSwitchTo(fcinfo->flinfo->fn_mcxt);
+
+		a->rules = rules_dup(event->tg_relation);
+		a->has_looked = true;
+		MemoryContextSwitchTo(previous);
+	}
+	if (!a->rules || !a->rules->knows_indexes || !is_usual_install())
+		return NULL;
+	state = setting_value("treaty.branch");
+	return !*state || !strcmp(state, "written") ? a->rules : NULL;
+}
+
+/* One write of a row. `old` or `new` may be NULL. */
+struct write {
+	const struct rules *rules;
+	const char *me;
+	Oid rel;
+	TupleTableSlot *old, *new;
+	int n_needs, n_holds;
+	int64 needs[RULES_MAX + 1], holds[RULES_MAX];
+};
+
+/* False if the write has a lock that only PL/pgSQL can compute, or that needs a claim. */
+static bool compute_locks(struct write *w)
+{
+	const struct rules *r = w->rules;
+
+	if (*w->me && (r->has_generated || !w->new ||
+		       (w->old && columns_differ(&r->unique, w->old, w->new))))
+		return false;
+	if (w->old &&
+	    !lock_compute(&r->row_lock, w->old, &w->needs[w->n_needs++]))
+		return false;
+	for (int i = 0; i < r->n_rules; i++) {
+		const struct rule *rule = &r->rules[i];
+		const TupleTableSlot *row = rule->is_of_new ? w->new : w->old;
+		bool holds = rule->kind == RULE_HOLDS;
+		int64 lock;
+
+		if (!row || rule->kind == RULE_SEEKS || (holds && !*w->me))
+			continue;
+		if (w->old && w->new &&
+		    !columns_differ(&rule->columns, w->old, w->new))
+			continue;
+		if (!rule->lock.columns.n)
+			return false;
+		if (!lock_compute(&rule->lock, row, &lock))
+			continue;
+		if (holds && rule->lock.is_odd)
+			return false;
+		if (holds)
+			w->holds[w->n_holds++] = lock;
+		else
+			w->needs[w->n_needs++] = lock;
+	}
+	return true;
+}
+
+/* SnapshotSelf shows every commit so far, as a new snapshot would. */
+static bool are_locks_free(const struct write *w)
+{
+	bool is_free = true;
+	struct search s;
+
+	if (!search_begin(&s, CHANGE_BY_LOCK, SnapshotSelf, 1))
+		return false;
+	for (int i = 0; is_free && i < w->n_needs; i++) {
+		search_equal(&s, &(Datum){ Int64GetDatum(w->needs[i]) });
+		while (is_free && search_next(&s))
+			is_free = text_is(s.values[CHANGE_XID], w->me);
+	}
+	search_end(&s);
+	return is_free;
+}
+
+static bool needs_former_row(const struct write *w)
+{
+	if (!w->old || !session_facts()->keeps_former_rows)
+		return false;
+	for (int i = 0; i < Min(former.n_marks, FORMER_MARKS_MAX); i++)
+		if (former.marks[i] == w->rel)
+			return false;
+	return true;
+}
+
+/* As keep_former(). */
+static void store_former(const struct write *w, Relation table, HeapTuple old)
+{
+	bool is_mark = former.n_images >= FORMER_IMAGES_MAX ||
+		       w->rules->has_generated || HeapTupleHasExternal(old) ||
+		       old->t_len > FORMER_SIZE_MAX;
+	Datum values[] = { ObjectIdGetDatum(w->rel),
+			   FullTransactionIdGetDatum(GetTopFullTransactionId()),
+			   0, is_mark ? 0 : literal_of_row(w->old, NULL) };
+
+	store_insert(STORE_FORMER, table, values,
+		     (bool[]){ false, false, true, is_mark });
+	if (!is_mark) {
+		former.n_images++;
+		return;
+	}
+	if (former.n_marks == FORMER_MARKS_MAX)
+		former.n_marks = 0;
+	former.marks[former.n_marks++] = w->rel;
+}
+
+/* As store_change(), for an INSERT, or an UPDATE that leaves the key alone. */
+static void store_change(const struct write *w, Relation table, HeapTuple new)
+{
+	Datum v[CHANGE_COLUMNS] = { 0 };
+	bool nulls[CHANGE_COLUMNS] = { 0 };
+	int64 row_lock = 0;
+
+	nulls[CHANGE_LOCK] =
+		!lock_compute(&w->rules->row_lock, w->new, &row_lock);
+	v[CHANGE_XID] = CStringGetTextDatum(w->me);
+	v[CHANGE_XACT] = FullTransactionIdGetDatum(GetTopFullTransactionId());
+	v[CHANGE_TIME] = TimestampTzGetDatum(GetCurrentTimestamp());
+	v[CHANGE_REL] = ObjectIdGetDatum(w->rel);
+	v[CHANGE_LOCK] = Int64GetDatum(row_lock);
+	v[CHANGE_NEW_KEY] = literal_of_row(w->new, &w->rules->key);
+	v[CHANGE_NEW_IMAGE] = literal_of_row(w->new, NULL);
+	v[CHANGE_PLACE] = PointerGetDatum(&new->t_self);
+	if (w->old) {
+		v[CHANGE_OLD_KEY] = v[CHANGE_NEW_KEY];
+		v[CHANGE_OLD_IMAGE] = literal_of_row(w->old, NULL);
+	}
+	nulls[CHANGE_OLD_KEY] = nulls[CHANGE_OLD_IMAGE] = !w->old;
+	store_insert(STORE_CHANGE, table, v, nulls);
+
+	nulls[CHANGE_OLD_IMAGE] = nulls[CHANGE_NEW_IMAGE] = true;
+	nulls[CHANGE_PLACE] = true;
+	for (int i = 0; i < w->n_holds; i++) {
+		v[CHANGE_TIME] = TimestampTzGetDatum(GetCurrentTimestamp());
+		v[CHANGE_LOCK] = Int64GetDatum(w->holds[i]);
+		store_insert(STORE_CHANGE, table, v, nulls);
+	}
+}
+
+/* False if it has stored nothing. */
+static bool store_write(const struct write *w, const TriggerData *event)
+{
+	bool is_global = *w->me, keeps_former = needs_former_row(w), can_store;
+	Relation changes, former_rows;
+
+	if (!is_global && !keeps_former)
+		return true;
+	changes = is_global ? store_open(STORE_CHANGE, RowExclusiveLock) : NULL;
+	former_rows = keeps_former ? store_open(STORE_FORMER, RowExclusiveLock)
+				   : NULL;
+	/* The lock may have brought the news of a drain; see drain_blockers(). */
+	can_store = (changes || !is_global) && (former_rows || !keeps_former) &&
+		    is_usual_install();
+	if (can_store) {
+		int level = literal_fix_settings(w->rules);
+
+		if (keeps_former)
+			store_former(w, former_rows, event->tg_trigtuple);
+		if (is_global)
+			store_change(w, changes,
+				     w->old ? event->tg_newtuple
+					    : event->tg_trigtuple);
+		literal_restore_settings(level);
+		if (is_global && !*setting_value("treaty.branch"))
+			setting_set_local("treaty.branch", "written");
+	}
+	store_close(changes);
+	store_close(former_rows);
+	return can_store;
+}
+
+static bool may_be_strict(void)
+{
+	const char *strict = setting_value("treaty.strict");
+
+	return *strict ? strcmp(strict, "off") != 0
+		       : session_facts()->is_enforced;
+}
+
+static Datum after_row(PG_FUNCTION_ARGS)
+{
+	const TriggerData *event = (TriggerData *)fcinfo->context;
+	struct write w; /* too large to clear for each row */
+
+	w.rules = usual_rules(fcinfo);
+	w.me = setting_value("treaty.xid");
+	if (!w.rules || (!*w.me && may_be_strict()))
+		return hand_over(fcinfo);
+	w.rel = RelationGetRelid(event->tg_relation);
+	w.n_needs = w.n_holds = 0;
+	w.old = w.new = event->tg_trigslot;
+	slot_getallattrs(event->tg_trigslot);
+	if (TRIGGER_FIRED_BY_INSERT(event->tg_event)) {
+		w.old = NULL;
+	} else if (TRIGGER_FIRED_BY_DELETE(event->tg_event)) {
+		w.new = NULL;
+	} else {
+		w.new = event->tg_newslot;
+		slot_getallattrs(w.new);
+	}
+	if (compute_locks(&w) && are_locks_free(&w) && store_write(&w, event))
+		return PointerGetDatum(NULL);
+	return hand_over(fcinfo);
+}
+
+/* Whether the table, which is no partition, has a note of leave_note(). */
+static bool has_note(Relation table)
+{
+	char name[32] = "treaty.insert_";
+
+	pg_ultoa_n(RelationGetRelid(table), name + strlen(name));
+	return *setting_value(name);
+}
+
+static bool may_have_duplicate(Relation table, Relation index,
+			       const TupleTableSlot *row)
+{
+	int n_keys = index->rd_index->indnkeyatts;
+	ScanKeyData keys[INDEX_MAX_KEYS];
+	TupleTableSlot *slot;
+	IndexScanDesc scan;
+	bool is_found;
+
+	for (int k = 0; k < n_keys; k++) {
+		int at = index->rd_index->indkey.values[k] - 1;
+		Oid equality = get_opfamily_member(
+			index->rd_opfamily[k], index->rd_opcintype[k],
+			index->rd_opcintype[k], BTEqualStrategyNumber);
+
+		if (at < 0 || !equality)
+			return true;
+		if (row->tts_isnull[at])
+			return index->rd_index->indnullsnotdistinct;
+		ScanKeyEntryInitialize(
+			&keys[k], 0, (AttrNumber)(k + 1), BTEqualStrategyNumber,
+			InvalidOid, index->rd_indcollation[k],
+			get_opcode(equality), row->tts_values[at]);
+	}
+	slot = table_slot_create(table, NULL);
+	scan = BEGIN_INDEX_SCAN(table, index, SnapshotSelf, n_keys);
+	index_rescan(scan, keys, n_keys, NULL, 0);
+	is_found = index_getnext_slot(scan, ForwardScanDirection, slot);
+	index_endscan(scan);
+	ExecDropSingleTupleTableSlot(slot);
+	return is_found;
+}
+
+static bool may_have_duplicates(Relation table, const TupleTableSlot *row)
+{
+	List *oids = RelationGetIndexList(table);
+	bool is_found = false;
+
+	for (int i = 0; !is_found && i < list_length(oids); i++) {
+		Relation index =
+			index_open(list_nth_oid(oids, i), RowExclusiveLock);
+
+		is_found = index->rd_index->indisunique &&
+			   (!index->rd_index->indisvalid ||
+			    may_have_duplicate(table, index, row));
+		index_close(index, RowExclusiveLock);
+	}
+	return is_found;
+}
+
+/* Whether await_removed_keys() could find a change. */
+static bool may_lack_keys(const struct rules *r, const TupleTableSlot *row)
+{
+	int level = literal_fix_settings(r), n_keys = 0;
+	Datum hashes[RULES_MAX];
+	bool is_found = false;
+
+	for (int i = 0; i < r->n_rules; i++)
+		if (r->rules[i].kind == RULE_SEEKS)
+			hashes[n_keys++] = Int32GetDatum(literal_hash(
+				literal_of_row(row, &r->rules[i].columns)));
+	literal_restore_settings(level);
+
+	for (int index = CHANGE_BY_KEY; !is_found && index <= CHANGE_BY_OLD_KEY;
+	     index++) {
+		struct search s;
+
+		if (!search_begin(&s, index, SnapshotSelf, 1))
+			return true;
+		for (int i = 0; !is_found && i < n_keys; i++) {
+			search_equal(&s, &hashes[i]);
+			while (!is_found && search_next(&s))
+				is_found = index == CHANGE_BY_OLD_KEY ||
+					   s.nulls[CHANGE_NEW_KEY];
+		}
+		search_end(&s);
+	}
+	return is_found;
+}
+
+/* Without ON CONFLICT the statement skips no row, so it needs no note. */
+static Datum before_insert(PG_FUNCTION_ARGS)
+{
+	const TriggerData *event = (TriggerData *)fcinfo->context;
+	const struct rules *r = usual_rules(fcinfo);
+	Relation table = event->tg_relation;
+
+	if (!r || !r->has_plain_indexes || r->has_generated || has_note(table))
+		return hand_over(fcinfo);
+	slot_getallattrs(event->tg_trigslot);
+	if (may_have_duplicates(table, event->tg_trigslot))
+		return hand_over(fcinfo);
+	if (session_facts()->keeps_former_rows &&
+	    !strcmp(setting_reads(), "wait") &&
+	    may_lack_keys(r, event->tg_trigslot))
+		return hand_over(fcinfo);
+	return PointerGetDatum(event->tg_trigtuple);
+}
+
+static Datum after_inserts(PG_FUNCTION_ARGS)
+{
+	const TriggerData *event = (TriggerData *)fcinfo->context;
+
+	return has_note(event->tg_relation) ? hand_over(fcinfo)
+					    : PointerGetDatum(NULL);
+}
+
+static PGFunction function_for(const Trigger *trigger, bool is_plain_insert)
+{
+	int16 type = trigger->tgtype;
+
+	if (!strcmp(trigger->tgname, ROW_TRIGGER_NAME))
+		return TRIGGER_FOR_ROW(type) && TRIGGER_FOR_AFTER(type)
+			       ? after_row
+			       : NULL;
+	if (!is_plain_insert)
+		return NULL;
+	if (!strcmp(trigger->tgname, "zz_treaty_insert"))
+		return TRIGGER_FOR_ROW(type) && TRIGGER_FOR_BEFORE(type)
+			       ? before_insert
+			       : NULL;
+	return strcmp(trigger->tgname, "treaty_inserted") ? NULL
+							  : after_inserts;
+}
+
+static void attach_table(ResultRelInfo *target, bool is_plain_insert)
+{
+	for (int i = 0; i < target->ri_TrigDesc->numtriggers; i++) {
+		const Trigger *trigger = &target->ri_TrigDesc->triggers[i];
+		PGFunction function = function_for(trigger, is_plain_insert);
+
+		if (!function || target->ri_TrigFunctions[i].fn_oid ||
+		    get_func_namespace(trigger->tgfoid) !=
+			    session_facts()->schema)
+			continue;
+		target->ri_TrigFunctions[i] = (FmgrInfo){
+			.fn_addr = function,
+			.fn_oid = trigger->tgfoid,
+			.fn_stats = TRACK_FUNC_ALL, /* so it is never counted */
+			.fn_extra = palloc0(sizeof(struct attached)),
+			.fn_mcxt = CurrentMemoryContext,
+		};
+	}
+}
+
+void triggers_attach(ModifyTableState *node)
+{
+	const ModifyTable *plan = (ModifyTable *)node->ps.plan;
+	bool is_plain_insert = plan->operation == CMD_INSERT &&
+			       plan->onConflictAction == ONCONFLICT_NONE;
+
+	/* An old snapshot needs the probes of claims. */
+	if (IsolationUsesXactSnapshot())
+		return;
+	for (int i = 0; i < node->mt_nrels; i++) {
+		ResultRelInfo *target = &node->resultRelInfo[i];
+		Relation table = target->ri_RelationDesc;
+
+		if (target->ri_TrigDesc && rules_trigger(table) &&
+		    is_usual_install())
+			attach_table(target,
+				     is_plain_insert &&
+					     !table->rd_rel->relispartition);
+	}
+}

@@ -26,13 +26,14 @@ struct holders {
 	bool is_own, is_own_exclusively; /* by this local transaction */
 };
 
-static struct holders find_holders(const char *me, int64 lock)
+static struct holders find_holders(const char *me, int64 lock,
+				   Snapshot snapshot)
 {
 	uint64 xact = U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
 	struct holders found = { 0 };
 	struct search s;
 
-	if (!search_begin(&s, CHANGE_BY_LOCK, SnapshotSelf, 1))
+	if (!search_begin(&s, CHANGE_BY_LOCK, snapshot, 1))
 		return (struct holders){ .has_rival = true };
 	search_equal(&s, &(Datum){ Int64GetDatum(lock) });
 	while (search_next(&s)) {
@@ -139,7 +140,12 @@ static bool settle_row(struct locker *l, const struct locked_table *t)
 		l->must_await = true;
 		return false;
 	}
-	holders = find_holders(l->q->me, lock);
+	holders = find_holders(l->q->me, lock, SnapshotSelf);
+	/* FOR KEY SHARE accepts an old version, whose change may have been undone since. */
+	if (IsolationUsesXactSnapshot() && !holders.has_rival)
+		holders.has_rival =
+			find_holders(l->q->me, lock, l->q->estate->es_snapshot)
+				.has_rival;
 	if (l->keeps && t->may_keep)
 		keep_lock(l, t, lock, holders);
 	else if (l->keeps)

@@ -34,8 +34,9 @@ void _PG_init(void)
 		"treaty_native.version",
 		"The version of capture's functions that the library serves.",
 		NULL, &version, NATIVE_VERSION, NATIVE_VERSION, NATIVE_VERSION,
-		PGC_INTERNAL, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL,
-		NULL, NULL);
+		PGC_INTERNAL,
+		GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+		NULL, NULL, NULL);
 }
 
 /* treaty_at.native(version int, action text, xid text) */

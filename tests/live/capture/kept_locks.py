@@ -15,7 +15,7 @@ from contextlib import closing, contextmanager
 from queue import SimpleQueue
 from types import SimpleNamespace
 
-from capture_world import CaptureWorld, Library, Session, check, check_equal, threads, until
+from capture_world import NATIVE, CaptureWorld, Library, Session, check, check_equal, threads, until
 from fixture import select_cases
 from level import environ_at
 from mysql_wire import Client
@@ -426,7 +426,7 @@ def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
         passing = [*NARROW, *SUBQUERIES, *WIDE, *unkept, claim]
         xid = w.begin()
         session.sql(f"SET treaty_xid = '{xid}'")
-        for text, cause in refused.items():
+        for text, cause in () if NATIVE else refused.items():  # the hook searches nothing
             session.fails(text, "0A000", cause, "treaty.scan_for_locks")
         w.finish(xid, "rollback")
         for texts in *([text] for text in dict.fromkeys([*passing, *refused])), [cursor, "FETCH c", "FETCH 2 c"]:
@@ -437,7 +437,7 @@ def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
             before = int(session.sql(READ))
             if reads == "wait":
                 session.sql("SET LOCAL treaty.reads = 'wait'")
-            if texts[0] in refused:
+            if texts[0] in refused and not NATIVE:
                 session.sql("SET LOCAL treaty.scan_for_locks = on")
             ids = " ".join(session.sql(text) for text in texts).replace("|", " ").split()
             n_read = int(session.sql(READ)) - before

@@ -4,7 +4,7 @@
 usage: probes.py SOURCE TREATYD TREATY TREATY_PROXY [WORD…]
 """
 
-from capture_world import Answer, check, check_equal, main, pg_wire
+from capture_world import NATIVE, Answer, check, check_equal, main, pg_wire
 from queries import SCHEMA
 from reads_world import (
     AFTER,
@@ -83,7 +83,7 @@ def test_only_a_widened_wait_suggests_the_opt_out(w):
         "ALTER TABLE buyer ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON buyer USING (n > 0)"
     )
     hold(db, "; ".join(f"DELETE FROM {table} WHERE id = 1" for table in ("item", "buyer", "part")))
-    reader = db.direct()
+    reader, passed = db.direct(), []
     for text, table, kind in (
         ("SELECT FROM item WHERE md5(name) = 'secret'", "item", "a function"),
         ("SELECT FROM part WHERE name > 'secret'", "part", "operator"),
@@ -99,11 +99,15 @@ def test_only_a_widened_wait_suggests_the_opt_out(w):
         ("SELECT FROM buyer WHERE name = 'secret'", "buyer", "row-level security"),
     ):
         said = conflict(reader, text)
+        if NATIVE and not said:  # the hook understands more conditions, and the deleted rows are in no result
+            passed.append(text)
+            continue
         check(
             text,
             f"{table} was widened" in said and kind in said and "'undecided'" in said and "secret" not in said,
             said,
         )
+    check_equal("the reads that only the hook lets pass", len(passed), 5 * NATIVE)
     for text in (
         "SELECT sum(n) FROM item",
         "SELECT FROM item WHERE name = 'a' AND n IS NOT NULL LIMIT 1",

@@ -13,7 +13,7 @@ from collections import Counter
 from concurrent.futures import wait
 from itertools import cycle
 
-from capture_world import OFFSET, Session, check, check_equal, main, until
+from capture_world import NATIVE, OFFSET, Session, check, check_equal, main, until
 from queries import PLANNER, SCHEMA, Draw
 from reads_world import (
     AFTER,
@@ -43,7 +43,7 @@ class Arena:
         for session in self.db.root, self.agent, self.reader, self.twin:
             session.sql("SET synchronous_commit = off; SET jit = off; SET TimeZone = 'Asia/Kolkata'")
         agents_round(self.db)
-        self.ways, self.turns = ways, cycle((True, False))
+        self.ways, self.turns, self.hooks = ways, cycle((True, False)), cycle((NATIVE, NATIVE, False))
 
     def await_wait(self, future):
         """Returns when that text has ended, or some session waits."""
@@ -96,7 +96,7 @@ class Arena:
 
         reader.sql(planner)
         numbered, types, literals = with_parameters(text)
-        join(reader, level)
+        join(reader, level, hooked=next(self.hooks))
         compiled = draw.chance(0.6) and compile_text(reader, numbered, types)
         way = (
             "explained" if not compiled else "plain" if '"plain": true' in compiled and next(self.turns) else "compiled"
@@ -226,9 +226,9 @@ def test_a_probe_runs_and_shows_nothing_of_its_own(w):
     )
     hold(db, "UPDATE item SET n = 0 WHERE id = 1; UPDATE sale SET n = 9 WHERE id = 1; DELETE FROM odd")
     reader, calls = db.direct(), db.root.sql("TABLE calls")
+    check_equal("the wait beside a domain", would_wait(reader, "SELECT FROM odd WHERE id > 5"), not NATIVE)
     for text in (
         "SELECT FROM item WHERE nextval('calls') < 0",
-        "SELECT FROM odd WHERE id > 5",
         "SELECT FROM item WHERE name::int = 1",
         "SELECT FROM sale WHERE n = 5",
     ):

@@ -3,7 +3,7 @@
 import itertools
 import re
 
-from capture_world import check, check_equal
+from capture_world import NATIVE, check, check_equal
 from queries import SCHEMA
 
 xids = (f"test:1:{n}" for n in itertools.count(1))
@@ -16,9 +16,10 @@ def shop(w, schema=PLAIN, *options):
     return w.database(f"{schema}; {ROWS}", *options, serve=False, reads_wait=True)
 
 
-def join(session, level="read committed"):
+def join(session, level="read committed", hooked=False):
+    """Unless `hooked`, the session probes even beside the extension, as one does that lacks the library."""
     session.sql(f"BEGIN ISOLATION LEVEL {level}; SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on")
-    session.sql(f"SELECT treaty_at.enter('{next(xids)}')")
+    session.sql(f"SELECT treaty_at.enter('{next(xids)}')" + "; SET LOCAL treaty.hooked = ''" * (not hooked))
     return session
 
 
@@ -66,8 +67,8 @@ def would_wait(session, text, setup="SELECT"):
 
 def conflict(session, text, setup="SELECT"):
     """The message with which a read gives up, or None."""
-    join(session).sql(f"SET LOCAL treaty.lock_wait = 0; {setup}")
-    answer = session.attempt(before(session, text))
+    join(session, hooked=NATIVE).sql(f"SET LOCAL treaty.lock_wait = 0; {setup}")
+    answer = session.attempt(text if NATIVE else before(session, text))
     session.sql("ROLLBACK")
     check(text, answer.state in (None, "40001"), answer.error)
     return answer.state and answer.error["M"]

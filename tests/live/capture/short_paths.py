@@ -292,7 +292,7 @@ def test_the_readme_shows_the_real_trigger_and_functions(w):
     shown = re.sub(
         r"hash_record_extended\(ROW\(int8 \S+ (\S+)\), \S+ (& -2|\| 1)",
         lambda m: f"{'row' if '&' in m[2] else 'freed'}_lock({m[1]})",
-        source,
+        re.sub("-- Native: .*\n", "", source),
     )
     check("capture/README.md ends with this text", readme.endswith(shown + "\n```\n"), shown)
     functions = db.root.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace").split()

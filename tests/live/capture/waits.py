@@ -8,7 +8,7 @@ rivals.py has the ordinary table, through each kind of client. These sessions ha
 
 import itertools
 
-from capture_world import READS_WAIT, check, check_equal, main, until
+from capture_world import NATIVE, READS_WAIT, check, check_equal, main, until
 
 SCHEMA = """
 CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 9), 100;
@@ -32,6 +32,8 @@ xids = (f"tc:7090:{n}" for n in itertools.count(1))
 def joined(session, level="read committed"):
     xid = next(xids)
     session.sql(f"BEGIN ISOLATION LEVEL {level}; SELECT treaty_at.enter('{xid}')")
+    if NATIVE:  # these sessions send no probe, and so test only the waits for locked rows
+        session.sql("SET LOCAL treaty.reads = undecided")
     return xid
 
 
@@ -84,7 +86,7 @@ def test_a_locking_read_finds_its_rows_wherever_they_are(w):
                 meets(
                     rival,
                     f"SELECT FROM other FOR UPDATE; SAVEPOINT s; SELECT FROM {table} FOR UPDATE; ROLLBACK TO s; {WAIT}",
-                    None,
+                    xid if NATIVE else None,  # the hook waits within the statement
                     level,
                 )
         undo(db, xid)

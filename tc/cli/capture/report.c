@@ -21,6 +21,8 @@ enum { XID, ROWS, IDLE_MS };
 
 /* The first version of the functions with treaty_at.agent_problems(). */
 #define NO_AGENT_VERSION 4
+/* The first that can use the extension. */
+#define NATIVE_VERSION 5
 
 /* The treatments that leave a table out on purpose. */
 static const struct omission {
@@ -32,6 +34,25 @@ static const struct omission {
 	{ "foreign",
 	  "it is a foreign table, so a global transaction cannot write it" },
 };
+
+static int read_native(struct capture_report *r, struct db *db,
+		       struct arena *arena)
+{
+	struct db_result found;
+	int rc = capture_query(db, "SELECT treaty_at.settings() ->> 'native'",
+			       NULL, arena, &found);
+
+	if (rc != OK || found.n_rows == 0)
+		return rc;
+	r->native_library = db_value(&found, 0, 0).data;
+	if (r->native_library.len == 0)
+		return OK;
+	rc = capture_query(db,
+			   "SELECT 1 WHERE treaty_at.native_problem() IS NULL",
+			   NULL, arena, &found);
+	r->is_native = rc == OK && found.n_rows > 0;
+	return rc;
+}
 
 int capture_report_read(struct capture_report *out, struct db *db,
 			struct arena *arena)
@@ -62,6 +83,8 @@ int capture_report_read(struct capture_report *out, struct db *db,
 				   NULL, arena, &r.holders);
 	if (rc == OK && r.state.version >= CAPTURE_VERSION_DRAIN)
 		rc = capture_query(db, CAPTURE_DRAINS, NULL, arena, &r.drains);
+	if (rc == OK && r.state.version >= NATIVE_VERSION)
+		rc = read_native(&r, db, arena);
 	if (rc == OK)
 		rc = capture_query(db, "SELECT 1 WHERE treaty_at.has_agent()",
 				   NULL, arena, &agents);
@@ -263,6 +286,15 @@ void capture_report_print(struct cli *c, const struct capture_report *r,
 			&c->out,
 			"Capture (format %s) covers %zu of %zu tables, and will cover later ones.\n",
 			r->state.format, covered, verdicts->n_tables);
+	if (r->native_library.len > 0) {
+		buf_put_text(&c->out, "Its extension ");
+		put_safe(&c->out, r->native_library);
+		buf_put_text(
+			&c->out,
+			r->is_native
+				? " is active.\n"
+				: " is not active, so capture runs in PL/pgSQL.\n");
+	}
 	for (size_t i = 0; i < verdicts->n_tables; i++) {
 		const struct check_table *t = &verdicts->tables[i];
 
@@ -330,6 +362,12 @@ void capture_report_put_json(struct json *j, const struct capture_report *r)
 	json_bool(j, "in_use", r->in_use);
 	if (r->state.version > 0)
 		json_number(j, "version", r->state.version);
+	if (r->native_library.len > 0) {
+		json_object(j, "native");
+		json_text(j, "library", r->native_library);
+		json_bool(j, "active", r->is_native);
+		json_end(j);
+	}
 	json_array(j, "warnings");
 	for (size_t i = 0; i < r->problems.n_rows; i++) {
 		if (is_fatal(r, i))

@@ -28,7 +28,9 @@ struct capture_report {
 	bool in_use;
 	struct db_result tables, problems, holders; /* empty unless .in_use */
 	struct db_result drains;                    /* likewise */
-	struct db_result upkeep; /* see capture_report_read_upkeep() */
+	struct bytes native_library; /* empty while the extension is off */
+	bool is_native;              /* it serves this session */
+	struct db_result upkeep;     /* see capture_report_read_upkeep() */
 };
 
 /* *out lives in the arena. Codes as db_exec(). */

@@ -19,6 +19,7 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_CAPTURE] = "capture",
 	[DOCTOR_CAPTURE_VERSION] = "capture_version",
 	[DOCTOR_CAPTURE_LEVEL] = "capture_level",
+	[DOCTOR_NATIVE] = "native",
 	[DOCTOR_TABLES] = "tables",
 	[DOCTOR_SCHEMA] = "schema",
 	[DOCTOR_STRICT] = "strict",

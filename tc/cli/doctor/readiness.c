@@ -88,6 +88,30 @@ static void check_version(struct exam *e)
 	}
 }
 
+/* The doctor cannot see the other servers, so the warning stands. */
+static void check_native(struct exam *e)
+{
+	struct doctor *d = e->doctor;
+
+	if (e->capture->native_library.len == 0) {
+		doctor_add(
+			d, DOCTOR_NATIVE, FOUND_OK,
+			"capture runs in PL/pgSQL, and needs no library on the server");
+		return;
+	}
+	doctor_add(
+		d, DOCTOR_NATIVE, FOUND_WARNING,
+		"capture's extension %.*s is %s. Without that library, a promoted standby is slower, and pg_upgrade and the restore of a dump report an error",
+		SPAN(e->capture->native_library),
+		e->capture->is_native
+			? "active"
+			: "not active, and the line \"schema\" says why");
+	doctor_fix(
+		d,
+		"install it on each such server, and give the doctor --ignore native; or, to return to PL/pgSQL, " FIX_AS_ADMIN,
+		FIX_INSTALL " --no-native");
+}
+
 /* The query has the columns of an upkeep query, and a row for each warning. */
 static void check_warnings(struct exam *e, enum finding_code code,
 			   const char *sql, const char *if_none)
@@ -166,6 +190,8 @@ void exam_readiness(struct exam *e)
 	if (!e->capture->in_use)
 		return;
 	check_version(e);
+	if (e->capture->state.id[0])
+		check_native(e);
 	/* A service's role is not meant to run phase two. */
 	check_warnings(
 		e, DOCTOR_SCHEMA,

@@ -11,6 +11,7 @@
 # make docs        the manual as a site, in build/manual/html
 # make reference   regenerate the reference pages and the man pages
 # make install     a release build, into PREFIX=/usr/local
+# make extension   capture's extension, into the PostgreSQL of PG_CONFIG=pg_config
 # make dist        the source tarball
 # make deb         Debian packages, in build/deb
 # make portable    a wheel and a tarball with their libraries, in build/portable
@@ -51,6 +52,7 @@ build/dev: deps
 quickstart:
 	@scripts/setup $(build) quickstart
 	@CONSOLE=$(CONSOLE:yes=try) scripts/build dev demo-polyglot
+	@cmake --build build/dev --target extension >build/extension.log 2>&1 || true # it runs without
 	@PATH="$(CURDIR)/build/dev/bin:$$PATH" samples/quickstart/run
 
 demo: demo-deps
@@ -85,7 +87,7 @@ test-slow:
 	@scripts/test slow
 
 bench:
-	@scripts/setup build databases kafka mysql polyglot
+	@scripts/setup build databases kafka mysql polyglot extension
 	@CONSOLE=no scripts/build release bench -DBUILD_TESTING=ON
 	@PAGE=$(PAGE) tests/bench/$(if $(GROWTH),compare.py,run) build/release \
 		$(if $(UNFINISHED),--unfinished $(UNFINISHED)) \
@@ -112,6 +114,12 @@ install: deps
 		-DCMAKE_INSTALL_SYSCONFDIR=$(SYSCONFDIR)
 	@cmake --install build/release
 	@[ -n "$(DESTDIR)" ] || ldconfig 2>/dev/null || true # so that libtreaty is found
+
+# The folder is emptied, because its objects may be another server's.
+extension:
+	@rm -rf build/extension && mkdir -p build/extension
+	@$(MAKE) -s -C build/extension -f $(CURDIR)/capture/native/Makefile install
+	@echo "installed $(DESTDIR)$$($(or $(PG_CONFIG),pg_config) --pkglibdir)/treaty_native.so; turn it on with: treaty at install DSN --native"
 
 docs:
 	@scripts/setup docs
@@ -146,4 +154,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all help deps build/dev quickstart demo-deps demo check test test-slow bench cov fuzz soak install docs reference dist deb portable release image clean
+.PHONY: all help deps build/dev quickstart demo-deps demo check test test-slow bench cov fuzz soak install extension docs reference dist deb portable release image clean

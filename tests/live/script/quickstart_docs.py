@@ -13,7 +13,9 @@ from pathlib import Path
 
 import doc_page
 
-PRINTS = """treaty dev: ready
+PRINTS = """bank_a: capture uses its extension
+bank_b: capture uses its extension
+treaty dev: ready
   console      http://127.0.0.1:…
 …
 before [('ann', 100), ('bob', 100)]

@@ -27,6 +27,10 @@ add_test(NAME conformance/capture-proxy
          COMMAND conformance_test --capture=managed --proxy=prepared postgresql --refused)
 set_tests_properties(conformance/capture conformance/capture-proxy PROPERTIES
                      LABELS conformance TIMEOUT 600)
+add_test(NAME conformance/capture_native
+         COMMAND conformance_test --capture postgresql --refused "expression key")
+set_tests_properties(conformance/capture_native PROPERTIES
+                     LABELS conformance TIMEOUT 600 ENVIRONMENT CAPTURE_NATIVE=yes)
 older_setups(conformance/capture conformance conformance_test --capture postgresql "expression key")
 add_test(NAME conformance/count COMMAND conformance_test --count)
 add_test(NAME conformance/docs COMMAND conformance_test --check-docs

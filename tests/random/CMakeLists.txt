@@ -33,6 +33,9 @@ add_test(NAME random/capture-managed
          COMMAND random_test --capture=managed postgresql schemas)
 set_tests_properties(random/capture-managed PROPERTIES
                      LABELS live TIMEOUT 600 ENVIRONMENT COUNT=60)
+add_test(NAME random/capture_native COMMAND random_test --capture --proxy postgresql)
+set_tests_properties(random/capture_native PROPERTIES
+                     LABELS live TIMEOUT 600 ENVIRONMENT "COUNT=10;CAPTURE_NATIVE=yes")
 # This case has COMMIT AND CHAIN in a failed transaction.
 add_test(NAME random/capture-control COMMAND random_test --capture postgresql control)
 set_tests_properties(random/capture-control PROPERTIES

@@ -54,6 +54,25 @@ capture_script(reads mysql AS mysql/capture_reads_short ENVIRONMENT SERVERS_POST
 capture_script(probes extra AS mysql/capture_probes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 
+# The same with the extension. Every run of CI has those that shares.py names in NATIVE.
+capture_script(native long)
+capture_script(native extra AS mysql/capture_native ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+set(native CAPTURE_NATIVE=yes CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
+foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 floor guard kept_locks
+             on_call operations probes reads renames service_role short_paths switch undo vacuum waits)
+  capture_script(${name} long AS live/capture_${name}_native ENVIRONMENT ${native})
+endforeach()
+foreach(name routes upgrade)
+  capture_script(${name} long AS live/capture_${name}_native ENVIRONMENT ${native} SHORT=1)
+endforeach()
+capture_script(rivals long AS live/capture_rivals_native ENVIRONMENT ${native} COUNT=25)
+capture_script(duties extra AS live/capture_duties_native ENVIRONMENT ${native})
+foreach(name routes reads probes waits)
+  capture_script(${name} extra AS mysql/capture_${name}_native ENVIRONMENT ${native} SERVERS_POSTGRESQL=postgresql18)
+endforeach()
+capture_script(reads mysql AS mysql/capture_reads_short_native ENVIRONMENT ${native} SERVERS_POSTGRESQL=postgresql18
+               COUNT=60 "CASE=test_random usual_statements a_probe_runs a_read_by_key")
+
 # Samples on the setups of earlier releases, and whole scripts for the soak.
 older_setups(live/capture_admin live ${Python3_EXECUTABLE} ${here}/admin.py ${programs}
              no_change_escapes operators_see)

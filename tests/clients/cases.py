@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from world import LIMIT_S, LONG, READS_WAIT, Coordinator, Relay, fetch, has_level, until
+from world import LIMIT_S, LONG, NATIVE, READS_WAIT, Coordinator, Relay, fetch, has_level, until
 
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
@@ -76,6 +76,12 @@ def with_waiting_reads(function):
     return function
 
 
+def about_probes(function):
+    """A run with CAPTURE_NATIVE=yes leaves this case out, because the extension's hook replaces what it checks."""
+    function.needs_probes = True
+    return function
+
+
 def slow(function):
     """The short form runs this case once: with the first service's first hook, and not through PgBouncer."""
     function.is_slow = True
@@ -94,6 +100,8 @@ def all_for(service, way, is_first, has_own_hooks):
         if way not in getattr(function, "ways", ["proxy"]):
             continue
         if not has_level(getattr(function, "since", "0.5")) or hasattr(function, "waits") and not READS_WAIT:
+            continue
+        if NATIVE and hasattr(function, "needs_probes"):
             continue
         if not (LONG or is_first or hasattr(function, "for_every_service") or way != "proxy" and has_own_hooks):
             continue

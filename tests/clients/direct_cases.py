@@ -13,6 +13,7 @@ from cases import (
     FAIL,
     READ,
     Service,
+    about_probes,
     block,
     catch,
     check_all,
@@ -360,6 +361,7 @@ def a_rival_lends_only_a_deposit_that_is_decided(s: Service, hook: str) -> None:
 
 
 @direct_case
+@about_probes
 def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) -> None:
     """A function has locked the undecided row, so each wait that the hook sends is a conflict."""
 
@@ -407,6 +409,7 @@ def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) ->
 
 
 @direct_case
+@about_probes
 def with_older_functions_a_locking_read_warns_once_and_waits_after_the_upgrade(s: Service, hook: str) -> None:
     def warnings() -> int:
         return s.world.service.log_text().count("are from 0.5.0, so locking reads do not wait for undecided rows")

@@ -1,6 +1,6 @@
 """With 0.9, the rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
 
-from cases import Service, block, direct_case, in_every_way, outside, same, since, sql, unique
+from cases import Service, about_probes, block, direct_case, in_every_way, outside, same, since, sql, unique
 from direct_cases import UNDECIDED
 from world import fetch, until
 
@@ -87,6 +87,7 @@ def a_lock_is_kept_beside_undecided_reads_and_dropped_after_the_decision(s: Serv
 
 @direct_case
 @since("0.9")
+@about_probes
 def a_locking_read_that_only_a_scan_could_follow_is_refused(s: Service, hook: str) -> None:
     item, xid = new_item(s, hook), s.tc.begin()
     text = f"SELECT n FROM items JOIN (VALUES ('{item}'), ('')) v (name) ON id = name FOR UPDATE OF items"

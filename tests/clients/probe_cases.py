@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cases import block, pooled_case, same, since, with_waiting_reads
 from queue_cases import QueueRelay
-from world import fetch, until
+from world import NATIVE, fetch, until
 
 SCHEMA = """SET client_min_messages = warning; DROP TABLE IF EXISTS badge, spare CASCADE; SET ROLE shop;
 CREATE TABLE badge (id int PRIMARY KEY, name varchar(9), n int, code uuid, at timestamptz, ok boolean);
@@ -108,6 +108,8 @@ def reads_of_random_repeated_texts_are_right(s, hook):
             until("phase two", lambda: not admin(held))
     assert waits[True] and waits[False], waits
     count_calls(admin, "none")
+    if NATIVE:  # nothing is compiled
+        return
     until("the drawn texts have used compiled probes", lambda: int(admin(COMPILED_RUNS)[0][0]) >= runs + len(texts))
     # A hook may reconnect, and psycopg deallocates everything after a rollback. This text then finds its own probe.
     admin(AGENTS_ROUND)

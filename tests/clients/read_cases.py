@@ -6,9 +6,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
-from cases import Service, block, pooled_case, same, sql, unique, with_waiting_reads
+from cases import Service, about_probes, block, pooled_case, same, sql, unique, with_waiting_reads
 from queue_cases import QueueRelay
-from world import fetch, has_level, until
+from world import NATIVE, fetch, has_level, until
 
 
 class Row:
@@ -29,7 +29,8 @@ class Row:
     @contextmanager
     def read(self, step: dict[str, Any], decision: str) -> Iterator[None]:
         """The step must wait until the holder's decision, and succeed afterwards."""
-        waiters = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.db.name}' AND query ~ '(before|after)_read'"
+        waiting = "items" if NATIVE else "(before|after)_read"
+        waiters = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.db.name}' AND query ~ '{waiting}'"
         waiters += " AND wait_event_type IN ('Lock', 'Timeout')"
         relay = QueueRelay(self.reader)
         with ThreadPoolExecutor(1) as pool:
@@ -66,6 +67,7 @@ def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
 
 @with_waiting_reads
 @pooled_case
+@about_probes
 def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: str) -> None:
     for local in "auto", "commit":
         row = Row(s)

@@ -354,6 +354,14 @@ func textParameters(arguments []any) [][]byte {
 
 func (c *connection) Exec(ctx context.Context, sql string) error { return c.pg.Exec(ctx, sql).Close() }
 
+func (c *connection) Count(ctx context.Context, sql string) (int64, error) {
+	results, err := c.pg.Exec(ctx, sql).ReadAll()
+	if err != nil || len(results) == 0 {
+		return 0, err
+	}
+	return results[len(results)-1].CommandTag.RowsAffected(), nil
+}
+
 func (c *connection) Rollback() {
 	ctx, cancel := context.WithTimeout(context.Background(), scope.RollbackTimeout)
 	defer cancel()

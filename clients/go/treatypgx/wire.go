@@ -188,8 +188,7 @@ func (w *wire) examine(s *watch) error {
 	}
 	switch kind {
 	case 'C': // CommandComplete
-		tag := pgconn.NewCommandTag(string(bytes.TrimRight(message[headerSize:], "\x00")))
-		s.completed, s.changed = true, s.changed || tag.RowsAffected() != 0
+		s.completed, s.changed = true, s.changed || commandTag(message).RowsAffected() != 0
 	case 'I': // EmptyQueryResponse
 		s.completed = true
 	case 'E':
@@ -271,6 +270,7 @@ func (w *wire) Query(_ context.Context, sql string, arguments ...any) (string, e
 // reply is what the wire needs of the response to a request of its own.
 type reply struct {
 	value      string
+	count      int64 // of the last statement's rows
 	parameters pgproto3.ParameterDescription
 }
 
@@ -293,6 +293,8 @@ func (w *wire) exchange(messages ...pgproto3.FrontendMessage) (r reply, err erro
 			if w.err = row.Decode(message[headerSize:]); len(row.Values) > 0 {
 				r.value = string(row.Values[0])
 			}
+		case 'C':
+			r.count = commandTag(message).RowsAffected()
 		case 't':
 			w.err = r.parameters.Decode(message[headerSize:])
 		case 'E':
@@ -312,6 +314,11 @@ func (w *wire) Exec(ctx context.Context, sql string) error {
 	return err
 }
 
+func (w *wire) Count(_ context.Context, sql string) (int64, error) {
+	reply, err := w.exchange(&pgproto3.Query{String: sql})
+	return reply.count, err
+}
+
 func (w *wire) Rollback() {
 	if err := w.Exec(context.Background(), "ROLLBACK"); w.err == nil {
 		w.err = err
@@ -323,6 +330,10 @@ func (w *wire) Status() scope.Status {
 		return scope.Closed
 	}
 	return w.status
+}
+
+func commandTag(message []byte) pgconn.CommandTag {
+	return pgconn.NewCommandTag(string(bytes.TrimRight(message[headerSize:], "\x00")))
 }
 
 func decodeError(message []byte) error {

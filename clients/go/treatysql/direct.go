@@ -104,6 +104,19 @@ func (c ownConn) Exec(ctx context.Context, query string) error {
 	return err
 }
 
+func (c ownConn) Count(ctx context.Context, query string) (int64, error) {
+	result, err := c.exec(handled(ctx), query, nil)
+	if err == driver.ErrSkip {
+		return 0, c.execPrepared(handled(ctx), query)
+	} else if err != nil {
+		return 0, err
+	}
+	if count, unknown := result.RowsAffected(); unknown == nil {
+		return count, nil
+	}
+	return 0, nil
+}
+
 func (c ownConn) Query(ctx context.Context, query string, arguments ...any) (string, error) {
 	args := unpreparedMode(c.inner)
 	for _, argument := range arguments {

@@ -101,6 +101,12 @@ type Conn interface {
 	Status() Status
 }
 
+// Counter is a Conn that can tell the session whether the extension's hook is active.
+type Counter interface {
+	// Count is Exec, and returns the number of rows of the text's last statement.
+	Count(ctx context.Context, sql string) (int64, error)
+}
+
 // Target is what the connections of one pool know about their server.
 type Target struct {
 	direct  atomic.Bool
@@ -139,6 +145,7 @@ type local struct {
 	coordinator  Coordinator // nil for the default one
 	joined       bool        // it has joined scope.XID
 	rejoin       bool        // a ROLLBACK TO may have undone that
+	hooked       bool        // by its last join, the server waits and keeps locks within each statement
 	mark         string      // the last SET LOCAL treaty.strict, or "?" after a ROLLBACK TO
 	wroteOutside bool
 	cursorLock   Lock    // of the cursors that it has declared
@@ -189,7 +196,8 @@ type Statement struct {
 	// Watched is true if Finish can fail although the statement has not, as it can if Wrapped.
 	// The hook must then call it before the application learns of a success.
 	Watched bool
-	// Waits is true if Finish waits for the holders of the rows that the statement has locked or read.
+	// Waits is true if Finish waits for the holders of the rows that the statement has locked or read,
+	// or if the extension's hook may do so after the last locked row.
 	// The application must get no row unless that succeeds. It implies Watched.
 	Waits bool
 	// Probes is true once the session has begun to plan the statement. An error of Start is then the statement's own.
@@ -347,7 +355,12 @@ func (st *Statement) planWait(conn Conn) error {
 	if l.cursorLock.raise(st.CursorLock); st.Fetches {
 		st.Lock.raise(l.cursorLock)
 	}
-	if st.Lock == NoLock {
+	if l.hooked {
+		// A conflict can follow a row, and Finish must see it.
+		st.Waits, st.compiled = st.Lock != NoLock, nil
+		st.Watched = st.Watched || st.Waits || st.direct.probes == "on" && (st.Scans != NoScan || st.Fetches)
+		return nil
+	} else if st.Lock == NoLock {
 		return nil
 	}
 	if !target.canWait.Load() {
@@ -497,6 +510,7 @@ func (st *Statement) countInFlight() (err error) {
 func (st *Statement) wrap(conn Conn) error {
 	d := st.direct
 	st.Wrapped, st.Watched, d.status = true, true, Open
+	st.Waits, st.awaitsLocks, st.probesAgain = false, false, false // a repeat may have the hook
 	d.local.adopt(st.ctx, st.scope)
 	if st.scope.XID == "" {
 		return conn.Exec(st.ctx, "BEGIN; SET LOCAL treaty.strict = off"+st.scope.nameEnclosing())
@@ -517,19 +531,27 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 	if s.Has(ReliesOnDetector) {
 		detects = "full"
 	}
-	sql := begin + "SELECT pg_catalog.set_config('treaty.deadlocks', '" + detects + "', true), treaty_at.join('" + s.XID + "', seal => true)"
+	calls := "pg_catalog.set_config('treaty.deadlocks', '" + detects + "', true), treaty_at.join('" + s.XID + "', seal => true)"
 	if s.Queues.Load() {
-		sql += ", pg_catalog.set_config('treaty.queue', 'on', true)"
+		calls += ", pg_catalog.set_config('treaty.queue', 'on', true)"
 	}
 	if s.Has(KeepsRowLocks) {
-		sql += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
+		calls += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
 	}
-	err := conn.Exec(ctx, sql)
+	var hooked int64
+	var err error
+	if counter, ok := conn.(Counter); ok {
+		// Of several statements, database/sql may give only the last one's count. OFFSET keeps the test after the join.
+		hooked, err = counter.Count(ctx, begin+"SELECT FROM (SELECT "+calls+
+			", pg_catalog.current_setting('treaty.hooked', true) AS hooked OFFSET 0) joined WHERE hooked = '"+s.XID+"'")
+	} else {
+		err = conn.Exec(ctx, begin+"SELECT "+calls)
+	}
 	if state := SQLState(err); state == "3F000" || state == "42883" {
 		d.target.direct.Store(false)
 		return fmt.Errorf(noCapture, err)
 	} else if err == nil {
-		d.local.joined, d.local.rejoin = true, false
+		d.local.joined, d.local.rejoin, d.local.hooked = true, false, hooked == 1
 	} else if state == "0A000" {
 		d.probes = "" // treaty.reads may be new
 	}
@@ -613,6 +635,9 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 		if repeatable && st.awaitRepeat(err) {
 			if err = st.wrap(conn); err == nil {
 				err = st.probeWrapped(conn)
+			}
+			if err == nil {
+				err = st.planWait(conn)
 			}
 			if err == nil {
 				return true, nil

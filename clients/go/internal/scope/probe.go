@@ -78,6 +78,9 @@ func (d *Direct) learnReads(ctx context.Context, conn Conn, s *Scope) error {
 
 // probe waits for the present holders, or leaves that to Finish for a plain SELECT.
 func (st *Statement) probe(conn Conn) (err error) {
+	if st.direct.local.hooked {
+		return nil
+	}
 	keeps, err := st.keepsLocks(conn)
 	if err != nil || st.direct.probes != "on" && !keeps || st.Scans == NoScan {
 		return err

@@ -24,6 +24,7 @@ import treaty.jdbc.SqlText.Lock;
  * first statement that can write, and is sealed and registered before its COMMIT. A statement in autocommit is wrapped
  * in a local transaction of its own. After a locking statement, the local transaction waits for the global
  * transactions that hold the locked rows. With treaty.reads, a {@link ReadProbe} surrounds each statement that scans.
+ * Both are left to the extension's hook where that is active.
  */
 final class DirectSession extends Session {
     private static final Duration REPEAT_TIME = Duration.ofSeconds(10);
@@ -36,6 +37,8 @@ final class DirectSession extends Session {
     private boolean probes;
     /** Null unless it has also found compile_text(). */
     private ProbeCache compiledProbes;
+    /** Whether the last join has found the extension's hook active. It holds only for that local transaction. */
+    private boolean hooked;
     /** Of the cursors that the local transaction has declared. */
     private Lock cursorLock = Lock.NONE;
     /** The last SET LOCAL treaty.strict that is known to hold, or null. */
@@ -141,6 +144,12 @@ final class DirectSession extends Session {
             Computation<Object, SQLException> call) throws SQLException {
         cursorLock = cursorLock.or(text.cursorLock());
         Lock lock = text.fetches() ? text.lock().or(cursorLock) : text.lock();
+        if (hooked && context.scope().xid() != null) {
+            if (probes || lock != Lock.NONE) {
+                lockWait = () -> null; // a further fetch needs no wait, but its conflict must be noted
+            }
+            return call.call();
+        }
         boolean waits = lock != Lock.NONE && context.scope().xid() != null && canWait();
         boolean keeps = waits && keepsRowLocks(context) && canKeep(); // capture finds the locked rows by the plan
         boolean probed = (probes || keeps) && context.scope().xid() != null && text.scans() != SqlText.Scans.NONE;
@@ -277,13 +286,14 @@ final class DirectSession extends Session {
                 + (scope.queues() ? ", pg_catalog.set_config('treaty.queue', 'on', true)" : "")
                 + (keepsRowLocks(context) ? ", pg_catalog.set_config('treaty.keeps', 'on', true)" : "");
         try {
-            String reads = query(begin + "SELECT " + ReadProbe.CONFIRM + " FROM (" + join + ") joined");
+            String reads = query(begin + "SELECT " + ReadProbe.confirm(scope.xid()) + " FROM (" + join + ") joined");
             if (reads.equals("missing")) {
                 refusal = new SQLException("refused: a session of " + scope.xid() + " has treaty.reads, but capture in its"
                         + " database cannot make reads wait; run \"treaty at install --wait-reads\"", "0A000");
                 throw refusal;
             }
-            probes = !reads.equals("off");
+            probes = !reads.startsWith("off");
+            hooked = reads.endsWith("hooked");
             compiledProbes = reads.equals("on, compiled") ? hook.compiledProbes() : null;
             membership = Membership.JOINED;
         } catch (SQLException e) {
@@ -444,6 +454,7 @@ final class DirectSession extends Session {
         open = null;
         local = null;
         membership = Membership.NONE;
+        hooked = false;
         cursorLock = Lock.NONE;
         strictMark = null;
         workKey = null;
@@ -465,7 +476,8 @@ final class DirectSession extends Session {
                     + " the unwrapped connection would escape in autocommit; begin a local transaction first", "0A000");
         } else if (!autocommit && !postgres.isAborted()) {
             enter(context, "");
-            if (probes && context.scope().xid() != null && query("SELECT treaty_at.reads_wait()::text").equals("true")) {
+            if (probes && !hooked && context.scope().xid() != null
+                    && query("SELECT treaty_at.reads_wait()::text").equals("true")) {
                 throw new SQLException("refused: in the global transaction " + context.scope().xid() + ", reads through the"
                         + " unwrapped connection cannot wait; run SET LOCAL treaty.reads = 'undecided' first", "0A000");
             }

@@ -23,6 +23,7 @@ import treaty.internal.TestMode;
  */
 final class HookedConnection extends Forwarder {
     private static final Set<String> ROW_WRITES = Set.of("insertRow", "updateRow", "deleteRow");
+    private static final Set<String> FETCHES = Set.of("next", "isLast");
     /** Any other statement may change the session, as {@code SELECT set_tenant(?)} does. */
     private static final Pattern ROW_ACCESS = Pattern.compile(
             "(?is)\\s*(?>/\\*.*?\\*/\\s*)?(?:insert|update|delete|merge|with|set\\s+local|select\\b.*?\\b(?:from|nextval))\\b");
@@ -266,7 +267,7 @@ final class HookedConnection extends Forwarder {
         }
     }
 
-    /** Rows that can be updated, or that a locking statement fetches in batches. */
+    /** Rows that can be updated, or that are fetched in batches and can meet a conflict. */
     private final class HookedRows extends Forwarder {
         private final ResultSet rows;
         private final Object statement;
@@ -308,9 +309,9 @@ final class HookedConnection extends Forwarder {
         Object call(Object proxy, Method method, Object[] arguments) throws SQLException {
             if (ROW_WRITES.contains(method.getName())) {
                 return run(List.of("UPDATE"), false, () -> forward(method, arguments));
-            } else if (lockWait != null && method.getName().equals("next")) {
+            } else if (lockWait != null && FETCHES.contains(method.getName())) {
                 try {
-                    return next();
+                    return method.getName().equals("next") ? next() : forward(method, arguments);
                 } catch (SQLException e) {
                     throw session != null ? session.fetchFailed(e) : e;
                 }

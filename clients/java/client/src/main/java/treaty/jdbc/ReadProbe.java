@@ -23,15 +23,6 @@ import treaty.jdbc.SqlText.Scans;
 final class ReadProbe {
     /** A longer batch has no plans. */
     static final int STATEMENTS_MAX = 100;
-    /**
-     * Withdraws the promise of probes unless reads wait, which the join may have decided. It follows the join in the
-     * same statement, so it costs no round trip, and holds behind PgBouncer.
-     */
-    static final String CONFIRM = "CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true),"
-            + " pg_catalog.current_setting('treaty.default_reads', true)) = ''"
-            + " THEN pg_catalog.set_config('treaty.probes', 'off', true)"
-            + " WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'"
-            + " WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
     /** COALESCE makes a parameter without a type a text (25), which no setter with a signature declares. */
     private static final String DECLARED_TYPE = "coalesce(nullif(pg_catalog.pg_typeof(coalesce(?))::pg_catalog.oid, 25), 0)";
 
@@ -60,6 +51,22 @@ final class ReadProbe {
         this.cache = cache;
         call = code instanceof StatementCall own && canPlanAhead(own.queries(), countsCalls) ? own : null;
         timeout = call == null ? 0 : call.statement().getQueryTimeout();
+    }
+
+    /**
+     * Withdraws the promise of probes unless reads wait, which the join may have decided, and says whether the
+     * extension's hook is active. It follows the join in the same statement, so it costs no round trip, and holds
+     * behind PgBouncer.
+     */
+    static String confirm(String xid) {
+        String hooked = "pg_catalog.current_setting('treaty.hooked', true) = '" + xid + "'";
+        return "CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true),"
+                + " pg_catalog.current_setting('treaty.default_reads', true)) = ''"
+                + " THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true),"
+                + " CASE WHEN " + hooked + " THEN ', hooked' END)"
+                + " WHEN " + hooked + " THEN 'on, hooked'"
+                + " WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'"
+                + " WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
     }
 
     /**

@@ -37,7 +37,7 @@ struct scan_watch {
 
 	/* Parsed images, for a scan that is tested again, or against a join's other side. */
 	List *images;
-	bool keeps_only_fitting, has_had_row;
+	bool keeps_only_fitting, has_partner_ended;
 	size_t kept_bytes;
 	int64 n_comparisons;
 };
@@ -286,18 +286,18 @@ static void after_partner_row(void *watch, TupleTableSlot *row)
 {
 	struct scan_watch *w = watch;
 
+	w->has_partner_ended = !row;
 	if (row && !w->q->is_decided && test_kept_images(w, row))
 		decide_by_probe(w->q);
 }
 
-/* A join may skip its other side if this one is empty, perhaps only by a rival's change. */
+/* A join skips its other side if this one is empty or has only NULL keys, as a rival may have left it. */
 static void after_joined_row(void *watch, TupleTableSlot *row)
 {
 	struct scan_watch *w = watch;
 
-	if (!row && !w->has_had_row && !w->q->is_decided)
+	if (!row && !w->has_partner_ended && !w->q->is_decided)
 		decide_by_probe(w->q);
-	w->has_had_row = true;
 }
 
 static PlanState *source_of(PlanState *node)
@@ -362,7 +362,7 @@ static bool leave_to_join(struct scan_watch *w)
 		return false;
 	query_watch_node(w->q, partner,
 			 (struct node_callbacks){ NULL, after_partner_row, w });
-	query_watch_node(w->q, &w->scan->ps,
+	query_watch_node(w->q, &w->join->ps,
 			 (struct node_callbacks){ NULL, after_joined_row, w });
 	return true;
 }

@@ -186,6 +186,12 @@ static void on_start(QueryDesc *desc, int flags)
 	MemoryContextSwitchTo(previous);
 }
 
+static bool has_rechecked(const PlanState *node)
+{
+	return IsA(node, ModifyTableState) &&
+	       ((ModifyTableState *)node)->mt_epqstate.recheckplanstate;
+}
+
 static void check_after_run(const QueryDesc *desc)
 {
 	struct query *q = query_find(desc->estate);
@@ -194,6 +200,10 @@ static void check_after_run(const QueryDesc *desc)
 	if (!q)
 		return;
 	previous = MemoryContextSwitchTo(q->estate->es_query_cxt);
+	q->has_rechecked |= has_rechecked(desc->planstate);
+	for (int i = 0; i < list_length(q->estate->es_auxmodifytables); i++)
+		q->has_rechecked |= has_rechecked(
+			list_nth(q->estate->es_auxmodifytables, i));
 	locks_finish_run(q);
 	reads_check_newer(q);
 	MemoryContextSwitchTo(previous);

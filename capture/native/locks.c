@@ -172,6 +172,16 @@ static void after_locked_row(void *locker, TupleTableSlot *row)
 	MemoryContextReset(l->per_row);
 }
 
+/* The node forgets its recheck as soon as its source has no more rows. */
+static void note_recheck(void *locker, TupleTableSlot *unused)
+{
+	struct locker *l = locker;
+
+	/* The server also locks a newer version that then fails the conditions. */
+	if (l->node->lr_epqstate.recheckplanstate)
+		l->q->has_rechecked = l->must_await = true;
+}
+
 static bool has_right(Oid rel, Oid role, AclMode right)
 {
 	return pg_class_aclcheck(rel, role, right) == ACLCHECK_OK;
@@ -213,14 +223,14 @@ void locks_add_node(struct query *q, LockRowsState *node)
 		l->tables = lappend(l->tables, t);
 		l->has_key_share |= mark->markType == ROW_MARK_KEYSHARE;
 	}
-	if (!l->tables)
-		return;
 	l->q = q;
 	l->node = node;
 	l->keeps = keeps_locks(q);
 	l->per_row = AllocSetContextCreate(
 		q->estate->es_query_cxt, "treaty lock", ALLOCSET_DEFAULT_SIZES);
 	q->lockers = lappend(q->lockers, l);
+	query_watch_node(q, outerPlanState(node),
+			 (struct node_callbacks){ NULL, note_recheck, l });
 	query_watch_node(q, &node->ps,
 			 (struct node_callbacks){ NULL, after_locked_row, l });
 }
@@ -230,8 +240,8 @@ void locks_finish_run(struct query *q)
 	for (int i = 0; i < list_length(q->lockers); i++) {
 		struct locker *l = list_nth(q->lockers, i);
 
-		/* The server also locks a newer version that then fails the conditions. */
-		if (l->must_await || l->node->lr_epqstate.recheckplanstate)
+		note_recheck(l, NULL);
+		if (l->must_await && l->tables)
 			await_holders(l);
 		l->must_await = false;
 	}

@@ -18,6 +18,7 @@ struct query {
 	bool is_nested;       /* in a function, trigger or procedure */
 	bool decides_at_once; /* nothing may wait once it runs */
 	bool is_decided;      /* the probe has covered all scans */
+	bool has_rechecked;   /* it has followed a row to a newer version */
 	List *scans;          /* of reads.c */
 	List *lockers;        /* of locks.c */
 

@@ -405,6 +405,11 @@ void reads_check_newer(struct query *q)
 	/* Under an old snapshot, the server refuses a newer version. */
 	if (IsolationUsesXactSnapshot())
 		return;
+	/* A recheck repeats the subqueries for the newer version, in nodes that nothing watches. */
+	if (q->has_rechecked && q->estate->es_subplanstates && q->scans) {
+		probe_await_plan(q, true);
+		return;
+	}
 	for (int i = 0; i < list_length(q->scans); i++) {
 		struct scan_watch *w = list_nth(q->scans, i);
 		Index rti = ((Scan *)w->scan->ps.plan)->scanrelid;

@@ -141,12 +141,10 @@ static bool learn_indexes(enum store_table which, Relation table)
 		is_usual = index->rd_rel->relam == BTREE_AM_OID &&
 			   !(is_written && info->ii_Unique);
 		note_searchable(which, index);
-		if (info->ii_ReadyForInserts) {
-			t->indexes[t->n_indexes].oid = RelationGetRelid(index);
-			t->indexes[t->n_indexes].info = info;
-			t->indexes[t->n_indexes++].predicate =
-				ExecPrepareQual(info->ii_Predicate, t->estate);
-		}
+		t->indexes[t->n_indexes].oid = RelationGetRelid(index);
+		t->indexes[t->n_indexes].info = info;
+		t->indexes[t->n_indexes++].predicate =
+			ExecPrepareQual(info->ii_Predicate, t->estate);
 		index_close(index, AccessShareLock);
 	}
 	return is_usual;
@@ -222,10 +220,14 @@ void store_insert(enum store_table which, Relation table, const Datum *values,
 		if (!ExecQual(t->indexes[i].predicate, context))
 			continue;
 		index = index_open(t->indexes[i].oid, RowExclusiveLock);
-		FormIndexDatum(t->indexes[i].info, slot, t->estate, keys,
-			       key_nulls);
-		index_insert(index, keys, key_nulls, &slot->tts_tid, table,
-			     UNIQUE_CHECK_NO, false, t->indexes[i].info);
+		/* A change of this flag invalidates only the index, and so not our cache. */
+		if (index->rd_index->indisready) {
+			FormIndexDatum(t->indexes[i].info, slot, t->estate,
+				       keys, key_nulls);
+			index_insert(index, keys, key_nulls, &slot->tts_tid,
+				     table, UNIQUE_CHECK_NO, false,
+				     t->indexes[i].info);
+		}
 		index_close(index, NoLock);
 	}
 	ResetExprContext(context);

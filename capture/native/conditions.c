@@ -332,11 +332,16 @@ static bool find_key(struct conditions *c, const struct columns *key)
 	return true;
 }
 
+static bool has_right(Relation table, AclMode right)
+{
+	return pg_class_aclcheck(RelationGetRelid(table), GetUserId(), right) ==
+		       ACLCHECK_OK &&
+	       MAY_USE_SCHEMA(RelationGetNamespace(table), GetUserId());
+}
+
 static bool may_read_all(Relation table)
 {
-	return !table->rd_rel->relrowsecurity &&
-	       pg_class_aclcheck(RelationGetRelid(table), GetUserId(),
-				 ACL_SELECT) == ACLCHECK_OK;
+	return !table->rd_rel->relrowsecurity && has_right(table, ACL_SELECT);
 }
 
 /* As may_read_images(). */
@@ -377,10 +382,7 @@ struct conditions *conditions_new(ScanState *scan, bool takes_params)
 	c->tests = weaken_all(c, in_table_terms(plan, clauses_of(plan)));
 	c->is_exact &= c->tests != NIL;
 	/* As may_seek_keys(): an INSERT would also tell that the key exists. */
-	if (c->tests &&
-	    (c->may_test ||
-	     pg_class_aclcheck(RelationGetRelid(table), GetUserId(),
-			       ACL_INSERT) == ACLCHECK_OK) &&
+	if (c->tests && (c->may_test || has_right(table, ACL_INSERT)) &&
 	    (rules = rules_dup(table))) {
 		c->has_key = find_key(c, &rules->key);
 		pfree(rules);

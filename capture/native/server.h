@@ -15,6 +15,7 @@
 #include <access/table.h>
 #include <access/tableam.h>
 #include <access/xact.h>
+#include <catalog/pg_namespace.h>
 #include <catalog/pg_type.h>
 #include <executor/executor.h>
 #include <miscadmin.h>
@@ -33,6 +34,15 @@
 
 #if PG_VERSION_NUM < 150000 || PG_VERSION_NUM >= 190000
 #error "the extension needs PostgreSQL 15 to 18"
+#endif
+
+#if PG_VERSION_NUM >= 160000
+#define MAY_USE_SCHEMA(schema, role)                                           \
+	(object_aclcheck(NamespaceRelationId, schema, role, ACL_USAGE) ==      \
+	 ACLCHECK_OK)
+#else
+#define MAY_USE_SCHEMA(schema, role)                                           \
+	(pg_namespace_aclcheck(schema, role, ACL_USAGE) == ACLCHECK_OK)
 #endif
 
 #if PG_VERSION_NUM >= 180000

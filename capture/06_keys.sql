@@ -103,7 +103,7 @@ END $$;
 -- columns' `names`. A lock is `odd` if an old snapshot could miss it; see has_claim().
 CREATE OR REPLACE FUNCTION treaty_at.lock_sql(purpose text, rel regclass, names text,
                                               "values" text[], odd boolean)
-RETURNS text LANGUAGE plpgsql STABLE AS $$
+RETURNS text LANGUAGE plpgsql STABLE SET quote_all_identifiers = off AS $$
 DECLARE
   name text := concat_ws(' ', purpose, coalesce(pg_partition_root(rel), rel), names);
   seed text := quote_literal(hashtextextended(name, 0));

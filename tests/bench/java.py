@@ -31,7 +31,7 @@ from transfer import cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests/live/script"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, free_port, output, until  # noqa: E402
-from level import native_options  # noqa: E402
+from level import native_library  # noqa: E402
 from world import Shell  # noqa: E402
 
 HERE = ROOT / "tests/bench"
@@ -138,7 +138,7 @@ class Bench:
         is_postgresql = database == "postgresql"
         pid_file = admin("SHOW data_directory")[0][0] + "/postmaster.pid" if is_postgresql else None
         pid = int(Path(pid_file or admin("SELECT @@pid_file")[0][0]).read_text("ascii").split()[0])
-        site = Site(way, jvm, [], [], pid, [self.tc.process.pid])
+        site = Site("treaty" if way == "native" else way, jvm, [], [], pid, [self.tc.process.pid])
         for side in "payer", "payee":
             admin(f"CREATE DATABASE {name}_{side}")
             sql = Shell(url := server._replace(path=f"/{name}_{side}").geturl())
@@ -151,11 +151,12 @@ class Bench:
             port = server.port
             if way == "seata":
                 sql(UNDO_LOG.format(*(("id serial PRIMARY KEY, ", "bytea") if is_postgresql else ("", "longblob"))))
-            elif way == "treaty":
+            elif way != "plain":
                 if is_postgresql:
                     env = LEVEL | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
                     treaty = self.bin / "treaty"
-                    output(treaty, "at", "install", "--wait-reads", *native_options(treaty), url, env=env)
+                    native = ["--native-library", native_library(treaty)] if way == "native" else []
+                    output(treaty, "at", "install", "--wait-reads", *native, url, env=env)
                     sql(f"ALTER DATABASE {name}_{side} SET treaty.reads = 'wait'")
                     argv = [self.bin / "treaty", "agent"]
                 else:
@@ -232,14 +233,17 @@ def main() -> None:
         bench = Bench(stack, build, folder, args.databases)
         jvm = bench.start_jvm(paths[None], args.clients, has_seata=True)
         ways = {"Plain SQL": ("plain", jvm), "Seata's client": ("seata", jvm), "Treaty": ("treaty", jvm)}
+        ways["Treaty, with the extension"] = "native", jvm
         if args.old:
             ways[f"Treaty, {args.old}"] = "treaty", bench.start_jvm(paths[args.old], args.clients, has_seata=False)
         sites = {
             (database, title): bench.add_site(database, f"site{n}", *way)
             for database in args.databases
             for n, (title, way) in enumerate(ways.items())
+            if way[0] != "native" or database == "postgresql"
         }
         rows = [(database, work, title) for database in args.databases for work in args.works for title in ways]
+        rows = [row for row in rows if (row[0], row[2]) in sites]
         for database, work, title in rows:
             bench.load(sites[database, title], work, args.warm_up)
         for turn in range(args.rounds):

@@ -37,7 +37,7 @@ from transfer import DISTANCE_US, Databases, cpu_us  # noqa: E402
 
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/clients")]
 from fixture import Process, Treatyd, check, check_equal, fetch, free_port, output, until  # noqa: E402
-from level import native_options  # noqa: E402
+from level import native_library  # noqa: E402
 from python_env import python_env  # noqa: E402
 from world import Relay, Shell  # noqa: E402
 
@@ -51,6 +51,7 @@ POSTGRESQL_PATHS = [
     ("plain SQL, PostgreSQL", "plain", "postgresql", [LEVEL]),
     ("AT under capture", "at", "capture", [LEVEL]),
     ("AT under capture, with reads that wait", "at", "waiting", [LEVEL]),
+    ("AT under capture, with reads that wait and the extension", "at", "native", [LEVEL]),
     ("AT under capture, with reads that wait and compiled_probes = off", "at", "uncompiled", [LEVEL]),
 ]
 PATHS = {
@@ -121,11 +122,12 @@ class Bench:
                 near, url = url, url.replace(f":{port}/", f":{(port := ports[port])}/")
                 serves = "--database", url if has_proxy else near, "--coordinator", self.tc.address
                 log = f"{self.folder}/{name}.log"
-                if pair in ("capture", "waiting", "uncompiled"):
+                if pair in ("capture", "waiting", "native", "uncompiled"):
                     env = {"TREATY_COMPAT": LEVEL, "PATH": f"{build}/bin:{os.environ['PATH']}"}
                     reads = "--no-wait-reads" if pair == "capture" else "--wait-reads"
                     treaty = build / "bin/treaty"
-                    output(treaty, "at", "install", reads, *native_options(treaty), near, env=env)
+                    native = ["--native-library", native_library(treaty)] if pair == "native" else []
+                    output(treaty, "at", "install", reads, *native, near, env=env)
                     if pair != "capture":
                         sql(f"ALTER DATABASE {name} SET treaty.reads = 'wait'")
                     if pair == "uncompiled":

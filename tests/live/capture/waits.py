@@ -58,6 +58,8 @@ def impatient(db):
 def meets(session, text, holder, level="read committed"):
     """The text waits for the holder, or with None for nobody."""
     joined(session, level)
+    if NATIVE and text.startswith("INSERT"):
+        session.sql("SET LOCAL treaty.reads = DEFAULT")
     if holder:
         session.fails(text, "40001", holder)
     else:

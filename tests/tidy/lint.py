@@ -139,6 +139,8 @@ def lint_c(root, build, files):
         options = ["--quiet", *known, "--checks=" + checks, "--config={}", "--warnings-as-errors=*"]
         source = os.path.join(root, path)
         entry = commands.get(source) or commands.get(source.removesuffix(".h") + ".c") or {}
+        if not entry and path.startswith("capture/"):  # clang-tidy would guess another folder's command
+            options += [f"--extra-arg={option}" for option in tidy.server_options()]
         key = [path, options, entry.get("command"), models]
         if verdicts.has_passed(key):
             return True, ""

@@ -25,7 +25,19 @@ from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, un
 from level import ADVISED, LEVEL_ENV, NATIVE, NEWEST, OFFSET, READS_WAIT, has_level, native_library, native_options  # noqa: E402
 
 # For the cases.
-__all__ = ["ADVISED", "LIMIT_S", "NATIVE", "NEWEST", "OFFSET", "READS_WAIT", "fetch", "has_level", "native_library", "native_options", "output"]
+__all__ = [
+    "ADVISED",
+    "LIMIT_S",
+    "NATIVE",
+    "NEWEST",
+    "OFFSET",
+    "READS_WAIT",
+    "fetch",
+    "has_level",
+    "native_library",
+    "native_options",
+    "output",
+]
 
 LONG = bool(os.environ.get("LONG"))
 SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG

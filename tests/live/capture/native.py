@@ -147,6 +147,26 @@ def test_a_server_whose_library_is_gone_goes_on(w):
     db.stop()
 
 
+def test_a_library_of_another_release_hands_over(w):
+    library = own_library(w)
+    db = w.database(SCHEMA, "--native-library", library)
+    writer = db.direct()
+    writer.sql("UPDATE account SET n = 1")
+    version = db.root.sql("SELECT treaty_at.version()")
+    definition = db.root.sql("SELECT pg_get_functiondef('treaty_at.version'::regproc)")
+    db.root.sql(definition.replace(f"SELECT {version}", f"SELECT {version} + 1"))  # as the next release's install would
+
+    xid = w.begin()
+    db.joined(xid).sql("UPDATE account SET n = 7 WHERE id = 2")
+    writer.fails("SET treaty.lock_wait = '1ms'; UPDATE account SET n = 2", "40001", xid)
+    w.finish(xid, "rollback")
+    check_equal("a session that had loaded it", writer.sql("UPDATE account SET n = n + 1 RETURNING n"), "2\n2\n2")
+    check_protects(db)
+    found = checked(db)
+    check("at check", not found["native"]["active"] and f"built for version {version}" in str(found["warnings"]), found)
+    db.stop()
+
+
 def test_a_dump_is_restored_with_and_without_the_library(w):
     library = own_library(w)
     db, holder = w.database(SCHEMA, "--native-library", library), w.begin()

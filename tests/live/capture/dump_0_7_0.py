@@ -51,11 +51,13 @@ def restore(w, fixture=FIXTURE):
 
 
 def read_state(session, rows):
-    """The SQLSTATE of the probe before a read that may not wait."""
+    """The SQLSTATE of a read that may not wait."""
     session.sql("BEGIN; SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on; SET LOCAL treaty.lock_wait = 0")
     session.sql("SELECT treaty_at.enter('new:7090:1')")
     plan = session.sql("EXPLAIN (VERBOSE, FORMAT JSON) SELECT * FROM " + rows)
     answer = session.attempt(f"SELECT treaty_at.before_read($plan${plan}$plan$)")
+    if not answer.error:  # the extension's hook probes while the statement runs
+        answer = session.attempt("SELECT * FROM " + rows)
     session.sql("ROLLBACK")
     return answer.state
 

@@ -109,8 +109,11 @@ class Link(ABC):
     async def value(self, expression: str) -> str | None: ...
 
     @abstractmethod
-    async def begin(self, sql: str, wraps: bool) -> None:
-        """Runs the commands after the hook's BEGIN if it `wraps`, else after any that the driver owes."""
+    async def begin(self, sql: str, wraps: bool) -> bool:
+        """Runs the commands after the hook's BEGIN if it `wraps`, else after any that the driver owes.
+
+        True if the last one has returned a row, which must start with a value.
+        """
 
     @abstractmethod
     async def before_read(self, query: Query, values: Any) -> bool:
@@ -216,10 +219,10 @@ class PsycopgLink(Link):
     async def value(self, expression: str) -> str | None:
         return decode(self._connection, await self._wait(self._query("SELECT " + expression)))
 
-    async def begin(self, sql: str, wraps: bool) -> None:
+    async def begin(self, sql: str, wraps: bool) -> bool:
         if self.status() is Status.IDLE:
             sql = f"{'BEGIN' if wraps else self._connection._get_tx_start_command().decode()}; {sql}"
-        await self.command(sql)
+        return await self._wait(self._query(sql)) is not None
 
     async def before_read(self, query: Query, values: Any) -> bool:
         cursor = getattr(query.cursor, "_cursor", query.cursor)  # inside SQLAlchemy's adapter for asyncio
@@ -286,7 +289,7 @@ class Psycopg2Link(Link):
     def _query(self, sql: str, *values: Any) -> str | None:
         with closing(self._connection.cursor(cursor_factory=self._extensions.cursor)) as cursor:
             cursor.execute(sql, values or None)
-            value: str | None = cursor.fetchone()[0] if cursor.description else None
+            value: str | None = cursor.fetchone()[0] if cursor.description and cursor.rowcount else None
             return value
 
     async def command(self, sql: str) -> None:
@@ -295,8 +298,8 @@ class Psycopg2Link(Link):
     async def value(self, expression: str) -> str | None:
         return self._query("SELECT " + expression)
 
-    async def begin(self, sql: str, wraps: bool) -> None:
-        self._query("BEGIN; " + sql if wraps else sql)
+    async def begin(self, sql: str, wraps: bool) -> bool:
+        return self._query("BEGIN; " + sql if wraps else sql) is not None
 
     async def before_read(self, query: Query, values: Any) -> bool:
         extensions = self._extensions
@@ -404,10 +407,10 @@ class AsyncpgLink(Link):
         # A header of 19 bytes, the number of fields in 2, the length in 4, the value, and a trailer of 2.
         return data[25:-2].decode() or None
 
-    async def begin(self, sql: str, wraps: bool) -> None:
+    async def begin(self, sql: str, wraps: bool) -> bool:
         if not wraps and self.status() is Status.IDLE:
             self._run(lambda _: self._adapter._start_transaction())
-        await self.command("BEGIN; " + sql if wraps else sql)
+        return bool(self._run(lambda raw: raw.execute("BEGIN; " + sql if wraps else sql)) == "SELECT 1")
 
     async def before_read(self, query: Query, values: Any) -> bool:
         """Through the adapter's cursor, which names its prepared statements as the engine's pooler needs."""

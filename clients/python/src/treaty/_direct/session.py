@@ -9,7 +9,8 @@ Otherwise it is rolled back, or its connection is closed.
 After a locking statement, and before the application sees its result, the local transaction
 waits for the global transactions that hold the locked rows. With treaty.reads, each statement
 that scans a table also waits for the undecided changes that fit its plan. With 0.9, capture also
-finds the locked rows by the plan, and keeps them locked until the decision.
+finds the locked rows by the plan, and keeps them locked until the decision. Where a join finds the
+extension's hook active, the server does all that within each statement of that local transaction.
 """
 
 import logging
@@ -122,6 +123,7 @@ class _Local:
     binding: Binding | None = None  # of the last statement that had an xid
     xid: str = ""  # of the last join that succeeded
     membership: _Membership = _Membership.NONE
+    is_hooked: bool = False  # that join has found the extension's hook active
     outside_mark: _Mark = _Mark.UNSET
     writes: int = 0
     is_sealed: bool = False  # by the pipeline of its only statement
@@ -424,7 +426,7 @@ class Session:
     async def _step(
         self, binding: Binding, text: Text, discard: Callable[[], None] | None = None, query: Query | None = None
     ) -> AsyncIterator[bool]:
-        """Surrounds one attempt at a statement. Yields whether a wait for undecided rows will follow."""
+        """Surrounds one attempt at a statement. Yields whether a wait for undecided rows may follow its rows."""
         link, kind = self.link, text.kind
         # A wrapper is open here only if an event listener runs a statement inside another one.
         if (
@@ -452,17 +454,17 @@ class Session:
                 or kind is Kind.SAVEPOINT
                 and link.in_transaction()
             )
-            if joins:
-                await self._enter(binding, text, wraps)
-            lock = await self._lock_to_wait_for(text) if joins and binding.xid else Lock.NONE
+            is_hooked = joins and await self._enter(binding, text, wraps)
+            must_wait = joins and binding.xid and not is_hooked
+            lock = await self._lock_to_wait_for(text) if must_wait else Lock.NONE
             if lock and binding.compat.keeps_row_locks and not self._target.can_keep:
                 await self._learn_keeping()
             try:
                 waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
                 shows_plan = self._probes or lock and binding.compat.keeps_row_locks and self._target.can_keep
-                if joins and binding.xid and shows_plan and text.scans and await self._before_read(text, query):
+                if must_wait and shows_plan and text.scans and await self._before_read(text, query):
                     waits.append("after_read()")
-                yield bool(waits)
+                yield bool(text.lock if is_hooked else waits)
             except Exception as error:
                 await link.note_failure(error)
                 if not binding.xid and sqlstate(error) == "0A000":  # the role may have become strict
@@ -486,8 +488,8 @@ class Session:
             if self._local:
                 await self.settle()
 
-    async def _enter(self, binding: Binding, text: Text, wraps: bool) -> None:
-        """Gives the local transaction the xid of the statement, or the mark of outside code."""
+    async def _enter(self, binding: Binding, text: Text, wraps: bool) -> bool:
+        """Gives the local transaction the statement's xid, or the mark of outside code. True if it is hooked."""
         local = self._local = self._local or _Local()
         if local.refusal:
             raise local.refusal
@@ -502,14 +504,19 @@ class Session:
                 commands.append(f"SET LOCAL treaty.strict = {'off' if needs_mark else 'on'}")
                 if needs_mark and (enclosing := binding.outside_of):
                     commands.append(f"SET LOCAL treaty.outside_of = '{enclosing}'")
-        if local.membership is _Membership.MUST_REJOIN or local.xid != xid:
-            commands.append(self._join_sql(xid, binding))
+        is_hooked = local.is_hooked
+        if joins := local.membership is _Membership.MUST_REJOIN or local.xid != xid:
+            # Of several statements, asyncpg gives only the last one's count. OFFSET keeps the test after the join.
+            commands.append(
+                f"SELECT hooked FROM ({self._join_sql(xid, binding)},"
+                f" pg_catalog.current_setting('treaty.hooked', true) AS hooked OFFSET 0) joined WHERE hooked = '{xid}'"
+            )
             local.membership = _Membership.MUST_REJOIN
         if xid and not local.binding:
             local.binding = binding
         if commands or wraps:
             try:
-                await self.link.begin("; ".join(commands), wraps)
+                has_row = await self.link.begin("; ".join(commands), wraps)
             except Exception as error:
                 if sqlstate(error) == "0A000":
                     self._forget_probes()
@@ -518,15 +525,18 @@ class Session:
                 self.is_direct = self._target.is_direct = None
                 await self._abort(error)
                 raise self.link.error("42704", NEITHER) from error
+            if joins:
+                is_hooked = bool(xid) and has_row
         if local.xid != xid and (local.watchers or local.work_key):  # the join proves that no write is left
             await self._end("rolled_back")
             local = self._local = _Local(local.is_wrapper, binding=local.binding)
-        local.xid, local.outside_mark = xid, mark
+        local.xid, local.is_hooked, local.outside_mark = xid, is_hooked, mark
         local.membership = _Membership.JOINED if xid else _Membership.NONE
         if xid:
             local.binding = binding
             if text.writes and not local.is_wrapper:
                 self._watch(local, binding)
+        return is_hooked
 
     async def _lock_to_wait_for(self, text: Text) -> Lock:
         """NONE also if capture's functions are too old to wait. Calling a missing one would abort the transaction."""

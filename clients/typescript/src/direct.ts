@@ -8,6 +8,7 @@
 //   until that has committed.
 // - After a locking statement it waits for the global transactions that hold the locked rows. The application gets no
 //   row before that. If the join finds treaty.reads, so it does for each statement whose plan scans an undecided row.
+//   Where the join finds the extension's hook active, the server does both within the statement.
 // - The server's transaction status decides whether a local transaction is open. Nothing is kept in the server's
 //   session, which PgBouncer may replace.
 // - A scope learns of a result before the application does.
@@ -71,16 +72,6 @@ export interface Target {
 type ServerError = Error & { code?: string; hint?: string; severity?: string };
 
 const EXPLAIN = 'EXPLAIN (VERBOSE, FORMAT JSON) ';
-/**
- * Withdraws the promise of probes unless reads wait, which the join may have decided. It follows the join in the same
- * statement, so it costs no round trip, and holds behind PgBouncer.
- */
-const CONFIRM_PROBES =
-	"CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true)," +
-	" pg_catalog.current_setting('treaty.default_reads', true)) = ''" +
-	" THEN pg_catalog.set_config('treaty.probes', 'off', true)" +
-	" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'" +
-	" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END";
 /** The session's treaty.strict. Without one, capture may enforce it for the login, if its settings have that list. */
 const STRICT_SETTING =
 	"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')," +
@@ -114,6 +105,22 @@ function lacksCapture(error: Error): Error {
 /** Tells whether the server lacks a schema or a function. */
 function isMissing(error: unknown): boolean {
 	return ['3F000', '42883'].includes((Object(error) as ServerError).code ?? '');
+}
+
+/**
+ * Withdraws the promise of probes unless reads wait, which the join may have decided, and says whether the extension's
+ * hook is active. It follows the join in the same statement, so it costs no round trip, and holds behind PgBouncer.
+ */
+function confirmProbes(xid: string): string {
+	const hooked = `pg_catalog.current_setting('treaty.hooked', true) = '${xid}'`;
+	return (
+		"CASE WHEN pg_catalog.concat(pg_catalog.current_setting('treaty.reads', true)," +
+		" pg_catalog.current_setting('treaty.default_reads', true)) = ''" +
+		` THEN pg_catalog.concat(pg_catalog.set_config('treaty.probes', 'off', true), CASE WHEN ${hooked} THEN ', hooked' END)` +
+		` WHEN ${hooked} THEN 'on, hooked'` +
+		" WHEN pg_catalog.to_regproc('treaty_at.compile_text') IS NOT NULL THEN 'on, compiled'" +
+		" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NULL THEN 'missing' ELSE 'on' END"
+	);
 }
 
 function markOutside({ outsideOf: xid }: Issued): string {
@@ -211,6 +218,8 @@ export class DirectSession {
 	#probes = false;
 	/** Undefined unless it has also found compile_text(). */
 	#compiledProbes: ProbeCache | undefined;
+	/** It has found the extension's hook active. Each local transaction joins, and so asks again. */
+	#hooked = false;
 
 	/** `onUninstalled` runs when capture turns out to be gone. Sessions of one pool may share `role`. */
 	constructor(
@@ -378,6 +387,7 @@ export class DirectSession {
 		call: Call,
 		lock: number,
 	): Promise<{ tag: string | undefined; wait?: string | undefined }> {
+		if (this.#hooked) return { tag: await call.send() };
 		const lockWait = await this.#lockWait(lock);
 		// Capture finds the locked rows by the plan.
 		const keeps = lockWait !== undefined && keepsRowLocks(scope) && (await this.#canKeep());
@@ -516,12 +526,13 @@ export class DirectSession {
 			`SELECT pg_catalog.set_config('treaty.probes', 'on', true), pg_catalog.set_config('treaty.inherits', '${inherits}', true),` +
 			` pg_catalog.set_config('treaty.deadlocks', '${detects}', true), treaty_at.join('${xid}', seal => true)${queue}${keeps}`;
 		try {
-			const probes = await this.wire.query(`${before}SELECT ${CONFIRM_PROBES} FROM (${join}) joined`);
+			const probes = await this.wire.query(`${before}SELECT ${confirmProbes(xid)} FROM (${join}) joined`);
 			if (probes === 'missing')
 				throw unsupported(
 					`a session of ${xid} has treaty.reads, but capture in the database ${this.wire.database} cannot make reads wait; run "treaty at install --wait-reads"`,
 				);
 			this.#probes = probes !== 'off';
+			this.#hooked = probes === 'on, hooked' || probes === 'off, hooked';
 			this.#compiledProbes = probes === 'on, compiled' ? (this.target.compiledProbes ??= new ProbeCache()) : undefined;
 		} catch (error) {
 			if (!isMissing(error)) throw error;

@@ -100,18 +100,31 @@ static bool may_probe(struct treaty_at *at)
 	       capture_state_of(at->resource, false).wait_reads;
 }
 
+static bool sends_probes(const struct capture_local *c)
+{
+	return c->probes && !c->hooked;
+}
+
+/* Its last column tells whether the extension's hook is active. */
 #define JOIN                                                                                                        \
 	"pg_catalog.set_config('treaty.deadlocks', $4, true), pg_catalog.set_config('treaty.inherits', $6, true), " \
 	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"                \
-	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $5, true)"
+	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $5, true),"        \
+	" (nullif(pg_catalog.current_setting('treaty.hooked', true), '') = $1)::pg_catalog.text AS hooked"
 /* Promises the probes, and tells whether the session wants them, which the join may decide. If not,
  * it withdraws the promise. */
 #define PROBING_JOIN                                                                                                  \
 	"SELECT pg_catalog.set_config('treaty.probes', CASE WHEN pg_catalog.concat("                                  \
 	"pg_catalog.current_setting('treaty.reads', true), pg_catalog.current_setting('treaty.default_reads', true))" \
-	" <> '' THEN 'on' ELSE 'off' END, true)"                                                                      \
+	" <> '' THEN 'on' ELSE 'off' END, true), hooked"                                                              \
 	" FROM (SELECT pg_catalog.set_config('treaty.probes', 'on', true), " JOIN                                     \
 	") joined"
+
+static void note_hook(struct treaty_at *at, const struct db_result *join)
+{
+	at->local.capture.hooked = bytes_equal(
+		db_value(join, 0, join->n_columns - 1).data, BYTES("true"));
+}
 
 /* Appends the statement that joins `tx`, or leaves for none, unless the server has it so. */
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
@@ -156,6 +169,7 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
 	at->local.capture.has_joined = at->local.capture.is_current = true;
+	at->local.capture.hooked = false;
 	at->local.capture.serial = tx ? at->link.serial(tx) : 0;
 	return OK;
 }
@@ -202,6 +216,7 @@ static int run_join(struct treaty_at *at, struct at_ahead *a)
 		return fail_own(at, rc, "joining");
 	at->local.capture.probes =
 		bytes_equal(db_value(&results[n - 1], 0, 0).data, BYTES("on"));
+	note_hook(at, &results[n - 1]);
 	return OK;
 }
 
@@ -262,7 +277,7 @@ static enum row_locks locks_of(const struct treaty_at *at, struct bytes text)
 static void add_wait(struct treaty_at *at, enum row_locks locks,
 		     struct db_stmt *stmts, size_t *n)
 {
-	if (locks == ROW_LOCKS_NONE)
+	if (locks == ROW_LOCKS_NONE || at->local.capture.hooked)
 		return;
 	if (capture_state_of(at->resource, false).version <
 	    CAPTURE_VERSION_READS_WAIT)
@@ -323,8 +338,8 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 	bool due = false;
 	int rc = may_probe(at) || keeps ? run_join(at, a) : OK;
 
-	if (rc != OK || !(at->local.capture.probes || keeps) ||
-	    !probe_is_needed(text))
+	if (rc != OK || at->local.capture.hooked ||
+	    !(at->local.capture.probes || keeps) || !probe_is_needed(text))
 		return rc;
 	rc = probe_before(at, run, text, &due);
 	if (rc != OK)
@@ -335,7 +350,7 @@ static int add_probes(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
-/* Runs the statement in one round trip with those of `a`. */
+/* Runs the statement in one round trip with those of `a`. Any before it end with a join. */
 static int run_among(struct treaty_at *at, struct at_run *run,
 		     const struct sql_statement *st, struct at_ahead *a)
 {
@@ -349,6 +364,8 @@ static int run_among(struct treaty_at *at, struct at_run *run,
 	rc = run->run(run, may_hide_more(st) ? run->sql : BYTES(""), false,
 		      &at->call_arena, &done);
 	run->request.ahead = NULL;
+	if (a->n > 0 && a->done >= a->n)
+		note_hook(at, &a->results[a->n - 1]);
 	if (rc == OK)
 		return OK;
 	if (a->done != a->n)
@@ -575,7 +592,8 @@ bool capture_may_pass(struct treaty_at *at, const struct sql_script *script,
 	}
 	passes = !locks && (reads || l->capture.wrote);
 	if (passes && tx &&
-	    (is_joined(at, tx) ? l->capture.probes : !at_once && may_probe(at)))
+	    (is_joined(at, tx) ? sends_probes(&l->capture)
+			       : !at_once && may_probe(at)))
 		passes = !scans_tables(script);
 	return at_once ? passes && is_joined(at, tx)
 		       : copies || (passes && local_is_open(at));
@@ -599,9 +617,10 @@ int capture_admit(struct treaty_at *at, const struct sql_script *script)
 		rc = enter(at, tx);
 	if (rc == OK)
 		rc = join_now(at, tx);
-	if (rc == OK && tx && l->capture.probes && scans_tables(script))
+	if (rc == OK && tx && sends_probes(&l->capture) && scans_tables(script))
 		rc = probe_refuse_stream(at);
-	if (rc == OK && tx && keeps_locks_of(at, script->text))
+	if (rc == OK && tx && !l->capture.hooked &&
+	    keeps_locks_of(at, script->text))
 		rc = probe_note_unplanned(at);
 	if (tx)
 		l->capture.copied = both_locks(l->capture.copied,

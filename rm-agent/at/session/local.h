@@ -47,6 +47,7 @@ struct capture_local {
 	uint64_t serial;
 	bool wrote; /* false: not known to have written */
 	bool probes; /* its join has found treaty.reads set; see capture/probe.h */
+	bool hooked; /* and the extension's hook active, so no probe or wait is sent */
 	enum row_locks cursors; /* of those that it has declared */
 	enum row_locks copied;  /* of a COPY, whose wait is due at the commit */
 };

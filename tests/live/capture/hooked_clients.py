@@ -1,0 +1,126 @@
+#!/usr/bin/env python3
+"""Where the extension's hook is active, libtreaty and the proxy send no probe.
+
+usage: hooked_clients.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
+
+The oracle is the server's statement log. tests/clients/native_cases.py has the packages.
+"""
+
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+from capture_world import Library, Session, check, check_equal, main, threads, until
+from level import environ_at, native_library
+from proxy_world import with_port
+
+SCHEMA = "CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3)"
+PROBE = re.compile(r"EXPLAIN|treaty_at\.(?:before_read|after_read|wait_for_locked_rows|note_locking|reads_wait)\(")
+LOCK = "SELECT n FROM item WHERE id = {} FOR UPDATE"
+
+
+class Setup:
+    """A database with the extension, whose server logs the application's statements."""
+
+    def __init__(self, w: Any) -> None:
+        self.w, self.library = w, native_library(sys.argv[3])
+        self.db = w.database(SCHEMA, "--native-library", self.library, serve=False, reads_wait=True)
+        self.db.root.sql(f"ALTER ROLE app IN DATABASE {self.db.name} SET log_statement = 'all'")
+        self.db.proxy = w.proxy(databases=[self.db.dsn], env=environ_at("0.9"))
+        self.db.proxied = with_port(self.db.dsn, self.db.proxy.ports["postgresql"])
+        self.log = Path(w.root.sql("SHOW data_directory")).with_name("log")
+
+    def clients(self) -> Iterator[Any]:
+        with closing(Library(self.db, level="0.9")) as library:
+            yield library
+        with closing(Session(self.db.proxied)) as session:
+            yield session
+
+    def begin(self, client: Any) -> str:
+        xid: str = self.w.begin()
+        if isinstance(client, Library):
+            client.join(xid)
+        else:
+            client.sql(f"SET treaty_xid = '{xid}'")
+        return xid
+
+    def hold(self) -> str:
+        xid: str = self.w.begin()
+        with closing(self.db.joined(xid)) as holder:
+            holder.sql("UPDATE item SET n = 0 WHERE id = 1")
+        return xid
+
+    @contextmanager
+    def expecting(self, probes: bool) -> Iterator[None]:
+        start = self.log.stat().st_size
+        yield
+        sent = re.findall(r"LOG: +(?:statement|execute [^:]*): (.*)", self.log.read_bytes()[start:].decode())
+        check("the log has the join", any("treaty_at.enter(" in text for text in sent), sent)
+        found = [text for text in sent if PROBE.search(text)]
+        check(f"probes are sent: {probes}", bool(found) == probes, found)
+
+
+def run(client: Any, *texts: str) -> None:
+    for text in texts:
+        answer = client.attempt(text)
+        check(text, not answer.error, answer.error)
+
+
+def test_a_read_waits_and_notices_a_rollback(w: Any) -> None:
+    s = Setup(w)
+    waiter = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout') AND query ~ '^SELECT n FROM'"
+    for client in s.clients():
+        # In autocommit the statement is repeated. After an earlier read, the proxy passes it straight through.
+        for before, decision, expected in (
+            ((), "rollback", (None, "1")),
+            (("BEGIN",), "rollback", ("40001", "")),
+            (("BEGIN", "SELECT n FROM item WHERE id = 2"), "rollback", ("40001", "")),
+            (("BEGIN",), "commit", (None, "")),
+        ):
+            s.db.root.sql("UPDATE item SET n = 1 WHERE id = 1")
+            holder, xid = s.hold(), s.begin(client)
+            with s.expecting(probes=False):
+                run(client, *before)
+                reading = threads.submit(client.attempt, "SELECT n FROM item WHERE n = 1")
+                until("the read waits", lambda reading=reading: reading.done() or s.db.root.sql(waiter))
+                check("the read waits", not reading.done())
+                w.finish(holder, decision)
+                check_equal(f"the read after {before}", (reading.result().state, reading.result().rows), expected)
+                run(client, *["ROLLBACK"] * bool(before))
+            w.finish(xid, "rollback")
+    s.db.stop()
+
+
+def test_locks_are_kept_and_each_local_transaction_asks_for_the_hook(w: Any) -> None:
+    s = Setup(w)
+    for client in s.clients():
+        for is_on in True, False, True:
+            s.db.root.sql(f"SELECT treaty_at.set_native({repr(s.library) if is_on else 'NULL'})")
+            xid = s.begin(client)
+            with s.expecting(probes=not is_on):
+                run(client, LOCK.format(1))
+            with s.expecting(probes=not is_on):
+                run(client, "BEGIN", "SAVEPOINT a", LOCK.format(3), "ROLLBACK TO a", LOCK.format(2), "COMMIT")
+            kept = s.db.root.sql(f"SELECT new_key FROM treaty_at.change WHERE xid = '{xid}' ORDER BY 1")
+            check_equal("the kept rows", kept.split(), ["(1)", "(2)"])
+            w.finish(xid, "rollback")
+    s.db.stop()
+
+
+def test_a_copy_through_the_proxy_needs_no_refusal(w: Any) -> None:
+    s = Setup(w)
+    holder, copy = s.hold(), "COPY (SELECT n FROM item WHERE id = {}) TO STDOUT"
+    with closing(s.db.joined(xid := w.begin())) as session, s.expecting(probes=False):
+        run(session, "BEGIN", "SET LOCAL treaty.lock_wait = 0", copy.format(2))
+        session.fails(copy.format(1), "40001", holder)
+        run(session, "ROLLBACK")
+    w.finish(xid, "rollback")
+    w.finish(holder, "rollback")
+    s.db.stop()
+
+
+if __name__ == "__main__":
+    main(globals())

@@ -37,13 +37,16 @@ export interface Wire {
 	destroy(): void;
 }
 
+/** The statement that must succeed before the application gets rows, or `true` if the server waits before it ends each page. */
+export type Wait = string | true;
+
 /** One statement of the application, whose end the driver withholds. */
 export interface Call {
 	/**
 	 * Sends it, and returns its last command tag, or undefined if the application has withdrawn it.
 	 * With `wait`, it holds all rows back, except those after which it has run that statement itself.
 	 */
-	send(wait?: string): Promise<string | undefined>;
+	send(wait?: Wait): Promise<string | undefined>;
 	/** Sends `prefix` and its text `sql` with its parameters, unseen by the application, and returns the first value as text. */
 	explain(prefix: string, sql: string): Promise<string | null>;
 	/** Its text `sql` with its parameters, unless the driver does not show them. */
@@ -386,8 +389,11 @@ export class DirectSession {
 		{ sql = '', scope }: Issued,
 		call: Call,
 		lock: number,
-	): Promise<{ tag: string | undefined; wait?: string | undefined }> {
-		if (this.#hooked) return { tag: await call.send() };
+	): Promise<{ tag: string | undefined; wait?: Wait | undefined }> {
+		if (this.#hooked) {
+			const holds = lock !== Lock.NONE || undefined; // the server may wait for a locked row after it has sent it
+			return { tag: await call.send(holds), wait: holds };
+		}
 		const lockWait = await this.#lockWait(lock);
 		// Capture finds the locked rows by the plan.
 		const keeps = lockWait !== undefined && keepsRowLocks(scope) && (await this.#canKeep());
@@ -480,8 +486,8 @@ export class DirectSession {
 		return (this.target.canKeep = found);
 	}
 
-	async #wait(wait: string, call: Call): Promise<void> {
-		await this.wire.query(wait);
+	async #wait(wait: Wait, call: Call): Promise<void> {
+		if (wait !== true) await this.wire.query(wait);
 		await call.releaseRows?.();
 	}
 

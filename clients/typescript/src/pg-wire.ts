@@ -1,7 +1,7 @@
 // Adapts a Client of node-pg and its queries to the state machine of direct.ts.
 import type { EventEmitter } from 'node:events';
 import { Readable, Writable } from 'node:stream';
-import type { Call, Wire } from './direct.js';
+import type { Call, Wait, Wire } from './direct.js';
 import { hasMethod, requireMembers, unsupportedDriver } from './hook.js';
 import type { BoundText } from './probes/values.js';
 
@@ -208,7 +208,7 @@ export class PgCall implements Call {
 		return this.query instanceof this.wire.client.constructor.Query && !this.query.rows;
 	}
 
-	async send(wait?: string): Promise<string | undefined> {
+	async send(wait?: Wait): Promise<string | undefined> {
 		const { query, wire } = this;
 		if (this.isAbandoned()) return undefined;
 		if (this.#sent) forgetResult(query);
@@ -277,7 +277,7 @@ export class PgCall implements Call {
 		this.#restores.push(() => Reflect.set(this.query, name, original));
 	}
 
-	#intercept(wait: string | undefined): void {
+	#intercept(wait: Wait | undefined): void {
 		const { query } = this;
 		const take = () => {
 			const attempt = this.#attempt;
@@ -308,11 +308,12 @@ export class PgCall implements Call {
 	}
 
 	/** A cursor locks rows as it is read. Its portal has a name, so the wait can use the unnamed one, and fails as the cursor would. */
-	#waitAfterEachPage(wait: string): void {
+	#waitAfterEachPage(wait: Wait): void {
 		let sendPage: (() => void) | undefined;
 		this.#replace<[Protocol]>('handlePortalSuspended', (original, connection) => {
 			// After close() and its Sync, the session's own wait follows.
 			if (this.#cursor?.state === 'done') return;
+			if (wait === true) return [...this.#rows.splice(0), () => original(connection)].forEach((call) => call());
 			connection.once('bindComplete', () => (sendPage = () => original(connection)));
 			connection.parse({ text: wait });
 			connection.bind({});

@@ -4,7 +4,7 @@
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { bindCallback } from './context.js';
-import type { Call, Wire } from './direct.js';
+import type { Call, Wait, Wire } from './direct.js';
 import { hasMethod } from './hook.js';
 import { classify } from './pg-text.js';
 import type { BoundText } from './probes/values.js';
@@ -367,7 +367,7 @@ export class PostgresCall implements Call {
 	}
 
 	/** No statement can run between a cursor's pages, so with `wait` it is read to its end. */
-	async send(wait?: string): Promise<string> {
+	async send(wait?: Wait): Promise<string> {
 		const { query, wire, text } = this;
 		if (query.cancelled) throw cancelled();
 		// The driver repeats a prepared statement whose plan is stale. That would lack its SET, or find its transaction failed.

@@ -42,7 +42,7 @@ export interface Client extends EventEmitter {
 }
 
 /** The messages of the extended protocol. */
-type Protocol = EventEmitter & Record<'parse' | 'bind' | 'execute' | 'flush', (message?: object) => void>;
+type Protocol = EventEmitter & Record<'parse' | 'bind' | 'execute' | 'flush' | 'sync', (message?: object) => void>;
 
 type Rows = { rows: (string | null)[][] };
 
@@ -284,7 +284,20 @@ export class PgCall implements Call {
 			this.#attempt = undefined;
 			return attempt;
 		};
-		this.#replace<[Error]>('handleError', (_original, error) => take()?.reject(error));
+		this.#replace<[Error, Protocol]>('handleError', (_original, error, connection) => {
+			const attempt = take();
+			// A Query that fetches pages sends its Sync only after a success, so a conflict would hang the client.
+			if (
+				attempt?.tag === '' &&
+				query.rows &&
+				query instanceof this.wire.client.constructor.Query &&
+				'severity' in error
+			) {
+				delete query.rows;
+				connection.sync();
+			}
+			attempt?.reject(error);
+		});
 		this.#replace<[unknown]>('handleReadyForQuery', (original, connection) => {
 			this.#success.push(() => original(connection));
 			const attempt = take();

@@ -302,6 +302,15 @@ for (const [name, read] of Object.entries(READERS)) {
 	});
 }
 
+await test('a Query that fails between its pages leaves the client usable', async (t) => {
+	const client = await connect(t);
+	await block(async () => {
+		const paged = { text: 'SELECT 1 / (3 - i) FROM generate_series(1, 3) i', ...{ rows: 2 } };
+		await assert.rejects(client.query(paged), { code: '22012' });
+		assert.equal((await client.query('SELECT 1')).rowCount, 1);
+	});
+});
+
 await test('only the statements that need it cost a round trip', async (t) => {
 	await outside(async () => (await connect(t)).query('SELECT 1'));
 	await outside(async () => (await connect(t, env('POSTGRESQL_ADMIN_URL'))).query('SELECT 1'));
@@ -379,8 +388,10 @@ await test('a repeated statement returns only the rows of its last attempt, and 
 			[[{ n: 1 }], [{ n: 1 }]],
 		);
 	});
-	// Reads that wait hold the rows back, so that the statement can still be repeated.
-	const isHeld = (await client.query("SELECT WHERE current_setting('treaty.reads', true) = 'wait'")).rowCount === 1;
+	// Reads that wait hold the rows back, so that the statement can still be repeated. With the extension they stream.
+	const isHeld =
+		process.env['CAPTURE_NATIVE'] !== 'yes' &&
+		(await client.query("SELECT WHERE current_setting('treaty.reads', true) = 'wait'")).rowCount === 1;
 	const seen: number[] = [];
 	await behindRollback(
 		() => {

@@ -42,6 +42,7 @@ set_tests_properties(clients/go_extras PROPERTIES
 # In CI, Go runs each released level, and the other languages two of the three.
 set_tests_properties(clients/python_at_0.6 clients/typescript_at_0.7 clients/java_at_0.6
                      PROPERTIES LABELS extra)
+package_test(java_reads_native CAPTURE_NATIVE=yes java extras/reads)
 package_test(go_reads_at_unset "LEVEL=unset;WAYS=direct" go/service reads_wait)
 
 foreach(language python go typescript)

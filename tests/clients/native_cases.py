@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from cases import Service, block, pooled_case, same, since, sql, with_waiting_reads
+from cases import Service, block, catch, pooled_case, same, since, sql, with_waiting_reads
 from lock_cases import kept, lock, new_item
 from read_cases import Row
 from world import NATIVE, native_library, until
@@ -80,11 +80,27 @@ def the_extension_fails_a_read_whose_holder_rolls_back(s: Service, hook: str) ->
             row.hold()
             read = sql(hook, local, "INSERT INTO items SELECT id || '-copy', n FROM items " + row.where)
             with ThreadPoolExecutor(1) as pool:
-                running = pool.submit(s.run, block({"do": "catch", "steps": [read]}), error=error)
+                running = pool.submit(s.run, block(catch(read)), error=error)
                 s.world.await_session("wait_event_type IN ('Lock', 'Timeout')")
                 s.tc.decide(row.holder, "rollback")
             running.result()
             same(row.values(), [1] if error else [1, 1])
+
+
+@with_waiting_reads
+@pooled_case
+@since("0.9")
+def the_extension_fails_a_block_that_swallows_a_conflict_after_a_row(s: Service, hook: str) -> None:
+    """The subquery meets the held row for the second result row, and the service wants only the first."""
+    with extension(s):
+        row, free = Row(s), new_item(s, hook)
+        row.hold()
+        text = "SELECT (SELECT n::text FROM items WHERE id = name) FROM unnest(ARRAY[?, CAST(? AS text)]) name"
+        text += " WHERE name <> set_config('treaty.lock_wait', '0', true)"
+        read = {"do": "query", "hook": hook, "local": "commit", "text": text}
+        s.run(block(read | {"values": [["text", free], ["text", "0"]]}))  # that WHERE drops the second row
+        s.run(block(catch(read | {"values": [["text", free], ["text", row.id]]})), error="conflict")
+        s.tc.decide(row.holder, "rollback")
 
 
 @with_waiting_reads

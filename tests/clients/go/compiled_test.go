@@ -148,8 +148,15 @@ type (
 
 func (c cents) Value() (driver.Value, error) { return int64(c) * 100, nil }
 
+func needProbes(t *testing.T) {
+	if isNative {
+		t.Skip("the extension's hook replaces the probes")
+	}
+}
+
 // The oracle is the driver itself: a value is a rival's if it finds the row before that is held.
 func TestCompiledProbesMeanWhatTheDriverSends(t *testing.T) {
+	needProbes(t)
 	const code, awkward = "01000000-0000-0000-0000-000000000000", `it's "é\,{NULL}`
 	migrate(t, `CREATE TYPE mood AS ENUM ('glad', 'sad');
 		CREATE TABLE typed (id int PRIMARY KEY, name varchar(40), code uuid, ok boolean, price numeric, ratio real,
@@ -225,6 +232,7 @@ func (constantCodec) Encode(_ any, buffer []byte) ([]byte, error) {
 }
 
 func TestCompiledProbesLeaveACustomCodecAlone(t *testing.T) {
+	needProbes(t)
 	migrate(t, "CREATE TABLE coded (id int PRIMARY KEY); INSERT INTO coded VALUES (1)")
 	defer hold(t, "DELETE FROM coded")()
 	rolledBack(t, func(ctx context.Context) {
@@ -239,6 +247,7 @@ func TestCompiledProbesLeaveACustomCodecAlone(t *testing.T) {
 }
 
 func TestCompiledProbesOutliveChangedTypes(t *testing.T) {
+	needProbes(t)
 	migrate(t, `CREATE TYPE size AS ENUM ('s', 'm'); CREATE TABLE shirt (id int PRIMARY KEY, size size, n int, at timestamp);
 		INSERT INTO shirt VALUES (1, 's', 1, '2020-01-01'), (2, 'm', 2, '2021-01-01')`)
 	const byTime = "SELECT count(*) FROM shirt WHERE at = $1"
@@ -272,6 +281,7 @@ func TestCompiledProbesOutliveChangedTypes(t *testing.T) {
 }
 
 func TestCompiledProbesPassPgBouncerAndCanBeTurnedOff(t *testing.T) {
+	needProbes(t)
 	held, free := twoItems(t)
 	defer holdItem(t, held)()
 	migrate(t, "")
@@ -289,6 +299,7 @@ func TestCompiledProbesPassPgBouncerAndCanBeTurnedOff(t *testing.T) {
 
 // The rival writes just before the statement, and has rolled back before the probe that follows it.
 func TestCompiledStatementsAreRepeatedWithoutWaitingForStrangers(t *testing.T) {
+	needProbes(t)
 	strangers, id := twoItems(t)
 	defer holdItem(t, strangers)()
 	migrate(t, "")
@@ -353,7 +364,7 @@ func TestABatchThatChangesItsSessionStillWaits(t *testing.T) {
 			const stranger = "SELECT count(*) FROM acme.items WHERE id = 'b'"
 			same(t, must(read(ctx, "SELECT md5($1)", stranger)), 0)
 			_, err := read(ctx, "SELECT set_config('search_path', $1, true)", stranger)
-			same(t, treaty.IsConflict(err), true)
+			same(t, treaty.IsConflict(err), !isNative)
 			return errUndo
 		}), errUndo)
 	})

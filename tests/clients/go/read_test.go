@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +99,9 @@ func itemReaders(t *testing.T, dsn string) map[string]itemReader {
 	return readers
 }
 
+// isNative is true if the extension's hook is active, which needs no plan and compiles nothing.
+var isNative = os.Getenv("CAPTURE_NATIVE") == "yes"
+
 func TestEachKindOfReadWaitsOnlyForItsOwnRow(t *testing.T) {
 	held, free := twoItems(t)
 	defer holdItem(t, held)()
@@ -105,7 +109,7 @@ func TestEachKindOfReadWaitsOnlyForItsOwnRow(t *testing.T) {
 	for name, read := range itemReaders(t, waitingURL+impatient) {
 		rolledBack(t, func(ctx context.Context) {
 			for _, id := range []string{held, free, free, free, held, free} { // the last three are compiled
-				n, waits := 0, id == held || strings.Contains(name, "wide")
+				n, waits := 0, id == held || strings.Contains(name, "wide") && !isNative
 				if err := read(ctx, id, &n); waits && (n != 0 || !treaty.IsConflict(err)) || !waits && (n != 7 || err != nil) {
 					t.Errorf("%s of %s: got %d and %v", name, id, n, err)
 				}
@@ -132,7 +136,7 @@ func TestAReadInAutocommitGetsTheRestoredValue(t *testing.T) {
 		go func() {
 			done <- newClient().Transaction(background, name, func(ctx context.Context) error { return readers[name](ctx, held, &n) })
 		}()
-		awaitSession(t, admin, "wait_event = 'PgSleep' AND query ~ 'treaty_at.(before|after)_read'")
+		awaitSession(t, admin, "wait_event = 'PgSleep' AND query ~ 'treaty_at.(before|after)_read|FROM items'")
 		undo()
 		err := <-done
 		same(t, fmt.Sprint(name, n, err), fmt.Sprint(name, 7, nil))

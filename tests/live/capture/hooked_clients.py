@@ -10,6 +10,7 @@ import re
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,9 @@ class Setup:
         check(f"probes are sent: {probes}", bool(found) == probes, found)
 
 
+setup_of = cache(Setup)
+
+
 def run(client: Any, *texts: str) -> None:
     for text in texts:
         answer = client.attempt(text)
@@ -70,7 +74,7 @@ def run(client: Any, *texts: str) -> None:
 
 
 def test_a_read_waits_and_notices_a_rollback(w: Any) -> None:
-    s = Setup(w)
+    s = setup_of(w)
     waiter = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout') AND query ~ '^SELECT n FROM'"
     for client in s.clients():
         # In autocommit the statement is repeated. After an earlier read, the proxy passes it straight through.
@@ -91,11 +95,10 @@ def test_a_read_waits_and_notices_a_rollback(w: Any) -> None:
                 check_equal(f"the read after {before}", (reading.result().state, reading.result().rows), expected)
                 run(client, *["ROLLBACK"] * bool(before))
             w.finish(xid, "rollback")
-    s.db.stop()
 
 
 def test_locks_are_kept_and_each_local_transaction_asks_for_the_hook(w: Any) -> None:
-    s = Setup(w)
+    s = setup_of(w)
     for client in s.clients():
         for is_on in True, False, True:
             s.db.root.sql(f"SELECT treaty_at.set_native({repr(s.library) if is_on else 'NULL'})")
@@ -107,19 +110,18 @@ def test_locks_are_kept_and_each_local_transaction_asks_for_the_hook(w: Any) -> 
             kept = s.db.root.sql(f"SELECT new_key FROM treaty_at.change WHERE xid = '{xid}' ORDER BY 1")
             check_equal("the kept rows", kept.split(), ["(1)", "(2)"])
             w.finish(xid, "rollback")
-    s.db.stop()
 
 
 def test_a_copy_through_the_proxy_needs_no_refusal(w: Any) -> None:
-    s = Setup(w)
+    s = setup_of(w)
+    s.db.root.sql("UPDATE item SET n = 1 WHERE id = 1")
     holder, copy = s.hold(), "COPY (SELECT n FROM item WHERE id = {}) TO STDOUT"
     with closing(s.db.joined(xid := w.begin())) as session, s.expecting(probes=False):
-        run(session, "BEGIN", "SET LOCAL treaty.lock_wait = 0", copy.format(2))
+        run(session, "BEGIN", copy.format(2), "SET LOCAL treaty.lock_wait = 0")
         session.fails(copy.format(1), "40001", holder)
         run(session, "ROLLBACK")
     w.finish(xid, "rollback")
     w.finish(holder, "rollback")
-    s.db.stop()
 
 
 if __name__ == "__main__":

@@ -23,6 +23,9 @@ public final class WaitingReads {
     private static final String FREE = "java-free";
     private static final String READ = "SELECT n FROM items WHERE id = ?";
     private static final String WRITE = "UPDATE items SET n = n + 1 WHERE id = ?";
+    private static final boolean NATIVE = "yes".equals(System.getenv("CAPTURE_NATIVE"));
+    /** Of a call without a plan, beside the holder. The extension's hook needs none. */
+    private static final String WIDENED = NATIVE ? "1" : "40001";
     private static final Treaty CLIENT = Treaty.builder().build();
 
     /** Returns the number of rows that it has found. */
@@ -73,6 +76,9 @@ public final class WaitingReads {
                 }
             });
 
+    private static final Use UNWRAPPED = (connection, id) ->
+            count(with(((Connection) connection.unwrap(PGConnection.class)).prepareStatement(READ), id).executeQuery());
+
     private WaitingReads() { }
 
     public static void main(String[] arguments) throws SQLException {
@@ -82,18 +88,43 @@ public final class WaitingReads {
                 Treaty.outside(() -> update(db, "INSERT INTO items VALUES (?, 0)", id));
             }
             WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), "1"));
-            same("unwrap", outcome(db, (connection, id) -> connection.unwrap(PGConnection.class).getBackendPID(), FREE), "0A000");
+            same("unwrap", outcome(db, UNWRAPPED, FREE), NATIVE ? "1" : "0A000");
             aFallbackThatRollsBackHidesNoConflict(db);
             CLIENT.transaction("holder").run(() -> {
                 update(db, "DELETE FROM items WHERE id = ?", HELD);
                 WITH_PLAN.forEach((name, use) ->
                         same(name, List.of(outcome(db, use, FREE), outcome(db, use, HELD)), List.of("1", "40001")));
-                WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), "40001"));
+                WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(db, use, FREE), WIDENED));
+                same("unwrap", outcome(db, UNWRAPPED, HELD), NATIVE ? "40001" : "0A000");
+                aConflictOfALaterFetchIsNoted(db);
                 aCallWidensItsBatchOnlyWithTheLevel(db);
             });
         }
-        CompiledProbes.run();
+        if (!NATIVE) {
+            CompiledProbes.run();
+        }
         System.out.println("ok reads that wait");
+    }
+
+    /** The extension's hook finds the held row only when the subquery reaches it. */
+    private static void aConflictOfALaterFetchIsNoted(DataSource db) {
+        try {
+            CLIENT.transaction("swallows").requiresNew(true).run(() -> {
+                try (Connection connection = db.getConnection()) {
+                    connection.setAutoCommit(false);
+                    connection.createStatement().execute("SET LOCAL treaty.lock_wait = 0");
+                    PreparedStatement read = connection.prepareStatement(
+                            "SELECT (SELECT n FROM items WHERE id = name) FROM unnest(?) name");
+                    read.setFetchSize(1);
+                    count(with(read, connection.createArrayOf("text", new String[] {FREE, FREE, HELD})).executeQuery());
+                } catch (SQLException e) {
+                    same("the fetch", e.getSQLState(), "40001");
+                }
+            });
+        } catch (ConflictException expected) {
+            return;
+        }
+        throw new AssertionError("the block has committed after a swallowed conflict");
     }
 
     private static void aCallWidensItsBatchOnlyWithTheLevel(DataSource db) {
@@ -103,10 +134,10 @@ public final class WaitingReads {
             write.addBatch(WRITE.replace("?", "'" + id + "'"));
             return write.executeBatch()[1];
         };
-        same("after a call", outcome(db, afterCall, FREE), "40001");
+        same("after a call", outcome(db, afterCall, FREE), WIDENED);
         try (Treaty older = Treaty.builder().compat("0.7").build()) {
             same("after a call, with 0.7", outcome(older, db, afterCall, FREE), "1");
-            WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(older, db, use, FREE), "40001"));
+            WITHOUT_PLAN.forEach((name, use) -> same(name, outcome(older, db, use, FREE), WIDENED));
         }
     }
 

@@ -113,7 +113,10 @@ def the_extension_is_switched_between_two_local_transactions(s: Service, hook: s
             switch(s, is_on)
             # A pool has two connections, so it must reuse one.
             items, xid, log = sorted(new_item(s, hook) for _ in range(3)), s.tc.begin(), Log(s)
-            s.run(*(sql(hook, local, lock(item)) for item, local in zip(items, ("auto", "commit", "auto"))), xid=xid)
+            s.run(
+                *(sql(hook, local, lock(item)) for item, local in zip(items, ("auto", "commit", "auto"), strict=True)),
+                xid=xid,
+            )
             same(kept(s, xid), [f"({item})" for item in items])
             same(s.tc.decide(xid, "rollback"), "Rollbacked")
             readers = log.pids("FOR UPDATE")

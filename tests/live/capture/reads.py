@@ -309,7 +309,8 @@ def test_the_proxy_holds_back_each_kind_of_read(w):
         w.finish(xid, "rollback")
     reader = db.joined(w.begin())
     reader.fails("SELECT nothing FROM item", "42703")
-    reader.fails("COPY item TO STDOUT", "0A000", "undecided")
+    if not NATIVE:  # hooked_clients.py has its COPY
+        reader.fails("COPY item TO STDOUT", "0A000", "undecided")
     reader.sql("BEGIN; SET LOCAL treaty.reads = 'undecided'")
     reader.sql("COPY item TO STDOUT")
     reader.sql("COMMIT")

@@ -185,7 +185,7 @@ const char *captured_refusal(const char *sql, bool proxied)
 		    !(refusals[i].unless &&
 		      matches_pattern(sql, refusals[i].unless)))
 			return refusals[i].reason;
-	if (level_reads_wait() &&
+	if (level_reads_wait() && !level_is_native() &&
 	    matches_pattern(sql, STATEMENT "COPY [^;]* TO STDOUT"))
 		return "COPY to the client while reads wait";
 	return NULL;

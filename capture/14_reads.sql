@@ -138,7 +138,7 @@ END $$;
 -- With `key_share`, a session may ask only for the rows that a holder has inserted or given a key.
 CREATE OR REPLACE FUNCTION treaty_at.holders_in(tables regclass[], key_share boolean)
 RETURNS TABLE (rel regclass, holder text, places tid[])
-LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan AS $$
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET quote_all_identifiers = off AS $$
 DECLARE
   me text := treaty_at.current_xid();
   only_new_keys boolean := key_share AND NOT treaty_at.is_on('treaty.wait_for_unchanged_keys');

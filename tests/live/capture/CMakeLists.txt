@@ -58,6 +58,10 @@ capture_script(waits extra AS mysql/capture_waits ENVIRONMENT SERVERS_POSTGRESQL
 # The same with the extension. Every run of CI has those that shares.py names in NATIVE.
 capture_script(native long)
 capture_script(native extra AS mysql/capture_native ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+foreach(name hook twins)
+  capture_script(${name} long)
+  capture_script(${name} extra AS mysql/capture_${name} ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+endforeach()
 set(native CAPTURE_NATIVE=yes CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 floor guard kept_locks
              on_call operations probes reads renames service_role short_paths switch undo vacuum waits)

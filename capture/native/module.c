@@ -1,5 +1,5 @@
 /*
- * The library's start, and its only SQL function; see 03_native.sql.
+ * The library's start, and its only SQL function; see 03_native/1_switch.sql.
  */
 
 #include "capture/native/branch.h"

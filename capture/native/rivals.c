@@ -31,8 +31,8 @@ static struct own_floor {
 	TransactionId descends_from;
 	uint64 xmax; /* with n_running, it orders the snapshots */
 	uint32 n_running;
-	uint64 since;
 	int n_older; /* over OWN_OLDER_MAX, the floor is useless */
+	uint64 since;
 	uint64 older[OWN_OLDER_MAX];
 } own_floors[OWN_FLOORS];
 

@@ -2,7 +2,7 @@
 #define CAPTURE_NATIVE_RULES_H
 
 /*
- * A table's locks, as a comment in its row trigger describes them (07_native_rules.sql).
+ * A table's locks, as a comment in its row trigger describes them (03_native/2_rules.sql).
  */
 
 #include "capture/native/session.h"

@@ -65,9 +65,9 @@ static const struct {
 static struct table_cache {
 	Oid oid, schema;
 	bool is_current, is_usual;
+	int n_indexes;
 	MemoryContext memory;
 	EState *estate;
-	int n_indexes;
 	struct {
 		Oid oid;
 		IndexInfo *info;

@@ -14,7 +14,7 @@ in functions and triggers, which wait only with the hook (hook.py).
 import json
 import os
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 
 from capture_world import OFFSET, Answer, CaptureWorld, Session, check, check_equal, main
@@ -157,8 +157,11 @@ class Arena:
             return "both wait"
         if native == defined:
             return "same error" if native.error else "same branch" if native.stored else "same"
-        if work.xid and work.reads_wait and defined.error == "conflict" and native.error == alone.error:
-            return "waits less"
+        if "before_read" in str(defined.message):
+            # Only the probe may wait more, so without it both must be the same again.
+            self.twins[1].session.sql("ROLLBACK")
+            if native == self.twins[1].run(replace(work, reads_wait=False)):
+                return "waits less"
         return "wrong"
 
     def compare(self, work: Work, may_commit: bool = False) -> bool:
@@ -213,7 +216,7 @@ class Arena:
         for twin in self.twins:
             twin.db.root.sql("SELECT treaty_at.end_renames()")
             agents_round(twin.db)
-        held, holders = [pick(zoo.tables)] * 2 + [pick(zoo.tables)], []
+        held, holders = [pick(zoo.tables[1::2]), *[pick(zoo.tables)] * 2], []
         for table in held:
             work = self.work(self.shop_write() if is_shop else zoo.write(table))
             if self.compare(work, may_commit=True):

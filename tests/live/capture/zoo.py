@@ -48,6 +48,14 @@ VALUES = KEYS | {
     ),
 }
 USUAL_KEYS = ("int", "bigint", "text", "uuid")
+USUAL_INDEXES = ("SELECT", "CREATE INDEX ON {} (n) INCLUDE (u)", "CREATE UNIQUE INDEX ON {} (u)")
+OTHER_INDEXES = (
+    "CREATE UNIQUE INDEX ON {} (u DESC, n)",
+    "CREATE UNIQUE INDEX ON {} (u) NULLS NOT DISTINCT",
+    "CREATE UNIQUE INDEX ON {} (u) WHERE n > 1",
+    "CREATE UNIQUE INDEX ON {} (u, (n % 2))",
+    "ALTER TABLE {} ADD UNIQUE (u) DEFERRABLE",
+)
 
 
 @dataclass
@@ -71,6 +79,8 @@ class Zoo:
         return self.random.random() < p
 
     def create(self, n: int) -> str:
+        """Every second table lacks the features that leave most writes to PL/pgSQL."""
+        is_usual = n % 2 == 1
         names = self.random.sample(("id", '"Key, (1)"', '"order"', '"é""x"', '"NEW.id"'), self.pick((1, 1, 2)))
         parents = [t for t in self.tables if len(t.key) == 1]
         t = Table(
@@ -83,30 +93,19 @@ class Zoo:
         self.tables.append(t)
         columns = [f"{name} {kind}" for name, kind in t.key.items()]
         columns += ["n int", f"v {t.value_type}", f"u {t.unique_type}", "gone int"]
-        columns += ["twice int GENERATED ALWAYS AS (n * 2) STORED"] * self.chance(0.15)
+        columns += ["twice int GENERATED ALWAYS AS (n * 2) STORED"] * (not is_usual and self.chance(0.3))
         if t.parent:
             action = self.pick(("", "", "ON DELETE CASCADE", "ON DELETE SET NULL ON UPDATE CASCADE", "DEFERRABLE"))
             columns.append(f"r {next(iter(t.parent.key.values()))} REFERENCES {t.parent.name} {action}")
         self.random.shuffle(columns)
         create = f"CREATE TABLE {t.name} ({', '.join(columns)}, PRIMARY KEY ({', '.join(t.key)}))"
         drop = f"ALTER TABLE {t.name} DROP gone"
-        if self.chance(0.15):
+        if not is_usual and self.chance(0.3):
             parts = (
                 f"CREATE TABLE z{n}_{k} PARTITION OF {t.name} FOR VALUES WITH (MODULUS 2, REMAINDER {k})" for k in "01"
             )
             return ";".join([f"{create} PARTITION BY HASH ({names[0]})", *parts, drop])
-        index = self.pick(
-            (
-                "CREATE INDEX ON {} (n) INCLUDE (u)",
-                "CREATE UNIQUE INDEX ON {} (u)",
-                "CREATE UNIQUE INDEX ON {} (u DESC, n)",
-                "CREATE UNIQUE INDEX ON {} (u) NULLS NOT DISTINCT",
-                "CREATE UNIQUE INDEX ON {} (u) WHERE n > 1",
-                "CREATE UNIQUE INDEX ON {} (u, (n % 2))",
-                "ALTER TABLE {} ADD UNIQUE (u) DEFERRABLE",
-                "SELECT",
-            )
-        )
+        index = self.pick(USUAL_INDEXES if is_usual else OTHER_INDEXES)
         return f"{create}; {drop}; {index.format(t.name)}"
 
     def value(self, kind: str, at: int | None = None) -> str:

@@ -88,6 +88,9 @@ static bool start_hook(const char *xid)
 {
 	struct search s;
 
+	/* A second join cannot start it, because a cursor may have been declared in between. */
+	if (setting_is("treaty.xid", xid) && !setting_is("treaty.hooked", xid))
+		return false;
 	if (!*xid || RecoveryInProgress() || !session_facts()->is_native ||
 	    !search_begin(&s, CHANGE_BY_TABLE, SnapshotSelf, 0))
 		return false;

@@ -208,20 +208,15 @@ static void note_older(struct own_floor *f, uint64 xact)
 	f->n_older++;
 }
 
-/* A floor with the local transactions that the snapshot does not show, and our own. */
-static void start_floor(struct own_floor *f, const struct rival_search *r,
+/* Notes the local transactions that the snapshot does not show, and our own. */
+static void start_floor(struct own_floor *f, uint64 lowest, Snapshot snapshot,
 			uint64 next_xid)
 {
 	FullTransactionId own = GetTopFullTransactionIdIfAny();
 
-	f->rel = r->rel;
-	f->descends_from = InvalidTransactionId;
-	f->xmax = widen(r->snapshot->xmax, next_xid);
-	f->n_running = r->snapshot->xcnt;
-	f->since = f->xmax - Min(f->xmax, RECENT_XACTS);
-	f->n_older = 0;
-	for (uint32 i = 0; i < r->snapshot->xcnt; i++)
-		note_older(f, widen(r->snapshot->xip[i], next_xid));
+	f->since = Max(lowest, f->xmax - Min(f->xmax, RECENT_XACTS));
+	for (uint32 i = 0; i < snapshot->xcnt; i++)
+		note_older(f, widen(snapshot->xip[i], next_xid));
 	if (FullTransactionIdIsValid(own))
 		note_older(f, U64FromFullTransactionId(own));
 }
@@ -231,13 +226,15 @@ bool rivals_in_table(const struct rival_search *r)
 	uint64 next_xid = U64FromFullTransactionId(ReadNextFullTransactionId());
 	SnapshotData space = { 0 };
 	bool has_ended = false;
-	struct own_floor next;
+	struct own_floor next = { .rel = r->rel,
+				  .xmax = widen(r->snapshot->xmax, next_xid),
+				  .n_running = r->snapshot->xcnt };
 	struct search s;
 	struct floor f;
 
-	start_floor(&next, r, next_xid);
 	f = r->is_for_newer ? floor_of_snapshot(r->snapshot, next_xid)
 			    : find_floor(r, &next);
+	start_floor(&next, f.since, r->snapshot, next_xid);
 	begin_changes(&s, CHANGE_BY_TABLE, snapshot_for(r, &space), 2, r->me);
 	for (int i = 0; !has_ended && i <= f.n_older; i++) {
 		if (i == f.n_older)

@@ -72,7 +72,8 @@ def test_two_agents_report_each_waiter_once(w):
     cron, checkout, bystander = db.direct(), db.direct(), db.direct()
     pids = [int(s.sql("SET treaty.lock_wait = '1min'; SELECT pg_backend_pid()")) for s in (cron, checkout)]
     row = checkout.sql("INSERT INTO log DEFAULT VALUES RETURNING id")
-    checkout.sql(f"BEGIN; SELECT treaty_at.enter('{buyer}')")
+    # Even with the extension it now waits as a writer, who has the row's own lock.
+    checkout.sql(f"BEGIN; SELECT treaty_at.enter('{buyer}'); SET LOCAL treaty.reads = undecided")
     cron.sql("SET application_name = cron")
     bystander.sql("BEGIN; UPDATE stock SET n = 0 WHERE id = 3")
     unrelated = db.direct().later("UPDATE stock SET n = 1 WHERE id = 3")

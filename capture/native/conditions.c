@@ -182,7 +182,7 @@ static Expr *weaken(struct conditions *c, Expr *clause)
 		c->params = bms_join(c->params, f.params);
 		return clause;
 	}
-	c->is_exact = false;
+	c->is_weakened = true;
 	if (!is_andclause(clause) && !is_orclause(clause))
 		return NULL;
 	parts = weaken_all(c, ((BoolExpr *)clause)->args);
@@ -373,14 +373,13 @@ struct conditions *conditions_new(ScanState *scan, bool takes_params)
 	struct rules *rules;
 
 	*c = (struct conditions){ .may_test = may_read_images(table),
-				  .is_exact = true,
 				  .is_constant = true,
 				  .scan = scan,
 				  .takes_params = takes_params,
 				  .context = CreateExprContext(scan->ps.state),
 				  .array_key = -1 };
 	c->tests = weaken_all(c, in_table_terms(plan, clauses_of(plan)));
-	c->is_exact &= c->tests != NIL;
+	c->is_exact = c->tests && !c->is_weakened;
 	/* As may_seek_keys(): an INSERT would also tell that the key exists. */
 	if (c->tests && (c->may_test || has_right(table, ACL_INSERT)) &&
 	    (rules = rules_dup(table))) {
@@ -404,7 +403,11 @@ bool conditions_add_join(struct conditions *c, List *clauses, int side)
 	c->ties = weaken_all(c, in_table_terms(plan, clauses));
 	c->tie = ExecInitQual(c->ties, NULL);
 	MemoryContextSwitchTo(previous);
-	return c->ties != NIL;
+	for (int i = 0; i < list_length(plan->targetlist); i++)
+		if (!IsA(list_nth_node(TargetEntry, plan->targetlist, i)->expr,
+			 Var))
+			return false;
+	return c->ties && !c->is_weakened;
 }
 
 static char *text_of(Datum value, Oid type)

@@ -24,7 +24,7 @@ struct conditions {
 
 	/* Private. */
 	ScanState *scan;
-	bool takes_params;
+	bool takes_params, is_weakened;
 	List *tests, *ties;
 	ExprState *test, *tie;
 	Bitmapset *columns;
@@ -45,7 +45,8 @@ struct conditions *conditions_new(ScanState *scan, bool takes_params);
 
 /*
  * Adds the clauses of a join whose `side` (INNER_VAR or OUTER_VAR) is the scan. False if
- * none can be tested. Images that were parsed before lack their columns.
+ * there is none, or if the scan or the join computes anything else, which could fail on an
+ * undecided row before its partner comes. Images that were parsed before lack their columns.
  */
 bool conditions_add_join(struct conditions *c, List *clauses, int side);
 

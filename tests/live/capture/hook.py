@@ -8,6 +8,7 @@ The readers send no probe. twins.py compares the extension with PL/pgSQL.
 
 import itertools
 import threading
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -230,6 +231,53 @@ def test_a_join_misses_no_hidden_row(w: CaptureWorld) -> None:
     check_equal("the joins that did not wait", missed, [])
     with holder_of(db, "INSERT INTO item VALUES (3, 0)"):
         check("a row without a partner", not waits(reader, joins[0], only("hashjoin")))
+
+
+def test_no_statement_fails_on_an_undecided_value(w: CaptureWorld) -> None:
+    """A hash join computes with one side's rows before it has seen their partners."""
+    db = database(w, SCHEMA)
+    db.root.sql("INSERT INTO sale SELECT k, k + 9, k FROM generate_series(3, 300) k; ANALYZE item, sale")
+    reader = db.direct()
+    hold(db, "UPDATE item SET n = 0 WHERE id = 2")
+    for method, text in itertools.product(
+        METHODS,
+        (
+            "SELECT FROM item WHERE 1 / n = 1",
+            "SELECT FROM sale s JOIN item i ON i.id = s.item WHERE 1 / i.n = 1",
+            "SELECT FROM sale s JOIN item i ON i.id = s.item AND 1 / i.n = s.n",
+            "SELECT * FROM sale s LEFT JOIN (SELECT id, coalesce(1 / n, 0) FROM item) i ON i.id = s.item",
+        ),
+    ):
+        check(f"{text} under {method}", waits(reader, text, only(method)))
+
+
+def test_reads_beside_holders_that_come_and_go(w: CaptureWorld) -> None:
+    """Every holder rolls back, while the floor rises. So each read has the first result, or a conflict."""
+    db, stop = database(w, SCHEMA), threading.Event()
+
+    def change(writes: list[str]) -> None:
+        session, agent = db.direct(), db.admin()
+        for text in itertools.takewhile(lambda _: not stop.is_set(), itertools.cycle(writes)):
+            agent.sql(f"SELECT treaty_at.undo('{write(session, text)[0]}')")
+            agent.sql("DO 'BEGIN FOR n IN 1..50 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END'")
+
+    reader, outcomes = db.direct(), Counter[str]()
+    texts = "SELECT sum(n) FROM item WHERE n < 5", "SELECT sum(i.n) FROM sale s JOIN item i ON i.n = s.item"
+    holders = threads.submit(change, ["UPDATE item SET n = 7 WHERE id = 1", "INSERT INTO item VALUES (3, 1)"])
+    try:
+        for n in itertools.takewhile(lambda _: not holders.done(), itertools.count()):
+            if n % 100 == 0:
+                agents_round(db)
+            join(reader, "SET LOCAL treaty.lock_wait = 0" if n % 3 else "SELECT")
+            answer = reader.attempt(texts[n % 2])
+            reader.sql("ROLLBACK")
+            outcomes["conflict" if is_conflict(answer) else answer.state or answer.rows] += 1
+            if min(outcomes["conflict"], outcomes["3"]) >= 100 or len(outcomes) > 2:
+                break
+    finally:
+        stop.set()
+    holders.result()
+    check_equal("the outcomes", set(outcomes), {"conflict", "3"})
 
 
 def test_a_wait_betrays_no_hidden_value(w: CaptureWorld) -> None:

@@ -69,7 +69,7 @@ class Outcome:
         if answer.error:
             self.error, self.message = "conflict" if is_conflict(answer) else answer.state, answer.error
         elif is_result:
-            self.results.append((answer.tag, sorted(answer.rows.splitlines())))
+            self.results.append((answer.tag, sorted(answer.rows.split("\n"))))
         return not answer.error
 
 

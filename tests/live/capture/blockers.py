@@ -147,6 +147,7 @@ def test_two_agents_report_each_waiter_once(w):
     checkout.sql("ROLLBACK")
     w.finish(innocent, "rollback")
     w.finish(buyer, "rollback")
+    until("a poll that has met the last wait is replaced", lambda: not w.tc.api("waits")["sessions"])
     check_equal(
         "in the end",
         (w.tc.good("lock", "blockers"), w.tc.good("lock", "waits"), metric(w, "locks")),

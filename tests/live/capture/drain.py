@@ -69,7 +69,9 @@ def test_holders_finish_new_transactions_get_a_conflict_and_other_sessions_go_on
     reading.fails("UPDATE a SET n = 3 WHERE id = 3", "40001", "treaty at drain", reader)
     reading.sql("ROLLBACK")
     db.joined(new).fails("BEGIN; UPDATE a SET n = 3 WHERE id = 1", "40001", "treaty at drain", new)
-    db.direct().sql(f"BEGIN READ ONLY; SELECT treaty_at.join('{new}', seal => true); SELECT FROM a WHERE id = 3; COMMIT")
+    db.direct().sql(
+        f"BEGIN READ ONLY; SELECT treaty_at.join('{new}', seal => true); SELECT FROM a WHERE id = 3; COMMIT"
+    )
     db.direct().sql("UPDATE a SET n = 5 WHERE id = 2")
     db.joined(undone).sql("UPDATE b SET n = 1 WHERE id = 1")
     w.finish(undone, "rollback")

@@ -78,6 +78,23 @@ LANGUAGE sql STABLE AS $$
          OR strpos(p.prosrc, quote_literal(c.relname)) = 0 AND NOT treaty_at.is_outdated(p.prosrc))
 $$;
 
+-- The routines that write, and catch every error without raising it again. A conflict inside one never
+-- reaches the client, so its transaction commits without that write.
+CREATE OR REPLACE FUNCTION treaty_at.swallowed_conflicts() RETURNS TABLE (problem text, remedy text)
+LANGUAGE sql STABLE AS $$
+  SELECT format('the routine %s writes and catches every error, so it can lose a write that meets an'
+                ' undecided row', p.oid::regprocedure),
+         'begin its handlers with "WHEN serialization_failure OR lock_not_available THEN RAISE;"'
+  FROM pg_catalog.pg_proc p, regexp_replace(p.prosrc, E'--[^\\n]*|/\\*.*?\\*/', ' ', 'g') uncommented
+  WHERE treaty_at.is_user_object(p.oid) AND p.pronamespace <> 'treaty_at'::regnamespace
+    AND NOT pg_is_other_temp_schema(p.pronamespace)
+    AND uncommented ~* E'\\m(insert\\s+into|update\\s[^;]*\\sset|delete\\s+from|merge\\s+into)\\M.*\\mwhen\\s+others\\M'
+    AND uncommented !~* E'\\m(serialization_failure|transaction_rollback|40001)\\M|\\mraise\\s*;'
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = p.tableoid AND objid = p.oid
+                      AND deptype = 'e')
+  ORDER BY 1
+$$;
+
 -- The published tables on which the server refuses UPDATE and DELETE. An application that only
 -- inserts there never notices, but its rollback deletes.
 CREATE OR REPLACE FUNCTION treaty_at.publication_hazards() RETURNS TABLE (problem text, remedy text)
@@ -272,10 +289,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET j
                     n.nspname || '.*' || suffix))
   UNION ALL
   SELECT false, 'capture runs in PL/pgSQL, because its extension does not serve this database: ' || cause,
-         'install the library of this release and run "treaty at install --native",'
+         'install the library of this release and turn it on again, with --native or --native-library,'
          ' or run "treaty at install --no-native"'
   FROM treaty_at.native_problem() cause WHERE cause IS NOT NULL
   UNION ALL SELECT false, * FROM treaty_at.weak_waits()
+  UNION ALL SELECT false, * FROM treaty_at.swallowed_conflicts()
   UNION ALL SELECT false, * FROM treaty_at.rollback_hazards()
   UNION ALL SELECT false, * FROM treaty_at.publication_hazards()
   UNION ALL SELECT false, * FROM treaty_at.job_queues()

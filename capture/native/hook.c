@@ -21,6 +21,13 @@ static int depth;
 /* The statement that starts at this depth is a DECLARE's, or -1. */
 static int declaring_depth = -1;
 
+static void return_to(int outer_depth, bool is_failing)
+{
+	depth = outer_depth;
+	if (depth == 0)
+		sql_raise_swallowed(is_failing);
+}
+
 static bool is_hooked(void)
 {
 	const char *hooked;
@@ -184,6 +191,9 @@ static void on_start(QueryDesc *desc, int flags)
 	if (is_watched)
 		watch_statement(desc, waits);
 	MemoryContextSwitchTo(previous);
+	return_to(
+		depth,
+		false); /* the pruning of partitions may have called a function */
 }
 
 static bool has_rechecked(const PlanState *node)
@@ -218,11 +228,13 @@ static void on_run(QueryDesc *desc, RUN_PARAMETERS)
 							     RUN_ARGUMENTS);
 		check_after_run(desc);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
-		depth--;
+		return_to(depth - 1, true);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	return_to(depth - 1, false);
 }
 
 /* The triggers fire here, and a write in a CTE completes. */
@@ -235,11 +247,13 @@ static void on_finish(QueryDesc *desc)
 		if (desc->plannedstmt->hasModifyingCTE)
 			check_after_run(desc);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
-		depth--;
+		return_to(depth - 1, true);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	return_to(depth - 1, false);
 }
 
 /* COPY of a table has no plan, and reads under the active snapshot. */
@@ -290,12 +304,15 @@ static void on_utility(PlannedStmt *plan, const char *source, bool is_read_only,
 			plan, source, is_read_only, context, params,
 			environment, receiver, completion);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
-		depth = outer_depth;
 		declaring_depth = outer_declaring;
+		return_to(outer_depth, true);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	declaring_depth = outer_declaring;
+	return_to(outer_depth, false);
 }
 
 void hook_init(void)

@@ -16,6 +16,13 @@ static struct {
 	Oid login;
 } cache;
 
+/* The last error of sql_call(). */
+static struct {
+	MemoryContext memory;
+	ErrorData *error;
+	TimestampTz statement;
+} failure;
+
 /* The settings are a function, so this also hears of each change to them. */
 static void on_catalog_change(Datum unused, int catalog, uint32 hash)
 {
@@ -24,6 +31,8 @@ static void on_catalog_change(Datum unused, int catalog, uint32 hash)
 
 void session_init(void)
 {
+	failure.memory = AllocSetContextCreate(TopMemoryContext, "treaty error",
+					       ALLOCSET_SMALL_SIZES);
 	CacheRegisterSyscacheCallback(PROCOID, on_catalog_change, 0);
 	CacheRegisterSyscacheCallback(NAMESPACEOID, on_catalog_change, 0);
 }
@@ -108,9 +117,37 @@ void sql_call(const char *name, Snapshot snapshot, int n_arguments,
 	scratch = AllocSetContextCreate(CurrentMemoryContext, "treaty call",
 					ALLOCSET_DEFAULT_SIZES);
 	previous = MemoryContextSwitchTo(scratch);
-	invoke(f.oid, snapshot, n_arguments, arguments);
+	PG_TRY();
+	{
+		invoke(f.oid, snapshot, n_arguments, arguments);
+	}
+	PG_CATCH();
+	{
+		failure.error = NULL;
+		MemoryContextReset(failure.memory);
+		MemoryContextSwitchTo(failure.memory);
+		failure.error = CopyErrorData();
+		failure.statement = GetCurrentStatementStartTimestamp();
+		MemoryContextSwitchTo(previous);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
 	MemoryContextSwitchTo(previous);
 	MemoryContextDelete(scratch);
+}
+
+void sql_raise_swallowed(bool is_failing)
+{
+	if (!failure.error || sql_is_running() ||
+	    failure.statement != GetCurrentStatementStartTimestamp())
+		return;
+	if (is_failing) {
+		if (geterrcode() == failure.error->sqlerrcode ||
+		    geterrcode() == ERRCODE_QUERY_CANCELED)
+			return;
+		FlushErrorState();
+	}
+	ReThrowError(failure.error);
 }
 
 /* Any writer gets here, also a superuser. So the function runs as its owner. */

@@ -62,6 +62,13 @@ struct sql_argument {
 void sql_call(const char *name, Snapshot snapshot, int n_arguments,
 	      const struct sql_argument *arguments);
 
+/*
+ * If such a call has failed during the client's present statement, a function has caught that
+ * error, and would go on without a row that it could not read. This raises it again. In a
+ * PG_CATCH() block, `is_failing`, it replaces the handler's own error.
+ */
+void sql_raise_swallowed(bool is_failing);
+
 /* Whether the session is inside such a call. */
 bool sql_is_running(void);
 

@@ -165,6 +165,32 @@ def test_a_wait_ends_with_the_decision(w: CaptureWorld) -> None:
             check_equal(f"{text} after {decision}", (answer.state, answer.rows), expected)
 
 
+def test_no_handler_hides_a_conflict(w: CaptureWorld) -> None:
+    handled = "CREATE FUNCTION {}(k int) RETURNS int LANGUAGE plpgsql AS $$BEGIN {}; EXCEPTION {}; END$$"
+    read, write = "RETURN (SELECT n FROM item WHERE id = k)", "UPDATE item SET n = 0 WHERE id = k; RETURN 1"
+    functions = (
+        ("ignores", read, "WHEN OTHERS THEN RETURN 0"),
+        ("replaces", read, "WHEN OTHERS THEN RAISE 'no price'"),
+        ("loses", write, "WHEN OTHERS THEN RETURN 0"),
+        ("passes", write, "WHEN serialization_failure OR lock_not_available THEN RAISE; WHEN OTHERS THEN RETURN 0"),
+    )
+    db = database(w, ";".join([SCHEMA, *(handled.format(*parts) for parts in functions)]))
+    reader = db.direct()
+    with holder_of(db, "UPDATE item SET n = 7 WHERE id = 1"):
+        for way in (
+            "SELECT ignores({})",
+            "SELECT replaces({})",
+            "INSERT INTO note VALUES (1, ignores({}))",
+            "DO 'BEGIN PERFORM FROM item WHERE id = {}; EXCEPTION WHEN OTHERS THEN END'",
+        ):
+            check_equal(way, [waits(reader, way.format(key)) for key in (1, 2)], [True, False])
+        join(reader, "SET LOCAL treaty.lock_wait = 0; SAVEPOINT s")
+        reader.fails("SELECT ignores(1)", "40001")
+        check_equal("the client's next statement", reader.sql("ROLLBACK TO s; SELECT ignores(2); ROLLBACK"), "2")
+    warned = "SELECT substring(problem, 'routine (.*) writes') FROM treaty_at.problems() WHERE problem ~ 'every error'"
+    check_equal("the warnings", db.root.sql(warned), "public.loses(integer)")
+
+
 def test_a_suspended_portal_waits_for_its_later_rows(w: CaptureWorld) -> None:
     db = database(w, SCHEMA)
     reader, text = db.direct(), "SELECT (SELECT n FROM item WHERE id = k) FROM unnest(ARRAY[2, 1]) k"

@@ -585,9 +585,14 @@ static void keep_word(struct fixture *f, const struct tx *tx)
 	struct msg m = { .type = MSG_COMMIT, .xid = bytes_of(tx->xid) }, r;
 
 	if (sp_call(&f->c, &m, &r) != OK) {
-		assert_int_equal(treatyd_wait(&f->d), 1);
-		assert_true(treatyd_said(&f->d, "more memory"));
-		assert_true(treatyd_said(&f->d, "nothing acknowledged"));
+		if (treatyd_says(&f->d, "more memory")) {
+			assert_int_equal(treatyd_wait(&f->d), 1);
+			assert_true(
+				treatyd_said(&f->d, "nothing acknowledged"));
+		} else { /* it has dropped only this connection */
+			assert_true(treatyd_said(&f->d, "out of memory"));
+			treatyd_kill(&f->d);
+		}
 		f->d.wrapper = NULL;
 		start(f);
 		assert_int_equal(sp_call(&f->c, &m, &r), OK);

@@ -137,19 +137,15 @@ var wrapperPackages = []string{
 	"github.com/jackc/", "gorm.io/", "entgo.io/", "github.com/uptrace/bun",
 }
 
-// isDriverError reports whether err is a server's error, as its driver, an ORM or fmt.Errorf passes it on.
+// passesOn reports whether err is an error that matches, as a driver, an ORM or fmt.Errorf passes it on.
 // An error of the application's own type is not, and neither is one that wraps several.
-func isDriverError(err error) bool {
+func passesOn(err error, matches func(err error, typeName string) bool) bool {
 	for ; err != nil; err = errors.Unwrap(err) {
 		kind := reflect.TypeOf(err)
 		if kind.Kind() == reflect.Pointer {
 			kind = kind.Elem()
 		}
-		switch err.(type) {
-		case interface{ SQLState() string }, interface{ Field(byte) string }:
-			return true
-		}
-		if kind.Name() == "MySQLError" {
+		if matches(err, kind.Name()) {
 			return true
 		}
 		isWrapper := kind.PkgPath() == "fmt"
@@ -163,14 +159,44 @@ func isDriverError(err error) bool {
 	return false
 }
 
-// explainRefusal returns ErrRolledBack for a driver's error if a rollback has caused it, and otherwise err.
-// Call it before the block's own rollback, because the same SQLSTATE has other meanings.
+// isDriverError reports whether err passes on a database server's error.
+func isDriverError(err error) bool {
+	return passesOn(err, func(err error, typeName string) bool {
+		switch err.(type) {
+		case interface{ SQLState() string }, interface{ Field(byte) string }:
+			return true
+		}
+		return typeName == "MySQLError"
+	})
+}
+
+// lostDetail is for a block that has sent no commit. A begin is not stored before the first branch, so a crash can lose it.
+const lostDetail = "the coordinator has no record of it, as after a restart; begin a new transaction"
+
+// hasNoRecord reports whether err passes on the coordinator's answer that it does not know xid.
+func hasNoRecord(err error, xid string) bool {
+	return passesOn(err, func(err error, _ string) bool {
+		e, ok := err.(*Error)
+		return ok && e.Kind == ErrRejected && e.XID == xid && (e.Code == "transaction_not_found" || e.Code == "other_life")
+	})
+}
+
+// explainRefusal returns ErrRolledBack for a driver's error if a rollback has caused it, or if the coordinator has
+// lost the transaction, and otherwise err. Call it before the block's own rollback, because the same SQLSTATE has other meanings.
 func (c *Client) explainRefusal(xid string, err error) error {
-	if !isDriverError(err) || !scope.MayMeanRollback(err) {
+	if !isDriverError(err) {
+		if hasNoRecord(err, xid) { // it does not wrap err, or it would also match ErrRejected
+			return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Detail: lostDetail + ": " + err.Error()}
+		}
 		return err
 	}
-	status := c.statusOf(xid)
-	if !status.RolledBack() {
+	if !scope.MayMeanRollback(err) {
+		return err
+	}
+	status, unread := c.statusOf(xid)
+	if hasNoRecord(unread, xid) {
+		return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Detail: lostDetail, Err: err}
+	} else if !status.RolledBack() {
 		return err
 	}
 	detail := fmt.Sprintf("its status was %s before its block ended, so a statement was refused; begin a new transaction", status)
@@ -179,17 +205,22 @@ func (c *Client) explainRefusal(xid string, err error) error {
 
 // explainConflict returns ErrConflict for a driver's lock conflict, and otherwise err. Call it after the block's rollback.
 func (c *Client) explainConflict(block *scope.Scope, err error) error {
-	// A repeat would apply the work twice if other code has committed the xid.
-	if !isDriverError(err) || !IsConflict(err) || !block.Undone.Load() && c.statusOf(block.XID).Committed() {
+	if !isDriverError(err) || !IsConflict(err) {
 		return err
+	}
+	if !block.Undone.Load() {
+		// A repeat would apply the work twice if other code has committed the xid.
+		if status, _ := c.statusOf(block.XID); status.Committed() {
+			return err
+		}
 	}
 	return &Error{Kind: ErrConflict, Op: "transaction", XID: block.XID, Code: "lock_conflict", Detail: "run the transaction again", Err: err}
 }
 
-// statusOf returns "" if the coordinator does not tell.
-func (c *Client) statusOf(xid string) Status {
+// statusOf returns "" and the reason if the coordinator does not tell.
+func (c *Client) statusOf(xid string) (Status, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTime)
 	defer cancel()
-	state, _ := c.State(ctx, xid)
-	return state.Status
+	state, err := c.State(ctx, xid)
+	return state.Status, err
 }

@@ -77,6 +77,7 @@ type TxOptions struct {
 // With 0.8, so it does after a statement's conflict, unless the same statement has succeeded since.
 // With 0.9, a driver's error for a lock conflict becomes [ErrConflict], and that for a write after a
 // rollback becomes [ErrRolledBack]. Both wrap body's error. One of the application's own type passes unchanged.
+// A call that fails because a restart of the coordinator has lost the transaction also gives [ErrRolledBack].
 //
 // If ctx is in a global transaction already, body joins it: the block commits
 // nothing, and a failure rolls the whole transaction back.

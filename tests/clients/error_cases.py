@@ -75,10 +75,36 @@ def a_refused_statement_means_rolled_back_only_after_a_confirmed_rollback(s: Ser
 
     def roll_back_unseen(xid: str) -> None:
         s.tc.decide(xid, "rollback")
-        relay.faults |= {route: [problem(410, "other_life")] for route in (xid, xid.replace(":", "%3A"))}
+        relay.faults |= {route: [problem(403, "forbidden")] for route in (xid, xid.replace(":", "%3A"))}
 
     relay = Relay(s.tc)
     s.run(block(s.meanwhile(roll_back_unseen), refused), error="database", servers=[relay.url])
+
+
+@since("0.9")
+@runs_in("proxy")
+def a_call_after_a_crash_of_the_coordinator_leaves_the_block_as_rolled_back(s: Service) -> None:
+    tc, token = s.world.mortal
+    crash, note = s.meanwhile(lambda _: tc.kill() or tc.start().ready()), unique()
+    send = {"do": "send", "delivery": s.delivery(note)}
+    for step in send, s.tcc(note), block(send):
+        xid, *_ = s.run(block(crash, step), error="rolled_back", servers=[tc.url], token=token)
+        same(s.error["xid"], xid)
+    s.run(block(crash, send), error="rejected", servers=[tc.url], token=token, compat="0.8")
+    s.run(block(crash, catch(send), FAIL), error="application", servers=[tc.url], token=token)
+    same(s.effects(note), [])
+
+
+@since("0.9")
+@also_direct
+def a_write_after_a_crash_of_the_coordinator_leaves_the_block_as_rolled_back(s: Service, hook: str) -> None:
+    order, crash = Order(s, hook), s.meanwhile(lambda _: s.tc.kill() or s.tc.start().ready())
+    for local in "auto", "commit":
+        xid, *_ = s.run(block(crash, order.add(local=local)), error="rolled_back")
+        same(s.error["xid"], xid)
+    same(order.books(), {})
+    s.tc.outcome(s.run(block(order.add(local="commit")))[0])  # the proxy or agent is back for the next case
+    same(order.books(), {"paid": 1})
 
 
 @since("0.9")

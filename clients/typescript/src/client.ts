@@ -44,6 +44,22 @@ function pathOf(collection: string, xid: string): string {
 	return `${collection}/${encodeURIComponent(checkXid(xid))}`;
 }
 
+function hasNoRecord(error: unknown, xid: string): boolean {
+	return (
+		error instanceof RejectedError &&
+		error.xid === xid &&
+		(error.code === 'transaction_not_found' || error.code === 'other_life')
+	);
+}
+
+/** For a block that has sent no commit. A begin is not stored before the first branch, so a crash can lose it. */
+function lost(xid: string, cause: unknown): RolledBackError {
+	const message = `${xid} cannot commit, because the coordinator has no record of it, as after a restart; begin a new transaction`;
+	return new RolledBackError(message, { xid, cause });
+}
+
+/** Stands for the status of a transaction that the coordinator does not know. */
+const NO_RECORD = 'no record';
 /** How long a block waits for work that its function left unfinished. */
 const SETTLE_MS = 2000;
 /** How long a block waits for the status that decides how it reports a driver's error. */
@@ -98,6 +114,7 @@ export class Treaty {
 	 *
 	 * With compat 0.9, a driver's or an ORM's error becomes the `cause` of a ConflictError after a lock conflict, and of a
 	 * RolledBackError after a write that came too late. A block that only joins passes it on.
+	 * A call that fails because a restart of the coordinator has lost the transaction also gives a RolledBackError.
 	 *
 	 * @throws RolledBackError if the transaction could not commit.
 	 * @throws UnknownOutcomeError if it may have committed; `commit(error.xid)` asks again.
@@ -161,6 +178,8 @@ export class Treaty {
 			callbacks = block.callbacks.rollback;
 			if (has(block.compat, 'wrapsDriverErrors') && isDriverError(error))
 				throw await this.#abandonAfterStatement(block, error);
+			if (has(block.compat, 'wrapsDriverErrors') && hasNoRecord(error, xid))
+				throw await this.#abandon(xid, lost(xid, error));
 			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw await this.#abandon(xid, error);
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
 			throw await this.#abandon(
@@ -534,7 +553,7 @@ export class Treaty {
 		const readStatus = () =>
 			this.status(xid, { signal: AbortSignal.timeout(STATUS_MS) }).then(
 				({ status }) => status,
-				() => '',
+				(error: unknown) => (hasNoRecord(error, xid) ? NO_RECORD : ''),
 			);
 		// After the block's own rollback, the status would not tell why a statement was refused.
 		const status = mayMeanRollback(cause) ? await readStatus() : '';
@@ -544,6 +563,7 @@ export class Treaty {
 			const message = `${xid} has failed with a lock conflict; run the transaction again: ${String(cause.message).split('\n')[0]}`;
 			return new ConflictError(message, { xid, code: 'lock_conflict', cause });
 		}
+		if (status === NO_RECORD) return lost(xid, cause);
 		if (!status.includes('Rollback')) return cause;
 		const message = `${xid} was rolled back (${status}) before its block ended, so a statement was refused; begin a new transaction`;
 		return new RolledBackError(message, { xid, transactionStatus: status, cause });

@@ -203,6 +203,18 @@ def _may_come_from_reused_session(error: Exception, failed: Attempt) -> bool:
     return not isinstance(error, RolledBack) and may_come_from_open_transaction(error)
 
 
+def _has_no_record(error: Exception, xid: str) -> bool:
+    return isinstance(error, Rejected) and error.xid == xid and error.code in ("transaction_not_found", "other_life")
+
+
+def _lost(xid: str) -> RolledBack:
+    """For a block that has sent no commit. A begin is not stored before the first branch, so a crash can lose it."""
+    return RolledBack(
+        f"{xid} cannot commit, because the coordinator has no record of it, as after a restart; begin a new transaction",
+        xid=xid,
+    )
+
+
 def _mark_hung(error: BaseException, note: str) -> None:
     """Marks the caller's own exception, which its `except` clauses must still match."""
     log.error("%s", note)
@@ -438,22 +450,30 @@ class AsyncClient:
         await self._io.shield(outcome.decide(True))
 
     async def _documented_error(self, binding: Binding, xid: str, error: Exception) -> Error | None:
-        """The error that leaves a block in place of a driver's. It must precede the block's own rollback."""
-        if not (binding.compat.wraps_driver_errors and is_driver_error(error)):
+        """The error that leaves a block in place of a driver's, or of "not found". It must precede the rollback."""
+        if not binding.compat.wraps_driver_errors:
+            return None
+        if _has_no_record(error, xid):
+            return _lost(xid)
+        if not is_driver_error(error):
             return None
         if comes_from_conflict(error, has_swallowed_one=bool(binding.conflicts)):
             cause = str(error).partition("\n")[0]
             why = f"{xid} has failed with a lock conflict; run the transaction again: {cause}"
             return Conflict(why, xid=xid, code="lock_conflict")
-        if may_follow_rollback(error):
-            with suppress(Error):  # unconfirmed, so the driver's error says more
-                if "Rollback" in (status := (await self._read(xid, STATUS_TIME))["status"]):
-                    return RolledBack(
-                        f"{xid} was rolled back ({status}) before its block ended, so a statement was refused;"
-                        " begin a new transaction",
-                        xid=xid,
-                    )
-        return None
+        if not may_follow_rollback(error):
+            return None
+        try:
+            status = (await self._read(xid, STATUS_TIME))["status"]
+        except Error as unread:  # if nothing is confirmed, the driver's error says more
+            return _lost(xid) if _has_no_record(unread, xid) else None
+        if "Rollback" not in status:
+            return None
+        return RolledBack(
+            f"{xid} was rolled back ({status}) before its block ended, so a statement was refused;"
+            " begin a new transaction",
+            xid=xid,
+        )
 
     @asynccontextmanager
     async def _join(self, binding: Binding, xid: str) -> AsyncIterator[None]:

@@ -286,7 +286,8 @@ public final class Block {
         try {
             result = runToEnd(scope, code);
         } catch (Throwable error) {
-            boolean wraps = treaty.coordinator().compat().has(Behaviour.WRAPS_DRIVER_ERRORS) && DriverErrors.isDrivers(error);
+            boolean explains = treaty.coordinator().compat().has(Behaviour.WRAPS_DRIVER_ERRORS);
+            boolean wraps = explains && DriverErrors.isDrivers(error);
             // After the block's own rollback, the status would not tell why a statement was refused.
             String status = wraps && DriverErrors.mayMeanRollback(error) ? treaty.coordinator().statusOf(scope.xid()) : "";
             end(scope, error);
@@ -295,6 +296,10 @@ public final class Block {
                 throw DriverErrors.asConflict(scope.xid(), error);
             } else if (status.contains("Rollback")) {
                 throw DriverErrors.asRolledBack(scope.xid(), status, error);
+            } else if (status.equals(Coordinator.NO_RECORD) || explains && Coordinator.hasNoRecord(error, scope.xid())) {
+                // No commit was sent. A begin is not stored before the first branch, so a crash can lose it.
+                throw new RolledBackException(scope.xid() + " cannot commit, because the coordinator has no record of it,"
+                        + " as after a restart; begin a new transaction", scope.xid(), null, error);
             }
             throw error;
         }

@@ -32,6 +32,8 @@ import treaty.UnknownOutcomeException;
 /** Repeats a request on one server after the other, until a coordinator answers it. */
 public final class Coordinator {
     public static final System.Logger LOG = System.getLogger("treaty");
+    /** Stands for the status of a transaction that the coordinator does not know. */
+    public static final String NO_RECORD = "no record";
 
     /** Short, so that a frozen leader does not use up the retry time. */
     private static final Duration PROBE_TIMEOUT = Duration.ofSeconds(2);
@@ -321,14 +323,20 @@ public final class Coordinator {
                 Duration.ofSeconds(2));
     }
 
-    /** Returns a transaction's status, or "" if the coordinator does not tell it promptly. */
+    /** Returns a transaction's status, {@link #NO_RECORD}, or "" if the coordinator does not tell promptly. */
     public String statusOf(String xid) {
         try {
             return Json.text(send(new Request("status", "transactions/{xid}", xid, null).harmless(), Duration.ofSeconds(2)),
                     "status");
         } catch (TreatyException unknown) {
-            return "";
+            return hasNoRecord(unknown, xid) ? NO_RECORD : "";
         }
+    }
+
+    /** Tells whether the error is the coordinator's answer that it does not know this transaction. */
+    public static boolean hasNoRecord(Throwable error, String xid) {
+        return error instanceof RejectedException e && xid.equals(e.xid())
+                && ("transaction_not_found".equals(e.code()) || "other_life".equals(e.code()));
     }
 
     /** Announces a local transaction that has written. */

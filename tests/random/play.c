@@ -231,13 +231,15 @@ static bool is_luck(const char *sql, const struct answer *a,
 
 /* PostgreSQL runs foreign key actions in the order in which the plan finds the rows, and
  * Treaty's condition on the imaged keys can change the plan of a join. A row that SET
- * DEFAULT leaves without a parent fails the statement unless a cascade deletes it first. */
+ * DEFAULT leaves without a parent fails the statement unless a cascade deletes it first.
+ * So does a row that RESTRICT protects. Capture changes no statement, so there the excuse
+ * can be that wide; the two sides' rows still move apart as their pages are reused. */
 static bool is_row_order(const struct round *r, const struct case_step *step,
 			 const struct answer *a, const struct answer *b)
 {
-	const uint64_t needs = TRAIT_BIT(TRAIT_DELETE_JOIN) |
-			       TRAIT_BIT(TRAIT_CASCADE) |
-			       TRAIT_BIT(TRAIT_SET_DEFAULT);
+	const uint64_t needs =
+		TRAIT_BIT(TRAIT_DELETE_JOIN) | TRAIT_BIT(TRAIT_CASCADE) |
+		(r->p->sides.captured ? 0 : TRAIT_BIT(TRAIT_SET_DEFAULT));
 
 	return r->c->dialect == DIALECT_POSTGRES &&
 	       (step->traits & needs) == needs &&

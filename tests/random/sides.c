@@ -68,10 +68,12 @@ static void prepare(struct sides *s)
 		return;
 	db = sql_open(base);
 	do_all(db, calm[s->dialect]);
-	/* Nobody gives up a lock while a direct writer waits, either. */
+	/* Nobody gives up a lock while a direct writer waits, either. And the cases have
+	 * locking reads that only a scan can follow. */
 	if (s->captured)
-		sql_do(db,
-		       "ALTER DATABASE postgres SET treaty.lock_wait = '1ms'");
+		do_all(db,
+		       "ALTER DATABASE postgres SET treaty.lock_wait = '1ms';\n"
+		       "ALTER DATABASE postgres SET treaty.scan_for_locks = on");
 	db_free(db);
 	REQUIRE(captured_install(base, s->captured));
 	done = true;

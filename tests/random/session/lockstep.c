@@ -272,6 +272,9 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 		   strcmp(a->sqlstate, "40001") == 0) {
 		allowed = l->rival &&
 			  strstr(buf_text(&a->said), "global transaction");
+		/* Capture cannot tell what a migration after an old snapshot has done. */
+		allowed |= l->local.migrated &&
+			   strstr(buf_text(&a->said), "since the snapshot");
 		if (!allowed && l->local.open && l->retries > 0) {
 			l->retries--;
 			allowed = true;
@@ -478,9 +481,9 @@ static void run_migration(struct lockstep *l, enum migration m)
 		return;
 	fixture_run(&s->twin_eye, "%s", sql);
 	l->migrated |= MIGRATION_BIT(m);
+	l->local.migrated = l->local.open;
 	if (s->captured)
 		return;
-	l->local.migrated = l->local.open;
 	l->retries += postgres || l->local.open;
 	if (migration_is_noticed_late(m, s->dialect))
 		l->caches_expire_ms = (int64_t)clock_ms() + EXPIRY_WAIT_MS;

@@ -272,9 +272,11 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 		   strcmp(a->sqlstate, "40001") == 0) {
 		allowed = l->rival &&
 			  strstr(buf_text(&a->said), "global transaction");
-		/* Capture cannot tell what a migration after an old snapshot has done. */
-		allowed |= l->local.migrated &&
-			   strstr(buf_text(&a->said), "since the snapshot");
+		/* Capture cannot tell what a migration after an old snapshot has done. The
+		 * server itself fails an upsert there if the table was rewritten. */
+		allowed |= l->sides->captured && l->local.migrated &&
+			   (strstr(buf_text(&a->said), "since the snapshot") ||
+			    strstr(buf_text(&a->said), "could not serialize"));
 		if (!allowed && l->local.open && l->retries > 0) {
 			l->retries--;
 			allowed = true;
@@ -341,6 +343,10 @@ static bool is_comparable(const struct lockstep *l,
 		return is_migrated(l, MIGRATION_ADD_COLUMN);
 	if (strstr(sql, "DEALLOCATE"))
 		return l->prepared;
+	/* An open transaction sees a replaced function from its next new lock on, and a probe takes one. */
+	if (strstr(sql, "fee(") && l->sides->captured && l->local.migrated &&
+	    is_migrated(l, MIGRATION_FUNCTION))
+		return false;
 	/* The twin has no global locks to skip. */
 	return !l->rival || l->sides->captured || !strstr(sql, "SKIP LOCKED");
 }

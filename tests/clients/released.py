@@ -92,11 +92,11 @@ REPLACEMENTS = {
     "0.7.0": {
         # It scans the private lists of behaviours, which have gained a level. Those of its own levels must still match.
         "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
-    },
-    "0.8.0": {  # likewise
-        "compat_cases.py": ("re.findall(pattern, source)}", 're.findall(pattern, source) if "0." + minor in VALUES}'),
+        # It imports a private class, which has moved.
+        "java/src/openinview/Retries.java": ("internal.HibernateNames", "internal.jpa.HibernateNames"),
     },
 }
+REPLACEMENTS["0.8.0"] = REPLACEMENTS["0.7.0"]
 # These tests find a hint for people by its level, and each hint names the newest one.
 HINTS = {
     "escape_cases.py": 'sum("TREATY_COMPAT=0.7',

@@ -157,9 +157,18 @@ static int up_for_crashes(void **state)
 	return 0;
 }
 
+/* It declares nothing, so that a lost queue does not look like lost messages. */
 static long long arrived(void *ctx)
 {
-	return queue(ctx, "orders");
+	struct world *w = ctx;
+	const amqp_queue_declare_ok_t *q = amqp_queue_declare(
+		w->client, 1, text("orders"), 1, 1, 0, 0, amqp_empty_table);
+	const long long n = q ? (long long)q->message_count : -1;
+
+	if (n < 0)
+		fail_msg("RabbitMQ has lost the queue itself");
+	amqp_maybe_release_buffers(w->client);
+	return n;
 }
 
 static void crash(void *ctx)
@@ -194,6 +203,7 @@ static void test_each_message_arrives_whoever_dies(void **state)
 	long long n, twice = 0;
 	struct letter *all;
 
+	rabbit_sync_definitions(&w->rabbit);
 	relay_world_crowd(&w->relay,
 			  &(struct relay_broker){ arrived, crash, w, explain });
 	n = queue(w, "orders");

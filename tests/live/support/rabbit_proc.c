@@ -165,6 +165,12 @@ void rabbit_disk(const struct rabbit *r, const char *free)
 	REQUIRE(run_rabbitmqctl(r, arguments) == 0);
 }
 
+void rabbit_sync_definitions(const struct rabbit *r)
+{
+	REQUIRE(run_rabbitmqctl(
+			r, "eval 'ok = mnesia:sync_log().' >/dev/null") == 0);
+}
+
 void rabbit_print_bindings(const struct rabbit *r)
 {
 	/* The suite's report shows the lines that have this word. */

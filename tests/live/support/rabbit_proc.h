@@ -24,6 +24,9 @@ struct rabbit {
 void rabbit_start(struct rabbit *r, const char *dir, const char *conf);
 void rabbit_crash(struct rabbit *r); /* kill -9, and start it again */
 void rabbit_stop(struct rabbit *r);
+/* RabbitMQ 3.10 confirms a new queue or binding before it is on disk. A kill -9 right
+ * afterwards loses it, with its confirmed messages, unless this was called. */
+void rabbit_sync_definitions(const struct rabbit *r);
 
 /* What its disk must have free; else it takes no messages. */
 void rabbit_disk(const struct rabbit *r, const char *free);

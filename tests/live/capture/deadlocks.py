@@ -127,8 +127,14 @@ def test_a_released_client_is_cancelled_only_if_there_is_no_other(w):
     callers = holding(direct(captured, old), 6), holding(proxied(parsed, young), 6)
     callees = proxied(parsed, old), direct(captured, young)
     victim, winner = (later(session, 6) for session in callees)
-    shown = until("both waits are shown", lambda: (text := w.tc.good("lock", "waits")).count("(idle)") == 2 and text)
-    check("they name both transactions and the table", all(word in shown for word in (old, young, "account")), shown)
+
+    def both_waits():
+        """The last test's waits are listed until the agents' next report."""
+        lines = [line for line in w.tc.good("lock", "waits").splitlines() if old in line and "(idle)" in line]
+        return len(lines) == 2 and lines
+
+    shown = until("both waits are shown", both_waits)
+    check("they name both transactions and the table", all(young in s and "account" in s for s in shown), shown)
     fails("the older", victim, "40001", "deadlock")
     callers[0].sql("ROLLBACK")
     succeeds("the released client", winner)

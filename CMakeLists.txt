@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(treaty VERSION 0.8.0 LANGUAGES C
+project(treaty VERSION 0.9.0 LANGUAGES C
         DESCRIPTION "Distributed-transaction coordinator and agent library")
 
 # Inside another project (add_subdirectory, FetchContent) only the library is

@@ -10,7 +10,7 @@ x-confined: &confined
 
 x-service: &service
   <<: *confined
-  image: treaty-sample:0.8.0
+  image: treaty-sample:0.9.0
   volumes: ["credentials:/credentials:ro"]
   depends_on:
     treatyd: {condition: service_healthy}
@@ -19,13 +19,13 @@ x-service: &service
 services:
   credentials:
     <<: *confined
-    image: treaty-sample:0.8.0
+    image: treaty-sample:0.9.0
     command: [sample-credentials]
     volumes: ["credentials:/credentials"]
 
   treatyd:
     <<: *confined
-    image: treaty:0.8.0
+    image: treaty:0.9.0
     environment:
       TREATY_COORDINATOR: treatyd:7090
       TREATY_ADMIN_PASSWORD_FILE: /credentials/admin-password
@@ -53,7 +53,7 @@ services:
 
   proxy:
     <<: *service
-    image: treaty:0.8.0
+    image: treaty:0.9.0
     entrypoint: [treaty-proxy]
     environment:
       TREATY_PROXY_LISTEN: postgresql://127.0.0.1:6432

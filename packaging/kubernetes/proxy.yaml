@@ -37,7 +37,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.8.0
+          image: REGISTRY/treaty:0.9.0
           restartPolicy: Always # a native sidecar: it starts before the service, and stops after it
           command: [/usr/bin/treaty, proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
@@ -90,7 +90,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: treaty-proxy
-          image: REGISTRY/treaty:0.8.0
+          image: REGISTRY/treaty:0.9.0
           command: [/usr/bin/treaty, proxy]
           envFrom: [{configMapRef: {name: order-proxy}}]
           env: [{name: TREATY_PROXY_READY_NEEDS_DATABASE, value: "yes"}]

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	google.golang.org/grpc v1.85.0
-	treaty.invalid/treaty v0.8.0
+	treaty.invalid/treaty v0.9.0
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.25.0
 require (
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.13.0
-	treaty.invalid/treaty v0.8.0
+	treaty.invalid/treaty v0.9.0
 )
 
 require (

@@ -3,8 +3,8 @@ module treaty.invalid/sale
 go 1.25.0
 
 require (
-	treaty.invalid/treaty v0.8.0
-	treaty.invalid/treaty/treatypgx v0.8.0
+	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty/treatypgx v0.9.0
 )
 
 require (

@@ -5,8 +5,8 @@ go 1.26.0
 require (
 	github.com/jackc/pgx/v5 v5.13.0
 	google.golang.org/grpc v1.85.0
-	treaty.invalid/treaty v0.8.0
-	treaty.invalid/treaty/treatygrpc v0.8.0
+	treaty.invalid/treaty v0.9.0
+	treaty.invalid/treaty/treatygrpc v0.9.0
 )
 
 require (

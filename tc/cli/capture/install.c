@@ -1,6 +1,5 @@
 #include "tc/cli/commands.h"
 
-#include "base/conf/compat.h"
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/capture/admin.h"
 #include "tc/cli/capture/report.h"
@@ -9,7 +8,6 @@
 #include "tc/cli/say.h"
 #include "undo/quote.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /*
@@ -34,8 +32,7 @@ static const char changed_promises[] =
 	"\nCapture differs from the parser:\n"
 	"  - Every writer waits for undecided rows, and gets 40001 if their transaction rolls\n"
 	"    back or takes over 10 s. So do TRUNCATE and DDL. Locks end in phase two.\n"
-	"    At level " COMPAT_NEWEST_NAME
-	", a write without an xid waits up to 2 min.\n"
+	"    A write without an xid waits up to 2 min.\n"
 	"  - A locking read in a function or view waits only with \"AND treaty_at.wait(alias)\".\n"
 	"  - NOTIFY is sent at the local commit, and a rollback sends none.\n"
 	"  - Trusted tables and functions are undone too, and DDL is always refused.\n"
@@ -44,7 +41,7 @@ static const char changed_promises[] =
 	"  - SERIALIZABLE transactions of different global transactions can abort each other.\n"
 	"  - pg_dump must read treaty_at: GRANT SELECT ON ALL TABLES IN SCHEMA treaty_at to its\n"
 	"    role, unless that is in --grant or has pg_read_all_data.\n"
-	"  - Agents older than 0.5 and Seata's client can no longer write here.\n";
+	"  - Seata's client can no longer write here.\n";
 
 struct install_options {
 	const char *const *grant, *const *exclude, *const *version_columns;
@@ -97,31 +94,6 @@ static void put_list(struct buf *sql, const char *member,
 	buf_put_text(sql, "]::pg_catalog.text[]));\n");
 }
 
-/* Without a known value, an installation keeps its own, as it keeps its lists. */
-static void put_compat(struct buf *sql, const struct install_options *o)
-{
-	const char *value = getenv("TREATY_COMPAT");
-	const enum compat compat =
-		o->service_roles ? compat_parse(BYTES(COMPAT_NEWEST_NAME))
-				 : compat_from_env();
-
-	buf_put_text(
-		sql,
-		"SELECT treaty_at.configure('{\"compat_hint\": \"" COMPAT_HINT
-		"\"}');\n");
-	if (o->service_roles || (value && *value && !compat_ignored_value()))
-		buf_printf(
-			sql,
-			"SELECT treaty_at.configure('{\"compat\": \"%s\"}');\n",
-			compat_has(compat, SPARES_OTHER_WRITERS) ? "0.6"
-								 : "0.5");
-	/* An earlier install's explicit level wins over the address. */
-	else if (compat_read_environment().source == COMPAT_BY_URL)
-		buf_put_text(
-			sql,
-			"SELECT treaty_at.configure('{\"compat\": \"0.6\"}') WHERE treaty_at.settings() ->> 'compat' IS NULL;\n");
-}
-
 /* Everything that locks no table of the application. */
 static void put_schema(struct buf *sql, const struct install_options *o)
 {
@@ -129,7 +101,8 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
 	put_list(sql, "version_columns", o->version_columns);
-	put_compat(sql, o);
+	buf_put_text(sql,
+		     "SELECT treaty_at.configure('{\"compat\": \"0.6\"}');\n");
 	put_role_calls(sql, "require_login_role", o->service_roles);
 	for (const char *const *role = o->grant; role && *role; role++) {
 		buf_put_text(

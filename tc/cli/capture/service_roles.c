@@ -1,6 +1,5 @@
 #include "tc/cli/capture/service_roles.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/say.h"
 
 #define RESET_LOCK_MS 2000
@@ -40,13 +39,12 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 	struct db_result r;
 	int rc = capture_query(
 		a->db,
-		"SELECT treaty_at.has_compat_0_6(), treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles'",
+		"SELECT treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles'",
 		NULL, &a->cli->arena, &r);
 
 	if (rc != OK)
 		return rc;
-	s.is_newest = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
-	s.has_service_role = bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
+	s.has_service_role = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
 	while (roles && roles[s.n_roles])
 		s.n_roles++;
 	s.roles = arena_array(&a->cli->arena, s.n_roles + 1, sizeof *s.roles);
@@ -63,13 +61,7 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 
 void install_summary_print(struct cli *c, const struct install_summary *s)
 {
-	buf_put_text(
-		&c->out,
-		s->is_newest
-			? "\nLevel: " COMPAT_NEWEST_NAME
-			  ", the newest. Capture behaves alike from 0.6 on.\n"
-			: "\nLevel: 0.5. The newest is " COMPAT_NEWEST_NAME
-			  "; see " COMPAT_PAGE ".\n");
+	buf_put_char(&c->out, '\n');
 	for (size_t i = 0; i < s->n_roles; i++) {
 		const struct service_role *role = &s->roles[i];
 
@@ -86,7 +78,7 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 	}
 	buf_put_text(
 		&c->out,
-		s->is_newest && s->has_service_role
+		s->has_service_role
 			? "Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n"
 			: "Next: install with --service-role ROLE for each service that connects directly.\n");
 	buf_put_text(
@@ -96,8 +88,6 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 
 void install_summary_put_json(struct json *j, const struct install_summary *s)
 {
-	/* Scripts compare this, and no later level changes capture's behaviour. */
-	json_text(j, "level", bytes_of(s->is_newest ? "0.8" : "0.5"));
 	json_array(j, "service_roles");
 	for (size_t i = 0; i < s->n_roles; i++) {
 		const struct service_role *role = &s->roles[i];

@@ -2,7 +2,7 @@
 #define TC_CLI_CAPTURE_SERVICE_ROLES_H
 
 /*
- * Reports an install's level and service roles, and resets those roles for an uninstall.
+ * Reports an install's service roles, and resets those roles for an uninstall.
  * capture/15_service_roles.sql does the work.
  */
 
@@ -18,7 +18,7 @@ struct service_role {
 };
 
 struct install_summary {
-	bool is_newest, has_service_role;
+	bool has_service_role;
 	struct service_role *roles; /* those of this install */
 	size_t n_roles;
 };
@@ -27,7 +27,7 @@ struct install_summary {
 MUST_CHECK int install_summary_read(struct install_summary *out,
 				    struct admin *a, const char *const *roles);
 void install_summary_print(struct cli *c, const struct install_summary *s);
-/* Adds the members "level" and "service_roles". */
+/* Adds the member "service_roles". */
 void install_summary_put_json(struct json *j, const struct install_summary *s);
 /* Writes what is left to do to standard error. EXIT_NOT_READY if a role lacks a setting. */
 MUST_CHECK int install_summary_warn(struct cli *c,

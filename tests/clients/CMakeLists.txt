@@ -9,13 +9,6 @@ function(package_test name settings)
                        LABELS clients TIMEOUT 1500 ENVIRONMENT "${settings}")
 endfunction()
 
-# The cases that also run at the released levels: each mode, and those that depend on the level.
-set(sample
-    a_block_that_fails listed_origins tcc_confirms_once a_refused_step a_message_follows
-    hook_follows a_rollback_restores a_hidden_write_follows a_rival_lends unbound_
-    a_callee_names_the_row receipt_has_a_key try_conflict_needs)
-set(levels unset 0.6 0.7)
-set(ways_of_levels proxy,direct proxy direct)
 foreach(language python go typescript java)
   foreach(way proxy direct pgbouncer bare)
     package_test(${language}_${way} "SAMPLE=1;WAYS=${way}" ${language} -extras)
@@ -28,22 +21,13 @@ foreach(language python go typescript java)
   endif()
   set_tests_properties(clients/${language}_bare PROPERTIES
                        REQUIRED_FILES ${CMAKE_CURRENT_SOURCE_DIR}/direct_cases.py)
-  string(REPLACE python/service python/asgi first_service ${language}/service)
-  foreach(level ways IN ZIP_LISTS levels ways_of_levels)
-    package_test(${language}_at_${level} "LEVEL=${level};READS=undecided;WAYS=${ways}"
-                 ${first_service} ${sample})
-  endforeach()
   add_test(NAME packages/${language}
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/own_tests ${language})
   set_tests_properties(packages/${language} PROPERTIES LABELS packages TIMEOUT 900)
 endforeach()
 set_tests_properties(clients/go_extras PROPERTIES
                      REQUIRED_FILES "${CMAKE_CURRENT_SOURCE_DIR}/go;${treaty_SOURCE_DIR}/docs/reference/go.md")
-# In CI, Go runs each released level, and the other languages two of the three.
-set_tests_properties(clients/python_at_0.6 clients/typescript_at_0.7 clients/java_at_0.6
-                     PROPERTIES LABELS extra)
 package_test(java_reads_native CAPTURE_NATIVE=yes java extras/reads)
-package_test(go_reads_at_unset "LEVEL=unset;WAYS=direct" go/service reads_wait)
 
 foreach(language python go typescript)
   add_test(NAME clients/released_${language}
@@ -59,12 +43,10 @@ add_test(NAME clients/mixed_go
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/mixed.py ${treaty_BINARY_DIR} go)
 set_tests_properties(clients/mixed_go PROPERTIES LABELS clients TIMEOUT 1500)
 
-# Only Go's also builds the last release's service, because it does that fastest.
-foreach(language python "go;released" typescript java)
-  list(GET language 0 name)
-  add_test(NAME clients/safe_default_${name}
+foreach(language python go typescript java)
+  add_test(NAME clients/safe_default_${language}
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/safe_default.py ${treaty_BINARY_DIR} ${language})
-  set_tests_properties(clients/safe_default_${name} PROPERTIES LABELS clients TIMEOUT 1500)
+  set_tests_properties(clients/safe_default_${language} PROPERTIES LABELS clients TIMEOUT 1500)
 endforeach()
 
 # libtreaty's end of calls between services.

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from cases import adapter_case, case, same, unique
 from queue_cases import service_with
 from replica import replica_of, start_replica
-from world import LIMIT_S, fetch, has_level, until
+from world import LIMIT_S, fetch, until
 
 
 @adapter_case
@@ -57,7 +57,7 @@ def barrier_replays_any_json_value(s, db):
     for result in ({"text": "ä€😀\0 ' \" \\ %s ? :v0 {}", "long": "x" * 70000}, [2**62 + 1], 0, False, ""):
         note = unique()
         first, second = (s.call(db, note, "try", note=note, result=given) for given in (result, "second"))
-        if result is False and s.language == "java" and has_level("0.8"):  # it has failed, and so stores nothing
+        if result is False and s.language == "java":  # it has failed, and so stores nothing
             same((first[0], first[1]["error"], second), (500, "ReturnedFalse", (200, "second")))
         else:
             same([first, second], [(200, result)] * 2)

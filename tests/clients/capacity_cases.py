@@ -11,7 +11,7 @@ LIMIT = 4
 
 
 def meet_the_limit(s: Service, tc: Coordinator, evict: dict[str, object]) -> None:
-    client, name = {"servers": [tc.url], "token": tc.service_token()}, unique()
+    client, name = {"coordinator_url": [tc.url], "token": tc.service_token()}, unique()
     # The commit finds that the begin's connection was closed.
     xids = s.run(block(evict, name=name), **client)[:1]
     same(tc.metric("treaty_http_evicted_total") >= 2, True)

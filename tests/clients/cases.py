@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from world import LIMIT_S, LONG, NATIVE, READS_WAIT, Coordinator, Relay, fetch, has_level, until
+from world import LIMIT_S, LONG, NATIVE, Relay, fetch, until
 
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
@@ -60,22 +60,6 @@ def needs(*members):
     return mark
 
 
-def since(level):
-    """A case for a behaviour that begins with this TREATY_COMPAT. A run with a lower LEVEL leaves it out."""
-
-    def mark(function):
-        function.since = level
-        return function
-
-    return mark
-
-
-def with_waiting_reads(function):
-    """A run with READS=undecided leaves this case out."""
-    function.waits = True
-    return function
-
-
 def about_probes(function):
     """A run with CAPTURE_NATIVE=yes leaves this case out, because the extension's hook replaces what it checks."""
     function.needs_probes = True
@@ -98,8 +82,6 @@ def all_for(service, way, is_first, has_own_hooks):
     assert all(choices.values()), service.info
     for function in CASES:
         if way not in getattr(function, "ways", ["proxy"]):
-            continue
-        if not has_level(getattr(function, "since", "0.5")) or hasattr(function, "waits") and not READS_WAIT:
             continue
         if NATIVE and hasattr(function, "needs_probes"):
             continue
@@ -289,7 +271,7 @@ def a_block_that_fails_rolls_back(s):
 @case
 def a_failed_rollback_does_not_hide_the_bodys_error(s):
     relay = Relay(s.tc, rollback=[lose_request, problem(401, "unauthenticated")])
-    s.run(block(FAIL), error="application", servers=[relay.url])
+    s.run(block(FAIL), error="application", coordinator_url=[relay.url])
     assert "rollback" in relay.seen and "commit" not in relay.seen, relay.seen
 
 
@@ -322,7 +304,7 @@ def a_swallowed_failure_of_a_nested_block_cannot_commit(s):
 @case
 def a_wrong_token_is_rejected_and_never_shown(s):
     relay = Relay(s.tc)
-    same(s.run(block(), error="rejected", servers=[relay.url], token="tty_hush"), [])
+    same(s.run(block(), error="rejected", coordinator_url=[relay.url], token="tty_hush"), [])
     same((s.error["code"], relay.seen), ("unauthenticated", ["transactions"]))
     assert "hush" not in s.error["text"], s.error
 
@@ -339,7 +321,7 @@ def lost_responses_repeat_nothing(s):
         branches=[lose_response, problem(504, "outcome_unknown", applied=True)],
         commit=[lose_request, lose_response],
     )
-    xid, _ = s.run(block(s.tcc(name), name=name), servers=[relay.url])
+    xid, _ = s.run(block(s.tcc(name), name=name), coordinator_url=[relay.url])
     same((s.tc.outcome(xid), s.effects(name)), ("Committed", ["confirm", "try"]))
     same(len(until("it is archived", lambda: s.tc.api("transactions/" + xid)["branches"])), 1)
     same(until("it is listed", lambda: s.tc.named(name)), {xid})
@@ -350,7 +332,9 @@ def lost_responses_start_one_saga_and_send_one_message(s):
     saga, message = unique(), unique()
     relay = Relay(s.tc, sagas=[lose_response], messages=[lose_response])
     run, xid = s.run(
-        s.saga(saga), {"do": "publish", "name": message, "deliveries": [s.delivery(message)]}, servers=[relay.url]
+        s.saga(saga),
+        {"do": "publish", "name": message, "deliveries": [s.delivery(message)]},
+        coordinator_url=[relay.url],
     )
     same((run["status"], s.tc.outcome(xid)), ("Committed", "Committed"))
     same((s.effects(saga), s.effects(message)), (["action"], ["action"]))
@@ -365,7 +349,7 @@ def overload_and_a_gateways_page_are_retried(s):
         transactions=[problem(503, "closing"), lambda _: (502, {"Content-Type": "text/html"}, b"<p>no</p>")],
     )
     began = time.monotonic()
-    (xid,) = s.run(block(), servers=[relay.url])
+    (xid,) = s.run(block(), coordinator_url=[relay.url])
     assert time.monotonic() - began >= 1, "Retry-After was not honoured"
     same(s.tc.outcome(xid), "Committed")
 
@@ -373,7 +357,7 @@ def overload_and_a_gateways_page_are_retried(s):
 @case
 def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
     relay = Relay(s.tc, commit=[lose_request] * 1000)
-    (xid,) = s.run(block(), error="unknown", servers=[relay.url], retry_ms=300)
+    (xid,) = s.run(block(), error="unknown", coordinator_url=[relay.url], retry_ms=300)
     same((s.error["xid"], s.tc.status(xid)), (xid, "Begin"))
     assert "rollback" not in relay.seen
     s.run({"do": "commit", "xid": xid})
@@ -384,7 +368,7 @@ def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
 def a_refusal_after_a_lost_commit_is_unknown(s):
     for status, code in ((404, "transaction_not_found"), (410, "other_life"), (401, "unauthenticated")):
         relay = Relay(s.tc, commit=[lose_response, problem(status, code)])
-        (xid,) = s.run(block(), error="unknown", servers=[relay.url])
+        (xid,) = s.run(block(), error="unknown", coordinator_url=[relay.url])
         same(s.tc.outcome(xid), "Committed")
 
 
@@ -392,14 +376,14 @@ def a_refusal_after_a_lost_commit_is_unknown(s):
 def a_saga_or_message_without_a_response_is_unknown(s):
     relay = Relay(s.tc, sagas=[lose_request] * 1000, messages=[lose_request] * 1000)
     for step in (s.saga(unique()), {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]}):
-        s.run(step, error="unknown", servers=[relay.url], retry_ms=BRIEFLY_MS)
+        s.run(step, error="unknown", coordinator_url=[relay.url], retry_ms=BRIEFLY_MS)
 
 
 @case
 def a_coordinator_that_is_down_is_unavailable(s):
-    same(s.run(block(), error="unavailable", servers=[s.world.nowhere], retry_ms=BRIEFLY_MS), [])
+    same(s.run(block(), error="unavailable", coordinator_url=[s.world.nowhere], retry_ms=BRIEFLY_MS), [])
     relay = Relay(s.tc, commit=[problem(429, "too_many")] * 1000)
-    (xid,) = s.run(block(), error="unavailable", servers=[relay.url], retry_ms=BRIEFLY_MS)
+    (xid,) = s.run(block(), error="unavailable", coordinator_url=[relay.url], retry_ms=BRIEFLY_MS)
     same(s.tc.status(xid), "Begin")
 
 
@@ -407,7 +391,7 @@ def a_coordinator_that_is_down_is_unavailable(s):
 def a_repeated_commit_that_reaches_no_coordinator_stays_unknown(s):
     """Unavailable would say that nothing was committed, but the first commit was."""
     (xid,) = s.run(block())
-    s.run({"do": "commit", "xid": xid}, error="unknown", servers=[s.world.nowhere], retry_ms=BRIEFLY_MS)
+    s.run({"do": "commit", "xid": xid}, error="unknown", coordinator_url=[s.world.nowhere], retry_ms=BRIEFLY_MS)
     same(s.error["xid"], xid)
 
 
@@ -421,7 +405,7 @@ def a_retry_reads_the_token_file_again(s):
 
     path.write_text("tty_expired")
     try:
-        (xid,) = s.run(block(), servers=[Relay(s.tc, transactions=[restart]).url])
+        (xid,) = s.run(block(), coordinator_url=[Relay(s.tc, transactions=[restart]).url])
     finally:
         path.write_text(token)
     same(s.tc.outcome(xid), "Committed")
@@ -430,9 +414,9 @@ def a_retry_reads_the_token_file_again(s):
 @case
 def tls_verifies_the_coordinator_and_presents_a_certificate(s):
     url, token = s.world.secure
-    (xid,) = s.run(block(), servers=[url], token=token)
-    s.run({"do": "commit", "xid": xid}, servers=[url], token=token)
-    s.run(block(), error="unavailable", servers=[s.world.misnamed], retry_ms=BRIEFLY_MS)
+    (xid,) = s.run(block(), coordinator_url=[url], token=token)
+    s.run({"do": "commit", "xid": xid}, coordinator_url=[url], token=token)
+    s.run(block(), error="unavailable", coordinator_url=[s.world.misnamed], retry_ms=BRIEFLY_MS)
     assert "certificate" in s.error["text"].lower(), s.error
 
 
@@ -449,7 +433,7 @@ def a_coordinator_that_dies_at_the_commit_reports_it_after_its_restart(s):
             threading.Thread(target=lambda: (tc.start().ready(), restarted.set())).start()
 
         note = unique()
-        xid, _ = s.run(block(s.tcc(note)), servers=[Relay(tc, commit=[crash]).url], token=token)
+        xid, _ = s.run(block(s.tcc(note)), coordinator_url=[Relay(tc, commit=[crash]).url], token=token)
         assert restarted.wait(LIMIT_S)
         same((tc.outcome(xid), s.effects(note)), ("Committed", ["confirm", "try"]))
 
@@ -458,7 +442,7 @@ def a_coordinator_that_dies_at_the_commit_reports_it_after_its_restart(s):
 def a_standby_and_a_dead_node_lead_to_the_leader(s):
     nodes, token = s.world.group
     leader, standby = nodes if nodes[0].leads() else nodes[::-1]
-    (xid,) = s.run(block(), servers=[s.world.nowhere, standby.url], token=token)
+    (xid,) = s.run(block(), coordinator_url=[s.world.nowhere, standby.url], token=token)
     same(leader.outcome(xid), "Committed")
 
 
@@ -470,7 +454,7 @@ def a_block_survives_the_death_of_the_leader(s):
     try:
         xid, *_ = s.run(
             block(s.tcc(note), s.meanwhile(lambda _: leader.kill()), s.tcc(note)),
-            servers=[leader.url, standby.url],
+            coordinator_url=[leader.url, standby.url],
             token=token,
         )
     finally:
@@ -491,8 +475,7 @@ def calls_to_each_origin(s, caller):
         {"do": "call", "caller": caller, "url": url, "body": {}}
         for url in (peer.url + "/", stranger.url + "/", redirect)
     ]
-    if has_level("0.7"):  # a redirected POST would fail, because the stranger gives no receipt
-        call[2]["method"] = "GET"
+    call[2]["method"] = "GET"  # a redirected POST would fail, because the stranger gives no receipt
     return call
 
 
@@ -574,7 +557,7 @@ def a_swallowed_unknown_registration_cannot_commit_even_if_the_rollback_is_lost(
         relay = Relay(
             s.tc, branches=[lose_response, problem(401, "unauthenticated")], rollback=[problem(401, "unauthenticated")]
         )
-        s.run(block(catch(step)), error="rolled_back", servers=[relay.url])
+        s.run(block(catch(step)), error="rolled_back", coordinator_url=[relay.url])
         assert "commit" not in relay.seen, relay.seen
 
 
@@ -666,7 +649,7 @@ def a_business_key_labels_transactions_and_messages(s):
     relay = Relay(s.tc, transactions=[lose_response], messages=[lose_response])
     publish = {"do": "publish", "name": note, "deliveries": [s.delivery(note)]}
     steps = [block(), block(), publish, s.message(s.db, note)]
-    xids = s.run(*[step | {"business_key": key} for step in steps], servers=[relay.url])
+    xids = s.run(*[step | {"business_key": key} for step in steps], coordinator_url=[relay.url])
     same([s.tc.outcome(xid) for xid in xids], ["Committed"] * 4)
     found = s.tc.api("search?q=" + key)["transactions"]
     same([(t["xid"], t["business_key"]) for t in found], [(xid, key) for xid in xids[::-1]])
@@ -681,24 +664,14 @@ def a_saga_runs_once_for_a_business_key(s):
 
 
 @case
-def a_repeated_start_with_other_content_gets_the_first_run_only_with_compat(s):
+def a_repeated_start_with_other_content_is_rejected(s):
     note = unique()
     start = s.saga(note, business_key=note)
     (first,) = s.run(start)
     for other in (start | {"input": {"note": note, "at": 2}}, s.saga(note, s.info["barriers"][1], business_key=note)):
         s.run(other, error="rejected")
         same(s.error["code"], "idempotency_key_reused")
-        if s.language != "java":
-            same(s.run(other, compat="0.3"), [first])
     same(s.effects(note), ["action"])
-
-    lenient = Coordinator(s.world, note, "--saga-compare-starts=no").start().ready()
-    start = s.saga(note, business_key=note)
-    first, second = s.run(
-        start, start | {"input": {"note": note, "at": 2}}, servers=[lenient.url], token=lenient.service_token()
-    )
-    lenient.stop()
-    same((second, s.effects(note)), (first, ["action"] * 2))
 
 
 @also_direct
@@ -751,7 +724,7 @@ def a_key_whose_message_was_cancelled_is_no_success(s):
     s.run(
         {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]},
         error="rolled_back",
-        servers=[Relay(s.tc, messages=[cancelled]).url],
+        coordinator_url=[Relay(s.tc, messages=[cancelled]).url],
     )
 
 
@@ -772,7 +745,7 @@ def a_message_follows_its_local_transaction(s, db):
     kept, dropped = unique(), unique()
     relay = Relay(s.tc)
     steps = [s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL))]
-    xids = s.run(*[outside(*steps)] if has_level("0.7") else steps, servers=[relay.url], xid="orders:1:5")
+    xids = s.run(outside(*steps), coordinator_url=[relay.url], xid="orders:1:5")
     same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
     same((s.effects(kept, db), s.effects(dropped, db)), (["action", "sent"], []))
     same([r for r in relay.seen if r in ("reserve", "submit", "abort")], ["reserve", "submit", "abort"])
@@ -782,7 +755,7 @@ def a_message_follows_its_local_transaction(s, db):
 def the_checkback_delivers_a_message_whose_submit_was_lost(s, db):
     note = unique()
     relay = Relay(s.tc, submit=[problem(401, "unauthenticated")])
-    (xid,) = s.run(s.message(db, note), servers=[relay.url])
+    (xid,) = s.run(s.message(db, note), coordinator_url=[relay.url])
     same((s.tc.status(xid), s.effects(note, db)), ("Begin", ["sent"]))
     query = urlencode({"gid": xid, "trans_type": "msg", "branch_id": "0", "op": "msg"})
     same([fetch(f"{s.url}/check/{db}?{query}")[0] for _ in range(2)], [200, 200])
@@ -791,7 +764,7 @@ def the_checkback_delivers_a_message_whose_submit_was_lost(s, db):
     note = unique()
     relay = Relay(s.tc, submit=[problem(401, "unauthenticated")])
     step = s.message(db, note, s.meanwhile(lambda _: time.sleep(0.3)), timeout_ms=250)
-    _, answer = fetch(s.url + "/run", {"steps": [step], "client": {"servers": [relay.url]}})
+    _, answer = fetch(s.url + "/run", {"steps": [step], "client": {"coordinator_url": [relay.url]}})
     if answer["error"]:  # on a slow machine, the check-back came before the barrier row
         same((answer["error"]["kind"], s.effects(note, db)), ("rolled_back", []))
     else:
@@ -808,7 +781,7 @@ def a_checkback_fences_a_sender_that_is_late(s, db):
         return response
 
     note = unique()
-    s.run(s.message(db, note, timeout_ms=200), error="rolled_back", servers=[Relay(s.tc, messages=[delay]).url])
+    s.run(s.message(db, note, timeout_ms=200), error="rolled_back", coordinator_url=[Relay(s.tc, messages=[delay]).url])
     same(s.effects(note, db), [])
 
 

@@ -20,13 +20,10 @@ from cases import (
     in_every_way,
     insert,
     same,
-    since,
     slow,
     sql,
     unique,
-    with_waiting_reads,
 )
-from queue_cases import without_level
 from world import Shell, fetch, until
 
 
@@ -91,24 +88,21 @@ def a_deadlocks_victim_is_repeated(s: Service, hook: str) -> None:
 
 
 @also_direct
-@since("0.9")
-def a_wait_for_the_own_caller_fails_only_with_0_9(s: Service) -> None:
+def a_wait_for_the_own_caller_fails(s: Service) -> None:
     hook = postgresql_hook(s)
     (item,), xid, stranger = new_items(s, hook, 1), s.tc.begin(), s.tc.begin()
-    # Through a proxy its level counts, so there the second waiter is another transaction.
-    patient, patients_xid = (without_level(s), xid) if is_direct(s) else (s, stranger)
     with ThreadPoolExecutor(1) as pool, local_transaction(s, hook, xid) as caller:
         caller(bump(item))
-        waiting = pool.submit(run, patient, sql(hook, "commit", bump(item)), patients_xid)
+        waiting = pool.submit(run, s, sql(hook, "commit", bump(item)), stranger)
         until("it waits", lambda: blocked_by(s, xid))
         error = run(s, sql(hook, "commit", bump(item)), xid)["error"]
         assert error["kind"] != "conflict" and "its own caller" in error["text"], error
         assert not waiting.done(), waiting.result()
 
-        s.tc.decide(patients_xid, "rollback")
+        s.tc.decide(stranger, "rollback")
         error = waiting.result(10)["error"]
         assert error["kind"] != "conflict" and "has ended, by" in error["text"], error
-    s.tc.decide(stranger if is_direct(s) else xid, "rollback")
+    s.tc.decide(xid, "rollback")
 
 
 @direct_case
@@ -124,8 +118,6 @@ def a_statement_timeout_is_no_conflict(s: Service, hook: str) -> None:
 
 @slow
 @direct_case
-@since("0.9")
-@with_waiting_reads
 def a_reader_of_the_oldest_rows_does_not_starve(s: Service, hook: str) -> None:
     (oldest,), done = new_items(s, hook, 1), threading.Event()
 

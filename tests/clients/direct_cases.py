@@ -26,18 +26,17 @@ from cases import (
     problem,
     runs_in,
     same,
-    since,
     slow,
     sql,
     unique,
 )
-from world import LONG, READS_WAIT, Relay, fetch, has_level, until
+from world import LONG, Relay, fetch, until
 
 Step = dict[str, Any]
 Forward = Callable[[], Any]
 LOCALS = ("auto", "commit")
 GATE = "SELECT gate()"
-UNDECIDED = ["SET LOCAL treaty.reads = 'undecided'"] * READS_WAIT  # for cases about the wait of locking reads
+UNDECIDED = ["SET LOCAL treaty.reads = 'undecided'"]  # for cases about the wait of locking reads
 HIDDEN_WRITES = (
     "SELECT put('{}')",
     "/* a report */ select n FROM put('{}') AS n",
@@ -152,11 +151,11 @@ def only_a_local_commit_that_wrote_registers_a_branch(s: Service, hook: str) -> 
             sql(hook, "commit", READ),
             sql(hook, "rollback", insert(p), put(p + "a")),
         ),
-        servers=[relay.url],
+        coordinator_url=[relay.url],
     )
     same((relay.seen, s.tc.outcome(xid), s.items(hook, p)), (["transactions", "commit"], "Committed", set()))
     relay = Relay(s.tc)
-    s.run(block(sql(hook, "commit", insert(p), put(p + "a"))), servers=[relay.url])
+    s.run(block(sql(hook, "commit", insert(p), put(p + "a"))), coordinator_url=[relay.url])
     same(relay.seen, ["transactions", "branches", "commit"])
 
 
@@ -264,7 +263,7 @@ def a_deferred_constraint_fails_before_the_registration(s: Service, hook: str) -
         (xid,) = s.run(
             block(sql(hook, local, f"INSERT INTO deferred SELECT '{p}' FROM put('{p}'), generate_series(1, 2)")),
             error="database",
-            servers=[relay.url],
+            coordinator_url=[relay.url],
         )
         same(
             (s.error["code"], "branches" in relay.seen, s.tc.outcome(xid), s.items(hook, p)),
@@ -408,30 +407,6 @@ def only_a_locking_statement_waits_for_the_locked_rows(s: Service, hook: str) ->
     check_pool_is_usable(s, hook)
 
 
-@direct_case
-@about_probes
-def with_older_functions_a_locking_read_warns_once_and_waits_after_the_upgrade(s: Service, hook: str) -> None:
-    def warnings() -> int:
-        return s.world.service.log_text().count("are from 0.5.0, so locking reads do not wait for undecided rows")
-
-    p, holder = deposit(s, hook)
-    read = sql(
-        hook,
-        "commit",
-        *UNDECIDED,
-        "SET LOCAL treaty.lock_wait = '1ms'",
-        f"SELECT n FROM items WHERE id = '{p}' FOR UPDATE",
-    )
-    before = warnings()
-    s.world.admin("ALTER FUNCTION treaty_at.wait_for_locked_rows(boolean) RENAME TO hidden")
-    try:
-        s.run(catch(block(read)), block(read), block(read))  # the first fails if the hook has seen the function
-    finally:
-        s.world.admin("ALTER FUNCTION treaty_at.hidden(boolean) RENAME TO wait_for_locked_rows")
-    same((meets_conflict(s, read), s.tc.decide(holder, "rollback")), (True, "Rollbacked"))
-    same(warnings(), before + 1)
-
-
 # The registration
 
 
@@ -446,7 +421,7 @@ def the_local_commit_waits_for_the_registration(s: Service, hook: str) -> None:
             seen.append(s.items(hook, p))
             return response
 
-        (xid,) = s.run(block(sql(hook, local, put(p))), servers=[Relay(s.tc, branches=[delay]).url])
+        (xid,) = s.run(block(sql(hook, local, put(p))), coordinator_url=[Relay(s.tc, branches=[delay]).url])
         same((seen, s.tc.outcome(xid), s.items(hook, p)), ([set()], "Committed", {p}))
 
 
@@ -460,7 +435,7 @@ def a_rollback_that_overtakes_the_local_commit_undoes_it(s: Service, hook: str) 
             s.tc.api(f"transactions/{xid}/rollback", {"wait_ms": 100})
             return response
 
-        callee_succeeds(s, xid, block(sql(hook, local, put(p))), servers=[Relay(s.tc, branches=[overtake]).url])
+        callee_succeeds(s, xid, block(sql(hook, local, put(p))), coordinator_url=[Relay(s.tc, branches=[overtake]).url])
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()))
 
 
@@ -472,7 +447,7 @@ def a_registration_whose_response_is_lost_is_repeated_once(s: Service, hook: str
         xid, _ = s.run(
             block(sql(hook, local, put(p)), s.meanwhile(lambda xid, seen=seen: seen.append(branches(s, xid))), FAIL),
             error="application",
-            servers=[relay.url],
+            coordinator_url=[relay.url],
         )
         same((seen, relay.seen.count("branches"), s.tc.outcome(xid), s.items(hook, p)), ([1], 3, "Rollbacked", set()))
 
@@ -482,7 +457,9 @@ def a_failed_registration_rolls_back_and_is_no_unknown_outcome(s: Service, hook:
     def check_fault(s: Service, local: str, fault: Callable[[Forward], Any], wrap: Callable[[Step], Step]) -> None:
         p = unique()
         relay = Relay(s.tc, branches=[fault] * 1000)
-        (xid,) = s.run(block(wrap(sql(hook, local, put(p)))), error=ANY, servers=[relay.url], retry_ms=BRIEFLY_MS)
+        (xid,) = s.run(
+            block(wrap(sql(hook, local, put(p)))), error=ANY, coordinator_url=[relay.url], retry_ms=BRIEFLY_MS
+        )
         kind = s.error and s.error["kind"]
         assert kind != "unknown" and (kind or wrap is catch), s.error
         same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked" if kind else "Committed", set()))
@@ -591,7 +568,7 @@ def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> N
     refusal = problem(401, "unauthenticated")
     p, xid = unique(), s.tc.begin()
     assert not callee_succeeds(
-        s, xid, block(sql(hook, "commit", put(p))), servers=[Relay(s.tc, work=[refusal] * 9).url]
+        s, xid, block(sql(hook, "commit", put(p))), coordinator_url=[Relay(s.tc, work=[refusal] * 9).url]
     )
     same(s.items(hook, p), set())
     s.tc.decide(xid, "rollback")
@@ -601,7 +578,7 @@ def a_callee_commits_only_work_that_it_has_announced(s: Service, hook: str) -> N
     s.run(
         block(sql(hook, "commit", put(p))),
         xid=xid,
-        servers=[Relay(s.tc, work=[lambda forward: forward(), refusal]).url],
+        coordinator_url=[Relay(s.tc, work=[lambda forward: forward(), refusal]).url],
     )
     same(s.items(hook, p), {p})
     same((s.tc.decide(xid, "rollback"), s.items(hook, p)), ("Rollbacked", set()))
@@ -635,15 +612,14 @@ def outside_code_writes_on_a_strict_role(s: Service, hook: str) -> None:
 def unbound_code_reads_but_cannot_write_on_a_strict_role(s: Service, hook: str) -> None:
     p = unique()
     for local in LOCALS:
-        for write in [put] if has_level("0.6") else [insert, put]:  # the next case has the hook's own refusal
-            outside = sql(hook, local, insert(unique()))  # its mark must not stay on the connection
-            s.run(outside, block({"do": "unbound", "steps": [sql(hook, local, write(p))]}), error="database")
-            same((s.error["code"], s.items(hook, p)), ("0A000", set()))
+        outside = sql(hook, local, insert(unique()))  # its mark must not stay on the connection
+        # Only the server sees the write in a function. The next case has the hook's own refusal.
+        s.run(outside, block({"do": "unbound", "steps": [sql(hook, local, put(p))]}), error="database")
+        same((s.error["code"], s.items(hook, p)), ("0A000", set()))
         s.run({"do": "unbound", "steps": [sql(hook, local, READ)]})
 
 
 @needs("unbound")
-@since("0.6")
 @runs_in("proxy", "direct")
 def the_hook_itself_refuses_an_unbound_write(s: Service) -> None:
     """The text of the error tells its refusal from that of the strict role or proxy."""

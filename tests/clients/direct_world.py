@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
-from world import READS_WAIT, TABLES, Process, Shell, World, free_port, native_options, output, until
+from world import TABLES, Process, Shell, World, free_port, native_options, output, until
 
 GATE = 64  # an advisory lock
 SCHEMA = [
@@ -29,7 +29,7 @@ SCHEMA = [
 
 
 class Direct:
-    """A database that the strict role `shop` owns, and to which the hooks' URL leads. It starts without capture."""
+    """A database that the service role `shop` owns, and to which the hooks' URL leads. It starts without capture."""
 
     numbers = itertools.count()
 
@@ -37,7 +37,7 @@ class Direct:
         self.world, self.name = world, f"direct{next(self.numbers)}"
         server = world.sql["postgresql"]
         if not server("SELECT 1 FROM pg_roles WHERE rolname = 'shop'"):
-            server("CREATE ROLE agent LOGIN; CREATE ROLE shop LOGIN; ALTER ROLE shop SET treaty.strict = on")
+            server("CREATE ROLE agent LOGIN; CREATE ROLE shop LOGIN")
         server(f"CREATE DATABASE {self.name} OWNER shop")
         self.port = urlsplit(world.urls["postgresql"]).port
         self.admin = Shell(self.url("treaty"))
@@ -56,11 +56,13 @@ class Direct:
     def url(self, role: str, port: int | None = None) -> str:
         return f"postgresql://{role}@127.0.0.1:{port or self.port}/{self.name}"
 
-    def install(self, reads_wait: bool = READS_WAIT) -> None:
-        options = ["--grant", "agent", *["--wait-reads"] * reads_wait, *native_options(self.build + "/bin/treaty")]
-        output(self.build + "/bin/treaty", "at", "install", self.url("treaty"), *options, env=self.agent.env)
-        if reads_wait:
-            self.admin(f"ALTER ROLE shop IN DATABASE {self.name} SET treaty.reads = 'wait'")
+    def install(self, reads_wait: bool = True) -> None:
+        treaty = self.build + "/bin/treaty"
+        options = ["--service-role", "shop"] if reads_wait else ["--no-wait-reads"]
+        options += ["--grant", "agent", *native_options(treaty)]
+        output(treaty, "at", "install", self.url("treaty"), *options, env=self.agent.env)
+        if not reads_wait:
+            self.admin(f"ALTER ROLE shop IN DATABASE {self.name} SET treaty.strict = on")
         self.start_agent()
 
     def start_agent(self) -> None:

@@ -1,11 +1,9 @@
 """The errors with which a block ends after a statement has failed, or in the test mode. clients/README.md has the rules."""
 
-from contextlib import AbstractContextManager
-
-from cases import FAIL, Service, also_direct, block, catch, insert, outside, problem, runs_in, same, since, sql, unique
+from cases import FAIL, Service, also_direct, block, catch, insert, outside, problem, runs_in, same, sql, unique
 from queue_cases import service_with
 from receipt_cases import Order, Step
-from world import LONG, Relay, fetch
+from world import Relay
 
 
 def on_postgresql(s: Service) -> str:
@@ -23,16 +21,6 @@ def failing_with(s: Service, hook: str, state: str) -> Step:
     return step
 
 
-def wraps_a_conflict(s: Service) -> bool:
-    """The probe of compat_cases.py."""
-    error = fetch(s.url + "/run", {"steps": [block(failing_with(s, on_postgresql(s), "40001"))], "client": {}})[1][
-        "error"
-    ]
-    assert (error["kind"], error["code"]) in (("conflict", "lock_conflict"), ("database", "40001")), error
-    return bool(error["kind"] == "conflict")
-
-
-@since("0.9")
 @also_direct
 def a_conflict_that_outlasts_the_attempts_leaves_the_block_as_a_conflict(s: Service) -> None:
     step = failing_with(s, on_postgresql(s), "40001")
@@ -43,7 +31,6 @@ def a_conflict_that_outlasts_the_attempts_leaves_the_block_as_a_conflict(s: Serv
         same([s.tc.outcome(each) for each in s.tc.named(name)], ["Rollbacked"] * options.get("attempts", 1))
 
 
-@since("0.9")
 @also_direct
 def a_busy_row_leaves_the_block_as_a_conflict(s: Service, hook: str) -> None:
     order, holder = Order(s, hook), s.tc.begin()
@@ -52,7 +39,6 @@ def a_busy_row_leaves_the_block_as_a_conflict(s: Service, hook: str) -> None:
     same((s.tc.decide(holder, "commit"), order.books()), ("Committed", {"paid": 1}))
 
 
-@since("0.9")
 @also_direct
 def a_write_after_the_timeout_leaves_the_block_as_rolled_back(s: Service, hook: str) -> None:
     order = Order(s, hook)
@@ -62,7 +48,6 @@ def a_write_after_the_timeout_leaves_the_block_as_rolled_back(s: Service, hook: 
     same(order.books(), {})
 
 
-@since("0.9")
 @also_direct
 def a_refused_statement_means_rolled_back_only_after_a_confirmed_rollback(s: Service, hook: str) -> None:
     s.need_proxy(hook)
@@ -78,24 +63,21 @@ def a_refused_statement_means_rolled_back_only_after_a_confirmed_rollback(s: Ser
         relay.faults |= {route: [problem(403, "forbidden")] for route in (xid, xid.replace(":", "%3A"))}
 
     relay = Relay(s.tc)
-    s.run(block(s.meanwhile(roll_back_unseen), refused), error="database", servers=[relay.url])
+    s.run(block(s.meanwhile(roll_back_unseen), refused), error="database", coordinator_url=[relay.url])
 
 
-@since("0.9")
 @runs_in("proxy")
 def a_call_after_a_crash_of_the_coordinator_leaves_the_block_as_rolled_back(s: Service) -> None:
     tc, token = s.world.mortal
     crash, note = s.meanwhile(lambda _: tc.kill() or tc.start().ready()), unique()
     send = {"do": "send", "delivery": s.delivery(note)}
     for step in send, s.tcc(note), block(send):
-        xid, *_ = s.run(block(crash, step), error="rolled_back", servers=[tc.url], token=token)
+        xid, *_ = s.run(block(crash, step), error="rolled_back", coordinator_url=[tc.url], token=token)
         same(s.error["xid"], xid)
-    s.run(block(crash, send), error="rejected", servers=[tc.url], token=token, compat="0.8")
-    s.run(block(crash, catch(send), FAIL), error="application", servers=[tc.url], token=token)
+    s.run(block(crash, catch(send), FAIL), error="application", coordinator_url=[tc.url], token=token)
     same(s.effects(note), [])
 
 
-@since("0.9")
 @also_direct
 def a_write_after_a_crash_of_the_coordinator_leaves_the_block_as_rolled_back(s: Service, hook: str) -> None:
     order, crash = Order(s, hook), s.meanwhile(lambda _: s.tc.kill() or s.tc.start().ready())
@@ -107,7 +89,6 @@ def a_write_after_a_crash_of_the_coordinator_leaves_the_block_as_rolled_back(s: 
     same(order.books(), {"paid": 1})
 
 
-@since("0.9")
 @runs_in("proxy")
 def a_block_wraps_no_other_error(s: Service) -> None:
     hook, item = on_postgresql(s), unique()
@@ -119,25 +100,18 @@ def a_block_wraps_no_other_error(s: Service) -> None:
     s.run(block(s.meanwhile(lambda xid: s.tc.decide(xid, "commit")), conflict), error="database")
 
 
-def in_test_mode(s: Service, level: str) -> AbstractContextManager[Service]:
-    """A process whose hooks lead past the proxy. Its open transactions end with it."""
-    env = {"TEST_MODE": "1", "TREATY_COMPAT": level, "POSTGRESQL_PROXY_URL": s.world.urls["postgresql"]}
-    return service_with(s, "test-mode", dict(env))
-
-
-@since("0.9")
 @runs_in("proxy")
 def the_test_mode_fails_a_block_that_leaves_a_write_open(s: Service) -> None:
     def leave_open(statement: str) -> Step:
         return {"do": "leave_open", "statements": [statement]}
 
     hook, item = on_postgresql(s), unique()
-    with in_test_mode(s, "0.9") as service:
+    # The hooks of this process lead past the proxy. Its open transactions end with it.
+    with service_with(
+        s, "test-mode", {"TEST_MODE": "1", "POSTGRESQL_PROXY_URL": s.world.urls["postgresql"]}
+    ) as service:
         service.run(block(sql(hook, "commit", insert(item)), leave_open("SELECT 1")))
         service.run(block(outside(leave_open(insert(unique())))))
         service.run(block(leave_open(insert(item + "open"))), error="rolled_back")
         assert "still open" in service.error["text"], service.error
     same(s.items(hook, item), {item})
-    if LONG:
-        with in_test_mode(s, "0.8") as service:
-            service.run(block(leave_open(insert(unique()))))

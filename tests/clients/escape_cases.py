@@ -1,13 +1,11 @@
 """Work inside a transaction belongs to it, or is refused. clients/README.md has the rules."""
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 from cases import FAIL, Service, also_direct, block, case, insert, needs, outside, same, sql, unique
-from queue_cases import service_with
 from receipt_world import services_of
-from world import ADVISED, fetch, until
+from world import fetch
 
 Step = dict[str, Any]
 Error = dict[str, Any] | None
@@ -80,7 +78,7 @@ def is_refusal(error: Error, *remedy: str) -> bool:
     return bool(error)
 
 
-# The probes, also for compat_cases.py. Each tells whether the work was refused, and checks that against the world.
+# The probes. Each tells whether the work was refused, and checks that against the world.
 
 
 def independent_call(s: Service, place: Any = in_block, make: Any = publish, wrap: Any = lambda step: step) -> bool:
@@ -164,15 +162,9 @@ def escape_by_a_call_without_a_context_is_refused(s: Service, caller: str) -> No
 
 
 @case
-def escape_only_warns_once_below_0_7(s: Service) -> None:
-    log = Path(s.world.service.log + ".escape")
-
-    def warnings() -> int:
-        return sum(f"TREATY_COMPAT={ADVISED}" in line for line in log.read_text(encoding="utf-8").splitlines())
-
-    with service_with(s, "escape", {"TREATY_COMPAT": "0.6"}) as old:
-        for probe in [independent_call, write_beside_barrier] + [unbound_call] * bool(s.info.get("unbound")):
-            before = warnings()
-            assert not probe(old) and not probe(old), probe
-            until(f"{probe.__name__} has warned", lambda before=before: warnings() > before, 10)
-            same((probe.__name__, warnings()), (probe.__name__, before + 1))
+def escape_by_binding_a_missing_xid_is_refused(s: Service) -> None:
+    hook, item = next(iter(s.info["hooks"])), unique()
+    s.need_proxy(hook)
+    error = in_route(s, {"do": "bind", "steps": [sql(hook, "auto", insert(item))]})
+    assert error and "xid" in error["text"], error
+    same(s.items(hook, item), set())

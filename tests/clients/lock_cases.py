@@ -1,6 +1,6 @@
-"""With 0.9, the rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
+"""The rows of a locking read stay locked until the decision. tests/live/capture/kept_locks.py has the rules."""
 
-from cases import Service, about_probes, block, direct_case, in_every_way, outside, same, since, sql, unique
+from cases import Service, about_probes, block, direct_case, in_every_way, outside, same, sql, unique
 from direct_cases import UNDECIDED
 from world import fetch, until
 
@@ -20,17 +20,7 @@ def kept(s: Service, xid: str) -> list[str]:
     return [key for (key,) in s.world.admin(f"SELECT new_key FROM treaty_at.change WHERE xid = '{xid}' ORDER BY 1")]
 
 
-def keeps_a_lock(s: Service) -> bool:
-    """The probe of compat_cases.py, whose role has no treaty.reads."""
-    hook, xid = next(iter(s.info["hooks"])), s.tc.begin()
-    s.run(sql(hook, "commit", lock(new_item(s, hook))), xid=xid)
-    found = kept(s, xid)
-    s.tc.decide(xid, "rollback")
-    return bool(found)
-
-
 @in_every_way
-@since("0.9")
 def a_callee_that_only_locks_keeps_the_row_until_the_decision(s: Service, hook: str) -> None:
     item, holder = new_item(s, hook), s.tc.begin()
     write = sql(hook, "commit", f"UPDATE items SET n = n + 1 WHERE id = '{item}'")
@@ -47,7 +37,6 @@ def a_callee_that_only_locks_keeps_the_row_until_the_decision(s: Service, hook: 
 
 
 @in_every_way
-@since("0.9")
 def a_blocks_own_outside_write_of_a_kept_row_is_refused(s: Service, hook: str) -> None:
     item = new_item(s, hook)
     for local in "auto", "commit":
@@ -60,7 +49,6 @@ def a_blocks_own_outside_write_of_a_kept_row_is_refused(s: Service, hook: str) -
 
 
 @direct_case
-@since("0.9")
 def a_repeated_locking_read_keeps_the_rows_of_its_values(s: Service, hook: str) -> None:
     """From its third use on, a text has a compiled probe."""
     items, xid = sorted(new_item(s, hook) for _ in range(6)), s.tc.begin()
@@ -74,7 +62,6 @@ def a_repeated_locking_read_keeps_the_rows_of_its_values(s: Service, hook: str) 
 
 
 @direct_case
-@since("0.9")
 def a_lock_is_kept_beside_undecided_reads_and_dropped_after_the_decision(s: Service, hook: str) -> None:
     item, xid = new_item(s, hook), s.tc.begin()
     s.run(sql(hook, "commit", *UNDECIDED, lock(item)), xid=xid)
@@ -86,7 +73,6 @@ def a_lock_is_kept_beside_undecided_reads_and_dropped_after_the_decision(s: Serv
 
 
 @direct_case
-@since("0.9")
 @about_probes
 def a_locking_read_that_only_a_scan_could_follow_is_refused(s: Service, hook: str) -> None:
     item, xid = new_item(s, hook), s.tc.begin()

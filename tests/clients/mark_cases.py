@@ -1,4 +1,4 @@
-"""The behaviours of 0.8: thrown declines, refused reads, participants' calls and swallowed conflicts.
+"""Thrown declines, refused reads, participants' calls and swallowed conflicts.
 
 clients/README.md has the rules.
 """
@@ -18,14 +18,12 @@ from cases import (
     outside,
     problem,
     same,
-    since,
     unique,
 )
 from escape_cases import in_message, in_participant, in_route, publish
-from queue_cases import service_with
 from receipt_cases import Asked, Order, Step, bank, call, commits, page, wallet
 from receipt_world import exchange, services_of
-from world import ADVISED, fetch, until
+from world import fetch, until
 
 DECLINED = {"declined": True}
 
@@ -38,39 +36,6 @@ def marked(s: Service, header: str, status: int = 200) -> Step:
 
 def logged(s: Service, *words: str) -> int:
     return sum(all(word in line for word in words) for line in s.process.log_text().splitlines())
-
-
-# The probes, also for compat_cases.py
-
-
-def hands_over_a_decline(s: Service) -> bool:
-    answer = fetch(s.url + "/run", {"steps": [block(marked(s, "TX-Thrown"))], "client": {}})[1]
-    return bool(answer["error"]) and DECLINED in answer["results"]
-
-
-def refuses_an_unjoined_read(s: Service, hook: str | None = None, local: str = "auto") -> bool:
-    asked = Asked(s.url + "/public/run", "orders:1:5", Order(s, hook).read(local), throws=False)
-    found = asked.marks, asked.keys, b"does not join" in asked.body
-    assert found in ((["refused"], None, True), ([], [], False)), vars(asked)
-    return bool(asked.marks)
-
-
-def keeps_a_conflict_after_another_write(s: Service) -> bool:
-    order, holder, xid = Order(s), s.tc.begin(), s.tc.begin()
-    s.run(order.add(), xid=holder)
-    asked = Asked(s.url + "/run", xid, catch(order.add()), order.add("fee"))
-    keeps = asked.headers.get("tx-conflict") == xid
-    same((asked.status, commits(s, xid, asked.keys)), (500, False) if keeps else (200, True))
-    s.tc.decide(holder, "rollback")
-    same(order.books(), {} if keeps else {"fee": 1})
-    return keeps
-
-
-def calls_read_only(s: Service) -> bool:
-    seen: list[Any] = []
-    same(in_participant(s, call(s.world.peer.on(lambda request: seen.append(request.headers)))), None)
-    same((seen[0]["TX-XID"], seen[0]["TX-Read-Only"]), (None, seen[0]["TX-Call"]))
-    return bool(seen[0]["TX-Call"])
 
 
 # Thrown declines
@@ -90,7 +55,6 @@ def mark_of_a_thrown_decline_replaces_the_receipt(s: Service) -> None:
         s.tc.decide(each, "rollback")
 
 
-@since("0.8")
 @adapter_case
 def mark_of_a_thrown_decline_hands_the_response_over(s: Service, caller: str) -> None:
     order, shop, url = Order(s), services_of(s).shop, bank(s)
@@ -103,7 +67,6 @@ def mark_of_a_thrown_decline_hands_the_response_over(s: Service, caller: str) ->
     assert "secret" not in shop.error["text"] and "NO_RECEIPTS" not in shop.error["text"], shop.error
 
 
-@since("0.8")
 @adapter_case
 def mark_of_a_declined_read_fails_nothing(s: Service) -> None:
     xid = s.tc.begin()
@@ -111,7 +74,6 @@ def mark_of_a_declined_read_fails_nothing(s: Service) -> None:
     same((asked.marks, commits(s, xid)), (["thrown"], True))
 
 
-@since("0.8")
 @adapter_case
 def mark_of_a_thrown_decline_passes_two_hops(s: Service) -> None:
     services, order = services_of(s), Order(s)
@@ -129,7 +91,6 @@ def mark_of_a_thrown_decline_passes_two_hops(s: Service) -> None:
     assert not commits(s, xid)
 
 
-@since("0.8")
 @case
 def mark_of_a_thrown_decline_fails_the_call_if_the_commit_is_still_possible(s: Service) -> None:
     services, xid, went_on = services_of(s), s.tc.begin(), []
@@ -169,12 +130,13 @@ def once_can_let_a_request_without_an_xid_pass(s: Service) -> None:
 # Reads on a route that does not join
 
 
-@since("0.8")
 @also_direct
 @adapter_case
 def mark_refuses_a_read_on_a_route_that_does_not_join(s: Service, hook: str) -> None:
     order, public, xid = Order(s, hook), s.url + "/public/run", "orders:1:5"
-    assert refuses_an_unjoined_read(s, hook) and refuses_an_unjoined_read(s, hook, "commit")
+    for local in "auto", "commit":
+        asked = Asked(public, xid, order.read(local), throws=False)
+        assert (asked.marks, asked.keys) == (["refused"], None) and b"does not join" in asked.body, vars(asked)
     for step, body in (catch(order.read()), {}), (order.read(), {}), (order.read(), {"declines": True}):
         asked = Asked(public, xid, step, token="r" + unique()[:16], **body)
         same((step, body, asked.marks, asked.keys), (step, body, ["refused"], None))
@@ -184,7 +146,6 @@ def mark_refuses_a_read_on_a_route_that_does_not_join(s: Service, hook: str) -> 
     same(fetch(public, call("", order.read())["body"], {"TX-XID": xid})[0], 200)
 
 
-@since("0.8")
 @adapter_case
 def mark_of_a_refusal_fails_the_call(s: Service, caller: str) -> None:
     order, by = Order(s), {"caller": caller}
@@ -197,6 +158,14 @@ def mark_of_a_refusal_fails_the_call(s: Service, caller: str) -> None:
 
 
 # A participant's calls
+
+
+@case
+def mark_of_a_participant_replaces_the_xid(s: Service) -> None:
+    seen: list[Any] = []
+    same(in_participant(s, call(s.world.peer.on(lambda request: seen.append(request.headers)))), None)
+    assert seen[0]["TX-Call"], seen[0]
+    same((seen[0]["TX-XID"], seen[0]["TX-Read-Only"]), (None, seen[0]["TX-Call"]))
 
 
 @also_direct
@@ -217,7 +186,6 @@ def mark_of_a_participant_lets_a_callee_only_read(s: Service) -> None:
     same((order.books(), s.tc.named(order.id)), ({"fee": 2}, set()))
 
 
-@since("0.8")
 @adapter_case
 def mark_of_a_participant_fails_its_call_that_writes(s: Service, caller: str) -> None:
     order, shop, by = Order(s), services_of(s).shop, {"caller": caller, "checks": False}
@@ -232,7 +200,7 @@ def mark_of_a_participant_fails_its_call_that_writes(s: Service, caller: str) ->
     same(order.books(), {})
     for step in (
         call(bank(s), order.read()) | by,
-        call(bank(s, page)) | by,  # as an older callee answers
+        call(bank(s, page)) | by,  # as a callee without Treaty answers
         call(bank(s, prefix="/old"), order.add("fee")) | by,
         outside(call(bank(s), order.add()) | by),
     ):
@@ -240,7 +208,6 @@ def mark_of_a_participant_fails_its_call_that_writes(s: Service, caller: str) ->
     same(order.books(), {"paid": 1, "fee": 1})
 
 
-@since("0.8")
 @case
 def mark_of_a_refused_call_is_logged_even_if_the_participant_swallows_it(s: Service) -> None:
     shop, refused = services_of(s).shop, marked(s, "TX-Refused")
@@ -261,7 +228,6 @@ def attempts_beside_a_holder(order: Order, first: Step, *rest: Step, error: str 
     return len([s.tc.outcome(xid) for xid in s.tc.named(order.id)])
 
 
-@since("0.8")
 @also_direct
 @adapter_case
 def swallowed_conflict_repeats_the_block(s: Service, hook: str) -> None:
@@ -285,23 +251,11 @@ def swallowed_conflict_repeats_the_block(s: Service, hook: str) -> None:
             same((attempts_beside_a_holder(o, *steps), o.books()), expected)
 
 
-# Lower levels
-
-
-@case
-def mark_rules_only_warn_once_at_0_7(s: Service) -> None:
-    with service_with(s, "marks", {"TREATY_COMPAT": "0.7"}) as old:
-        for probe in [refuses_an_unjoined_read] * 2 + [hands_over_a_decline, keeps_a_conflict_after_another_write]:
-            assert not probe(old), probe
-        assert not calls_read_only(old)
-        same(until("the warning", lambda: logged(old, "does not join", "TREATY_COMPAT=" + ADVISED), 10), 1)
-        same(logged(old, "twice", "0.5", "upgrade.md"), 0)
-
-
-@case
-def compat_warns_once_if_it_is_unset(s: Service) -> None:
-    with service_with(s, "no-level", {"TREATY_COMPAT": None}) as unset:
-        unset.run(block(), block())
-        mark_of_a_participant_lets_a_callee_only_read(unset)
-        words = "twice", "TREATY_COMPAT=" + ADVISED, "0.5", "docs/operate/upgrade.md"
-        same(until("the warning", lambda: logged(unset, *words), 10), 1)
+@also_direct
+def swallowed_conflict_fails_a_callee_despite_another_write(s: Service) -> None:
+    order, holder, xid = Order(s), s.tc.begin(), s.tc.begin()
+    s.run(order.add(), xid=holder)
+    asked = Asked(s.url + "/run", xid, catch(order.add()), order.add("fee"))
+    same((asked.status, asked.headers.get("tx-conflict"), commits(s, xid, asked.keys)), (500, xid, False))
+    s.tc.decide(holder, "rollback")
+    same(order.books(), {})

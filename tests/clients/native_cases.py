@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from cases import Service, block, catch, pooled_case, same, since, sql, with_waiting_reads
+from cases import Service, block, catch, pooled_case, same, sql
 from lock_cases import kept, lock, new_item
 from read_cases import Row
 from world import NATIVE, native_library, until
@@ -46,9 +46,7 @@ class Log:
         return {pid for pid, statement in statements if re.search(pattern, statement)}
 
 
-@with_waiting_reads
 @pooled_case
-@since("0.9")
 def the_extension_waits_and_keeps_locks_without_a_probe(s: Service, hook: str) -> None:
     with extension(s):
         log = Log(s)
@@ -69,9 +67,7 @@ def the_extension_waits_and_keeps_locks_without_a_probe(s: Service, hook: str) -
         same(log.pids(PROBE), set())
 
 
-@with_waiting_reads
 @pooled_case
-@since("0.9")
 def the_extension_fails_a_read_whose_holder_rolls_back(s: Service, hook: str) -> None:
     """The holder comes first, and rolls back after the read has its snapshot. A wrapper hides that by a repeat."""
     with extension(s):
@@ -87,9 +83,7 @@ def the_extension_fails_a_read_whose_holder_rolls_back(s: Service, hook: str) ->
             same(row.values(), [1] if error else [1, 1])
 
 
-@with_waiting_reads
 @pooled_case
-@since("0.9")
 def the_extension_fails_a_block_that_swallows_a_conflict_after_a_row(s: Service, hook: str) -> None:
     """The subquery meets the held row for the second result row, and the service wants only the first."""
     with extension(s):
@@ -103,9 +97,7 @@ def the_extension_fails_a_block_that_swallows_a_conflict_after_a_row(s: Service,
         s.tc.decide(row.holder, "rollback")
 
 
-@with_waiting_reads
 @pooled_case
-@since("0.9")
 def the_extension_is_switched_between_two_local_transactions(s: Service, hook: str) -> None:
     with extension(s):
         hooked: set[str] = set()

@@ -9,7 +9,7 @@ import random
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from cases import block, pooled_case, same, since, with_waiting_reads
+from cases import block, pooled_case, same
 from queue_cases import QueueRelay
 from world import NATIVE, fetch, until
 
@@ -66,7 +66,7 @@ def beside_holder(s, relay, write, step):
     admin("COMMIT")
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(
-            fetch, s.url + "/run", {"steps": [block(step, attempts=9)], "client": {"servers": [relay.url]}}
+            fetch, s.url + "/run", {"steps": [block(step, attempts=9)], "client": {"coordinator_url": [relay.url]}}
         )
         until("the reader waits or ends", lambda: running.done() or len(relay.queued) > queued)
         has_waited = not running.done()
@@ -76,8 +76,6 @@ def beside_holder(s, relay, write, step):
     return answer["results"][-1], has_waited
 
 
-@since("0.6")
-@with_waiting_reads
 @pooled_case
 def reads_of_random_repeated_texts_are_right(s, hook):
     admin, relay, waits = s.world.admin, QueueRelay(s), Counter()

@@ -1,4 +1,4 @@
-"""From TREATY_COMPAT=0.6 on, a block's retry waits for a held row in the coordinator's queue, and holds no connection."""
+"""A block's retry waits for a held row in the coordinator's queue, and holds no connection."""
 
 import copy
 import http.client
@@ -6,8 +6,6 @@ import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from functools import cache
-from pathlib import Path
 from typing import Any
 
 from cases import (
@@ -17,19 +15,17 @@ from cases import (
     also_direct,
     block,
     calls_to_each_origin,
-    case,
     catch,
     insert,
     lose_response,
     needs,
     problem,
     same,
-    since,
     sql,
     unique,
 )
 from shop_cases import Shop
-from world import ADVISED, LIMIT_S, Process, Relay, fetch, free_port, until
+from world import LIMIT_S, Process, Relay, fetch, free_port, until
 
 BUYERS = 8  # a hook's pool has two connections
 # If the buyers waited in the database, 10 s each, the last one would reach the queue after twice this time.
@@ -49,13 +45,20 @@ class QueueRelay(Relay):
         return super().answer(request, body)
 
 
+def process_with(s: Service, name: str, env: dict[str, str | None]) -> Process:
+    """Another process of the service, on a port of its own. None unsets a variable."""
+    first = s.world.service
+    process = Process(first.argv, f"{first.log}.{name}")
+    variables = first.env | env | {"PORT": str(free_port())}
+    process.env = {key: value for key, value in variables.items() if value is not None}
+    return process
+
+
 @contextmanager
 def service_with(s: Service, name: str, env: dict[str, str | None]) -> Iterator[Service]:
-    """Another process of the service. None unsets a variable."""
-    other, port, first = copy.copy(s), free_port(), s.world.service
+    other, process = copy.copy(s), process_with(s, name, env)
+    port = int(process.env["PORT"])
     other.url = f"http://127.0.0.1:{port}"
-    process = Process(first.argv, f"{first.log}.{name}")
-    process.env = {key: value for key, value in (first.env | env | {"PORT": str(port)}).items() if value is not None}
     other.process = process.start().listening(port)
     try:
         yield other
@@ -63,15 +66,9 @@ def service_with(s: Service, name: str, env: dict[str, str | None]) -> Iterator[
         process.kill()
 
 
-@cache
-def without_level(s: Service) -> Service:
-    """A process with TREATY_COMPAT unset, which the cases share."""
-    return s.cleanup.enter_context(service_with(s, "unset", {"TREATY_COMPAT": None}))
-
-
 def run(s: Service, relay: Relay, step: Any, error: str | None = None) -> list[str]:
     """Returns the xids of the attempts whose function has run."""
-    results = s.run(step, error=error, servers=[relay.url])
+    results = s.run(step, error=error, coordinator_url=[relay.url])
     return [result for result in results if isinstance(result, str)]
 
 
@@ -210,16 +207,6 @@ def asking_again_uses_no_attempt(s: Service) -> None:
     same(([xid for xid, _ in loser.relay.queued], len(s.tc.named(loser.name))), ([second] * 4, 2))
 
 
-def an_old_coordinator_has_no_queue(s: Service) -> None:
-    loser = Loser(s, [free_row(s)] * 3, problem(404, "not_found"))
-    xids = loser.run(attempts=3)
-    ((unused, _),) = loser.relay.queued
-    same(
-        (loser.queues, s.tc.named(loser.name), s.tc.outcome(unused)),
-        ([True, False, False], {unused, *xids}, "Rollbacked"),
-    )
-
-
 @contextmanager
 def held_row(s: Service) -> Iterator[str]:
     holder = s.tc.begin()
@@ -244,7 +231,7 @@ def a_cancellation_ends_the_wait(s: Service) -> None:
             s.url + "/run",
             {
                 "steps": [loser.step(attempts=3, timeout_ms=600000, cancel_ms=2500)],
-                "client": {"servers": [loser.relay.url]},
+                "client": {"coordinator_url": [loser.relay.url]},
             },
         )
         assert status == 200 and answer["error"] and "retry gave up" not in answer["error"]["text"], answer
@@ -261,16 +248,6 @@ def only_a_retry_tells_only_its_origins(s: Service) -> None:
         same(s.run(block(calls[0], attempts=2), xid=s.tc.begin())[1].get("tx-queue"), None)
 
 
-@case
-def repeated_conflicts_name_the_queue_once(s: Service) -> None:
-    old = without_level(s)
-    old.run(Loser(old, [free_row(s)] * 4).step(attempts=4), error="application")
-    log = Path(old.process.log)
-    same(
-        until("the warning", lambda: log.read_text().count(f"repeated lock conflicts; set TREATY_COMPAT={ADVISED}")), 1
-    )
-
-
 @adapter_case
 def a_callee_passes_the_queue_header_on(s: Service) -> None:
     xid, call = s.tc.begin(), {"do": "call", "url": s.world.peer.url + "/", "body": {}}
@@ -284,7 +261,7 @@ def a_callee_passes_the_queue_header_on(s: Service) -> None:
 @also_direct
 @adapter_case
 def a_callee_names_the_row_to_queue_for(s: Service) -> None:
-    """It does so at every level. Once replays its first response."""
+    """Once replays its first response."""
     shop, holder = Shop(s, book=5), s.tc.begin()
     same(shop.reserve("reserve", holder, "a", "book")[0], 200)
     for routes in (["reserve"], ["pay/reserve"] * 2):
@@ -299,7 +276,6 @@ def a_callee_names_the_row_to_queue_for(s: Service) -> None:
     s.tc.decide(holder, "rollback")
 
 
-@since("0.6")
 @also_direct
 def retry_queues_for_a_held_row(s: Service) -> None:
     for hook in s.info["hooks"]:
@@ -311,7 +287,6 @@ def retry_queues_for_a_held_row(s: Service) -> None:
         checks = [
             each_attempt_queues_for_all_earlier_rows,
             asking_again_uses_no_attempt,
-            an_old_coordinator_has_no_queue,
             a_timeout_in_the_queue_names_the_row,
             *[a_cancellation_ends_the_wait] * bool(s.info.get("cancels")),
         ]

@@ -6,13 +6,13 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
-from cases import Service, about_probes, block, pooled_case, same, sql, unique, with_waiting_reads
+from cases import Service, about_probes, block, pooled_case, same, sql, unique
 from queue_cases import QueueRelay
-from world import NATIVE, fetch, has_level, until
+from world import fetch, until
 
 
 class Row:
-    """A row with n = 1, which a holder sets to 0. A reader queues for it, or below 0.6 waits in the database."""
+    """A row with n = 1, which a holder sets to 0. A reader queues for it."""
 
     def __init__(self, s: Service) -> None:
         self.reader, self.db, self.tc, self.holder, self.id = s, s.world, s.tc, s.tc.begin(), unique()
@@ -29,18 +29,12 @@ class Row:
     @contextmanager
     def read(self, step: dict[str, Any], decision: str) -> Iterator[None]:
         """The step must wait until the holder's decision, and succeed afterwards."""
-        waiting = "items" if NATIVE else "(before|after)_read"
-        waiters = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.db.name}' AND query ~ '{waiting}'"
-        waiters += " AND wait_event_type IN ('Lock', 'Timeout')"
         relay = QueueRelay(self.reader)
         with ThreadPoolExecutor(1) as pool:
-            body = {"steps": [block(step, attempts=5)], "client": {"servers": [relay.url]}}
+            body = {"steps": [block(step, attempts=5)], "client": {"coordinator_url": [relay.url]}}
             running: Future[Any] = pool.submit(fetch, self.reader.url + "/run", body)
             yield
-            until(
-                "the reader waits or ends",
-                lambda: running.done() or (relay.queued if has_level("0.6") else self.db.admin(waiters)),
-            )
+            until("the reader waits or ends", lambda: running.done() or relay.queued)
             has_waited = not running.done()
             self.tc.decide(self.holder, decision)
         same((step, running.result()[1]["error"], has_waited), (step, None, True))
@@ -49,7 +43,6 @@ class Row:
         return [int(n) for (n,) in self.db.admin(f"SELECT n FROM items WHERE id LIKE '{self.id}%' ORDER BY id")]
 
 
-@with_waiting_reads
 @pooled_case
 def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
     for text, local, decision, expected in (
@@ -65,7 +58,6 @@ def reads_wait_for_a_row_that_a_holder_hides(s: Service, hook: str) -> None:
         same((text, row.values()), (text, expected))
 
 
-@with_waiting_reads
 @pooled_case
 @about_probes
 def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: str) -> None:
@@ -77,7 +69,6 @@ def reads_wait_for_a_holder_that_comes_during_the_statement(s: Service, hook: st
             row.db.open_gate()
 
 
-@with_waiting_reads
 @pooled_case
 def reads_wait_only_in_a_transaction_for_rows_that_fit(s: Service, hook: str) -> None:
     row = Row(s)

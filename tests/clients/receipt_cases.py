@@ -1,6 +1,6 @@
 """Receipts: a transaction commits only the calls that its caller saw finish. clients/README.md has the rules.
 
-In the callee's cases the harness is the caller, and the service has the default level. SEED repeats a seeded run.
+In the callee's cases the harness is the caller. SEED repeats a seeded run.
 """
 
 import json
@@ -31,7 +31,7 @@ from cases import (
     unique,
 )
 from receipt_world import BAD_GATEWAY, Fault, Response, exchange, services_of
-from world import LONG, fetch, has_level, until
+from world import LONG, fetch, until
 
 Step = dict[str, Any]
 PAGE: Response = 200, {}, b'{"page": "please log in"}'
@@ -55,10 +55,6 @@ class Order:
 
     def read(self, local: str = "auto") -> Step:
         return sql(self.hook, local, f"SELECT count(*) FROM items WHERE id = '{self.id}'")
-
-    def unjoined_read(self) -> Step:
-        """From 0.8 on, a route that does not join needs `outside` for it."""
-        return outside(self.read()) if has_level("0.8") else self.read()
 
     def books(self) -> dict[str, int]:
         rows = self.sql(f"SELECT id, n FROM items WHERE id LIKE '{self.id}%' AND n <> 0")
@@ -96,7 +92,7 @@ def wallet(s: Service, *fault: Fault, route: str = "/run", **more: str) -> str:
 
 
 def bank(s: Service, *fault: Fault, **more: str) -> str:
-    """The service with the default level."""
+    """The first process of the service."""
     return services_of(s).gateway.to(s.url + "/run", *fault, **more)
 
 
@@ -202,7 +198,7 @@ def receipt_needs_a_handler_and_a_valid_token(s: Service) -> None:
     xid, order = s.tc.begin(), Order(s)
     same(Asked(s.url + "/run", xid).keys, [])
     same(Asked(s.url + "/run", None).keys, [])
-    same(Asked(s.url + "/public/run", xid, order.unjoined_read()).keys, [])
+    same(Asked(s.url + "/public/run", xid, outside(order.read())).keys, [])
     same(Asked(s.url + "/run", xid, status=303).keys, None)
     for token in "w123", "x" + "0" * 16, "w" + "A" * 16, "w" + "0" * 17:
         same(Asked(s.url + "/run", xid, order.add(), token=token).keys, None)
@@ -254,10 +250,9 @@ def receipt_gives_way_to_a_conflict_until_it_is_overcome(s: Service) -> None:
     s.tc.decide(xid, "rollback")
     xid = s.tc.begin()
     release = s.meanwhile(lambda _: s.tc.decide(holder, "rollback") and None)
-    later = "paid" if has_level("0.8") else "fee"  # before 0.8, any write overcomes it
-    asked = Asked(s.url + "/run", xid, catch(order.add()), release, order.add(later), status=402)
+    asked = Asked(s.url + "/run", xid, catch(order.add()), release, order.add(), status=402)
     same((asked.headers.get("tx-conflict"), commits(s, xid, asked.keys)), (None, True))
-    same(order.books(), {later: 1})
+    same(order.books(), {"paid": 1})
 
 
 @receipts
@@ -321,7 +316,7 @@ def receipt_lets_right_programs_commit(s: Service) -> None:
     (o := Order(s)).commits(catch(call(wallet(s), o.decline(), FAIL)), call(wallet(s), o.add()), paid=1)
     (o := Order(s)).commits(catch(call(wallet(s), o.add("fee"), status=402)), call(wallet(s), o.add()), paid=1, fee=1)
     (o := Order(s)).commits(catch(call(wallet(s, lambda _: BAD_GATEWAY))), call(wallet(s), o.add()), paid=1)
-    (o := Order(s)).commits(call(wallet(s, route="/public/run"), o.unjoined_read()), call(wallet(s, repeat), o.read()))
+    (o := Order(s)).commits(call(wallet(s, route="/public/run"), outside(o.read())), call(wallet(s, repeat), o.read()))
     Order(s).commits(*(call(url) | {"method": "GET"} for url in (wallet(s, route="/info"), wallet(s, page))))
     (o := Order(s)).commits(call(wallet(s, route="/stream/run"), o.add(), call(bank(s), o.add("fee"))), paid=1, fee=1)
     (o := Order(s)).commits(call(services.gateway.to(services.shop.url + "/run"), o.add(local="commit")), paid=1)
@@ -382,9 +377,9 @@ def receipt_that_a_callee_misses_cannot_be_swallowed(s: Service) -> None:
 @case
 def receipt_of_a_try_is_required(s: Service) -> None:
     peer = s.world.peer
-    peer.actions["/old/try"] = lambda _: PAGE
+    peer.actions["/exempt/try"] = lambda _: PAGE
     Order(s).rolls_back(catch({"do": "tcc", "data": {}, "url": peer.on(lambda _: PAGE)}))
-    Order(s).commits({"do": "tcc", "data": {}, "url": peer.url + "/old/try"}, s.tcc(unique()))
+    Order(s).commits({"do": "tcc", "data": {}, "url": peer.url + "/exempt/try"}, s.tcc(unique()))
 
 
 @receipts
@@ -448,17 +443,16 @@ def receipt_costs_one_request_for_each_callee(s: Service) -> None:
         same((Counter(services.switch.seen), o.books()), (expected, {"paid": 1, "fee": 1}))
 
 
-# Mixed versions, and a restart
+# Calls that ask for no receipt, and a restart
 
 
 @receipts
 @also_direct
-def receipt_is_not_asked_of_listed_targets_or_by_older_callers(s: Service) -> None:
-    services, old = services_of(s), bank(s, strip, prefix="/old")
-    (o := Order(s)).commits(call(old, o.add()), call(wallet(s), call(old, o.add("fee"))), paid=1, fee=1)
-    same(services.gateway.requests[old]["TX-Call"], None)
-    (o := Order(s)).rolls_back(call(wallet(s, repeat), call(old, o.add())))
-    assert "tx-call" not in s.run(block(call(s.world.peer.url + "/")), compat="0.5")[1]
+def receipt_is_not_asked_of_listed_targets(s: Service) -> None:
+    services, exempt = services_of(s), bank(s, strip, prefix="/exempt")
+    (o := Order(s)).commits(call(exempt, o.add()), call(wallet(s), call(exempt, o.add("fee"))), paid=1, fee=1)
+    same(services.gateway.requests[exempt]["TX-Call"], None)
+    (o := Order(s)).rolls_back(call(wallet(s, repeat), call(exempt, o.add())))
     for fault, books in ([], {"paid": 1}), ([repeat], {}):  # the wallet is not asked, so it closes the bank's key
         order, xid = Order(s), s.tc.begin()
         services.wallet.run(call(bank(s, *fault), order.add()), xid=xid)
@@ -573,19 +567,3 @@ def receipt_keeps_the_books_behind_nginx_whose_replicas_are_killed(s: Service) -
 
 if LONG:
     receipts(also_direct(receipt_keeps_the_books_behind_nginx_whose_replicas_are_killed))
-
-
-@receipts
-@case
-def receipt_keys_are_closed_one_by_one_for_an_older_coordinator(s: Service) -> None:
-    """It comes last, because a client may remember the refusal."""
-    switch = services_of(s).switch
-    switch.is_old = True
-    try:
-        (o := Order(s)).commits(call(wallet(s), o.add(), call(bank(s), o.add("fee"))), paid=1, fee=1)
-        (o := Order(s)).rolls_back(call(wallet(s, repeat), o.add()))
-        refuse_close = s.meanwhile(lambda _: switch.faults.update(work=[problem(401, "unauthenticated")]))
-        o.rolls_back(call(wallet(s), o.add()), refuse_close)
-    finally:
-        switch.is_old = False
-        switch.faults.clear()

@@ -1,7 +1,6 @@
 """The servers of receipt_cases.py: services that ask for receipts, a gateway between them, and nginx."""
 
 import http.client
-import json
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import cache, cached_property
@@ -9,9 +8,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from cases import Service, problem, unique
+from cases import Service, unique
 from queue_cases import service_with
-from world import LIMIT_S, Mock, Process, Relay, free_port, has_level
+from world import LIMIT_S, Mock, Process, Relay, free_port
 
 Response = tuple[int, dict[str, Any], bytes]
 # It gets a function that forwards the request, and returns the response, or None to close the connection.
@@ -61,28 +60,25 @@ class Gateway(Mock):
 
 
 class Switch(Relay):
-    """The services' way to a coordinator. With `is_old` it refuses a commit's receipts, as treatyd 0.6.0 does."""
+    """The services' way to a coordinator. A `token` replaces theirs."""
 
-    is_old, token = False, None
+    token = None
 
     def answer(self, request: Any, body: bytes) -> Any:
         if self.token:
             request.headers.replace_header("Authorization", "Bearer " + self.token)
-        if self.is_old and request.path.endswith("/commit") and "receipts" in json.loads(body or "{}"):
-            return problem(400, "bad_request")(None)
         return super().answer(request, body)
 
 
 class Services:
-    """`shop` and `wallet` have at least 0.7, and start at their first use. They list the gateway and nginx."""
+    """`shop` and `wallet` start at their first use. They list the gateway and nginx."""
 
     def __init__(self, s: Service) -> None:
         self.s, self.gateway, self.switch, self.nginx_port = s, Gateway(), Switch(s.tc), free_port()
         self.nginx_url = f"http://127.0.0.1:{self.nginx_port}"
         self.env = {
-            **({} if has_level("0.7") else {"TREATY_COMPAT": "0.7"}),
-            "TREATY_SERVER": self.switch.url,
-            "TREATY_NO_RECEIPTS": f"old.Wallet/Pay, {self.gateway.url}/old,{s.world.peer.url}/old",
+            "TREATY_COORDINATOR_URL": self.switch.url,
+            "TREATY_NO_RECEIPTS": f"exempt.Wallet/Pay, {self.gateway.url}/exempt,{s.world.peer.url}/exempt",
             "PEERS": f"{self.gateway.url},{s.world.peer.url},{self.nginx_url}",
         }
 

@@ -41,7 +41,7 @@ class Purchase:
             )
 
         with ThreadPoolExecutor(1) as pool, self.worker.process:
-            running = pool.submit(self.s.run, step, error=error, servers=[self.relay.url])
+            running = pool.submit(self.s.run, step, error=error, coordinator_url=[self.relay.url])
             if then:
                 until("the block waits for the undo", lambda: polls() or running.done())
                 self.worker(then)
@@ -112,7 +112,8 @@ def is_cancelled_while_it_waits(s: Service) -> None:
     purchase = Purchase(s)
     with purchase.worker.process:
         status, answer = fetch(
-            s.url + "/run", {"steps": [purchase.step(cancel_ms=4500)], "client": {"servers": [purchase.relay.url]}}
+            s.url + "/run",
+            {"steps": [purchase.step(cancel_ms=4500)], "client": {"coordinator_url": [purchase.relay.url]}},
         )
     assert status == 200 and answer["error"] and "retry gave up" not in answer["error"]["text"], answer
     (xid,) = s.tc.named(purchase.item)

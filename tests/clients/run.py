@@ -8,7 +8,6 @@ one of them run; -WORD leaves cases out. Each module of the language's script `c
 a case named extras/MODULE. LONG=1 selects the long form, and ROUNDS=N repeats the cases.
 SAMPLE=1 selects CI's covering sample, and SHARE=N one share of the cases and modules; see sampling.py.
 WAYS=proxy,direct,pgbouncer,bare lists the ways in which the hooks reach PostgreSQL.
-LEVEL=0.6 or LEVEL=unset replaces the newest TREATY_COMPAT, and READS=undecided turns waiting reads off.
 NEWEST=1 installs each library's newest release into build/newest, in place of the pinned one,
 and OLDEST=1 the oldest supported one into build/oldest.
 """
@@ -26,7 +25,6 @@ import barrier_cases  # noqa: E402, F401
 import block_cases  # noqa: E402, F401
 import capacity_cases  # noqa: E402, F401
 import cases  # noqa: E402
-import compat_cases  # noqa: E402, F401
 import deadlock_cases  # noqa: E402, F401
 import direct_cases  # noqa: E402, F401
 import error_cases  # noqa: E402, F401
@@ -43,13 +41,15 @@ import rival_cases  # noqa: E402, F401
 import round_trip_cases  # noqa: E402, F401
 import saga_cases  # noqa: E402, F401
 import sampling  # noqa: E402
+import setup_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 import swallowed_cases  # noqa: E402, F401
 import tcc_cases  # noqa: E402, F401
+import unfinished_cases  # noqa: E402, F401
 import wallet_cases  # noqa: E402, F401
 import work_cases  # noqa: E402, F401
 from direct_world import Direct, Pooled  # noqa: E402
-from world import NEWEST, READS_WAIT, ROOT, SAMPLE, Process, World, command_for, output  # noqa: E402
+from world import ROOT, SAMPLE, Process, World, command_for, output  # noqa: E402
 
 MODULE_LIMIT_S = 900
 SHARE = os.environ.get("SHARE") or "all"
@@ -92,7 +92,7 @@ class Report:
         if unknown:
             print("no case matches", ", ".join(unknown))
         elif not self.passed and not self.commands:
-            print("none of those cases runs for that variant with this WAYS, LEVEL and READS")
+            print("none of those cases runs for that variant with this WAYS")
         print(f"{self.passed} passed, {len(self.commands)} failed")
         return 0 if self.passed and not self.commands and not unknown else 1
 
@@ -151,7 +151,7 @@ def run_module(module):
 
 
 def run_extras(report, world, language, out, words):
-    """They have the newest level whatever LEVEL is, and waiting reads unless the name ends with /undecided."""
+    """Their reads wait, unless the module's name ends with /undecided."""
     check = [f"{ROOT}/tests/clients/{language}/check", out]
     repeated = sampling.REPEATED_MODULES.get(language, []) if SAMPLE else []
     modules = [module for module in output(*check).split() if module not in repeated]
@@ -163,7 +163,6 @@ def run_extras(report, world, language, out, words):
         pooled = world_for(world, "pgbouncer", not module.endswith("/undecided"))
         env = {
             **world.service_env(),
-            "TREATY_COMPAT": NEWEST,
             "POSTGRESQL_DIRECT_URL": pooled.url("shop"),
             "POSTGRESQL_ADMIN_URL": pooled.url("treaty"),
             "POSTGRESQL_PGBOUNCER_URL": pooled.pooled_url,
@@ -197,7 +196,7 @@ def main(build, target, *words):
     for way in ways:
         hook_sets, covered = [], set()
         for program in programs:
-            place = Direct(world) if way == "bare" else world_for(world, way, READS_WAIT)
+            place = Direct(world) if way == "bare" else world_for(world, way, True)
             run_cases(report, place, way, program, hook_sets, covered, words)
     run_extras(report, world, language, out, words)
     return report.finish(words)

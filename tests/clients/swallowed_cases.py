@@ -1,13 +1,13 @@
-"""From TREATY_COMPAT=0.6 on, a callee cannot report success after it has swallowed a failure that Treaty caused."""
+"""A callee cannot report success after it has swallowed a failure that Treaty caused."""
 
 import http.client
 import json
 from contextlib import closing
 from typing import Any
 
-from cases import READ, Service, adapter_case, also_direct, catch, insert, problem, same, since, sql, unique
+from cases import READ, Service, adapter_case, also_direct, catch, insert, problem, same, sql, unique
 from queue_cases import service_with
-from world import LIMIT_S, LONG, Relay, has_level, until
+from world import LIMIT_S, LONG, Relay, until
 
 
 def call(s: Service, *steps: Any) -> tuple[int, bool]:
@@ -26,24 +26,19 @@ def call(s: Service, *steps: Any) -> tuple[int, bool]:
     return response.status, response.headers["TX-Conflict"] == xid
 
 
-def swallowed_conflict(s: Service, hook: str | None = None, local: str = "auto") -> bool:
-    """Tells whether the callee fails and passes the conflict on. A read is no repeat, but the same write is."""
-    hook = hook or next(iter(s.info["hooks"]))
+def check_swallowed_conflict(s: Service, hook: str, local: str) -> None:
+    """The callee fails and passes the conflict on. A read is no repeat, but the same write is."""
     item, holder, rows = unique(), s.tc.begin(), s.world.sql[s.info["hooks"][hook]]
     take = sql(hook, local, f"UPDATE items SET n = n - 1 WHERE id = '{item}'")
     rows(f"INSERT INTO items VALUES ('{item}', 100)")
     s.run(take, xid=holder)
-    answer = call(s, catch(take), sql(hook, "auto", READ))
-    assert answer in ((200, False), (500, True)), answer
+    same((hook, local, call(s, catch(take), sql(hook, "auto", READ))), (hook, local, (500, True)))
     repeated = call(s, catch(take), s.meanwhile(lambda _: s.tc.decide(holder, "commit") and None), take)
-    # The proxy reports the conflict at the COMMIT, whose failure is lost work for SQLAlchemy's hook at every level.
-    # From 0.8 on, nothing overcomes such a conflict.
-    is_final = hook.startswith("sqlalchemy") or has_level("0.8")
-    may_be_lost = local == "commit" and is_final and not hasattr(s.world, "admin")
+    # The proxy reports the conflict at the COMMIT, and nothing overcomes that.
+    may_be_lost = local == "commit" and not hasattr(s.world, "admin")
     assert repeated == (200, False) or may_be_lost and repeated == (500, True), (hook, local, repeated)
     left = [("98" if repeated[0] == 200 else "99",)]
     until("the row matches the response", lambda: rows(f"SELECT n FROM items WHERE id = '{item}'") == left)
-    return answer[1]
 
 
 class FailingRelay(Relay):
@@ -55,13 +50,12 @@ class FailingRelay(Relay):
         return problem(401, "unauthenticated")(None) if self.fails else super().answer(request, body)
 
 
-@since("0.6")
 @also_direct
 @adapter_case
 def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
     """The short form takes one hook for each database."""
     relay, hooks = FailingRelay(s.tc), s.info["hooks"]
-    with service_with(s, "swallowed", {"TREATY_SERVER": relay.url}) as callee:
+    with service_with(s, "swallowed", {"TREATY_COORDINATOR_URL": relay.url}) as callee:
         for hook in hooks if LONG else {db: name for name, db in reversed(hooks.items())}.values():
             s.need_proxy(hook)
             same(
@@ -69,7 +63,7 @@ def a_callee_fails_after_a_swallowed_failure(s: Service) -> None:
                 (hook, (500, False)),
             )
             for local in ("auto", "commit"):
-                assert swallowed_conflict(callee, hook, local), (hook, local)
+                check_swallowed_conflict(callee, hook, local)
                 item = unique()
                 write = sql(hook, local, insert(item))
                 if hasattr(s.world, "admin"):  # else the proxy registers

@@ -1,13 +1,13 @@
-"""From TREATY_COMPAT=0.7 on, a TCC try that meets a lock conflict is a conflict, which retry repeats."""
+"""A TCC try that meets a lock conflict is a conflict, which retry repeats."""
 
 import json
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from cases import FAIL, Service, also_direct, block, case, catch, needs, same, since, sql, unique
+from cases import FAIL, Service, also_direct, block, case, catch, needs, same, sql, unique
 from swallowed_cases import call as call_joined
-from world import ADVISED, Shell, fetch
+from world import Shell, fetch
 
 MARKED = b'{"error": "Internal", "conflict": true}'
 RECEIPT = {"TX-Receipt": "participant"}
@@ -31,15 +31,6 @@ def failing_try(s: Service, status: int = 500, body: bytes = MARKED) -> dict[str
         "data": {},
         "url": s.world.peer.on(lambda request: "op=try" in request.path and (status, RECEIPT, body)),
     }
-
-
-def repeats_a_try(s: Service) -> bool:
-    answer = fetch(s.url + "/run", {"steps": [block(failing_try(s), attempts=2)], "client": {}})[1]
-    outcome = len(answer["results"]), answer["error"]["kind"]
-    assert outcome == (2, "conflict") or outcome == (1, "rolled_back") and f"COMPAT={ADVISED}" in str(answer), answer
-    if outcome[0] == 2:  # a callee passes the conflict of its own try on
-        same(call_joined(s, catch(failing_try(s))), (500, True))
-    return outcome[0] == 2
 
 
 def pay_beside_a_holder(s: Service, db: str, hook: str) -> None:
@@ -70,7 +61,6 @@ def pay_beside_a_holder(s: Service, db: str, hook: str) -> None:
     same(s.world.sql[db](f"SELECT n FROM items WHERE id = '{account}'"), [("90",)])
 
 
-@since("0.7")
 @needs("hooked_barriers")
 @also_direct
 def try_conflict_with_an_at_branch_is_repeated(s: Service) -> None:
@@ -80,8 +70,6 @@ def try_conflict_with_an_at_branch_is_repeated(s: Service) -> None:
 
 @case
 def try_conflict_is_marked_unless_the_work_may_remain(s: Service) -> None:
-    """An older caller reads only the status."""
-
     def call(op: str, statement: str, gid: str = "", **more: Any) -> tuple[int, object]:
         status, body = s.call("mysql", gid or unique(), op, note=unique(), sql={op: statement}, **more)
         return status, body.get("conflict")
@@ -97,15 +85,14 @@ def try_conflict_is_marked_unless_the_work_may_remain(s: Service) -> None:
         same(call("try", "DO 0", gid), (425, True))
 
 
-@since("0.7")
 @case
 def try_conflict_needs_the_participants_mark(s: Service) -> None:
-    of_0_6 = json.dumps({"error": "Internal", "message": "try failed with OperationalError"}).encode()
+    unmarked = json.dumps({"error": "Internal", "message": "try failed with OperationalError"}).encode()
     for status, body, attempts, error in (
         (500, MARKED, 2, "conflict"),
         (425, MARKED, 2, "conflict"),
         (409, MARKED, 1, "refused"),
-        (500, of_0_6, 1, "rolled_back"),
+        (500, unmarked, 1, "rolled_back"),
         (500, b'{"conflict": "true"}', 1, "rolled_back"),
         (502, b"<html>conflict</html>", 1, "rolled_back"),
     ):
@@ -114,9 +101,13 @@ def try_conflict_needs_the_participants_mark(s: Service) -> None:
     same(s.run(block(failing_try(s, 200), attempts=2))[1:], [json.loads(MARKED)])
 
 
-@since("0.7")
 @case
 def try_conflict_is_repeated_even_if_the_block_hides_it(s: Service) -> None:
     for rest, error in ([], "rolled_back"), ([FAIL], "application"):
         xids = s.run(block(catch(failing_try(s)), *rest, attempts=2), error=error)
         same([s.tc.outcome(xid) for xid in xids], ["Rollbacked"] * 2)
+
+
+@case
+def try_conflict_in_a_callee_reaches_its_caller(s: Service) -> None:
+    same(call_joined(s, catch(failing_try(s))), (500, True))

@@ -22,22 +22,10 @@ from urllib.parse import urlsplit
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
 from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, output, until  # noqa: E402
-from level import ADVISED, LEVEL_ENV, NATIVE, NEWEST, OFFSET, READS_WAIT, has_level, native_library, native_options  # noqa: E402
+from level import NATIVE, OFFSET, native_library, native_options  # noqa: E402
 
 # For the cases.
-__all__ = [
-    "ADVISED",
-    "LIMIT_S",
-    "NATIVE",
-    "NEWEST",
-    "OFFSET",
-    "READS_WAIT",
-    "fetch",
-    "has_level",
-    "native_library",
-    "native_options",
-    "output",
-]
+__all__ = ["LIMIT_S", "NATIVE", "OFFSET", "fetch", "native_library", "native_options", "output"]
 
 LONG = bool(os.environ.get("LONG"))
 SAMPLE = bool(os.environ.get("SAMPLE")) and not LONG
@@ -53,7 +41,7 @@ TABLES = [
 
 def command_for(script, build, *words, **variables):
     """The command that runs these cases again from the clone's root, with this run's settings."""
-    names = "LEVEL READS LONG NEWEST OLDEST BOOT SEED TESTS PROBES SERVERS_MARIADB SERVERS_POSTGRESQL".split()
+    names = "LONG NEWEST OLDEST BOOT SEED TESTS PROBES SERVERS_MARIADB SERVERS_POSTGRESQL".split()
     variables = {name: os.environ.get(name) for name in [*names, "CAPTURE_NATIVE"]} | variables
     settings = [f"{name}={shlex.quote(value)}" for name, value in variables.items() if value]
     return " ".join([*settings, shlex.join([os.path.relpath(script, ROOT), os.path.relpath(build, ROOT), *words])])
@@ -327,14 +315,14 @@ class World:
             self.proxies[db] = (
                 Process(
                     [
-                        self.build + "/proxy/treaty-proxy",
+                        self.build + "/bin/treaty",
+                        "proxy",
                         "--listen",
                         f"{db}://127.0.0.1:{port}",
                         "--database",
                         self.urls[db],
                         "--application",
                         "cases-" + db,
-                        "--strict",
                         "--coordinator",
                         f"tcp://127.0.0.1:{self.tc.agents}",
                     ],
@@ -380,10 +368,9 @@ class World:
 
     def service_env(self):
         return {
-            **LEVEL_ENV,
             "PORT": str(self.service_port),
             "PEERS": self.peer.url,
-            "TREATY_SERVER": self.tc.url,
+            "TREATY_COORDINATOR_URL": self.tc.url,
             "TREATY_TOKEN_FILE": self.folder + "/token",
             "TREATY_CA_FILE": self.folder + "/ca.pem",
             "TREATY_CERT": self.folder + "/both.pem",

@@ -3,8 +3,8 @@
 
 usage: run.py BUILD_DIR LANGUAGE [WORD…]
 
-Neither lists the other in TREATY_NO_RECEIPTS, and the C service has no TREATY_COMPAT. PostgreSQL has capture and
-a strict role. The package reaches MySQL through a strict proxy. Only the cases whose names have all words run, and
+Neither lists the other in TREATY_NO_RECEIPTS. PostgreSQL has capture and a service role.
+The package reaches MySQL through a strict proxy. Only the cases whose names have all words run, and
 `nginx` only if a word names it.
 """
 
@@ -22,7 +22,6 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).parents[1]))
-os.environ.pop("LEVEL", None)
 from cases import FAIL, block, catch, insert, outside, same, sql, unique  # noqa: E402
 from direct_world import Direct  # noqa: E402
 from receipt_cases import BAD_GATEWAY, call, lose, page, repeat, strip  # noqa: E402
@@ -302,7 +301,7 @@ def main(build, language, *words):
             program = out / ("service-wsgi" if language == "python" else "service")
             return Side(language, program, world.service_env() | peers)
         env = {name: world.service_env()[name] for name in ("POSTGRESQL_URL", "SQLITE_PATH")}
-        env |= {"MYSQL_PORT": str(mysql.port), "MYSQL_DATABASE": mysql.path[1:], "TREATY_COMPAT": ""}
+        env |= {"MYSQL_PORT": str(mysql.port), "MYSQL_DATABASE": mysql.path[1:]}
         env |= {"COORDINATOR": world.tc.address, "LOCK_WAIT_MS": "150"}
         return Side("c", f"{build}/tests/clients/c-service", env)
 

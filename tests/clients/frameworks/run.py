@@ -59,10 +59,10 @@ def shop_database(world, way):
     port = free_port()
     Process(
         [
-            world.build + "/proxy/treaty-proxy",
+            world.build + "/bin/treaty",
+            "proxy",
             "--listen",
             f"postgresql://127.0.0.1:{port}",
-            "--strict",
             "--application",
             db.name,
             "--database",

@@ -13,7 +13,7 @@ from unittest.mock import ANY
 import grpc
 from cases import same
 from direct_world import Direct
-from world import LIMIT_S, LONG, NEWEST, OFFSET, SAMPLE, Process, command_for, free_port, until
+from world import LIMIT_S, LONG, OFFSET, SAMPLE, Process, command_for, free_port, until
 
 KINDS = {"Unary": "unary_unary", "Upload": "stream_unary", "Download": "unary_stream", "Chat": "stream_stream"}
 FAIL = {"op": "fail"}
@@ -92,7 +92,7 @@ class Mock:
         methods["Unary"] = grpc.unary_unary_rpc_method_handler(
             lambda request, context: list(serve([request], context))[0]
         )
-        services = "Mock", "Mock2", "Old", "grpc.health.v1.Health"
+        services = "Mock", "Mock2", "Exempt", "grpc.health.v1.Health"
         handlers = [grpc.method_handlers_generic_handler(service, methods) for service in services]
         self.server = grpc.server(ThreadPoolExecutor(32), handlers)
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
@@ -111,17 +111,15 @@ def refuse(context):
 
 
 class Probe:
-    def __init__(self, db, mock, name, command, old=None):
-        """With `old`, which is the same program with TREATY_COMPAT=0.6, it has the newest level."""
-        self.old, compat = old, NEWEST if old else "0.6"
+    def __init__(self, db, mock, name, command):
         self.db, self.tc, self.mock, self.name, self.port = db, db.tc, mock, name, free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.process = Process(
             command,
-            f"{db.folder}/{name}-{compat}.log",
+            f"{db.folder}/{name}.log",
             db.service_env()
-            | {"PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop"), "TREATY_COMPAT": compat}
-            | {"SERVICE_CONFIG": SERVICE_CONFIG, "TREATY_NO_RECEIPTS": "Old,Mock2/Unary"},
+            | {"PORT": str(self.port), "JOIN": "/Join/", "DATABASE_URL": db.url("shop")}
+            | {"SERVICE_CONFIG": SERVICE_CONFIG, "TREATY_NO_RECEIPTS": "Exempt,Mock2/Unary"},
         ).start()
         self.channel = grpc.insecure_channel(self.address)
 
@@ -236,12 +234,11 @@ def the_status_waits_for_a_write(p, kind, fate):
 @case(KINDS)
 def only_an_error_after_a_conflict_is_marked(p, kind):
     row, rival = p.held_row()
-    after_another_write = ("INTERNAL", {"tx-conflict", "tx-conflict-row"}) if p.old else ("OK", set())
     for steps, code, keys in (
         ([add(row, 1)], "UNKNOWN", {"tx-conflict", "tx-conflict-row"}),
         ([catch(add(row, 1)), FAIL], "OUT_OF_RANGE", {"tx-conflict", "tx-conflict-row", "own"}),
         ([catch(add(row, 1))], "INTERNAL", {"tx-conflict", "tx-conflict-row"}),
-        ([catch(add(row, 1)), insert(next(numbers))], *after_another_write),
+        ([catch(add(row, 1)), insert(next(numbers))], "INTERNAL", {"tx-conflict", "tx-conflict-row"}),
         ([FAIL], "OUT_OF_RANGE", {"own"}),
     ):
         xid = p.tc.begin()
@@ -268,8 +265,8 @@ def a_caller_sends_only_its_own_xid(p, kind):
     )
     same([result.code for result in results], ["OK"] * 3)
     own, xids = ("own", "kept"), [("tx-xid", xid), ("tx_xid", xid)]
-    asks = [("tx-call", ANY)] if p.old else []
-    same(seen, [[own, *asks, ("tx-queue", xid), *xids], [own, *asks, *xids], [own]])
+    asks = ("tx-call", ANY)
+    same(seen, [[own, asks, ("tx-queue", xid), *xids], [own, asks, *xids], [own]])
 
 
 @case(["succeeds", "fails", "hangs"])
@@ -340,9 +337,7 @@ def a_status_waits_for_the_handlers_own_block(p):
     same((p.transact(early, add(row, 1), xids=xids), len(xids)), (False, 1))
     p.end(rival, "rollback")
     result = p.ask("Public", "Unary", [block(p.mock.noting_xid(xids), add(row, 1), {"op": "decline"})])
-    outcome = ("Rollbacked", 0) if p.old else ("Committed", 1)
-    same((result.code, p.tc.outcome(xids[-1]), p.value(row)), ("OUT_OF_RANGE", *outcome))
-    same("onError() rolls its block back" in p.process.log_text(), not p.old)
+    same((result.code, p.tc.outcome(xids[-1]), p.value(row)), ("OUT_OF_RANGE", "Rollbacked", 0))
 
 
 @case(KINDS, cases=PAIR_CASES)
@@ -381,10 +376,7 @@ def run_probe(p, callees, cases, pair_cases, words):
     results = []
     own = [(a_handler_may_commit_after_its_answer, ()), (a_status_waits_for_the_handlers_own_block, ())]
     for function, arguments in cases + pairs + own * (p.name == "java"):
-        name, began = (
-            " ".join(map(str, (f"{p}:" if p.old else f"{p} at 0.6:", function.__name__, *arguments))),
-            time.monotonic(),
-        )
+        name, began = " ".join(map(str, (f"{p}:", function.__name__, *arguments))), time.monotonic()
         if all(word in name for word in words):
             try:
                 function(p, *arguments)
@@ -411,18 +403,13 @@ def run(world, commands, receipts, words):
     db, mock = Direct(world), Mock()
     db.install()
     probes = [Probe(db, mock, name, command) for name, command in commands.items() if LONG or name != "mixed"]
-    runs = []
-    newer = [Probe(db, mock, p.name, commands[p.name], p) for p in probes]
-    for p in probes + newer:
+    for p in probes:
         p.process.listening(p.port)
-    for group, *cases in (
-        (newer, CASES + receipts.CASES, PAIR_CASES + receipts.PAIR_CASES),
-        (probes, CASES if LONG else [], PAIR_CASES),
-    ):
-        with ThreadPoolExecutor(len(group)) as pool:
-            for i, p in enumerate(group):
-                callees = group if LONG else [group[(i - 2) % len(group)]]
-                runs.append(pool.submit(run_probe, p, callees, *(share_of(each, i) for each in cases), words))
+    runs, cases = [], (CASES + receipts.CASES, PAIR_CASES + receipts.PAIR_CASES)
+    with ThreadPoolExecutor(len(probes)) as pool:
+        for i, p in enumerate(probes):
+            callees = probes if LONG else [probes[(i - 2) % len(probes)]]
+            runs.append(pool.submit(run_probe, p, callees, *(share_of(each, i) for each in cases), words))
     results = [result for one in runs for result in one.result()]
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

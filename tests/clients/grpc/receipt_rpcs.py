@@ -1,4 +1,4 @@
-"""The gRPC cases for receipts and lost contexts. Their probes have the newest level, and `p.old` has 0.6."""
+"""The gRPC cases for receipts and lost contexts."""
 
 import re
 
@@ -49,7 +49,7 @@ def without_receipt(context):
 def receipts_carry_a_key_that_the_commit_needs(p, kind):
     for presents in True, False:
         xid, row = p.tc.begin(), next(numbers)
-        code, keys = ask(p.old, "Join", kind, xid, insert(row), add(row, 1))
+        code, keys = ask(p, "Join", kind, xid, insert(row), add(row, 1))
         same((code, len(keys or [])), ("OK", 1))
         same((commits(p, xid, presents and keys), p.value(row)), (presents, 1 if presents else None))
 
@@ -70,21 +70,19 @@ def receipts_of_a_method_that_does_not_join_admit_no_write(p, kind):
     for step in add(row, 1), catch(add(row, 1)), block(add(row, 1)):
         same((ask(p, "Public", kind, xid, step)[1], p.value(row)), (None, 0))
     same((ask(p, "Public", kind, xid, outside(add(row, 1))), p.value(row)), (("OK", []), 1))
-    same((ask(p.old, "Public", kind, xid, add(row, 1)), p.value(row)), (("OK", None), 2))
 
 
 @case(["Unary", "Download"], cases=CASES)
 def marks_report_a_refused_read_and_a_participants_write(p, kind):
     row, of_block, of_participant = new_row(p), ("tx-xid", p.tc.begin()), ("tx-read-only", TOKEN)
-    for callee, origin, step, mark in (
-        (p, of_block, READ, "tx-refused"),
-        (p, of_block, catch(READ), "tx-refused"),
-        (p.old, of_block, READ, "tx-receipt"),
-        (p.old, of_participant, READ, "tx-receipt"),
-        (p.old, of_participant, add(row, 1), "tx-refused"),
-        (p, of_participant, catch(call(p.address, "/May/Unary", requests_of("Unary", [add(row, 1)]))), "tx-refused"),
+    for origin, step, mark in (
+        (of_block, READ, "tx-refused"),
+        (of_block, catch(READ), "tx-refused"),
+        (of_participant, READ, "tx-receipt"),
+        (of_participant, add(row, 1), "tx-refused"),
+        (of_participant, catch(call(p.address, "/May/Unary", requests_of("Unary", [add(row, 1)]))), "tx-refused"),
     ):
-        trailers = callee.ask("Public", kind, [step], [origin, ("tx-call", TOKEN)]).trailers
+        trailers = p.ask("Public", kind, [step], [origin, ("tx-call", TOKEN)]).trailers
         same((step, {key: value for key, value in trailers.items() if key[:3] == "tx-"}), (step, {mark: TOKEN}))
     same(p.value(row), 0)
 
@@ -117,7 +115,7 @@ def receipts_are_not_asked_of_listed_methods_or_health_checks(p):
         asked.append("tx-call" in dict(context.invocation_metadata()))
         without_receipt(context)
 
-    for service, kind in ("Old", "Chat"), ("Mock2", "Unary"), ("grpc.health.v1.Health", "Unary"):
+    for service, kind in ("Exempt", "Chat"), ("Mock2", "Unary"), ("grpc.health.v1.Health", "Unary"):
         assert p.transact(p.mock.step(note, kind, service)), service
     assert not p.transact(p.mock.step(note, "Chat", "Mock2"))
     same(asked, [False, False, False, True])
@@ -128,14 +126,14 @@ def receipts_rules_refuse_a_call_that_has_lost_its_context(p, kind):
     xids = []
     step = p.mock.step(lambda context: xids.append(dict(context.invocation_metadata()).get("tx-xid")), kind)
     same((p.transact(unbound(step)), xids), (False, []))
-    same((p.transact(unbound(outside(step))), p.old.transact(unbound(step)), xids), (True, True, [None, None]))
+    same((p.transact(unbound(outside(step))), xids), (True, [None]))
     assert p.transact(unbound(p.mock.step(without_receipt, kind, "grpc.health.v1.Health")))
 
 
 @case(KINDS, cases=PAIR_CASES)
 def receipts_let_right_programs_commit_with(p, callee, kind):
     row = new_row(p)
-    pay = callee.step(kind, p.old.step(kind, add(row, 1)), add(row, 10))
+    pay = callee.step(kind, p.step(kind, add(row, 1)), add(row, 10))
     read = call(callee.address, "/Public/" + kind, requests_of(kind, [outside(READ)]))
     assert p.transact(catch(callee.step("Unary", decline(row), FAIL)), pay, pay, read)
     same(p.value(row), 22)

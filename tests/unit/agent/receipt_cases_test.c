@@ -200,7 +200,6 @@ static void run_case(const char *kind, cJSON *inputs)
 	treaty_options_init(&o, sizeof o);
 	o.address = fake.address;
 	o.application = "shop";
-	assert_int_equal(setenv("TREATY_COMPAT", get(inputs, "compat"), 1), 0);
 	assert_int_equal(
 		setenv("TREATY_NO_RECEIPTS", get(inputs, "no_receipts"), 1), 0);
 	assert_int_equal(treaty_open(&t, &o), OK);

@@ -1,0 +1,90 @@
+"""What a service needs from its environment and its database."""
+
+import json
+from unittest.mock import ANY
+
+from cases import Service, adapter_case, block, case, insert, runs_in, same, sql, unique
+from escape_cases import in_block, is_refusal, publish
+from queue_cases import process_with, service_with
+from world import LIMIT_S
+
+REFUSAL = (
+    "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
+    " follow the upgrade steps in the changelog, and unset it"
+)
+
+
+def check_is_safe(s: Service) -> None:
+    """A block reaches the coordinator, needs a receipt, and refuses work that would escape."""
+    (xid,) = s.run(block())
+    same(s.tc.outcome(xid), "Committed")
+    error = in_block(s, {"do": "call", "url": s.world.peer.on(lambda _: (200, {}, b"{}")), "body": {}})
+    assert error and "without a receipt" in error["text"], error
+    assert is_refusal(in_block(s, publish(s, unique())))
+
+
+@adapter_case
+def setup_with_a_low_or_unknown_treaty_compat_stops_the_service(s: Service) -> None:
+    for value in "0.8", "0.99":
+        process = process_with(s, "refused", {"TREATY_COMPAT": value}).start()
+        try:
+            assert process.process.wait(LIMIT_S) != 0, value
+        finally:
+            process.kill()
+        assert REFUSAL in process.log_text(), process.tail()
+
+
+@case
+def setup_passes_with_treaty_compat_0_9_or_empty(s: Service) -> None:
+    for value in " 0.9 ", "":
+        with service_with(s, "passed", {"TREATY_COMPAT": value}) as service:
+            check_is_safe(service)
+
+
+@case
+def setup_with_treaty_server_alone_is_safe(s: Service) -> None:
+    env = {"TREATY_SERVER": s.tc.url, "TREATY_COORDINATOR_URL": None, "TREATY_COMPAT": None}
+    with service_with(s, "server", env) as service:
+        check_is_safe(service)
+
+
+@case
+def setup_prefers_treaty_coordinator_url_to_treaty_server(s: Service) -> None:
+    with service_with(s, "both", {"TREATY_SERVER": s.world.nowhere}) as service:
+        check_is_safe(service)
+        assert "TREATY_SERVER" not in service.process.log_text(), service.process.tail()
+
+
+@case
+def setup_prefers_an_option_to_both_variables(s: Service) -> None:
+    env: dict[str, str | None] = dict.fromkeys(["TREATY_SERVER", "TREATY_COORDINATOR_URL"], s.world.nowhere)
+    options = {"coordinator_url": [s.tc.url]}
+    if s.language == "java":
+        env["SPRING_APPLICATION_JSON"], options = json.dumps({"treaty.coordinator-url": s.tc.url}), {}
+    with service_with(s, "option", env) as service:
+        (xid,) = service.run(block(), **options)
+    same(s.tc.outcome(xid), "Committed")
+
+
+@runs_in("direct")
+def setup_with_functions_below_version_5_is_refused_until_the_install(s: Service) -> None:
+    def set_version(number: int | str) -> None:
+        s.world.admin(
+            f"CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT {number}'"
+        )
+
+    p, ((version,),) = unique(), s.world.admin("SELECT treaty_at.version()")
+    writes = [sql(hook, local, insert(p + hook + local)) for hook in s.info["hooks"] for local in ("auto", "commit")]
+    set_version(4)
+    try:
+        with service_with(s, "version", {}) as service:
+            for write in writes:
+                service.run(block(write), error=ANY)
+                assert service.error and "treaty at install" in service.error["text"], (write, service.error)
+            same(s.world.admin(f"SELECT id FROM items WHERE id LIKE '{p}%'"), [])
+            set_version(version)
+            for write in writes:
+                service.run(block(write))
+    finally:
+        set_version(version)
+    same(len(s.world.admin(f"SELECT id FROM items WHERE id LIKE '{p}%'")), len(writes))

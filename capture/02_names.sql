@@ -9,7 +9,7 @@
 --   treaty.large_images  in a rollback, where the large images are stored (map_large_images())
 --   treaty.ended_renames  the renames that had no stale writer at the join (note_ended_renames())
 --   treaty.voided_floor  'true' once a restore has done that (on_restored_change())
---   treaty.default_reads  'wait' if the list of service roles says so (waits_by_default())
+--   treaty.default_reads  'wait' if the join has found that waits_by_default()
 
 -- Each function below is the first key of an advisory lock; pg_locks shows it as `classid`.
 -- Unless its comment says otherwise, the second key is hashtext() of an xid.
@@ -73,7 +73,7 @@ CREATE OR REPLACE FUNCTION treaty_at.branch_state() RETURNS text LANGUAGE sql ST
   SELECT coalesce(pg_catalog.current_setting('treaty.branch', true), '')
 $$;
 
--- The session's treaty.reads, or else the value that its join has taken from the service roles.
+-- The session's treaty.reads, or else the value that its join has taken from waits_by_default().
 -- The join leaves treaty.reads alone, so that a RESET of it returns to that value.
 CREATE OR REPLACE FUNCTION treaty_at.reads_setting() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(pg_catalog.current_setting('treaty.reads', true), ''),

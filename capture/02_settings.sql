@@ -28,7 +28,7 @@ CREATE OR REPLACE FUNCTION treaty_at.stored_format() RETURNS text LANGUAGE sql S
 $$;
 
 -- The version of these functions. Every agent of the stored format works with every version.
-CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 5';
+CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql STABLE AS 'SELECT 6';
 
 -- The parser serves the database in the modes 'off' and 'starting', and capture in 'on' and
 -- 'stopping'. A switch that was interrupted ends by itself.
@@ -40,11 +40,6 @@ $$;
 
 CREATE OR REPLACE FUNCTION treaty_at.is_in_use() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT treaty_at.settings() ->> 'mode' IN ('on', 'stopping')
-$$;
-
--- Whether an install has run with --service-role, or with a TREATY_COMPAT from 0.6 on.
-CREATE OR REPLACE FUNCTION treaty_at.has_compat_0_6() RETURNS boolean LANGUAGE sql STABLE AS $$
-  SELECT coalesce(treaty_at.settings() ->> 'compat' = '0.6', false)
 $$;
 
 -- Whether capture itself gives this login the settings of a service role; see 15_service_roles.sql.

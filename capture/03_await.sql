@@ -23,7 +23,7 @@ $$;
 
 -- The holder's lock `need`, and since when it has it. If the caller knows only the table, one of
 -- the holder's rows there stands for it. base/wire/row_name.h has the format of the name.
--- At level 0.9 the name says if the holder has inserted the row, which is then no hot row.
+-- For a client of kind 2, the name says if the holder has inserted the row, which is then no hot row.
 CREATE OR REPLACE FUNCTION treaty_at.held_row(holder text, rel regclass, need bigint, OUT name text,
                                               OUT since timestamptz)
 LANGUAGE plpgsql STABLE AS $$
@@ -102,8 +102,8 @@ END $$;
 -- connection. It waits only for a holder that has had the row for under 100 ms, so a slow holder
 -- dismisses all such waiters at once.
 --
--- A job outside global transactions may have no retry. So with compat 0.6, its write by default
--- outlasts the holder's default timeout and an agent's restart, unless the holder is hung.
+-- A job outside global transactions may have no retry. So its write by default outlasts the
+-- holder's default timeout and an agent's restart, unless the holder is hung.
 CREATE OR REPLACE FUNCTION treaty_at.await_row(me text, holder text, rel regclass, need bigint)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
@@ -120,8 +120,7 @@ DECLARE
   -- Time in the queue for the row counts, or each waiter would add its own wait to the next one's.
   deadline timestamptz := greatest(statement_timestamp() + lock_wait,
                                    started + least(lock_wait, cycle_wait));
-  job_deadline timestamptz := CASE
-    WHEN is_job AND chosen_wait IS NULL AND treaty_at.has_compat_0_6()
+  job_deadline timestamptz := CASE WHEN is_job AND chosen_wait IS NULL
     THEN statement_timestamp() + interval '2min' END;
   queues boolean := me <> '' AND current_setting('treaty.queue', true) IS NOT DISTINCT FROM 'on';
   row_name text;
@@ -199,8 +198,7 @@ BEGIN
   END IF;
 
   IF me <> '' AND NOT queues AND (may_be_cycle OR clock_timestamp() > deadline) THEN
-    advice := concat('; retry queues for a hot row without holding a connection',
-                     ', under ' || (treaty_at.settings() ->> 'compat_hint'));
+    advice := '; retry queues for a hot row without holding a connection';
   ELSIF is_job AND clock_timestamp() > greatest(deadline, job_deadline) THEN
     advice := '; a worker that does not repeat its jobs needs a longer treaty.lock_wait';
   ELSIF is_job THEN

@@ -13,7 +13,7 @@ BEGIN
 END $$;
 
 -- The client sets treaty.deadlocks before it joins. With 'basic' it reports a victim's cancel as a
--- conflict. With 'full' it also has level 0.9. A client before 0.9.0 sets nothing.
+-- conflict. With 'full' it also relies on the detector. A client in plain SQL sets nothing.
 CREATE OR REPLACE FUNCTION treaty_at.client_kind() RETURNS int LANGUAGE sql STABLE AS $$
   SELECT CASE pg_catalog.current_setting('treaty.deadlocks', true)
            WHEN 'basic' THEN 1 WHEN 'full' THEN 2 ELSE 0 END

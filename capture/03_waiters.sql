@@ -85,7 +85,7 @@ CREATE OR REPLACE FUNCTION treaty_at.wait_counts(known_mark bigint, OUT waits bi
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   PERFORM treaty_at.require_phase_two();
-  PERFORM treaty_at.end_renames(); -- sooner than publish(), which is all that an older agent calls
+  PERFORM treaty_at.end_renames(); -- sooner than publish() would
   waits := coalesce(pg_sequence_last_value('treaty_at.waits'), 0);
   conflicts := coalesce(pg_sequence_last_value('treaty_at.conflicts'), 0);
   mark := coalesce(pg_sequence_last_value('treaty_at.last_blocker'), 0);
@@ -133,12 +133,3 @@ BEGIN
     FROM treaty_at.change c WHERE c.lock = w.need AND c.xid = w.xid LIMIT 1) held ON true
   ORDER BY w.pid, w.xid;
 END $$;
-
--- For agents of 0.6.
-CREATE OR REPLACE FUNCTION treaty_at.waiters()
-RETURNS TABLE (holder text, local_xact text, pid int, user_name text, application text,
-               table_name text, is_global boolean)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT w.holder, w.local_xact, w.pid, w.user_name, w.application, w.table_name, w.is_global
-  FROM treaty_at.row_waiters() w
-$$;

@@ -116,9 +116,7 @@ BEGIN
     ELSIF treaty_at.settings() -> 'service_roles' ? session_user::text THEN
       PERFORM treaty_at.refuse_old_session(xid);
     END IF;
-    IF treaty_at.has_compat_0_6() THEN
-      ignored := treaty_at.note_ended_renames();
-    END IF;
+    ignored := treaty_at.note_ended_renames();
     ignored := pg_catalog.pg_advisory_xact_lock_shared(treaty_at.join_lock(),
                                                        pg_catalog.hashtext(xid));
     -- For joined_sessions(). NULL takes no lock.

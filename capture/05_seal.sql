@@ -208,11 +208,9 @@ BEGIN
   IF n_rows > rows_max OR n_bytes > 2048 OR treaty_at.settings() ->> 'mode' <> 'on' THEN
     PERFORM treaty_at.check_branch(me, n_rows, rows_max, n_bytes);
   END IF;
-  IF treaty_at.has_compat_0_6() THEN
-    FOREACH rel IN ARRAY tables LOOP
-      ignored := treaty_at.check_renames(me, rel);
-    END LOOP;
-  END IF;
+  FOREACH rel IN ARRAY tables LOOP
+    ignored := treaty_at.check_renames(me, rel);
+  END LOOP;
   INSERT INTO treaty_at.branch (xid, local_xact, image_bytes, sealed, tables)
   VALUES (me, pg_current_xact_id(), n_bytes, sealed, tables);
 

@@ -140,10 +140,9 @@ END $$;
 -- A new rule needs no lock of ours. The server's own lock has kept writers out, or else its
 -- validation has seen every row but those of the present holders.
 --
--- A rename takes no lock on the tables that spell the name, so they are locked here, as they are if
--- the old facts are unknown. That includes writers outside global transactions: one that is under
--- way would keep looking for locks under the old name, and miss those taken after the rename.
--- With compat 0.6, 08_renames.sql replaces that lock.
+-- A rename takes no lock on the tables that spell the name, so 08_renames.sql keeps their branches
+-- out. If the facts are unknown, the table is locked, also against writers outside global
+-- transactions: one that is under way would go on with the old trigger, and could miss later locks.
 CREATE OR REPLACE FUNCTION treaty_at.guard_change(rel regclass, old text[], new text[])
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -151,10 +150,10 @@ DECLARE
                         AND treaty_at.has_extra('name', old, new);
   indexed name[];
 BEGIN
-  IF is_renamed AND treaty_at.has_compat_0_6() THEN
+  IF is_renamed THEN
     PERFORM treaty_at.begin_rename(rel);
     PERFORM treaty_at.guard_table(rel);
-  ELSIF old IS NULL OR new IS NULL OR is_renamed THEN
+  ELSIF old IS NULL OR new IS NULL THEN
     EXECUTE format('LOCK TABLE ONLY %s IN SHARE ROW EXCLUSIVE MODE', rel);
     PERFORM treaty_at.guard_table(rel);
   ELSIF treaty_at.has_extra('rule', new, old) THEN

@@ -1,4 +1,4 @@
--- With compat 0.6, a rename pauses only the global writes to its tables, and no other writer.
+-- A rename pauses only the global writes to its tables, and no other writer.
 --
 -- Locks and images spell names. A local transaction that is writing a table when the rename commits
 -- is stale: it may go on with the old trigger, and so take and look for the old locks. That is

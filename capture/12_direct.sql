@@ -223,11 +223,11 @@ BEGIN
     RAISE 'refused: this write to % has no xid, and treaty.strict is on,'
       ' so its code may have lost its context; run it in a block, on a connection with the hook,'
       ' or mark it as outside (with a hook: outside or TREATY_OUTSIDE=yes;'
-      ' with libtreaty 0.9: treaty_outside() and a wrapped call;'
+      ' with libtreaty: treaty_outside() and a wrapped call;'
       ' otherwise, in a transaction: SET LOCAL treaty.strict = off)%',
       rel, CASE WHEN setting IS NULL THEN format(
-        '. %I is strict as a service role, so a client that has marked this write must reconnect,'
-        ' and one before 0.9.0 needs more: %s', session_user, treaty_at.old_client_remedy()) ELSE '' END
+        '. %I is strict as a service role, so a client that has marked this write must reconnect',
+        session_user) ELSE '' END
       USING ERRCODE = 'feature_not_supported';
   END IF;
   PERFORM set_config('treaty.strict', 'off', true);

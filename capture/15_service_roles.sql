@@ -53,26 +53,11 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
                  NOT treaty_at.is_enforced(login))
 $$;
 
--- Whether the login is a member of a service role, also through other roles. pg_has_role() of the
--- login itself would be true for every superuser.
-CREATE OR REPLACE FUNCTION treaty_at.is_service_member() RETURNS boolean
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-  RETURN EXISTS (
-    SELECT FROM pg_auth_members m, jsonb_object_keys(treaty_at.settings() -> 'service_roles') service
-    WHERE m.member = to_regrole(quote_ident(session_user))
-      AND pg_has_role(m.roleid, to_regrole(quote_ident(service)), 'MEMBER'));
-END $$;
-
--- Whether the session's reads wait while it has no treaty.reads. A client at level 0.9 `inherits`
--- that from the login's groups, and sets treaty.inherits before it joins.
+-- Whether the session's reads wait while it has no treaty.reads. A client that can probe `inherits`
+-- the database's choice, and sets treaty.inherits before it joins. A client in plain SQL does not.
 CREATE OR REPLACE FUNCTION treaty_at.waits_by_default(inherits boolean) RETURNS boolean
 LANGUAGE sql STABLE AS $$
-  SELECT CASE
-    WHEN NOT (treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles') THEN false
-    WHEN treaty_at.settings() -> 'service_roles' ? session_user::text THEN treaty_at.is_enforced()
-    WHEN inherits THEN treaty_at.is_service_member()
-    ELSE false END
+  SELECT treaty_at.keeps_former_rows() AND (inherits IS TRUE OR treaty_at.is_enforced())
 $$;
 
 -- The role's sessions from before its settings, and those whose start the caller may not see.
@@ -139,8 +124,8 @@ BEGIN
     RAISE WARNING 'this admin lacks a right; ask a superuser to run: %', s.statement;
   END LOOP;
   IF treaty_at.is_enforced(login) THEN
-    RAISE NOTICE 'every session of % is strict from now on, and its reads wait; restart its services,'
-      ' which need a package or libtreaty of 0.9.0 or later', quote_ident(login);
+    RAISE NOTICE 'every session of % is strict from now on, and its reads wait; restart its services',
+      quote_ident(login);
   ELSIF has_table_privilege('pg_stat_activity', 'SELECT') THEN
     detail := treaty_at.old_sessions(login, pg_backend_pid());
   END IF;
@@ -172,7 +157,8 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
   WHERE r.value -> 'replaced' ? s.setting AND s.stored = s.wanted
 $$;
 
--- For a join of a service role without treaty.reads, whose reads would silently not wait.
+-- For a join of a service role with neither treaty.reads nor treaty.inherits, whose reads would
+-- silently not wait.
 CREATE OR REPLACE FUNCTION treaty_at.refuse_old_session(me text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -185,22 +171,15 @@ BEGIN
   END IF;
 END $$;
 
--- A client before 0.9.0 looks only at the two settings. Neither way to make them needs a right.
-CREATE OR REPLACE FUNCTION treaty_at.old_client_remedy() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-  SELECT 'upgrade it, or add options=-c%20treaty.strict%3Don%20-c%20treaty.reads%3Dwait to its URL;'
-    ' behind PgBouncer, instead give the database'
-    ' connect_query=''SET treaty.strict = on; SET treaty.reads = wait'''
-$$;
-
 -- For a join whose reads wait by default, from a client that has not promised the probes.
 CREATE OR REPLACE FUNCTION treaty_at.refuse_unaware_client() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF treaty_at.client_kind() = 0 THEN
-    RAISE 'refused: a session of % lacks treaty.reads, although % is a service role, and a client'
-      ' before 0.9.0 needs that setting; %', treaty_at.current_xid(), quote_ident(session_user),
-      treaty_at.old_client_remedy() USING ERRCODE = 'feature_not_supported';
+    RAISE 'refused: the reads of % must wait, because % is a service role, but this client does not'
+      ' wait; use a package, libtreaty or treaty-proxy, or SET LOCAL treaty.reads = ''undecided''',
+      treaty_at.current_xid(), quote_ident(session_user) USING ERRCODE = 'feature_not_supported';
   END IF;
-  RAISE 'refused: the reads of % must wait, because % has become a service role or a member of one'
-    ' since its client connected; try again', treaty_at.current_xid(), quote_ident(session_user)
+  RAISE 'refused: the reads of % must wait, because "treaty at install" has turned that on since its'
+    ' client connected; try again', treaty_at.current_xid()
     USING ERRCODE = 'feature_not_supported';
 END $$;

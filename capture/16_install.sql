@@ -175,13 +175,15 @@ BEGIN
                  WHERE tgrelid = 'treaty_at.recheck'::regclass AND tgenabled = 'A') THEN
     ALTER TABLE treaty_at.recheck ENABLE ALWAYS TRIGGER recheck;
   END IF;
-  -- As make_private() does, but in one statement for each owner.
+  -- As make_private() does, but in one statement for each owner. Two functions that only an older
+  -- script defines keep their privileges, because a join that runs during the upgrade calls them.
   FOR item IN
     SELECT string_agg(DISTINCT p.oid::regprocedure::text, ', ') AS routines,
            string_agg(DISTINCT ', ' || grantee, '') AS roles
     FROM pg_proc p LEFT JOIN treaty_at.grantees(p.proacl, p.proowner) grantee ON true
     WHERE p.pronamespace = 'treaty_at'::regnamespace
       AND (p.proname !~ '^(capture|run_as)_' OR p.proacl IS NULL)
+      AND p.proname NOT IN ('has_compat_0_6', 'is_service_member')
     GROUP BY p.proowner
   LOOP
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC%s', item.routines, item.roles);
@@ -196,8 +198,8 @@ BEGIN
     treaty_at.join, treaty_at.enter, treaty_at.join_lock, treaty_at.check_pause, treaty_at.image,
     treaty_at.has_written, treaty_at.check_locked_tables,
     treaty_at.number_of, treaty_at.number_lock, treaty_at.left_lock, treaty_at.client_kind,
-    treaty_at.has_compat_0_6, treaty_at.note_ended_renames, treaty_at.refuse_old_session,
-    treaty_at.is_enforced, treaty_at.waits_by_default, treaty_at.is_service_member,
+    treaty_at.note_ended_renames, treaty_at.refuse_old_session,
+    treaty_at.is_enforced, treaty_at.waits_by_default,
     treaty_at.reads_setting, treaty_at.keeps_former_rows,
     treaty_at.seal, treaty_at.seal_now, treaty_at.seal_wrapped, treaty_at.close_branch,
     -- Locking reads.
@@ -232,7 +234,7 @@ BEGIN
     treaty_at.release, treaty_at.release_many, treaty_at.undo, treaty_at.updates_of,
     treaty_at.overrule, treaty_at.witness, treaty_at.mark_hung, treaty_at.images, treaty_at.in_full,
     treaty_at.publish, treaty_at.pause, treaty_at.drain_blockers,
-    treaty_at.wait_counts, treaty_at.waiters, treaty_at.row_waiters,
+    treaty_at.wait_counts, treaty_at.row_waiters,
     treaty_at.joined_sessions, treaty_at.end_wait
   TO PUBLIC;
 

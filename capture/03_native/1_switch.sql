@@ -115,8 +115,6 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
     CASE WHEN s ->> 'native' IS NOT NULL AND treaty_at.stored_format() = '1' THEN 'native' END,
     CASE WHEN s ->> 'mode' = 'on' AND s ->> 'drains' IS NULL THEN 'steady' END,
     CASE WHEN s ->> 'wait_reads' = 'true' THEN 'waits' END,
-    CASE WHEN treaty_at.has_compat_0_6() THEN 'renames' END,
-    CASE WHEN s ? 'service_roles' THEN 'roles' END,
     CASE WHEN s -> 'service_roles' ? session_user::text THEN 'service' END,
     CASE WHEN treaty_at.is_enforced() THEN 'enforced' END, '')
   FROM treaty_at.settings() s

@@ -1,5 +1,5 @@
 -- Keeps the rows that a running statement may have seen, and that are gone when its probe looks.
--- The two tables exist only after an install with --wait-reads.
+-- A database that has only had installs with --no-wait-reads lacks the two tables.
 
 CREATE OR REPLACE FUNCTION treaty_at.keeps_former_rows() RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT coalesce(treaty_at.settings() ->> 'wait_reads' = 'true', false)
@@ -79,7 +79,7 @@ $$;
 
 -- The row trigger calls this for each UPDATE and DELETE, also outside global transactions. A large
 -- row and a bulk write leave only a mark, which widens the joins that run at that moment.
--- While the parser serves the database, no read probes, and older agents would refuse this write.
+-- While the parser serves the database, no read probes.
 CREATE OR REPLACE FUNCTION treaty_at.keep_former(rel regclass, old_row record) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN

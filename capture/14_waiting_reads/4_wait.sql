@@ -26,8 +26,8 @@ BEGIN
       THEN 'which this database is not set up for; run "treaty at install --wait-reads"'
     WHEN pg_is_in_recovery() THEN 'which a standby cannot do; read on the primary'
     WHEN current_setting('treaty.probes', true) IS DISTINCT FROM 'on'
-      THEN 'but this client does not wait; use a package, libtreaty or treaty-proxy of 0.7.0 or'
-           ' later, and give the setting to the role before the client connects' END;
+      THEN 'but this client does not wait; use a package, libtreaty or treaty-proxy,'
+           ' and give the setting to the role before the client connects' END;
   IF obstacle IS NOT NULL AND coalesce(current_setting('treaty.reads', true), '') = ''
     AND treaty_at.keeps_former_rows() AND NOT pg_is_in_recovery() THEN
     PERFORM treaty_at.refuse_unaware_client();

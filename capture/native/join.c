@@ -45,13 +45,9 @@ void branch_init(void)
 
 bool branch_may_meet_rename(Snapshot snapshot)
 {
-	Relation renaming;
-	bool may_meet;
+	Relation renaming = store_open(STORE_RENAMING, AccessShareLock);
+	bool may_meet = !renaming || store_first_row(renaming, snapshot);
 
-	if (!session_facts()->lists_renames)
-		return false;
-	renaming = store_open(STORE_RENAMING, AccessShareLock);
-	may_meet = !renaming || store_first_row(renaming, snapshot);
 	store_close(renaming);
 	return may_meet;
 }
@@ -99,13 +95,11 @@ static bool start_hook(const char *xid)
 	return true;
 }
 
-/* False where enter() would ask for the login's groups, or refuse the session. */
+/* The twin of waits_by_default(). False where enter() would refuse the session. */
 static bool settle_reads(const struct facts *f)
 {
-	if (f->keeps_former_rows && f->has_service_roles) {
-		if (!f->is_service_role && setting_is("treaty.inherits", "on"))
-			return false;
-		if (f->is_service_role && f->is_enforced)
+	if (f->keeps_former_rows) {
+		if (f->is_enforced || setting_is("treaty.inherits", "on"))
 			setting_set_local("treaty.default_reads", "wait");
 		if (f->is_service_role && !*setting_reads())
 			return false;

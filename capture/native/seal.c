@@ -303,8 +303,6 @@ static bool excludes_renames(const struct seal *seal)
 	Snapshot snapshot;
 	bool may_meet;
 
-	if (!session_facts()->lists_renames)
-		return true;
 	for (int i = 0; i < list_length(seal->tables); i++)
 		if (!try_lock_shared(RENAME_LOCK,
 				     (int32)list_nth_oid(seal->tables, i)))

@@ -183,8 +183,6 @@ const struct facts *session_facts(void)
 		      strstr(words, " native ");
 	f.is_steady = strstr(words, " steady ") != NULL;
 	f.keeps_former_rows = strstr(words, " waits ") != NULL;
-	f.lists_renames = strstr(words, " renames ") != NULL;
-	f.has_service_roles = strstr(words, " roles ") != NULL;
 	f.is_service_role = strstr(words, " service ") != NULL;
 	f.is_enforced = strstr(words, " enforced ") != NULL;
 	id += strspn(id, " ");

@@ -11,7 +11,7 @@
 #pragma GCC visibility push(hidden)
 
 /* The treaty_at.version() whose functions this library imitates. */
-#define NATIVE_VERSION 5
+#define NATIVE_VERSION 6
 
 /* The result of treaty_at.native_facts(). All are false in a database without it. */
 struct facts {
@@ -19,8 +19,6 @@ struct facts {
 	bool is_native; /* the option is on, and the versions match */
 	bool is_steady; /* capture is on, without a drain or a switch */
 	bool keeps_former_rows;
-	bool lists_renames; /* has_compat_0_6() */
-	bool has_service_roles;
 	bool is_service_role, is_enforced; /* the session's login */
 	char id[64];
 };

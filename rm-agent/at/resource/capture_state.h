@@ -16,7 +16,7 @@
 #define CAPTURE_POLL_MS 1000
 
 /* Versions of the database's functions: this release's, and the first with a feature. */
-#define CAPTURE_VERSION             5
+#define CAPTURE_VERSION             6
 #define CAPTURE_VERSION_DETECTOR    5
 #define CAPTURE_VERSION_DRAIN       2
 #define CAPTURE_VERSION_ENFORCES    5

@@ -101,8 +101,6 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	buf_put(sql, (struct bytes){ script, sizeof script });
 	put_list(sql, "exclude", o->exclude);
 	put_list(sql, "version_columns", o->version_columns);
-	buf_put_text(sql,
-		     "SELECT treaty_at.configure('{\"compat\": \"0.6\"}');\n");
 	put_role_calls(sql, "require_login_role", o->service_roles);
 	for (const char *const *role = o->grant; role && *role; role++) {
 		buf_put_text(
@@ -113,15 +111,18 @@ static void put_schema(struct buf *sql, const struct install_options *o)
 	}
 }
 
-/* Without either option, an installation keeps its choice. */
+/* Reads wait, unless this or an earlier install has had --no-wait-reads. Only that stores false. */
 static const char *wait_reads_sql(const struct install_options *o)
 {
-	return o->wait_reads      ? "SELECT treaty_at.set_wait_reads(true);\n"
-	       : o->no_wait_reads ? "SELECT treaty_at.set_wait_reads(false);\n"
-				  : "";
+	if (o->no_wait_reads)
+		return "SELECT treaty_at.set_wait_reads(false);\n";
+	if (o->wait_reads)
+		return "SELECT treaty_at.set_wait_reads(true);\n";
+	return "SELECT treaty_at.set_wait_reads(true) WHERE treaty_at.settings() ->> 'wait_reads' IS DISTINCT FROM 'false';\n";
 }
 
-/* Likewise. It comes last, so that a missing library leaves a working installation. */
+/* Without either option, an installation keeps its choice. It comes last, so that a missing
+ * library leaves a working installation. */
 static void put_native(struct buf *sql, const struct install_options *o)
 {
 	if (o->no_native) {
@@ -264,9 +265,11 @@ static int install(struct admin *a, const struct install_options *o)
 			a,
 			"SELECT pg_catalog.format('SELECT treaty_at.update_triggers(%s, upgrading => true)', rel::pg_catalog.oid),"
 			" pg_catalog.format('the table %s did not get its triggers', rel) FROM treaty_at.tables() rel");
-	if (rc == EXIT_OK && *wait_reads_sql(o))
+	if (rc == EXIT_OK)
 		rc = admin_run(a, wait_reads_sql(o),
-			       "--wait-reads was not changed");
+			       o->no_wait_reads
+				       ? "--no-wait-reads was not applied"
+				       : "reads were not made to wait");
 	if (rc == EXIT_OK && !capture_is_in_use(a->state.mode)) {
 		admin_await_agents(a);
 		rc = admin_switch(a, true);

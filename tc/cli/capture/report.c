@@ -13,11 +13,8 @@ enum { XID, ROWS, IDLE_MS };
 #define HOLDERS_SHOWN 20
 
 #define PROBLEMS "SELECT * FROM treaty_at.problems()"
-#define OUTDATED                                                                   \
-	"SELECT false, 'the functions of capture are older than this program'"     \
-	" || CASE WHEN pg_catalog.to_regproc('treaty_at.version') IS NULL"         \
-	" THEN ', so locking reads and skipped inserts may not wait' ELSE '' END," \
-	" 'run \"treaty at install\" again, which is safe under load'"
+#define OUTDATED                                                               \
+	"SELECT false, 'the functions of capture are older than this program', 'run \"treaty at install\" again, which is safe under load'"
 
 /* The first version of the functions with treaty_at.agent_problems(). */
 #define NO_AGENT_VERSION 4

@@ -3,6 +3,10 @@
 #include "tc/cli/say.h"
 
 #define RESET_LOCK_MS 2000
+/* The first version of the functions with service roles. */
+#define SERVICE_ROLES_VERSION 4
+/* The first in which the reads of every role wait. */
+#define DEFAULT_READS_VERSION 6
 
 static int read_role(struct service_role *role, struct admin *a)
 {
@@ -39,12 +43,16 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 	struct db_result r;
 	int rc = capture_query(
 		a->db,
-		"SELECT treaty_at.keeps_former_rows() AND treaty_at.settings() ? 'service_roles'",
+		"SELECT treaty_at.keeps_former_rows(), treaty_at.settings() ? 'service_roles'",
 		NULL, &a->cli->arena, &r);
 
 	if (rc != OK)
 		return rc;
-	s.has_service_role = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
+	s.reads_wait = bytes_equal(db_value(&r, 0, 0).data, BYTES("t"));
+	s.has_service_role = bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
+	s.needs_restart = s.reads_wait && capture_is_in_use(a->state.mode) &&
+			  (!a->state.wait_reads ||
+			   a->state.version < DEFAULT_READS_VERSION);
 	while (roles && roles[s.n_roles])
 		s.n_roles++;
 	s.roles = arena_array(&a->cli->arena, s.n_roles + 1, sizeof *s.roles);
@@ -61,7 +69,15 @@ int install_summary_read(struct install_summary *out, struct admin *a,
 
 void install_summary_print(struct cli *c, const struct install_summary *s)
 {
-	buf_put_char(&c->out, '\n');
+	buf_put_text(
+		&c->out,
+		s->reads_wait
+			? "\nReads in global transactions wait for undecided rows.\n"
+			: "\nReads do not wait, so a global transaction can commit a value that is then rolled back.\nTo end that, install with --wait-reads.\n");
+	if (s->needs_restart)
+		buf_put_text(
+			&c->out,
+			"Restart the services whose reads did not wait, or each open connection can be refused once.\n");
 	for (size_t i = 0; i < s->n_roles; i++) {
 		const struct service_role *role = &s->roles[i];
 
@@ -74,13 +90,15 @@ void install_summary_print(struct cli *c, const struct install_summary *s)
 		if (role->is_enforced)
 			buf_put_text(
 				&c->out,
-				"Capture enforces that without the role's settings, so its services need a package or libtreaty of 0.9.0 or later.\n");
+				"Capture enforces that without the role's settings.\n");
 	}
+	if (!s->has_service_role)
+		buf_put_text(
+			&c->out,
+			"To refuse a service's writes that have no xid, install with --service-role ROLE.\n");
 	buf_put_text(
 		&c->out,
-		s->has_service_role
-			? "Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n"
-			: "Next: install with --service-role ROLE for each service that connects directly.\n");
+		"Next: start \"treaty agent\", and give each service TREATY_COORDINATOR_URL.\n");
 	buf_put_text(
 		&c->out,
 		"Then run \"treaty doctor DSN\" with the service's URL and environment.\n");
@@ -140,7 +158,7 @@ int install_summary_warn(struct cli *c, const struct install_summary *s)
 				role->name, printable(c, role->old_sessions));
 		} else if (role->old_sessions.len > 0) {
 			complain(
-				"warning: older sessions of %s may lack its settings, and then cannot join a global transaction: %s",
+				"warning: older sessions of %s may lack its settings, and then are not strict: %s",
 				role->name, printable(c, role->old_sessions));
 			complain(
 				"restart its services, and run RECONNECT in PgBouncer; or give the services a new role");
@@ -157,12 +175,9 @@ int service_roles_reset(struct admin *a)
 {
 	struct arena *arena = &a->cli->arena;
 	struct db_result r = { 0 };
-	int rc = capture_query(
-		a->db,
-		"SELECT 1 WHERE pg_catalog.to_regproc('treaty_at.service_role_resets') IS NOT NULL",
-		NULL, arena, &r);
+	int rc = OK;
 
-	if (rc == OK && r.n_rows > 0)
+	if (a->state.version >= SERVICE_ROLES_VERSION)
 		rc = capture_query(a->db,
 				   "SELECT treaty_at.service_role_resets()",
 				   NULL, arena, &r);

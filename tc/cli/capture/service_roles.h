@@ -2,7 +2,7 @@
 #define TC_CLI_CAPTURE_SERVICE_ROLES_H
 
 /*
- * Reports an install's service roles, and resets those roles for an uninstall.
+ * Reports an install's waiting reads and service roles, and resets those roles for an uninstall.
  * capture/15_service_roles.sql does the work.
  */
 
@@ -18,7 +18,8 @@ struct service_role {
 };
 
 struct install_summary {
-	bool has_service_role;
+	bool reads_wait, has_service_role;
+	bool needs_restart; /* this install has made the reads of running services wait */
 	struct service_role *roles; /* those of this install */
 	size_t n_roles;
 };

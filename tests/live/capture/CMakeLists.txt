@@ -38,9 +38,11 @@ capture_script(upgrade long ENVIRONMENT SHORT=1)
 capture_script(upgrade extra AS live/capture_upgrade_whole)
 capture_script(dump_0_7_0 long)
 capture_script(dump_0_8_0 long)
+capture_script(dump_0_9_0 long)
 add_executable(capture_shell shell.c)
 target_link_libraries(capture_shell PRIVATE treaty_agent PkgConfig::PQ)
 capture_script(service_role live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
+capture_script(defaults live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(hooked_clients live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks live ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 capture_script(kept_locks extra AS mysql/capture_kept_locks
@@ -49,6 +51,7 @@ capture_script(deadlocks long ENVIRONMENT CAPTURE_SHELL=$<TARGET_FILE:capture_sh
 capture_script(rivals long ENVIRONMENT COUNT=25 CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
 # On the newest server too, which `make test` does not install.
 capture_script(routes extra AS mysql/capture_routes ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
+capture_script(direct mysql AS mysql/capture_direct ENVIRONMENT SERVERS_POSTGRESQL=postgresql18 CASE=both_forms)
 capture_script(reads extra AS mysql/capture_reads ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 capture_script(reads mysql AS mysql/capture_reads_short ENVIRONMENT SERVERS_POSTGRESQL=postgresql18 COUNT=60
                "CASE=test_random usual_statements a_probe_runs a_read_by_key")
@@ -63,8 +66,8 @@ foreach(name hook twins)
   capture_script(${name} extra AS mysql/capture_${name} ENVIRONMENT SERVERS_POSTGRESQL=postgresql18)
 endforeach()
 set(native CAPTURE_NATIVE=yes CAPTURE_SHELL=$<TARGET_FILE:capture_shell>)
-foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 floor guard kept_locks
-             on_call operations probes reads renames service_role short_paths switch undo vacuum waits)
+foreach(name admin agent blockers books ddl deadlocks direct drain dump_0_7_0 dump_0_8_0 dump_0_9_0 floor guard
+             kept_locks on_call operations probes reads renames service_role short_paths switch undo vacuum waits)
   capture_script(${name} long AS live/capture_${name}_native ENVIRONMENT ${native})
 endforeach()
 foreach(name routes upgrade)
@@ -77,13 +80,3 @@ foreach(name routes reads probes waits)
 endforeach()
 capture_script(reads mysql AS mysql/capture_reads_short_native ENVIRONMENT ${native} SERVERS_POSTGRESQL=postgresql18
                COUNT=60 "CASE=test_random usual_statements a_probe_runs a_read_by_key")
-
-# Samples on the setups of earlier releases, and whole scripts for the soak.
-older_setups(live/capture_admin live ${Python3_EXECUTABLE} ${here}/admin.py ${programs}
-             no_change_escapes operators_see)
-older_setups(live/capture_ddl long ${Python3_EXECUTABLE} ${here}/ddl.py ${programs} ddl_waits_only)
-older_setups(mysql/capture_direct mysql ${CMAKE_COMMAND} -E env SERVERS_POSTGRESQL=postgresql18
-             ${Python3_EXECUTABLE} ${here}/direct.py ${programs} both_forms)
-foreach(name guard waits)
-  capture_script(${name} extra AS live/capture_${name}_unset ENVIRONMENT LEVEL=unset READS=undecided)
-endforeach()

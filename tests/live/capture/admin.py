@@ -10,7 +10,7 @@ import re
 import sys
 from pathlib import Path
 
-from capture_world import Session, check, check_equal, has_level, main, output, until
+from capture_world import Session, check, check_equal, main, output, until
 
 ACCOUNT = """
 CREATE TABLE account (id int PRIMARY KEY, balance numeric(9, 2), name text UNIQUE, twice numeric GENERATED ALWAYS AS (2 * balance) STORED);
@@ -299,16 +299,13 @@ def test_no_change_escapes_by_a_grant_or_an_old_snapshot(w):
     session.sql(grant)
     session.sql(f"SET treaty_xid = '{w.begin()}'")
     session.sql("INSERT INTO t VALUES (1)")
-    for table, owner, state in (
-        ("covered", "app", "40001" if has_level("0.6") else None),
-        ("uncovered", "treaty", "40001"),
-    ):
+    for table, owner in ("covered", "app"), ("uncovered", "treaty"):
         session.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
         db.root.sql(
             f"CREATE TABLE {table} (id int); ALTER TABLE {table} OWNER TO {owner}; GRANT INSERT ON {table} TO app"
         )
         session.sql(f"INSERT INTO {table} VALUES (1)")
-        check_equal(f"the commit of a write to a newer table that is {table}", session.attempt("COMMIT").state, state)
+        check_equal(f"the commit of a write to a newer table that is {table}", session.attempt("COMMIT").state, "40001")
     db.stop()
 
 

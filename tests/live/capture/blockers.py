@@ -141,8 +141,7 @@ def test_two_agents_report_each_waiter_once(w):
         f"SET treaty.lock_wait = '20ms'; BEGIN; SELECT treaty_at.enter('{buyer}'); UPDATE stock SET n = 1 WHERE id = 2",
         "40001",
         innocent,
-        "TREATY_COMPAT=0.9",
-        "docs/operate/upgrade.md",
+        "retry queues",
     )
     checkout.sql("ROLLBACK")
     w.finish(innocent, "rollback")

@@ -8,7 +8,7 @@
 
 The tables belong to the role `app`, which is no superuser, and which the proxy uses too.
 With managed=True the admin is no superuser either, so it cannot set session_replication_role.
-An install has the level of level.py, and makes the reads of `app` wait unless that file says no.
+An install makes `app` a service role, unless it has --no-wait-reads.
 With CAPTURE_NATIVE=yes it has the extension, unless its own options decide that.
 """
 
@@ -25,25 +25,22 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "script"))
 import pg_wire  # noqa: E402
 from fixture import Process, check, check_equal, fetch, free_port, output, select_cases, until  # noqa: E402
-from level import INSTALL_OPTIONS, LEVEL, NATIVE, OFFSET, READS_WAIT, at_least, environ_at, has_level, native_options  # noqa: E402
+from level import NATIVE, OFFSET, native_options  # noqa: E402
 from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 __all__ = [
     "ENVIRONMENT",
-    "INSTALL_OPTIONS",
     "NATIVE",
     "NATIVE_OPTIONS",
     "OFFSET",
-    "READS_WAIT",
+    "OUTSIDE",
     "Agent",
     "Answer",
     "CaptureWorld",
     "Library",
     "Session",
-    "at_least",
     "check",
     "check_equal",
-    "has_level",
     "main",
     "output",
     "pg_wire",
@@ -52,8 +49,9 @@ __all__ = [
     "with_port",
 ]
 
-ENVIRONMENT = {**environ_at(), "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
+ENVIRONMENT = {**os.environ, "PATH": os.path.dirname(sys.argv[4]) + os.pathsep + os.environ["PATH"]}
 NATIVE_OPTIONS = native_options(sys.argv[3])
+OUTSIDE = {"treaty.strict": "off"}  # for the session of a job or migration that has the service's role
 threads = ThreadPoolExecutor(32)
 
 
@@ -105,11 +103,10 @@ class Session(pg_wire.Client):
 class Library:
     """A C service: shell.c, whose path is in CAPTURE_SHELL."""
 
-    def __init__(self, db, dsn=None, level=LEVEL):
+    def __init__(self, db, dsn=None):
         self.xid = None
         self.shell = subprocess.Popen(
             [os.environ["CAPTURE_SHELL"], db.w.coordinator, dsn or db.dsn],
-            env=environ_at(level),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -159,16 +156,16 @@ class Database:
         self.root = Session(world.dsn_of("treaty", name))
         self.proxy = None
 
-    def install(self, *options, compat=LEVEL, reads_wait=READS_WAIT):
-        argv = ["at", "install", self.admin_dsn, "--grant", "app", *["--wait-reads"] * reads_wait, *options]
+    def install(self, *options):
+        argv = ["at", "install", self.admin_dsn, "--grant", "app", *options]
+        if "--no-wait-reads" not in options:
+            argv += ["--service-role", "app"]
         if not any("-native" in option for option in options):
             argv += NATIVE_OPTIONS
         # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
         self.root.sql("ALTER ROLE managed SUPERUSER")
-        said = output(self.w.tc.program, *argv, env=environ_at(compat))
+        said = output(self.w.tc.program, *argv)
         self.root.sql("ALTER ROLE managed NOSUPERUSER")
-        if reads_wait:
-            self.set_reads("wait")
         return said
 
     def set_reads(self, value):
@@ -176,12 +173,12 @@ class Database:
         self.root.sql(f"ALTER ROLE app IN DATABASE {self.name} SET treaty.reads = {value}")
 
     def serve(self, *options):
-        self.proxy = self.w.proxy(*options, databases=[self.dsn])
+        self.proxy = self.w.proxy("--strict", *options, databases=[self.dsn])
         self.proxied = with_port(self.dsn, self.proxy.ports["postgresql"])
 
     def direct(self, dsn=None):
-        """A session that may join as a package does. Its scans wait only if the test sends the probes."""
-        return Session(dsn or self.dsn, **({"treaty.probes": "on"} if READS_WAIT else {}))
+        """A session that may write outside, or join as a package does. Its scans wait only if the test sends the probes."""
+        return Session(dsn or self.dsn, **OUTSIDE, **{"treaty.probes": "on"})
 
     def admin(self):
         return Session(self.admin_dsn)
@@ -252,7 +249,7 @@ class CaptureWorld(ProxyWorld):
         url = urlsplit(self.dsn["postgresql"])
         return f"postgresql://{user}@{url.hostname}:{url.port}/{name}"
 
-    def database(self, schema, *options, managed=False, install=True, serve=True, compat=LEVEL, reads_wait=READS_WAIT):
+    def database(self, schema, *options, managed=False, install=True, serve=True):
         name = f"db{next(self.numbers)}"
         self.root.sql(f"CREATE DATABASE {name} OWNER app")
         db = Database(self, name, "managed" if managed else "treaty")
@@ -262,7 +259,7 @@ class CaptureWorld(ProxyWorld):
         if install:
             db.root.close()  # the install waits for other sessions to notice it
             db.root = self.root
-            db.install(*options, compat=compat, reads_wait=reads_wait)
+            db.install(*options)
             db.root = Session(self.dsn_of("treaty", name))
         if serve:
             db.serve()

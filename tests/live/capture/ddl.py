@@ -12,7 +12,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from capture_world import check, check_equal, main, output, threads, until
+from capture_world import check, check_equal, main, output, until
 
 DRAIN = "treaty at drain"
 MEMBER = "CREATE TABLE member (id int PRIMARY KEY, email text, visits int); INSERT INTO member VALUES (1, 'one', 0), (2, 'two', 0)"
@@ -140,45 +140,6 @@ def test_ddl_waits_only_if_it_could_break_the_rollback(w):
             migrator.sql(f"BEGIN; {text}; ROLLBACK")
         undo(db, xid)
     check_equal("the database", db.dump(), before)
-
-
-def test_below_0_6_a_rename_waits_for_an_open_local_transaction(w):
-    schema = "CREATE TYPE state AS ENUM ('new'); CREATE TABLE bill (s state); INSERT INTO bill VALUES ('new')"
-    db = w.database(schema, serve=False, compat="unset")
-    service, migrator = db.direct(), impatient(db)
-    # PostgreSQL itself locks no table for this command.
-    xid = write(service, "DELETE FROM bill")
-    renamed = migrator.later("ALTER TYPE state RENAME VALUE 'new' TO 'draft'")
-    await_lock_wait(db, renamed)
-    service.sql("COMMIT")
-    check_equal("the rename beside an open local transaction", renamed.result().state, "40001")
-    undo(db, xid)
-
-
-def test_below_0_6_a_statement_that_is_under_way_during_a_rename_misses_no_later_lock(w):
-    """renames.py has the case for later levels."""
-    db = w.database("CREATE SCHEMA app; " + MEMBER, serve=False, compat="unset")
-    service, job, gate = db.direct(), impatient(db), db.direct()
-    gate.sql("SELECT pg_advisory_lock(1)")
-    job.sql("BEGIN; UPDATE member SET visits = 1 WHERE id = 2; UPDATE member SET visits = 2 WHERE id = 2")
-    slow = job.later(
-        "UPDATE member SET visits = visits + 10 WHERE id = (SELECT 1 FROM pg_advisory_xact_lock(1)); COMMIT"
-    )
-    await_lock_wait(db, slow)
-    renamed = db.direct().later("ALTER SCHEMA app RENAME TO club")
-    until(
-        "the rename ends or waits",
-        lambda: renamed.done() or db.root.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "2",
-    )
-    # Either order is right, as long as the job does not overwrite the undecided row.
-    holding = threads.submit(
-        lambda: renamed.result() and hold(service, "UPDATE club.member SET visits = 5 WHERE id = 1")
-    )
-    if renamed.done():
-        holding.result()
-    gate.close()
-    slow.result()
-    undo(db, holding.result())
 
 
 def test_a_unique_index_is_guarded_during_its_build_and_after_a_failure(w):

@@ -49,7 +49,7 @@ def library(db, xid):
 
 
 def direct(db, xid, kind=""):
-    """Without a kind, it is a package before 0.9.0."""
+    """Without a kind, it is a client in plain SQL."""
     session = db.direct()
     session.sql(f"BEGIN; SET LOCAL treaty.deadlocks = '{kind}'; SELECT treaty_at.join('{xid}', true)")
     return session

@@ -8,7 +8,7 @@ import json
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
-from capture_world import READS_WAIT, Agent, Session, check, check_equal, main, output, until
+from capture_world import Agent, Session, check, check_equal, main, output, until
 from proxy_world import with_port
 
 SCHEMA = """CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 5), 0;
@@ -278,18 +278,15 @@ def test_only_a_server_that_an_agent_has_seen_accepts_branches(w):
 
 def test_a_strict_role_writes_only_with_a_context(w):
     db, xid = served(w), w.begin()
-    db.root.sql(f"ALTER ROLE app IN DATABASE {db.name} SET treaty.strict = on")
-    session = db.direct()
+    session = Session(db.dsn, **{"treaty.probes": "on"})
     for text in "UPDATE t SET n = 1", "INSERT INTO log VALUES (1)", "DELETE FROM t", "TRUNCATE log":
         session.fails(text, "0A000", "treaty.strict")
     session.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO log VALUES (1); COMMIT")
     session.sql("BEGIN; INSERT INTO barrier VALUES ('g'); INSERT INTO log VALUES (2); COMMIT")
     session.fails("INSERT INTO log VALUES (3)", "0A000", "treaty.strict")
     db.root.sql("INSERT INTO log VALUES (4)")
-    db.stop()
-    db.proxy = Agent(w, db)  # as the strict role
     write(w, session, xid, "DELETE FROM log")
-    w.finish(xid, "rollback")
+    w.finish(xid, "rollback")  # the agent has the strict role too
     check_equal("the rows", session.sql("SELECT n FROM log ORDER BY n"), "1\n2\n4")
     db.stop()
 
@@ -314,8 +311,7 @@ def test_branches_survive_a_crash_of_the_server_and_a_running_copy_is_refused(w)
 
     copy = SimpleNamespace(dsn=with_port(db.dsn, urlsplit(servers("replica").split()[1]).port))
     read = f"SELECT treaty_at.join('{kept}', true); TABLE t; SELECT treaty_at.seal('{kept}'); COMMIT"
-    if READS_WAIT:
-        db.direct(copy.dsn).fails(f"BEGIN; {read}", "0A000", "standby")
+    db.direct(copy.dsn).fails(f"BEGIN; {read}", "0A000", "standby")
     db.direct(copy.dsn).sql(f"BEGIN; SET LOCAL treaty.reads = 'undecided'; {read}")  # a read replica
     servers("promote")
     join = f"BEGIN; SELECT treaty_at.join('{w.begin()}')"

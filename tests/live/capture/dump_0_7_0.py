@@ -1,42 +1,20 @@
 #!/usr/bin/env python3
-"""A database that 0.7.0 left with undecided and former rows keeps them, and its settings keep their form.
+"""A database that 0.7.0 left with undecided and former rows keeps them.
 
-usage: dump_0_7_0.py SOURCE TREATYD TREATY TREATY_PROXY [WORD… | --record]
+usage: dump_0_7_0.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
---record writes the fixture; give it the programs of 0.7.0, and LEVEL=0.7.
+The fixture is a dump after an install with --wait-reads, and the writes of fill() in dump_0_9_0.py.
 """
 
 import lzma
-import re
 import subprocess
-import sys
 from pathlib import Path
 
-from capture_world import CaptureWorld, check_equal, main, output, until
+from capture_world import NATIVE_OPTIONS, check_equal, main, until
 
 FIXTURE = Path(__file__).parents[2] / "fakes" / "capture_0_7_0.sql.xz"
-SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, login text UNIQUE, balance int);
-CREATE TABLE card (id int PRIMARY KEY, account int REFERENCES account);
-INSERT INTO account SELECT n, 'user' || n, 100 FROM generate_series(1, 5) n; INSERT INTO card VALUES (1, 2)"""
-STORED_LEVEL = "SELECT treaty_at.settings() ->> 'compat'"
 # As for a statement whose snapshot is older than every writer.
 FORMER = "SET LOCAL treaty.seen = '3:3:'; SELECT DISTINCT treaty_at.former_images('account'::regclass) ORDER BY 1"
-
-
-def fill(w, db):
-    undone, kept, gone = w.begin(), w.begin(), w.begin()
-    db.joined(undone).sql("BEGIN; UPDATE account SET login = 'new', balance = 70 WHERE id = 1; DELETE FROM card; END")
-    db.joined(kept).sql("INSERT INTO account VALUES (20, 'kept', 5)")
-    db.joined(gone).sql("UPDATE account SET balance = 0 WHERE id = 3")
-    w.finish(gone, "rollback")
-    db.direct().sql("DELETE FROM account WHERE id = 4")
-
-
-def record(w, db, fixture):
-    # An older psql does not know \restrict.
-    dump = re.sub(r"(?m)^\\(un)?restrict .*", "", output(w.pg_program("pg_dump"), db.admin_dsn))
-    fixture.write_bytes(lzma.compress(dump.encode()))
-    db.stop()
 
 
 def restore(w, fixture=FIXTURE):
@@ -48,6 +26,11 @@ def restore(w, fixture=FIXTURE):
         input=lzma.decompress(fixture.read_bytes()),
     )
     return db
+
+
+def upgrade(db):
+    """An install that names no role, as an operator's upgrade."""
+    return db.w.tc.good("at", "install", db.admin_dsn, "--wait", "1s", *NATIVE_OPTIONS)
 
 
 def read_state(session, rows):
@@ -62,10 +45,13 @@ def read_state(session, rows):
     return answer.state
 
 
-def check_rows(w, db):
+def resolve(db, xid, decision):
+    db.w.tc.good("at", "resolve", db.dsn, xid, {"rollback": "--undo", "commit": "--keep"}[decision])
+
+
+def check_rows(db, end=resolve):
     rival = db.direct()
     undone, kept = db.root.sql("SELECT xid FROM treaty_at.change GROUP BY 1 ORDER BY count(*) DESC").split()
-    check_equal("the stored level", db.root.sql(STORED_LEVEL), "0.6")
     check_equal(
         "the former rows", rival.sql(FORMER).split(), ["(1,user1,100)", "(3,user3,0)", "(3,user3,100)", "(4,user4,100)"]
     )
@@ -81,8 +67,8 @@ def check_rows(w, db):
     ):
         rival.fails("SELECT treaty_at.enter('new:7090:1'); " + text, "40001", holder)
 
-    for xid, how in (undone, "--undo"), (kept, "--keep"):
-        w.tc.good("at", "resolve", db.dsn, xid, how)
+    end(db, undone, "rollback")
+    end(db, kept, "commit")
     check_equal(
         "the rows",
         db.root.sql("SELECT a FROM account a ORDER BY id; SELECT c FROM card c").split(),
@@ -99,25 +85,14 @@ def check_rows(w, db):
 
 
 def test_the_rows_are_resolved_without_an_install(w):
-    check_rows(w, restore(w))
+    check_rows(restore(w))
 
 
 def test_an_install_keeps_the_rows_and_the_waiting_reads(w):
     db = restore(w)
-    db.install("--wait", "1s", reads_wait=False)  # without the option, the earlier choice stays
-    check_rows(w, db)
+    upgrade(db)
+    check_rows(db)
 
 
-def test_later_levels_are_stored_as_0_6(w):
-    """Released functions and programs test the stored value by equality."""
-    for level in "0.7", "0.8", "0.9":
-        check_equal(level, w.database(SCHEMA, serve=False, compat=level).root.sql(STORED_LEVEL), "0.6")
-
-
-if __name__ == "__main__" and "--record" in sys.argv:
-    world = CaptureWorld(*sys.argv[1:5])
-    database = world.database(SCHEMA, compat="0.7", reads_wait=True)
-    fill(world, database)
-    record(world, database, FIXTURE)
-elif __name__ == "__main__":
+if __name__ == "__main__":
     main(globals())

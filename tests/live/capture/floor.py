@@ -38,7 +38,7 @@ def check_found(db, what):
 
 
 def test_an_order_reads_no_dead_rows_of_others(w):
-    db = w.database(orders.SCHEMA, reads_wait=True)
+    db = w.database(orders.SCHEMA)
     db.root.sql("CREATE INDEX change_rel_idx ON treaty_at.change (rel)")  # as after an upgrade
     db.root.sql("VACUUM ANALYZE")  # the planner now takes capture's tables for empty
     stranger = db.joined(w.begin())
@@ -78,7 +78,7 @@ def test_an_order_reads_no_dead_rows_of_others(w):
 
 
 def test_random_writers_are_never_hidden(w):
-    db, draw = w.database(SCHEMA, serve=False, reads_wait=True), random.Random(int(os.environ.get("SEED", 1 + OFFSET)))
+    db, draw = w.database(SCHEMA, serve=False), random.Random(int(os.environ.get("SEED", 1 + OFFSET)))
     writers, report, holders = {db.admin(): None for _ in range(4)}, db.admin(), []
     for session in db.root, report, *writers:
         session.sql("SET synchronous_commit = off; SET jit = off")
@@ -105,7 +105,7 @@ def test_random_writers_are_never_hidden(w):
 
 
 def test_no_restore_hides_a_row(w):
-    db, path = w.database(SCHEMA, serve=False, reads_wait=True), f"{w.folder}/dump"
+    db, path = w.database(SCHEMA, serve=False), f"{w.folder}/dump"
     holder = hold(db, "INSERT INTO a VALUES (1)")
     agents_round(db)
     output(w.pg_program("pg_dump"), "-Fc", "-f", path, db.admin_dsn)
@@ -139,15 +139,14 @@ def test_no_restore_hides_a_row(w):
     check_found(db, "a restore of another floor")
 
     undo(db, holder)
-    db.set_reads("DEFAULT")
     w.tc.good("at", "uninstall", db.admin_dsn)
-    db.install(reads_wait=True)
+    db.install()
     hold(db, "INSERT INTO a VALUES (1)")
     check_found(db, "an uninstall and an install")
 
 
 def test_vacuum_takes_no_lock_that_a_standby_replays(w):
-    db = w.database(SCHEMA, serve=False, reads_wait=True)
+    db = w.database(SCHEMA, serve=False)
     undo(db, hold(db, "INSERT INTO a SELECT generate_series(1, 500)"))
     db.root.sql("DELETE FROM treaty_at.former")
     size = "SELECT sum(pg_relation_size(oid)) FROM pg_class WHERE relnamespace = 'treaty_at'::regnamespace"
@@ -160,7 +159,7 @@ def test_a_crash_or_failover_that_loses_a_release_hides_no_row(w):
     def servers(command, *names):
         return output(w.source + "/scripts/servers", command, w.folder + "/servers", *names)
 
-    db = w.database(SCHEMA, serve=False, reads_wait=True)
+    db = w.database(SCHEMA, serve=False)
     holder = hold(db, "INSERT INTO a VALUES (1)")
     agents_round(db)
     db.root.sql("CHECKPOINT")

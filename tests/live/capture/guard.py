@@ -4,7 +4,7 @@
 usage: guard.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
 
-from capture_world import READS_WAIT, at_least, check, check_equal, has_level, main, until
+from capture_world import check, check_equal, main, until
 
 LEVELS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 SCHEMA = """
@@ -115,32 +115,32 @@ def test_a_direct_writer_waits_for_the_decision(w):
     db.stop()
 
 
-def test_with_compat_0_6_a_job_outlasts_a_slow_holder(w):
+def test_a_job_outlasts_a_slow_holder(w):
     schema = (
         "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 4), 100"
     )
-    new, old = w.database(schema, compat=at_least("0.6")), w.database(schema, compat="unset")
-    slow, hung = (hold(w, new, f"UPDATE account SET balance = 70 WHERE id {ids}", rows="") for ids in ("< 4", "= 4"))
-    new.root.sql(f"SELECT treaty_at.mark_hung('{hung}')")
-    old_holder = hold(w, old, DEBIT, rows="")
-    job = new.blocked(new.direct(), TOP_UP)
+    db = w.database(schema)
+    slow, hung = (hold(w, db, f"UPDATE account SET balance = 70 WHERE id {ids}", rows="") for ids in ("< 4", "= 4"))
+    db.root.sql(f"SELECT treaty_at.mark_hung('{hung}')")
+    job = db.blocked(db.direct(), TOP_UP)
     # These begin later than the job, and still give up after 10 s or their own setting.
     for words, waiter in [
         (words, db.direct().later(text))
-        for words, db, text in (
-            ("a longer treaty.lock_wait", old, TOP_UP),
-            ("in time", new, "SET treaty.lock_wait = '11s'; DELETE FROM account WHERE id = 2"),
-            ("in time", new, f"SELECT treaty_at.enter('{w.begin()}'); DELETE FROM account WHERE id = 3"),
-            ("is hung", new, "DELETE FROM account WHERE id = 4"),
+        for words, text in (
+            (
+                ("in time", "a longer treaty.lock_wait"),
+                "SET treaty.lock_wait = '11s'; DELETE FROM account WHERE id = 2",
+            ),
+            (("in time",), f"SELECT treaty_at.enter('{w.begin()}'); DELETE FROM account WHERE id = 3"),
+            (("is hung",), "DELETE FROM account WHERE id = 4"),
         )
     ]:
         answer = waiter.result()
-        check(words, answer.state == "40001" and words in answer.error["M"], answer.error)
-    for xid in slow, hung, old_holder:
+        check(str(words), answer.state == "40001" and all(word in answer.error["M"] for word in words), answer.error)
+    for xid in slow, hung:
         w.finish(xid, "commit")
-    check_equal("the job", (job.result().error, new.root.sql("SELECT max(balance) FROM account")), (None, "75"))
-    new.stop()
-    old.stop()
+    check_equal("the job", (job.result().error, db.root.sql("SELECT max(balance) FROM account")), (None, "75"))
+    db.stop()
 
 
 def test_an_old_snapshot_misses_no_lock(w):
@@ -298,7 +298,7 @@ def test_a_deadlock_across_databases_ends(w):
         w.finish(victim, "rollback")
         ((other, future),) = waiting.items()
         # A probe holds no row lock, so the rollback can end before the waiter notices it.
-        allowed = [None] if form == "{}" else [None, "40001"] if READS_WAIT else ["40001"]
+        allowed = [None] if form == "{}" else [None, "40001"]
         check("the other one", future.result().state in allowed, future.result().error)
         sessions[other].close()
         w.finish(other, "rollback")
@@ -342,7 +342,7 @@ def test_truncate_and_ddl_wait(w):
         xid = hold(w, db, held)
         waiting = db.blocked(migrator, f"BEGIN; {text}; ROLLBACK")
         w.finish(xid, "rollback")
-        gives_way = not ("RENAME" in text and has_level("0.6"))  # such a rename has no lock that the undo needs
+        gives_way = "RENAME" not in text  # such a rename has no lock that the undo needs
         check_equal(f"{text} after the rollback", waiting.result().state, "40001" if gives_way else None)
         migrator.sql("ROLLBACK")
         xid = hold(w, db, held)
@@ -480,9 +480,7 @@ def test_a_strict_proxy_keeps_its_meaning(w):
     db = w.database(
         SCHEMA
         + "CREATE FUNCTION pay() RETURNS void LANGUAGE sql AS $$ UPDATE account SET balance = 0 WHERE id = 2 $$;",
-        serve=False,
     )
-    db.serve("--strict")
     xid = hold(w, db, DEBIT)
     unbound = db.joined("")
     for text in (TOP_UP, "SELECT pay()"):

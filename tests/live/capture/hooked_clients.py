@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from capture_world import Library, Session, check, check_equal, main, threads, until
-from level import environ_at, native_library
-from proxy_world import with_port
+from level import native_library
 
 SCHEMA = "CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 1), (2, 2), (3, 3)"
 PROBE = re.compile(r"EXPLAIN|treaty_at\.(?:before_read|after_read|wait_for_locked_rows|note_locking|reads_wait)\(")
@@ -28,14 +27,13 @@ class Setup:
 
     def __init__(self, w: Any) -> None:
         self.w, self.library = w, native_library(sys.argv[3])
-        self.db = w.database(SCHEMA, "--native-library", self.library, serve=False, reads_wait=True)
+        self.db = w.database(SCHEMA, "--native-library", self.library, serve=False)
         self.db.root.sql(f"ALTER ROLE app IN DATABASE {self.db.name} SET log_statement = 'all'")
-        self.db.proxy = w.proxy(databases=[self.db.dsn], env=environ_at("0.9"))
-        self.db.proxied = with_port(self.db.dsn, self.db.proxy.ports["postgresql"])
+        self.db.serve()
         self.log = Path(w.root.sql("SHOW data_directory")).with_name("log")
 
     def clients(self) -> Iterator[Any]:
-        with closing(Library(self.db, level="0.9")) as library:
+        with closing(Library(self.db)) as library:
             yield library
         with closing(Session(self.db.proxied)) as session:
             yield session

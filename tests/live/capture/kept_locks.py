@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""At level 0.9, the rows of a locking read stay locked until the decision.
+"""The rows of a locking read stay locked until the decision.
 
 usage: kept_locks.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 
@@ -17,7 +17,6 @@ from types import SimpleNamespace
 
 from capture_world import NATIVE, CaptureWorld, Library, Session, check, check_equal, threads, until
 from fixture import select_cases
-from level import environ_at
 from mysql_wire import Client
 from proxy_world import KINDS, with_port
 
@@ -78,12 +77,12 @@ class Way:
         self.share = "LOCK IN SHARE MODE" if self.is_mysql else "FOR SHARE"
         self.in_library, self.libraries = False, SimpleQueue()
         for _ in range(2 if db else 0):
-            self.libraries.put(Library(db, level="0.9"))
+            self.libraries.put(Library(db))
         self.patient, self.hasty = self.proxy(), self.proxy("--lock-wait=30ms")
 
-    def proxy(self, *options, level="0.9"):
+    def proxy(self, *options):
         keys = ["--wait-keys"] * self.is_mysql
-        proxy = self.w.proxy("--strict", *keys, *options, databases=[self.dsn], env=environ_at(level))
+        proxy = self.w.proxy("--strict", *keys, *options, databases=[self.dsn])
         return with_port(self.dsn, *proxy.ports.values())
 
     @contextmanager
@@ -236,20 +235,6 @@ def test_the_holders_own_outside_write_or_try_is_refused(ways):
     check("treaty_outside() in the holder", "own outside block" in answer.error["M"], answer.error)
     ways[0].libraries.put(library)
     ways[0].end(holder)
-
-
-def test_the_level_is_the_senders(ways):
-    for way in ways:
-        run(way.admin, *ROWS)
-        older, xid = way.proxy("--lock-wait=30ms", level="0.8"), way.w.begin()
-        way.visit(xid, LOCK, dsn=older)
-        check("a lock of 0.8 ends at the local commit", not way.conflicts(WRITE))
-        holder = way.hold(LOCK)
-        for text in WRITE, LOCK:
-            with way.joined(xid, older) as session:
-                check_equal(f"{text} at 0.8", session.attempt(text).state, CONFLICT)
-        way.end(holder)
-        way.end(xid)
 
 
 # Programs that are right in one database. The first request pauses until the second has met it, or has ended.
@@ -419,7 +404,7 @@ def test_capture_keeps_exactly_the_statements_rows_and_reads_few_others(ways):
     unkept = ["SELECT FROM keyless FOR UPDATE", "SELECT FROM excluded FOR UPDATE"]
     claim = "UPDATE item SET state = 'run' WHERE id = (SELECT id FROM item WHERE state = 'new' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)"
     cursor = "DECLARE c CURSOR FOR SELECT id FROM item WHERE kind = 3 FOR UPDATE"
-    for reads in "wait", "DEFAULT":
+    for reads in "wait", "undecided":
         db.set_reads(reads)
         session = db.joined("")
         refused = REFUSED | dict.fromkeys(SUBQUERIES * (reads != "wait"), "a subquery")

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from capture_world import INSTALL_OPTIONS, CaptureWorld, Database, check, check_equal, main, output, until
+from capture_world import CaptureWorld, Database, check, check_equal, main, output, until
 from level import native_library
 from switch import BANK, Bank
 
@@ -200,7 +200,7 @@ def test_a_superuser_turns_it_on_for_an_admin_that_is_none(w):
     done = w.tc.treaty("at", "install", db.admin_dsn, "--native-library", library)
     check("the admin's own attempt", done.returncode != 0 and "superuser" in done.stderr, done)
 
-    script = w.tc.good("at", "install", "--sql", "--native-library", library, *INSTALL_OPTIONS)
+    script = w.tc.good("at", "install", "--sql", "--native-library", library)
     done = psql(db, w.dsn_of("treaty", db.name), script, "-1", "-vON_ERROR_STOP=1")
     check("the superuser's script", done.returncode == 0, done.stderr)
     check("it is on", writer_loads(db, library))

@@ -17,7 +17,7 @@ LIBRARY = os.environ.get("NATIVE_LIBRARY") or native_library(sys.argv[3])
 def database(w: CaptureWorld, schema: str, is_native: bool = True) -> Database:
     """A database that an agent has accepted, and whose sessions count their functions' calls."""
     options = ("--native-library", LIBRARY) if is_native else ("--no-native",)
-    db: Database = w.database(schema, *options, serve=False, reads_wait=True)
+    db: Database = w.database(schema, *options, serve=False)
     for setting in "track_functions = pl", "synchronous_commit = off", "jit = off":
         db.root.sql(f"ALTER DATABASE {db.name} SET {setting}; SET {setting}")
     db.root.sql("SELECT treaty_at.publish('test', '1.1.1.1.1.0', 'test', '')")

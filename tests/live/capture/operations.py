@@ -15,9 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from capture_world import (
-    INSTALL_OPTIONS,
     NATIVE_OPTIONS,
-    READS_WAIT,
     Database,
     Session,
     check,
@@ -744,14 +742,12 @@ def test_no_xid_leaks_through_pgbouncer_in_transaction_mode(w):
 
 
 def test_the_printed_script_installs_and_can_be_repeated(w):
-    script = w.tc.good("at", "install", "--sql", "--grant", "app", *INSTALL_OPTIONS, *NATIVE_OPTIONS)
+    script = w.tc.good("at", "install", "--sql", "--grant", "app", "--service-role", "app", *NATIVE_OPTIONS)
     for options in (("-1",), ()):
         db = w.database(SCHEMA, install=False, serve=False)
         before = rows(db)
         output(*PSQL, *options, "-f", "-", db.admin_dsn, input=script)
         check_ready(db)
-        if READS_WAIT:
-            db.set_reads("wait")
         db.serve()
         xid = write(db, *WORK)
         output(*PSQL, *options, "-f", "-", db.admin_dsn, input=script)

@@ -196,7 +196,7 @@ def test_the_wait_names_the_holder(w):
 
     join(reader).sql(f"SELECT treaty_at.before_read(NULL); {text}")
     future = db.blocked(reader, AFTER)
-    until("operators see the waiter", lambda: holder in db.root.sql("SELECT * FROM treaty_at.waiters()"))
+    until("operators see the waiter", lambda: holder in db.root.sql("SELECT * FROM treaty_at.row_waiters()"))
     db.root.sql(f"SELECT treaty_at.release('{holder}')")
     check_equal("after the commit", future.result().error, None)
 
@@ -204,13 +204,12 @@ def test_the_wait_names_the_holder(w):
 def test_a_promise_that_cannot_be_kept_refuses_the_join(w):
     db = shop(w)
     session, joins = Session(db.dsn), "SELECT treaty_at.join('test:1:1', seal => true)"
-    session.fails(f"SET LOCAL treaty.reads = wait; {joins}", "0A000", "0.7.0")
+    session.fails(f"SET LOCAL treaty.reads = wait; {joins}", "0A000", "this client does not wait")
     session.fails(f"SET LOCAL treaty.reads = wiat; {joins}", "0A000", "unknown")
-    db.install(reads_wait=False)  # without either option, the choice stays
     join(session).sql("ROLLBACK")
     db.root.fails("SELECT treaty_at.set_wait_reads(false)", "55006", "app has treaty.reads")
     db.set_reads("DEFAULT")
-    db.install("--no-wait-reads", reads_wait=False)
+    db.install("--no-wait-reads")
     session.fails(f"SET LOCAL treaty.reads = wait; SET LOCAL treaty.probes = on; {joins}", "0A000", "--wait-reads")
     undo(db, hold(db, "DELETE FROM item"))
     check_equal("former rows", db.root.sql("SELECT count(*) FROM treaty_at.former"), "0")

@@ -13,7 +13,7 @@ INSERT INTO sale VALUES (1, 'a', 1, 1, 1), (2, 'b', 2, 2, 2); INSERT INTO buyer 
 
 
 def shop(w, schema=PLAIN, *options):
-    return w.database(f"{schema}; {ROWS}", *options, serve=False, reads_wait=True)
+    return w.database(f"{schema}; {ROWS}", *options, serve=False)
 
 
 def join(session, level="read committed", hooked=False):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""With TREATY_COMPAT=0.6, a rename adds no lock against writers, and still no writer misses a global lock.
+"""A rename adds no lock against writers, and still no writer misses a global lock.
 
 usage: renames.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 """
@@ -7,7 +7,7 @@ usage: renames.py SOURCE TREATYD TREATY TREATY_PROXY [PART OF A TEST'S NAME …]
 import itertools
 import os
 
-from capture_world import Agent, Session, at_least, check, check_equal, main, until
+from capture_world import OUTSIDE, Agent, Session, check, check_equal, main, until
 from load import Link, Workers
 
 SCHEMA = """CREATE SCHEMA club; SET search_path = club;
@@ -57,25 +57,15 @@ def await_lock_wait(db):
 
 
 def test_a_rename_takes_the_locks_of_a_database_without_capture(w):
-    db = w.database(SCHEMA, serve=False, compat="unset")
+    db = w.database(SCHEMA, serve=False)
     captured, twin = db.direct(), w.database(SCHEMA, install=False, serve=False).direct()
 
     def locks_more(text):
         rows = [session.sql(f"BEGIN; {text}; {LOCKS_AGAINST_WRITERS}; ROLLBACK") for session in (captured, twin)]
         return rows[0] != rows[1]
 
-    check("by default, it locks as 0.5.0 did", locks_more(RENAME))
-    for value, expected in (
-        ("0.6", False),
-        ("0.5", True),
-        (at_least("0.7"), False),
-        ("unset", False),
-        ("", False),
-        ("unknown", False),
-    ):
-        db.install(compat=value)
-        check_equal(f"after an install with '{value}'", locks_more(RENAME), expected)
     for text in (
+        RENAME,
         "ALTER TYPE tier RENAME VALUE 'gold' TO 'first'",
         "ALTER TYPE tier RENAME TO level",
         "ALTER TYPE address RENAME ATTRIBUTE town TO city",
@@ -91,7 +81,7 @@ def test_a_rename_takes_the_locks_of_a_database_without_capture(w):
 
 
 def test_no_row_becomes_undecided_while_a_writer_has_the_old_trigger(w):
-    db = w.database(SCHEMA, serve=False, compat=at_least("0.6"), managed=True)
+    db = w.database(SCHEMA, serve=False, managed=True)
     job, later_job, gate = impatient(db), impatient(db), db.direct()
     pid = job.sql("SELECT pg_backend_pid()")
     gate.sql("SELECT pg_advisory_lock(1)")
@@ -136,7 +126,7 @@ def test_no_row_becomes_undecided_while_a_writer_has_the_old_trigger(w):
 
 
 def test_no_branch_commits_with_the_old_names(w):
-    db = w.database(SCHEMA, serve=False, compat=at_least("0.6"))
+    db = w.database(SCHEMA, serve=False)
     migrator, renames = impatient(db), itertools.cycle((RENAME, RENAME_BACK))
     for level, polls in itertools.product(("read committed", "repeatable read", "serializable"), (0, 2)):
         early = Branch(db, VISIT, level)
@@ -162,7 +152,7 @@ def test_no_branch_commits_with_the_old_names(w):
 
 
 def test_a_branch_passes_unless_it_can_be_stale(w):
-    db = w.database(SCHEMA, serve=False, compat=at_least("0.6"))
+    db = w.database(SCHEMA, serve=False)
     migrator = impatient(db)
     branch = Branch(db, VISIT)
     migrator.sql(f"BEGIN; {RENAME}; ROLLBACK")
@@ -190,7 +180,7 @@ def test_a_branch_passes_unless_it_can_be_stale(w):
 
 
 def test_renames_under_load_keep_the_books(w):
-    db = w.database(SCHEMA, compat=at_least("0.6"))
+    db = w.database(SCHEMA)
     agent, workers, visits, sales = Agent(w, db), Workers(1), [], []
 
     def visit(link, rng):
@@ -211,7 +201,7 @@ def test_renames_under_load_keep_the_books(w):
         w.finish(xid, "commit" if commits else "rollback")
         sales.extend([1] * commits)
 
-    for direct, proxied in [(Link(db.dsn), Link(db.proxied)) for _ in range(3)]:
+    for direct, proxied in [(Link(db.dsn, **OUTSIDE), Link(db.proxied)) for _ in range(3)]:
         workers.add(lambda rng, link=direct: visits.append(visit(link, rng)))
         workers.add(lambda rng, link=proxied: sell(link, rng))
     migrator = db.direct()

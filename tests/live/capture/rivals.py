@@ -82,8 +82,8 @@ class Arena:
         self.w, self.mode = w, mode
         self.db = w.database(
             SCHEMA + "; CREATE TABLE last_row (id int PRIMARY KEY)",
+            *["--no-wait-reads"] * (mode == "capture"),
             install=mode != "parser",
-            reads_wait=mode == "waiting",
         )
         self.twin = w.database(SCHEMA, install=False, serve=False).root
         self.holder, self.brake = Proxied(self.db), self.db.direct()
@@ -211,7 +211,7 @@ def run(w, mode):
 
 
 def test_capture(w):
-    """Without reads that wait, writes and locking reads are still safe."""
+    """After --no-wait-reads, writes and locking reads are still safe."""
     run(w, "capture")
 
 

@@ -17,14 +17,11 @@ from capture_world import (
     Session,
     check,
     check_equal,
-    has_level,
     main,
-    output,
     threads,
     until,
     with_port,
 )
-from level import environ_at
 
 SCHEMA = """
 CREATE TABLE wallet (id int PRIMARY KEY, balance int, parent int REFERENCES wallet INITIALLY DEFERRED);
@@ -45,7 +42,7 @@ def set_up(w: CaptureWorld) -> tuple[Database, Library]:
     db = w.database(SCHEMA, install=False, serve=False)
     w.tc.good("at", "install", db.admin_dsn, "--grant", "treaty_agent", "--service-role", "shop", *NATIVE_OPTIONS)
     db.dsn = w.dsn_of("treaty_agent", db.name)
-    return db, Library(db, w.dsn_of("shop", db.name), level="0.9")
+    return db, Library(db, w.dsn_of("shop", db.name))
 
 
 def passes(service: Library, context: str, *texts: str) -> str:
@@ -79,7 +76,7 @@ def test_the_agent_ends_its_branches(w: CaptureWorld) -> None:
     check_equal("what it has read", read.result(), "69")
     reader.close()
 
-    said = w.tc.treaty("doctor", "--json", w.dsn_of("shop", db.name), "--ignore", "token", TREATY_COMPAT="0.9")
+    said = w.tc.treaty("doctor", "--json", w.dsn_of("shop", db.name), "--ignore", "token")
     problems = [f for f in json.loads(said.stdout)["findings"] if f["status"] == "problem" and not f["ignored"]]
     check_equal("the doctor's problems", problems, [])
     check_equal("what capture has left", db.undecided(), 0)
@@ -145,7 +142,12 @@ def set_up_managed(w: CaptureWorld) -> Database:
         " CREATE ROLE second LOGIN IN ROLE rotated; CREATE ROLE stranger LOGIN IN ROLE app"
     )
     w.root.attempt("CREATE ROLE shop LOGIN")
-    return w.database(SCHEMA, managed=True, serve=False, reads_wait=False)
+    db = w.database(SCHEMA, managed=True, install=False, serve=False)
+    # A managed service lets its admin create event triggers, which PostgreSQL itself does not.
+    w.root.sql("ALTER ROLE managed SUPERUSER")
+    w.tc.good("at", "install", db.admin_dsn, "--grant", "app", *NATIVE_OPTIONS)
+    w.root.sql("ALTER ROLE managed NOSUPERUSER")
+    return db
 
 
 def read_beside_a_holder(w: CaptureWorld, db: Database, reader: Library | Session, *texts: str) -> bool:
@@ -179,7 +181,7 @@ def test_capture_enforces_what_the_admin_cannot_set(w: CaptureWorld) -> None:
     check_equal("stored settings", db.root.sql("SELECT treaty_at.login_setting('web', 'treaty.strict')"), "")
 
     for text in DEBIT, "SELECT debit()", "TRUNCATE wallet", "INSERT INTO wallet VALUES (2)":
-        web.fails(text, "0A000", "has no xid", "connect_query")
+        web.fails(text, "0A000", "has no xid", "must reconnect")
     web.sql("BEGIN; SET LOCAL treaty.strict = off; INSERT INTO wallet VALUES (2); COMMIT")
     web.fails("DELETE FROM wallet WHERE id = 2", "0A000")
     web.sql("SET treaty.strict = off; DELETE FROM wallet WHERE id = 2")
@@ -189,13 +191,13 @@ def test_capture_enforces_what_the_admin_cannot_set(w: CaptureWorld) -> None:
         Session(w.dsn_of(login, db.name)).sql("UPDATE wallet SET balance = 100")
     Session(w.dsn_of("second", db.name)).sql("SET ROLE web; UPDATE wallet SET balance = 100")
 
-    for level in "0.9", "0.8":
-        service = Library(db, w.dsn_of("web", db.name), level=level)
-        fails(service, "none", "SELECT debit()", "0A000")
-        passes(service, "outside", "SELECT debit()", "UPDATE wallet SET balance = 100")
-        check(f"a read at {level} waits", read_beside_a_holder(w, db, service, READ))
-        service.close()
-    service, opt_out = Library(db, w.dsn_of("web", db.name), level="0.9"), "SET LOCAL treaty.reads = 'undecided'"
+    web.fails("SELECT treaty_at.join('tc:7090:1', true)", "0A000", "this client does not wait", "'undecided'")
+    web.sql("BEGIN; SET LOCAL treaty.reads = 'undecided'; SELECT treaty_at.join('tc:7090:1', true); ROLLBACK")
+
+    service, opt_out = Library(db, w.dsn_of("web", db.name)), "SET LOCAL treaty.reads = 'undecided'"
+    fails(service, "none", "SELECT debit()", "0A000")
+    passes(service, "outside", "SELECT debit()", "UPDATE wallet SET balance = 100")
+    check("a read waits", read_beside_a_holder(w, db, service, READ))
     check("its own setting wins", not read_beside_a_holder(w, db, service, "BEGIN", opt_out, READ))
     check("until its RESET", read_beside_a_holder(w, db, service, "BEGIN", opt_out, READ, "RESET treaty.reads", READ))
     service.close()
@@ -214,9 +216,8 @@ def test_a_plain_upgrade_enforces_nothing(w: CaptureWorld) -> None:
     db = set_up_managed(w)
     # What 0.8.0 has stored when it exits with 9.
     asked = {"wait_reads": True, "service_roles": {"web": {"asked": "2026-01-01", "replaced": {}}}}
-    w.tc.good("at", "install", db.admin_dsn, "--wait-reads")
     db.admin().sql(f"SELECT treaty_at.configure('{json.dumps(asked)}')")
-    output(w.tc.program, "at", "install", db.admin_dsn, env=environ_at("0.9"))
+    w.tc.good("at", "install", db.admin_dsn)
     web = Session(w.dsn_of("web", db.name), **{"treaty.probes": "on"})
     web.sql(DEBIT)
     web.fails("SELECT treaty_at.join('tc:7090:1', true)", "0A000", "lacks treaty.reads", "--service-role again")
@@ -225,28 +226,17 @@ def test_a_plain_upgrade_enforces_nothing(w: CaptureWorld) -> None:
     web.sql("BEGIN; SELECT treaty_at.join('tc:7090:1', true); ROLLBACK")
 
 
-def test_a_members_reads_wait_from_0_9_on(w: CaptureWorld) -> None:
+def test_the_reads_of_other_roles_wait_too(w: CaptureWorld) -> None:
     for admin in "managed", "treaty":  # the second makes the settings
         db = set_up_managed(w)
         w.tc.good("at", "install", w.dsn_of(admin, db.name), "--service-role", "web")
         db.serve()
-        for login, level, waits in (
-            ("second", "0.9", True),
-            ("second", "0.8", False),
-            ("stranger", "0.9", False),
-            ("treaty", "0.9", False),
-        ):
-            service = Library(db, w.dsn_of(login, db.name), level=level)
-            check_equal(f"whether {login} waits at {level}", read_beside_a_holder(w, db, service, READ), waits)
+        for login in "second", "stranger", "treaty":
+            service = Library(db, w.dsn_of(login, db.name))
+            check(f"a read of {login} waits", read_beside_a_holder(w, db, service, READ))
             service.close()
         proxied = Session(with_port(w.dsn_of("second", db.name), db.proxy.ports["postgresql"]))
-        proxied.sql("UPDATE wallet SET balance = 100")
-        check_equal("whether it waits through the proxy", read_beside_a_holder(w, db, proxied, READ), has_level("0.9"))
-        # A client that has not promised the probes.
-        promise = "set_config('treaty.inherits', 'on', true), set_config('treaty.deadlocks', 'full', true)"
-        Session(w.dsn_of("second", db.name)).fails(
-            f"SELECT {promise}, treaty_at.join('tc:7090:1', true)", "0A000", "a member"
-        )
+        check("a read through the proxy waits", read_beside_a_holder(w, db, proxied, READ))
         db.stop()
 
 

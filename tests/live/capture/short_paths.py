@@ -201,7 +201,7 @@ def test_an_image_ignores_the_settings_of_the_session(w):
 
 
 def test_another_writer_keeps_each_former_row_once_and_waits_for_a_holder(w):
-    db = w.database(ACCOUNT, serve=False, reads_wait=True)
+    db = w.database(ACCOUNT, serve=False)
     writer, former = Session(db.dsn), "SELECT string_agg(image, ' ' ORDER BY image) FROM treaty_at.former"
     writer.sql(DEBIT)
     check_equal("the former rows", db.root.sql(former), "(1,100) (2,100)")

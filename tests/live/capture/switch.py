@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from capture_world import INSTALL_OPTIONS, NATIVE_OPTIONS, READS_WAIT, check, check_equal, main, until
+from capture_world import NATIVE_OPTIONS, OUTSIDE, check, check_equal, main, until
 from fixture import Process
 from load import COMMITTED, ROLLED_BACK, Coordinator, Link, Workers
 
@@ -31,7 +31,7 @@ SEATA_UNDO_LOG = """
 
 def start(db, verb, *options):
     """`treaty at install` or `treaty at uninstall`, in the background."""
-    setup = ["--grant", "app", *INSTALL_OPTIONS, *NATIVE_OPTIONS] if verb == "install" else []
+    setup = ["--grant", "app", "--service-role", "app", *NATIVE_OPTIONS] if verb == "install" else []
     return Process(
         [db.w.tc.program, "at", verb, db.admin_dsn, *setup, *options], f"{db.w.folder}/{db.name}-{verb}.log"
     ).start()
@@ -68,7 +68,7 @@ class Bank:
         for _ in range(3):
             self.workers.add(partial(self.transfer, Link(db.proxied)))
         for kind, dsn in ("proxied", db.proxied), ("proxied", db.proxied), ("direct", db.dsn):
-            self.workers.add(partial(self.deposit, kind, Link(dsn)))
+            self.workers.add(partial(self.deposit, kind, Link(dsn, **(OUTSIDE if kind == "direct" else {}))))
 
     def post(self, rng, kind, link, xid, account, amount):
         """Returns the entry, or None after an error. Only a global transaction can take back half of it."""
@@ -132,8 +132,7 @@ class Bank:
 
 
 def test_the_books_stay_right_while_capture_is_installed_and_removed(w):
-    db = w.database(BANK, install=False, serve=False)
-    db.serve("--strict")
+    db = w.database(BANK, install=False)
     bank = Bank(db)
     bank.work()
     for verb in ("install", "uninstall") * 2:
@@ -178,8 +177,6 @@ def test_a_switch_is_refused_while_rows_are_undecided_and_disturbs_no_one(w):
         w.finish(holder, "rollback")
         check_equal("the rows", db.root.sql("SELECT sum(n) FROM a UNION ALL SELECT sum(n) FROM b"), f"0\n{written}")
         ends(start(db, verb), 0)
-        if READS_WAIT:
-            db.set_reads("wait")
         check_mode(db, next_mode)
     db.stop()
 
@@ -226,9 +223,9 @@ def test_an_install_behind_a_long_transaction_lets_writers_pass_and_can_be_kille
 def test_former_rows_refuse_no_transaction_of_the_parser(w):
     db, holder = w.database(TWO_TABLES, install=False), w.begin()
     db.joined(holder).sql("UPDATE a SET n = 7 WHERE id = 1")
-    ends(start(db, "install", "--wait", "100ms", *["--wait-reads"] * (not READS_WAIT)), 5, "undecided")
+    ends(start(db, "install", "--wait", "100ms"), 5, "undecided")
     check_mode(db, "parser")
-    check_equal("former rows, which older agents refuse", db.root.sql("SELECT count(*) FROM treaty_at.former"), "0")
+    check_equal("former rows", db.root.sql("SELECT count(*) FROM treaty_at.former"), "0")
     w.finish(holder, "rollback")
 
     late = db.joined(w.begin())

@@ -14,11 +14,13 @@ import os
 import subprocess
 from pathlib import Path
 
-from capture_world import OFFSET, Agent, check, check_equal, main, output, until
+from capture_world import NATIVE_OPTIONS, OFFSET, Agent, check, check_equal, main, output, until
 from load import Link, Workers
 
-RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef"}
+RELEASES = {"0.5.0": "911d5b97", "0.6.0": "8f06ba67", "0.7.0": "6984afe7", "0.8.0": "d8633cef", "0.9.0": "a720dfe4"}
 TURN_ON = "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on')"
+GRANT = "GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app"
+WAITS = "SELECT treaty_at.waits_by_default(true)"
 SCHEMA = """CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 5), 100;
 CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account)"""
 FUNCTIONS = "SELECT md5(string_agg(prosrc, '' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'treaty_at'::regnamespace AND proname !~ '^run_as'"
@@ -55,7 +57,6 @@ def upgrade_dump(w, fixture, version):
         input=lzma.decompress(Path(w.source, "tests/fakes", fixture).read_bytes()),
     )
     check("at check says that it is behind", "older than this program" in warnings(w, db)[0])
-    check_equal("it names the missing waits", "may not wait" in warnings(w, db)[0], version == 1)
     drain = w.tc.treaty("at", "drain", db.dsn, "--timeout", "1ms", "--", "true")
     check("a drain", ("too old" if version == 1 else "old:7090:1") in drain.stderr, drain)
     check("the install says what it did", f"upgraded from version {version}" in db.install("--wait", "1s"))
@@ -91,7 +92,7 @@ def upgrade_dump(w, fixture, version):
 def test_the_vacuum_metrics_need_no_upgrade(w):
     db = w.database(SCHEMA, install=False, serve=False)
     db.root.sql(released_script(w, "0.7.0") + TURN_ON)
-    db.root.sql("GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app")
+    db.root.sql(GRANT)
     agent = Agent(w, db)
     until("a size", lambda: agent.metric("treaty_proxy_table_bytes", table="treaty_at.change"))
     check("an age", "oldest_snapshot_age_transactions{" in agent.get("/metrics")[1])
@@ -99,22 +100,64 @@ def test_the_vacuum_metrics_need_no_upgrade(w):
     agent.stop()
 
 
-def test_a_busy_database_is_upgraded(w):
+def test_an_agent_finishes_the_branches_of_each_release(w):
+    databases = [w.database(SCHEMA, install=False, serve=False) for _ in RELEASES]
+    for db, release in zip(databases, RELEASES, strict=True):
+        db.root.sql(released_script(w, release) + TURN_ON + "; " + GRANT)
+    agent = Agent(w, *databases)
+    for decision, balances in ("rollback", "500"), ("commit", "470"):
+        xid = w.begin()
+        for db in databases:
+            body = db.root.sql(f"BEGIN; SELECT treaty_at.join('{xid}')")
+            w.tc.api(f"transactions/{xid}/branches", json.loads(body))
+            db.root.sql("UPDATE account SET balance = 70 WHERE id = 1; COMMIT")
+        w.finish(xid, decision)
+        for db, release in zip(databases, RELEASES, strict=True):
+            until(f"{release} has no row left", lambda db=db: db.undecided() == 0)
+            check_equal(f"the balances of {release}", db.root.sql("SELECT sum(balance) FROM account"), balances)
+    check_equal("the agent's exit status", agent.stop(), 0)
+
+
+def test_an_upgrade_makes_reads_wait_unless_they_were_turned_off(w):
+    """A release's bare install ran its script and TURN_ON, and only --no-wait-reads called set_wait_reads(false)."""
+    cases = [("0.5.0", "", "t"), ("0.9.0", "", "t"), ("0.9.0", "; SELECT treaty_at.set_wait_reads(false)", "f")]
+    for release, choice, waits in cases:
+        db = w.database(SCHEMA, install=False, serve=False)
+        db.root.sql(released_script(w, release) + TURN_ON + choice)
+        said = w.tc.good("at", "install", db.admin_dsn)
+        check_equal(f"whether reads wait after {release}{choice}", db.root.sql(WAITS), waits)
+        check_equal("whether it asks for a restart", "Restart the services" in said, waits == "t")
+
+
+def test_a_join_that_is_under_way_survives_the_upgrade(w):
+    """It goes on with the old body of enter(), which calls functions that the new script lacks."""
     db = w.database(SCHEMA, install=False, serve=False)
-    db.root.sql(
-        released_script(w)
-        + "SELECT count(treaty_at.enrol(rel)) FROM treaty_at.coverage(); SELECT treaty_at.switch('on');"
-        "GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA treaty_at TO app"
-    )
+    db.root.sql(released_script(w, "0.9.0") + TURN_ON)
+    old_enter = db.root.sql("SELECT pg_get_functiondef('treaty_at.enter'::regproc)")
+    w.tc.good("at", "install", db.admin_dsn)
+    db.root.sql(old_enter)
+    db.direct().sql("SELECT treaty_at.enter('tc:7090:1'), treaty_at.is_service_member()")
+
+
+def test_a_busy_database_is_upgraded(w):
+    upgrade_under_load(w, had_wait_reads=True)
+
+
+def test_a_busy_database_gets_reads_that_wait(w):
+    """A proxy notices that within a second, and its joins are refused until then."""
+    upgrade_under_load(w, had_wait_reads=False)
+
+
+def upgrade_under_load(w, had_wait_reads):
+    db = w.database(SCHEMA, install=False, serve=False)
+    db.root.sql(f"{released_script(w, '0.9.0')}{TURN_ON}; {GRANT}")
+    if had_wait_reads:
+        db.root.sql("SELECT treaty_at.set_wait_reads(true)")
     db.serve()
     holder, reader = w.begin(), db.joined(w.begin())
     db.joined(holder).sql("UPDATE account SET balance = 1000 WHERE id = 5")
-    locking_read = "SELECT balance FROM account WHERE id = 5 FOR UPDATE"
-    check_equal(
-        "with the old functions, a locking read is as it was",
-        [reader.sql(locking_read) for _ in range(2)],
-        ["1000"] * 2,
-    )
+    read = "SELECT balance FROM account WHERE id = 5"
+    check_equal("with the old functions, a read is as it was", [reader.sql(read) for _ in range(2)], ["1000"] * 2)
 
     workers, committed = Workers(1), []
 
@@ -125,7 +168,8 @@ def test_a_busy_database_is_upgraded(w):
             f"BEGIN; INSERT INTO entry (account) VALUES ({account});"
             f" UPDATE account SET balance = balance - 1 WHERE id = {account}; COMMIT"
         )
-        check("at worst a conflict", answer.state in (None, "40001", "40P01"), answer.error)
+        is_unaware = not had_wait_reads and answer.state == "0A000" and "has turned that on" in answer.error["M"]
+        check("at worst a conflict", is_unaware or answer.state in (None, "40001", "40P01"), answer.error)
         link.attempt("ROLLBACK")
         commits = not answer.error and rng.random() < 0.8
         w.finish(xid, "commit" if commits else "rollback")
@@ -134,17 +178,17 @@ def test_a_busy_database_is_upgraded(w):
     for link in [Link(db.proxied) for _ in range(6)]:
         workers.add(lambda rng, link=link: buy(link, rng))
     workers.until("purchases before the upgrade", lambda: len(committed) > 15)
-    db.install("--wait", "80s")
+    w.tc.good("at", "install", db.admin_dsn, "--wait", "80s", *NATIVE_OPTIONS)
     done = len(committed)
     workers.until("purchases after the upgrade", lambda: len(committed) > done + 15)
     workers.stop()
 
     check_equal("the warnings", warnings(w, db), [])
     check_equal("the agent's warnings", db.proxy.log().count("functions are outdated"), 1)
-    waiting = reader.later(locking_read)
-    until("the locking read waits now", lambda: waiting.done() or "\ntreaty_lock_waiters 1\n" in w.request("/metrics"))
+    waiting = reader.later(read)
+    until("the read waits now", lambda: waiting.done() or "\ntreaty_lock_waiters 1\n" in w.request("/metrics"))
     w.finish(holder, "rollback")
-    check_equal("the locking read", waiting.result().rows, "100")
+    check_equal("the read", waiting.result().rows, "100")
     check_equal(
         "the books",
         db.root.sql("SELECT (SELECT count(*) FROM entry), 500 - sum(balance) FROM account"),

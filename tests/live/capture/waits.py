@@ -8,7 +8,7 @@ rivals.py has the ordinary table, through each kind of client. These sessions ha
 
 import itertools
 
-from capture_world import NATIVE, READS_WAIT, check, check_equal, main, until
+from capture_world import NATIVE, check, check_equal, main, until
 
 SCHEMA = """
 CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(1, 9), 100;
@@ -348,8 +348,8 @@ def test_an_upsert_waits_for_a_duplicate_that_has_left_its_target(w):
         meets(rival, upsert.format("old", target), xid)
         meets(rival, upsert.format("unused", "(other)"), None)
         rival.sql("SET treaty.wait_for_unknown_duplicates = off")
-        # With reads that wait, every INSERT waits for a holder that has removed its primary key.
-        meets(rival, upsert.format("old", "(other)"), xid if READS_WAIT and "PRIMARY" in index else None)
+        # While reads wait, every INSERT waits for a holder that has removed its primary key.
+        meets(rival, upsert.format("old", "(other)"), xid if "PRIMARY" in index else None)
         undo(db, xid)
 
 

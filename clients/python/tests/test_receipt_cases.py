@@ -20,7 +20,6 @@ import treaty
 from treaty._calls.origins import Origins
 from treaty._calls.wire import Targets
 from treaty._context import blocks
-from treaty._coordinator import Coordinator
 from treaty._io import BlockingIO, run
 from treaty.wsgi import Middleware
 
@@ -126,27 +125,16 @@ def test_receipts_agree_with_the_shared_case(
     blocks.clear()  # bind() would find an earlier case's block, which has the same xid
     for name in [name for name in os.environ if name.startswith("TREATY_")]:
         monkeypatch.delenv(name)
-    monkeypatch.setattr(Coordinator, "opted_in", None)  # a client's level also raises that of the process
     if case.kind == "target":
         try:
             events.append("exempt" if case.to in Targets(case.no_receipts) else "asked")
         except ValueError:
             events.append("malformed")
     else:
-        treaty.configure(servers=coordinator, token="tty_test", compat=case.compat, no_receipts=case.no_receipts)
+        treaty.configure(coordinator_url=coordinator, token="tty_test", no_receipts=case.no_receipts)
         if case.kind in ("joined", "public"):
             serve(case)
         else:  # the coordinator's events show the outcome
             with suppress(treaty.Error), treaty.transaction("case") if case.kind == "block" else treaty.bind(XID):
                 make_calls(case)
     assert {f"{event}*{n}".removesuffix("*1") for event, n in Counter(events).items()} == set(case.expected.split())
-
-
-def test_an_entry_that_ends_inside_a_segment_warns_once(caplog: pytest.LogCaptureFixture) -> None:
-    targets = Targets("http://stock/pay,http://stock/payroll,http://stock/old/,http://wallet")
-    for url in ("stock/pay", "stock/pay/7", "stock/payroll", "stock/old/7", "wallet/payout"):
-        assert f"http://{url}" in targets
-    assert not caplog.messages
-    assert "http://me:secret@stock/payout?secret" in targets and "http://stock/payment" in targets
-    (warning,) = caplog.messages
-    assert "http://stock/payout" in warning and "secret" not in warning

@@ -9,13 +9,8 @@ from treaty._direct.sql import Kind, classify
 
 
 def read_cases() -> list[str]:
-    cases: list[str] = []
-    for line in (Path(__file__).parents[2] / "sql_cases.txt").read_text(encoding="utf-8").splitlines():
-        first, _, rest = line.partition(" ")
-        if first == "python:":
-            cases[-1] = rest
-        elif first == "scans:" or first.isidentifier():
-            cases.append(line)
+    lines = (Path(__file__).parents[2] / "sql_cases.txt").read_text(encoding="utf-8").splitlines()
+    cases = [line for line in lines if line and not line.startswith("#")]
     assert cases
     return cases
 

@@ -1,7 +1,6 @@
 """The test mode, as an application's unit tests use it."""
 
 import asyncio
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest.mock import Mock
@@ -17,16 +16,14 @@ import treaty
 import treaty.httpx
 import treaty.sqlalchemy
 import treaty.wsgi
-from treaty._coordinator import Coordinator
 from treaty.testing import Recorder, without_coordinator
 
 pytest_plugins = ["treaty.testing.fixtures"]
 
 
 @pytest.fixture
-def client(monkeypatch: pytest.MonkeyPatch) -> treaty.Client:
-    monkeypatch.setattr(Coordinator, "opted_in", None)  # the level must not outlast the test
-    return treaty.Client(compat="0.8")
+def client() -> treaty.Client:
+    return treaty.Client()
 
 
 def test_only_a_commit_sends_and_a_conflict_is_not_retried(treaty_test: Recorder, client: treaty.Client) -> None:
@@ -120,55 +117,42 @@ def test_once_needs_no_database(treaty_test: Recorder, client: treaty.Client) ->
     assert once.purge(60) == 0
 
 
-def test_an_unset_level_gives_a_warning_that_pytest_shows(
-    treaty_test: Recorder, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.delenv("TREATY_COMPAT", raising=False)
-    monkeypatch.delenv("TREATY_COORDINATOR_URL", raising=False)
-    monkeypatch.setattr("treaty._coordinator.Coordinator.implies_level", False)
-    monkeypatch.setattr("treaty._coordinator._unset_warning", threading.Lock())
-    with pytest.warns(UserWarning, match="set TREATY_COORDINATOR_URL"), treaty.transaction("pay"):
-        pass
-
-
 @pytest.mark.parametrize("in_fixture", [False, True])
 def test_a_block_must_end_its_own_local_transaction(
     treaty_test: Recorder, client: treaty.Client, in_fixture: bool
 ) -> None:
-    engine, newest = treaty.sqlalchemy.install(create_engine("sqlite://")), treaty.Client(compat="0.9")
+    engine = treaty.sqlalchemy.install(create_engine("sqlite://"))
     write = text("INSERT INTO t VALUES (1)")
     with engine.connect() as db:
         db.execute(text("CREATE TABLE t (n)"))
         db.execute(write) if in_fixture else db.commit()
         session = Session(db, join_transaction_mode="create_savepoint")
-        newest.retry("commits", lambda: (session.execute(write), session.commit(), session.execute(text("SELECT 1"))))
+        client.retry("commits", lambda: (session.execute(write), session.commit(), session.execute(text("SELECT 1"))))
         session.rollback()
         with pytest.raises(treaty.RolledBack, match="still open"):
-            newest.retry("forgets", lambda: session.execute(write))
-        newest.retry("began earlier", lambda: session.execute(write))
-        session.rollback()
-        client.retry("released", lambda: session.execute(write))
-    assert [block.outcome for block in treaty_test.blocks] == ["committed", "rolled back", "committed", "committed"]
+            client.retry("forgets", lambda: session.execute(write))
+        client.retry("began earlier", lambda: session.execute(write))
+    assert [block.outcome for block in treaty_test.blocks] == ["committed", "rolled back", "committed"]
 
 
 def test_a_session_that_has_only_read_is_no_fixture(treaty_test: Recorder, client: treaty.Client) -> None:
-    newest, write = treaty.Client(compat="0.9"), text("INSERT INTO t VALUES (1)")
+    write = text("INSERT INTO t VALUES (1)")
     with Session(treaty.sqlalchemy.install(create_engine("sqlite://"))) as session:
         session.execute(text("CREATE TABLE t (n)"))
-        newest.retry("after a fixture's write", lambda: session.execute(write))
+        client.retry("after a fixture's write", lambda: session.execute(write))
         session.commit()
         with session.begin():
-            newest.retry("in a fixture's begin()", lambda: session.execute(write))
+            client.retry("in a fixture's begin()", lambda: session.execute(write))
         session.execute(text("SELECT * FROM t"))
         transaction = session.get_transaction()
         with pytest.raises(treaty.RolledBack, match="still open"):
-            newest.retry("after a login", lambda: session.execute(write))
+            client.retry("after a login", lambda: session.execute(write))
         assert session.get_transaction() is transaction
 
 
 @pytest.mark.parametrize("mode", ["create_savepoint", "conditional_savepoint"])
 def test_a_savepoint_that_has_only_read_is_no_fixture(treaty_test: Recorder, client: treaty.Client, mode: Any) -> None:
-    newest, write = treaty.Client(compat="0.9"), text("INSERT INTO t VALUES (1)")
+    write = text("INSERT INTO t VALUES (1)")
     with treaty.sqlalchemy.install(create_engine("sqlite://")).connect() as db:
         db.execute(text("CREATE TABLE t (n)"))
         db.begin_nested()
@@ -181,20 +165,19 @@ def test_a_savepoint_that_has_only_read_is_no_fixture(treaty_test: Recorder, cli
         for forgets in lambda: session.execute(write), write_nested:
             session.execute(text("SELECT * FROM t"))
             with pytest.raises(treaty.RolledBack, match="still open"):
-                newest.retry("after a login", forgets)
+                client.retry("after a login", forgets)
             session.rollback()
         session.execute(text("SELECT * FROM t"))
-        newest.retry("commits", lambda: (session.execute(write), session.commit()))
+        client.retry("commits", lambda: (session.execute(write), session.commit()))
         session.execute(write)
-        newest.retry("after a fixture's write", lambda: session.execute(write))
+        client.retry("after a fixture's write", lambda: session.execute(write))
 
 
 def test_a_begin_after_a_login_fails_with_the_cause(treaty_test: Recorder, client: treaty.Client) -> None:
-    newest = treaty.Client(compat="0.9")
     with Session(treaty.sqlalchemy.install(create_engine("sqlite://"))) as session:
         session.execute(text("SELECT 1"))
         with pytest.raises(InvalidRequestError, match=r"test mode does not.* commit\(\) before the block"):
-            newest.retry("after a login", session.begin)
+            client.retry("after a login", session.begin)
         session.commit()
-        with newest.transaction("after the remedy"), session.begin():
+        with client.transaction("after the remedy"), session.begin():
             session.execute(text("SELECT 1"))

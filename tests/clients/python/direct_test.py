@@ -422,7 +422,7 @@ class LockingReads(Case):
                 [partial(session.execute, each) for each in (query, query.execution_options(yield_per=7))],
             )
 
-    def test_a_savepoint_recovers_from_the_conflict_only_below_0_8(self) -> None:
+    def test_a_savepoint_does_not_overcome_the_conflict(self) -> None:
         def recover(db: Db, item: str) -> None:
             with treaty.Client().transaction("rival"), db.transaction():
                 db.execute("SAVEPOINT one")
@@ -435,10 +435,7 @@ class LockingReads(Case):
             with self.assertRaises(treaty.Conflict) as raised:
                 recover(db, "y")
             self.assertEqual(outcome(raised.exception.xid), "Rollbacked")
-            with mock.patch.dict(ENV, TREATY_COMPAT="0.7"):
-                recover(db, "x")
             treaty.rollback(self.holder)
-            self.assertIn("x", self.items())
             self.assertNotIn("y", self.items())
 
         on_each_hook("explicit")(check)(self)
@@ -576,7 +573,7 @@ class Django(Case):
 
 
 class Unbound(Case):
-    def test_with_compat_0_6_no_method_writes_but_a_migration_does(self) -> None:
+    def test_no_method_writes_but_a_migration_does(self) -> None:
         def check(case: Any, db: Db) -> None:
             def copy() -> None:
                 if C_DRIVERS:
@@ -591,9 +588,6 @@ class Unbound(Case):
         def after_migrations(*arguments: Any, **options: Any) -> None:
             connections["direct"].cursor().execute(self.insert())
 
-        self.enterContext(
-            mock.patch.object(treaty._coordinator.Coordinator, "opted_in", treaty._coordinator.Compat.V0_6)
-        )
         on_each_hook("auto", urls=(DIRECT, ENV["POSTGRESQL_PROXY_URL"]))(check)(self)
         self.setUp()
         self.addCleanup(connections.close_all)

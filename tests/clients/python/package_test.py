@@ -453,7 +453,7 @@ class Blocks(Case):
         frozen.answer = lambda *_: until("the test ends", lambda: done) and None
         self.addCleanup(done.append, True)
         with mock.patch("treaty._coordinator.RESPONSE_TIMEOUT", 0.3):
-            xid = treaty.Client(servers=[frozen.url, ENV["TREATY_SERVER"]]).begin("test")
+            xid = treaty.Client(coordinator_url=[frozen.url, ENV["TREATY_COORDINATOR_URL"]]).begin("test")
         self.assertEqual(api("transactions/" + xid)["status"], "Begin")
 
     def test_tls_is_verified_and_a_redirect_cannot_drop_it(self):
@@ -485,11 +485,11 @@ class Blocks(Case):
         context.load_cert_chain(pem, pem + ".key")
         server = Peer(context)
         server.answer = lambda *_: (201, {}, b'{"xid": "orders:1:5"}')
-        client = partial(treaty.Client, servers=server.url, cert=pem, key=pem + ".key", retry_time=0)
+        client = partial(treaty.Client, coordinator_url=server.url, cert=pem, key=pem + ".key", retry_time=0)
         self.assertEqual(client(ca_file=pem).begin("test"), "orders:1:5")
         with self.assertRaisesRegex(treaty.Unavailable, "CERTIFICATE_VERIFY_FAILED"):
             client().begin("test")
-        server.answer = lambda *_: (307, {"Location": ENV["TREATY_SERVER"]}, b"")
+        server.answer = lambda *_: (307, {"Location": ENV["TREATY_COORDINATOR_URL"]}, b"")
         with self.assertRaisesRegex(treaty.Unavailable, "307"):
             client(ca_file=pem).begin("test")
 

@@ -109,12 +109,9 @@ class Pipeline(unittest.TestCase):
             asyncio.run(run(terminates=False))
             asyncio.run(run(terminates=True))
 
-    def test_a_write_works_without_the_function_as_in_0_5(self) -> None:
-        # The hook remembers each address with its options, so these two do not affect other tests.
-        early, late = (self.connect(options=f"-capplication_name={name}") for name in ("early", "late"))
-        with self.undone(*"abc"):
-            self.put(early, "a")
-            self.admin.execute("SET treaty.internal = true; ALTER FUNCTION treaty_at.seal_wrapped RENAME TO hidden")
-            self.addCleanup(self.admin.execute, "ALTER FUNCTION treaty_at.hidden RENAME TO seal_wrapped")
-            self.put(early, "b")
-            self.put(late, "c")
+    def test_a_missing_function_of_the_application_is_its_own_error(self) -> None:
+        db = self.connect()
+        with self.undone("a"):
+            with self.assertRaisesRegex(psycopg.errors.UndefinedFunction, "no_such"):
+                db.execute("INSERT INTO items (id) VALUES (no_such())")
+            self.put(db, "a")

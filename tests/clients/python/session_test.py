@@ -538,7 +538,7 @@ class EarlierWork(WithBuyer):
             thread.join(LIMIT_S)
             self.assertTrue(session.in_transaction())
 
-    def test_only_the_outermost_block_acts_and_none_in_the_test_mode_or_below_0_9(self) -> None:
+    def test_only_the_outermost_block_acts_and_none_in_the_test_mode(self) -> None:
         with Session(hooked()) as session:
             with treaty.transaction("outer"):
                 user = session.get_one(Buyer, 1)
@@ -549,7 +549,6 @@ class EarlierWork(WithBuyer):
             admin("UPDATE buyer SET discount = 5")
             with without_coordinator():
                 treaty.retry("test mode", lambda: session.get(Buyer, 1))
-            treaty.Client(compat="0.8").retry("released", lambda: session.get(Buyer, 1))
             self.assertEqual((session.get_transaction(), user.discount), (transaction, 0))
 
 
@@ -591,7 +590,7 @@ class Errors(Case):
                     treaty.retry("test", partial(work, way), timeout=0.4)
                 self.assertIsInstance(caught.exception.__cause__, sqlalchemy.exc.DBAPIError)
 
-    def test_the_drivers_error_is_the_cause_only_with_0_9(self) -> None:
+    def test_the_drivers_error_is_the_cause(self) -> None:
         def fail() -> None:
             with treaty.psycopg.Connection.connect(DIRECT) as db:
                 db.execute("DO 'BEGIN RAISE serialization_failure; END'")
@@ -601,8 +600,6 @@ class Errors(Case):
             raise psycopg.errors.SerializationFailure
         self.assertIsInstance(caught.exception.__cause__, psycopg.errors.SerializationFailure)
         self.assertEqual((caught.exception.xid, caught.exception.code), (transaction.xid, "lock_conflict"))
-        released = treaty.Client(compat="0.5")
-        self.assertRaises(psycopg.errors.SerializationFailure, released.retry, "test", fail, attempts=1)
 
     def test_a_write_after_the_timeout_leaves_the_block_as_rolled_back(self) -> None:
         for way in WAYS:

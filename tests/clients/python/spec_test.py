@@ -32,26 +32,22 @@ class Specification(unittest.TestCase):
         url = f"http://127.0.0.1:{server.server_port}/traced"
         delivery = {"to": url, "data": {}}
 
-        def in_block(compat: str) -> None:
-            client = treaty.Client(compat=compat)
-            with client.transaction("traced"):
-                client.send(**delivery)
+        def in_block() -> None:
+            with treaty.transaction("traced"):
+                treaty.send(**delivery)
 
         begins = {
             "transaction": in_block,
-            "saga": lambda compat: treaty.Client(compat=compat).start_saga(
+            "saga": lambda: treaty.start_saga(
                 {"name": "traced", "steps": [{"name": "one", "action": url, "compensation": url}]}
             ),
-            "message with asyncio": lambda compat: asyncio.run(
-                treaty.AsyncClient(compat=compat).publish("traced", [delivery])
-            ),
+            "message with asyncio": lambda: asyncio.run(treaty.aio.publish("traced", [delivery])),
         }
         for name, begin in begins.items():
-            for compat, flags, expected in (
-                ("0.5", 1, None),
-                ("0.6", None, None),
-                ("0.6", 1, f"00-{TRACE}-{SPAN}-01"),
-                ("0.6", 0, f"00-{TRACE}-{SPAN}-00"),
+            for flags, expected in (
+                (None, None),
+                (1, f"00-{TRACE}-{SPAN}-01"),
+                (0, f"00-{TRACE}-{SPAN}-00"),
             ):
                 span = (
                     trace.INVALID_SPAN
@@ -60,6 +56,6 @@ class Specification(unittest.TestCase):
                         trace.SpanContext(int(TRACE, 16), int(SPAN, 16), False, trace.TraceFlags(flags))
                     )
                 )
-                with self.subTest(name, compat=compat, flags=flags), trace.use_span(span):
-                    begin(compat)
+                with self.subTest(name, flags=flags), trace.use_span(span):
+                    begin()
                     self.assertEqual(received.get(timeout=60), expected)

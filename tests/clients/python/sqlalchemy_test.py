@@ -275,9 +275,8 @@ class Handlers(Case):
 class SessionOutlivesTheAttempt(Case):
     """As Flask-SQLAlchemy's db.session does, which lasts as long as the request."""
 
-    def run_against_a_rival(self, engine: sqlalchemy.Engine, style: str, rolls_back: bool, is_newest: bool) -> None:
+    def run_against_a_rival(self, engine: sqlalchemy.Engine, style: str, rolls_back: bool, is_session: bool) -> None:
         self.setUp()
-        client = treaty.Client(compat="0.9" if is_newest else "0.8")
         with treaty.outside(), engine.begin() as db:
             db.execute(sqlalchemy.insert(Item).values(id=self.prefix))
         increment = sqlalchemy.update(Item).where(Item.id == self.prefix).values(n=Item.n + 1)
@@ -303,19 +302,19 @@ class SessionOutlivesTheAttempt(Case):
                     session.rollback()
                 raise
 
-        with Session(engine) as session:
-            if rolls_back or is_newest:
-                client.retry("test", work)
+        with Session(engine) if is_session else engine.connect() as session:
+            if rolls_back or is_session:
+                treaty.retry("test", work)
             else:
                 with self.assertRaises(Exception) as caught:
-                    client.retry("test", work)
+                    treaty.retry("test", work)
                 self.assertIn("must call rollback()", str(getattr(caught.exception, "__notes__", caught.exception)))
         self.assertGreater(len(xids), 1)
-        self.assertEqual(outcome(xids[-1]), "Committed" if rolls_back or is_newest else "Rollbacked")
+        self.assertEqual(outcome(xids[-1]), "Committed" if rolls_back or is_session else "Rollbacked")
         with treaty.outside(), Session(engine) as fresh:
-            self.assertEqual(fresh.get_one(Item, self.prefix).n, 1 + (rolls_back or is_newest))
+            self.assertEqual(fresh.get_one(Item, self.prefix).n, 1 + (rolls_back or is_session))
 
-    def test_below_0_9_it_needs_a_rollback_and_the_error_says_so(self) -> None:
+    def test_only_a_connection_needs_a_rollback_and_the_error_says_so(self) -> None:
         for way, driver in (
             ("POSTGRESQL_PROXY", "psycopg"),
             ("POSTGRESQL_DIRECT", "psycopg"),
@@ -325,5 +324,7 @@ class SessionOutlivesTheAttempt(Case):
             engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(url))
             self.addCleanup(engine.dispose)
             for case in product(("update", "orm", "callee"), (True, False), (True, False)):
+                if case[0] == "orm" and not case[2]:
+                    continue
                 with self.subTest((way, *case)):
                     self.run_against_a_rival(engine, *case)

@@ -19,9 +19,9 @@ SQL = {db: Shell(ENV[db.upper() + "_URL"]) for db in ("postgresql", "mysql")}
 
 def api(path):
     with open(ENV["TREATY_TOKEN_FILE"]) as f:
-        return fetch(f"{ENV['TREATY_SERVER']}/api/v1/{path}", headers={"Authorization": "Bearer " + f.read().strip()})[
-            1
-        ]
+        return fetch(
+            f"{ENV['TREATY_COORDINATOR_URL']}/api/v1/{path}", headers={"Authorization": "Bearer " + f.read().strip()}
+        )[1]
 
 
 def outcome(xid):

@@ -1,4 +1,4 @@
-"""Work that meets an undecided row, with compat 0.6: a repeated request, a job, and a Celery task.
+"""Work that meets an undecided row: a repeated request, a job, and a Celery task.
 
 It needs a process of its own, in which Celery is imported before Django starts, as in a worker.
 """
@@ -31,7 +31,6 @@ import treaty
 import treaty.celery
 import treaty.django
 import treaty.psycopg
-from treaty._coordinator import Compat, Coordinator
 
 admin = Shell(ENV["POSTGRESQL_ADMIN_URL"])
 DEBIT = "UPDATE saving SET balance = balance - 30"
@@ -169,11 +168,9 @@ class Undecided(unittest.TestCase):
             chain = self.send_on_commit(paid, (task.si("paid") | task.si("next")).delay)
             dropped = send(declined, "declined")
             self.send_on_commit(paid, lambda: joined.delay("joined"))
-            with mock.patch.object(Coordinator.default, "compat", Compat.V0_5):
-                send(paid, "0.5")
             with treaty.bind(paid):
                 task.delay("direct").get(LIMIT_S, interval=0.01)
-            self.assertEqual(ran, ["joined", "0.5", "direct"])
+            self.assertEqual(ran, ["joined", "direct"])
 
             with self.assertLogs("treaty", "ERROR") as logs, mock.patch.dict(ENV, TREATY_TOKEN="wrong"):
                 until("the worker is refused", lambda: len(logs.output) > 1)
@@ -185,7 +182,7 @@ class Undecided(unittest.TestCase):
             with self.assertLogs("treaty", "WARNING"):
                 send(paid.rpartition(":")[0] + ":999999999999", "forgotten").get(LIMIT_S, interval=0.01)
         self.assertEqual((outcome(paid), outcome(declined)), ("Committed", "Rollbacked"))
-        self.assertEqual((ran[3:], started), (["paid", "next", "forgotten"], ran[1:]))
+        self.assertEqual((ran[2:], started), (["paid", "next", "forgotten"], ran[1:]))
 
     def test_a_waiting_task_survives_deduplication_its_serializer_and_a_failed_requeue(self) -> None:
         app, xid, ran, sent = celery_app(), treaty.begin("paid"), [], set()
@@ -227,9 +224,7 @@ class Undecided(unittest.TestCase):
             self.assertEqual(ran, [])
             with override_settings(TREATY_EARLY_ON_COMMIT=["shop.*"]):
                 mail.delay_on_commit()
-            with mock.patch.object(Coordinator.default, "compat", Compat.V0_6):
-                self.assertWarns(RuntimeWarning, mail.delay_on_commit)
-        self.assertEqual(ran, ["mail"] * 2)
+        self.assertEqual(ran, ["mail"])
 
     def test_a_views_delay_on_commit_reaches_the_broker_before_the_decision(self):
         app, xid = celery_app(), treaty.begin("paid")
@@ -266,12 +261,6 @@ class Undecided(unittest.TestCase):
 
         self.assertEqual((call(), call(TREATY_EARLY_ON_COMMIT="cacheops.*"), mails), (500, 500, []))
         self.assertEqual((call(TREATY_EARLY_ON_COMMIT=["*.mail"]), len(mails)), (200, 1))
-        with (
-            mock.patch.object(Coordinator.default, "compat", Compat.V0_5),
-            self.assertWarns(RuntimeWarning) as warned,
-        ):
-            self.assertEqual((call(), len(mails)), (200, 2))
-        self.assertEqual(warned.filename, __file__)
         treaty.rollback(xid)
 
     def test_retry_returns_its_connection_to_djangos_pool_before_it_queues(self):

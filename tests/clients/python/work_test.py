@@ -10,7 +10,6 @@ import subprocess
 import sys
 import threading
 import time
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
@@ -22,7 +21,6 @@ import celery
 import gevent
 import httpx
 import package_test
-import psycopg
 import requests
 import sqlalchemy
 import uvicorn
@@ -39,7 +37,7 @@ from package_test import INSERT, Failure, connect_mysql, query
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.orm import Session
 from steps import ENV, wsgi_server
-from support import SQL, URL, api, outcome, until
+from support import SQL, URL, api, outcome
 from urllib3.exceptions import ProtocolError
 from urllib3.util import Retry
 from world import LIMIT_S
@@ -611,11 +609,11 @@ class Outcomes(Case):
         top_up.join()
         self.assertEqual((outcome(tx.xid), tx.hung, self.rows()), ("Rollbacked", False, {"": 150}))
 
-    def test_retry_without_the_queue_repeats_the_whole_block_after_a_conflict(self):
+    def test_retry_repeats_the_whole_block_after_a_conflict(self):
         def work():
             xids.append(treaty.current_xid())
-            if len(xids) == 4:
-                treaty.commit(holder)
+            if len(xids) == 2:
+                treaty.after_rollback(lambda: treaty.commit(holder))
             self.write(str(len(xids)))
             with transaction.atomic():
                 self.django_write()
@@ -626,12 +624,12 @@ class Outcomes(Case):
         xids, holder = [], treaty.begin("holder")
         with treaty.bind(holder):
             self.add(-1)
-        client = treaty.Client(compat="0.5")
-        with self.assertRaises(OperationalError):
-            client.retry("test", work, attempts=2)
-        self.assertEqual(client.retry("test", work), "done")
-        self.assertEqual([outcome(xid) for xid in xids], ["Rollbacked"] * 3 + ["Committed"])
-        self.assertEqual(self.rows(), {"": 69, "4": 0, "order": 0})
+        with self.assertRaises(treaty.Conflict) as raised:
+            treaty.retry("test", work, attempts=1)
+        self.assertIsInstance(raised.exception.__cause__, OperationalError)
+        self.assertEqual(treaty.retry("test", work), "done")
+        self.assertEqual([outcome(xid) for xid in xids], ["Rollbacked"] * 2 + ["Committed"])
+        self.assertEqual(self.rows(), {"": 69, "3": 0, "order": 0})
 
 
 class FastAPICallee(Case):
@@ -952,67 +950,6 @@ class Conflicts(Case):
                 self.add(10)
             treaty.retry("test", partial(work, route, holder))
         self.assertEqual((statuses, self.rows()), ([503, 200, 503, 200], {"": 122}))
-
-
-class Compat(Case):
-    def setUp(self):
-        super().setUp()
-        self.old = treaty.Client(compat="0.3")
-
-    def test_an_error_in_on_commit_undoes_the_block(self):
-        with self.assertRaises(ZeroDivisionError), self.old.transaction("test") as tx, transaction.atomic():
-            self.django_write()
-            transaction.on_commit(lambda: 1 / 0)
-        self.assertEqual((outcome(tx.xid), self.rows()), ("Rollbacked", {}))
-
-    def test_a_callee_follows_the_environment_unless_it_is_configured(self):
-        self.addCleanup(treaty.configure)
-        self.enterContext(mock.patch.dict("os.environ", TREATY_COMPAT="0.3"))
-        for settings, expected in (({}, [True]), ({"compat": "0.4"}, [])):
-            treaty.configure(**settings)
-            with (
-                warnings.catch_warnings(record=True) as warned,
-                treaty.bind(treaty.begin("caller")),
-                treaty.transaction("callee"),
-            ):
-                transaction.on_commit(partial((seen := []).append, True))
-                self.assertEqual((seen, not warned), (expected, bool(expected)))
-        self.assertRaisesRegex(ValueError, "TREATY_COMPAT", treaty.Client(compat="0.3.0").begin, "test")
-
-    def test_work_that_is_not_awaited_leaves_the_outcome_alone(self):
-        arrived, proceed = self.event(), self.event()
-
-        def app(environ, start_response):
-            if environ["PATH_INFO"] == "/slow":
-                arrived.set()
-                proceed.wait(LIMIT_S)
-            start_response("200 OK", [])
-            yield b"a"
-            proceed.wait(LIMIT_S)
-            yield b"b"
-
-        def fail_late():
-            with suppress(IntegrityError), closing(connections["default"]):
-                self.django_write("taken")
-
-        self.serve_wsgi(app)
-        session, pool = treaty.requests.Session([URL]), self.enterContext(ThreadPoolExecutor())
-        holder = self.enterContext(psycopg.connect(ENV["POSTGRESQL_URL"]))
-        holder.execute(INSERT, [self.prefix + "taken"])
-        with self.old.transaction("test") as tx:
-            self.write()
-            streamed = session.post(URL + "/stream", stream=True, timeout=LIMIT_S)
-            pool.submit(contextvars.copy_context().run, treaty.requests.Session([URL]).post, URL + "/slow")
-            pool.submit(contextvars.copy_context().run, fail_late)
-            arrived.wait(LIMIT_S)
-            until(
-                "the write waits", lambda: direct("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'")
-            )
-            threading.Timer(0.05, holder.commit).start()
-        proceed.set()
-        self.assertEqual(
-            (streamed.content, outcome(tx.xid), self.rows()), (b"ab", "Committed", {"payment": 0, "taken": 0})
-        )
 
 
 class FailedHandler(Case):

@@ -24,6 +24,7 @@ from time import monotonic
 from typing import Any, Generic, Literal, NamedTuple, TypeVar, cast
 
 from ._context import BarrierWork, current_binding, outside
+from ._coordinator import check_environment
 from ._errors import Diagnosis, Error, Unknown, is_conflict, is_in_failed_transaction
 from ._io import as_async, run
 
@@ -184,6 +185,7 @@ def _partial_error(row: Row) -> Unknown:
 
 class BaseBarrier(ABC, Generic[DB]):
     def __init__(self, dialect: str, table: str) -> None:
+        check_environment()
         self.dialect = "mysql" if dialect == "mariadb" else dialect
         if self.dialect not in _DIALECTS:
             raise ValueError(f"the barrier supports postgresql, mysql and sqlite, not {dialect}")

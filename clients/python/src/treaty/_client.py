@@ -37,7 +37,7 @@ from ._context import (
     outside,
     xid_headers,
 )
-from ._coordinator import NEWEST_LEVEL, Coordinator, Settings, in_test_mode
+from ._coordinator import Coordinator, Settings, in_test_mode
 from ._dependency import in_dependency
 from ._errors import (
     Conflict,
@@ -76,8 +76,8 @@ COMMIT_STATUSES = (
 )
 _UNDONE = ("PhaseTwo_Rollbacked", "PhaseOne_Failed", "PhaseOne_RDONLY")  # a branch that has left no write
 _REUSED_SESSION = (
-    "treaty.retry() ran this function again after a lock conflict. If its session or connection outlives an"
-    " attempt, as Flask-SQLAlchemy's db.session does, the function must call rollback() on it when it fails"
+    "treaty.retry() ran this function again after a lock conflict. If its connection outlives an attempt,"
+    " the function must call rollback() on it when it fails"
 )
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
 _participants = Connections(ssl.create_default_context)
@@ -318,27 +318,10 @@ class AsyncClient:
         except Unavailable as error:  # an earlier call may have committed it
             raise Unknown(f"{error}; repeat the commit to learn the outcome", xid=xid) from error
 
-    async def _present_receipts(self, xid: str, body: Mapping[str, Any]) -> None:
-        """Sends the commit. A treatyd before 0.7.0 rejects its receipts, and needs each key closed."""
+    async def _commit(self, xid: str, wait: float) -> None:
         keys = block.keys if (block := blocks.get(xid)) else []
         try:
-            await self._post("transactions", xid, "commit", {**body, "receipts": keys or None})
-        except Error as rejection:
-            if not keys or rejection.status != 400:
-                raise
-            with suppress(Error):  # a key that stays open makes the commit roll back
-                for key in keys:
-                    await self._post("transactions", xid, "work", {"key": key, "status": "committed"}, harmless=True)
-            try:
-                await self._post("transactions", xid, "commit", body)
-            except (Unavailable, Rejected) as error:
-                if isinstance(rejection, Unknown):  # a newer node may have applied the first request
-                    raise rejection from error
-                raise
-
-    async def _commit(self, xid: str, wait: float) -> None:
-        try:
-            await self._present_receipts(xid, {"wait_ms": _ms(wait)})
+            await self._post("transactions", xid, "commit", {"wait_ms": _ms(wait), "receipts": keys or None})
         except Rejected as error:
             if error.code in ("transaction_not_found", "other_life"):
                 raise Unknown(
@@ -395,7 +378,7 @@ class AsyncClient:
 
         Raises:
             RolledBack: The transaction could not commit.
-            Conflict: It has met a lock conflict. Below compat 0.9, a statement's is the driver's own error.
+            Conflict: It has met a lock conflict.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid.
         """
         outer = current_binding()
@@ -405,7 +388,7 @@ class AsyncClient:
                 async with self._join(outer, outer.xid):
                     yield Transaction(outer.xid, outer)
             return
-        attempt = new_attempt(outer, self._coordinator.compat, is_async=not isinstance(self._io, BlockingIO))
+        attempt = new_attempt(outer, is_async=not isinstance(self._io, BlockingIO))
         await attempt.prepare()
         if new and not outer.barrier and not outer.is_read_only:
             xid = await self._begin(name, timeout, ordered, business_key)
@@ -451,8 +434,6 @@ class AsyncClient:
 
     async def _documented_error(self, binding: Binding, xid: str, error: Exception) -> Error | None:
         """The error that leaves a block in place of a driver's, or of "not found". It must precede the rollback."""
-        if not binding.compat.wraps_driver_errors:
-            return None
         if _has_no_record(error, xid):
             return _lost(xid)
         if not is_driver_error(error):
@@ -519,13 +500,12 @@ class AsyncClient:
         """Runs work() as one global transaction, and returns its result or raises its error.
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
-        A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a connection
-        that outlives it. Below 0.9, that includes a session such as Flask-SQLAlchemy's db.session.
+        A callee's conflict counts too, and so does one that work() swallows or replaces. A block that
+        only joins is not repeated. If work() fails, it must roll back a connection that outlives it.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
-        From compat 0.6 on, an attempt waits only briefly for a held row, and the next one queues for it.
+        An attempt waits only briefly for a held row, and the next one queues for it.
 
         Args:
             name: What operators see, such as "checkout".
@@ -536,7 +516,7 @@ class AsyncClient:
 
         Raises:
             RolledBack: The transaction could not commit.
-            Conflict: A lock conflict has outlasted the attempts. Below compat 0.9, a statement's is the driver's error.
+            Conflict: A lock conflict has outlasted the attempts.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
         """
         if attempts < 1:
@@ -544,7 +524,7 @@ class AsyncClient:
         if in_test_mode():  # nothing would undo the first attempt
             attempts = 1
         joins = current_binding().xid and not options.get("new")
-        queue = Queue(self._coordinator, self._io, not joins and self._coordinator.compat.queues_for_rows)
+        queue = Queue(self._coordinator, self._io, not joins)
         failures = 0
         conflict: Exception | None = None
         failed = Attempt()  # the last one that has run work()
@@ -565,7 +545,7 @@ class AsyncClient:
                 pass
             except Exception as error:
                 failures, conflict = failures + 1, error
-                hidden_conflict = block.conflicts or block.conflicted and block.compat.retries_callee_conflicts
+                hidden_conflict = block.conflicts or block.conflicted
                 conflicted = is_conflict(error) or block.failed and hidden_conflict
                 if failures > 1 and not conflicted and _may_come_from_reused_session(error, failed):
                     _add_note(error, failed.kept_session or _REUSED_SESSION)
@@ -642,7 +622,7 @@ class AsyncClient:
         """Registers a TCC branch at a Participant's URL, calls try, and returns its JSON.
 
         If try fails, the transaction is rolled back, and this raises Refused or Unknown.
-        With compat 0.7 it raises Conflict if try met a lock conflict, and retry() repeats the block.
+        It raises Conflict if try met a lock conflict, and retry() repeats the block.
         """
         binding, xid = _require_transaction("tcc")
         with binding.in_flight("a try"):
@@ -693,22 +673,16 @@ class AsyncClient:
                     said.get("message") or subject + " was refused", xid=xid, code=said.get("error"), status=409
                 )
             if reply.status >= 400 and said.get("conflict") is True:
-                why = f"{subject} returned {reply.status} after a lock conflict"
-                if not self._coordinator.compat.retries_try_conflicts:
-                    raise Unknown(f"{why}; with {NEWEST_LEVEL}, retry repeats the block", xid=xid, status=reply.status)
                 binding.conflicted = binding.callee_conflicted = True
-                raise Conflict(f"{why}; run the transaction again", xid=xid, code="lock_conflict", status=reply.status)
+                why = f"{subject} returned {reply.status} after a lock conflict; run the transaction again"
+                raise Conflict(why, xid=xid, code="lock_conflict", status=reply.status)
             if not 200 <= reply.status < 300:
                 raise Unknown(f"{subject} returned {reply.status}", xid=xid, status=reply.status)
-            if (
-                self._coordinator.compat.asks_for_receipts
-                and reply.headers.get(RECEIPT_HEADER) != PARTICIPANT
-                and url not in self._coordinator.no_receipts
-            ):
+            if reply.headers.get(RECEIPT_HEADER) != PARTICIPANT and url not in self._coordinator.no_receipts:
                 raise Unknown(
                     f"try of {xid}, POST {without_secrets(url)}, answered {reply.status} without a receipt: a gateway,"
                     " a login check or an exception handler may have answered in the participant's place."
-                    " If that participant gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS",
+                    " If that participant gives no receipts, list it in TREATY_NO_RECEIPTS",
                     xid=xid,
                     status=reply.status,
                 )
@@ -730,7 +704,7 @@ class AsyncClient:
         wait: float = 0,
     ) -> Saga:
         """Starts a deployed machine by its name, or a definition."""
-        check_independent_call("start_saga()", self._coordinator.compat)
+        check_independent_call("start_saga()")
         answer = await self._create(
             "the start of a saga",
             "sagas",
@@ -791,7 +765,7 @@ class AsyncClient:
     ) -> None:
         if (xid is None) == (business_key is None):
             raise TypeError("identify the saga by either xid or business_key")
-        check_independent_call(verb + "_step()", self._coordinator.compat)
+        check_independent_call(verb + "_step()")
         if xid is not None:
             await self._post("sagas", xid, verb, body)
         else:
@@ -807,7 +781,7 @@ class AsyncClient:
 
         `remaining` drops the deliveries that are not due, even if others were made.
         """
-        check_independent_call("cancel_message()", self._coordinator.compat)
+        check_independent_call("cancel_message()")
         await self._post("messages", xid, "cancel", {"why": why, "remaining": remaining or None})
 
     async def publish(
@@ -820,7 +794,7 @@ class AsyncClient:
         business_key: str | None = None,
     ) -> str:
         """Sends a message that is tied to no transaction, and returns its xid."""
-        check_independent_call("publish()", self._coordinator.compat)
+        check_independent_call("publish()")
         answer = await self._create(
             f"publishing {name!r}",
             "messages",
@@ -865,7 +839,7 @@ class AsyncClient:
         """
         if isinstance(barrier, AsyncBarrier) == isinstance(self._io, BlockingIO):
             raise TypeError("Client needs a Barrier, and AsyncClient an AsyncBarrier")
-        check_independent_call("message()", self._coordinator.compat)
+        check_independent_call("message()")
         deliveries = list(deliveries)
         xid = (
             await self._create(
@@ -971,7 +945,7 @@ class Client:
 
         Raises:
             RolledBack: The transaction could not commit.
-            Conflict: It has met a lock conflict. Below compat 0.9, a statement's is the driver's own error.
+            Conflict: It has met a lock conflict.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid.
         """
         return Block(
@@ -987,13 +961,12 @@ class Client:
         """Runs work() as one global transaction, and returns its result or raises its error.
 
         After a lock conflict it runs work() again in a new transaction, so read everything inside it.
-        A callee's conflict counts from compat 0.5 on, and one that work() swallows or replaces from
-        0.8 on. A block that only joins is not repeated. If work() fails, it must roll back a connection
-        that outlives it. Below 0.9, that includes a session such as Flask-SQLAlchemy's db.session.
+        A callee's conflict counts too, and so does one that work() swallows or replaces. A block that
+        only joins is not repeated. If work() fails, it must roll back a connection that outlives it.
 
         An attempt starts once the last one's AT branches are undone. If they hang or outlast its
         timeout, this raises that attempt's error with a note, and rollback_hung() is true for it.
-        From compat 0.6 on, an attempt waits only briefly for a held row, and the next one queues for it.
+        An attempt waits only briefly for a held row, and the next one queues for it.
 
         Args:
             name: What operators see, such as "checkout".
@@ -1004,7 +977,7 @@ class Client:
 
         Raises:
             RolledBack: The transaction could not commit.
-            Conflict: A lock conflict has outlasted the attempts. Below compat 0.9, a statement's is the driver's error.
+            Conflict: A lock conflict has outlasted the attempts.
             Unknown: The commit may have been applied. Repeat commit() with the error's xid, not work().
         """
 

@@ -10,11 +10,11 @@ from contextvars import ContextVar
 from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from functools import cache, wraps
+from functools import wraps
 from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
-from ._coordinator import NEWEST_LEVEL, Compat, Coordinator, process_compat, warn_if_level_is_unset
+from ._coordinator import Coordinator
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Conflict, Error, InvalidXid, conflict_key, conflict_row, is_conflict, is_refusal
 from ._generator import is_on_stack, thread_or_task, yielding_frame
@@ -44,11 +44,6 @@ _NEEDS_MIDDLEWARE = (
 _CALLEE_CONFLICT = "a called service met a lock conflict; run the transaction again"
 _SWALLOWED = "a statement met a lock conflict, and was not repeated; run the transaction again"
 _DROPPED = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
-
-
-@cache
-def _warn_of_dropped_work() -> None:
-    log.warning("a joined request reports no error, although %s; set %s, so that it fails", _DROPPED, NEWEST_LEVEL)
 
 
 class Outcome:
@@ -194,10 +189,6 @@ class Binding:
         return self.coordinator or Coordinator.default
 
     @property
-    def compat(self) -> Compat:
-        return self.client.compat
-
-    @property
     def unbound(self) -> bool:
         return self.kind is ScopeKind.UNBOUND
 
@@ -217,14 +208,13 @@ class Binding:
     @property
     def must_not_write(self) -> bool:
         """True if a strict role or proxy should refuse its writes, including those inside a function."""
-        is_unjoined = bool(self.execution and not self.xid)
-        return self.unbound or is_unjoined and (self.is_read_only or process_compat().refuses_unjoined_writes)
+        return self.unbound or bool(self.execution and not self.xid)
 
     @property
     def outside_of(self) -> str | None:
         """The transaction that waits for this outside code, which therefore must not wait for its rows."""
         outer = self.enclosing
-        return outer.xid if outer and not outer.ended and outer.compat.keeps_row_locks else None
+        return outer.xid if outer and not outer.ended else None
 
     @property
     def has_open_conflict(self) -> bool:
@@ -233,20 +223,16 @@ class Binding:
     def check_conflicts(self) -> None:
         if self.conflicts:
             raise Conflict(f"{self.xid} cannot commit, because {_SWALLOWED}", xid=self.xid, code="lock_conflict")
-        if self.callee_conflicted and self.compat.asks_for_receipts:
+        if self.callee_conflicted:
             raise Conflict(f"{self.xid} cannot commit, because {_CALLEE_CONFLICT}", xid=self.xid, code="lock_conflict")
 
     def lacks_result(self) -> str | None:
-        """The reason, apart from unfinished work, why an execution must have no receipt at any level."""
+        """The reason, apart from unfinished work, why an execution must have no receipt."""
         if why := self.refusal or self.decline:
             return why
         if self.execution and self.execution.has_escaped:
             return "it has attempted a write on a route that does not join"
         return _CALLEE_CONFLICT if self.callee_conflicted else _DROPPED if self.dropped or self.conflicts else None
-
-    def _depends_on(self, subject: str) -> bool:
-        """False for a call in flight that a block waits for, but whose failure it ignores."""
-        return subject != WRITE or self.compat.fails_on_late_writes
 
     def check_open(self, subject: str) -> None:
         if self.ended:
@@ -281,7 +267,6 @@ class Binding:
         if (
             self.xid
             and self.kind in (ScopeKind.BLOCK, ScopeKind.REQUEST)
-            and self.compat.fails_swallowed_conflicts
             and is_conflict(error)
             and conflict_key(error) not in self.conflicts
         ):
@@ -306,7 +291,7 @@ class Binding:
             self.check_open(subject)
             yield
         except BaseException as error:
-            if self.closing and self._depends_on(subject):
+            if self.closing:
                 self.lose(f"{subject} that the block did not wait for failed with {type(error).__name__}")
             raise
         finally:
@@ -328,20 +313,18 @@ class Binding:
         """
         if final and self.streams:
             return "the response of a call to a service was cut or has not ended; read it to its end"
-        for subject in filter(self._depends_on, self.calls.copy().values()):
+        for subject in self.calls.copy().values():
             return f"{subject} is still in flight; wait for it"
         if self.execution and self.execution.is_streaming and (why := self.lacks_result()):
             return why
-        if self.callee_conflicted and reports_success and self.compat.asks_for_receipts:
+        if self.callee_conflicted and reports_success:
             return _CALLEE_CONFLICT
         if self.conflicts and reports_success:
             return _SWALLOWED
         if self.decline and not self.execution:
             return self.decline
         if self.dropped and reports_success:
-            if self.compat.fails_dropped_work:
-                return _DROPPED
-            _warn_of_dropped_work()
+            return _DROPPED
         return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()), None)
 
     def after(self, committed: bool, callback: Callable[[], object]) -> None:
@@ -536,16 +519,13 @@ def bind(xid: Function) -> Function: ...
 def bind(xid: str | Callable[..., Any] | None) -> Any:
     """Given a function, returns one that runs in the caller's transaction from any thread.
 
-    Given an xid, runs a block in that global transaction, and decides nothing. None raises
-    InvalidXid with compat 0.6, and otherwise means outside().
+    Given an xid, runs a block in that global transaction, and decides nothing. None raises InvalidXid.
     """
     if xid is None:
-        if process_compat().refuses_missing_xid:
-            raise InvalidXid(
-                "bind() got no xid, so the work would escape its caller's rollback; pass"
-                " the xid on, or use treaty.outside() for work in no global transaction"
-            )
-        return outside()
+        raise InvalidXid(
+            "bind() got no xid, so the work would escape its caller's rollback; pass"
+            " the xid on, or use treaty.outside() for work in no global transaction"
+        )
     if isinstance(xid, str):
         known = checked(xid)
         if block := blocks.get(known):
@@ -583,8 +563,6 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
 
 
 def request_binding(xid: str | None, queue_header: str | None) -> Binding:
-    if xid:
-        warn_if_level_is_unset()
     return Binding(xid, ScopeKind.REQUEST, queues=bool(xid) and queue_header == xid)
 
 

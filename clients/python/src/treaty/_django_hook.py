@@ -37,7 +37,7 @@ from ._hook.statements import (
     text_of,
 )
 from ._hook.test_mode import watch_own_write
-from ._hook.unbound import lacks_context, refuse_stray_sql
+from ._hook.unbound import refuse_stray_sql
 
 log = logging.getLogger("treaty")
 
@@ -321,7 +321,7 @@ def _set_autocommit(set_autocommit: Callable[..., None], connection: Any, *args:
 
 def _migrate(handle: Callable[..., None], *args: Any, **options: Any) -> None:
     """Else the hook would refuse to record a migration whose DDL has run, also for a test's database."""
-    with outside() if lacks_context() else nullcontext():
+    with outside() if current_binding().unbound else nullcontext():
         return handle(*args, **options)
 
 

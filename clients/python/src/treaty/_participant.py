@@ -17,7 +17,6 @@ from urllib.parse import parse_qs
 from ._barrier import DB, AsyncBarrier, BaseBarrier, InProgress, Row, Verdict, is_diagnosis, work_key
 from ._calls.wire import PARTICIPANT, RECEIPT_HEADER
 from ._context import Binding, use
-from ._coordinator import process_compat
 from ._errors import Diagnosis, Error, Refused, is_conflict, refusal_name
 from ._io import AsyncIO, BlockingIO, encode, run
 
@@ -30,9 +29,6 @@ _LENGTHS = {"trans_type": 45, "gid": 128, "branch_id": 128, "op": 45}
 # A repeat waits for a call that is younger than this, so duplicates of quick work get its result.
 _QUICK_CALL_S = 1.0
 _QUICK_POLL_S = 0.01
-# With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up.
-_REPEAT_WAIT_S = 60.0
-_REPEAT_POLL_S = 0.2
 
 
 class Response(NamedTuple):
@@ -190,17 +186,8 @@ class Participant(Endpoint[DB]):
     async def _answer(self, row: Row, body: bytes) -> Response:
         if row.op not in _OPS or row.op not in self._handlers:
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
-        # A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-        waits = not process_compat().answers_repeats_at_once and row.op != "compensate"
-        deadline = time.monotonic() + _REPEAT_WAIT_S
-        while True:
-            try:
-                async with self._alone(row):
-                    return await self._apply(row, body)
-            except InProgress:
-                if not waits or time.monotonic() > deadline:
-                    raise
-            await self._io.sleep(_REPEAT_POLL_S)
+        async with self._alone(row):
+            return await self._apply(row, body)
 
     async def _apply(self, row: Row, body: bytes) -> Response:
         barrier, output = self._barrier, b"{}"

@@ -9,12 +9,11 @@ import random
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 from typing import TypeVar
 from urllib.parse import quote
 
 from ._context import Binding
-from ._coordinator import NEWEST_LEVEL, Coordinator
+from ._coordinator import Coordinator
 from ._errors import Error, conflict_row
 from ._io import AsyncIO, BlockingIO
 
@@ -45,14 +44,6 @@ class _OwnThreadIO(AsyncIO):
             thread.shutdown(wait=False)
 
 
-@cache
-def _suggest_queue() -> None:
-    log.warning(
-        "retry has met repeated lock conflicts; set %s, so that it queues for a hot row without holding a connection",
-        NEWEST_LEVEL,
-    )
-
-
 class Queue:
     """The state of one call of retry()."""
 
@@ -65,8 +56,6 @@ class Queue:
     def note_conflict(self, block: Binding, error: BaseException) -> bool:
         """True if the next attempt queues for this conflict's row, and so needs no backoff."""
         row = conflict_row(error) or block.conflict_row
-        if row and self._previous and not self._coordinator.compat.queues_for_rows:
-            _suggest_queue()
         self._previous = block.xid or self._previous
         if not (row and block.queues):
             return False

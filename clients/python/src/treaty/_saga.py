@@ -25,8 +25,6 @@ from ._participant import Endpoint, Response, error_response, failure_response, 
 Json = dict[str, Any]
 
 _ACTIONS = ("step", "undoable", "pivot")
-# The members of a plan that a coordinator ignores unless it has this protocol.
-_OPTIONS, _PROTOCOL = ("argument", "harmless", "timeout_ms", "max_attempts"), 2
 # How long a call waits for the pool: half of the step's timeout, within these bounds.
 _POOL_WAIT_MIN_S, _POOL_WAIT_MAX_S = 0.5, 5.0
 _NO_ARGUMENT: Any = object()
@@ -183,15 +181,6 @@ class _Pass:
 
     def announce(self, plan: Json) -> Response:
         name = plan["name"]
-        option = "undo" if plan["kind"] == "undoable_wait" else next((key for key in _OPTIONS if key in plan), None)
-        if option and self.request.get("protocol", 1) < _PROTOCOL:
-            self.stop(
-                Diagnosis(
-                    f'step "{name}" has the option {option.removesuffix("_ms")}, which treatyd 0.4.0'
-                    " lacks; upgrade treatyd",
-                    code="Unsupported",
-                )
-            )
         count = 0 if "argument" in plan else self.unnamed[plan["kind"], name]
         if count > 1:
             warning = (
@@ -558,7 +547,7 @@ class SagaFunction:
         document = json.loads(stored) if isinstance(stored, str | bytes) else stored
         found = document.get("run", document) or {}
         if "journal" not in found:
-            raise Error("the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it")
+            raise Error("the stored run has no journal, so it is no saga as code")
         journal = list(found["journal"])
         current = journal.pop() if journal and not {"result", "error"} & journal[-1].keys() else None
         data = {key: value for key, value in found["data"].items() if (key, found["status"]) != ("result", "succeeded")}
@@ -566,7 +555,6 @@ class SagaFunction:
             {
                 "saga": found["machine"],
                 "version": found.get("code_version"),
-                "protocol": _PROTOCOL,
                 "input": data,
                 "journal": journal,
                 "step": current,

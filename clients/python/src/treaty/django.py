@@ -36,6 +36,7 @@ from ._context import (
     request_binding,
     use,
 )
+from ._coordinator import check_environment
 from ._errors import Error, InvalidXid
 from ._escape import check_unjoined_read
 from ._hook.private import require_call
@@ -61,6 +62,7 @@ class Hook(AppConfig):
 
     def ready(self) -> None:
         """Installs the hook. Django calls it at startup."""
+        check_environment()
         _django_hook.install()
 
 

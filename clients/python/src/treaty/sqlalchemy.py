@@ -12,7 +12,7 @@ from sqlalchemy.engine.default import DefaultExecutionContext
 from . import _barrier, _raw, _session
 from ._sessions import attempt
 from ._context import current_binding, current_xid
-from ._coordinator import in_test_mode
+from ._coordinator import check_environment, in_test_mode
 from ._direct.links import query_of
 from ._direct.session import iterate
 from ._errors import Error
@@ -47,6 +47,7 @@ def install(engine: AnyEngine) -> AnyEngine:
 
     The engine must connect to a database that has capture, or to treaty-proxy. Returns the engine.
     """
+    check_environment()
     target: Any = getattr(engine, "sync_engine", engine)
     require("SQLAlchemy", DefaultExecutionContext, "_is_server_side")
     _session.install()

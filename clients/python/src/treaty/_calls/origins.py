@@ -33,13 +33,7 @@ class Origins:
         Given the response, the yielded function returns the binding that must see the body's end.
         """
         binding = current_binding()
-        if (
-            not binding.xid
-            or binding.ended
-            or not (binding.compat.fails_on_late_calls or binding.execution)
-            or method in SAFE_METHODS
-            or origin_of(url) not in self._origins
-        ):
+        if not binding.xid or binding.ended or method in SAFE_METHODS or origin_of(url) not in self._origins:
             yield lambda response: None
             return
 

@@ -4,9 +4,9 @@ import threading
 from collections.abc import Mapping
 
 from .._context import CONFLICT_HEADER, HEADERS, QUEUE_HEADER, ROW_HEADER, current_binding, log
-from .._coordinator import NEWEST_LEVEL, in_test_mode, process_compat
+from .._coordinator import in_test_mode
 from .._errors import Conflict, Diagnosis, Error, RolledBack, row_token
-from .._escape import PARTICIPANT_REMEDY, check_unbound_call, warn_once
+from .._escape import PARTICIPANT_REMEDY, check_unbound_call
 from .._io import AsyncIO
 from .execution import open_key, post_work, report_failure
 from .wire import (
@@ -24,6 +24,7 @@ from .wire import (
 OWN_HEADERS = (*HEADERS, QUEUE_HEADER, CALL_HEADER, READ_ONLY_HEADER)
 
 _keys_lock = threading.Lock()  # never held across I/O, so it is safe with asyncio and gevent
+_unverified_call_warning = threading.Lock()  # the first warning takes it for good
 
 
 class Outgoing:
@@ -37,11 +38,9 @@ class Outgoing:
         self.binding = binding = current_binding()
         self._name, self._may_write = name, may_write and target is not None
         self.keys: list[str] = []
-        self._compat = binding.compat if binding.xid else process_compat()
-        self._is_read_only = binding.is_read_only or bool(binding.barrier) and self._compat.refuses_participant_writes
+        self._is_read_only = binding.is_read_only or bool(binding.barrier)
         # An execution that has not joined asks too, so that its callees cannot write either.
-        asks = self._compat.asks_for_receipts if binding.xid else binding.execution or self._is_read_only
-        asks = asks and not in_test_mode()
+        asks = (binding.xid or binding.execution or self._is_read_only) and not in_test_mode()
         self.token = new_token(may_write) if asks and target and target not in binding.client.no_receipts else None
 
     async def start(self, io: AsyncIO) -> dict[str, str]:
@@ -77,8 +76,6 @@ class Outgoing:
             else:  # nothing else remains of it, if the participant's code swallows the error
                 log.warning("%s", why)
             return why
-        if not self._compat.refuses_unjoined_reads:
-            return None
         return (
             f"{self._name} has refused a read: that route does not join, so it may read a value that is then rolled"
             " back; let it join, or make the call in treaty.outside() if such a value does no harm."
@@ -88,7 +85,7 @@ class Outgoing:
     async def check(self, io: AsyncIO, headers: Mapping[str, str], success: str | None, cause: str = "") -> None:
         """Raises for a refusal, or a success without its receipt. `success` is the status of a success, or None."""
         binding, xid = self.binding, self.binding.xid
-        conflicted = (not success or binding.compat.asks_for_receipts) and self.note_conflict(headers)
+        conflicted = self.note_conflict(headers)
         if not self.token:
             return
         keys = parse_receipt(headers.get(RECEIPT_HEADER.lower()), self.token)
@@ -108,18 +105,17 @@ class Outgoing:
             if binding.execution:
                 binding.execution.has_escaped = True
             if not self._is_read_only:
-                if self._compat.asks_for_receipts:
-                    raise Error(why)
-            elif refusal or has_thrown:
+                raise Error(why)
+            if refusal or has_thrown:
                 raise Diagnosis(why)
-            else:  # an older callee may have kept a write, which each redelivery would repeat
-                warn_once("participant's call", f"a participant's call may have written, or done nothing: {why}")
+            if _unverified_call_warning.acquire(blocking=False):  # each redelivery would repeat a write that was kept
+                log.warning("a participant's call may have written, or done nothing: %s", why)
             return
         cannot_commit = False
         try:
             cannot_commit = not binding.is_callee or await report_failure(binding, io, self._name)
         finally:  # also after a cancellation
-            if hands_over := has_thrown and cannot_commit and self._compat.hands_over_declines:
+            if hands_over := has_thrown and cannot_commit:
                 binding.decline = binding.decline or why
             else:
                 binding.lose(why)
@@ -129,10 +125,9 @@ class Outgoing:
     def _explain_missing_receipt(self, status: str, has_thrown: bool, cause: str) -> str:
         start = f"{self._name} answered {status} without a receipt"
         if has_thrown:
-            hint = "" if self._compat.hands_over_declines else f"; with {NEWEST_LEVEL}, a block gets that response"
-            return f"{start}: its handler has thrown, and an exception handler has answered{hint}"
+            return f"{start}: its handler has thrown, and an exception handler has answered"
         cause = cause or "a gateway, a login check or an exception handler may have answered in the handler's place"
-        return f"{start}: {cause}. If that service gives no receipts, as before 0.7, list it in TREATY_NO_RECEIPTS"
+        return f"{start}: {cause}. If that service gives no receipts, list it in TREATY_NO_RECEIPTS"
 
     async def hold_keys(self, io: AsyncIO) -> None:
         """Keeps the keys for the commit or the scope's own receipt, and closes those that it cannot pass on."""

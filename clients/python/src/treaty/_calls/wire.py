@@ -1,6 +1,5 @@
 """The syntax of tokens, receipts and TREATY_NO_RECEIPTS."""
 
-import logging
 import re
 import secrets
 from functools import lru_cache
@@ -23,7 +22,7 @@ COMMIT_KEYS_MAX = 256
 _TOKEN = re.compile(r"[rw][0-9a-f]{16}")
 _RECEIPT = re.compile(rf"{_TOKEN.pattern}(?: tx-call\.[0-9a-f]{{16}}){{0,{KEYS_MAX}}}")
 _HTTP_TARGET = re.compile(r"https?://(?:[\w.-]+|\[[0-9a-f:.]+\])(?::\d{1,5})?(?:/[^?#*\s]*)?", re.IGNORECASE)
-_RPC_TARGET = re.compile(r"/?[\w.$]+(?:/[\w$]*)?")
+_RPC_TARGET = re.compile(r"/?(?!\d)[\w.$]+(?:/[\w$]*)?")
 
 
 def new_token(may_write: bool) -> str:
@@ -59,10 +58,9 @@ class Targets:
     def __init__(self, entries: str) -> None:
         self._routes: list[tuple[object, str]] = []
         self._rpcs: set[str] = set()
-        self._has_warned = False
         for number, entry in enumerate(map(str.strip, entries.split(",")), 1):
             if _HTTP_TARGET.fullmatch(entry):
-                self._routes.append((origin_of(entry), urlsplit(entry).path))
+                self._routes.append((origin_of(entry), urlsplit(entry).path.removesuffix("/") + "/"))
             elif _RPC_TARGET.fullmatch(entry):
                 self._rpcs.add(entry.strip("/"))
             elif entry:  # it is not quoted, because it may have a password
@@ -75,22 +73,8 @@ class Targets:
         """`target` is a URL, or an RPC's /package.Service/Method."""
         if target.startswith("/"):
             return target[1:] in self._rpcs or target[1:].partition("/")[0] in self._rpcs
-        path = urlsplit(target).path or "/"
-        prefixes = [
-            prefix for origin, prefix in self._routes if origin_of(target) == origin and path.startswith(prefix)
-        ]
-        if not prefixes:
-            return False
-        # Released programs may rely on /pay to cover /pay.json, so a part of a segment still matches.
-        if not self._has_warned and not any(f"{path}/".startswith(prefix.rstrip("/") + "/") for prefix in prefixes):
-            self._has_warned = True
-            logging.getLogger("treaty").warning(
-                "%s needs no receipt, because its path starts with %s in TREATY_NO_RECEIPTS;"
-                " list its whole path if you intend that, and otherwise narrow that entry",
-                without_secrets(target),
-                prefixes[0],
-            )
-        return True
+        path = urlsplit(target).path + "/"  # a prefix matches whole segments
+        return any(origin_of(target) == origin and path.startswith(prefix) for origin, prefix in self._routes)
 
 
 parse_targets = lru_cache(16)(Targets)

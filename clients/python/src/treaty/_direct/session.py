@@ -8,7 +8,7 @@ Otherwise it is rolled back, or its connection is closed.
 
 After a locking statement, and before the application sees its result, the local transaction
 waits for the global transactions that hold the locked rows. With treaty.reads, each statement
-that scans a table also waits for the undecided changes that fit its plan. With 0.9, capture also
+that scans a table also waits for the undecided changes that fit its plan. Capture also
 finds the locked rows by the plan, and keeps them locked until the decision. Where a join finds the
 extension's hook active, the server does all that within each statement of that local transaction.
 """
@@ -55,23 +55,15 @@ _ESCAPES = (
     "refused: in a global transaction, a text with several statements must not control the local"
     " transaction, and PREPARE TRANSACTION is not supported; send each statement by itself"
 )
-_OLD_FUNCTIONS = (
-    "capture's functions in the database %s are from 0.5.0, so locking reads do not wait for"
-    ' undecided rows; run "treaty at install" again'
-)
-_KEEPS_NO_LOCKS = (
-    "capture's functions in the database %s are older than 0.9.0, so the lock of a locking read ends"
-    ' at the local commit; run "treaty at install" again'
-)
+VERSION_MIN = 5  # of capture's functions
+_OUTDATED = 'refused: capture\'s functions in this database are too old for this package; run "treaty at install" again'
+_HAS_CAPTURE = "pg_catalog.to_regprocedure('treaty_at.version()') IS NOT NULL"
 _ONLY_LOCKS = re.compile(r'"verb" *: *"LOCK"')  # in the result of a seal
 # For the cursor methods whose first argument is no SQL.
 METHOD_TEXTS = {"callproc": "SELECT f()", "copy_from": "COPY", "copy_to": "COPY t TO STDOUT"}
-# A session's value of a setting. Without one, _ASK if capture may have a default for its login.
+# A session's value of a setting. Without one, _ASK for its login's default, unless capture has been uninstalled.
 _ASK = "ask capture"
-_SETTING = (
-    "coalesce(nullif(pg_catalog.current_setting('{}', true), ''), CASE"
-    f" WHEN pg_catalog.to_regproc('treaty_at.waits_by_default') IS NOT NULL THEN '{_ASK}' END)"
-)
+_SETTING = f"coalesce(nullif(pg_catalog.current_setting('{{}}', true), ''), CASE WHEN {_HAS_CAPTURE} THEN '{_ASK}' END)"
 _NO_WORK: AbstractContextManager[None] = nullcontext()
 
 
@@ -84,11 +76,6 @@ class Target:
     strict_until: float = 0.0  # new connections may reuse is_strict until then
     probes: bool = False
     probes_until: float = 0.0  # as strict_until
-    inherits: bool = False  # a client at level 0.9 has used it
-    can_wait: bool | None = None  # capture has wait_for_locked_rows(); only True is trusted
-    can_keep: bool | None = None  # capture has keep_locked_rows(); only True is trusted
-    can_pipeline: bool | None = None  # capture has seal_wrapped()
-    can_compile: bool = False  # capture has compile_text(); new connections ask again
 
 
 _targets: dict[object, Target] = {}
@@ -158,13 +145,12 @@ class Session:
         self.is_direct = target.is_direct
         self._is_strict: bool | None = None
         self._probes: bool | None = None
-        self._inherits = False  # as Target.inherits
         self._local: _Local | None = None
 
     # Detection
 
     async def detect(self) -> bool:
-        """True for a server with capture, and False for a proxy. Raises if it is neither."""
+        """True for a server with capture, and False for a proxy. Raises if it is neither, or too old."""
         if self.is_direct is None:
             self.is_direct = self._target.is_direct
         if self.is_direct is not None:
@@ -186,10 +172,10 @@ class Session:
         if in_transaction:
             await link.command("ROLLBACK TO treaty_probe")
             await link.command("RELEASE treaty_probe")
-        if is_direct and not await link.ask_aside(
-            link.test("pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL")
-        ):
+        if is_direct and not await link.ask_aside(link.test(_HAS_CAPTURE)):
             raise link.error("42704", f"{NEITHER} (the server rejects SET treaty_xid_once)")
+        if is_direct and not await link.ask_aside(link.test(f"treaty_at.version() >= {VERSION_MIN}")):
+            raise link.error("0A000", _OUTDATED)
         self.is_direct = self._target.is_direct = is_direct
         return is_direct
 
@@ -216,32 +202,15 @@ class Session:
             target.strict_until = time.monotonic() + STRICT_REUSE_TIME
         return is_strict
 
-    async def probes(self, binding: Binding) -> bool:
+    async def probes(self) -> bool:
         """True if the connection has treaty.reads, or a default. After a stale False, the server refuses the join."""
         target, link = self._target, self.link
-        inherits = binding.compat.inherits_waiting_reads
-        if inherits and not self._inherits:  # an earlier answer has left the login's groups out
-            self._inherits = True
-            self._probes = self._probes or None
-        if inherits and not target.inherits:
-            target.inherits, target.probes_until = True, 0
         if self._probes is None and self._is_short_lived and time.monotonic() < target.probes_until:
             self._probes = target.probes
         if self._probes is None:
             # A join follows, so the driver may begin.
             setting = await link.value(_SETTING.format("treaty.reads"))
-            default = f"treaty_at.waits_by_default({str(target.inherits).lower()})"
-            probes = await link.test(default) if setting == _ASK else bool(setting)
-            if probes:
-                functions = await link.value(
-                    "pg_catalog.concat(pg_catalog.to_regproc('treaty_at.before_read'),"
-                    " pg_catalog.to_regproc('treaty_at.compile_text'))"
-                )
-                if not functions or "before_read" not in functions:
-                    raise link.error(
-                        "0A000", 'refused: treaty.reads needs "treaty at install --wait-reads" of 0.7.0 or later'
-                    )
-                target.can_compile = "compile_text" in functions
+            probes = await link.test("treaty_at.waits_by_default(true)") if setting == _ASK else bool(setting)
             self._probes = target.probes = probes
             target.probes_until = time.monotonic() + STRICT_REUSE_TIME
         return self._probes
@@ -251,18 +220,13 @@ class Session:
             self._probes, self._target.probes_until = None, 0
 
     def _join_sql(self, xid: str, binding: Binding, in_pipeline: bool = False) -> str:
-        detects = "full" if binding.client.compat.relies_on_detector else "basic"
         return (
-            f"SELECT pg_catalog.set_config('treaty.deadlocks', '{detects}', true), "
+            "SELECT pg_catalog.set_config('treaty.deadlocks', 'full', true), "
             + ("pg_catalog.set_config('treaty.probes', 'on', true), " if self._probes else "")
-            + (
-                "pg_catalog.set_config('treaty.inherits', 'on', true), "
-                if binding.compat.inherits_waiting_reads
-                else ""
-            )
+            + "pg_catalog.set_config('treaty.inherits', 'on', true), "
             + (f"treaty_at.enter('{xid}')" if in_pipeline else f"treaty_at.join('{xid}', seal => true)")
             + (", pg_catalog.set_config('treaty.queue', 'on', true)" if binding.queues else "")
-            + (", pg_catalog.set_config('treaty.keeps', 'on', true)" if binding.compat.keeps_row_locks else "")
+            + ", pg_catalog.set_config('treaty.keeps', 'on', true)"
         )
 
     # Statements
@@ -368,20 +332,12 @@ class Session:
             binding.conflict_row = row_token(verdict.get("row")) or binding.conflict_row
             raise self.link.error("40001" if reason == "deadlock" else "25000", verdict["message"]) from error
 
-    async def _can_pipeline(self) -> bool:
-        target = self._target
-        if target.can_pipeline is None:
-            target.can_pipeline = await self.link.test(
-                "pg_catalog.to_regprocedure('treaty_at.seal_wrapped(text)') IS NOT NULL"
-            )
-        return target.can_pipeline
-
     async def _run_pipelined(self, binding: Binding, text: Text, pipeline: Pipeline) -> bool:
         """One attempt at a write in autocommit, as capture/12_direct.sql shows. False if _step() must run it."""
         xid = binding.xid
-        if not (xid and text.writes and not text.lock and self._needs_wrapper(text) and await self._can_pipeline()):
+        if not (xid and text.writes and not text.lock and self._needs_wrapper(text)):
             return False
-        if await self.probes(binding) and text.scans:
+        if await self.probes() and text.scans:
             return False
         local = self._local = _Local(is_wrapper=True, binding=binding, xid=xid, membership=_Membership.JOINED)
         try:
@@ -397,10 +353,8 @@ class Session:
                 await self._abort(error)
             if sqlstate(error) == "0A000":
                 self._forget_probes()
-            if not local.is_sealed and sqlstate(error) in ("3F000", "42883"):  # capture may be gone, or older now
-                self._target.can_pipeline = None
-                if not await self._can_pipeline():
-                    return False
+            if not local.is_sealed and sqlstate(error) in ("3F000", "42883") and not await self.link.test(_HAS_CAPTURE):
+                return False  # _enter() reports that
             raise
         return True
 
@@ -456,13 +410,10 @@ class Session:
             )
             is_hooked = joins and await self._enter(binding, text, wraps)
             must_wait = joins and binding.xid and not is_hooked
-            lock = await self._lock_to_wait_for(text) if must_wait else Lock.NONE
-            if lock and binding.compat.keeps_row_locks and not self._target.can_keep:
-                await self._learn_keeping()
+            lock = self._lock_to_wait_for(text) if must_wait else Lock.NONE
             try:
                 waits = [f"wait_for_locked_rows({'true' if lock is Lock.KEY_SHARE else 'false'})"] if lock else []
-                shows_plan = self._probes or lock and binding.compat.keeps_row_locks and self._target.can_keep
-                if must_wait and shows_plan and text.scans and await self._before_read(text, query):
+                if must_wait and (self._probes or lock) and text.scans and await self._before_read(text, query):
                     waits.append("after_read()")
                 yield bool(text.lock if is_hooked else waits)
             except Exception as error:
@@ -494,7 +445,7 @@ class Session:
         if local.refusal:
             raise local.refusal
         xid, commands = binding.xid or "", []
-        if xid and not self._probes and await self.probes(binding):
+        if xid and not self._probes and await self.probes():
             local.membership = _Membership.MUST_REJOIN  # an earlier join has not set treaty.probes
         mark = local.outside_mark
         if not xid and (text.changes_rows or mark is not _Mark.UNSET):
@@ -538,27 +489,11 @@ class Session:
                 self._watch(local, binding)
         return is_hooked
 
-    async def _lock_to_wait_for(self, text: Text) -> Lock:
-        """NONE also if capture's functions are too old to wait. Calling a missing one would abort the transaction."""
-        local, target = self._local, self._target
+    def _lock_to_wait_for(self, text: Text) -> Lock:
+        local = self._local
         assert local
         local.cursor_lock = max(local.cursor_lock, text.cursor_lock)
-        lock = max(text.lock, local.cursor_lock) if text.fetches else text.lock
-        if lock and not target.can_wait:
-            found = await self.link.test(
-                "pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NOT NULL"
-            )
-            if not found and target.can_wait is None:
-                log.warning(_OLD_FUNCTIONS, self.link.database())
-            target.can_wait = found
-            return lock if found else Lock.NONE
-        return lock
-
-    async def _learn_keeping(self) -> None:
-        found = await self.link.test("pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NOT NULL")
-        if not found and self._target.can_keep is None:
-            log.warning(_KEEPS_NO_LOCKS, self.link.database())
-        self._target.can_keep = found
+        return max(text.lock, local.cursor_lock) if text.fetches else text.lock
 
     async def _before_read(self, text: Text, query: Query | None) -> bool:
         """True if after_read() must follow the statement."""
@@ -567,21 +502,14 @@ class Session:
         return await self.link.test("treaty_at.before_read(NULL)")
 
     async def _probe(self, query: Query, values: Any) -> bool:
-        try:
-            if self._target.can_compile and await is_clear(self.link, self._target, query, values):
-                return not (query.pipelined and query.pipelined.is_clear)
-        except Exception as error:
-            if sqlstate(error) == "42883":  # capture is older now
-                self._target.can_compile = False
-            raise
+        if self._probes and await is_clear(self.link, self._target, query, values):
+            return not (query.pipelined and query.pipelined.is_clear)
         return await self.link.before_read(query, values)
 
     async def _wait_for_rows(self, waits: list[str], discard: Callable[[], None] | None) -> None:
         try:
             await self.link.command("; ".join("SELECT treaty_at." + call for call in waits))
         except BaseException as error:
-            if sqlstate(error) in ("3F000", "42883"):
-                self._target.can_wait = self._target.can_keep = None
             if self._local and self.link.status() is Status.OPEN:  # the statement has failed only for the application
                 self._local.refusal = self.link.error("25000", "the wait for locked rows was interrupted; roll back")
             if discard and isinstance(error, Exception):
@@ -836,7 +764,7 @@ class BlockingSession:
         if name == "stream":
             return self._stream(sql, send(), query)
         if name in ("copy_expert", "copy_to") and current_binding().xid:
-            if (text := classify(sql)).lock or text.scans and run(self.core.probes(current_binding())):
+            if (text := classify(sql)).lock or text.scans and run(self.core.probes()):
                 return spool_copy(send, partial(self.execute, sql))
         return self.execute(sql, send, repeatable, cursor, query=query)
 

@@ -126,7 +126,7 @@ def _classify_statement(sql: str, source: str) -> Text:
     if kind is Kind.ROLLBACK and "TO" in (second, third):
         kind = Kind.ROLLBACK_TO
     elif kind in (Kind.COMMIT, Kind.ROLLBACK) and second == "PREPARED":  # ends another transaction
-        kind = Kind.PASSIVE
+        kind = Kind.QUERY
     elif (first, second) == ("PREPARE", "TRANSACTION") and third != "AS":
         kind = Kind.ESCAPE
     if kind is not Kind.QUERY:

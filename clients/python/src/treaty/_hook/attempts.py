@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 
 from .._context import Binding
-from .._coordinator import Compat, in_test_mode
+from .._coordinator import in_test_mode
 
 
 class Attempt:
@@ -45,9 +45,9 @@ class _TestAttempt(Attempt):
 factories: list[Callable[[bool], Attempt]] = []  # at most one; it takes `is_async`
 
 
-def new_attempt(outer: Binding, compat: Compat, is_async: bool) -> Attempt:
+def new_attempt(outer: Binding, is_async: bool) -> Attempt:
     """The sessions around an inner block belong to the enclosing one, and those in the test mode to a fixture."""
     is_inner = outer.xid or outer.barrier or outer.enclosing and not outer.enclosing.ended
-    if not factories or is_inner or not compat.renews_sessions:
+    if not factories or is_inner:
         return Attempt()
     return _TestAttempt() if in_test_mode() else factories[0](is_async)

@@ -5,7 +5,6 @@ recycle their workers, which would lose the callbacks of committed transactions,
 """
 
 import sys
-import warnings
 from collections.abc import Callable
 from fnmatch import fnmatchcase
 from functools import partial, wraps
@@ -35,7 +34,7 @@ def register(on_commit: Callable[..., None], connection: Any, func: Any, robust:
     if binding.xid and not binding.outcome:
         func = _for_callee(binding, binding.xid, func)
     outcome = binding.outcome or binding.joined_block
-    if not outcome or not binding.compat.defers_on_commit:
+    if not outcome:
         return on_commit(connection, func, robust)
 
     @wraps(func)
@@ -48,37 +47,28 @@ def register(on_commit: Callable[..., None], connection: Any, func: Any, robust:
 
 def _for_callee(binding: Binding, xid: str, func: Callable[[], object]) -> Callable[[], object]:
     """Returns what runs at the local commit."""
-    celery_hook = load_celery_hook() if binding.compat.holds_celery_tasks else None
+    celery_hook = load_celery_hook()
     target: Any = func
     while isinstance(target, partial):
         target = target.func
     if not (celery_hook and celery_hook.only_sends_task(target)):
         named = target if hasattr(target, "__qualname__") else type(target)
         name = f"{getattr(named, '__module__', None) or 'builtins'}.{named.__qualname__}"
-        _check_early(binding, name, binding.compat.refuses_early_on_commit, "Celery's delay_on_commit()")
+        _check_early(binding, name, "Celery's delay_on_commit()")
     elif celery_hook.runs_eagerly(target):
-        _check_early(
-            binding, target.__self__.name, binding.compat.refuses_independent_calls, "turn task_always_eager off"
-        )
+        _check_early(binding, target.__self__.name, "turn task_always_eager off")
     func = Block(lambda: use(binding))(func)  # a later rollback must undo the callback's writes
     return Block(partial(celery_hook.tasks_await, xid))(func) if celery_hook else func
 
 
-def _check_early(binding: Binding, name: str, refuses: bool, remedy: str) -> None:
+def _check_early(binding: Binding, name: str, remedy: str) -> None:
     allowed = getattr(settings, "TREATY_EARLY_ON_COMMIT", ())
     if any(fnmatchcase(name, pattern) for pattern in ([allowed] if isinstance(allowed, str) else allowed)):
         return
-    if refuses:
-        why = f"on_commit() refuses {name}, which would run although {binding.xid} may still roll back"
-        binding.lose(why)  # a signal's send_robust() swallows the error
-        raise Error(
-            f"{why}; use treaty.send() or {remedy}. If the callback only writes to the database"
-            " or does no harm after a rollback, list its name in the setting TREATY_EARLY_ON_COMMIT",
-            xid=binding.xid,
-        )
-    if binding.compat.defers_on_commit:
-        warnings.warn(
-            "on_commit() runs before the global outcome is known, because another service decides it; use treaty.send()",
-            RuntimeWarning,
-            stacklevel=6,
-        )
+    why = f"on_commit() refuses {name}, which would run although {binding.xid} may still roll back"
+    binding.lose(why)  # a signal's send_robust() swallows the error
+    raise Error(
+        f"{why}; use treaty.send() or {remedy}. If the callback only writes to the database"
+        " or does no harm after a rollback, list its name in the setting TREATY_EARLY_ON_COMMIT",
+        xid=binding.xid,
+    )

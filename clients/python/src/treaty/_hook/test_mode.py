@@ -11,5 +11,5 @@ def watch_own_write(sql: object, began_in: str | None, transaction: object, is_o
     binding = current_binding()
     if binding.kind is not ScopeKind.BLOCK or binding.xid != began_in:
         return
-    if binding.compat.fails_open_test_transactions and may_write(sql) and not ends_transaction(sql):
+    if may_write(sql) and not ends_transaction(sql):
         binding.watch(transaction, is_open, STILL_OPEN)

@@ -3,7 +3,6 @@
 import re
 
 from .._context import current_binding
-from .._coordinator import process_compat
 from .._direct.sql import classify, code_of
 from .._errors import Error
 from .._escape import check_beside_barrier, check_unjoined, check_unjoined_read
@@ -15,10 +14,6 @@ _NAMES_TABLE_OR_FUNCTION = re.compile(
     r"|\b(?!(?:version|database|current_schema|current_setting|set_config|now|convert_tz)\b)\w++\s*\(",
     re.IGNORECASE,
 )
-
-
-def lacks_context() -> bool:
-    return current_binding().unbound and process_compat().refuses_unbound_writes
 
 
 def _may_read(sql: str) -> bool:
@@ -36,7 +31,7 @@ def refuse_stray_sql(sql: str | None, connection: object) -> None:
             work.connections.add(connection)
         if connection in work.connections:
             return
-    if not sql or binding.xid or not (work or binding.execution or lacks_context()):
+    if not sql or binding.xid or not (work or binding.execution or binding.unbound):
         return
     sql = _MYSQL_COMMENTS.sub("", sql, count=1)
     # Whether a backslash escapes depends on the server, and a string must not pass for a write.

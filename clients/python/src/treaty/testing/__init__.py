@@ -92,11 +92,10 @@ def _state(xid: str, outcome: str) -> dict[str, Any]:
 
 
 def start_suite() -> None:
-    """Turns the test mode on for the rest of the process, at the level that TREATY_COORDINATOR_URL selects.
+    """Turns the test mode on for the rest of the process.
 
-    Call it in the suite's setup. An explicit level wins. A test gets its own recorder from without_coordinator().
+    Call it in the suite's setup. A test gets its own recorder from without_coordinator().
     """
-    Coordinator.implies_level = True
     Coordinator.stand_in = Coordinator.stand_in or Recorder()._answer
 
 

@@ -1,4 +1,4 @@
-"""The test mode for a whole pytest suite, at level 0.9.
+"""The test mode for a whole pytest suite.
 
 Put `pytest_plugins = ["treaty.testing.suite"]` into conftest.py. A test that wants a recorder names `treaty_test`.
 """

@@ -201,7 +201,7 @@ def mark_of_a_participant_fails_its_call_that_writes(s: Service, caller: str) ->
     for step in (
         call(bank(s), order.read()) | by,
         call(bank(s, page)) | by,  # as a callee without Treaty answers
-        call(bank(s, prefix="/old"), order.add("fee")) | by,
+        call(bank(s, prefix="/exempt"), order.add("fee")) | by,
         outside(call(bank(s), order.add()) | by),
     ):
         same((step, in_participant(shop, step)), (step, None))

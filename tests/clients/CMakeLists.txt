@@ -61,6 +61,11 @@ endforeach()
 add_test(NAME clients/c_behind_nginx COMMAND ${c_cases} python nginx)
 set_tests_properties(clients/c_behind_nginx PROPERTIES LABELS clients TIMEOUT 1500)
 
+add_test(NAME clients/python_dependencies
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/dependencies/run.py
+                 ${treaty_BINARY_DIR})
+set_tests_properties(clients/python_dependencies PROPERTIES LABELS clients TIMEOUT 1500)
+
 # A part of clients/python_direct, for `make test`.
 add_test(NAME clients/python_short
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${treaty_BINARY_DIR}

@@ -538,6 +538,24 @@ class EarlierWork(WithBuyer):
             thread.join(LIMIT_S)
             self.assertTrue(session.in_transaction())
 
+    def test_each_info_has_only_the_applications_keys(self) -> None:
+        def pay(session: Session) -> None:
+            session.get_one(Buyer, 1).discount += 1
+            self.assertEqual(session.info, {"user": 7})
+            session.flush()
+            pooled = session.connection().connection
+            self.assertEqual((session.info, pooled.info, pooled.record_info), ({"user": 7}, {}, {}))
+            session.commit()
+
+        engine = hooked()
+        with Session(engine, info={"user": 7}) as session:
+            session.get_one(Buyer, 1)
+            self.assertEqual(session.info, {"user": 7})
+            treaty.retry("pay", partial(pay, session))
+        with engine.connect() as db:
+            db.detach()
+            self.assertEqual((db.scalar(select(Buyer.discount)), db.info), (1, {}))
+
     def test_only_the_outermost_block_acts_and_none_in_the_test_mode(self) -> None:
         with Session(hooked()) as session:
             with treaty.transaction("outer"):

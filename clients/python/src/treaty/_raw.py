@@ -39,8 +39,9 @@ from ._sessions.held import held_after
 T = TypeVar("T")
 
 clock = count(1)  # orders checkouts and the transactions of sessions
-_KEY = "treaty.raw"  # in the pool entry's record_info
-_LOCK_KEY = "treaty.lock"  # there too, but it outlives the checkout
+# Attributes of a pool entry, whose `info` and `record_info` belong to the application.
+_KEY = "_treaty_checkout"
+_LOCK_KEY = "_treaty_lock"  # it outlives the checkout
 _SETS_XID = re.compile(r"\s*SET\s+(?:SESSION\s+)?treaty_xid", re.IGNORECASE)
 _ENDS = re.compile(r"\s*(?:(COMMIT)|ROLLBACK)\b(?!.*\bTO\b)", re.IGNORECASE)
 _targets: WeakKeyDictionary[Dialect, Target] = WeakKeyDictionary()  # each engine has a dialect object of its own
@@ -173,10 +174,11 @@ class ConnectionLock:
 
 
 def lock_of(dialect: Dialect, pooled: Any) -> ConnectionLock:
-    info = pooled.info if pooled.record_info is None else pooled.record_info  # None after detach()
-    lock: ConnectionLock | None = info.get(_LOCK_KEY)
+    """`pooled` is a pool entry or its proxy. That of an engine's first connect takes no attributes."""
+    state = vars(getattr(pooled, "_connection_record", None) or pooled)
+    lock: ConnectionLock | None = state.get(_LOCK_KEY)
     if not lock or lock.dbapi is not pooled.dbapi_connection:
-        lock = info[_LOCK_KEY] = ConnectionLock(dialect, pooled.dbapi_connection)
+        lock = state[_LOCK_KEY] = ConnectionLock(dialect, pooled.dbapi_connection)
     return lock
 
 
@@ -378,8 +380,9 @@ class _Checkout:
 
 
 def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
-    checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
+    checkout = vars(entry)[_KEY] = _Checkout(dialect, dbapi, lock_of(dialect, entry))
     checkout.lock.checked_out_at, checkout.lock.holds = next(clock), None
+    vars(pooled)[_LOCK_KEY] = checkout.lock  # detach() leaves the proxy without its entry
     vars(pooled).update(
         cursor=checkout.cursor, commit=partial(checkout.end, "commit"), rollback=partial(checkout.end, "rollback")
     )
@@ -388,7 +391,7 @@ def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
 
 
 def on_checkin(dbapi: Any, entry: Any) -> None:
-    if checkout := entry.record_info.pop(_KEY, None):
+    if checkout := vars(entry).pop(_KEY, None):
         checkout.local = None
         checkout.lock.epoch += 1
         if checkout.lock.session:  # an invalidated connection gets no rollback()

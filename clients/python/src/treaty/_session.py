@@ -18,7 +18,8 @@ from ._errors import Error
 from ._hook.private import require, require_call
 
 hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its own
-_KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
+# The attribute of a session with the changed objects of each xid. Its `info` belongs to the application.
+_KEY = "_treaty_changes"
 # The changed sessions of each barrier's connection. A handler's session would be freed when it returns.
 _barrier_sessions: dict[object, set[Session]] = {}
 
@@ -49,7 +50,7 @@ def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
     if (sessions := _barrier_sessions.get(session.bind)) is not None:
         sessions.add(session)
     if hooked and (binding := current_binding()).xid:
-        session.info.setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
+        vars(session).setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
         binding.watch(
             session,
             partial(has_unflushed, session, binding.xid),
@@ -71,12 +72,12 @@ def has_unflushed(session: Session, xid: str) -> bool:
         and state.session is session
         and (state.pending or instance in deleted or session.is_modified(instance))
         and is_hooked(session, state)
-        for state in list(session.info.get(_KEY, {}).get(xid, ()))
+        for state in list(vars(session).get(_KEY, {}).get(xid, ()))
     )
 
 
 def _before_flush(session: Session, *rest: Any) -> None:
-    for xid in session.info.get(_KEY, ()):
+    for xid in vars(session).get(_KEY, ()):
         if xid != current_xid() and has_unflushed(session, xid):
             raise Error(
                 f"this session has changes that were made in {xid}, and cannot store them"
@@ -86,7 +87,7 @@ def _before_flush(session: Session, *rest: Any) -> None:
 
 
 def _forget(session: Session, *rest: Any) -> None:
-    session.info.pop(_KEY, None)
+    vars(session).pop(_KEY, None)
 
 
 def _after_transaction_end(session: Session, transaction: SessionTransaction) -> None:

@@ -35,7 +35,7 @@ from .objects import EarlierObjects, State
 from .owner import Owner, watch_requests
 from .stale import StaleCheck
 
-_KEY = "treaty.transaction"  # in Session.info
+_KEY = "_treaty_transaction"  # an attribute of a session, whose `info` belongs to the application
 _BOUND = "is bound to a connection"
 _FOREIGN = "belongs to another task or thread"
 _LOST_CHANGE = (
@@ -79,7 +79,7 @@ _running: dict[Binding, "_Attempt"] = {}
 
 
 def _local(session: Session) -> _Local | None:
-    return session.info.get(_KEY)
+    return vars(session).get(_KEY)
 
 
 def _session_of(connection: Connection) -> Session | None:
@@ -137,11 +137,16 @@ def _is_async(session: Session) -> bool:
     return bool(extension and extension.async_session(session))
 
 
+def _can_block(session: Session) -> bool:
+    """in_greenlet() raises without greenlet, which only an asynchronous session is sure to have."""
+    return not _is_async(session) or in_greenlet()
+
+
 async def _drive(session: Session, function: Callable[[], object]) -> None:
-    if _is_async(session) and not in_greenlet():
-        await sys.modules["sqlalchemy.ext.asyncio"].async_session(session).run_sync(lambda _: function())
-    else:
+    if _can_block(session):
         function()
+    else:
+        await sys.modules["sqlalchemy.ext.asyncio"].async_session(session).run_sync(lambda _: function())
 
 
 def _roll_back(session: Session, use: _Use) -> None:
@@ -170,7 +175,7 @@ class _Attempt(attempts.Attempt):
         return use
 
     def _can_drive(self, session: Session) -> bool:
-        return self._is_async or not _is_async(session) or in_greenlet()
+        return self._is_async or _can_block(session)
 
     async def prepare(self) -> None:
         caller = Owner.current()
@@ -262,7 +267,7 @@ def _on_lookup(instance: object, caller: FrameType) -> None:
         return
     local = _local(session)
     # A flush loads nothing, and neither can an attribute's lazy load under asyncio.
-    can_load = not (local and local.is_flushing) and (in_greenlet() or not _is_async(session))
+    can_load = not (local and local.is_flushing) and _can_block(session)
     if can_load and _session.is_hooked(session, state):
         use.objects.expire(state)
         if caller.f_globals.get("__name__") == Session.__module__:  # merge() does not load what it finds
@@ -292,7 +297,7 @@ def _watch_lookups(session: Session) -> None:
 def _on_transaction_create(session: Session, transaction: SessionTransaction) -> None:
     if transaction.parent is None:
         _watch_lookups(session)
-        session.info[_KEY] = _Local(Owner.current(), _current_attempt(), next(_raw.clock))
+        vars(session)[_KEY] = _Local(Owner.current(), _current_attempt(), next(_raw.clock))
         _current_use(session)
     elif transaction.origin is SessionTransactionOrigin.SUBTRANSACTION and (local := _local(session)):
         local.is_flushing = True
@@ -304,7 +309,7 @@ def _on_transaction_create(session: Session, transaction: SessionTransaction) ->
 def _on_transaction_end(session: Session, transaction: SessionTransaction) -> None:
     if transaction.parent is None:
         _may_lose_change(session)
-        session.info.pop(_KEY, None)
+        vars(session).pop(_KEY, None)
         _open.pop(id(session), None)
     elif local := _local(session):
         local.is_flushing = False

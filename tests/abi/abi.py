@@ -14,7 +14,6 @@ The only changes allowed are new functions in a new symbol version, new types an
 enumerators, and members appended to a struct whose first member is `size`.
 """
 
-import os
 import re
 import shutil
 import subprocess
@@ -27,7 +26,6 @@ HERE = Path(__file__).resolve().parent
 BASELINE = HERE / "last_release.abi"
 INCLUDES = ("rm-agent/include", "brokers/consume/include")
 LIBRARIES = {"libtreaty": "libtreaty", "libtreaty-consume": "consume"}
-FIRST_VERSION = "TREATY_0.2"  # of the functions that were released without one
 
 # Each of these breaks released programs: (header, pattern, replacement, name reported).
 BREAKS = [
@@ -50,9 +48,9 @@ def exported(libraries):
     found = {}
     for library in libraries:
         for name, version in re.findall(
-            r" [^A] (\w+)(?:@@(\S+))?$", output("nm", "-D", "--defined-only", library), re.M
+            r" [^A] (\w+)@@(\S+)$", output("nm", "-D", "--defined-only", library), re.M
         ):
-            key = f"{library.stem}__{version or FIRST_VERSION}__{name}"
+            key = f"{library.stem}__{version}__{name}"
             found[re.sub(r"\W", "_", key)] = name
     return found
 
@@ -75,7 +73,7 @@ def probe_source(headers, functions):
 
 def describe(source, functions):
     """The ABI of the headers in that source tree, in abidw's format."""
-    folders = [source / folder for folder in (*INCLUDES, "consume/include")]  # up to 0.3.0
+    folders = [source / folder for folder in INCLUDES]
     headers = sorted(header for folder in folders for header in folder.glob("treaty/*.h"))
     with tempfile.TemporaryDirectory() as work:
         Path(work, "probe.c").write_text(probe_source(headers, functions))
@@ -171,53 +169,12 @@ def check_that_breaks_are_noticed(source, old, functions):
                 sys.exit(f"abi.py: a change of {name} goes unnoticed")
 
 
-def check_unversioned_program(old, libraries):
-    """A program that was linked without symbol versions finds each of its functions."""
-    with tempfile.TemporaryDirectory() as work:
-        names = []
-        for library in libraries:
-            prefix = library.stem.replace("-", "_") + "__"
-            own = [name.rpartition("__")[2] for name in variables(old) if name.startswith(prefix)]
-            output(
-                "cc",
-                "-shared",
-                "-fPIC",
-                f"-Wl,-soname,{library.name}.0",
-                "-o",
-                library.name,
-                "-x",
-                "c",
-                "-",
-                input="".join(f"void {name}(void) {{}}" for name in own),
-                cwd=work,
-            )
-            names += own
-        program = "".join(f"void {name}(void), (*use_{name})(void) = {name};" for name in names)
-        output(
-            "cc",
-            "-o",
-            "program",
-            "-x",
-            "c",
-            "-",
-            "-L.",
-            "-ltreaty",
-            "-ltreaty-consume",
-            input=program + "int main(void) { return 0; }",
-            cwd=work,
-        )
-        output(
-            work + "/program", env={**os.environ, "LD_LIBRARY_PATH": ":".join(str(path.parent) for path in libraries)}
-        )
-
-
 def check(source, build):
     libraries = [build / folder / f"{name}.so" for name, folder in LIBRARIES.items()]
     functions = exported(libraries)
     old = ElementTree.parse(BASELINE).getroot()
     if broken := differences(old, describe(source, functions)):
         sys.exit("The ABI differs from the last release's:\n" + broken)
-    check_unversioned_program(old, libraries)
     check_that_breaks_are_noticed(source, old, functions)
     print(f"{len(variables(old))} functions, types and macros of the last release are unchanged")
 

@@ -28,7 +28,7 @@ from fixture import World, check, until  # noqa: E402
 FIXTURE = Path(__file__).parents[2] / "fakes" / "store_0_2_0_killed.tar.xz"
 LAST = "the last batch"  # the name of the transaction in it
 
-w = World(*sys.argv[1:3], level="unset")
+w = World(*sys.argv[1:3])
 data = Path(w.data)
 mark = data / "treaty.db-mark"
 

@@ -69,7 +69,7 @@ def differences(old: Any, new: Any, where: str) -> list[str]:
 
 
 def main() -> None:
-    w = World(*sys.argv[1:3], level="unset")
+    w = World(*sys.argv[1:3])
     data = Path(w.data)
     if "--record" in sys.argv:
         record(w, data)

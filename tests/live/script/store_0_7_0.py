@@ -50,8 +50,8 @@ def record(w: World, data: Path, fixture: Path) -> None:
     shutil.rmtree(data)
 
 
-def main(fixture: Path, level: str) -> None:
-    w = World(*sys.argv[1:3], level=level)
+def main(fixture: Path) -> None:
+    w = World(*sys.argv[1:3])
     data = Path(w.data)
     if "--record" in sys.argv:
         record(w, data, fixture)
@@ -79,4 +79,4 @@ def main(fixture: Path, level: str) -> None:
 
 
 if __name__ == "__main__":
-    main(FAKES / "store_0_7_0_killed.tar.xz", "0.7")
+    main(FAKES / "store_0_7_0_killed.tar.xz")

@@ -11,4 +11,4 @@ import sys
 sys.dont_write_bytecode = True
 from store_0_7_0 import FAKES, main  # noqa: E402
 
-main(FAKES / "store_0_8_0_killed.tar.xz", "0.8")
+main(FAKES / "store_0_8_0_killed.tar.xz")

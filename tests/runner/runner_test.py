@@ -19,6 +19,7 @@ sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "live/script")]
 import run as clients  # noqa: E402
 import sampling  # noqa: E402
 import shares  # noqa: E402
+from areas import AREAS  # noqa: E402
 from fixture import run_unittests  # noqa: E402
 from series import SHARES  # noqa: E402
 from sources import Sources  # noqa: E402
@@ -73,11 +74,22 @@ class Shares(unittest.TestCase):
             ("tests/clients/grpc/grpc_cases.py", "clients/grpc"),
             ("docs/reference/http-api.md", "live/http_docs"),
             ("docs/operate/runbook.md", "live/runbook_docs"),
+            ("capture/05_seal.sql", "live/capture_twins"),
+            ("capture/native/seal.c", "live/capture_hook"),
+            ("tc/core/deadlock/deadlock.c", "live/capture_deadlocks"),
         ):
             changed = [test.name for test in TESTS if sources.is_changed(test, {path})]
             self.assertIn(name, changed, path)
             self.assertNotIn("live/cluster_pg", changed, path)
-        self.assertFalse(any(sources.is_changed(test, {"tests/live/script/fixture.py"}) for test in TESTS))
+        for path in "tests/live/script/fixture.py", "capture/README.md":
+            self.assertFalse(any(sources.is_changed(test, {path}) for test in TESTS), path)
+
+    def test_each_area_exists_and_selects_a_slow_test(self):
+        slow = [test.name for suite in SLOW.values() for test in suite.select(TESTS, without_modes=True)]
+        for prefix, pattern in AREAS.items():
+            self.assertTrue((shares.ROOT / prefix).is_dir(), prefix)
+            if prefix != "tc/console/":  # CONSOLE=no leaves its tests out
+                self.assertTrue(any(re.fullmatch(pattern, name) for name in slow), prefix)
 
 
 class Packages(unittest.TestCase):

@@ -24,13 +24,14 @@ HEAD = """# Each test of CI: its CPU seconds with those of its servers, its elap
 # `tests/runner/shares.py record` writes this file.
 """
 # Every run has a test of each suite, and one of each of these kinds. `make test` has a kill -9.
-LEVELS = [rf".*_{level}" for level in ("unset", r"0\.6", r"0\.7")]
 NATIVE = [f"live/capture_{name}_native" for name in "reads waits guard direct kept_locks short_paths".split()]
 KINDS = {
     "live": [r"live/(relay|relay_nats|consume)_test"],
     "long": [r"live/(fault_kill|store_pg_crash|partition)_test|live/cluster_.*", *NATIVE],
-    "clients": [*(f"clients/{language}_.*" for language in ("python", "go", "typescript", "java")), *LEVELS]
-    + ["clients/released_.*"],
+    "clients": [
+        *(f"clients/{language}_.*" for language in ("python", "go", "typescript", "java")),
+        "clients/released_.*",
+    ],
     "mysql": [r"conformance/mysql_short|random/mysql|mysql/proxy.*(?<!large)", r".*postgresql18|mysql/capture_.*"],
     "console": [r"console/(?!code|id_token).*"],
 }

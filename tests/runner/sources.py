@@ -2,6 +2,7 @@
 
 They are what its command names: scripts, pages, and the sources of its C program. To those come ctest's
 REQUIRED_FILES, and what a script imports or quotes, unless that is a fixture of many tests.
+areas.py adds the product's folders.
 """
 
 import functools
@@ -9,6 +10,8 @@ import json
 import os
 import re
 from collections import Counter, defaultdict
+
+from areas import selects
 
 USERS_MAX = 6  # a file that more tests import is a fixture
 IMPORT = re.compile(r"(?m)^\s*(?:from|import) (\w+)|from '\./([\w.]+)'|\b((?:docs|samples)/[\w/.-]+\.md)")
@@ -55,4 +58,5 @@ class Sources:
 
     def is_changed(self, test, changed_files):
         own = self.named[test.name] | {path for path in self.reached[test.name] if self.users[path] <= USERS_MAX}
-        return any(file == path or file.startswith(path + "/") for path in own for file in changed_files)
+        is_edited = any(file == path or file.startswith(path + "/") for path in own for file in changed_files)
+        return is_edited or selects(changed_files, test.name)

@@ -1,7 +1,7 @@
 install(FILES proxy.conf agent.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY grafana prometheus DESTINATION ${CMAKE_INSTALL_DOCDIR}/packaging)
 
-set(units treatyd treaty-proxy treaty-strict-proxy treaty-agent)
+set(units treatyd treaty-proxy treaty-agent)
 if(TARGET treaty-relay)
   list(APPEND units treaty-relay)
   install(FILES relay.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
@@ -14,8 +14,6 @@ foreach(name IN LISTS units)
     file(READ \"${CMAKE_CURRENT_SOURCE_DIR}/${name}.service\" unit)
     string(REPLACE /usr/local/sbin/
            \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_SBINDIR}/\" unit \"\${unit}\")
-    string(REPLACE /usr/local/bin/
-           \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_BINDIR}/\" unit \"\${unit}\")
     cmake_path(APPEND CMAKE_INSTALL_PREFIX \"${CMAKE_INSTALL_SYSCONFDIR}\"
                OUTPUT_VARIABLE etc)
     string(REPLACE /usr/local/etc/ \"\${etc}/\" unit \"\${unit}\")
@@ -23,6 +21,10 @@ foreach(name IN LISTS units)
     message(STATUS \"Installing: \$ENV{DESTDIR}\${to}\")
     file(WRITE \"\$ENV{DESTDIR}\${to}\" \"\${unit}\")")
 endforeach()
+# A link beside a unit is its alias, which works before the unit is enabled.
+install(CODE [[
+  file(CREATE_LINK treaty-proxy.service
+       "$ENV{DESTDIR}${CMAKE_INSTALL_PREFIX}/lib/systemd/system/treaty-strict-proxy.service" SYMBOLIC)]])
 
 add_custom_target(programs DEPENDS treaty_cli treatyd treaty-proxy)
 add_dependencies(programs extension)

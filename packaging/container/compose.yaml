@@ -14,6 +14,14 @@ x-service: &service
   volumes: ["credentials:/credentials:ro"]
   depends_on:
     treatyd: {condition: service_healthy}
+    capture-a: {condition: service_completed_successfully}
+    capture-b: {condition: service_completed_successfully}
+
+# Installs capture, so that reads wait for undecided rows. A second run changes nothing.
+x-capture: &capture
+  <<: *confined
+  image: treaty:0.9.0
+  depends_on:
     postgres: {condition: service_healthy}
 
 services:
@@ -51,6 +59,14 @@ services:
       interval: 2s
       start_period: 60s
 
+  capture-a:
+    <<: *capture
+    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_a"]
+
+  capture-b:
+    <<: *capture
+    entrypoint: [treaty, at, install, "postgresql://postgres@postgres/bank_b"]
+
   proxy:
     <<: *service
     image: treaty:0.9.0
@@ -61,7 +77,6 @@ services:
       TREATY_PROXY_COORDINATOR: tcp://treatyd:7090
       TREATY_PROXY_APPLICATION: proxy
       TREATY_PROXY_KEY_FILE: /credentials/proxy.key
-      TREATY_PROXY_STRICT: "yes"
     network_mode: service:postgres # a sidecar of its client, which here is that container's psql
 
   receiver:

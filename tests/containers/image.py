@@ -57,7 +57,7 @@ class Container:
             (self.root / name).mkdir(exist_ok=True)
         (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost {' '.join(SERVICES)}\n")
         self.mounts = ""
-        for volume in service["volumes"]:
+        for volume in service.get("volumes", []):
             name, path, *options = volume.split(":")
             (self.root / path[1:]).mkdir(exist_ok=True)
             if not (folder / name).exists():  # a new volume starts as a copy
@@ -172,7 +172,8 @@ def the_compose_file_moves_money(folder):
         )
 
     for balances in ["70", "30"], ["40", "60"]:  # the second start finds the first one's volumes
-        containers["credentials"].output()
+        for name in "credentials", "capture-a", "capture-b":
+            containers[name].output()
         treatyd = containers["treatyd"].spawn()
         containers["treatyd"].wait_until_healthy()
         services = [containers[name].spawn() for name in ("receiver", "sender")]

@@ -7,7 +7,7 @@ list(FILTER sources EXCLUDE REGEX "/main\\.c$")
 set_property(TARGET treaty_proxy PROPERTY SOURCES ${sources})
 
 add_executable(treaty-proxy main.c)
-treaty_program(treaty-proxy proxy/treaty-proxy)
+set_target_properties(treaty-proxy PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${treaty_BINARY_DIR}/bin)
 target_link_libraries(treaty-proxy PRIVATE treaty_proxy PkgConfig::SYSTEMD)
 target_compile_definitions(treaty-proxy PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 install(TARGETS treaty-proxy RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})

@@ -29,9 +29,6 @@ struct proxy_config {
 	struct arena arena;
 	bool in_use; /* by a thread that outlives the proxy: it is never freed */
 	bool is_agent; /* `treaty agent`: a daemon without listeners */
-	/* `treaty proxy` and `treaty dev --recommended`: level 0.9, and each safeguard
-	 * that applies to a database is on by default. */
-	bool is_recommended;
 	enum proxy_action action;
 	char **command; /* NULL, or points into argv */
 
@@ -81,7 +78,6 @@ static inline const char *proxy_config_program(const struct proxy_config *c)
 	return c->action == ACTION_RUN   ? "treaty run"
 	       : c->action == ACTION_DEV ? "treaty dev"
 	       : c->is_agent             ? "treaty agent"
-	       : c->is_recommended       ? "treaty proxy"
 					 : "treaty-proxy";
 }
 
@@ -95,7 +91,7 @@ void proxy_config_fini(struct proxy_config *c);
 void proxy_config_warn_of_variables(void);
 
 /* Every setting with its default, as a commented file. */
-void proxy_config_print(const struct proxy_config *c, struct buf *out);
+void proxy_config_print(struct buf *out);
 
 /* Takes the next word off a list; NULL at its end, or without memory. */
 char *config_next_word(struct arena *arena, const char **list,

@@ -22,7 +22,7 @@
 
 static const char usage[] =
 	"usage: treaty-proxy --listen URL --database URL --coordinator ADDRESS\n"
-	"                    --application NAME [--strict] [--SETTING VALUE]...\n"
+	"                    --application NAME [--SETTING VALUE]...\n"
 	"       treaty-proxy --config FILE [--check-config]\n"
 	"\n"
 	"A proxy for PostgreSQL, MySQL and MariaDB. After SET treaty_xid = 'XID', a\n"
@@ -33,12 +33,9 @@ static const char usage[] =
 	"  --password-file FILE   the password of that user\n"
 	"  --coordinator ADDRESS  treatyd, such as tcp://127.0.0.1:7090\n"
 	"  --application NAME     the proxy's name towards treatyd\n"
-	"  --require-xid          refuse writes unless the connection has set an xid or ''\n"
-	"  --strict               that, and refuse writes of unbound code; writes outside a\n"
-	"                         global transaction wait for global locks\n"
-	"  --wait-keys            MySQL: a statement that names a row by its key waits\n"
-	"                         until that row is decided\n"
-	"  --recommended          --strict and --wait-keys, at level 0.9 (treaty proxy)\n"
+	"  --strict=no            let a connection write without an xid, and without waiting\n"
+	"                         for global locks; a rollback does not undo such a write\n"
+	"  --wait-keys=no         MySQL: let a read by key return an undecided row\n"
 	"  --agent                only run phase two, without listeners (treaty agent)\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"
@@ -221,8 +218,9 @@ static int run_action(struct proxy_config *c, struct buf *why)
 	treaty_set_log(c->action == ACTION_DEV ? dev_print_log_line
 					       : write_log_line,
 		       NULL, (enum treaty_log_level)level);
-	if (c->is_recommended)
-		compat_imply_level();
+	/* Phase two must run, whatever the services in this environment ask for. */
+	if (c->is_agent)
+		(void)unsetenv(COMPAT_VARIABLE);
 	if (!proxy_config_wraps(c))
 		secret_hide_memory();
 	if (proxy_init(&proxy, c, why) != OK)
@@ -258,7 +256,7 @@ int main(int argc, char *argv[])
 	else if (config.action == ACTION_VERSION)
 		buf_put_text(&text, "treaty-proxy " TREATY_VERSION "\n");
 	else if (config.action == ACTION_PRINT_CONFIG)
-		proxy_config_print(&config, &text);
+		proxy_config_print(&text);
 	else
 		status = run_action(&config, &why);
 	(void)fputs(buf_text(&text), stdout);

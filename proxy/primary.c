@@ -35,7 +35,7 @@ static int check_role(const struct proxy_database *d, struct db *db,
 		      struct db_error *error)
 {
 	struct arena arena;
-	int rc = db_check_unfenced(db);
+	int rc = db_check_writable(db);
 
 	if (rc != OK)
 		*error = *db_error(db);

@@ -1,8 +1,10 @@
 #include "proxy/proxy.h"
 
+#include "base/conf/compat.h"
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "proxy/phase_two.h"
+#include "rm-agent/agent.h"
 
 #include <errno.h>
 #include <malloc.h>
@@ -197,19 +199,6 @@ static int read_listeners(struct proxy *p, struct buf *why)
 	return rc;
 }
 
-static int check_wait_keys(const struct proxy *p, struct buf *why)
-{
-	if (!p->config->wait_keys || p->config->is_recommended)
-		return OK;
-	for (size_t i = 0; i < p->n_databases; i++)
-		if (p->databases[i].upstream->dialect == DIALECT_MYSQL)
-			return OK;
-	buf_put_text(
-		why,
-		"wait_keys needs a MySQL or MariaDB database; on PostgreSQL, install capture with --wait-reads");
-	return E_INVALID;
-}
-
 int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 {
 	int rc;
@@ -227,9 +216,11 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 		buf_printf(why, "eventfd: %s", strerror(errno));
 		return E_IO;
 	}
+	if (compat_refusal()) {
+		buf_put_text(why, compat_refusal());
+		return E_UNSUPPORTED;
+	}
 	rc = read_databases(p, why);
-	if (rc == OK)
-		rc = check_wait_keys(p, why);
 	if (rc == OK)
 		rc = phase_two_check_resources(p, why);
 	if (rc == OK)
@@ -295,7 +286,13 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	if (rc != TREATY_OK)
 		buf_printf(why, "coordinator, application or key_file: %s",
 			   treaty_last_error());
-	return rc;
+	if (rc != TREATY_OK || c->is_agent || !c->wait_keys ||
+	    !agent_joins_seata(p->agent))
+		return rc;
+	buf_put_text(
+		why,
+		"Seata's server cannot tell whether a row was rolled back, so reads cannot wait for undecided rows; use treatyd, or accept such reads with wait_keys = no");
+	return E_UNSUPPORTED;
 }
 
 /* A session takes two descriptors. An agent has none, but with many databases it

@@ -1,6 +1,5 @@
 #include "proxy/session.h"
 
-#include "base/conf/compat.h"
 #include "base/conf/proxy_report.h"
 #include "base/log.h"
 #include "base/os/clock.h"
@@ -461,8 +460,7 @@ static void put_report(const struct session *s, struct buf *out)
 	buf_printf(out, PROXY_REPORT_PREFIX "strict=%s wait_keys=%s serves=%s ",
 		   c->strict ? "yes" : "no", c->wait_keys ? "yes" : "no",
 		   served ? "yes" : "no");
-	if (s->upstream->dialect == DIALECT_POSTGRES &&
-	    compat_has(compat_from_env(), INHERITS_WAITING_READS))
+	if (s->upstream->dialect == DIALECT_POSTGRES)
 		buf_put_text(out, "inherits=yes ");
 	if (!treaty_connected(s->proxy->agent))
 		buf_put_text(out, "connected=no ");

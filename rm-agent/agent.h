@@ -21,7 +21,6 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/command.h"
-#include "base/conf/compat.h"
 #include "base/lock_key.h"
 #include "base/status.h"
 #include "base/xid.h"
@@ -91,7 +90,7 @@ void agent_report_orphan(struct treaty *t, const char *xid,
 			 struct bytes resource, struct bytes reason,
 			 uint64_t valid_ms);
 struct msg;
-/* Sends a report of base/wire/waiters.h, and does not wait. An older coordinator gets none. */
+/* Sends a report of base/wire/waiters.h, and does not wait. */
 void agent_report_waiters(struct treaty *t, const struct msg *report);
 struct arena;
 /* Sends a request of base/wire/wait_report.h, and waits up to a second, after which a verdict
@@ -106,10 +105,10 @@ MUST_CHECK int agent_set_problem(struct treaty *t, const void *source,
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);
-/* The handle's level; it also answers after the close. */
-enum compat agent_level(const struct treaty *t);
 /* It is a cluster of Apache Seata's servers. */
 bool agent_joins_seata(const struct treaty *t);
+/* treaty_options.no_wait_reads */
+bool agent_no_wait_reads(const struct treaty *t);
 /* treaty_options.undo_columns, or NULL. It lives as long as handlers can run. */
 const char *agent_undo_columns(const struct treaty *t);
 /* The same for treaty_options.version_columns. */
@@ -139,8 +138,7 @@ struct agent_conflict {
 	bool holder_hung; /* it waits for an operator */
 	/* With OK: the transaction has an earlier, open XA branch on this resource. */
 	bool has_sibling;
-	/* With OK, after a check of shared keys: see struct reply in tc/core/core_request.h.
-	 * A coordinator before 0.8.0 leaves both zero. */
+	/* With OK, after a check of shared keys: see struct reply in tc/core/core_request.h. */
 	bool undo_precedes_begin;
 	uint64_t undo_age_us;
 };
@@ -151,8 +149,7 @@ struct agent_branch {
 	const struct bytes *lock_keys;
 	size_t n_lock_keys;
 	/* So many at the end of .lock_keys others may hold at the same time, if
-	 * they want them shared, too. A coordinator that is too old for that
-	 * (level "services") does not see them: they protect nothing there. */
+	 * they want them shared, too. */
 	size_t n_shared_keys;
 	struct bytes application; /* whose it is; empty: this program's own */
 	struct bytes application_data;
@@ -250,7 +247,7 @@ MUST_CHECK int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
  *
  * Codes of all of them, besides their own: E_TIMEOUT (nothing was sent),
  * E_UNKNOWN (sent, no answer: ask again, or ask what is there), E_VERSION (the
- * coordinator is too old), E_INVALID, E_LIMIT, E_CLOSED, E_DENIED, E_NOMEM.
+ * coordinator is older than 0.9.0), E_INVALID, E_LIMIT, E_CLOSED, E_DENIED, E_NOMEM.
  */
 
 struct agent_message {
@@ -276,7 +273,7 @@ void agent_tx_free(struct treaty_tx *tx);
 
 /*
  * See treaty_msg_reserve(); `number` rises with each call for the message. Also OK
- * if an operator has submitted it. E_ROLLED_BACK, E_VERSION, E_TIMEOUT (also if the
+ * if an operator has submitted it. E_ROLLED_BACK, E_TIMEOUT (also if the
  * request was sent), and what the coordinator refuses with; never E_UNKNOWN.
  */
 MUST_CHECK int agent_reserve(struct treaty_tx *tx, uint64_t number);
@@ -345,7 +342,7 @@ MUST_CHECK int agent_saga_show(struct treaty *t, const char *xid,
 			       struct buf *out, int *status);
 
 /* Appends the xid of this application's run with that business key; `machine`
- * may be NULL. E_NOTFOUND, E_CONFLICT, E_VERSION. */
+ * may be NULL. E_NOTFOUND, E_CONFLICT. */
 MUST_CHECK int agent_saga_find(struct treaty *t, const char *machine,
 			       const char *business_key, struct buf *xid);
 
@@ -435,9 +432,6 @@ struct agent_handler {
  * E_LIMIT: later_max of them are open; E_CLOSED.
  */
 MUST_CHECK int agent_answer_later(const struct agent_command *command);
-
-/* The level of the handle that has received it. From any thread, until it is answered. */
-enum compat agent_command_level(const struct agent_command *command);
 
 /* See treaty_delivery_is_stale(). From any thread, until the command is answered. */
 bool agent_command_is_stale(const struct agent_command *command);

@@ -52,11 +52,6 @@ int agent_answer_later(const struct agent_command *command)
 	return OK;
 }
 
-enum compat agent_command_level(const struct agent_command *command)
-{
-	return agent_level(task_of(command)->t);
-}
-
 bool agent_command_is_stale(const struct agent_command *command)
 {
 	const struct task *k = task_of(command);

@@ -168,17 +168,9 @@ static int ask_register(struct treaty_tx *tx, struct msg m, uint64_t *branch_id,
 			struct agent_conflict *conflict)
 {
 	if (tx->deferred) {
-		struct msg both = m;
-		int rc;
-
-		deferred_put(tx->deferred, &both);
-		rc = ask_locks(tx->t, &both, "register the first branch", tx,
-			       branch_id, NULL, conflict);
-		if (rc != E_VERSION)
-			return rc;
-		rc = tx_begin_now(tx); /* an older coordinator has taken over */
-		if (rc != OK)
-			return rc;
+		deferred_put(tx->deferred, &m);
+		return ask_locks(tx->t, &m, "register the first branch", tx,
+				 branch_id, NULL, conflict);
 	}
 	m.xid = bytes_of(tx->xid);
 	return ask_locks(tx->t, &m, "register a branch of", tx, branch_id, NULL,
@@ -385,7 +377,8 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 		*conflict = (struct agent_conflict){ 0 };
 	if (rc != OK)
 		return rc;
-	if (t->agent->seata && msg_level(&m) == LEVEL_WHOLE) {
+	if (t->agent->seata && n_lock_keys > 0 &&
+	    lock_key_is_whole(lock_keys[0])) {
 		rc = agent_fail(E_VERSION,
 				"Seata's server cannot check a whole resource");
 	} else if (tx && tx->outside && wait_ms == 0 && !t->agent->seata) {

@@ -32,7 +32,7 @@ struct deferred *deferred_new(struct treaty *t, const struct msg *begin)
 
 	/* Hooks are told the xid. */
 	handle_lock(t);
-	may = !a->seata && a->level >= LEVEL_DEFERRED && a->n_hooks == 0;
+	may = !a->seata && a->n_hooks == 0;
 	handle_unlock(t);
 	if (!may || getrandom(key, sizeof key, 0) != sizeof key)
 		return NULL;

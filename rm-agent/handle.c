@@ -51,7 +51,6 @@ static void after_fork_in_child(void)
 
 static void set_up_process(void)
 {
-	compat_log_ignored();
 	if (!log_chosen)
 		log_set_level(LOG_LEVEL_WARN);
 	(void)pthread_atfork(before_fork, after_fork_in_parent,
@@ -332,10 +331,9 @@ static int new_handle(struct treaty **out)
 	return OK;
 }
 
-static int open_at_level(struct treaty **out,
-			 const struct treaty_options *options,
-			 enum compat level)
+int treaty_open(struct treaty **out, const struct treaty_options *options)
 {
+	const char *refusal = compat_refusal();
 	const char *outside = getenv("TREATY_OUTSIDE");
 	struct treaty_options o;
 	struct treaty *t;
@@ -343,6 +341,8 @@ static int open_at_level(struct treaty **out,
 
 	if (rc != OK)
 		return rc;
+	if (refusal)
+		return agent_fail(E_UNSUPPORTED, "%s", refusal);
 	(void)pthread_once(&once, set_up_process);
 	if (forked_from_user)
 		return agent_fail(E_STATE,
@@ -353,7 +353,6 @@ static int open_at_level(struct treaty **out,
 	rc = new_handle(&t);
 	if (rc != OK)
 		return agent_fail(rc, "treaty_open: out of memory");
-	t->compat = level;
 	t->is_outside = outside && strcmp(outside, "yes") == 0;
 	rc = open_agent(t, &o);
 	(void)pthread_mutex_lock(&all_lock);
@@ -367,20 +366,10 @@ static int open_at_level(struct treaty **out,
 	return rc;
 }
 
-int treaty_open(struct treaty **out, const struct treaty_options *options)
-{
-	return open_at_level(out, options, compat_from_env());
-}
-
 int treaty_open_strict(struct treaty **out,
 		       const struct treaty_options *options)
 {
-	return open_at_level(out, options, compat_strict());
-}
-
-enum compat agent_level(const struct treaty *t)
-{
-	return t->compat;
+	return treaty_open(out, options);
 }
 
 /* ---- closing ---- */

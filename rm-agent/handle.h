@@ -55,8 +55,7 @@ struct agent {
 	struct key *key; /* NULL: it signs nothing */
 
 	char coordinator[XID_LEN_MAX]; /* name of who welcomed us last */
-	uint64_t level;                /* enum msg_level of that one */
-	bool warned_of_labels;         /* that it drops them */
+	bool warned_of_labels;         /* that Seata's server drops them */
 	uint64_t lock_keys_max;        /* as it said; 0: it did not */
 	uint64_t application_data_max; /* likewise */
 	struct buf
@@ -93,7 +92,6 @@ struct treaty {
 	bool in_close;
 	unsigned users;       /* calls that are inside */
 	unsigned generation;  /* forks before the opening; constant */
-	enum compat compat;   /* its level; constant */
 	bool is_outside;      /* TREATY_OUTSIDE=yes; constant */
 	struct list requests; /* being served, with a key (calls/scope.h) */
 	struct agent *agent;  /* NULL: closed */

@@ -122,7 +122,7 @@ static int await_announcement(struct pending_work *w, bool reports)
 	w->confirmed = c->err == OK && c->reply.err == 0;
 	if (!w->confirmed && c->err != E_UNKNOWN)
 		w->key = 0;
-	if (reports && !w->confirmed && c->err != E_VERSION)
+	if (reports && !w->confirmed)
 		rc = c->err == OK
 			     ? call_refused(c, what, bytes_of(w->xid))
 			     : call_failed(

@@ -9,7 +9,7 @@
  * -----
  *  - The object that began the transaction counts its own work, and sends nothing.
  *  - A joined one announces the work (tc/core/decide.h), unless the coordinator is
- *    Seata's or below LEVEL_WORK.
+ *    Seata's.
  *  - A served request counts it too. If its caller demands a receipt, that
  *    replaces the announcement.
  *  - Work may outlive its transaction object and its handle. One thread uses it at a time.

@@ -104,20 +104,19 @@ int tx_begin_now(struct treaty_tx *tx)
 	return ask_begin(tx, &m);
 }
 
-/* A missing label must not stop transactions during an upgrade, so it is only logged. */
+/* A business key only helps operators, so its loss is logged, and is no error. */
 static void warn_if_label_is_dropped(const struct treaty_tx *tx)
 {
 	struct agent *a = tx->t->agent;
 	bool warn;
 
 	handle_lock(tx->t);
-	warn = (a->seata || a->level < LEVEL_LABELS) && !a->warned_of_labels;
+	warn = a->seata && !a->warned_of_labels;
 	a->warned_of_labels |= warn;
 	handle_unlock(tx->t);
 	if (warn)
-		LOG_WARN(
-			"the coordinator does not store business keys; that needs treatyd 0.3.0",
-			LOG_S("xid", tx->xid));
+		LOG_WARN("Seata's server does not store business keys",
+			 LOG_S("xid", tx->xid));
 }
 
 /* Its name is m's, which is a C string. */
@@ -846,6 +845,11 @@ bool agent_coordinator(struct treaty *t, char *out)
 	handle_unlock(t);
 	handle_leave(t);
 	return known;
+}
+
+bool agent_no_wait_reads(const struct treaty *t)
+{
+	return t && t->agent && t->agent->options.no_wait_reads;
 }
 
 bool agent_joins_seata(const struct treaty *t)

@@ -26,8 +26,7 @@ enum unbound_rule unbound_rule(const struct treaty *t)
 						   : UNBOUND_NO_WRITES;
 	if (t->is_outside || (mark && mark->is_mark && !mark->scope))
 		return UNBOUND_OUTSIDE;
-	return compat_has(t->compat, REFUSES_UNBOUND_WRITES) ? UNBOUND_NO_WRITES
-							     : UNBOUND_UNMARKED;
+	return UNBOUND_NO_WRITES;
 }
 
 int unbound_refuse(struct treaty *t, const char *what)

@@ -9,11 +9,12 @@
 #include "rm-agent/agent.h"
 
 enum unbound_rule {
-	UNBOUND_UNMARKED, /* a handle below 0.9: everything runs */
-	UNBOUND_OUTSIDE,  /* treaty_outside(), or TREATY_OUTSIDE=yes */
-	/* A strict handle; or, at any level, a public request whose caller demands a receipt. */
-	UNBOUND_NO_WRITES,
-	/* Such a request that came with an xid: it could read a row that is then rolled back. */
+	/* The thread has a transaction, or a proxy decides. unbound_rule() never gives it. */
+	UNBOUND_NO_RULE,
+	UNBOUND_OUTSIDE,   /* treaty_outside(), or TREATY_OUTSIDE=yes */
+	UNBOUND_NO_WRITES, /* the default */
+	/* A public request that came with an xid and demands a receipt. It could read a row that is
+	 * then rolled back. */
 	UNBOUND_NO_READS,
 };
 

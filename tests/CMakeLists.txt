@@ -29,18 +29,6 @@ foreach(lib treaty_proxy treaty_relay tc_host tc_door tc_store tc_core tc_saga t
   endif()
 endforeach()
 
-# older_setups(test label command…): the command as TEST_unset and TEST_0.6, whose reads do
-# not wait, and as TEST_0.7. Other tests run on the newest setup; see live/script/level.py.
-function(older_setups test label)
-  set(levels unset 0.6 0.7)
-  set(kinds undecided undecided wait)
-  foreach(level reads IN ZIP_LISTS levels kinds)
-    add_test(NAME ${test}_${level} COMMAND ${ARGN})
-    set_tests_properties(${test}_${level} PROPERTIES LABELS ${label} TIMEOUT 600
-                         ENVIRONMENT "LEVEL=${level};READS=${reads}")
-  endforeach()
-endfunction()
-
 foreach(kind fakes unit fault sim live random conformance mysql fuzz bench clients isolation console tidy install containers demo)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${kind}/CMakeLists.txt)
     add_subdirectory(${kind})

@@ -5,7 +5,7 @@
  * How `treaty doctor` asks treaty-proxy for its safeguards, on a client's own connection.
  *
  * It sets treaty_xid to PROXY_REPORT_XID, which is no xid. A server does not know the variable,
- * and an older proxy refuses the value. This one refuses it too, with a message such as:
+ * and a proxy refuses the value, with a message such as:
  *
  *   treaty-proxy has strict=yes wait_keys=no serves=yes version_columns=*.version;
  *

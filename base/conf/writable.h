@@ -33,10 +33,6 @@
 	" WHEN CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF') THEN 5"    \
 	" ELSE 0 END"
 
-/* The obstacles that a session can override, as the agents of 0.4.0 did. */
-#define WRITABLE_PG_DEFAULT   2
-#define WRITABLE_MY_READ_ONLY 5
-
 /* Why the server must not be written, or NULL. */
 static inline const char *writable_obstacle(uint64_t result)
 {
@@ -45,7 +41,7 @@ static inline const char *writable_obstacle(uint64_t result)
 		return NULL;
 	case 1:
 		return "it is a standby";
-	case WRITABLE_PG_DEFAULT:
+	case 2:
 		return "it is read-only (default_transaction_read_only)";
 	case 3:
 		return "it is read-only (innodb_read_only)";

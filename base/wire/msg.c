@@ -311,63 +311,7 @@ int msg_decode(struct msg *out, const struct mem *mem, struct bytes body)
 	return rc;
 }
 
-static bool has_typed_payload(const struct msg *m)
+bool msg_has_typed_payload(const struct msg *m)
 {
 	return m->mode == MODE_MSG && payload_is_typed(m->application_data);
-}
-
-enum msg_level msg_level(const struct msg *m)
-{
-	switch (m->type) {
-	case MSG_SUBSCRIBE:
-	case MSG_UNSUBSCRIBE:
-	case MSG_SAGA_START:
-	case MSG_MACHINE_PUT:
-	case MSG_MACHINE_DROP:
-		return LEVEL_SERVICES;
-	case MSG_CLAIM:
-		return LEVEL_CLAIMS;
-	case MSG_WAITERS:
-		return LEVEL_WAITERS;
-	case MSG_WAITS:
-	case MSG_VICTIM:
-		return LEVEL_DETECTOR;
-	case MSG_CANCEL:
-		return m->remaining ? LEVEL_REMAINING : LEVEL_CANCEL;
-	case MSG_LOCK_CHECK:
-		return m->n_list == 1 && lock_key_is_whole(m->list[0])
-			       ? LEVEL_WHOLE
-			       : LEVEL_FIRST;
-	case MSG_WORK:
-		return LEVEL_WORK;
-	case MSG_RESERVE:
-		return LEVEL_RESERVE;
-	case MSG_SAGA_SHOW:
-		return m->business_key.len ? LEVEL_CANCEL : LEVEL_SERVICES;
-	case MSG_SAGA_MOVE:
-		/* Who does not know of it would skip without the result. */
-		return m->input.len ? LEVEL_REPAIRS : LEVEL_SERVICES;
-	case MSG_BEGIN:
-		return m->kind || m->check.len ? LEVEL_SERVICES : LEVEL_FIRST;
-	case MSG_ROLLBACK:
-		return m->business_key.len ? LEVEL_DEFERRED : LEVEL_FIRST;
-	case MSG_COMMAND:
-		return has_typed_payload(m) ? LEVEL_PAYLOADS : LEVEL_FIRST;
-	case MSG_REGISTER:
-		if (has_typed_payload(m))
-			return LEVEL_PAYLOADS;
-		if (m->business_key.len)
-			return LEVEL_DEFERRED;
-		/* Who does not know of it would not keep the order. */
-		if (m->message_key.len)
-			return LEVEL_KEYS;
-		/* Who does not know of them would call the wrong service. */
-		return m->participant.len || m->application.len ||
-				       m->mode == MODE_SAGA ||
-				       m->mode == MODE_MSG
-			       ? LEVEL_SERVICES
-			       : LEVEL_FIRST;
-	default:
-		return LEVEL_FIRST;
-	}
 }

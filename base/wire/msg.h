@@ -79,7 +79,7 @@ enum msg_type {
  * address and .client_key its instance. By its clock, the database got the id at
  * .first_id, and the instance took over at .count, which is .holder_age_ms ago.
  * .existed: it may have a predecessor, which is the instance .branch unless that is 0.
- * .check is the server's native id, if that differs. Agents repeat it at this interval.
+ * Agents repeat it at this interval.
  */
 #define MSG_CLAIM_EVERY_MS 2000
 
@@ -87,31 +87,14 @@ enum msg_type {
 #define MSG_SCHEDULE_MAX 1024  /* intervals of a schedule; likewise */
 
 /*
- * What a program understands beyond the first release; it says so in HELLO or
- * WELCOME (.level). What msg_level() gives for a message is not sent to who
- * understands less: an old program would take a message's begin for a plain
- * transaction's.
+ * The revision of the protocol that a program states in HELLO or WELCOME (.level). A receiver
+ * skips unknown fields, so each side refuses a peer that states less than LEVEL_OLDEST.
  */
 enum msg_level {
-	LEVEL_FIRST = 0,
-	LEVEL_SERVICES = 1, /* messages, sagas, HTTP participants */
-	LEVEL_REPAIRS = 2,  /* a result or an input with a saga's move */
-	LEVEL_KEYS = 3,     /* messages with a key go in order */
-	LEVEL_GROUPS = 4,   /* a BYE may say who leads */
-	LEVEL_DEFERRED = 5, /* a REGISTER may begin its transaction */
-	LEVEL_CANCEL = 6,   /* MSG_CANCEL; a saga is found by its key */
-	LEVEL_PAYLOADS = LEVEL_CANCEL, /* typed payloads (wire/payload.h) */
-	LEVEL_RESERVE = LEVEL_CANCEL,  /* MSG_RESERVE */
-	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
-	LEVEL_WORK = 7,                /* MSG_WORK */
-	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
-	LEVEL_REMAINING = LEVEL_WORK,  /* MSG_CANCEL with .remaining */
-	LEVEL_CLAIMS = LEVEL_WORK,     /* MSG_CLAIM */
-	LEVEL_COMPARES = LEVEL_WORK,   /* a repeated saga start must be equal */
-	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
-	LEVEL_WAITERS = 8,             /* MSG_WAITERS */
-	LEVEL_RECEIPTS = 9,            /* .needs_receipt, .receipts */
-	LEVEL_DETECTOR = LEVEL_RECEIPTS, /* MSG_WAITS, MSG_VICTIM */
+	/* Of a hand-written agent. It gets no typed payload, and no BYE from a standby. */
+	LEVEL_UNSTATED = 0,
+	LEVEL_RECEIPTS = 9, /* release 0.9.0 */
+	LEVEL_OLDEST = LEVEL_RECEIPTS,
 	LEVEL_OURS = LEVEL_RECEIPTS,
 };
 
@@ -219,8 +202,8 @@ MUST_CHECK int msg_encode(struct buf *out, const struct msg *m);
 MUST_CHECK int msg_decode(struct msg *out, const struct mem *mem,
 			  struct bytes body);
 
-/* The least level that understands what this request asks for. */
-enum msg_level msg_level(const struct msg *m);
+/* Whether it registers or delivers a payload that is not plain JSON (wire/payload.h). */
+bool msg_has_typed_payload(const struct msg *m);
 
 /* "begin", "branch_done", …; "unknown". For logs. */
 const char *msg_type_name(enum msg_type type);

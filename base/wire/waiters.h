@@ -6,9 +6,9 @@
  *
  * Its .application_data is a sequence of texts, each with a NUL at its end: the fields of
  * the head, then those of each session. They are the columns of treaty_at.wait_counts() and
- * treaty_at.waiters() (capture/03_waiters.sql). The report is valid for .timeout_ms.
+ * treaty_at.row_waiters() (capture/03_waiters.sql). The report is valid for .timeout_ms.
  *
- * Agents since 0.7 add two parts, which older coordinators ignore. .list has each session's
+ * A report has two further parts. .list has each session's
  * lock key, or an empty one if its row is unknown. .input has the fields of the database's
  * oldest drain, in the same encoding; without a drain, they are empty.
  *

@@ -16,7 +16,7 @@ list(FILTER sources EXCLUDE REGEX "/main\\.c$")
 set_property(TARGET treaty_relay PROPERTY SOURCES ${sources})
 
 add_executable(treaty-relay main.c)
-treaty_program(treaty-relay relay/treaty-relay)
+set_target_properties(treaty-relay PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${treaty_BINARY_DIR}/bin)
 target_link_libraries(treaty-relay PRIVATE treaty_relay treaty_static)
 target_compile_definitions(treaty-relay
                            PRIVATE TREATY_VERSION="${PROJECT_VERSION}")

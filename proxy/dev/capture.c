@@ -122,20 +122,25 @@ static int find_undo_table(struct db *db, bool *found)
 	return rc;
 }
 
-static const char let_role_wait[] =
-	"DO $$ BEGIN IF pg_catalog.current_setting('treaty.reads', true) IS DISTINCT FROM 'wait' THEN"
-	" EXECUTE pg_catalog.format('ALTER ROLE SESSION_USER IN DATABASE %I SET treaty.reads = wait',"
-	" pg_catalog.current_database()); END IF; END $$";
-
-/* A service role whose settings capture enforces, or a member, may lack the right to make them. */
-static bool waits_by_default(struct db *db)
+/* Whether the installation has the options of `treaty dev`, for this user. Such a user needs no
+ * admin's rights. Older functions may ignore wait_reads for a user without a role setting. */
+static bool has_options(struct db *db, const struct capture_state *state,
+			const struct proxy_config *config)
 {
 	struct db_result r;
 	struct arena arena;
 	bool waits;
 
+	if (state->mode != CAPTURE_ON || *config->version_columns)
+		return false;
+	if (!config->capture)
+		return true;
+	if (capture_is_too_old(state->version) ||
+	    state->wait_reads != config->wait_reads)
+		return false;
+	if (!config->wait_reads)
+		return true;
 	arena_init(&arena, &mem_heap, 0);
-	/* It fails with older functions. */
 	waits = capture_query(db,
 			      "SELECT 1 WHERE treaty_at.waits_by_default(true)",
 			      NULL, &arena, &r) == OK &&
@@ -154,7 +159,6 @@ static int install_in(const struct dev_coordinator *c,
 	struct db_error error = { 0 };
 	struct db *db = NULL;
 	const char *argv[7] = { "at", "install" };
-	const char *remedy = "";
 	size_t argc = 2;
 	bool skip = false;
 	int rc = db_open(&db, &mem_heap, url->dsn, &error);
@@ -165,23 +169,13 @@ static int install_in(const struct dev_coordinator *c,
 		rc = find_undo_table(db, &skip);
 	skip |= only_new && capture_is_in_use(state.mode);
 	skip |= !c->config->capture && state.mode != CAPTURE_ON;
-	if (rc == OK && !skip && c->config->wait_reads &&
-	    !(c->config->is_recommended && state.wait_reads &&
-	      waits_by_default(db))) {
-		rc = db_command(db, let_role_wait);
-		if (rc != OK && db_error(db)->class == DB_PERMISSION)
-			remedy =
-				"; without a superuser, run \"treaty at install --service-role ROLE\" first, make this user a member of ROLE, and use --recommended";
-	}
+	if (rc == OK && !skip)
+		skip = has_options(db, &state, c->config);
 	if (rc != OK)
-		buf_printf(why, "cannot prepare capture in database %s: %s%s",
-			   url->name, (db ? db_error(db) : &error)->message,
-			   remedy);
+		buf_printf(why, "cannot prepare capture in database %s: %s",
+			   url->name, (db ? db_error(db) : &error)->message);
 	db_free(db);
-	/* A repeated install changes these two options, and nothing else. */
-	if (rc != OK || skip ||
-	    (state.mode == CAPTURE_ON && !*versions &&
-	     (state.wait_reads || !c->config->wait_reads)))
+	if (rc != OK || skip)
 		return rc;
 
 	/* In a file, because other users can read a command line. */
@@ -194,8 +188,9 @@ static int install_in(const struct dev_coordinator *c,
 		return rc;
 	buf_printf(&argument, "@%s", dev_coordinator_file(c, DSN_FILE));
 	argv[argc++] = buf_text(&argument);
-	if (c->config->wait_reads)
-		argv[argc++] = "--wait-reads";
+	if (c->config->capture)
+		argv[argc++] = c->config->wait_reads ? "--wait-reads"
+						     : "--no-wait-reads";
 	if (*versions) {
 		argv[argc++] = "--version-columns";
 		argv[argc] = versions;
@@ -206,28 +201,23 @@ static int install_in(const struct dev_coordinator *c,
 		LOG_WARN("installed capture; `treaty at uninstall` removes it",
 			 LOG_S("database", url->name));
 	else
-		buf_printf(why, "cannot install capture in database %s: %.*s",
-			   url->name, (int)output.len - (output.len > 0),
-			   buf_text(&output));
+		buf_printf(
+			why,
+			"cannot install capture in database %s: %.*s\nwithout an admin's rights, have the admin run \"treaty at install\", or give --capture=no",
+			url->name, (int)output.len - (output.len > 0),
+			buf_text(&output));
 	return rc;
 }
 
 int dev_capture_install(const struct proxy *p, const struct dev_coordinator *c,
 			bool only_new, struct buf *why)
 {
-	size_t n_postgres = 0;
 	int rc = OK;
 
-	for (size_t i = 0; i < p->n_databases && rc == OK; i++) {
-		if (p->databases[i].upstream->dialect != DIALECT_POSTGRES)
-			continue;
-		n_postgres++;
-		rc = install_in(c, &p->databases[i].url, only_new, why);
-	}
-	if (n_postgres > 0 || !c->config->capture || c->config->is_recommended)
-		return rc;
-	buf_put_text(why, "--capture needs a PostgreSQL --database");
-	return E_INVALID;
+	for (size_t i = 0; i < p->n_databases && rc == OK; i++)
+		if (p->databases[i].upstream->dialect == DIALECT_POSTGRES)
+			rc = install_in(c, &p->databases[i].url, only_new, why);
+	return rc;
 }
 
 /* ---- checks ---- */

@@ -11,7 +11,7 @@
 
 /* Runs `treaty at install` on each PostgreSQL database that lacks capture. `only_new`
  * skips those that may hold another coordinator's records. A database that has capture
- * gets the setting version_columns, also without --capture. Errors come with *why. */
+ * gets the setting version_columns, also with --capture=no. Errors come with *why. */
 MUST_CHECK int dev_capture_install(const struct proxy *p,
 				   const struct dev_coordinator *c,
 				   bool only_new, struct buf *why);

@@ -1,6 +1,5 @@
 #include "proxy/dev/coordinator.h"
 
-#include "base/conf/compat.h"
 #include "base/hash.h"
 #include "base/os/clock.h"
 #include "proxy/dev/dev.h"
@@ -212,17 +211,10 @@ static bool find_program(const char *name, char *path, size_t size)
 	return false;
 }
 
-bool dev_coordinator_selects_level(const struct dev_coordinator *c)
-{
-	return c->config->is_recommended ||
-	       compat_read_environment().source == COMPAT_BY_URL;
-}
-
 static bool is_inherited(const char *entry, bool uses_libpq)
 {
-	static const char *const prefixes[] = { "LD_",       "PG",
-						"HOME=",     "KRB5",
-						"SSL_CERT_", "TREATY_COMPAT=" };
+	static const char *const prefixes[] = { "LD_", "PG", "HOME=", "KRB5",
+						"SSL_CERT_" };
 
 	for (size_t i = 0; i < (uses_libpq ? ARRAY_LEN(prefixes) : 1); i++)
 		if (bytes_has_prefix(bytes_of(entry), bytes_of(prefixes[i])))
@@ -241,7 +233,7 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 		char *passed[VARIABLES_MAX];
 	} argv = { { program, "--data-dir", c->directory.path } },
 	  variables = { { NULL } };
-	char path[PATH_MAX + 32], url[PATH_MAX];
+	char path[PATH_MAX + 32];
 	size_t n = 0;
 	pid_t parent = getpid();
 	FILE *output;
@@ -250,11 +242,6 @@ static FILE *spawn(const struct dev_coordinator *c, const char *program,
 	for (size_t i = 0; words[i]; i++) {
 		REQUIRE(i + 4 < WORDS_MAX);
 		argv.given[i + 3] = words[i];
-	}
-	if (uses_libpq && dev_coordinator_selects_level(c)) {
-		(void)snprintf(url, sizeof url,
-			       "TREATY_COORDINATOR_URL=http://%s", c->http);
-		variables.given[n++] = url;
 	}
 	for (size_t i = 0; environ[i] && n + 1 < VARIABLES_MAX; i++)
 		if (is_inherited(environ[i], uses_libpq))

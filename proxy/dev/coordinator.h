@@ -44,14 +44,9 @@ const char *dev_coordinator_directory_of(const struct dev_coordinator *c,
 MUST_CHECK int dev_coordinator_call(const struct dev_coordinator *c,
 				    const char *const *words,
 				    struct buf *output);
-/* The same for a command that connects to PostgreSQL. It gets libpq's variables,
- * and the level. */
+/* The same for a command that connects to PostgreSQL. It gets libpq's variables. */
 MUST_CHECK int dev_coordinator_call_libpq(const struct dev_coordinator *c,
 					  const char *const *words,
 					  struct buf *output);
-
-/* Whether commands get the address as TREATY_COORDINATOR_URL: with --recommended, or in place
- * of the user's own value. */
-bool dev_coordinator_selects_level(const struct dev_coordinator *c);
 
 #endif

@@ -258,11 +258,8 @@ static int publish_addresses(struct dev_session *s, struct buf *why)
 
 	buf_init(&variables, &config->arena.as_mem);
 	run_put_variable(&variables, "TREATY_SERVER=http://%s", c->http);
-	if (dev_coordinator_selects_level(c))
-		run_put_variable(&variables, "TREATY_COORDINATOR_URL=http://%s",
-				 c->http);
-	else
-		run_put_variable(&variables, "TREATY_COORDINATOR_URL");
+	run_put_variable(&variables, "TREATY_COORDINATOR_URL=http://%s",
+			 c->http);
 	run_put_variable(&variables, "TREATY_TOKEN=%s", c->token);
 	run_put_variable(&variables, "TREATY_KEY_FILE=%s", config->key_file);
 	run_put_variable(&variables, "TREATY_PROXY_COORDINATOR=%s",
@@ -336,10 +333,6 @@ static int start_session(struct dev_session *s, struct buf *why)
 	}
 	rc = dev_coordinator_start(c, p, why);
 	/* Before the agent, which would create its undo table. */
-	if (rc == OK && p->config->wait_reads && !p->config->capture) {
-		buf_put_text(why, "--wait-reads needs --capture");
-		rc = E_INVALID;
-	}
 	if (rc == OK && p->config->capture)
 		rc = dev_capture_install(p, c, true, why);
 	if (rc == OK && p->n_databases > 0)

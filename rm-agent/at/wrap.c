@@ -60,7 +60,6 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	at->mem = &mem_heap;
 	at->link = *link;
 	at->db = db;
-	db_set_level(db, at_link_level(link));
 	at->known.native = native;
 	at->dialect = db_dialect(db);
 	at->server = &server_facts[at->dialect];
@@ -141,9 +140,8 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		return rc;
 	}
 	at->targets.shared = at_resource_catalog(at->resource);
-	at->wait_keys = at->waits_by_level = at->dialect == DIALECT_MYSQL &&
-					     link->treatyd &&
-					     db_has(db, WAITS_FOR_KEYS);
+	at->wait_keys = at->dialect == DIALECT_MYSQL && link->treatyd &&
+			!agent_no_wait_reads(link->treatyd);
 	BACKEND_DO(at, attach, at);
 	*out = at;
 	return OK;
@@ -189,7 +187,11 @@ static int finish_wrap(struct treaty *t, struct db *db, const void *native,
 	bool given = options && options->dsn;
 	int rc;
 
-	if (dsn_rc != OK && !given)
+	if (link.seata && !agent_no_wait_reads(t))
+		rc = agent_fail(
+			E_UNSUPPORTED,
+			"Seata's server cannot tell whether a row was rolled back, so reads cannot wait for undecided rows; use treatyd, or accept such reads with treaty_options.no_wait_reads");
+	else if (dsn_rc != OK && !given)
 		rc = agent_fail(dsn_rc,
 				dsn_rc == E_NOMEM
 					? "out of memory"
@@ -287,7 +289,7 @@ static int serve_database(struct treaty *t, const char *dsn,
 	if (rc != OK)
 		return agent_fail(rc, "out of memory");
 	mine.may_delegate = may_delegate;
-	rc = db_open_at(&db, &mem_heap, dsn, agent_level(t), &error);
+	rc = db_open(&db, &mem_heap, dsn, &error);
 	if (rc != OK) {
 		rc = agent_fail(rc, "cannot connect: %s", error.message);
 	} else {

@@ -12,8 +12,7 @@
 struct task {
 	enum { CALL, TRIED, STORE, LOAD, CONTENT, QUERY, CREATE, PURGE } what;
 	struct treaty_barrier barrier;
-	bool claims;       /* CALL and TRIED: see barrier_claim.h */
-	enum compat level; /* with .claims */
+	bool claims; /* CALL and TRIED: see barrier_claim.h */
 	const char *digest;
 	const char *result;
 	char **loaded;
@@ -79,8 +78,6 @@ static int finish(int rc, const void *conn, struct db *db,
 {
 	if (rc != OK)
 		return agent_fail(rc, "barrier: %s", error->message);
-	if (k->claims)
-		db_set_level(db, k->level);
 	rc = run(db, k);
 	if (rc == OK && k->verdict)
 		at_note_barrier(conn, true);
@@ -189,27 +186,23 @@ int treaty_barrier_require_try_sqlite(struct sqlite3 *conn,
 	return on_sqlite(conn, &k);
 }
 
-int barrier_claim_pg(struct pg_conn *conn, enum compat level,
-		     const struct treaty_barrier *b, bool require_try,
-		     enum treaty_barrier_verdict *verdict)
+int barrier_claim_pg(struct pg_conn *conn, const struct treaty_barrier *b,
+		     bool require_try, enum treaty_barrier_verdict *verdict)
 {
 	const struct task k = { .what = require_try ? TRIED : CALL,
 				.barrier = *b,
 				.claims = true,
-				.level = level,
 				.verdict = verdict };
 
 	return on_pg(conn, &k);
 }
 
-int barrier_claim_mysql(struct st_mysql *conn, enum compat level,
-			const struct treaty_barrier *b, bool require_try,
-			enum treaty_barrier_verdict *verdict)
+int barrier_claim_mysql(struct st_mysql *conn, const struct treaty_barrier *b,
+			bool require_try, enum treaty_barrier_verdict *verdict)
 {
 	const struct task k = { .what = require_try ? TRIED : CALL,
 				.barrier = *b,
 				.claims = true,
-				.level = level,
 				.verdict = verdict };
 
 	return on_mysql(conn, &k);

@@ -225,9 +225,7 @@ int barrier_claim(struct db *db, const struct treaty_barrier *b,
 	/* The coordinator does not repeat a try, so a try waits. */
 	struct first_call first = { .db = db,
 				    .b = b,
-				    .waits = strcmp(b->op, "try") == 0 ||
-					     !db_has(db,
-						     BOUNDS_WAIT_FOR_REPEATS) };
+				    .waits = strcmp(b->op, "try") == 0 };
 	enum treaty_barrier_verdict found;
 	int rc = barrier_need_transaction(db), restored;
 

@@ -11,19 +11,17 @@
 
 #include <treaty/barrier.h>
 
-/* As barrier_call() or barrier_call_tried(), but E_TIMEOUT after about a second.
- * With TREATY_COMPAT=0.4 there is no limit. */
+/* As barrier_call() or barrier_call_tried(), but E_TIMEOUT after about a second. */
 MUST_CHECK int barrier_claim(struct db *db, const struct treaty_barrier *b,
 			     bool require_try,
 			     enum treaty_barrier_verdict *verdict);
 
-/* The same on a native connection, at the level of the callback's handle, with the argument
- * checks of the public calls. */
-MUST_CHECK int barrier_claim_pg(struct pg_conn *conn, enum compat level,
+/* The same on a native connection, with the argument checks of the public calls. */
+MUST_CHECK int barrier_claim_pg(struct pg_conn *conn,
 				const struct treaty_barrier *b,
 				bool require_try,
 				enum treaty_barrier_verdict *verdict);
-MUST_CHECK int barrier_claim_mysql(struct st_mysql *conn, enum compat level,
+MUST_CHECK int barrier_claim_mysql(struct st_mysql *conn,
 				   const struct treaty_barrier *b,
 				   bool require_try,
 				   enum treaty_barrier_verdict *verdict);

@@ -25,24 +25,18 @@ static uint64_t key_hash(uint64_t key)
 	return work_key_hash(bytes_of(text));
 }
 
-static struct msg key_message(const struct treaty_tx *tx, uint64_t key,
-			      enum branch_status status, const char *route)
-{
-	return (struct msg){ .type = MSG_WORK,
-			     .xid = bytes_of(tx->xid),
-			     .client_key = key_hash(key),
-			     .status = (uint64_t)status,
-			     .resource = bytes_of(route),
-			     .needs_receipt = true };
-}
-
 static int report_key(struct treaty_tx *tx, uint64_t key,
 		      enum branch_status status, const char *route)
 {
 	const char *what = status == BRANCH_REGISTERED
 				   ? "open a call's work in"
 				   : "report a call's work in";
-	const struct msg m = key_message(tx, key, status, route);
+	const struct msg m = { .type = MSG_WORK,
+			       .xid = bytes_of(tx->xid),
+			       .client_key = key_hash(key),
+			       .status = (uint64_t)status,
+			       .resource = bytes_of(route),
+			       .needs_receipt = true };
 	struct call c = { 0 };
 	int rc = handle_enter(tx->t);
 
@@ -57,22 +51,7 @@ static int report_key(struct treaty_tx *tx, uint64_t key,
 		call_fini(&c);
 	}
 	handle_leave(tx->t);
-	if (rc == E_VERSION)
-		return agent_fail(
-			rc,
-			"%s %s: the coordinator is too old for receipts; upgrade it, or list this service in its caller's TREATY_NO_RECEIPTS",
-			what, tx->xid);
 	return rc == E_UNKNOWN ? E_TIMEOUT : rc;
-}
-
-static bool coordinator_takes_receipts(struct treaty *t)
-{
-	bool yes;
-
-	handle_lock(t);
-	yes = t->agent && t->agent->level >= LEVEL_RECEIPTS;
-	handle_unlock(t);
-	return yes;
 }
 
 int work_key_open(struct treaty_tx *tx)
@@ -121,29 +100,15 @@ static size_t key_capacity(const struct treaty_tx *tx)
 {
 	if (tx->scope->token[0])
 		return RECEIPT_KEYS_MAX - 1;
-	return tx->began && coordinator_takes_receipts(tx->t) ? COMMIT_KEYS_MAX
-							      : 0;
+	return tx->began ? COMMIT_KEYS_MAX : 0;
 }
 
 static int close_key(struct treaty_tx *tx, uint64_t key)
 {
-	const struct msg m = key_message(tx, key, BRANCH_PHASE_ONE_DONE, "");
 	/* Its own key stands for the closed one, in case its response is lost. */
 	int rc = work_key_open(tx);
 
-	if (rc != OK)
-		return rc;
-	if (!tx->began || coordinator_takes_receipts(tx->t))
-		return report_key(tx, key, BRANCH_PHASE_ONE_DONE, "");
-	/* An older treatyd replies only at its next fsync. The commit follows on the same
-	 * connection, and rolls back if it should overtake this. */
-	rc = handle_enter(tx->t);
-	if (rc != OK)
-		return rc;
-	if (!tx->t->agent->seata)
-		call_forget(tx->t, &m);
-	handle_leave(tx->t);
-	return OK;
+	return rc == OK ? report_key(tx, key, BRANCH_PHASE_ONE_DONE, "") : rc;
 }
 
 int work_key_hold(struct treaty_tx *tx, const uint64_t *keys, size_t n)
@@ -185,15 +150,11 @@ struct bytes work_key_present(const struct scope *s,
 bool work_key_fail(struct treaty_tx *tx, const char *call_name)
 {
 	const uint64_t key = header_random();
-	int rc = OK;
+	int rc;
 
 	if (agent_joins_seata(tx->t))
 		return false;
-	/* An older treatyd ignores an agent's failure of work that is not open. */
-	if (!coordinator_takes_receipts(tx->t))
-		rc = report_key(tx, key, BRANCH_REGISTERED, call_name);
-	if (rc == OK)
-		rc = report_key(tx, key, BRANCH_PHASE_ONE_FAILED, call_name);
+	rc = report_key(tx, key, BRANCH_PHASE_ONE_FAILED, call_name);
 	if (rc != OK && rc != E_STATE)
 		LOG_ERROR(
 			"cannot report a failed call, so only its error keeps the transaction from committing",

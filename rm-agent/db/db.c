@@ -55,7 +55,6 @@ int driver_init(struct db *db, const struct driver *driver,
 {
 	db->driver = driver;
 	db->mem = mem;
-	db->level = compat_from_env();
 	return kept_init(&db->kept, mem, KEPT_LIMIT);
 }
 
@@ -182,14 +181,12 @@ static bool has_misplaced_at(const char *dsn, bool is_pg)
 }
 
 static int open_server(struct db **out, const struct mem *mem, const char *dsn,
-		       bool for_app, enum compat level, struct db_error *error)
+		       bool for_app, struct db_error *error)
 {
 	const bool is_pg = starts(dsn, "postgres");
-	const int rc = is_pg ? pg_open(out, mem, dsn, for_app, level, error)
+	const int rc = is_pg ? pg_open(out, mem, dsn, for_app, error)
 			     : my_open(out, mem, dsn, for_app, error);
 
-	if (rc == OK)
-		db_set_level(*out, level);
 	if (rc != OK && error && has_misplaced_at(dsn, is_pg))
 		copy_text(
 			error->message, sizeof error->message,
@@ -198,14 +195,14 @@ static int open_server(struct db **out, const struct mem *mem, const char *dsn,
 }
 
 static int open_dsn(struct db **out, const struct mem *mem, const char *dsn,
-		    bool for_app, enum compat level, struct db_error *error)
+		    bool for_app, struct db_error *error)
 {
 	if (alias_resolver && starts(dsn, DB_ALIAS_SCHEME))
 		return alias_resolver(alias_ctx, dsn + strlen(DB_ALIAS_SCHEME),
 				      out, mem, error);
 	if (starts(dsn, "postgresql://") || starts(dsn, "postgres://") ||
 	    starts(dsn, "mysql://") || starts(dsn, "mariadb://"))
-		return open_server(out, mem, dsn, for_app, level, error);
+		return open_server(out, mem, dsn, for_app, error);
 	if (starts(dsn, "sqlite:"))
 		return lite_open(out, mem, dsn + strlen("sqlite:"), error);
 	return error_set(
@@ -216,40 +213,13 @@ static int open_dsn(struct db **out, const struct mem *mem, const char *dsn,
 int db_open(struct db **out, const struct mem *mem, const char *dsn,
 	    struct db_error *error)
 {
-	return db_open_at(out, mem, dsn, compat_from_env(), error);
-}
-
-int db_open_at(struct db **out, const struct mem *mem, const char *dsn,
-	       enum compat level, struct db_error *error)
-{
-	return open_dsn(out, mem, dsn, false, level, error);
+	return open_dsn(out, mem, dsn, false, error);
 }
 
 int db_open_for_app(struct db **out, const struct mem *mem, const char *dsn,
-		    enum compat level, struct db_error *error)
+		    struct db_error *error)
 {
-	return open_dsn(out, mem, dsn, true, level, error);
-}
-
-void db_set_level(struct db *db, enum compat level)
-{
-	db->level = level;
-}
-
-bool db_has(const struct db *db, enum behaviour behaviour)
-{
-	return compat_has(db->level, behaviour);
-}
-
-int db_changed_settings(struct db *db, struct arena *arena,
-			struct db_result *out)
-{
-	const struct db_stmt stmt = { .sql = bytes_of(
-					      db_dialect(db) == DIALECT_MYSQL
-						      ? my_changed_settings
-						      : pg_changed_settings) };
-
-	return db_exec(db, &stmt, arena, out);
+	return open_dsn(out, mem, dsn, true, error);
 }
 
 void db_tables_changed(struct db *db)
@@ -515,7 +485,7 @@ int db_identity(struct db *db, struct arena *arena, struct bytes *out)
 	return rc;
 }
 
-static int check_fences(struct db *db, bool overrides)
+int db_check_writable(struct db *db)
 {
 	const struct db_stmt stmt = {
 		.sql = db_dialect(db) == DIALECT_MYSQL
@@ -536,23 +506,10 @@ static int check_fences(struct db *db, bool overrides)
 	if (rc == OK)
 		fence = decimal_prefix(db_value(&r, 0, 0).data);
 	arena_fini(&arena);
-	if (overrides &&
-	    (fence == WRITABLE_PG_DEFAULT || fence == WRITABLE_MY_READ_ONLY))
-		return OK;
 	obstacle = writable_obstacle(fence);
 	return obstacle ? driver_fail(db, E_UNSUPPORTED, DB_READONLY, "", 0,
 				      obstacle)
 			: rc;
-}
-
-int db_check_writable(struct db *db)
-{
-	return check_fences(db, !db_has(db, STOPS_ON_READ_ONLY_SERVERS));
-}
-
-int db_check_unfenced(struct db *db)
-{
-	return check_fences(db, false);
 }
 
 /* ---- transactions ---- */

@@ -32,7 +32,6 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
-#include "base/conf/compat.h"
 #include "base/dialect.h"
 #include "undo/value.h"
 
@@ -111,26 +110,10 @@ MUST_CHECK int db_of_sqlite(struct db **out, const struct mem *mem,
 MUST_CHECK int db_open(struct db **out, const struct mem *mem, const char *dsn,
 		       struct db_error *error);
 
-/* The same for a handle, whose level may differ from TREATY_COMPAT. */
-MUST_CHECK int db_open_at(struct db **out, const struct mem *mem,
-			  const char *dsn, enum compat level,
-			  struct db_error *error);
-
 /* The same for the application's own SQL. The session keeps the settings of the server, the
  * role and the DSN, except those that treaty/xa.h lists. */
 MUST_CHECK int db_open_for_app(struct db **out, const struct mem *mem,
-			       const char *dsn, enum compat level,
-			       struct db_error *error);
-
-/* A connection has the level of TREATY_COMPAT, unless it was opened with another or is given one. */
-void db_set_level(struct db *db, enum compat level);
-bool db_has(const struct db *db, enum behaviour behaviour);
-
-struct db_result;
-/* The other settings that db_open() has changed: a row with the name, the session's
- * value and the server's, for each. Codes as db_exec(). Not for SQLite. */
-MUST_CHECK int db_changed_settings(struct db *db, struct arena *arena,
-				   struct db_result *out);
+			       const char *dsn, struct db_error *error);
 
 /* Closes what db_open() opened; of a borrowed connection only forgets (its
  * cached statements are closed if it is idle). NULL is fine. */
@@ -410,9 +393,6 @@ MUST_CHECK int db_rollback(struct db *db);
 /* Whether the server may be written; see base/conf/writable.h. If not: E_UNSUPPORTED with the
  * class DB_READONLY. Other codes as db_exec(). */
 MUST_CHECK int db_check_writable(struct db *db);
-/* With TREATY_COMPAT=0.4, db_check_writable() accepts the fences that a session can override.
- * This never does, so it serves to choose among hosts. */
-MUST_CHECK int db_check_unfenced(struct db *db);
 /* While this is on, db_commit() first makes that check, and leaves the transaction open
  * if it fails. */
 void db_guard_commits(struct db *db, bool on);

@@ -59,7 +59,6 @@ struct driver {
 struct db {
 	const struct driver *driver;
 	const struct mem *mem;
-	enum compat level;
 	bool owned;
 	bool mariadb;
 	bool guards_commits; /* db_guard_commits() */
@@ -102,14 +101,10 @@ MUST_CHECK int driver_result(struct db_result *r, struct arena *arena,
 
 /* Connect, see db_open(). `dsn` is what stands in db_open(). */
 MUST_CHECK int pg_open(struct db **out, const struct mem *mem, const char *dsn,
-		       bool for_app, enum compat level, struct db_error *error);
+		       bool for_app, struct db_error *error);
 MUST_CHECK int my_open(struct db **out, const struct mem *mem, const char *dsn,
 		       bool for_app, struct db_error *error);
 MUST_CHECK int lite_open(struct db **out, const struct mem *mem,
 			 const char *path, struct db_error *error);
-
-/* The queries of db_changed_settings(). */
-extern const char pg_changed_settings[];
-extern const char my_changed_settings[];
 
 #endif

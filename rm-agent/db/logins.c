@@ -18,7 +18,6 @@ struct login {
 };
 
 struct logins {
-	enum compat level;
 	char *dsn, *user;
 	enum dialect dialect; /* SQLITE for every DSN without credentials */
 
@@ -218,7 +217,7 @@ void logins_add_connection(struct logins *l, const struct db *db)
 
 /* ---- life cycle ---- */
 
-struct logins *logins_new(const char *dsn, enum compat level)
+struct logins *logins_new(const char *dsn)
 {
 	struct logins *l = mem_alloc(&mem_heap, sizeof *l);
 
@@ -226,7 +225,6 @@ struct logins *logins_new(const char *dsn, enum compat level)
 		return NULL;
 	pthread_mutex_init(&l->lock, NULL);
 	l->dialect = dialect_of(dsn);
-	l->level = level;
 	l->dsn = mem_text(&mem_heap, bytes_of(dsn));
 	logins_add_dsn(l, dsn);
 	/* db_open() reports a malformed DSN. */
@@ -318,8 +316,7 @@ int logins_open(struct logins *l, struct db **out, struct db_error *error)
 		if (!tried[n])
 			break;
 		rc = buf_error(&dsn) == OK
-			     ? db_open_at(out, &mem_heap, buf_text(&dsn),
-					  l->level, &why)
+			     ? db_open(out, &mem_heap, buf_text(&dsn), &why)
 			     : error_set(&why, E_NOMEM, DB_OTHER, "", 0,
 					 "out of memory");
 		refused = rc != OK && is_refused_login(&why);

@@ -15,7 +15,7 @@
 struct logins;
 
 /* Copies the DSN. Its connections get the level. NULL without memory. */
-struct logins *logins_new(const char *dsn, enum compat level);
+struct logins *logins_new(const char *dsn);
 void logins_free(struct logins *l);
 
 /* Learns the credentials of another DSN of the same database. */

@@ -113,7 +113,7 @@ static int call_coordinator(struct identity *id, const struct msg *m,
 			c.reply.text.len ? (const char *)c.reply.text.data
 					 : "");
 		rc = -(int)c.reply.err;
-	} else if (rc != E_VERSION) {
+	} else {
 		rc = E_UNKNOWN;
 	}
 	call_fini(&c);
@@ -121,7 +121,9 @@ static int call_coordinator(struct identity *id, const struct msg *m,
 	return rc;
 }
 
-/* MySQL after a failover: older agents know the database by its native id. */
+/* MySQL after a failover: the native id differs from the stored one, and has two uses. Connections
+ * to the server's other databases lock this one's rows under it, and branches that agents up to
+ * 0.3.0 have stored name it as their resource. */
 static bool has_alias(const struct identity *id, const struct instance *in)
 {
 	return id->dialect == DIALECT_MYSQL && !id->o.name &&
@@ -140,9 +142,6 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 		.type = MSG_CLAIM,
 		.resource = bytes_of(id->id),
 		.name = bytes_of(s->in.address),
-		.check = id->o.mode == MODE_AT && has_alias(id, &s->in)
-				 ? bytes_of(s->in.native)
-				 : BYTES(""),
 		.client_key = s->in.id ^ oid_bits,
 		.first_id = row->named_ms,
 		.count = row->since_ms +
@@ -163,7 +162,7 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 	int rc = call_coordinator(id, &m, rival);
 
 	s->announced = true;
-	if (rc == OK || rc == E_VERSION)
+	if (rc == OK)
 		id->rival_ms = 0;
 	if (rc != E_CONFLICT && rc != E_STATE)
 		return;

@@ -26,7 +26,7 @@ struct identity_options {
 	bool delegates; /* another agent runs phase two, and stores the identity */
 	bool had_capture; /* identity_had_capture() of the DSN's previous database */
 	void *resource;
-	/* Asks to serve `id` as well: the name that older agents use. */
+	/* Asks to serve `id` as well: the native id, which a stored branch may name. */
 	void (*serve_alias)(void *resource, struct bytes id);
 	/* Asks to serve the DSN again, because its id has changed. May be NULL. */
 	int (*renamed)(void *resource);

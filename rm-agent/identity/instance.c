@@ -66,14 +66,6 @@ static uint64_t number_at(const struct db_result *r, size_t column)
 	return decimal_prefix(db_value(r, 0, column).data);
 }
 
-/* MySQL's read_only kept a server from claiming an id in 0.4.0 too. */
-static bool is_read_only(const struct db *db, uint64_t fence)
-{
-	return fence == WRITABLE_PG_DEFAULT
-		       ? db_has(db, STOPS_ON_READ_ONLY_SERVERS)
-		       : fence != 0;
-}
-
 /* The device number is left out, because it changes when a volume is mounted again. */
 static int read_file_instance(struct db *db, struct instance *out)
 {
@@ -131,7 +123,7 @@ int instance_read(struct db *db, struct instance *out)
 			.name_len = db_value(&r, 0, DATABASE).data.len / 2,
 			.now_ms = number_at(&r, NOW),
 			.started_ms = number_at(&r, STARTED),
-			.read_only = is_read_only(db, number_at(&r, READ_ONLY)),
+			.read_only = number_at(&r, READ_ONLY) != 0,
 		};
 		if (dialect == DIALECT_POSTGRES)
 			out->oid = number_at(&r, PG_OID);

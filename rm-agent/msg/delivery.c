@@ -233,8 +233,7 @@ int treaty_delivery_barrier_pg(struct treaty_delivery *d, struct pg_conn *conn,
 {
 	const struct treaty_barrier b = barrier_of(d, number);
 
-	return noted(d, barrier_claim_pg(conn, agent_command_level(d->command),
-					 &b, false, verdict));
+	return noted(d, barrier_claim_pg(conn, &b, false, verdict));
 }
 
 int treaty_delivery_barrier_mysql(struct treaty_delivery *d,
@@ -243,9 +242,7 @@ int treaty_delivery_barrier_mysql(struct treaty_delivery *d,
 {
 	const struct treaty_barrier b = barrier_of(d, number);
 
-	return noted(d,
-		     barrier_claim_mysql(conn, agent_command_level(d->command),
-					 &b, false, verdict));
+	return noted(d, barrier_claim_mysql(conn, &b, false, verdict));
 }
 
 int treaty_delivery_barrier_sqlite(struct treaty_delivery *d,

@@ -6,8 +6,6 @@
 #include "rm-agent/barrier/barrier_sql.h"
 #include "rm-agent/msg/target.h"
 
-#include <stdatomic.h>
-
 /* ---- making ---- */
 
 /* A program that was compiled against 0.1.0 or 0.2.0 gives less. */
@@ -314,31 +312,16 @@ int message_check(const struct treaty_msg *m)
 	return rc == OK ? agent_tx_check(m->tx) : rc;
 }
 
-static int reserve(struct treaty_msg *m)
-{
-	return m->keyed ? agent_reserve(m->tx, ++m->reservations) : OK;
-}
-
 int message_reserve(struct treaty_msg *m)
 {
-	static atomic_flag warned = ATOMIC_FLAG_INIT;
-	int rc = reserve(m);
-
-	if (rc != E_VERSION)
-		return rc;
-	if (!atomic_flag_test_and_set(&warned))
-		LOG_WARN("the coordinator is older than 0.3.0: messages with a "
-			 "key are delivered in the order of their submits, not "
-			 "of their local commits",
-			 LOG_S("xid", treaty_xid(m->tx)));
-	return OK;
+	return m->keyed ? agent_reserve(m->tx, ++m->reservations) : OK;
 }
 
 int treaty_msg_reserve(struct treaty_msg *m)
 {
 	int rc = message_check(m);
 
-	return rc == OK ? reserve(m) : rc;
+	return rc == OK ? message_reserve(m) : rc;
 }
 
 int treaty_msg_submit(struct treaty_msg *m)

@@ -37,7 +37,7 @@ MUST_CHECK int message_check(const struct treaty_msg *m);
 /* OK if its deliveries are certain and there is at least one; else E_STATE. */
 MUST_CHECK int message_check_deliveries(const struct treaty_msg *m);
 
-/* treaty_msg_reserve(), but OK with a coordinator that is too old for it. */
+/* treaty_msg_reserve() for a message that has passed message_check(). */
 MUST_CHECK int message_reserve(struct treaty_msg *m);
 
 /* What the barrier's verdict means for the local transaction; OK: go on. */

@@ -249,7 +249,7 @@ static bool copy(char **out, const char *text)
 	return *out != NULL;
 }
 
-static struct producer *producer_new(const struct treaty *t, const char *name,
+static struct producer *producer_new(const char *name,
 				     const struct treaty_msg_producer *from,
 				     void *ctx)
 {
@@ -260,7 +260,7 @@ static struct producer *producer_new(const struct treaty *t, const char *name,
 	p->p = *from;
 	p->ctx = ctx;
 	p->resource = msg_resource(PRODUCER_PREFIX, name);
-	p->logins = from->dsn ? logins_new(from->dsn, agent_level(t)) : NULL;
+	p->logins = from->dsn ? logins_new(from->dsn) : NULL;
 	if (p->resource && (p->logins || !from->dsn) &&
 	    copy(&p->barrier_table, from->barrier_table))
 		return p;
@@ -323,7 +323,7 @@ int treaty_msg_producer_add(struct treaty *t, const char *name,
 		rc = handle_enter(t);
 	if (rc != OK)
 		return rc;
-	p = producer_new(t, name, producer, ctx);
+	p = producer_new(name, producer, ctx);
 	rc = p ? offer(t, p)
 	       : agent_fail(E_NOMEM, "producer %s: out of memory", name);
 	handle_leave(t);

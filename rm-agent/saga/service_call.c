@@ -164,8 +164,7 @@ int treaty_saga_barrier_pg(struct treaty_saga_call *call, struct pg_conn *conn,
 {
 	const struct treaty_barrier b = barrier_of(call, number);
 	char *stored = NULL;
-	int rc = barrier_claim_pg(conn, agent_command_level(call->command), &b,
-				  false, verdict);
+	int rc = barrier_claim_pg(conn, &b, false, verdict);
 
 	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
 		rc = treaty_barrier_load_pg(conn, &b, &stored);
@@ -178,8 +177,7 @@ int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
 {
 	const struct treaty_barrier b = barrier_of(call, number);
 	char *stored = NULL;
-	int rc = barrier_claim_mysql(conn, agent_command_level(call->command),
-				     &b, false, verdict);
+	int rc = barrier_claim_mysql(conn, &b, false, verdict);
 
 	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
 		rc = treaty_barrier_load_mysql(conn, &b, &stored);

@@ -45,7 +45,6 @@ struct session {
 	struct buf ping;
 	uint64_t hello_id;
 	uint64_t last_id;
-	uint64_t level; /* READY: what the coordinator understands */
 	bool say_hello;
 	bool say_answer; /* to the challenge, once the hello has left */
 	bool say_ping;
@@ -277,8 +276,6 @@ int session_request(struct session *s, const struct msg *m,
 		(m->type >= MSG_BEGIN && m->type <= MSG_IDS) ||
 		(m->type >= MSG_SUBSCRIBE && m->type <= MSG_WORK));
 	REQUIRE(deadline_ms >= now_ms);
-	if (s->state == SESSION_READY && msg_level(m) > s->level)
-		return E_VERSION;
 	numbered.id = s->last_id + 1;
 	rc = outbox_add(&s->outbox, &numbered, deadline_ms,
 			smaller(m->wait_ms, NEVER / 4) + s->resend_ms_first,
@@ -436,6 +433,10 @@ static void welcome(struct session *s, const struct msg *m, struct bytes body,
 	if (m->id != s->hello_id || s->state != SESSION_GREETING)
 		return;
 	rc = proof_welcome(&s->proof, m->signature, &why);
+	if (rc == OK && m->level < LEVEL_OLDEST) {
+		rc = E_VERSION;
+		why = "treatyd is older than 0.9.0; upgrade it first, through 0.9.0, as the changelog describes";
+	}
 	if (rc != OK) {
 		distrust(s, rc, why, now_ms);
 		return;
@@ -446,8 +447,6 @@ static void welcome(struct session *s, const struct msg *m, struct bytes body,
 	if (s->beat_ms < HEARTBEAT_MIN)
 		s->beat_ms = HEARTBEAT_MIN;
 	move(s, SESSION_EV_WELCOME, now_ms);
-	s->level = m->level;
-	outbox_refuse(&s->outbox, s->level);
 	put_msg(s, SESSION_WELCOMED, m, body);
 }
 

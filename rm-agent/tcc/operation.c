@@ -180,8 +180,7 @@ int treaty_tcc_barrier_pg(struct treaty_tcc *op, struct pg_conn *conn,
 			  unsigned number, enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(op, number);
-	int rc = barrier_claim_pg(conn, agent_level(op->action->t), &b,
-				  op->action->a.require_try, verdict);
+	int rc = barrier_claim_pg(conn, &b, op->action->a.require_try, verdict);
 
 	return noted(op, rc, verdict);
 }
@@ -191,8 +190,8 @@ int treaty_tcc_barrier_mysql(struct treaty_tcc *op, struct st_mysql *conn,
 			     enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(op, number);
-	int rc = barrier_claim_mysql(conn, agent_level(op->action->t), &b,
-				     op->action->a.require_try, verdict);
+	int rc = barrier_claim_mysql(conn, &b, op->action->a.require_try,
+				     verdict);
 
 	return noted(op, rc, verdict);
 }

@@ -59,9 +59,7 @@ static int run_try(struct treaty_tcc *op, void *arg)
 	struct treaty *t = op->tx->t;
 	struct treaty_tx *outside = NULL;
 	/* Otherwise its writes on a wrapped connection are undone twice: by AT, and by cancel. */
-	int rc = compat_has(t->compat, RUNS_TRIES_OUTSIDE)
-			 ? treaty_outside(t, &outside)
-			 : OK;
+	int rc = treaty_outside(t, &outside);
 
 	if (rc != OK)
 		return rc;

@@ -1,4 +1,3 @@
-#include "base/conf/compat.h"
 #include "base/myclient/myclient.h"
 #include "rm-agent/at/session/branch_sql.h"
 #include "rm-agent/calls/scope.h"
@@ -101,18 +100,6 @@ int treaty_xa_wait(struct treaty_xa *xa, uint32_t timeout_ms)
 
 /* ---- start ---- */
 
-/* Its own transaction's phase two cannot come while the program waits for it. */
-static void unpin_detached(struct treaty_xa *xa, struct treaty_tx *tx)
-{
-	const char *xid = state_is(xa, XA_PINNED) ? treaty_xid(tx) : NULL;
-
-	pthread_mutex_lock(&xa->r->lock);
-	if (xid && xa->state == XA_PINNED && xa->detached &&
-	    strcmp(xa->gid.gtrid, xid) == 0)
-		(void)xa_move(xa, XA_IDLE);
-	pthread_mutex_unlock(&xa->r->lock);
-}
-
 static int ready(struct treaty_xa *xa)
 {
 	int rc = treaty_xa_wait(xa, xa->r->opt.pinned_wait_ms);
@@ -191,16 +178,6 @@ static int check_sibling(struct treaty_xa *xa, struct treaty_tx *tx,
 {
 	if (!xa->has_sibling || xa->disjoint)
 		return OK;
-	if (!db_has(xa->db, REFUSES_SECOND_XA_BRANCH)) {
-		if (!atomic_exchange(&xa->r->warned_of_sibling, true))
-			LOG_WARN(
-				"a second XA branch on one database cannot see the first one's rows; use one branch, or call treaty_xa_set_disjoint(). " COMPAT_HINT
-				" refuses it",
-				LOG_S("xid", treaty_xid(tx)),
-				LOG_U("branch", branch),
-				LOG_S("resource", xa->r->id));
-		return OK;
-	}
 	agent_tx_open(tx);
 	agent_tx_ended(tx, true);
 	(void)!agent_report(tx, branch, BRANCH_PHASE_ONE_FAILED,
@@ -218,9 +195,8 @@ static void note_session(struct treaty_xa *xa)
 	MYSQL *my = db_mysql(xa->db);
 
 	xa->thread = pg ? (uint32_t)PQbackendPID(pg) : mysql_thread_id(my);
-	if (db_has(xa->db, CLOSES_OPEN_XA_BRANCH))
-		xa->socket = fcntl(pg ? PQsocket(pg) : myclient_socket(my),
-				   F_DUPFD_CLOEXEC, 0);
+	xa->socket = fcntl(pg ? PQsocket(pg) : myclient_socket(my),
+			   F_DUPFD_CLOEXEC, 0);
 }
 
 static void show_gid(struct treaty_xa *xa)
@@ -254,7 +230,7 @@ static int begin(struct treaty_xa *xa, struct treaty_tx *tx,
 	pthread_mutex_lock(&xa->r->lock);
 	xa->gid = *gid;
 	xa->serial = agent_tx_serial(tx);
-	xa->doomed = xa->struck = xa->detached = false;
+	xa->doomed = xa->struck = false;
 	note_session(xa);
 	xa->mark = (struct xa_mark){ .table = xa->r->table,
 				     .read_only = read_only };
@@ -280,10 +256,8 @@ static int start(struct treaty_xa *xa, bool read_only)
 					   "transaction (treaty_begin, "
 					   "treaty_join)");
 	rc = agent_tx_check(tx);
-	if (rc == OK) {
-		unpin_detached(xa, tx);
+	if (rc == OK)
 		rc = ready(xa);
-	}
 	if (rc == OK)
 		rc = admit_server(xa);
 	if (rc == OK)
@@ -459,13 +433,11 @@ static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 		return take_back(xa, tx, rc);
 	count(xa, &xa->r->stats.prepared);
 	agent_tx_ended(tx, false);
-	xa->detached = !db_is_mariadb(xa->db) && !xa_has_thread(&xa->gid) &&
-		       db_state(xa->db) == DB_IDLE;
-	/* An older program may use treaty_xa_wait() to wait for phase two. */
-	move(xa, !s->pinned || (xa->detached &&
-				db_has(xa->db, FREES_DETACHED_XA_CONNECTION))
-			 ? XA_IDLE
-			 : XA_PINNED);
+	const bool is_detached = !db_is_mariadb(xa->db) &&
+				 !xa_has_thread(&xa->gid) &&
+				 db_state(xa->db) == DB_IDLE;
+
+	move(xa, !s->pinned || is_detached ? XA_IDLE : XA_PINNED);
 	return OK;
 }
 

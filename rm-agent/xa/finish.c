@@ -1,6 +1,5 @@
 #include "rm-agent/xa/resource.h"
 
-#include "base/conf/compat.h"
 #include "base/myclient/myclient.h"
 
 #include <poll.h>
@@ -313,8 +312,7 @@ static void release_locks(const struct treaty_xa *xa)
 
 	LOG_WARN(
 		ended ? "ended a session whose XA branch was still open at the rollback"
-		      : "an XA branch is still open at the rollback, and keeps its locks until the program ends it; " COMPAT_HINT
-			" ends such a session",
+		      : "an XA branch is still open at the rollback, and keeps its locks until the program ends it",
 		LOG_S("xid", xa->gid.gtrid), LOG_U("branch", xa->gid.branch),
 		LOG_S("resource", xa->r->id), LOG_U("session", xa->thread));
 }

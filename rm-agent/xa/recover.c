@@ -1,7 +1,5 @@
 #include "rm-agent/xa/resource.h"
 
-#include "base/conf/compat.h"
-
 #include <signal.h>
 
 /*
@@ -144,8 +142,7 @@ static bool settle(struct xa_resource *r, const struct xa_gid *gid)
 
 	if (rc == E_UNKNOWN)
 		leave_to_people(r, gid);
-	if (rc == E_NOTFOUND &&
-	    compat_has(agent_level(r->t), LEAVES_FORGOTTEN_XA_BRANCH)) {
+	if (rc == E_NOTFOUND) {
 		const int checked = check_presumed_abort(r, gid);
 
 		if (checked == E_UNKNOWN)

@@ -259,7 +259,7 @@ static int set_up(struct xa_resource *r, struct db *app)
 	struct db *own;
 	int rc;
 
-	o.logins = r->logins = logins_new(r->opt.dsn, agent_level(r->t));
+	o.logins = r->logins = logins_new(r->opt.dsn);
 	if (!r->logins)
 		return agent_fail(E_NOMEM, "out of memory");
 	own = xa_take(r, &error, &rc);
@@ -335,8 +335,7 @@ int xa_resource_get(struct treaty *t, struct db *app,
 	if (rc != OK)
 		return rc;
 	if (!app)
-		rc = db_open_at(&any, &mem_heap, options->dsn, agent_level(t),
-				&error);
+		rc = db_open(&any, &mem_heap, options->dsn, &error);
 	if (rc != OK) {
 		handle_leave(t);
 		return agent_fail(rc, "cannot connect: %s", error.message);

@@ -50,7 +50,6 @@ struct treaty_xa {
 	bool struck;    /* phase two has rolled it back already */
 	bool disjoint;  /* treaty_xa_set_disjoint() */
 	bool has_sibling; /* its transaction has an earlier branch on this database */
-	bool detached; /* PINNED only for programs that expect it */
 	/* A duplicate of the socket while a branch is open, or -1. The client library may
 	 * close its own at any time, and that number may then be another file's. */
 	int socket;
@@ -101,7 +100,6 @@ struct xa_resource {
 	struct db *pool[XA_POOL_MAX];
 	size_t n_pool;
 	struct treaty_xa_stats stats;
-	atomic_bool warned_of_settings, warned_of_sibling;
 
 	pthread_mutex_t scanning; /* guards .seen; one scan at a time */
 	struct xa_seen seen[XA_SEEN_MAX];

@@ -29,7 +29,7 @@ struct xa_mark {
 };
 
 /* MySQL: stands for the thread id of a session that nobody may wait for or end, because it
- * is behind a pooler or detaches its branches. Older agents take it for one that is gone. */
+ * is behind a pooler or detaches its branches. */
 #define XA_NO_THREAD 0xffffffffu
 
 static inline bool xa_has_thread(const struct xa_gid *gid)

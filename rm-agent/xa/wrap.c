@@ -1,7 +1,6 @@
 #include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
-#include "base/conf/compat.h"
 #include "rm-agent/db/dsn.h"
 
 /*
@@ -21,7 +20,6 @@ static int finish_wrap(struct treaty *t, struct db *db, void *native,
 		return agent_fail(rc, "out of memory");
 	}
 	list_init(&xa->link);
-	db_set_level(db, agent_level(t));
 	xa->db = db;
 	xa->native = native;
 	xa->socket = -1;
@@ -127,34 +125,11 @@ int treaty_xa_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 	return no_sqlite();
 }
 
-static void warn_of_settings(struct treaty_xa *xa)
-{
-	struct db_result r;
-	struct arena arena;
-
-	/* Behind a pooler, the session has none of phase two's settings. */
-	if (db_facts(xa->db).pooled ||
-	    atomic_exchange(&xa->r->warned_of_settings, true))
-		return;
-	arena_init(&arena, &mem_heap, 0);
-	if (db_changed_settings(xa->db, &arena, &r) == OK)
-		for (size_t i = 0; i < r.n_rows; i++)
-			LOG_WARN(
-				"treaty_xa_connect() overrides a setting of the server; set " COMPAT_HINT
-				" to keep it",
-				LOG_S("resource", xa->r->id),
-				LOG_B("setting", db_value(&r, i, 0).data),
-				LOG_B("value", db_value(&r, i, 1).data),
-				LOG_B("server_value", db_value(&r, i, 2).data));
-	arena_fini(&arena);
-}
-
 int treaty_xa_connect(struct treaty *t, const char *dsn,
 		      const struct treaty_xa_options *options,
 		      struct treaty_xa **out)
 {
 	struct db_error error = { 0 };
-	bool keeps_settings;
 	struct db *db;
 	int rc;
 
@@ -162,15 +137,10 @@ int treaty_xa_connect(struct treaty *t, const char *dsn,
 		return agent_fail(E_INVALID, "an argument is NULL");
 	if (strncmp(dsn, "sqlite:", 7) == 0)
 		return no_sqlite();
-	keeps_settings = compat_has(agent_level(t), KEEPS_XA_SETTINGS);
-	rc = (keeps_settings ? db_open_for_app : db_open_at)(
-		&db, &mem_heap, dsn, agent_level(t), &error);
+	rc = db_open_for_app(&db, &mem_heap, dsn, &error);
 	if (rc != OK)
 		return agent_fail(rc, "cannot connect: %s", error.message);
-	rc = wrap(t, db, NULL, options, dsn, out);
-	if (rc == OK && !keeps_settings)
-		warn_of_settings(*out);
-	return rc;
+	return wrap(t, db, NULL, options, dsn, out);
 }
 
 void treaty_xa_set_disjoint(struct treaty_xa *xa, bool disjoint)

@@ -141,7 +141,7 @@ int service_run(const char *name, char **argv, enum treaty_route route,
 	 * were left by a crash complete without waiting for a request. */
 	if (PQstatus(conn) != CONNECTION_OK)
 		error = PQerrorMessage(conn);
-	else if (treaty_open_strict(&s->treaty, &options) != TREATY_OK ||
+	else if (treaty_open(&s->treaty, &options) != TREATY_OK ||
 		 treaty_at_wrap_pg(s->treaty, conn, NULL, &s->db) != TREATY_OK)
 		error = treaty_last_error();
 	else

@@ -86,18 +86,6 @@ function(treaty_folder name)
   target_link_libraries(${name} PUBLIC ${arg_LIBS})
 endfunction()
 
-# treaty_program(target link): builds the program into bin/, and links to it from the
-# path that scripts written for earlier releases use.
-function(treaty_program target link)
-  set_target_properties(${target} PROPERTIES
-                        RUNTIME_OUTPUT_DIRECTORY ${treaty_BINARY_DIR}/bin)
-  cmake_path(GET link FILENAME name)
-  cmake_path(GET link PARENT_PATH folder)
-  file(RELATIVE_PATH program /${folder} /bin/${name})
-  file(MAKE_DIRECTORY ${treaty_BINARY_DIR}/${folder})
-  file(CREATE_LINK ${program} ${treaty_BINARY_DIR}/${link} SYMBOLIC)
-endfunction()
-
 # What has threads runs under the thread sanitizer too.
 set(TREATY_TSAN unit/agent_test unit/watch_test unit/msg_later_test unit/hasher_test
                 unit/store_test unit/worker_test live/agent_test live/treatyd_test

@@ -18,7 +18,7 @@ file(CONFIGURE OUTPUT generated/capture/script.inc CONTENT "${bytes}")
 set_source_files_properties(capture/install.c PROPERTIES
                             INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/generated)
 add_executable(treaty_cli main.c)
-treaty_program(treaty_cli tc/cli/treaty)
+set_target_properties(treaty_cli PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${treaty_BINARY_DIR}/bin)
 set_target_properties(treaty_cli PROPERTIES OUTPUT_NAME treaty)
 target_link_libraries(treaty_cli PRIVATE tc_cli)
 install(TARGETS treaty_cli RUNTIME)

@@ -1,11 +1,11 @@
 #include "tc/cli/cli.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/terms.h"
+#include "tc/cli/token.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -211,7 +211,7 @@ static int run(struct cli *c, int argc, char **argv)
 
 static void look_around(struct cli *c)
 {
-	const char *server = compat_read_environment().url;
+	const char *server = server_of_environment();
 	struct winsize size;
 
 	cli_server(c, server ? server : SERVER_DEFAULT);

@@ -1,9 +1,9 @@
 #include "tc/cli/client.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/interrupt.h"
 #include "tc/cli/parse.h"
 #include "tc/cli/say.h"
+#include "tc/cli/token.h"
 
 #include <stdlib.h>
 
@@ -140,16 +140,11 @@ static CURLcode set_up_tls(CURL *curl, const struct cli *c)
 
 static struct curl_slist *headers(struct cli *c)
 {
-	const enum compat compat = compat_from_env();
 	struct curl_slist *list =
 		with(NULL, "Content-Type", "application/json");
 	struct buf value;
 
 	list = list ? with(list, "Accept", "application/json") : NULL;
-	if (list && !compat_has(compat, HANGS_ON_EARLY_COMPLETION))
-		list = with(list, "Treaty-Compat",
-			    compat_has(compat, COMPARES_SAGA_STARTS) ? "0.4"
-								     : "0.3");
 	buf_init(&value, &c->arena.as_mem);
 	if (c->token) {
 		buf_printf(&value, "Bearer %s", c->token);
@@ -247,8 +242,7 @@ static int no_answer(struct cli *c, CURLcode rc, const struct answer *a)
 		complain("cannot reach %s: %s; check that treatyd is running "
 			 "and that this is its HTTP address (--server, "
 			 "%s)",
-			 c->server, why,
-			 compat_read_environment().url_variable);
+			 c->server, why, server_variable());
 	return a->unknown ? EXIT_FAILED : EXIT_UNREACHABLE;
 }
 

@@ -20,8 +20,6 @@ bool filter_given(const struct filter *f)
 	       f->in_doubt || f->since || f->until || f->incident || f->error;
 }
 
-/* A parameter that is not needed is not sent: an older treatyd refuses what it
- * does not know. */
 static int put_max_age(struct url *u, const char *span)
 {
 	char digits[24];

@@ -1,6 +1,5 @@
 #include "tc/cli/options.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/help.h"
 #include "tc/cli/say.h"
 #include "tc/cli/terms.h"
@@ -200,10 +199,6 @@ int args_parse(struct cli *c, const char *command, struct args *a)
 		rc = usage(command, "missing argument", "");
 	if (rc != EXIT_OK || c->help)
 		return rc;
-	if (compat_ignored_value())
-		complain("warning: " COMPAT_IGNORED);
-	if (compat_read_environment().urls_differ)
-		complain("warning: " COMPAT_URLS_DIFFER);
 	return a->anonymous ? find_server(c) : find_credentials(c);
 }
 

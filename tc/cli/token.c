@@ -1,6 +1,5 @@
 #include "tc/cli/token.h"
 
-#include "base/conf/compat.h"
 #include "base/utf8.h"
 #include "tc/cli/client.h"
 #include "tc/cli/options.h"
@@ -208,10 +207,22 @@ void select_node(struct cli *c)
 	c->quiet = was_quiet;
 }
 
+const char *server_variable(void)
+{
+	return !env("TREATY_COORDINATOR_URL") && env("TREATY_SERVER")
+		       ? "TREATY_SERVER"
+		       : "TREATY_COORDINATOR_URL";
+}
+
+const char *server_of_environment(void)
+{
+	return env(server_variable());
+}
+
 int find_server(struct cli *c)
 {
-	bool given = c->server_given ||
-		     (!c->data_dir && compat_read_environment().url);
+	bool given =
+		c->server_given || (!c->data_dir && server_of_environment());
 	const char *dir = c->data_dir ? c->data_dir : env("TREATY_DATA_DIR");
 	const char *server = dir ? server_of(c, dir) : NULL;
 

@@ -50,4 +50,9 @@ MUST_CHECK int replace_session(struct cli *c, const char *line);
 /* Whether the treatyd of --data-dir listens at c->server. */
 bool data_dir_is_of_server(struct cli *c);
 
+/* The variable that names the coordinator. TREATY_COORDINATOR_URL wins over TREATY_SERVER. */
+const char *server_variable(void);
+/* Its value: a URL, or a list with commas. NULL if it is unset or empty. */
+const char *server_of_environment(void);
+
 #endif

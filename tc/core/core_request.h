@@ -299,10 +299,6 @@ struct request {
 	struct bytes business_key;
 	/* BEGIN, SAGA_START: libtreaty made that key up, for its own retries. */
 	bool generated_key;
-	/* SAGA_START: a known .business_key gets its run whatever the definition and
-	 * the input, as in 0.3.0. */
-	bool skip_comparison;
-	bool ignores_early; /* SAGA_START: see saga_start.ignores_early */
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;

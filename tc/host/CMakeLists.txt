@@ -9,7 +9,7 @@ target_compile_definitions(tc_host
                            PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 
 add_executable(treatyd main.c)
-treaty_program(treatyd tc/host/treatyd)
+set_target_properties(treatyd PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${treaty_BINARY_DIR}/bin)
 target_link_libraries(treatyd PRIVATE tc_host)
 target_compile_definitions(treatyd
                            PRIVATE TREATY_VERSION="${PROJECT_VERSION}")

@@ -48,7 +48,6 @@ int config_new(struct config **out, const struct mem *mem)
 	c->log_level = LOG_LEVEL_INFO;
 	c->lazy_ms = 20;
 	c->drain_ms = 3000;
-	c->saga_compare_starts = true;
 	c->rows_max = 4096;
 	c->keys_max = 10000000;
 	c->busy_poll_us = 100;

@@ -40,7 +40,6 @@ struct config {
 	const char *credentials_dir;     /* or "" */
 	uint64_t hold_s; /* when the operator asked for a hold; 0: never */
 	bool core_dumps;
-	bool saga_compare_starts;
 	uint32_t log_level;       /* enum log_level */
 	const char *http_targets; /* tc/door/allow_list.h */
 	const char *receipt_targets;

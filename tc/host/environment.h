@@ -3,7 +3,7 @@
 
 /*
  * Reports TREATY_… variables that nothing reads, which are probably misspelt
- * settings. They are no error, because earlier releases started with them.
+ * settings. They are no error, because other programs may use the prefix.
  */
 
 /* Logs a warning for each, without its value. `env` ends with NULL. */

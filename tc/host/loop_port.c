@@ -155,8 +155,6 @@ static int port_event(void *ctx, struct event *ev)
 	    request_begins(&ev->request))
 		return refuse_begin(l, &ev->request);
 	loop_put_off_house(l);
-	if (ev->type == EV_REQUEST && !l->config->saga_compare_starts)
-		ev->request.skip_comparison = true;
 	if (ev->type == EV_REQUEST && ev->request.type == RQ_WEBHOOK_TEST)
 		return test_webhook(l, &ev->request);
 	return step_traced(l, ev);

@@ -1,5 +1,4 @@
 /* treatyd, the coordinator's daemon. */
-#include "base/conf/compat.h"
 #include "tc/host/environment.h"
 #include "tc/host/server.h"
 
@@ -52,7 +51,6 @@ static void warn_of_ignored(const struct config *c,
 			    const struct server_args *args)
 {
 	environment_warn_of_unknown(args->env);
-	compat_log_ignored();
 	if (c->agents_listen_replaced)
 		LOG_WARN(
 			"only the last --agents-listen applies; put several addresses into one value",

@@ -41,7 +41,7 @@ const struct setting settings[] = {
 	{ "seata_hashed_keys_lock_table", NULL, SET_YES_NO,
 	  AT(seata.hash_locks_table), 0, 1, false,
 	  "Lock the whole table when a Seata client sends a Java object's hash for a\n"
-	  "binary primary key. Otherwise two transactions can write one such row." },
+	  "binary primary key. With no, two transactions can write one such row." },
 	{ "http_listen", NULL, SET_TEXT, AT(http_listen), 0, 0, false,
 	  "host:port of the HTTP API and the console, or \"off\". An address that other\n"
 	  "machines can reach requires http_tls_cert or http_behind_proxy." },
@@ -110,14 +110,10 @@ const struct setting settings[] = {
 	{ "saga_ask_again", NULL, SET_TIME, AT(core.saga_ask_again_ms),
 	  1, HOUR, true,
 	  "Delay before a step that reported \"in progress\" is polled again." },
-	{ "saga_compare_starts", NULL, SET_YES_NO, AT(saga_compare_starts),
-	  0, 1, true,
-	  "Refuse a start that repeats a business key with another input or definition.\n"
-	  "With no, it returns the first run, as in 0.3.0." },
 	{ "saga_early_answers_hang", NULL, SET_YES_NO, AT(core.saga_early_answers_hang),
 	  0, 1, true,
 	  "Hang a failed saga as code after its undos if no wait took an early\n"
-	  "completion. With no, the run ends as rolled back, as in 0.4.0. That holds\n"
+	  "completion. With no, the run ends as rolled back. That holds\n"
 	  "for each run that makes progress while this is no." },
 
 	{ "delay_max", "Messages", SET_TIME, AT(core.delay_ms_max),
@@ -348,7 +344,7 @@ const struct setting settings[] = {
 	  "URLs, written as in http_targets, whose 2xx counts only with the header\n"
 	  "TX-Receipt: participant. Without it, a gateway or an exception handler may\n"
 	  "have answered, so the outcome is unknown and treatyd calls again. List the\n"
-	  "participants and check-backs that use a package of 0.7.0 or later." },
+	  "participants and check-backs that use a package." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
 	  1, DAY, false,
 	  "Maximum duration of one call; command_timeout also applies. So does a\n"

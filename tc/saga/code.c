@@ -31,7 +31,7 @@
  */
 
 #define NAME_BYTES_MAX 255
-/* Tells the code which members of a plan are understood. 0.4.0 sends none. */
+/* Tells the code which members of a plan are understood. 0.9.0's packages read it. */
 #define PROTOCOL "2"
 
 enum code_state {

@@ -39,7 +39,7 @@
 /* Of the outermost frame: no step of the graph is called like an input, so what
  * a step saw is still there later, and need not be kept for its compensation. */
 #define DATA_ONLY_GROWS 0
-/* Of the outermost frame of a saga as code: saga_start.ignores_early. Earlier
+/* Of the outermost frame of a saga as code: saga_limits.ignores_early. Earlier
  * releases load a run with this value, and disregard it. */
 #define IGNORES_EARLY 1
 

@@ -183,7 +183,7 @@ int run_begin(struct run *r, const struct saga_start *start,
 		rc = check_needs(r, f, turn);
 	if (rc == OK && data_only_grows(f))
 		f->up_state = DATA_ONLY_GROWS;
-	if (rc == OK && (start->ignores_early || r->limits->ignores_early))
+	if (rc == OK && r->limits->ignores_early)
 		early_ignore(r);
 	return rc == OK ? finish(r, turn) : rc;
 }

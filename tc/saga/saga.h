@@ -159,7 +159,9 @@ struct saga_limits {
 	uint64_t timeout_ms;   /* of a call that names none; 0: none */
 	struct saga_policy unknown;  /* where no retry rule is given */
 	struct saga_policy recovery; /* forward, and of compensations */
-	bool ignores_early; /* as in saga_start, for each run that has not failed */
+	/* A saga as code does not hang for a completion that no wait took. Each run that has
+	 * not failed stores that. */
+	bool ignores_early;
 	/* Of a run that is kept: a part has at least so many bytes, and there
 	 * may be so many more of them after this turn. */
 	size_t part_min;
@@ -173,8 +175,6 @@ struct saga_start {
 	struct bytes business_key; /* may be empty; [businessKey] */
 	struct bytes input;        /* JSON object; empty: {} */
 	uint64_t deadline_ms;      /* absolute; 0: the definition's, if any */
-	/* A saga as code does not hang for a completion that no wait took, as in 0.4.0. */
-	bool ignores_early;
 };
 
 enum saga_event_type {

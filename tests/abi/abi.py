@@ -47,9 +47,7 @@ def exported(libraries):
     """{variable in the probe: function}"""
     found = {}
     for library in libraries:
-        for name, version in re.findall(
-            r" [^A] (\w+)@@(\S+)$", output("nm", "-D", "--defined-only", library), re.M
-        ):
+        for name, version in re.findall(r" [^A] (\w+)@@(\S+)$", output("nm", "-D", "--defined-only", library), re.M):
             key = f"{library.stem}__{version}__{name}"
             found[re.sub(r"\W", "_", key)] = name
     return found

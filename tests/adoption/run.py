@@ -57,7 +57,7 @@ class Service:
         w.sql(
             self.old_url, f"{tables} INSERT INTO {counters} VALUES {','.join(f'({n}, {START})' for n in range(ROWS))}"
         )
-        self.env = w.tc.environment() | {"TREATY_COMPAT": "0.9", "TREATY_TOKEN_FILE": f"{w.folder}/{name}.token"}
+        self.env = w.tc.environment() | {"TREATY_TOKEN_FILE": f"{w.folder}/{name}.token"}
         self.ports, self.replicas, self.in_flight = [free_port(), free_port()], {}, Counter()
         self.lock, self.job_lock, self.added, self.conflicts = threading.Lock(), threading.Lock(), Counter(), 0
 

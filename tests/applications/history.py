@@ -33,7 +33,6 @@ from django.db.migrations.executor import MigrationExecutor
 from world import ROOT, World, output, until
 
 # isort: split
-from level import LEVEL_ENV  # world has put its folder on the path
 
 WORKERS, ACCOUNTS, FIRST_ORDER = 16, 40, 1_000_000
 APPS = [
@@ -165,7 +164,7 @@ def main(build: str) -> None:
         f"INSERT INTO account SELECT generate_series(0, {ACCOUNTS - 1}), 0; GRANT ALL ON account, entry TO shop"
     )
     db.install()
-    os.environ.update(LEVEL_ENV, TREATY_SERVER=world.tc.url, TREATY_TOKEN_FILE=world.folder + "/token")
+    os.environ.update(TREATY_COORDINATOR_URL=world.tc.url, TREATY_TOKEN_FILE=world.folder + "/token")
     settings.configure(
         INSTALLED_APPS=APPS,
         SECRET_KEY="test",

@@ -51,7 +51,7 @@ class Bench:
         stack.callback(servers.terminate)
         self.port = urlsplit(dict(line.split() for line in servers.stdout if " " in line)["postgresql"]).port
         self.server_pid = int((folder / "databases/postgresql/data/postmaster.pid").read_text().split()[0])
-        self.treatyd = Server("new", self.build / "tc/host/treatyd", folder)
+        self.treatyd = Server("new", self.build / "bin/treatyd", folder)
         stack.callback(self.treatyd.kill)
         self.treatyd.start()
         self.coordinator = f"tcp://127.0.0.1:{self.treatyd.agents}"
@@ -102,7 +102,7 @@ class Bench:
         process = stack.enter_context(
             subprocess.Popen(
                 [
-                    self.build / "proxy/treaty-proxy",
+                    self.build / "bin/treaty-proxy",
                     *where,
                     "--coordinator",
                     self.coordinator,
@@ -265,7 +265,7 @@ def main():
     options = parser.parse_args()
     if options.page and options.only:
         parser.error("--page needs all rows")
-    measure.treaty = str(options.build.resolve() / "tc/cli/treaty")
+    measure.treaty = str(options.build.resolve() / "bin/treaty")
     machine, rows = measure.machine(os.getloadavg()[0]), []
     with contextlib.ExitStack() as stack:
         b = Bench(stack, options)

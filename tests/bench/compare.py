@@ -95,7 +95,8 @@ def build_baseline(build: Path, baseline: str) -> Path | None:
             ).returncode:
                 print("The baseline does not build here: " + " ".join(command))
                 return None
-        shutil.copy(tree / "build/release/tc/host/treatyd", kept)
+        # Its folder depends on the commit.
+        shutil.copy(next(path for path in (tree / "build/release").rglob("treatyd") if path.is_file()), kept)
         subprocess.run([*git, "remove", "--force", str(tree)], check=False, stdout=out, stderr=out)
     return kept
 
@@ -171,7 +172,7 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any], load: float) ->
 def everything(options: argparse.Namespace, build: Path, folder: Path, database: group.Database) -> None:
     load = os.getloadavg()[0]
     old = build_baseline(build, options.baseline)
-    program = build / "tc/host/treatyd"
+    program = build / "bin/treatyd"
     programs = {"new": program, "old": old, "bare": build / "tests/bench/bare"}
     servers = [Server(name, program, folder) for name, program in programs.items() if program]
     servers.append(Server("group", program, folder, *database.settings()))
@@ -214,7 +215,7 @@ def main() -> None:
     )
     options = parser.parse_args()
     build = options.build.resolve()
-    measure.treaty = str(build / "tc/cli/treaty")
+    measure.treaty = str(build / "bin/treaty")
 
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", dir=build.parent)))

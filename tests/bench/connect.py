@@ -32,7 +32,7 @@ def measure_server(server: str, build: Path, python: str, requests: int) -> None
         os.environ["SERVERS_MARIADB"] = server
     w = ProxyWorld(
         str(SOURCE),
-        *(str(build / program) for program in ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")),
+        *(str(build / program) for program in ("bin/treatyd", "bin/treaty", "bin/treaty-proxy")),
         kinds=(kind,),
     )
     direct, proxy = w.dsn[kind], w.proxy()

@@ -180,10 +180,7 @@ def main() -> None:
     args = parser.parse_intermixed_args()
     w = ProxyWorld(
         SOURCE,
-        *(
-            os.path.abspath(f"{args.build}/{program}")
-            for program in ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")
-        ),
+        *(os.path.abspath(f"{args.build}/{program}") for program in ("bin/treatyd", "bin/treaty", "bin/treaty-proxy")),
         kinds=(args.only,) if args.only else KINDS,
     )
     if "cpu" in args.parts and "postgresql" in w.kinds:

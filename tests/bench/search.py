@@ -173,7 +173,7 @@ def export(server: Server, query: str) -> None:
 
 def measure_store(kind: str, folder: Path, args: argparse.Namespace) -> None:
     print("\n%s store" % kind, flush=True)
-    server = Server(kind, args.build / "tc/host/treatyd", folder, "--coordinator=bench:1", keep=True)
+    server = Server(kind, args.build / "bin/treatyd", folder, "--coordinator=bench:1", keep=True)
     password = folder / "password"
     password.touch(0o600)
     password.write_text("treaty", encoding="utf-8")
@@ -207,7 +207,7 @@ def main() -> None:
     parser.add_argument("--export", default="1d", metavar="SINCE,…", help="how far back each export goes, or none")
     parser.add_argument("--fill-only", action="store_true")
     args = parser.parse_args()
-    measure.treaty = str(args.build / "tc/cli/treaty")
+    measure.treaty = str(args.build / "bin/treaty")
     with tempfile.TemporaryDirectory() as scratch:
         folder = args.keep or Path(scratch)
         folder.mkdir(parents=True, exist_ok=True)

@@ -168,7 +168,7 @@ class Bench:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="treaty-bench-", dir="/var/tmp")))
         folder.chmod(0o711)
         self.databases = Databases(stack, folder / "databases")
-        self.treatyd = Server("new", self.build / "tc/host/treatyd", folder)
+        self.treatyd = Server("new", self.build / "bin/treatyd", folder)
         stack.callback(self.treatyd.kill)
         self.treatyd.start()
         self.near = (self.databases.my_port, self.databases.pg_port, self.treatyd.agents)
@@ -179,7 +179,7 @@ class Bench:
         process = stack.enter_context(
             subprocess.Popen(
                 [
-                    self.build / "proxy/treaty-proxy",
+                    self.build / "bin/treaty-proxy",
                     "--database",
                     database,
                     "--listen",
@@ -348,7 +348,7 @@ def main():
     ways = [
         way for way in WAYS if way in ["plain", *options.ways.split(",")] and (way != "baseline" or options.baseline)
     ]
-    measure.treaty = str(options.build.resolve() / "tc/cli/treaty")
+    measure.treaty = str(options.build.resolve() / "bin/treaty")
     machine = measure.machine(os.getloadavg()[0])
     results = {}
     with contextlib.ExitStack() as stack:

@@ -31,7 +31,6 @@ add_test(NAME conformance/capture_native
          COMMAND conformance_test --capture postgresql --refused "expression key")
 set_tests_properties(conformance/capture_native PROPERTIES
                      LABELS conformance TIMEOUT 600 ENVIRONMENT CAPTURE_NATIVE=yes)
-older_setups(conformance/capture conformance conformance_test --capture postgresql "expression key")
 add_test(NAME conformance/count COMMAND conformance_test --count)
 add_test(NAME conformance/docs COMMAND conformance_test --check-docs
          ${treaty_SOURCE_DIR}/docs/reference/statements.md)

@@ -25,7 +25,7 @@ from cluster import GATEWAY, Network, Pod, Release, fetch  # noqa: E402
 
 Object = dict[str, Any]
 BUILD = Path(sys.argv[1]).resolve()
-TREATYD, TREATY, PROXY = (BUILD / path for path in ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy"))
+TREATYD, TREATY, PROXY = (BUILD / path for path in ("bin/treatyd", "bin/treaty", "bin/treaty-proxy"))
 UPGRADE = "helm upgrade treaty packaging/helm/treaty --reuse-values "
 
 

@@ -30,7 +30,7 @@ from fixture import check, opener, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
 BUILD = Path(sys.argv[1]).resolve()
-TREATYD, TREATY = BUILD / "tc/host/treatyd", BUILD / "tc/cli/treaty"
+TREATYD, TREATY = BUILD / "bin/treatyd", BUILD / "bin/treaty"
 RELEASE_0_2_0 = "3b69e86"
 APPLICATIONS = ["sender", "receiver"]
 PAIRS, FUNDS = 3, 10**9

@@ -46,7 +46,7 @@ class Server:
         self.name, self.kind = name, "postgresql" if name in PG else "mysql"
         os.environ["SERVERS_POSTGRESQL" if name in PG else "SERVERS_MARIADB"] = name
         self.world = ProxyWorld(
-            str(ROOT), build + "/tc/host/treatyd", build + "/tc/cli/treaty", build + "/proxy/treaty-proxy", [self.kind]
+            str(ROOT), build + "/bin/treatyd", build + "/bin/treaty", build + "/bin/treaty-proxy", [self.kind]
         )
         self.direct = self.world.dsn[self.kind]
         self.sql(schema.create(self.kind))

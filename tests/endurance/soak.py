@@ -64,7 +64,7 @@ class Soak:
             "CREATE ROLE agent LOGIN; CREATE ROLE shop LOGIN; ALTER ROLE shop SET treaty.strict = on;"
             "GRANT ALL ON ALL TABLES IN SCHEMA public TO shop",
         )
-        w.install_capture(self.pg, "shop", "--grant", "agent")
+        w.install_capture(self.pg, "--grant", "agent")
         self.agent = Agent(w, SimpleNamespace(dsn=self.pg.replace("treaty@", "agent@")))
         proxy = w.proxy("--strict", databases=[w.dsn["mysql"]])
         wallet = serve_wallet(proxy.dsn["mysql"])

@@ -120,7 +120,7 @@ static inline void find_program(void)
 		assert_non_null(slash);
 		*slash = '\0';
 	}
-	memcpy(t.program + strlen(t.program), "/tc/cli/treaty", 15);
+	memcpy(t.program + strlen(t.program), "/bin/treaty", 12);
 	if (access(t.program, X_OK) != 0)
 		fail_msg("%s is not built", t.program);
 }

@@ -116,9 +116,7 @@ static void handle(struct fake_coordinator *f, const struct msg *m,
 	if (m->type == MSG_HELLO) {
 		hello(f, p, m);
 		r.type = MSG_WELCOME;
-		r.level = f->old     ? LEVEL_FIRST
-			  : f->level ? f->level
-				     : LEVEL_OURS;
+		r.level = f->old ? LEVEL_OLDEST - 1 : LEVEL_OURS;
 		r.coordinator = BYTES("fake:1");
 		r.application_data_max = f->application_data_max;
 	} else if (!p->known) {

@@ -47,8 +47,7 @@ struct fake_coordinator {
 	int socket, wake;
 	bool stop;
 	bool mute;                     /* answer nothing at all */
-	bool old;                      /* welcome as the first release did */
-	enum msg_level level;          /* else with this one; 0: the newest */
+	bool old;                      /* welcome as release 0.8.0 did */
 	uint64_t application_data_max; /* as it says in its welcome */
 	unsigned seen[FAKE_TYPES];
 	struct fake_peer peers[FAKE_PEERS];

@@ -79,6 +79,7 @@ static void prove(struct talk *t, struct arena *a, uint64_t hello)
 	assert_int_equal(got.n_list, 2);
 	assert_true(bytes_equal(got.signature, nothing));
 	receive(t, (struct msg){ .type = MSG_WELCOME,
+				 .level = LEVEL_OURS,
 				 .id = hello,
 				 .signature = nothing });
 }

@@ -221,6 +221,7 @@ void fuzz_seeds(const struct fuzz_sink *sink)
 	fuzz_seed(sink, &b);
 	put(&b, &challenge);
 	m = (struct msg){ .type = MSG_WELCOME,
+			  .level = LEVEL_OURS,
 			  .id = 1,
 			  .signature = { fives, sizeof fives } };
 	put(&b, &m);

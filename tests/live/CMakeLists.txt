@@ -40,12 +40,6 @@ target_compile_definitions(live_xa_program_test PRIVATE
   XA_GUIDE="${treaty_SOURCE_DIR}/docs/guides/xa.md")
 add_dependencies(live_xa_program_test treaty-proxy)
 
-# XA as a program without TREATY_COMPAT has it.
-foreach(name xa_pg xa_my)
-  add_test(NAME live/${name}_unset COMMAND live_${name}_test)
-  set_tests_properties(live/${name}_unset PROPERTIES LABELS extra TIMEOUT 600 ENVIRONMENT LEVEL=unset)
-endforeach()
-
 # RabbitMQ must also recover a binding here, so only the soak runs it.
 add_test(NAME live/relay_amqp_exchange COMMAND live_relay_amqp_test)
 set_tests_properties(live/relay_amqp_exchange PROPERTIES LABELS extra TIMEOUT 600
@@ -154,6 +148,7 @@ live_script(store_0_2_0 ${treatyd} ${treaty})
 live_script(store_0_6_0 ${treatyd} ${treaty})
 live_script(store_0_7_0 ${treatyd} ${treaty})
 live_script(store_0_8_0 ${treatyd} ${treaty})
+live_script(store_0_9_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})
 live_script(backup ${source} ${treatyd} ${treaty})
 live_script(hold ${treatyd} ${treaty})
@@ -233,7 +228,7 @@ live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-p
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_ddl ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dumps ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
-live_script(recommended ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(safe_defaults ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dev ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_wait_keys ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)

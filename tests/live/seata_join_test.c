@@ -100,6 +100,15 @@ static void open_agent(struct rig *r)
 	o.application = "stock";
 	o.request_timeout_ms = PATIENCE_MS;
 	o.rollback_wait_ms = PATIENCE_MS;
+
+	/* Reads cannot wait there, and the program must accept that. */
+	assert_int_equal(treaty_open(&r->t, &o), TREATY_OK);
+	assert_int_equal(treaty_at_wrap_sqlite(r->t, r->db, &at, &r->at),
+			 TREATY_E_UNSUPPORTED);
+	assert_non_null(strstr(treaty_last_error(), "no_wait_reads"));
+	assert_int_equal(treaty_close(r->t), TREATY_OK);
+	o.no_wait_reads = true;
+
 	assert_int_equal(treaty_open(&r->t, &o), TREATY_OK);
 	if (treaty_at_wrap_sqlite(r->t, r->db, &at, &r->at) != TREATY_OK)
 		fail_msg("%s", treaty_last_error());

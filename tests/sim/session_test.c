@@ -222,6 +222,7 @@ static void core_receives(struct world *w, struct node *n)
 			n->up = true;
 			to_agent(w, n->peer,
 				 (struct msg){ .type = MSG_WELCOME,
+					       .level = LEVEL_OURS,
 					       .id = m.id });
 		}
 	}

@@ -20,10 +20,6 @@ if(TARGET unit_at_intent_test)
   target_compile_definitions(unit_at_intent_test PRIVATE
     SQL_CASES="${treaty_SOURCE_DIR}/clients/sql_cases.txt")
 endif()
-if(TARGET unit_compat_test)
-  target_compile_definitions(unit_compat_test PRIVATE
-    CASES="${treaty_SOURCE_DIR}/clients/address_cases.txt")
-endif()
 if(TARGET unit_barrier_test)
   target_compile_definitions(unit_barrier_test PRIVATE
     BARRIER_PAGE="${treaty_SOURCE_DIR}/docs/reference/barrier.md")

@@ -59,6 +59,24 @@ static int find_resource(struct treaty_at *at, const struct sql_script *script)
 	return OK;
 }
 
+/* Statements that only control the transaction pass, so that the program can end it. */
+static int check_version(struct treaty_at *at, const struct sql_script *script)
+{
+	bool needs_functions = false;
+
+	if (!capture_is_too_old(capture_state_of(at->resource, false).version))
+		return OK;
+	for (size_t i = 0; i < script->n_statements; i++)
+		needs_functions |= !only_controls(&script->statements[i]);
+	if (!needs_functions ||
+	    !capture_is_too_old(capture_state_of(at->resource, true).version))
+		return OK;
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: capture's functions in %s are older than 0.9.0; as the admin, run \"treaty at install\" again",
+		at_resource_id(at->resource));
+}
+
 int capture_choose(struct treaty_at *at, const struct sql_script *script,
 		   bool outside)
 {
@@ -82,7 +100,7 @@ int capture_choose(struct treaty_at *at, const struct sql_script *script,
 		at_note_bypass(at, BYPASS_ALTERS);
 	}
 	at->captured = captured;
-	return OK;
+	return captured ? check_version(at, script) : OK;
 }
 
 /* ---- joining ---- */
@@ -106,10 +124,10 @@ static bool sends_probes(const struct capture_local *c)
 }
 
 /* Its last column tells whether the extension's hook is active. */
-#define JOIN                                                                                                        \
-	"pg_catalog.set_config('treaty.deadlocks', $4, true), pg_catalog.set_config('treaty.inherits', $6, true), " \
-	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"                \
-	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $5, true),"        \
+#define JOIN                                                                                                              \
+	"pg_catalog.set_config('treaty.deadlocks', 'full', true), pg_catalog.set_config('treaty.inherits', 'on', true), " \
+	"treaty_at.enter($1)::pg_catalog.text, pg_catalog.set_config('treaty.lock_wait', $2, true),"                      \
+	" pg_catalog.set_config('treaty.queue', $3, true), pg_catalog.set_config('treaty.keeps', $4, true),"              \
 	" (nullif(pg_catalog.current_setting('treaty.hooked', true), '') = $1)::pg_catalog.text AS hooked"
 /* Promises the probes, and tells whether the session wants them, which the join may decide. If not,
  * it withdraws the promise. */
@@ -130,7 +148,7 @@ static void note_hook(struct treaty_at *at, const struct db_result *join)
 static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 		    uint32_t wait_ms, struct db_stmt *stmts, size_t *n)
 {
-	struct value *params = arena_array(&at->call_arena, 6, sizeof *params);
+	struct value *params = arena_array(&at->call_arena, 4, sizeof *params);
 	char wait[16];
 
 	if (is_joined(at, tx))
@@ -151,20 +169,12 @@ static int add_join(struct treaty_at *at, struct treaty_tx *tx,
 	params[2] = (struct value){ VALUE_TEXT,
 				    bytes_of(at->queues ? "on" : "off") };
 	params[3] = (struct value){
-		VALUE_TEXT,
-		bytes_of(db_has(at->db, RELIES_ON_DETECTOR) ? "full" : "basic")
-	};
-	params[4] = (struct value){
 		VALUE_TEXT, bytes_of(kept_locks_apply(at, tx) ? "on" : "off")
-	};
-	params[5] = (struct value){
-		VALUE_TEXT,
-		bytes_of(db_has(at->db, INHERITS_WAITING_READS) ? "on" : "off")
 	};
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = BYTES("SELECT " JOIN),
 		.params = params,
-		.n_params = 6,
+		.n_params = 4,
 		.keep = !local_is_open(at),
 	};
 	/* If the statement fails, only ROLLBACK TO lets the transaction go on. */
@@ -196,6 +206,9 @@ static int fail_own(struct treaty_at *at, int rc, const char *what)
 		at->error.class = DB_SERIALIZATION;
 		return rc;
 	}
+	/* An install may just have made reads wait, which the next join must know. */
+	if (strcmp(state, "0A000") == 0)
+		(void)capture_state_of(at->resource, true);
 	return at_fail_db(at, rc, what);
 }
 
@@ -273,14 +286,11 @@ static enum row_locks locks_of(const struct treaty_at *at, struct bytes text)
 	return own;
 }
 
-/* Appends the wait for the holders of the locked rows, if capture's functions have it. */
+/* Appends the wait for the holders of the locked rows. */
 static void add_wait(struct treaty_at *at, enum row_locks locks,
 		     struct db_stmt *stmts, size_t *n)
 {
 	if (locks == ROW_LOCKS_NONE || at->local.capture.hooked)
-		return;
-	if (capture_state_of(at->resource, false).version <
-	    CAPTURE_VERSION_READS_WAIT)
 		return;
 	stmts[(*n)++] = (struct db_stmt){
 		.sql = locks == ROW_LOCKS_KEY_SHARE
@@ -324,10 +334,7 @@ static void read_holder(struct treaty_at *at, char out[XID_LEN_MAX + 1])
 /* Capture finds the rows of a locking read by its plan. */
 static bool keeps_locks_of(struct treaty_at *at, struct bytes text)
 {
-	return db_has(at->db, KEEPS_ROW_LOCKS) &&
-	       locks_of(at, text) != ROW_LOCKS_NONE &&
-	       capture_state_of(at->resource, false).version >=
-		       CAPTURE_VERSION_KEEPS_LOCKS;
+	return locks_of(at, text) != ROW_LOCKS_NONE;
 }
 
 /* Where reads may wait, the join in `a` goes first, because its result tells whether they do. */

@@ -204,8 +204,7 @@ static int judge_table(struct survey *s, struct surveyed *t,
 
 	*out = (struct check_table){ .schema = t->name.schema,
 				     .name = t->name.name,
-				     .id_counter = id_counter_is_table(s->db,
-								       &t->cat),
+				     .id_counter = id_counter_is_table(&t->cat),
 				     .read_only = !privileges_allow_writes(t) };
 	for (enum check_write w = 0; rc == OK && w < CHECK_WRITES; w++) {
 		struct check_verdict *v = &out->writes[w];

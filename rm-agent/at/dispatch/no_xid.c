@@ -13,7 +13,7 @@
 static enum unbound_rule rule_of(const struct treaty_at *at)
 {
 	if (at->proxy || !at->link.handle || at->link.current(at->link.ctx))
-		return UNBOUND_UNMARKED;
+		return UNBOUND_NO_RULE;
 	return unbound_rule(at->link.handle);
 }
 
@@ -70,8 +70,7 @@ static int check_barrier(struct treaty_at *at, struct bytes sql)
 	struct treaty_tx *tx =
 		at->behind_barrier ? at->link.current(at->link.ctx) : NULL;
 
-	if (!tx || !db_has(at->db, RUNS_TRIES_OUTSIDE) ||
-	    !intent_of(at->dialect, sql, INTENT_WRITES))
+	if (!tx || !intent_of(at->dialect, sql, INTENT_WRITES))
 		return OK;
 	return at_fail(
 		at, E_STATE,
@@ -96,7 +95,6 @@ int no_xid_admit(struct treaty_at *at, struct bytes sql)
 bool no_xid_respects_locks(struct treaty_at *at, struct bytes sql)
 {
 	return at->link.treatyd && rule_of(at) == UNBOUND_OUTSIDE &&
-	       db_has(at->db, OUTSIDE_RESPECTS_LOCKS) &&
 	       !capture_is_in_use(capture_known_mode(at->resource)) &&
 	       intent_of(at->dialect, sql, INTENT_WRITES);
 }
@@ -115,17 +113,14 @@ static bool has_strict_setting(struct treaty_at *at)
 	if (at->strict_role != STRICT_ROLE_UNKNOWN ||
 	    (state != DB_IDLE && state != DB_IN_TX))
 		return at->strict_role == STRICT_ROLE_YES;
+	if (capture_is_too_old(capture_state_of(at->resource, false).version))
+		return false;
 	arena_init(&arena, at->mem, 0);
 	rc = capture_query(
 		at->db,
-		"SELECT pg_catalog.current_setting('treaty.strict', true), pg_catalog.to_regproc('treaty_at.is_enforced')::pg_catalog.text",
+		"SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), ''),"
+		" CASE WHEN treaty_at.is_enforced() THEN 'on' END)",
 		NULL, &arena, &r);
-	if (rc == OK && db_value(&r, 0, 0).data.len == 0 &&
-	    db_value(&r, 0, 1).data.len > 0)
-		rc = capture_query(
-			at->db,
-			"SELECT CASE WHEN treaty_at.is_enforced() THEN 'on' END",
-			NULL, &arena, &r);
 	if (rc == OK)
 		at->strict_role = db_value(&r, 0, 0).data.len > 0
 					  ? STRICT_ROLE_YES

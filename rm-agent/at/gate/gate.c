@@ -434,11 +434,9 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 	for (size_t i = 0; i < script->n_statements; i++)
 		g->passed.locked |=
 			script->statements[i].kind == SQL_LOCK_TABLES;
-	at->outside_has_locks =
-		at->dialect == DIALECT_MYSQL
-			? g->passed.queries.len > 0
-			: g->passed.locked &&
-				  db_has(at->db, BOUNDS_WAIT_WITH_LOCKS);
+	at->outside_has_locks = at->dialect == DIALECT_MYSQL
+					? g->passed.queries.len > 0
+					: g->passed.locked;
 	checked |= db_state(at->db) == DB_FAILED;
 	for (size_t i = 0; !checked && i < script->n_statements; i++) {
 		const struct sql_statement *st = &script->statements[i];

@@ -22,8 +22,7 @@ int side_read_run(struct work *w, struct side_read *read, struct db_result *out)
 	const uint64_t bit = blocked_bit(w, read->link);
 	uint64_t *blocked = &w->at->local.blocked_reads;
 	struct table_read how = { .stmt = &read->stmt,
-				  .uncommitted = read->uncommitted,
-				  .may_queue = read->may_queue };
+				  .uncommitted = read->uncommitted };
 	struct buf tables;
 	int rc;
 

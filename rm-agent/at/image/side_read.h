@@ -17,7 +17,6 @@ struct side_read {
 		*link;    /* a second table that it reads, or NULL */
 	bool uncommitted; /* it sees the latest rows of all sessions */
 	bool insists;     /* it is tried even if DDL has blocked it before */
-	bool may_queue;   /* behind DDL after all, until E_TIMEOUT */
 	struct db_error error;
 };
 

@@ -20,8 +20,7 @@ static bool is_waived(const struct work *w, const struct catalog_table *t,
 {
 	if (t->temporary && !may_bypass_locks(w, r))
 		return true;
-	if (r->code == CATALOG_WHY_NO_KEY &&
-	    id_counter_is_refill(w->at->db, t, w->st))
+	if (r->code == CATALOG_WHY_NO_KEY && id_counter_is_refill(t, w->st))
 		return true;
 	/* Nothing is to be undone; only its keys are asked about. */
 	if (r->verdict == CATALOG_HIDDEN_CHANGES && !w->tx &&

@@ -256,7 +256,6 @@ static int read_committed(struct work *w, const struct image *of,
 	struct side_read read = {
 		.stmt = { .as = w->target->as, .n_as = w->target->n_select },
 		.insists = true,
-		.may_queue = !db_has(w->at->db, CONFLICTS_BEHIND_WAITING_DDL),
 	};
 	struct db_result r;
 	struct buf sql;

@@ -1,6 +1,5 @@
 #include "rm-agent/at/mysql/wait_keys.h"
 
-#include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/mysql/named_keys.h"
 #include "rm-agent/at/mysql/snapshot.h"
@@ -9,8 +8,6 @@
 #include "rm-agent/at/session/wait.h"
 #include "rm-agent/at/text/scan.h"
 #include "sqlparse/traits.h"
-
-#include <stdatomic.h>
 
 #define CLOCK_DRIFT 1000 /* two clocks' rates differ by one part in so many */
 #define ROUNDING_US 3
@@ -23,9 +20,13 @@ int treaty_at_wait_keys(struct treaty_at *at, bool on)
 	if (on && at->dialect != DIALECT_MYSQL)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"treaty_at_wait_keys() is for MySQL and MariaDB; on PostgreSQL, install capture with --wait-reads");
+			"treaty_at_wait_keys() is for MySQL and MariaDB; on PostgreSQL, install capture");
+	if (on && at->link.seata)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"treaty_at_wait_keys() needs treatyd, because Seata's server cannot tell whether a row was rolled back");
 	at->wait_keys = on;
-	at->waits_by_level = at->names_keys = false;
+	at->names_keys = false;
 	return OK;
 }
 
@@ -118,23 +119,7 @@ static int await_keys(struct at_wait *wait, uint64_t max_ms,
 		if (rc != OK || !wait->granted)
 			return rc != OK ? rc : at_fail_conflict(at, E_AGAIN, c);
 	}
-	if (wait->undo_age_us == 0 && at->waits_by_level) {
-		static atomic_flag warned = ATOMIC_FLAG_INIT;
-
-		if (!atomic_flag_test_and_set(&warned))
-			LOG_WARN(
-				"treatyd is older than 0.8.0, so a read by key can return a value that is rolled back; upgrade it",
-				LOG_S("resource",
-				      at_resource_id(at->resource)));
-		wait->undo_age_us = UINT64_MAX;
-	}
-	if (wait->undo_age_us > 0)
-		return OK;
-	c->holder[0] = '\0';
-	return at_fail(
-		at, E_UNSUPPORTED,
-		"refused: wait_keys needs treatyd 0.8.0 or later as the coordinator of %s; upgrade it, or turn the option off",
-		at->link.xid(wait->tx));
+	return OK;
 }
 
 /* `had_begun`: the global transaction is older than that time. */

@@ -12,7 +12,7 @@
  *
  * The snapshot may also lie between two local commits of one holder. That holder keeps the
  * first one's keys until its global commit, so the check of such a key ends after that commit.
- * From 0.9.0 on, treatyd reports it like a rollback if the reader can tell the difference:
+ * treatyd reports it like a rollback if the reader can tell the difference:
  *
  *  - Both branches have changed the key.
  *  - The reader's global transaction has checked a key of each branch, in either order. The

@@ -145,7 +145,7 @@ static int check_database(struct treaty_at *at, struct agent_conflict *c)
 	if (rc == E_VERSION)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: the proxy cannot tell which rows this statement changes, and the coordinator cannot check a whole database for global locks; upgrade treatyd, or connect to the server directly");
+			"refused: the proxy cannot tell which rows this statement changes, and Seata's server cannot check a whole database for global locks; use treatyd, or connect to the database directly");
 	return rc == OK ? OK : at_fail_conflict(at, rc, c);
 }
 
@@ -161,7 +161,7 @@ int outside_await_database(struct treaty_at *at)
 		rc = check_database(at, &c);
 	if (rc == OK || !c.holder[0])
 		return rc;
-	if (keeps_row_locks(at) && db_has(at->db, BOUNDS_WAIT_WITH_LOCKS))
+	if (keeps_row_locks(at))
 		rc = await_with_rows(&wait, LAST_HOLDING_MS, &c);
 	else
 		do

@@ -134,11 +134,10 @@ static void drop_row_keys(struct keys *k, size_t row)
 	k->n = kept;
 }
 
-/* Below level 0.9, FOR SHARE waits for every holder. */
+/* Seata's server has no shared locks, so FOR SHARE waits for every holder there. */
 static bool checks_shared(const struct work *w, const struct locked_table *t)
 {
-	return t->shared && db_has(w->at->db, KEEPS_ROW_LOCKS) &&
-	       !w->at->link.seata;
+	return t->shared && !w->at->link.seata;
 }
 
 static int find_held_rows(struct work *w, const struct locked_table *t,
@@ -677,7 +676,7 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 	*may_wait = !lock_rows_nowait(w->st);
 	if (rc == OK && id_counter_may_be_read(w->st)) {
 		rc = work_target(w);
-		if (rc == OK && id_counter_is_table(w->at->db, &w->target->cat))
+		if (rc == OK && id_counter_is_table(&w->target->cat))
 			return work_run(w, BYTES(""), false);
 	}
 	if (rc == OK)

@@ -14,7 +14,7 @@
  *    first and the statement follows unchanged, so that it stays prepared.
  *  - Grouped rows and those of subqueries are checked by read/key_query.h: before the
  *    statement, and without gap locks also after it.
- *  - At level 0.9, the checked rows become kept locks (session/kept_locks.h).
+ *  - The checked rows become kept locks (session/kept_locks.h).
  *  - SKIP LOCKED runs again without the rows that other global transactions hold.
  *  - A statement with lasting side effects (read/effects.h) never runs twice.
  *  - The caller has set the savepoint "treaty_read", or begun a transaction.

@@ -156,8 +156,8 @@ struct capture_state capture_state_of(struct at_resource *r, bool now)
 	if (reads && capture_is_outdated(&state) &&
 	    !capture_is_outdated(&c->state))
 		LOG_WARN(
-			state.version < CAPTURE_VERSION_READS_WAIT
-				? "capture's functions are outdated, so locking reads and skipped inserts do not wait; run \"treaty at install\" again"
+			capture_is_too_old(state.version)
+				? "capture's functions are outdated, so global transactions are refused; run \"treaty at install\" again"
 				: "capture's functions are outdated; run \"treaty at install\" again",
 			LOG_S("resource", r->id));
 	if (reads)

@@ -15,14 +15,11 @@
 #define CAPTURE_FORMAT  "1"
 #define CAPTURE_POLL_MS 1000
 
-/* Versions of the database's functions: this release's, and the first with a feature. */
-#define CAPTURE_VERSION             6
-#define CAPTURE_VERSION_DETECTOR    5
-#define CAPTURE_VERSION_DRAIN       2
-#define CAPTURE_VERSION_ENFORCES    5
-#define CAPTURE_VERSION_KEEPS_LOCKS 5
-#define CAPTURE_VERSION_READS_WAIT  2
-#define CAPTURE_VERSION_WAITERS     2
+/* Versions of the database's functions: this release's, and the oldest with which a client works.
+ * Phase two works with every version. */
+#define CAPTURE_VERSION        6
+#define CAPTURE_VERSION_OLDEST 5
+#define CAPTURE_VERSION_DRAIN  2
 
 enum capture_mode {
 	CAPTURE_ABSENT,
@@ -36,7 +33,7 @@ struct capture_state {
 	char id[40]; /* of the installation */
 	char format[12];
 	unsigned version; /* of its functions; 0 if unknown */
-	bool wait_reads;  /* it was installed with --wait-reads */
+	bool wait_reads;  /* the database is set up for reads that wait */
 	/* Why this user must not write or run phase two; "" if it may. */
 	char refusal[320];
 	char missing_grant
@@ -58,6 +55,11 @@ static inline bool capture_needs_agent(const struct capture_state *s)
 static inline bool capture_is_outdated(const struct capture_state *s)
 {
 	return s->version > 0 && s->version < CAPTURE_VERSION;
+}
+
+static inline bool capture_is_too_old(unsigned version)
+{
+	return version > 0 && version < CAPTURE_VERSION_OLDEST;
 }
 
 /* Another kind of database has CAPTURE_ABSENT. Codes as db_exec(). */

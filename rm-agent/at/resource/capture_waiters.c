@@ -173,7 +173,7 @@ int capture_report_waiters(struct at_resource *r)
 		return OK;
 	state = capture_state_of(r, false);
 	if (!capture_is_in_use(state.mode) || state.refusal[0] ||
-	    state.version < CAPTURE_VERSION_WAITERS)
+	    state.version < CAPTURE_VERSION_OLDEST)
 		return OK;
 	db = resource_take_unchecked(r, &error, &rc);
 	if (!db)

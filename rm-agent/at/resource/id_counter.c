@@ -6,7 +6,7 @@
 #define VALUE_COLUMN "next_val"
 #define NAME_COLUMN  "sequence_name"
 
-bool id_counter_is_table(const struct db *db, const struct catalog_table *t)
+bool id_counter_is_table(const struct catalog_table *t)
 {
 	const struct table *table = t->table;
 
@@ -25,7 +25,7 @@ bool id_counter_is_table(const struct db *db, const struct catalog_table *t)
 				      !bytes_is_nocase(c->name, VALUE_COLUMN))
 			return false;
 	}
-	return db_has(db, KEEPS_ID_COUNTERS);
+	return true;
 }
 
 bool id_counter_may_be_read(const struct sql_statement *st)
@@ -62,10 +62,10 @@ static bool starts_sequence(const struct sql_statement *st)
 	       bytes_is_nocase(st->columns[0].name.text, NAME_COLUMN);
 }
 
-bool id_counter_is_refill(const struct db *db, const struct catalog_table *t,
+bool id_counter_is_refill(const struct catalog_table *t,
 			  const struct sql_statement *st)
 {
-	if (!id_counter_is_table(db, t))
+	if (!id_counter_is_table(t))
 		return false;
 	if (st->kind == SQL_UPDATE)
 		return is_compare_and_set(st);

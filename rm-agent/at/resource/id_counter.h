@@ -14,16 +14,15 @@
 #include "sqlparse/sql.h"
 
 /* True for an integer column next_val, alone or beside a primary key that is an integer or
- * named sequence_name, in a table without triggers and foreign keys. Never true with
- * TREATY_COMPAT=0.4. */
-bool id_counter_is_table(const struct db *db, const struct catalog_table *t);
+ * named sequence_name, in a table without triggers and foreign keys. */
+bool id_counter_is_table(const struct catalog_table *t);
 
 /* True for SELECT next_val AS id_val FROM t FOR UPDATE, whatever t is. */
 bool id_counter_may_be_read(const struct sql_statement *st);
 
 /* True for that read of such a table, for UPDATE t SET next_val = ? WHERE next_val = ?
  * [AND sequence_name = ?], and for the INSERT of a new sequence_name. */
-bool id_counter_is_refill(const struct db *db, const struct catalog_table *t,
+bool id_counter_is_refill(const struct catalog_table *t,
 			  const struct sql_statement *st);
 
 #endif

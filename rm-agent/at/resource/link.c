@@ -72,11 +72,6 @@ static void *offered(void *ctx, struct bytes resource)
 	return agent_resource_find(ctx, resource);
 }
 
-enum compat at_link_level(const struct at_link *link)
-{
-	return link->handle ? agent_level(link->handle) : compat_from_env();
-}
-
 struct at_link at_link_to(struct treaty *t)
 {
 	return (struct at_link){

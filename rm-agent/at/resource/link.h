@@ -69,9 +69,6 @@ struct at_link {
 	void *(*offered)(void *ctx, struct bytes resource);
 };
 
-/* The handle's level, or with a fake that of TREATY_COMPAT. */
-enum compat at_link_level(const struct at_link *link);
-
 /* The link to a real handle. */
 struct at_link at_link_to(struct treaty *t);
 

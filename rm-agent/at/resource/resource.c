@@ -390,8 +390,7 @@ static int serve_renamed(void *resource)
 		options.had_capture = identity_had_capture(r->identity);
 		mem_free(&mem_heap, options.dsn);
 		options.dsn = logins_dsn_dup(r->logins);
-		rc = options.dsn ? db_open_at(&db, &mem_heap, options.dsn,
-					      at_link_level(&r->link), NULL)
+		rc = options.dsn ? db_open(&db, &mem_heap, options.dsn, NULL)
 				 : E_NOMEM;
 	}
 	if (rc == OK)
@@ -443,7 +442,7 @@ static int set_up(struct at_resource *r, struct db *db)
 	struct db *own;
 	int rc = OK;
 
-	r->logins = logins_new(r->opt.dsn, at_link_level(&r->link));
+	r->logins = logins_new(r->opt.dsn);
 	if (!r->logins)
 		return agent_fail(E_NOMEM, "out of memory");
 	own = resource_take_unchecked(r, &error, &rc);

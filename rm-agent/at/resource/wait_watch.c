@@ -163,9 +163,7 @@ static int read_own_sessions(struct watcher *w, struct wait_poll *p)
 			p->sessions[p->n_sessions++] = (struct wait_row){
 				.state = states[s->state.activity],
 				.flags = WAIT_CAN_END | WAIT_IS_CONFLICT |
-					 (s->state.refuses_self
-						  ? WAIT_REFUSES_SELF
-						  : 0),
+					 WAIT_REFUSES_SELF,
 				.session = s->state.id,
 				.statement = s->statement,
 				.for_ms = now_ms - s->since_ms,
@@ -505,7 +503,7 @@ static uint64_t poll_once(struct watcher *w)
 	int rc;
 
 	if (p.captured &&
-	    (capture.refusal[0] || capture.version < CAPTURE_VERSION_DETECTOR))
+	    (capture.refusal[0] || capture.version < CAPTURE_VERSION_OLDEST))
 		return QUIET_POLL_MS;
 	arena_init(&p.arena, &mem_heap, 0);
 	buf_init(&p.rows, &p.arena.as_mem);

@@ -42,7 +42,6 @@ struct session_state {
 		id; /* db_facts.session, or the backend that a pooler has lent */
 	uint64_t began_us; /* with a lent one, wait_edge.began_us; else 0 */
 	uint64_t instance; /* instance_cached() */
-	bool refuses_self; /* WAIT_REFUSES_SELF */
 	char xid[XID_LEN_MAX + 1];
 };
 

@@ -25,7 +25,6 @@ static void publish(struct treaty_at *at, enum session_activity activity)
 						: db_facts(at->db).session;
 		state.began_us = at->activity.began_us;
 		state.instance = instance_cached(at->db);
-		state.refuses_self = db_has(at->db, RELIES_ON_DETECTOR);
 		memcpy(state.xid, xid, strlen(xid) + 1);
 		watched_session_move(s, at->resource);
 	}

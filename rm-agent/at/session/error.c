@@ -1,6 +1,5 @@
 #include "rm-agent/at/session/error.h"
 
-#include "base/conf/compat.h"
 #include "base/wire/msg.h"
 #include "base/wire/row_name.h"
 #include "rm-agent/at/session/wrapped.h"
@@ -234,7 +233,7 @@ static int fail_conflict(struct treaty_at *at, int code,
 		 at->link.current(at->link.ctx))
 		buf_put_text(
 			&e->text,
-			"; a block with several attempts queues for a hot row without holding a connection, under " COMPAT_HINT);
+			"; a block with several attempts queues for a hot row without holding a connection");
 	memcpy(e->holder, c->holder, sizeof e->holder);
 	e->shown.holder_age_ms = c->holder_age_ms;
 	return show(at, code);

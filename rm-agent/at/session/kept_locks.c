@@ -10,8 +10,7 @@
 bool kept_locks_apply(const struct treaty_at *at, const struct treaty_tx *tx)
 {
 	/* A Seata server has no shared locks. */
-	return tx && tx != at->outside && !at->link.seata &&
-	       db_has(at->db, KEEPS_ROW_LOCKS);
+	return tx && tx != at->outside && !at->link.seata;
 }
 
 struct bytes kept_locks_update_key(struct arena *arena, struct bytes row_key)
@@ -122,8 +121,6 @@ bool kept_locks_only_block(struct treaty_at *at, struct treaty_tx *tx,
 
 const char *kept_locks_outside_of(const struct treaty_at *at)
 {
-	if (!db_has(at->db, KEEPS_ROW_LOCKS))
-		return "";
 	if (at->local.barrier_gid[0])
 		return at->local.barrier_gid;
 	return at->proxy || !at->link.handle

@@ -358,9 +358,7 @@ static bool is_blocked(int rc)
 static int check_suspect_view(struct treaty_at *at, struct bytes view,
 			      const struct function_search *s)
 {
-	const bool conflicts = db_has(at->db, CONFLICTS_BEHIND_WAITING_DDL);
-	struct table_read read = { .may_queue =
-					   !conflicts || !local_is_open(at) };
+	struct table_read read = { .may_queue = !local_is_open(at) };
 	struct db_error error;
 	struct buf name;
 	int rc;
@@ -374,14 +372,14 @@ static int check_suspect_view(struct treaty_at *at, struct bytes view,
 	read.tables = buf_bytes(&name);
 	rc = at_resource_read_tables(at->resource, &read, s->arena, NULL,
 				     &error);
-	if (conflicts && is_blocked(rc)) {
+	if (is_blocked(rc)) {
 		rc = await_view(at, read.tables, s->arena);
 		if (rc != OK)
 			return rc;
 		rc = at_resource_read_tables(at->resource, &read, s->arena,
 					     NULL, &error);
 	}
-	if (!conflicts || !is_blocked(rc) || at->opt.triggers == TREATY_WARN)
+	if (!is_blocked(rc) || at->opt.triggers == TREATY_WARN)
 		return rc == OK ? OK : E_UNSUPPORTED;
 	return at_fail(
 		at, E_CONFLICT,

@@ -28,27 +28,6 @@ static const char *const settings[] = {
 	"SET SESSION TRANSACTION READ WRITE",
 };
 
-#define IF_CHANGED(name)                                                       \
-	" SELECT '" name "', CAST(@@session." name                             \
-	" AS CHAR), CAST(@@global." name                                       \
-	" AS CHAR) FROM DUAL WHERE @@session." name " <> @@global." name " "
-
-/* clang-format off */
-const char my_changed_settings[] =
-	IF_CHANGED("time_zone")
-	"UNION ALL" IF_CHANGED("sql_mode")
-	"UNION ALL" IF_CHANGED("sql_select_limit")
-	"UNION ALL" IF_CHANGED("max_join_size")
-	"UNION ALL" IF_CHANGED("sql_big_selects")
-	"UNION ALL" IF_CHANGED("sql_safe_updates")
-	"UNION ALL" IF_CHANGED("sql_auto_is_null")
-	"UNION ALL" IF_CHANGED("completion_type")
-	"/*M!100101 UNION ALL" IF_CHANGED("max_statement_time")
-	"UNION ALL" IF_CHANGED("tx_read_only") "*/"
-	"/*!50720 UNION ALL" IF_CHANGED("max_execution_time")
-	"UNION ALL" IF_CHANGED("transaction_read_only") "*/";
-/* clang-format on */
-
 /* ---- rows of prepared statements ---- */
 
 /* One column being fetched: fixed-size values land in .fixed; others are

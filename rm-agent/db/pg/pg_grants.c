@@ -58,8 +58,6 @@ int pg_grants_revoke_defaults(struct db *db, struct bytes table)
 	struct buf sql;
 	int rc;
 
-	if (!db_has(db, REVOKES_DEFAULT_PRIVILEGES))
-		return OK;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);
 	rc = list_roles(db,

@@ -17,8 +17,7 @@ MUST_CHECK int pg_grants_find_exposed(struct db *db, struct bytes table,
 
 /* For a table that the open transaction has created. Revokes what default privileges
  * gave to PUBLIC, to roles that no login inherits, to those under row-level security, and
- * to readers that lack another table. Other services and backups keep their access.
- * Does nothing with TREATY_COMPAT=0.4. */
+ * to readers that lack another table. Other services and backups keep their access. */
 MUST_CHECK int pg_grants_revoke_defaults(struct db *db, struct bytes table);
 
 #endif

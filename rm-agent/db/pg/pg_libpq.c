@@ -378,7 +378,7 @@ static PGconn *connect_to(const char *dsn, const char *target)
 
 /* `target` overrides the DSN's target_session_attrs, unless it is NULL. */
 static int open_session(struct db **out, const struct mem *mem, const char *dsn,
-			const char *target, bool for_app, enum compat level,
+			const char *target, bool for_app,
 			struct db_error *error)
 {
 	PGconn *conn = connect_to(dsn, target);
@@ -403,7 +403,6 @@ static int open_session(struct db **out, const struct mem *mem, const char *dsn,
 		return rc;
 	}
 	db->owned = true;
-	db_set_level(db, level);
 	rc = pg_session_set_up(pg_of(db), for_app);
 	if (rc != OK) {
 		if (error)
@@ -428,16 +427,16 @@ static bool has_host_list(PGconn *conn)
 }
 
 int pg_open(struct db **out, const struct mem *mem, const char *dsn,
-	    bool for_app, enum compat level, struct db_error *error)
+	    bool for_app, struct db_error *error)
 {
 	struct db *writable = NULL;
-	int rc = open_session(out, mem, dsn, NULL, for_app, level, error);
+	int rc = open_session(out, mem, dsn, NULL, for_app, error);
 
 	/* By default libpq takes the first host that responds. */
 	if (rc == OK && has_host_list(db_pg(*out)) &&
-	    db_check_unfenced(*out) != OK &&
-	    open_session(&writable, mem, dsn, "read-write", for_app, level,
-			 NULL) == OK) {
+	    db_check_writable(*out) != OK &&
+	    open_session(&writable, mem, dsn, "read-write", for_app, NULL) ==
+		    OK) {
 		db_free(*out);
 		*out = writable;
 	}

@@ -17,8 +17,7 @@
  * is row level security. Settings that the server does not know are left
  * out.
  *
- * A read-only default of the role or the DSN is overridden, but not the server's fence,
- * except with TREATY_COMPAT=0.4.
+ * A read-only default of the role or the DSN is overridden, but not the server's fence.
  * Where that setting is off it is left alone, or a later fence would not reach the
  * session. */
 static const char settings[] =
@@ -53,25 +52,17 @@ static const char app_settings[] =
 	" s (name, unsafe, value)"
 	" WHERE pg_catalog.current_setting(s.name) = s.unsafe";
 
-const char pg_changed_settings[] =
-	"SELECT name, setting, reset_val FROM pg_catalog.pg_settings"
-	" WHERE source = 'session' AND setting <> reset_val"
-	" AND name NOT IN ('client_encoding', 'synchronous_commit')"
-	" AND (name, reset_val) <> ('lock_timeout', '0')";
-
 /* By the simple protocol, of which one round trip takes several statements. */
 static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
-	const char *fenced = !db_has(&p->db, STOPS_ON_READ_ONLY_SERVERS)
-				     ? "false"
-				     : WRITABLE_PG_IS_FENCED;
 	struct buf text;
 	PGresult *r;
 	int rc;
 
 	buf_init(&text, p->db.mem);
 	buf_put_text(&text, sql);
-	buf_printf(&text, settings, local ? "true" : "false", fenced, fenced);
+	buf_printf(&text, settings, local ? "true" : "false",
+		   WRITABLE_PG_IS_FENCED, WRITABLE_PG_IS_FENCED);
 	if (buf_error(&text) != OK) {
 		buf_fini(&text);
 		return driver_nomem(&p->db);

@@ -15,7 +15,7 @@
 #endif
 
 /* The release of these headers; treaty_version() gives that of the loaded library.
- * Headers before 0.3.0 define none of these. TREATY_VERSION_NUMBER is for #if: release
+ * TREATY_VERSION_NUMBER is for #if: release
  * 1.2.3 has the number 1002003. */
 #define TREATY_VERSION       "0.9.0"
 #define TREATY_VERSION_MAJOR 0

@@ -52,7 +52,7 @@
  *    configuration allows it (docs/guides/messages.md).
  *
  * Codes of all calls here besides their own: TREATY_E_TIMEOUT (nothing was
- * sent), TREATY_E_VERSION (the coordinator is too old for messages),
+ * sent), TREATY_E_VERSION (the coordinator is older than 0.9.0),
  * TREATY_E_INVALID, TREATY_E_LIMIT, TREATY_E_CLOSED, TREATY_E_DENIED,
  * TREATY_E_NOMEM.
  */
@@ -191,8 +191,6 @@ TREATY_API int treaty_msg_barrier_sqlite(struct treaty_msg *m,
  * this message is submitted, aborted or checked back, so abort after a rollback.
  *
  * TREATY_OK             the place is durable: COMMIT, then submit
- * TREATY_E_VERSION      the coordinator is older than 0.3.0 and orders by the
- *                       submits; commit if that is good enough
  * TREATY_E_ROLLED_BACK  the message is dropped: roll back
  * else                  roll back and abort
  */
@@ -341,7 +339,6 @@ TREATY_API int treaty_msg_publish_with(
  * TREATY_E_NOTFOUND  the xid is not a message, or its outcome is forgotten; it
  *                    may have been delivered
  * TREATY_E_UNKNOWN   it may be cancelled or not: call again
- * TREATY_E_VERSION   the coordinator is older than 0.3.0
  */
 TREATY_API int treaty_msg_cancel(struct treaty *t, const char *xid,
 				 const char *reason);
@@ -353,7 +350,6 @@ TREATY_API int treaty_msg_cancel(struct treaty *t, const char *xid,
  *
  * TREATY_OK          durable: those deliveries were never sent, and never will be
  * TREATY_E_STATE     nothing has changed: all are due, or it is not submitted yet
- * TREATY_E_VERSION   the coordinator is 0.3.0 or older
  * else               as treaty_msg_cancel()
  */
 TREATY_API int treaty_msg_cancel_remaining(struct treaty *t, const char *xid,

@@ -278,7 +278,6 @@ TREATY_API void treaty_saga_free(char *json); /* NULL is fine */
  * TREATY_E_NOTFOUND  this application has no such run
  * TREATY_E_CONFLICT  several are unfinished, or a finished one waited at a step that
  *                    the unfinished one has too: name the machine
- * TREATY_E_VERSION   the coordinator is older than 0.3.0
  * TREATY_E_INVALID, TREATY_E_TIMEOUT, TREATY_E_CLOSED, TREATY_E_NOMEM
  */
 TREATY_API int treaty_saga_find(struct treaty *t, const char *machine,
@@ -315,8 +314,7 @@ TREATY_API int treaty_saga_skip(struct treaty *t, const char *xid,
  * The same for one task that fails, with what it lacked: it is called again
  * with another input, or taken as done with this result (JSON both). The number
  * of the task is in the path of treaty_saga_show(). Codes as above, and
- * TREATY_E_INVALID: it is not JSON, or not what the step can take;
- * TREATY_E_VERSION: the coordinator is too old.
+ * TREATY_E_INVALID: it is not JSON, or not what the step can take.
  */
 TREATY_API int treaty_saga_forward_input(struct treaty *t, const char *xid,
 					 uint32_t task, const char *input,
@@ -401,7 +399,6 @@ struct treaty_saga_step {
 	 * (treaty_saga_complete()); .action may be NULL, or is told that the
 	 * waiting has begun. */
 	uint32_t wait_for_answer_ms;
-	/* The rest needs a coordinator of 0.3.0 or later. */
 	/* In place of .wait_for_answer_ms, for more than 49 days. */
 	uint64_t long_wait_for_answer_ms;
 	/* One of these two makes it a step that only sleeps, and has nothing
@@ -433,7 +430,7 @@ TREATY_API void treaty_saga_graph_deadline(struct treaty_saga_graph *g,
 TREATY_API void treaty_saga_graph_long_deadline(struct treaty_saga_graph *g,
 						uint64_t deadline_ms);
 /* A value that is absent fails its step, and a reference to a step that is not
- * awaited is refused. Recommended; needs a coordinator of 0.3.0 or later. */
+ * awaited is refused. Recommended. */
 TREATY_API void treaty_saga_graph_strict(struct treaty_saga_graph *g);
 /* Of the steps that have none of their own. */
 TREATY_API void treaty_saga_graph_retry(struct treaty_saga_graph *g,

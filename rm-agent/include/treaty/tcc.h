@@ -30,9 +30,8 @@
  *    agent's workers or in treaty_process(). They must return: an exception or
  *    a longjmp that leaves one breaks the program. treaty_close() is refused
  *    in them, and on_try does not end or unbind the transaction.
- *  - At level 0.9, on_try runs as in treaty_outside(). Below it, the
- *    transaction stays bound, so on_try must not write on a connection that is
- *    wrapped for AT: the rollback and cancel would both undo that.
+ *  - on_try runs as in treaty_outside(), because the rollback and cancel would
+ *    otherwise both undo its writes on a connection that is wrapped for AT.
  *  - Arguments are borrowed for the call; what a callback gets, until it
  *    returns.
  */
@@ -140,7 +139,6 @@ TREATY_API int treaty_tcc_branch(struct treaty *t, const char *action,
  * struct treaty_options; NULL: this one). So the caller of a service registers
  * the service's branch, and the service, which is told the xid and the branch,
  * makes the try: asked twice, or too late, it finds out by the barrier.
- * TREATY_E_VERSION: the coordinator is too old.
  */
 TREATY_API int treaty_tcc_branch_of(struct treaty *t, const char *application,
 				    const char *action, const char *context,
@@ -162,7 +160,7 @@ struct treaty_tcc_urls {
 /*
  * As treaty_tcc_branch(), for a participant that has URLs. Then call its try
  * yourself, with the xid and the branch. TREATY_E_INVALID: they are no
- * URLs; TREATY_E_DENIED: the coordinator may not call them, the text says why; TREATY_E_VERSION: the coordinator is too old.
+ * URLs; TREATY_E_DENIED: the coordinator may not call them, the text says why.
  */
 TREATY_API int treaty_tcc_branch_url(struct treaty *t,
 				     const struct treaty_tcc_urls *urls,

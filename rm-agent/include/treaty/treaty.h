@@ -197,6 +197,11 @@ struct treaty_options {
 	 * rollback increments instead of restoring. "table.column" or "*.column",
 	 * separated by commas. NULL: none. Give all agents of a database the same. */
 	const char *version_columns;
+
+	/* AT mode with the parser: accept that a plain read in a global transaction
+	 * returns a value that is then rolled back. It turns treaty_at_wait_keys()
+	 * off for new connections. With Seata's server, wrapping needs it. */
+	bool no_wait_reads;
 };
 
 /* Fill in the defaults above. `size` is sizeof(struct treaty_options), so that
@@ -206,21 +211,19 @@ TREATY_API void treaty_options_init(struct treaty_options *options,
 
 /*
  * Open a handle. Does not wait for the coordinator, which may be down: calls
- * wait for it as long as their time-out allows.
+ * wait for it as long as their time-out allows. A wrapped connection refuses a
+ * write on a thread without a transaction, except in treaty_outside().
  *
  * TREATY_E_INVALID  an option makes no sense; treaty_last_error() names it
  * TREATY_E_STATE    this process was forked from one that had a handle open
  * TREATY_E_DENIED   others may read the key file
+ * TREATY_E_UNSUPPORTED  TREATY_COMPAT asks for an old release's behaviour
  * TREATY_E_NOMEM, TREATY_E_IO (also: the key file cannot be read)
  */
 TREATY_API int treaty_open(struct treaty **out,
 			   const struct treaty_options *options);
 
-/*
- * The same at level 0.9, whatever TREATY_COMPAT says; new programs use this one.
- * A wrapped connection then refuses a write on a thread without a transaction,
- * except in treaty_outside(). docs/operate/upgrade.md lists the levels.
- */
+/* Another name for treaty_open(). */
 TREATY_API int treaty_open_strict(struct treaty **out,
 				  const struct treaty_options *options);
 
@@ -249,7 +252,7 @@ TREATY_API bool treaty_connected(struct treaty *t);
  * list` and the console show the agent as failing, with this text (cut at 500
  * bytes), until a call with NULL withdraws it. Commands are delivered as before.
  * The call does not wait. Each change repeats the agent's hello, so report states,
- * not single failures. A coordinator older than 0.3.0 ignores the text.
+ * not single failures.
  * libtreaty-consume calls this on its handle: do not call it there, too.
  */
 TREATY_API int treaty_report_problem(struct treaty *t, const char *text);
@@ -300,12 +303,12 @@ struct treaty_begin_options {
 	 * time-out does not run; what treaty_begin() would have said comes from that
 	 * branch. Asking for the xid earlier begins it at once, see treaty_xid().
 	 * Without effect if the handle has hooks, has not connected yet, or its
-	 * coordinator is too old or Seata's.
+	 * coordinator is Seata's.
 	 */
 	bool deferred;
 	/*
 	 * What operators search for, such as "order-4711"; NULL: none. It need not be
-	 * unique. A coordinator older than 0.3.0, or Seata's, begins the transaction
+	 * unique. Seata's server begins the transaction
 	 * without it, and the handle logs a warning once.
 	 */
 	const char *business_key;

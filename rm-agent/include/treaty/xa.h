@@ -27,11 +27,10 @@
  *    keeps its hands off. treaty_xa_start() waits for it; treaty_xa_wait()
  *    does, too; treaty_xa_close() needs not wait: phase two closes it then.
  *    PostgreSQL's connection is free again as soon as treaty_xa_end() returns.
- *    So is MySQL's with TREATY_COMPAT=0.7, unless xa_detach_on_prepare is off;
- *    with a lower value it is pinned, but not for its own transaction.
+ *    So is MySQL's, unless xa_detach_on_prepare is off.
  *  - One branch for each database in a transaction: a second one cannot see
  *    the first one's rows. See treaty_xa_set_disjoint().
- *  - With TREATY_COMPAT=0.7, a global rollback that finds a branch still open
+ *  - A global rollback that finds a branch still open
  *    closes its connection, to free its locks. Open another one then.
  *  - Any error of treaty_xa_end() means: this branch will not commit, roll the
  *    global transaction back. treaty_commit() is refused then, and also while
@@ -109,8 +108,8 @@ TREATY_API int treaty_xa_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 /* Connect and wrap: "postgresql://…", "mysql://…". Treaty opens and closes it;
  * treaty_xa_pg(), treaty_xa_mysql() give the native handle.
  *
- * With TREATY_COMPAT=0.7 the session has the settings of the server, the role
- * and the DSN, except for these:
+ * The session has the settings of the server, the role and the DSN, except
+ * for these:
  *
  *   UTF-8            client_encoding; SET NAMES utf8mb4
  *   autocommit       is on
@@ -120,15 +119,14 @@ TREATY_API int treaty_xa_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
  *   in a branch      client_connection_check_interval = 2 s
  *
  * Behind PostgreSQL's poolers only the encoding is set. Notices are dropped, and
- * LOAD DATA LOCAL is off. With a lower value the session has phase two's
- * settings, and the log names each one that differs from the server's. */
+ * LOAD DATA LOCAL is off. */
 TREATY_API int treaty_xa_connect(struct treaty *t, const char *dsn,
 				 const struct treaty_xa_options *options,
 				 struct treaty_xa **out);
 
 /* Declares that this connection's branches neither read nor write a row that
  * another branch of their transaction changes. Without that, a second branch on
- * one database is refused with TREATY_COMPAT=0.7, and otherwise logs a warning. */
+ * one database is refused. */
 TREATY_API void treaty_xa_set_disjoint(struct treaty_xa *xa, bool disjoint);
 
 /* Only phase two and recovery for a database, e.g. right after a restart. */

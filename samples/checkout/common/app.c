@@ -90,7 +90,7 @@ static bool open_treaty(struct app *app, const char *address)
 	options.application = app->name;
 	options.request_timeout_ms = 20000;
 	options.rollback_wait_ms = 10000;
-	if (treaty_open_strict(&app->treaty, &options) == TREATY_OK &&
+	if (treaty_open(&app->treaty, &options) == TREATY_OK &&
 	    treaty_hook_add(app->treaty, at_phase_two, NULL) == TREATY_OK)
 		return true;
 	fprintf(stderr, "%s: %s\n", app->name, treaty_last_error());

@@ -72,7 +72,7 @@ bool app_exec(struct app *app, struct exchange *x, const char *sql,
 	      const struct treaty_value *params, size_t n,
 	      struct treaty_result **result);
 
-/* Do work that no global transaction is to undo. Anywhere else, the strict
+/* Do work that no global transaction is to undo. Anywhere else, the
  * handle refuses writes and calls on a thread without a transaction. */
 void app_outside(struct app *app, struct exchange *x,
 		 void (*work)(struct app *app, struct exchange *x));

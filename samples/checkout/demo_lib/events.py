@@ -13,7 +13,7 @@ def lacking(build: str) -> str | None:
     """Why there can be none of it; None if there can."""
     if not shutil.which("redis-server"):
         return "redis-server is not installed (Debian: redis-server)"
-    if not os.path.exists(os.path.join(build, "relay/treaty-relay")):
+    if not os.path.exists(os.path.join(build, "bin/treaty-relay")):
         return "treaty-relay was not built, as it needs the brokers' libraries"
     return None
 
@@ -83,7 +83,7 @@ def start_redis_and_relay(stack: Stack, redis: int, name: str, settings: str) ->
     )
     stack.add(
         "relay",
-        [os.path.join(stack.build, "relay/treaty-relay"), "--config", config],
+        [os.path.join(stack.build, "bin/treaty-relay"), "--config", config],
         lambda: says(f"{stack.dir}/relay.log", "relaying"),
         under=[],
     )

@@ -21,7 +21,7 @@ def folder_of(build: str) -> str:
 
 
 def install(build: str, wallet: str = "go") -> None:
-    if not os.path.exists(os.path.join(build, "proxy/treaty-proxy")):
+    if not os.path.exists(os.path.join(build, "bin/treaty-proxy")):
         sys.exit(f"demo: there is no treaty-proxy in {build}; `make demo SERVICES=polyglot` builds it")
     installer = subprocess.Popen(
         [sys.executable, os.path.join(HERE, "../polyglot/install"), folder_of(build), wallet], start_new_session=True
@@ -103,7 +103,7 @@ class PolyglotStack(Stack):
         return Process(
             name,
             [
-                os.path.join(self.build, "tc/cli/treaty"),
+                os.path.join(self.build, "bin/treaty"),
                 "proxy",
                 "--listen",
                 f"{urlsplit(self.dsn[service]).scheme}://127.0.0.1:{port}",

@@ -98,7 +98,7 @@ class SaleStack(Stack):
             "--data-dir",
             f"{self.dir}/treatyd",
             "--treaty",
-            os.path.join(self.build, "tc/cli/treaty"),
+            os.path.join(self.build, "bin/treaty"),
         ]
 
     # ---- what report.run_one() calls around each scenario ----

@@ -244,7 +244,7 @@ class Stack:
 
     def install_capture(self, dsn):
         """Before the service starts: capture also covers later tables."""
-        subprocess.run([os.path.join(self.build, "tc/cli/treaty"), "at",
+        subprocess.run([os.path.join(self.build, "bin/treaty"), "at",
                         "install", dsn], check=True, stdout=subprocess.DEVNULL)
         print(f"demo: ran `treaty at install {dsn}`\n"
               "demo: order's PostgreSQL is under capture: triggers record its "
@@ -265,7 +265,7 @@ class Stack:
         agents = f"tcp://127.0.0.1:{free_port()}"
         http = f"127.0.0.1:{free_port()}"
         self.add(name, [
-            os.path.join(self.build, "tc/host/treatyd"),
+            os.path.join(self.build, "bin/treatyd"),
             "--data-dir", f"{self.dir}/{name}", "--agents-listen", agents,
             "--http-listen", http, *args],
             lambda: ask("GET", f"http://{http}{ready}")[0] == 200)
@@ -438,7 +438,7 @@ class Stack:
     def treaty(self, *args):
         """The command line, as an operator would type it."""
         return subprocess.run(
-            [os.path.join(self.build, "tc/cli/treaty"), "--data-dir",
+            [os.path.join(self.build, "bin/treaty"), "--data-dir",
              f"{self.dir}/{self.at_work()}", *args], stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, stdin=subprocess.DEVNULL)
 

@@ -322,10 +322,6 @@ static int send_hello(struct load *l, struct conn *c, size_t i)
 		return load_fail(l, E_DENIED,
 				 "treatyd refused the connection: %.*s",
 				 (int)m.text.len, (const char *)m.text.data);
-	if (l->plan->deferred && m.level < LEVEL_DEFERRED)
-		return load_fail(
-			l, E_VERSION,
-			"this treatyd does not support --deferred; upgrade it");
 	a->ping_us = m.heartbeat_ms ? m.heartbeat_ms * 1000 : PING_US;
 	buf_clear(&l->coordinator);
 	buf_put(&l->coordinator, m.coordinator);

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 /*
- * treaty run, dev, proxy and agent: replace this process with `treaty-proxy --run`, `--dev`,
- * `--recommended` or `--agent`, which parses the options and does the work.
+ * treaty run, dev, proxy and agent: replace this process with `treaty-proxy`, which parses the
+ * options and does the work. `action` is its first option, or NULL.
  */
 
 #define PROXY            "treaty-proxy"
@@ -50,7 +50,7 @@ static int exec_proxy(struct cli *c, const char *command, char *action,
 	}
 	all[0] = program;
 	all[1] = action;
-	memcpy(all + 2, argv, (size_t)argc * sizeof *all);
+	memcpy(all + (action ? 2 : 1), argv, (size_t)argc * sizeof *all);
 	exec_installed_proxy(all);
 	(void)execvp(PROXY, all);
 	complain("treaty %s needs " PROXY
@@ -71,7 +71,7 @@ int command_dev(struct cli *c, int argc, char **argv)
 
 int command_proxy(struct cli *c, int argc, char **argv)
 {
-	return exec_proxy(c, "proxy", (char[]){ "--recommended" }, argc, argv);
+	return exec_proxy(c, "proxy", NULL, argc, argv);
 }
 
 int command_agent_run(struct cli *c, int argc, char **argv)

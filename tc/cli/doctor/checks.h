@@ -13,13 +13,10 @@
 #define FIX_AS_ADMIN "run this with the URL of the database's admin"
 #define FIX_INSTALL  "treaty at install \"$ADMIN_DSN\""
 
-/* The first version of capture's functions with the doctor's reports. */
-#define CAPTURE_VERSION_DOCTOR 4
-
 enum exam_route {
 	ROUTE_DIRECT, /* or through a pooler */
 	ROUTE_PROXY,
-	ROUTE_UNKNOWN, /* as through an older proxy */
+	ROUTE_UNKNOWN, /* a proxy that gives no report */
 };
 
 /* One database, as a service's URL reaches it. */
@@ -41,13 +38,13 @@ bool exam_succeeded(struct exam *e, enum finding_code code, int rc);
 /* Runs a query, with the result of exam_succeeded(). */
 bool exam_query(struct exam *e, enum finding_code code, const char *sql,
 		struct db_result *out);
-/* The same for a query that needs CAPTURE_VERSION_DOCTOR. */
+/* The same for a query of capture's functions, which may be too old. */
 bool exam_query_capture(struct exam *e, enum finding_code code, const char *sql,
 			struct db_result *out);
 /* True if the proxy's settings are known. Otherwise it adds the code as not checked. */
 bool exam_knows_proxy(struct exam *e, enum finding_code code);
 
-/* ---- safeguards.c: capture's level, strict mode, waiting reads and old sessions ---- */
+/* ---- safeguards.c: strict mode, waiting reads and old sessions ---- */
 
 void exam_safeguards(struct exam *e);
 
@@ -73,6 +70,9 @@ void doctor_select_server(struct doctor *d);
  * answer_free() it in any case. */
 bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
 		const char *scope, struct answer *out);
+/* Adds that finding for a request that has failed. */
+void doctor_add_unanswered(struct doctor *d, enum finding_code code,
+			   const char *scope, const struct answer *a);
 void doctor_check_coordinator(struct doctor *d);
 
 /* ---- environment.c ---- */

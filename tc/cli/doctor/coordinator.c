@@ -1,6 +1,5 @@
 #include "tc/cli/doctor/checks.h"
 
-#include "base/conf/compat.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
@@ -36,7 +35,7 @@ static void select_from_list(struct cli *c)
 /* NULL if it is unset, or if --server replaces it. */
 static const char *environment_server(const struct cli *c)
 {
-	return c->server_given ? NULL : compat_read_environment().url;
+	return c->server_given ? NULL : server_of_environment();
 }
 
 void doctor_select_server(struct doctor *d)
@@ -52,12 +51,12 @@ void doctor_select_server(struct doctor *d)
 	if (server && c->data_dir && !data_dir_is_of_server(c)) {
 		complain(
 			"warning: --data-dir is ignored, because %s is not its address; if both are the same treatyd, use --token-file %s/token",
-			compat_read_environment().url_variable, c->data_dir);
+			server_variable(), c->data_dir);
 		c->data_dir = NULL;
 	}
 }
 
-static void add_unanswered(struct doctor *d, enum finding_code code,
+void doctor_add_unanswered(struct doctor *d, enum finding_code code,
 			   const char *scope, const struct answer *a)
 {
 	const bool is_denied = a->status == 401 || a->status == 403;
@@ -68,9 +67,6 @@ static void add_unanswered(struct doctor *d, enum finding_code code,
 			d, code, FOUND_UNCHECKED,
 			"it needs a token of scope %s; add --token-file or --data-dir",
 			scope);
-	else if (a->status == 404)
-		doctor_add(d, code, FOUND_UNCHECKED,
-			   "treatyd is too old to tell");
 	else if (a->status)
 		doctor_add(d, code, FOUND_UNCHECKED,
 			   "treatyd responded with HTTP %ld", a->status);
@@ -84,7 +80,7 @@ bool doctor_get(struct doctor *d, enum finding_code code, const char *path,
 {
 	if (get_path(d->cli, path, out) == EXIT_OK)
 		return true;
-	add_unanswered(d, code, scope, out);
+	doctor_add_unanswered(d, code, scope, out);
 	return false;
 }
 
@@ -149,9 +145,9 @@ static void check_settings(struct doctor *d)
 
 	if (get_path(d->cli, "/api/v1/setup", &a) != EXIT_OK ||
 	    !json_member(a.json, "targets_without_receipts")) {
-		add_unanswered(d, DOCTOR_RECEIPT_TARGETS, "admin", &a);
-		add_unanswered(d, DOCTOR_AGENTS_AUTH, "admin", &a);
-		add_unanswered(d, DOCTOR_WEBHOOK, "admin", &a);
+		doctor_add_unanswered(d, DOCTOR_RECEIPT_TARGETS, "admin", &a);
+		doctor_add_unanswered(d, DOCTOR_AGENTS_AUTH, "admin", &a);
+		doctor_add_unanswered(d, DOCTOR_WEBHOOK, "admin", &a);
 		answer_free(&a);
 		return;
 	}
@@ -189,7 +185,7 @@ static void check_hold(struct doctor *d)
 
 	if (get_path(d->cli, "/api/v1/hold", &a) != EXIT_OK ||
 	    !json_member(a.json, "held")) {
-		add_unanswered(d, DOCTOR_HOLD, "read", &a);
+		doctor_add_unanswered(d, DOCTOR_HOLD, "read", &a);
 	} else if (json_flag(a.json, "held")) {
 		doctor_add(
 			d, DOCTOR_HOLD, FOUND_PROBLEM,
@@ -212,17 +208,12 @@ static void check_store(struct doctor *d)
 
 	/* A gateway's 404 has another body. */
 	if (rc == EXIT_NOT_FOUND &&
-	    compat_has(compat_from_env(), ACCEPTS_LOCAL_STORE) &&
 	    bytes_equal(json_string(a.json, "code"), BYTES("not_found"))) {
 		doctor_add(
 			d, DOCTOR_STORE_REPLICATION, FOUND_OK,
 			"treatyd has one local store, so no failover loses a decision; keep it on a mirrored disk");
-	} else if (rc == EXIT_NOT_FOUND) {
-		doctor_add(
-			d, DOCTOR_STORE_REPLICATION, FOUND_UNCHECKED,
-			"a single treatyd cannot see whether its disk is mirrored");
 	} else if (rc != EXIT_OK) {
-		add_unanswered(d, DOCTOR_STORE_REPLICATION, "read", &a);
+		doctor_add_unanswered(d, DOCTOR_STORE_REPLICATION, "read", &a);
 	} else if (bytes_equal(replication, BYTES("synchronous"))) {
 		doctor_add(d, DOCTOR_STORE_REPLICATION, FOUND_OK,
 			   "the store replicates synchronously");
@@ -276,9 +267,7 @@ static bool lacks_scheme(const struct doctor *d)
 {
 	bool lacks = false;
 
-	if (!environment_server(d->cli) ||
-	    strcmp(compat_read_environment().url_variable, "TREATY_SERVER") ==
-		    0)
+	if (!environment_server(d->cli))
 		return false;
 	for (const char *url = environment_server(d->cli);
 	     *(url += strspn(url, ", ")); url += strcspn(url, ","))
@@ -290,7 +279,7 @@ static bool lacks_scheme(const struct doctor *d)
 void doctor_check_coordinator(struct doctor *d)
 {
 	struct answer a;
-	const char *variable = compat_read_environment().url_variable;
+	const char *variable = server_variable();
 	/* Unlike /readyz, a standby passes this request on to its leader. Any web server can send a 200. */
 	const bool responds =
 		get_path(d->cli, "/api/v1/login/methods", &a) == EXIT_OK &&

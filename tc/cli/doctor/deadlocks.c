@@ -68,11 +68,9 @@ static void check_parser_deadlocks(struct exam *e)
 		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_OK,
 			   "phase two's user can see and end lock waits");
 	else
-		doctor_add(
-			d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
-			lack.len > 0
-				? "a query for the privileges failed"
-				: "treaty-proxy did not report it, which needs 0.9.0 or later");
+		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED, "%s",
+			   lack.len > 0 ? "a query for the privileges failed"
+					: "treaty-proxy did not report it");
 }
 
 static void check_captured_deadlocks(struct exam *e)
@@ -81,11 +79,6 @@ static void check_captured_deadlocks(struct exam *e)
 	struct db_result r;
 	struct bytes grant;
 
-	if (e->capture->state.version < CAPTURE_VERSION_DETECTOR) {
-		doctor_add(d, DOCTOR_DEADLOCKS, FOUND_UNCHECKED,
-			   "capture's functions are older than 0.9.0");
-		return;
-	}
 	if (!exam_query(
 		    e, DOCTOR_DEADLOCKS,
 		    "SELECT treaty_at.missing_detector_grant(), count(*) FILTER (WHERE rolsuper AND rolname = session_user)"

@@ -5,66 +5,13 @@
 
 #include <stdlib.h>
 
-#define FIX_ORDER                                                              \
-	"; if the service already runs, follow the order in " COMPAT_PAGE
-
-static void fix_compat(struct doctor *d, const struct compat_environment *env)
-{
-	const char *named = getenv("TREATY_COMPAT");
-
-	if (named && *named)
-		doctor_fix(d, "set this for the service" FIX_ORDER,
-			   "export TREATY_COMPAT=" COMPAT_NEWEST_NAME);
-	else if (env->urls_differ)
-		doctor_fix(
-			d,
-			"put the right address into TREATY_COORDINATOR_URL, and remove TREATY_SERVER" FIX_ORDER,
-			NULL);
-	else
-		doctor_fix(
-			d,
-			"set this for the service, or only for the doctor if the service has the option in its code or calls treaty_open_strict()" FIX_ORDER,
-			env->url
-				? "export TREATY_COORDINATOR_URL=\"$TREATY_SERVER\""
-				: "export TREATY_COORDINATOR_URL=\"$COORDINATOR_URL\"");
-}
-
 static void check_compat(struct doctor *d)
 {
-	const struct compat_environment env = compat_read_environment();
-	const char *value = getenv("TREATY_COMPAT");
-
-	/* Some packages reject an unknown value, also beside the URL. */
-	if (compat_ignored_value()) {
-		doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
-			   "TREATY_COMPAT has the unknown value %s", value);
-	} else if (env.source == COMPAT_BY_URL) {
-		doctor_add(d, DOCTOR_COMPAT, FOUND_OK,
-			   "TREATY_COORDINATOR_URL turns every safeguard on");
+	if (!compat_refusal())
 		return;
-	} else if (env.source == COMPAT_BY_DEFAULT) {
-		doctor_add(
-			d, DOCTOR_COMPAT, FOUND_PROBLEM,
-			"%s, so a repeated call can commit twice",
-			env.urls_differ
-				? "TREATY_COORDINATOR_URL is ignored, because TREATY_SERVER differs"
-				: "neither TREATY_COORDINATOR_URL nor TREATY_COMPAT is set");
-	} else if (compat_has_all(env.level)) {
-		doctor_add(d, DOCTOR_COMPAT, FOUND_OK, "TREATY_COMPAT is %s",
-			   value);
-		return;
-	} else if (compat_has(env.level, ASKS_FOR_RECEIPTS)) {
-		doctor_add(
-			d, DOCTOR_COMPAT, FOUND_WARNING,
-			"TREATY_COMPAT is %s, which lacks the newest safeguards",
-			value);
-	} else {
-		doctor_add(
-			d, DOCTOR_COMPAT, FOUND_PROBLEM,
-			"TREATY_COMPAT is %s, so a repeated call can commit twice",
-			value);
-	}
-	fix_compat(d, &env);
+	doctor_add(d, DOCTOR_COMPAT, FOUND_PROBLEM,
+		   "the service refuses to start: %s", compat_refusal());
+	doctor_fix(d, "after those steps, run", "unset " COMPAT_VARIABLE);
 }
 
 static bool token_may(const cJSON *me, const char *action)

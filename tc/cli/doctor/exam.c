@@ -53,7 +53,7 @@ bool exam_query(struct exam *e, enum finding_code code, const char *sql,
 bool exam_query_capture(struct exam *e, enum finding_code code, const char *sql,
 			struct db_result *out)
 {
-	if (e->capture->state.version >= CAPTURE_VERSION_DOCTOR)
+	if (e->capture->state.version >= CAPTURE_VERSION_OLDEST)
 		return exam_query(e, code, sql, out);
 	doctor_add(e->doctor, code, FOUND_UNCHECKED,
 		   "capture's functions are too old to tell");
@@ -67,6 +67,6 @@ bool exam_knows_proxy(struct exam *e, enum finding_code code)
 			e->doctor, code, FOUND_UNCHECKED, "%s",
 			e->route == ROUTE_DIRECT
 				? "this URL leads through no treaty-proxy, and libtreaty's options are not visible"
-				: "treaty-proxy did not report its settings, which needs 0.8.0 or later");
+				: "treaty-proxy did not report its settings");
 	return e->route == ROUTE_PROXY;
 }

@@ -18,7 +18,6 @@ static const char *const code_names[DOCTOR_CODES] = {
 	[DOCTOR_URL_PARAMETERS] = "url_parameters",
 	[DOCTOR_CAPTURE] = "capture",
 	[DOCTOR_CAPTURE_VERSION] = "capture_version",
-	[DOCTOR_CAPTURE_LEVEL] = "capture_level",
 	[DOCTOR_NATIVE] = "native",
 	[DOCTOR_TABLES] = "tables",
 	[DOCTOR_SCHEMA] = "schema",

@@ -235,24 +235,6 @@ static struct bytes find_resource_id(struct exam *e)
 	return BYTES("");
 }
 
-static size_t count_agents(const cJSON *agents, struct bytes id)
-{
-	const cJSON *agent, *resource;
-	size_t n = 0;
-
-	cJSON_ArrayForEach(agent, agents)
-	{
-		if (json_flag(agent, "suspect"))
-			continue;
-		cJSON_ArrayForEach(resource, json_member(agent, "resources"))
-		{
-			n += bytes_equal(
-				bytes_of(cJSON_GetStringValue(resource)), id);
-		}
-	}
-	return n;
-}
-
 /* False after a finding that says why the number is unknown. */
 static bool ask_for_agents(struct doctor *d, struct bytes id, size_t *n)
 {
@@ -266,13 +248,8 @@ static bool ask_for_agents(struct doctor *d, struct bytes id, size_t *n)
 		   cJSON_IsNumber(json_member(a.json, "count"));
 	if (is_known)
 		*n = (size_t)cJSON_GetNumberValue(json_member(a.json, "count"));
-	answer_free(&a);
-	if (is_known)
-		return true;
-	/* Before 0.9.0, treatyd has only the list. */
-	is_known = doctor_get(d, DOCTOR_AGENTS, "/api/v1/agents", "read", &a);
-	if (is_known)
-		*n = count_agents(json_member(a.json, "agents"), id);
+	else
+		doctor_add_unanswered(d, DOCTOR_AGENTS, "service", &a);
 	answer_free(&a);
 	return is_known;
 }

@@ -1,14 +1,13 @@
 #include "tc/cli/doctor/checks.h"
 
-#include "base/conf/compat.h"
-
-#define FIX_PROXY "run each proxy of this database as \"treaty proxy\", or add"
+#define FIX_PROXY                                                              \
+	"remove the setting that turns it off from each proxy of this database, or add"
 #define FIX_RECONNECT                                                          \
 	"restart the role's services; behind PgBouncer, first run this in its console"
 
 enum { LOGIN, IS_ADMIN, IS_STRICT, READS, ALTER_ROLE, IS_ENFORCED };
 
-/* treaty_at.is_enforced(), for every version of capture. */
+/* treaty_at.is_enforced(), whatever the session has set. */
 #define ENFORCED "treaty_at.settings() -> 'enforced_roles' ? session_user::text"
 
 static const char session_sql[] =
@@ -63,7 +62,7 @@ static void check_parser_reads(struct exam *e)
 			e->route == ROUTE_DIRECT ? FIX_INSTALL
 				" --grant \"$AGENT_ROLE\" --service-role \"$SERVICE_ROLE\""
 						 : FIX_INSTALL
-				" --grant \"$PROXY_ROLE\" --wait-reads");
+				" --grant \"$PROXY_ROLE\"");
 		return;
 	}
 	if (!exam_knows_proxy(e, DOCTOR_WAITING_READS))
@@ -81,26 +80,6 @@ static void check_parser_reads(struct exam *e)
 
 /* ---- under capture ---- */
 
-static void check_level(struct exam *e)
-{
-	struct doctor *d = e->doctor;
-	struct db_result r;
-
-	if (!exam_query(e, DOCTOR_CAPTURE_LEVEL,
-			"SELECT treaty_at.settings() ->> 'compat'", &r))
-		return;
-	if (column_is(&r, 0, "0.6")) { /* later levels store this too */
-		doctor_add(d, DOCTOR_CAPTURE_LEVEL, FOUND_OK,
-			   "capture has the behaviour of " COMPAT_NEWEST_NAME);
-		return;
-	}
-	doctor_add(
-		d, DOCTOR_CAPTURE_LEVEL, FOUND_PROBLEM,
-		"capture has the behaviour of 0.5, so jobs fail after 10 s behind an undecided row, and renames block writers");
-	doctor_fix(d, FIX_AS_ADMIN,
-		   "TREATY_COMPAT=" COMPAT_NEWEST_NAME " " FIX_INSTALL);
-}
-
 /* Advises on a setting that this session lacks. */
 static void fix_role(struct exam *e, const struct db_result *session,
 		     const char *setting, const char *wanted)
@@ -109,8 +88,7 @@ static void fix_role(struct exam *e, const struct db_result *session,
 	const struct bytes login_name = db_value(session, 0, LOGIN).data;
 	struct db_result login;
 
-	if (e->capture->state.version >= CAPTURE_VERSION_DOCTOR &&
-	    capture_query(e->db,
+	if (capture_query(e->db,
 			  "SELECT treaty_at.login_setting(session_user, $1)",
 			  setting, &d->cli->arena, &login) == OK &&
 	    column_is(&login, 0, wanted))
@@ -130,13 +108,11 @@ static void fix_role(struct exam *e, const struct db_result *session,
 	else if (
 		e->route !=
 		ROUTE_DIRECT) /* a strict role would refuse a proxy's outside writes */
-		doctor_fix(
-			d,
-			"run this as a superuser, and reconnect; without one, make the role a member of a service role, and run \"treaty proxy\"",
-			doctor_format(
-				d, "%.*s SET %s = '%s'",
-				SPAN(db_value(session, 0, ALTER_ROLE).data),
-				setting, wanted));
+		doctor_fix(d, "run this as a superuser, and reconnect",
+			   doctor_format(
+				   d, "%.*s SET %s = '%s'",
+				   SPAN(db_value(session, 0, ALTER_ROLE).data),
+				   setting, wanted));
 	else if (column_is(session, IS_ADMIN, "t"))
 		doctor_fix(
 			d,
@@ -177,14 +153,10 @@ static void check_strict_role(struct exam *e)
 /* Whether a join makes the reads of a session without treaty.reads wait. Adds a finding if it fails. */
 static bool ask_default_reads(struct exam *e, bool *waits)
 {
-	const bool inherits =
-		e->route == ROUTE_DIRECT
-			? compat_has(compat_from_env(), INHERITS_WAITING_READS)
-			: strstr(e->proxy_report, " inherits=yes ") != NULL;
+	const bool inherits = e->route == ROUTE_DIRECT ||
+			      strstr(e->proxy_report, " inherits=yes ");
 	struct db_result r;
 
-	if (e->capture->state.version < CAPTURE_VERSION_ENFORCES)
-		return true;
 	if (!exam_query(e, DOCTOR_WAITING_READS,
 			inherits ? "SELECT treaty_at.waits_by_default(true)"
 				 : "SELECT treaty_at.waits_by_default(false)",
@@ -214,8 +186,9 @@ static void check_captured_reads(struct exam *e)
 		d, DOCTOR_WAITING_READS, FOUND_PROBLEM, "%s",
 		waits ? "the session's reads must wait, but the database is not set up for that, so every block fails"
 		      : "reads do not wait, so a block can commit a value that was rolled back");
-	if (waits ||
-	    (e->route != ROUTE_DIRECT && !e->capture->state.wait_reads))
+	if (!e->capture->state.wait_reads ||
+	    (column_is(&session, READS, "") &&
+	     capture_is_outdated(&e->capture->state)))
 		doctor_fix(d, FIX_AS_ADMIN, FIX_INSTALL " --wait-reads");
 	else
 		fix_role(e, &session, "treaty.reads", "wait");
@@ -228,8 +201,7 @@ static void check_old_sessions(struct exam *e)
 	struct db_result r;
 
 	if (strstr(e->proxy_report, " inherits=yes ") &&
-	    strstr(e->proxy_report, " strict=yes ") &&
-	    e->capture->state.version >= CAPTURE_VERSION_ENFORCES) {
+	    strstr(e->proxy_report, " strict=yes ")) {
 		if (!exam_query(e, DOCTOR_OLD_SESSIONS,
 				"SELECT treaty_at.waits_by_default(true)", &r))
 			return;
@@ -253,11 +225,11 @@ static void check_old_sessions(struct exam *e)
 	if (r.n_rows == 0) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
-			"the role's other sessions may have other settings; that shows only if --service-role has made them, or for a member of a service role behind \"treaty proxy\"");
+			"the role's other sessions may have other settings; that shows only if --service-role has made them, or behind a strict proxy");
 	} else if (column_is(&r, 2, "t")) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_OK,
-			"capture enforces the role's settings in every session, which needs clients of 0.9.0 or later");
+			"capture enforces the role's settings in every session");
 	} else if (column_is(&r, 0, "") && !column_is(&r, 1, "t")) {
 		doctor_add(
 			d, DOCTOR_OLD_SESSIONS, FOUND_UNCHECKED,
@@ -309,7 +281,9 @@ void exam_safeguards(struct exam *e)
 		exam_deadlocks(e);
 		return;
 	}
-	check_level(e);
+	/* The finding about the version has the remedy. */
+	if (capture_is_too_old(e->capture->state.version))
+		return;
 	check_strict_role(e);
 	check_captured_reads(e);
 	check_old_sessions(e);

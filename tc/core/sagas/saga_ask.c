@@ -144,7 +144,7 @@ static int compare_start(struct core *c, const struct request *rq,
 	bool lookup = rq->input.len == 0;
 	struct start_digest now;
 
-	if (first->definition == 0 || rq->skip_comparison)
+	if (first->definition == 0)
 		return OK;
 	if (digest_start(c, rq, machine, &now) != OK)
 		return E_NOMEM;

@@ -109,7 +109,6 @@ int saga_run_begin(struct core *c, const struct gtx *g,
 		.now_ms = saga_now(c),
 		.business_key = rq->business_key,
 		.input = rq->input,
-		.ignores_early = rq->ignores_early,
 	};
 	int rc;
 

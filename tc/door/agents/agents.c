@@ -63,7 +63,7 @@ static void reply(void *self, const struct reply *r)
 		agent_send(a, &m);
 }
 
-/* A delivery that its agent is too old for. */
+/* A typed payload for an agent that states no level, which would take it for JSON. */
 struct withheld {
 	struct list link;
 	struct branch_done done;
@@ -85,9 +85,8 @@ static void withhold(struct agents *d, const struct command *c)
 		.xid = { (const uint8_t *)(w + 1), c->xid.len },
 		.branch = c->branch,
 		.status = BRANCH_COMMIT_RETRYABLE,
-		.error = BYTES("not delivered: a payload that is not plain "
-			       "JSON needs libtreaty or treaty-relay 0.3.0; "
-			       "upgrade this consumer"),
+		.error = BYTES(
+			"not delivered: the payload is not plain JSON, and the consumer's hello does not declare that it reads other types; see docs/reference/protocol.md"),
 	};
 	list_init(&w->link);
 	list_append(&d->withheld, &w->link);
@@ -114,7 +113,7 @@ static void command(void *self, const struct command *c)
 
 	if (!a || stream_closing(a->conn.stream))
 		return;
-	if (msg_level(&m) > a->level)
+	if (a->level == LEVEL_UNSTATED && msg_has_typed_payload(&m))
 		withhold(self, c);
 	else
 		agent_send(a, &m);
@@ -134,7 +133,6 @@ static void close_door(void *self)
 	end_withheld(d, false);
 	listener_fini(&d->base);
 	claims_fini(&d->claims);
-	claims_fini(&d->aliases);
 	server_tls_free(d->tls);
 	mem_free(d->base.mem, d);
 }
@@ -218,7 +216,6 @@ static int make(struct agents **out, const struct mem *mem,
 	d->config = *config;
 	list_init(&d->withheld);
 	claims_init(&d->claims, mem);
-	claims_init(&d->aliases, mem);
 	d->base = (struct listener){ .protocol = &protocol,
 				     .mem = mem,
 				     .port = port,

@@ -17,7 +17,7 @@
 struct agents {
 	struct listener base;
 	struct agents_config config;
-	struct claims claims, aliases;
+	struct claims claims;
 	struct server_tls *tls; /* NULL: no certificate is configured */
 	struct list withheld;   /* commands that were not sent; see agents.c */
 	size_t held;            /* agents with a hello that waits */
@@ -47,15 +47,6 @@ void agent_bye(struct agent *a, int err, const char *why);
 MUST_CHECK int agent_hear(struct agent *a, struct bytes body, const char **why);
 /* The stream's: what arrived. */
 int agent_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used);
-
-/* ---- agents/aliases.c ---- */
-
-/* Notes that the claim's native id stands for its resource. E_NOMEM, E_LIMIT. */
-MUST_CHECK int aliases_record(const struct agent *a, const struct msg *claim);
-/* Gives a request under a native id the same lock keys under the stored id. E_NOMEM;
- * E_DENIED, with *why, if its locks would not exclude an older agent. */
-MUST_CHECK int aliases_apply(const struct agent *a, struct request *rq,
-			     struct buf *why);
 
 /* ---- agents/standby.c ---- */
 

@@ -50,7 +50,7 @@ static void send_on(struct agent *a, uint64_t level, const char *leader)
 
 	if (stream_closing(a->conn.stream))
 		return;
-	if (level >= LEVEL_GROUPS)
+	if (level != LEVEL_UNSTATED)
 		agent_send(a, &m);
 	connection_close(&a->conn, &a->door->base, not_leading);
 }

@@ -159,14 +159,16 @@ static void join(struct agent *a, const struct msg *m, struct event *ev,
 static void turn_away(struct agent *a, const struct msg *m, int err,
 		      const char *why)
 {
-	if (err == E_DENIED)
+	const bool is_refusal = err == E_DENIED || err == E_VERSION;
+
+	if (is_refusal)
 		LOG_WARN("agent refused", LOG_U("peer", a->conn.peer),
 			 LOG_B("application", m->application),
 			 LOG_B("instance", m->instance),
 			 LOG_S("address", stream_address(a->conn.stream)),
 			 LOG_S("error", why));
 	agent_bye(a, err,
-		  err == E_DENIED ? why : "the coordinator is out of memory");
+		  is_refusal ? why : "the coordinator is out of memory");
 }
 
 static void on_hello(struct agent *a, const struct msg *m, struct event *ev)
@@ -222,7 +224,6 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 	struct buf why;
 	int rc;
 
-	ev->request.skip_comparison = a->level < LEVEL_COMPARES;
 	buf_init(&why, &d->base.arena.as_mem);
 	rc = check_limits(a, &ev->request, &why);
 	if (rc == OK)
@@ -234,10 +235,8 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 		buf_put_text(&why, "services on Seata's client write this "
 				   "database, too (seata_databases), and this "
 				   "program would not see their row locks: "
-				   "upgrade its libtreaty");
+				   "write it through libtreaty or the proxy");
 	}
-	if (rc == OK)
-		rc = aliases_apply(a, &ev->request, &why);
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)
@@ -260,8 +259,6 @@ static void on_claim(struct agent *a, const struct msg *m)
 				&reply.text);
 	if (rc == OK)
 		reply.text = BYTES("");
-	if (rc == OK && m->check.len > 0)
-		rc = aliases_record(a, m);
 	reply.err = (uint64_t)-rc;
 	agent_send(a, &reply);
 }
@@ -281,6 +278,13 @@ static int on_msg(struct agent *a, const struct msg *m, struct bytes body,
 	 * new one learns it from nothing else while it is idle. */
 	if (!a->conn.up && m->type != MSG_HELLO) {
 		answer(a, MSG_HELLO_WANTED, m->id);
+		return OK;
+	}
+	if (m->type == MSG_HELLO && m->level != LEVEL_UNSTATED &&
+	    m->level < LEVEL_OLDEST) {
+		turn_away(
+			a, m, E_VERSION,
+			"this agent is older than 0.9.0; upgrade it through 0.9.0, as the changelog describes");
 		return OK;
 	}
 	if (!door_lead(d->base.port).ours)

@@ -1,6 +1,5 @@
 #include "tc/door/http/api.h"
 
-#include "base/conf/compat.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/base_path.h"
 #include "tc/door/http/query.h"
@@ -351,14 +350,6 @@ enum http_verdict http_handle(const struct http_api *api,
 	verdict =
 		checked(api, kept,
 			call->route->serve(api, call, answer, request), answer);
-	if (verdict == HTTP_ASKED) {
-		const enum compat compat = compat_parse(call->compat);
-
-		request->skip_comparison =
-			!compat_has(compat, COMPARES_SAGA_STARTS);
-		request->ignores_early =
-			!compat_has(compat, HANGS_ON_EARLY_COMPLETION);
-	}
 	/* What changed something waits for the store, which is proof enough. */
 	if (verdict == HTTP_ANSWERED && door_kept(api->port).all == kept)
 		http_doubt(api, call, answer);

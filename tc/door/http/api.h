@@ -65,7 +65,6 @@ struct http_call {
 	struct bytes transfer_encoding;
 	struct bytes idempotency_key;
 	struct bytes traceparent;
-	struct bytes compat; /* Treaty-Compat */
 	struct bytes accept_encoding;
 	struct bytes if_none_match;
 	struct bytes authorization;

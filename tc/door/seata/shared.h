@@ -11,7 +11,7 @@
  *    does not determine the resource.
  *  - URL parameters only choose between entries for one database, because clients drop
  *    some when they register, and keep others (currentSchema).
- *  - An agent receives the list in its welcome message. An agent too old for common keys
+ *  - An agent receives the list in its welcome message. A request without common keys
  *    is refused, because it would miss the Seata clients' locks.
  *
  * Pure.

@@ -1,7 +1,6 @@
 #include "tests/fakes/asserts.h"
 #include "tests/live/support/cashier.h"
 #include "tests/live/support/example.h"
-#include "tests/live/support/level.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/servers.h"
 
@@ -236,6 +235,5 @@ int main(void)
 		cmocka_unit_test(test_the_page_shows_what_is_compiled_here),
 	};
 
-	level_set("unset"); /* the page sets none */
 	return cmocka_run_group_tests(tests, set_up, tear_down);
 }

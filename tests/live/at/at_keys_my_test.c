@@ -269,43 +269,6 @@ static void test_a_value_comes_back_in_the_columns_new_type(void **state)
 	world_close(&w);
 }
 
-/* The desk, like treatyd 0.7.0, does not report when a key was rolled back. */
-static void test_wait_keys_refuses_an_old_coordinator(void **state)
-{
-	struct treaty_tx *tx;
-	struct at_world w;
-
-	(void)state;
-	world_open_on(&w, 1, &quick);
-	assert_int_equal(treaty_at_wait_keys(w.at, true), OK);
-	tx = at_desk_begin(&w.desk);
-	world_exec(&w, "SELECT n FROM t WHERE n = 10", OK);
-	world_exec(&w, "SELECT n FROM t WHERE id = 1", E_UNSUPPORTED);
-	world_exec(&w, "UPDATE t SET n = 0 WHERE id IN (1, 3)", E_UNSUPPORTED);
-	assert_non_null(
-		strstr(treaty_at_error(w.at)->message, "treatyd 0.8.0"));
-	assert_int_equal(at_desk_commit(&w.desk, tx), 0);
-	assert_int_equal(world_sum(&w), 30);
-	world_close(&w);
-}
-
-static void test_the_levels_wait_accepts_an_old_coordinator(void **state)
-{
-	struct treaty_tx *tx;
-	struct at_world w;
-
-	(void)state;
-	world_open_on(&w, 1, &quick);
-	/* As a strict handle wraps a connection. */
-	w.at->wait_keys = w.at->waits_by_level = true;
-	tx = at_desk_begin(&w.desk);
-	world_exec(&w, "SELECT n FROM t WHERE id = 1", OK);
-	world_exec(&w, "UPDATE t SET n = 0 WHERE id IN (1, 3)", OK);
-	assert_int_equal(at_desk_commit(&w.desk, tx), 0);
-	assert_int_equal(world_sum(&w), 20);
-	world_close(&w);
-}
-
 static int server_up(void **state)
 {
 	(void)state;
@@ -320,9 +283,6 @@ int main(void)
 			test_a_row_is_met_by_the_default_of_a_unique_key),
 		cmocka_unit_test(test_rows_are_found_by_defaults_of_every_type),
 		cmocka_unit_test(test_a_bound_time_is_not_taken_for_a_date),
-		cmocka_unit_test(test_wait_keys_refuses_an_old_coordinator),
-		cmocka_unit_test(
-			test_the_levels_wait_accepts_an_old_coordinator),
 		cmocka_unit_test(
 			test_a_value_comes_back_in_the_columns_new_type),
 	};

@@ -1,4 +1,3 @@
-#include "tests/live/support/level.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/native.h"
 #include "tests/live/support/servers.h"
@@ -21,8 +20,8 @@
 #include <cmocka.h>
 
 /*
- * A strict handle's wrapped connections, on a thread without a transaction. TREATY_COMPAT is
- * unset. Each balance is read on another connection, past Treaty.
+ * Wrapped connections with the default options, above all on a thread without a transaction.
+ * Each balance is read on another connection, past Treaty.
  */
 
 #define DEBIT "UPDATE wallet SET balance = balance - 30 WHERE id = 1"
@@ -446,19 +445,19 @@ static const char *get_header(void *message, const char *name)
 static void test_a_public_route_serves_a_transaction_only_behind_a_barrier(
 	void **state)
 {
-	struct treaty *old = open_by(treaty_open);
+	struct treaty *callee = open_by(treaty_open);
 
 	(void)state;
 	for (enum kind kind = PG; kind < KINDS; kind++) {
 		struct headers request = { .n = 0 }, response = { .n = 0 };
-		struct client c = client_open(old, kind);
+		struct client c = client_open(callee, kind);
 		struct treaty_tx *tx, *served;
 		struct treaty_call *call;
 
 		must(treaty_begin(strict, "pay", 30000, &tx));
 		must(treaty_call_start(strict, "POST", "http://wallet/pay",
 				       put_header, &request, &call));
-		must(treaty_serve_start(old, TREATY_ROUTE_PUBLIC, "POST",
+		must(treaty_serve_start(callee, TREATY_ROUTE_PUBLIC, "POST",
 					"/pay", get_header, &request, &served));
 		passes(&c, NATIVE, "SELECT 1");
 		passes(&c, NATIVE, "BEGIN");
@@ -476,37 +475,52 @@ static void test_a_public_route_serves_a_transaction_only_behind_a_barrier(
 		must(treaty_release(tx));
 		assert_int_equal(client_close(&c), 70);
 	}
-	must(treaty_close(old));
+	must(treaty_close(callee));
 }
 
-/* ---- levels ---- */
+/* ---- the environment ---- */
 
-static int64_t balance_after_a_debit(const char *level)
+static int64_t balance_after_a_debit(int (*open)(struct treaty **,
+						 const struct treaty_options *))
 {
-	struct treaty *t;
-	struct client c;
+	struct treaty *t = open_by(open);
+	struct client c = client_open(t, LITE);
 	int64_t balance;
 
-	level_set(level);
-	t = open_by(treaty_open);
-	level_set("unset");
-	c = client_open(t, LITE);
 	(void)run(&c, EXEC, DEBIT);
 	balance = client_close(&c);
 	must(treaty_close(t));
 	return balance;
 }
 
-static void test_the_variables_decide_for_an_ordinary_handle(void **state)
+static void test_both_ways_to_open_obey_the_same_variables(void **state)
 {
+	int (*const ways[])(struct treaty **, const struct treaty_options *) = {
+		treaty_open, treaty_open_strict
+	};
+	struct treaty_options o;
+	struct treaty *t;
+
 	(void)state;
-	assert_int_equal(balance_after_a_debit("unset"), 70);
-	assert_int_equal(balance_after_a_debit("0.8"), 70);
-	assert_int_equal(balance_after_a_debit("0.9"), 100);
-	must(setenv("TREATY_OUTSIDE", "yes", 1));
-	assert_int_equal(balance_after_a_debit("0.9"), 70);
-	must(unsetenv("TREATY_OUTSIDE"));
+	treaty_options_init(&o, sizeof o);
+	o.address = daemon_.agents;
+	o.application = "wallet";
+	for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
+		assert_int_equal(balance_after_a_debit(ways[i]), 100);
+		must(setenv("TREATY_OUTSIDE", "yes", 1));
+		assert_int_equal(balance_after_a_debit(ways[i]), 70);
+		must(unsetenv("TREATY_OUTSIDE"));
+
+		must(setenv("TREATY_COMPAT", "0.9", 1));
+		assert_int_equal(balance_after_a_debit(ways[i]), 100);
+		must(setenv("TREATY_COMPAT", "0.8", 1));
+		assert_int_equal(ways[i](&t, &o), TREATY_E_UNSUPPORTED);
+		assert_non_null(strstr(treaty_last_error(), "TREATY_COMPAT"));
+		must(unsetenv("TREATY_COMPAT"));
+	}
 }
+
+/* ---- undecided rows ---- */
 
 static void *roll_back_soon(void *tx)
 {
@@ -548,18 +562,24 @@ static int64_t read_beside_a_rollback(struct treaty *t, bool turns_it_off)
 	return balance;
 }
 
-static void test_a_read_by_key_waits_on_a_strict_handle(void **state)
+static int open_without_waits(struct treaty **out,
+			      const struct treaty_options *options)
 {
-	struct treaty *old;
+	struct treaty_options o = *options;
+
+	o.no_wait_reads = true;
+	return treaty_open(out, &o);
+}
+
+static void test_a_read_by_key_waits_unless_that_is_turned_off(void **state)
+{
+	struct treaty *t = open_by(open_without_waits);
 
 	(void)state;
-	level_set("0.8");
-	old = open_by(treaty_open);
 	assert_int_equal(read_beside_a_rollback(strict, false), 100);
 	assert_int_equal(read_beside_a_rollback(strict, true), 70);
-	assert_int_equal(read_beside_a_rollback(old, false), 70);
-	must(treaty_close(old));
-	level_set("unset");
+	assert_int_equal(read_beside_a_rollback(t, false), 70);
+	must(treaty_close(t));
 }
 
 /* The balance after a top-up of 5 beside a debit that is then rolled back. */
@@ -671,8 +691,6 @@ static int64_t balance_after_a_cancelled_try(struct treaty *t, enum kind kind)
 
 static void test_only_its_cancel_undoes_a_try(void **state)
 {
-	struct treaty *old;
-
 	(void)state;
 	for (enum kind kind = PG; kind < KINDS; kind++) {
 		struct client c = client_open(strict, kind);
@@ -691,11 +709,6 @@ static void test_only_its_cancel_undoes_a_try(void **state)
 		assert_int_equal(balance_after_a_cancelled_try(strict, kind),
 				 70);
 	}
-	level_set("0.8");
-	old = open_by(treaty_open);
-	assert_int_equal(balance_after_a_cancelled_try(old, MY), 100);
-	must(treaty_close(old));
-	level_set("unset");
 }
 
 /* Rows that an UPDATE without an effect reports: phase two's settings count it. */
@@ -732,20 +745,13 @@ static bool overrides_the_fence(struct treaty *t)
 	return overrides;
 }
 
-static void test_two_handles_of_one_process_keep_their_levels(void **state)
+static void test_the_servers_settings_hold(void **state)
 {
-	struct treaty *old, *new;
+	struct treaty *t = open_by(treaty_open);
 
 	(void)state;
-	level_set("0.4");
-	old = open_by(treaty_open);
-	new = open_by(treaty_open_strict);
-	assert_int_equal(rows_affected_in_xa(new), 0);
-	assert_int_equal(rows_affected_in_xa(old), 1);
-	assert_false(overrides_the_fence(new));
-	level_set("0.9");
-	assert_true(overrides_the_fence(old));
-	level_set("unset");
+	assert_int_equal(rows_affected_in_xa(t), 0);
+	assert_false(overrides_the_fence(t));
 }
 
 static void create_tables(const char *dsn)
@@ -774,8 +780,7 @@ static int start(void **state)
 	create_tables(servers.postgresql);
 	create_tables(servers.mariadb);
 	create_tables(servers.sqlite);
-	level_set("unset");
-	strict = open_by(treaty_open_strict);
+	strict = open_by(treaty_open);
 	return 0;
 }
 
@@ -801,15 +806,15 @@ int main(void)
 		cmocka_unit_test(
 			test_a_public_route_serves_a_transaction_only_behind_a_barrier),
 		cmocka_unit_test(
-			test_the_variables_decide_for_an_ordinary_handle),
-		cmocka_unit_test(test_a_read_by_key_waits_on_a_strict_handle),
+			test_both_ways_to_open_obey_the_same_variables),
+		cmocka_unit_test(
+			test_a_read_by_key_waits_unless_that_is_turned_off),
 		cmocka_unit_test(
 			test_an_outside_write_waits_for_an_undecided_row),
 		cmocka_unit_test(
 			test_an_outside_write_runs_if_its_rows_are_unknown),
 		cmocka_unit_test(test_only_its_cancel_undoes_a_try),
-		cmocka_unit_test(
-			test_two_handles_of_one_process_keep_their_levels),
+		cmocka_unit_test(test_the_servers_settings_hold),
 	};
 
 	return cmocka_run_group_tests(tests, start, stop);

@@ -38,7 +38,7 @@ def test_either_of_two_agents_finishes_what_a_stopped_proxy_wrote(w):
 def test_the_grant_of_the_install_is_all_that_its_role_needs(w):
     db, xid = w.database(SCHEMA, install=False, serve=False), w.begin()
     db.root.sql("CREATE ROLE minimal LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
-    w.install_capture(db.admin_dsn, "app", "--grant", "minimal")
+    w.install_capture(db.admin_dsn, "--grant", "minimal")
     owner, db.dsn = db.direct(), w.dsn_of("minimal", db.name)
     agent = Agent(w, db)
     w.tc.api(f"transactions/{xid}/branches", json.loads(owner.sql(f"BEGIN; SELECT treaty_at.join('{xid}')")))

@@ -26,7 +26,7 @@ def shop(w):
     w.tc.start("--late-after=1s")
     db = w.database(SCHEMA, install=False, serve=False)
     db.root.sql("CREATE ROLE watcher LOGIN")
-    w.install_capture(db.admin_dsn, "app", "--grant", "watcher,app")
+    w.install_capture(db.admin_dsn, "--grant", "watcher,app")
     return db
 
 

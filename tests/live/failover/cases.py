@@ -1,7 +1,6 @@
 """cases.py SOURCE BUILD_DIR KIND… [CASE…]: rollbacks reach the database that was written.
 
-KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server. With
-OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
+KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server.
 """
 
 import atexit
@@ -35,7 +34,6 @@ from fleet import (
     until,
 )
 from fixture import Treatyd, free_port, select_cases
-from level import environ_at
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
@@ -47,7 +45,6 @@ class Service:
     def __init__(self, dsn: str) -> None:
         self.process = subprocess.Popen(
             [BUILD + "/tests/live/failover_service", COORDINATOR, dsn],
-            env=environ_at(),
             text=True,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -108,14 +105,13 @@ def names_both(error: str, a: Server, b: Server) -> None:
     check("the refusal names both servers", a.address in error and b.address in error, error)
 
 
-def start_old_proxy(server: Server, *options: str, application: str = "shop") -> Proxy:
-    """A proxy that knows the database only by the server's native id."""
-    if "OLD_PROXY" in os.environ:
-        return start_proxy([server], *options, application=application, program=os.environ["OLD_PROXY"], level="unset")
+def start_native_proxy(server: Server) -> Proxy:
+    """A proxy whose branches name the server's native id, as those that 0.3.0 has stored do."""
+    options = ()
     if not server.pg:
         uid = server.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid")
-        options += (f"--resource=mysql:{uid}/test",)
-    return start_proxy([server], *options, application=application)
+        options = (f"--resource=mysql:{uid}/test",)
+    return start_proxy([server], *options)
 
 
 def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
@@ -355,11 +351,10 @@ def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
     roll_back(debit(limited, 11))
     limited.stop()
 
-    old = start_old_proxy(replica)
-    ours, theirs = debit(proxy, 12), debit(old, 13)
-    check("they exclude each other", ours in try_debit(old, 12) and theirs in try_debit(proxy, 13))
-    check("a lock from before the failover holds", held in try_debit(old, 7))
-    old.stop()
+    native = start_native_proxy(replica)
+    ours, theirs = debit(proxy, 12), debit(native, 13)
+    check("they exclude each other", ours in try_debit(native, 12) and theirs in try_debit(proxy, 13))
+    native.stop()
     roll_back(ours, theirs, held, lost)
 
     service = Service(replica.dsn)
@@ -457,30 +452,6 @@ def an_older_copy_at_the_same_address_is_no_restart(server: Server) -> None:
     roll_back(xid, second)
     check("the original is restored", server.balance(0) == server.balance(1) == 100)
     proxy.stop()
-
-
-def a_key_for_the_old_id_excludes_older_agents(before: Server) -> None:
-    narrow, wide = str(FOLDER / "narrow.key"), str(FOLDER / "wide.key")
-    name = tc.good("database", "init", before.dsn).strip()
-    tc.good("key", "create", "till", "--resources", name, "--out", narrow)
-    tc.good("key", "create", "till", "--out", wide)
-    before.end("stop")
-    server = Server(before.kind, before).start()
-    new = start_proxy([server], "--key-file", narrow, application="till")
-    ours = debit(new, 2)
-    old = start_old_proxy(server, "--key-file", wide, application="till")
-    theirs = debit(old, 3)
-    check("they exclude each other", ours in try_debit(old, 2) and theirs in try_debit(new, 3))
-
-    stranger = start_old_proxy(server)
-    until("the key is refused beside another application", lambda: "both ids" in try_debit(new, 3))
-    roll_back(debit(stranger, 4))
-    stranger.stop()
-    until("the key works again", lambda: theirs in try_debit(new, 3))
-    roll_back(ours, theirs)
-    check("all is restored", [server.balance(i) for i in (2, 3, 4)] == [100] * 3)
-    for end in (new.stop, old.stop, server.kill):
-        end()
 
 
 def a_crash_needs_no_operator_without_the_table(server: Server) -> None:
@@ -607,7 +578,7 @@ def a_reader_with_innodb_read_only_is_passed_over(writer: Server) -> None:
     password.chmod(0o600)
     node = (
         Treatyd(
-            BUILD + "/tc/host/treatyd",
+            BUILD + "/bin/treatyd",
             str(FOLDER / "node"),
             f"--store={store}",
             "--coordinator=orders:1",
@@ -651,8 +622,6 @@ def copies(server: Server) -> None:
         only_an_operator_adds_the_table_to_a_publication(server)
         an_agent_creates_the_table_unless_it_would_be_published(server)
         a_database_that_takes_the_name_is_no_successor(server)
-    else:
-        a_key_for_the_old_id_excludes_older_agents(server)
 
 
 def failovers(server: Server) -> None:

@@ -18,7 +18,6 @@ from types import SimpleNamespace
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "script"))
 from fixture import World, check, until
-from level import LEVEL, environ_at  # noqa: E402
 from proxy_world import Proxy, client_command
 
 SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -27,7 +26,7 @@ os.environ.pop("TREATY_TEMPLATES", None)  # PostgreSQL servers from one template
 FOLDER = Path(tempfile.mkdtemp(prefix="treaty-failover-"))
 FOLDER.chmod(0o711)
 atexit.register(shutil.rmtree, FOLDER, ignore_errors=True)
-tc = World(BUILD + "/tc/host/treatyd", BUILD + "/tc/cli/treaty")
+tc = World(BUILD + "/bin/treatyd", BUILD + "/bin/treaty")
 atexit.register(shutil.rmtree, tc.folder, ignore_errors=True)
 tc.start("--retry-first=50ms", "--retry-max=300ms")
 COORDINATOR = f"tcp://127.0.0.1:{tc.agents}"
@@ -185,15 +184,16 @@ def start_proxy(
     *options: str,
     urls: list[str] | None = None,
     application: str = "shop",
-    program: str = BUILD + "/proxy/treaty-proxy",
-    level: str = LEVEL,
 ) -> Proxy:
     world = SimpleNamespace(
-        dsn={s.scheme: s.dsn for s in servers}, folder=FOLDER, proxy_program=program, coordinator=COORDINATOR
+        dsn={s.scheme: s.dsn for s in servers},
+        folder=FOLDER,
+        proxy_program=BUILD + "/bin/treaty-proxy",
+        coordinator=COORDINATOR,
     )
     proxy = Proxy(world, ("--lock-wait=200ms", "--retries=1", *options), urls or [s.dsn for s in servers])
     proxy.argv[proxy.argv.index("shop")] = application
-    proxy.start(env=environ_at(level))
+    proxy.start()
     until("the proxy is connected", lambda: proxy.get("/readyz")[0] == 200)
     return proxy
 

@@ -2,10 +2,8 @@
 #include "rm-agent/barrier/barrier_rule.h"
 #include "tests/bench/distance.h"
 #include "tests/live/support/cashier.h"
-#include "tests/live/support/level.h"
 #include "tests/live/support/servers.h"
 
-#include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -25,10 +23,8 @@ static int claim(struct cashier *t, const char *gid, const char *op,
 
 	assert_int_equal(cashier_begin(t), OK);
 	return t->kind == CASHIER_PG
-		       ? barrier_claim_pg(t->native, compat_from_env(), &b,
-					  false, verdict)
-		       : barrier_claim_mysql(t->native, compat_from_env(), &b,
-					     false, verdict);
+		       ? barrier_claim_pg(t->native, &b, false, verdict)
+		       : barrier_claim_mysql(t->native, &b, false, verdict);
 }
 
 static void check_repeats(enum cashier_kind kind)
@@ -77,36 +73,6 @@ static void test_a_repeat_does_not_wait_for_a_hung_call(void **state)
 	check_repeats(CASHIER_MYSQL);
 }
 
-static void *commit_late(void *cashier)
-{
-	(void)poll(NULL, 0, 1500); /* longer than the default's wait */
-	return cashier_commit(cashier) == OK ? cashier : NULL;
-}
-
-static void test_with_compat_0_4_a_repeat_waits(void **state)
-{
-	enum treaty_barrier_verdict verdict;
-	struct cashier slow, other;
-	pthread_t thread;
-	void *committed;
-
-	(void)state;
-	level_set("0.4");
-	cashier_open(&slow, CASHIER_PG, cashier_dsn(CASHIER_PG));
-	cashier_open(&other, CASHIER_PG, cashier_dsn(CASHIER_PG));
-	cashier_tables(&slow);
-	assert_int_equal(claim(&slow, "c", "action", &verdict), OK);
-	assert_int_equal(pthread_create(&thread, NULL, commit_late, &slow), 0);
-	assert_int_equal(claim(&other, "c", "action", &verdict), OK);
-	assert_int_equal(verdict, TREATY_BARRIER_DUPLICATE);
-	assert_int_equal(pthread_join(thread, &committed), 0);
-	assert_non_null(committed);
-	cashier_rollback(&other);
-	cashier_close(&other);
-	cashier_close(&slow);
-	level_reset();
-}
-
 /* A whole local transaction. Returns the verdict, or the negative error. */
 static int tcc_call(struct cashier *t, const char *gid, const char *op,
 		    bool require_try, bool claims)
@@ -122,10 +88,10 @@ static int tcc_call(struct cashier *t, const char *gid, const char *op,
 				  : barrier_call)(t->db, &b, &verdict);
 	else if (rc == OK)
 		rc = t->kind == CASHIER_PG
-			     ? barrier_claim_pg(t->native, compat_from_env(),
-						&b, require_try, &verdict)
-			     : barrier_claim_mysql(t->native, compat_from_env(),
-						   &b, require_try, &verdict);
+			     ? barrier_claim_pg(t->native, &b, require_try,
+						&verdict)
+			     : barrier_claim_mysql(t->native, &b, require_try,
+						   &verdict);
 	if (rc == OK)
 		rc = cashier_commit(t);
 	else
@@ -238,7 +204,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_repeat_does_not_wait_for_a_hung_call),
-		cmocka_unit_test(test_with_compat_0_4_a_repeat_waits),
 		cmocka_unit_test(test_merged_statements_leave_the_same_rows),
 		cmocka_unit_test(
 			test_a_first_try_or_confirm_takes_one_round_trip),

@@ -262,14 +262,14 @@ static void test_a_consumer_of_json_gets_nothing_else(void **state)
 	assert_string_equal(f->got, "a/b+json|37|{}");
 }
 
-static void test_bytes_wait_for_a_new_agent_across_a_restart(void **state)
+static void test_bytes_wait_for_an_agent_that_reads_them_across_a_restart(
+	void **state)
 {
 	const struct bytes resource = BYTES("msg:late");
 	struct msg hello = { .type = MSG_HELLO,
 			     .id = 1,
 			     .application = BYTES("old"),
 			     .instance = BYTES("1"),
-			     .level = LEVEL_DEFERRED,
 			     .list = &resource,
 			     .n_list = 1 },
 		   m;
@@ -284,7 +284,7 @@ static void test_bytes_wait_for_a_new_agent_across_a_restart(void **state)
 	assert_int_equal(
 		PUBLISH(f, .to = "late", .bytes = protobuf, .n_bytes = 5),
 		TREATY_OK);
-	want_shown(f, "upgrade this consumer");
+	want_shown(f, "the payload is not plain JSON");
 	assert_int_equal(sp_send(&old, &(struct msg){ .type = MSG_PING }), OK);
 	assert_int_equal(sp_recv(&old, &m, PATIENCE_MS), OK);
 	assert_int_equal(m.type, MSG_PONG); /* and no command before it */
@@ -305,7 +305,7 @@ int main(void)
 		cmocka_unit_test(test_a_url_gets_the_bytes_and_their_type),
 		cmocka_unit_test(test_a_consumer_of_json_gets_nothing_else),
 		cmocka_unit_test(
-			test_bytes_wait_for_a_new_agent_across_a_restart),
+			test_bytes_wait_for_an_agent_that_reads_them_across_a_restart),
 	};
 
 	return cmocka_run_group_tests(tests, set_up, tear_down);

@@ -2,7 +2,6 @@
  * Every case runs on PostgreSQL and on MariaDB, or on what the environment puts in their place. */
 
 #include "tests/bench/distance.h"
-#include "tests/live/support/level.h"
 #include "tests/live/support/proxied.h"
 #include "tests/live/support/xa_world.h"
 
@@ -45,28 +44,11 @@ static void await_log(const char *text)
 	}
 }
 
-static bool is_new;
-
 static int set_up(void **state)
 {
-	is_new = level_has("0.7");
 	buf_init(&log_text, &mem_heap);
 	log_set_sink(keep_log, NULL);
 	return xa_set_up_prepared(state);
-}
-
-static int set_up_old(void **state)
-{
-	level_set("0.6");
-	return set_up(state);
-}
-
-static int set_up_new(void **state)
-{
-	level_reset();
-	if (!level_has("0.7"))
-		level_set("0.7");
-	return set_up(state);
 }
 
 static int tear_down(void **state)
@@ -118,16 +100,15 @@ static void list_settings(struct buf *out, bool pg, void *conn)
 	assert_true(out->len > 5000);
 }
 
-/* Counts the settings that differ from a plain connection's, and fails for one that is neither
- * in `listed` nor in the log. */
-static int count_warned(struct xa_world *w, void *conn, const char *listed)
+/* Fails for a setting that differs from a plain connection's, unless it is in `listed`. */
+static void assert_plain_settings(struct xa_world *w, void *conn,
+				  const char *listed)
 {
 	static const char always_differ[] =
 		" timestamp pseudo_thread_id rand_seed1 rand_seed2 statement_id ";
 	void *plain = is_pg(w) ? (void *)native_pg(w->dsn) : native_my(w->dsn);
 	struct buf ours, theirs;
 	char word[4096], *rest;
-	int n = 0;
 
 	list_settings(&ours, is_pg(w), conn);
 	list_settings(&theirs, is_pg(w), plain);
@@ -140,12 +121,8 @@ static int count_warned(struct xa_world *w, void *conn, const char *listed)
 		if (strstr(buf_text(&theirs), word))
 			continue;
 		live_print(word, sizeof word, " %.*s ", len, line);
-		if (strstr(always_differ, word) || strstr(listed, word))
-			continue;
-		live_print(word, sizeof word, "%.*s value=", len, line);
-		if (!has_logged(word))
-			fail_msg("%s differs without a word", line);
-		n++;
+		if (!strstr(always_differ, word) && !strstr(listed, word))
+			fail_msg("%s differs", line);
 	}
 	buf_fini(&ours);
 	buf_fini(&theirs);
@@ -153,7 +130,6 @@ static int count_warned(struct xa_world *w, void *conn, const char *listed)
 		PQfinish(plain);
 	else
 		mysql_close(plain);
-	return n;
 }
 
 static void test_a_connection_has_the_settings_of_a_plain_one(void **state)
@@ -171,18 +147,16 @@ static void test_a_connection_has_the_settings_of_a_plain_one(void **state)
 	xa_world_handle(w);
 	OKAY(treaty_xa_connect(w->t, w->dsn, &xa_world_options, &w->xa));
 	conn = is_pg(w) ? (void *)treaty_xa_pg(w->xa) : treaty_xa_mysql(w->xa);
-	assert_in_range(
-		count_warned(
-			w, conn,
-			" lock_timeout innodb_lock_wait_timeout lock_wait_timeout collation_connection "),
-		is_new ? 0 : 3, is_new ? 0 : 20);
+	assert_plain_settings(
+		w, conn,
+		" lock_timeout innodb_lock_wait_timeout lock_wait_timeout collation_connection ");
 	OKAY(treaty_begin(w->t, "xa", 60000, &w->tx));
 	run_branch(w->xa, XA_CHANGE);
 	xa_commits(w);
 
 	assert_true(proxied_start(&proxy, &w->d, w->dsn, NULL, no_flags));
 	conn = proxied_connect(&proxy, db_dialect(w->eye), w->dsn);
-	assert_int_equal(count_warned(w, conn, ""), 0);
+	assert_plain_settings(w, conn, "");
 	if (is_pg(w))
 		PQfinish(conn);
 	else
@@ -194,7 +168,7 @@ static void test_a_connection_has_the_settings_of_a_plain_one(void **state)
 
 /* ---- two branches on one database ---- */
 
-static void test_a_second_branch_of_another_agent_is_told(void **state)
+static void test_a_second_branch_of_another_agent_is_refused(void **state)
 {
 	struct xa_world *w = *state;
 	struct xa_world callee = *w;
@@ -206,24 +180,11 @@ static void test_a_second_branch_of_another_agent_is_told(void **state)
 	OKAY(treaty_begin(w->t, "xa", 60000, &w->tx));
 	run_branch(w->xa, XA_CHANGE);
 	OKAY(treaty_join(callee.t, treaty_xid(w->tx), &callee.tx));
-	if (is_new) {
-		assert_int_equal(treaty_xa_start(callee.xa), TREATY_E_STATE);
-		assert_says("treaty_xa_set_disjoint");
-		assert_says(treaty_xid(w->tx));
-	} else {
-		OKAY(treaty_xa_start(callee.xa));
-		assert_true(has_logged("a second XA branch"));
-		assert_int_equal(treaty_xa_run(callee.xa, XA_CHANGE),
-				 TREATY_E_TIMEOUT);
-		assert_says("own lock");
-		assert_says(treaty_xid(w->tx));
-		OKAY(treaty_xa_rollback(callee.xa));
-	}
+	assert_int_equal(treaty_xa_start(callee.xa), TREATY_E_STATE);
+	assert_says("treaty_xa_set_disjoint");
+	assert_says(treaty_xid(w->tx));
 	xa_release(&callee);
-	if (is_new)
-		assert_int_not_equal(treaty_commit(w->tx), TREATY_OK);
-	else
-		OKAY(treaty_rollback(w->tx, NULL));
+	assert_int_not_equal(treaty_commit(w->tx), TREATY_OK);
 	xa_until_status(w, treaty_xid(w->tx), TREATY_STATUS_ROLLBACKED);
 	assert_int_equal(xa_count(w, XA_CHANGED), 0);
 	treaty_xa_close(callee.xa);
@@ -246,13 +207,11 @@ static void test_disjoint_branches_commit(void **state)
 	OKAY(treaty_xa_start_read_only(w->xa));
 	OKAY(treaty_xa_end(w->xa));
 	run_branch(w->xa, XA_CHANGE);
-	assert_int_equal(treaty_xa_pinned(w->xa),
-			 mariadb || (!is_pg(w) && !is_new));
+	assert_int_equal(treaty_xa_pinned(w->xa), mariadb);
 	treaty_xa_set_disjoint(second, true);
 	run_branch(second, "UPDATE t SET v = 6 WHERE id = 2");
 	xa_commits(w);
 	assert_int_equal(xa_count(w, "SELECT SUM(v) FROM t"), 11);
-	assert_false(has_logged("a second XA branch"));
 	xa_work(w, "UPDATE t SET v = 0");
 	if (mariadb)
 		treaty_xa_close(second);
@@ -260,7 +219,7 @@ static void test_disjoint_branches_commit(void **state)
 
 /* ---- sessions that hold locks ---- */
 
-static void test_a_stalled_branch_loses_its_locks_or_is_named(void **state)
+static void test_a_stalled_branch_loses_its_locks(void **state)
 {
 	static const char free_rows[] =
 		"SELECT COUNT(*) FROM (SELECT id FROM t FOR UPDATE SKIP LOCKED) s";
@@ -274,7 +233,7 @@ static void test_a_stalled_branch_loses_its_locks_or_is_named(void **state)
 		   "POST /api/v1/transactions/%s/rollback", treaty_xid(w->tx));
 	free(live_http(&w->d, request, "{}"));
 	xa_until_status(w, treaty_xid(w->tx), TREATY_STATUS_ROLLBACKED);
-	xa_until(w, free_rows, is_new ? 9 : 8);
+	xa_until(w, free_rows, 9);
 	assert_true(has_logged(treaty_xid(w->tx)) && has_logged(" session="));
 	assert_int_equal(treaty_xa_end(w->xa), TREATY_E_ROLLED_BACK);
 	assert_int_equal(xa_count(w, XA_CHANGED), 0);
@@ -434,26 +393,24 @@ static int start_mariadb(void **state)
 	return servers_start(&servers, SERVERS_MARIADB);
 }
 
-#define OLD(test)  cmocka_unit_test_setup_teardown(test, set_up_old, tear_down)
-#define NEW(test)  cmocka_unit_test_setup_teardown(test, set_up_new, tear_down)
-#define BOTH(test) OLD(test), NEW(test)
+#define TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
 #define ON_EACH_SERVER                                                         \
-	BOTH(test_a_connection_has_the_settings_of_a_plain_one),               \
-		BOTH(test_a_second_branch_of_another_agent_is_told),           \
-		BOTH(test_disjoint_branches_commit),                           \
-		BOTH(test_a_stalled_branch_loses_its_locks_or_is_named),       \
-		BOTH(test_a_consumer_sees_the_rows_of_its_transaction),        \
-		NEW(test_a_branch_takes_few_round_trips),                      \
-		NEW(test_a_restored_branch_is_not_presumed_aborted)
+	TEST(test_a_connection_has_the_settings_of_a_plain_one),               \
+		TEST(test_a_second_branch_of_another_agent_is_refused),        \
+		TEST(test_disjoint_branches_commit),                           \
+		TEST(test_a_stalled_branch_loses_its_locks),                   \
+		TEST(test_a_consumer_sees_the_rows_of_its_transaction),        \
+		TEST(test_a_branch_takes_few_round_trips),                     \
+		TEST(test_a_restored_branch_is_not_presumed_aborted)
 
 int main(void)
 {
 	const struct CMUnitTest postgresql[] = {
-		NEW(test_the_guides_query_finds_a_prepared_branch),
+		TEST(test_the_guides_query_finds_a_prepared_branch),
 		ON_EACH_SERVER
 	};
 	const struct CMUnitTest mariadb[] = {
-		BOTH(test_a_made_up_thread_id_ends_no_stranger), ON_EACH_SERVER
+		TEST(test_a_made_up_thread_id_ends_no_stranger), ON_EACH_SERVER
 	};
 	const int failed = cmocka_run_group_tests(postgresql, start_postgresql,
 						  servers_down);

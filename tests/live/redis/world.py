@@ -151,7 +151,7 @@ class World:
         self.tc = Treatyd(f"{self.build}/bin/treatyd", f"{self.folder}/data", "--retry-first=50ms", "--retry-max=200ms")
         self.agents, self.api, self.treaty = self.tc.address, self.tc.api, self.tc.cli
         self.head = [f"address = {self.agents}"]  # of a relay's configuration
-        self.relay_program = os.environ.get("RELAY", f"{self.build}/relay/treaty-relay")
+        self.relay_program = os.environ.get("RELAY", f"{self.build}/bin/treaty-relay")
 
     def start(self):
         self.processes.append(self.tc.start())

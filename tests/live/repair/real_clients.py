@@ -76,7 +76,7 @@ COLUMNS = {
     ],
 }
 
-w, port = World(build + "/tc/host/treatyd", build + "/tc/cli/treaty"), free_port()
+w, port = World(build + "/bin/treatyd", build + "/bin/treaty"), free_port()
 if not servers:
     kinds = ["mariadb", "postgresql"]
     os.chmod(w.folder, 0o711)  # the servers run as users of their own

@@ -65,7 +65,7 @@ class World:
         )
 
     def start_relay(self):
-        self.relay = self.start("relay", BUILD / "relay/treaty-relay", "--config", "relay.conf")
+        self.relay = self.start("relay", BUILD / "bin/treaty-relay", "--config", "relay.conf")
 
     def up(self):
         self.write(
@@ -199,7 +199,7 @@ def test_check_config_tries_the_keys(w):
             f"address = {w.tc.address}\n[rocketmq://mq]\naddress = 127.0.0.1:{NAME_SERVER}\ntopics = forms\n{login}",
         )
         return subprocess.run(
-            [BUILD / "relay/treaty-relay", "--config", conf, "--check-config", "--connect"],
+            [BUILD / "bin/treaty-relay", "--config", conf, "--check-config", "--connect"],
             capture_output=True,
             text=True,
         )

@@ -23,14 +23,13 @@ sys.dont_write_bytecode = True
 sys.path.append(sys.argv[1] + "/clients/python/src")
 import treaty
 from fixture import Process, check, check_equal, free_port, select_cases, until
-from level import ADVISED, NEWEST, has_level
 from proxy_world import ProxyWorld, client_command, with_port
 
 USAGE, REFUSED, NOT_READY = 2, 5, 9
 ACCOUNT = "CREATE TABLE account (id int PRIMARY KEY, n int, version int); INSERT INTO account VALUES (1, 0, 1);"
 WRITE = "UPDATE account SET n = n + 1;"
 JOIN = "BEGIN; SET LOCAL treaty.probes = on; SELECT treaty_at.join('127.0.0.1:7090:1', true); ROLLBACK;"
-SAFE_PROXY = ("--strict", "--wait-keys", "--version-columns=account.version")
+SAFE_PROXY = ("--version-columns=account.version",)
 
 w = ProxyWorld(*sys.argv[1:5])
 PG, MY = w.kinds
@@ -86,7 +85,6 @@ def doctor(*argv, **variables):
 def not_ok(*argv, **variables):
     """Without the codes that are never ok with this treatyd."""
     standing = {"agents_auth": "warning", "webhook": "warning"}
-    standing |= {"store_replication": "not_checked"} if "TREATY_COMPAT" in variables else {}
     standing |= {} if argv else {"database": "not_checked"}
     return {f["code"]: f for f in doctor(*argv, **variables) if f["status"] not in ("ok", standing.get(f["code"]))}
 
@@ -155,7 +153,7 @@ def what_it_cannot_see_is_never_ok():
 
 
 def a_right_setup_with_one_treatyd_is_safe():
-    named = {"TREATY_COMPAT": "", "TREATY_SERVER": "", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}
+    named = {"TREATY_SERVER": "", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}
     admin("CREATE ROLE owners; GRANT ALL ON account, barrier TO owners; GRANT owners TO shop")
     admin("ALTER ROLE shop SET role = owners; CREATE ROLE proxied LOGIN IN ROLE shop")
     reconnect()
@@ -163,11 +161,9 @@ def a_right_setup_with_one_treatyd_is_safe():
     with proxied(*SAFE_PROXY) as dsn:
         said = shell(f"{command} {POOLED} {dsn}", **named).stdout
         check("the verdict", "\nThis setup is safe." in said, said)
-    with proxied("--strict", kind=PG) as dsn:
+    with proxied(kind=PG) as dsn:
         said = shell(command + url("proxied", urlsplit(dsn).port), **named).stdout
         check("the verdict through a proxy", "\nThis setup is safe." in said, said)
-    said = shell(command + POOLED, TREATY_COMPAT="0.8").stdout
-    check("at 0.8", "Still to check: store_replication." in said, said)
     check_equal("the pooled session's role", w.sql(POOLED, "SELECT current_user"), "owners")
     admin("ALTER ROLE shop RESET role")
     reconnect()
@@ -259,19 +255,14 @@ def a_wrong_server_database_or_grant():
 
 def each_variable_of_the_environment():
     for code, wrong in (
-        ("compat", {"TREATY_COMPAT": ""}),
         ("compat", {"TREATY_COMPAT": "0.7.0"}),
         ("compat", {"TREATY_COMPAT": "0.6", "TREATY_COORDINATOR_URL": ENV["TREATY_SERVER"]}),
         ("outside", {"TREATY_OUTSIDE": "yes"}),
     ):
         shell(expect({code: "problem"}, **wrong) + "; treaty doctor", **wrong)
-        said = shell(f"treaty doctor --ignore {code}", **wrong).stderr
-        check_equal("a warning of the ignored value", "is ignored" in said, "0.7.0" in wrong.values())
-    differing = not_ok(TREATY_COMPAT="", TREATY_COORDINATOR_URL=WALLET)["compat"]
-    check("two addresses", differing["status"] == "problem" and "differs" in differing["what"], differing)
-    for level in ADVISED, NEWEST:
-        expect({}, TREATY_COMPAT=level)
-    expect({"compat": "warning"}, TREATY_COMPAT="0.7")
+        shell(f"treaty doctor --ignore {code}", **wrong)
+    expect({}, TREATY_COMPAT="0.9")
+    expect({}, TREATY_COORDINATOR_URL=ENV["TREATY_SERVER"], TREATY_SERVER=WALLET)
     check_equal("an unknown code", w.tc.treaty("doctor", "--ignore", "compact").returncode, USAGE)
     w.tc.good("token", "create", "viewer", "--scope", "read", "--out", f"{w.folder}/read.token")
     for wrong in "", f"{w.folder}/none", f"{w.folder}/read.token":
@@ -308,13 +299,8 @@ def each_setting_of_the_role_and_then_the_reconnect():
 def each_part_of_the_install():
     admin("SELECT treaty_at.configure('{\"wait_reads\": false}')")
     shell(expect({"waiting_reads": "problem"}, POOLED))
-    check("the level", "Level: 0.5" in shell('treaty at install "$ADMIN_DSN"', TREATY_COMPAT="0.5").stdout)
-    said = shell(expect({"capture_level": "problem"}, POOLED), TREATY_COMPAT="").stdout
-    check("the level", f"Level: {ADVISED}" in said, said)
-    summary = shell('treaty at install "$ADMIN_DSN" --service-role shop --json').stdout
-    check("the level in JSON, as in 0.8.0", json.loads(summary)["level"] == "0.8", summary)
     admin("CREATE OR REPLACE FUNCTION treaty_at.version() RETURNS int LANGUAGE sql AS 'SELECT 3'")
-    unknown = dict.fromkeys(("old_sessions", "wide_waits", "deadlocks", "no_agent", "agents"), "not_checked")
+    unknown = dict.fromkeys(("no_agent", "agents"), "not_checked")
     shell(expect({"capture_version": "problem"} | unknown, POOLED))
     admin("""CREATE TABLE "Ann's cart" (version int PRIMARY KEY, "lockVersion" int)""")
     shell(expect({"version_columns": "warning"}, POOLED))
@@ -344,26 +330,23 @@ def each_version_column_is_named_once():
 
 
 def each_option_of_the_proxy():
-    for left_out, code in zip(SAFE_PROXY, ("strict", "waiting_reads", "version_columns"), strict=True):
-        options = [option for option in SAFE_PROXY if option != left_out]
+    for code, options in (
+        ("strict", [*SAFE_PROXY, "--strict=no"]),
+        ("waiting_reads", [*SAFE_PROXY, "--wait-keys=no"]),
+        ("version_columns", []),
+    ):
         with proxied(*options) as dsn:
             fix = expect({code: "warning" if code == "version_columns" else "problem"}, dsn)
             check("at check prints the fix", fix in w.tc.good("at", "check", dsn, "--tables", "account", "--strict"))
-        with proxied(*options, *shlex.split(fix)) as dsn:
+        with proxied(*options[:-1], *shlex.split(fix)) as dsn:
             expect({}, dsn)
 
 
 def a_proxy_under_capture():
-    unknown = {"old_sessions": "not_checked"}
-    with proxied(kind=PG) as dsn:
-        admin(expect({"waiting_reads": "problem", "strict": "problem"} | unknown, dsn))
-        fix = expect({"strict": "problem"} | unknown, dsn)
+    with proxied("--strict=no", kind=PG) as dsn:
+        fix = expect({"strict": "problem", "old_sessions": "not_checked"}, dsn)
     with proxied(fix, kind=PG) as dsn:
-        expect(unknown, dsn)
-        admin("CREATE ROLE rotated LOGIN IN ROLE shop")
-        # The proxy's level counts, and not the doctor's.
-        found = not_ok(url("rotated", urlsplit(dsn).port), TREATY_COMPAT="0.8")
-        check_equal("whether a member's reads wait", "waiting_reads" not in found, has_level("0.9"))
+        expect({}, dsn)
 
 
 def durable_commits():
@@ -458,9 +441,9 @@ def the_script_sets_a_role_up_and_the_uninstall_resets_only_that():
     root, web, own = (url(role, database="fresh") for role in ("treaty", "O%27Web", "own"))
     for wrong in "team", "nobody", "":
         check_equal(wrong, w.tc.treaty("at", "install", root, "--service-role", wrong).returncode, REFUSED)
-    shell(not_ok(own)["capture"]["command"], ADMIN_DSN=root, AGENT_ROLE="agent", SERVICE_ROLE="own", TREATY_COMPAT="")
+    shell(not_ok(own)["capture"]["command"], ADMIN_DSN=root, AGENT_ROLE="agent", SERVICE_ROLE="own")
     found = not_ok(own)
-    check("the install clears it", not {"capture", "capture_level", "strict", "waiting_reads"} & set(found), found)
+    check("the install clears it", not {"capture", "strict", "waiting_reads"} & set(found), found)
     w.sql(root, "BEGIN;" + w.tc.good("at", "install", "--sql", "--service-role", "O'Web,own") + "COMMIT;")
     check_equal("the roles", [settings_of(dsn) for dsn in (web, own, url("own"))], ["on|wait", "on|wait", "|"])
     admin("""ALTER ROLE "O'Web" IN DATABASE fresh SET treaty.strict = off""")
@@ -493,7 +476,6 @@ def an_admin_without_the_right_needs_no_superuser():
         {"strict": None, "waiting_reads": None},
     )
     check_equal("a member", set(findings(member)), {"strict", "old_sessions"})
-    check("a member at 0.8", "waiting_reads" in findings(member, TREATY_COMPAT="0.8"))
 
     admin("ALTER ROLE web SET treaty.reads = 'undecided'")
     done = w.tc.treaty("at", "install", dba, "--service-role", "web")
@@ -566,7 +548,6 @@ w.tc.url = f"{WALLET}/pay"  # its http_targets
 w.tc.start("--config", str(CONFIG), "--log-level", "info")
 ADMIN_TOKEN = f"{w.tc.data}/token"
 ENV = w.tc.environment() | {
-    "TREATY_COMPAT": NEWEST,
     "TREATY_TOKEN_FILE": f"{w.folder}/shop.token",
     "ADMIN_DSN": w.dsn[PG],
     "COORDINATOR": w.coordinator,

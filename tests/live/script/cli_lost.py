@@ -25,8 +25,7 @@ from terminal import Terminal  # noqa: E402
 w = World(*sys.argv[1:3])
 w.start()
 WHY = ("--reason", "ticket 4711")
-lose = {"path": None, "how": None, "after": 0}
-older = []      # not empty: the proxy answers like a treatyd without jobs
+lose = {"path": None, "how": None}
 held = []       # connections on which nothing is said any more
 
 
@@ -50,12 +49,7 @@ def pass_on(client):
             line, request = whole(requests)
             if not line:
                 return
-            if older:
-                request = request.replace(b"/api/v1/jobs", b"/api/v1/none", 1)
             lost = lose["path"] and re.search(lose["path"], line)
-            if lost and lose["after"] > 0:
-                lose["after"] -= 1
-                lost = False
             server.sendall(request)
             _, answer = whole(answers)
             if not lost:
@@ -81,8 +75,8 @@ threading.Thread(target=listen, args=(proxy,), daemon=True).start()
 URL = "http://127.0.0.1:%d" % proxy.getsockname()[1]
 
 
-def losing(path, how="closed", after=0):
-    lose.update(path=path, how=how, after=after)
+def losing(path, how="closed"):
+    lose.update(path=path, how=how)
 
 
 # ---- one ----
@@ -120,44 +114,6 @@ def a_job_starts_once():
           len(w.api("jobs")["jobs"]) == 1, done)
 
 
-# ---- many without jobs: more than the command can take ----
-
-
-def too_many_without_jobs():
-    older.append(True)
-    for _ in range(1001):
-        w.api("transactions", {"name": "crowd", "timeout_ms": 600000})
-    done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
-    check("not all", done.returncode == 6 and "only the first 1000" in done.stderr and
-          "1000 done, 0 refused, 1000 of 1001 matched" in done.stdout, done)
-    w.good("tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
-
-
-# ---- many without jobs: the first is done, of the second nobody knows ----
-
-
-def many_without_jobs():
-    older.append(True)
-    many = [w.begin("many %d" % i) for i in range(4)]
-    losing("/rollback ", after=1)
-    argv = ["-s", URL, "tx", "rollback", "--all-matching", "--text", "many", *WHY,
-            "--yes"]
-    done = w.treaty(*argv)
-    check("many", done.returncode == 1 and
-          "1 done, 0 refused, 1 unknown, 2 not sent, 4 matched" in done.stdout and
-          re.search(many[1] + "  unknown", done.stdout) and
-          'requests marked "unknown" were sent' in done.stderr, done)
-    until("both were done", lambda: [w.status(x) for x in many[:2]] ==
-          ["Rollbacked"] * 2)
-    check("the others were left", w.status(many[3]) == "Begin")
-    losing("/rollback ", "proxy", after=1)
-    done = w.treaty(*argv, "--json")
-    said = json.loads(done.stdout)
-    check("as JSON", done.returncode == 1 and
-          [(r["outcome"], r["ok"]) for r in said["results"]] ==
-          [("done", True), ("unknown", None)], done)
-
-
 # ---- ^C ends the wait, and what is known is said ----
 
 
@@ -171,17 +127,12 @@ def at_terminal(*argv):
 
 
 def ctrl_c_ends_the_wait():
-    older.append(True)
     xid = w.begin("waited for")
     losing("/rollback ", "silent")
     out = at_terminal("tx", "rollback", xid, *WHY, "--yes")
     check("unknown after ^C", "the outcome is unknown" in out, out)
-    many = [w.begin("broken off %d" % i) for i in range(4)]
-    losing("/rollback ", "silent", after=1)
-    out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
-                      *WHY, "--yes")
-    check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not sent" in out, out)
-    older.clear()
+    for i in range(4):
+        w.begin("broken off %d" % i)
     losing("/start ", "silent")
     out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
                       *WHY, "--yes")
@@ -216,15 +167,11 @@ def top():
 CASES = (
     one_order,
     a_job_starts_once,
-    too_many_without_jobs,
-    many_without_jobs,
     ctrl_c_ends_the_wait,
     top,
 )
 for case in select_cases(CASES, sys.argv[3:]):
     losing(None)
-    older.clear()
     case()
 w.stop()
-shutil.rmtree(w.folder)
 os.close(proxy.detach())

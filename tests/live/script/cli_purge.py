@@ -199,7 +199,7 @@ def a_strict_role_purges_under_capture_but_no_undecided_row():
     dsn = url._replace(netloc=f"shop:shop@{url.hostname}:{url.port}").geturl()
     sql(PG, "CREATE ROLE shop LOGIN PASSWORD 'shop'; ALTER ROLE shop SET treaty.strict = on")
     sql(PG, "ALTER ROLE shop SET treaty.lock_wait = '100ms'")
-    w.install_capture(w.dsn[PG], "shop")
+    w.install_capture(w.dsn[PG])
     fill(PG)
     purge(dsn, status=FAILED, says="grant SELECT and DELETE")
     sql(PG, f"GRANT SELECT, DELETE ON {', '.join(TABLES)} TO shop")

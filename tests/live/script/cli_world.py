@@ -17,7 +17,6 @@ import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from free_port import free_port
-from level import LEVEL
 
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -38,8 +37,8 @@ def check(what, true, *said):
 
 
 class World:
-    def __init__(self, treatyd, treaty, level=LEVEL):
-        self.treatyd, self.program, self.level = treatyd, treaty, level
+    def __init__(self, treatyd, treaty):
+        self.treatyd, self.program = treatyd, treaty
         self.folder = tempfile.mkdtemp(prefix="treaty-cli-")
         self.data = os.path.join(self.folder, "data")
         self.http, self.agents = free_port(), free_port()
@@ -93,8 +92,6 @@ class World:
         found = {"PATH": path, "HOME": self.folder, "TERM": "xterm",
                  "LC_ALL": "C.UTF-8",
                  "TREATY_SERVER": "http://127.0.0.1:%d" % self.http}
-        if self.level != "unset":
-            found["TREATY_COMPAT"] = self.level
         token = os.path.join(self.data, "token")
         if os.path.exists(token):
             found["TREATY_TOKEN_FILE"] = token

@@ -36,7 +36,7 @@ class Shop:
             f"CREATE TABLE listed (id int PRIMARY KEY, stock int, title varchar(20), version int DEFAULT 1, touched {touched})",
         )
         if captured:
-            w.install_capture(self.dsn, "treaty", "--version-columns=listed.version")
+            w.install_capture(self.dsn, "--version-columns=listed.version")
         self.proxy = w.proxy(
             "--undo-columns=other, listed",
             "--version-columns=listed.version",
@@ -268,30 +268,6 @@ def test_only_give_back_follows_a_row_that_changed_again(s):
     resolve(0, xid, branch, "--give-back")
     s.holds("plain", "115 a, 100 a, 100 a")
     history_says(xid, "computed again for 1 row")
-
-
-def test_a_script_of_0_4_resolves_while_the_service_is_stopped(s):
-    if s.kind != "postgresql" or s.captured:  # only the CLI differs
-        return
-    restock = "UPDATE plain SET stock = stock + 5 WHERE id = 1"
-    xid = s.branches(take("plain"))
-    s.outside(restock)
-    branch = hangs(xid)["id"]
-    s.outside(restock)
-    resolve(8, xid, branch, "--give-back", "--wait=60s", TREATY_COMPAT="0.4")  # It applies only to the values shown.
-    s.proxy.stop()
-    resolve(0, xid, branch, "--give-back", TREATY_COMPAT="0.3")
-    s.holds("plain", "109 a, 100 a, 100 a")
-    s.proxy.start()
-    check_equal("the outcome", settled(xid)["status"], "Rollbacked")
-    s.holds("plain", "110 a, 100 a, 100 a")
-    for compat in ("0.5", "0.6", "nonsense"):
-        xid = s.branches(take("plain"))
-        s.outside(restock)
-        branch = hangs(xid)["id"]
-        s.outside(restock)
-        resolve(8, xid, branch, "--use-undo", TREATY_COMPAT=compat)
-        resolve(0, xid, branch, "--give-back", TREATY_COMPAT=compat)
 
 
 def test_a_retry_does_not_repeat_a_failed_give_back(s):

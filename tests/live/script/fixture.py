@@ -20,7 +20,6 @@ from urllib.parse import urlsplit
 
 from cli_world import World, check, opener, until
 from free_port import free_port
-from level import LEVEL_ENV
 from outlets import Receiver
 
 __all__ = [
@@ -44,7 +43,7 @@ __all__ = [
 
 LIMIT_S = 90
 # The caller's own settings must not reach a coordinator or a service.
-ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")} | LEVEL_ENV
+ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
 
 
 def select_cases(cases: Iterable[Any], words: Sequence[str]) -> list[Any]:

@@ -309,7 +309,7 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
                 "--",
                 "sh",
                 "-c",
-                "printenv TREATY_COMPAT; psql -XAtc 'SHOW search_path'",
+                "psql -XAtc 'SHOW search_path'",
             ],
             env=variables,
             capture_output=True,
@@ -317,7 +317,7 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
             check=False,
         )
         check(
-            "a command gets the service's options, and no TREATY_COMPAT",
+            "a command gets the service's options",
             done.stdout == "tenant,public\n",
             done.stdout + done.stderr,
         )

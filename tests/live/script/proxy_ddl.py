@@ -16,7 +16,6 @@ from itertools import product
 from urllib.parse import urlsplit
 
 from fixture import check, select_cases, until
-from level import environ_at
 from mysql_wire import Client, Recorder
 from proxy_world import ProxyWorld, with_port
 
@@ -146,17 +145,16 @@ def a_check_that_ddl_blocks_is_a_conflict():
         "GRANT PROCESS ON *.* TO clerk@'127.0.0.1'",
     )
     w.sql(DIRECT.replace("treaty:treaty", "clerk:clerk"), "DO 0")  # fills MySQL's authentication cache
-    for level, error, causes in ("0.8", CONFLICT, ["DDL waits"] * 2), ("0.7", REFUSED, ["wait timeout", "refused"]):
-        own = w.proxy(env=environ_at(level))
-        for sql, cause in zip((UPSERT.format(100), "SELECT * FROM lines_seen"), causes, strict=True):
-            with rolled_back(dsn=own.dsn["mysql"].replace("treaty:treaty", "clerk:clerk")) as (c,):
-                c.run(READ_COMMITTED)
-                with ddl_waiting_for(c):
-                    result = c.query(sql)
-                    c.run("ROLLBACK")
-                check(f"{level}: {sql}", result.error == error and cause in result.message, result)
-                c.run("BEGIN", sql, "COMMIT")
-        own.stop()
+    own = w.proxy()
+    for sql in UPSERT.format(100), "SELECT * FROM lines_seen":
+        with rolled_back(dsn=own.dsn["mysql"].replace("treaty:treaty", "clerk:clerk")) as (c,):
+            c.run(READ_COMMITTED)
+            with ddl_waiting_for(c):
+                result = c.query(sql)
+                c.run("ROLLBACK")
+            check(sql, result.error == CONFLICT and "DDL waits" in result.message, result)
+            c.run("BEGIN", sql, "COMMIT")
+    own.stop()
 
 
 def second_connections_are_reused_and_then_closed():

@@ -19,7 +19,6 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from fixture import check, check_equal, select_cases, until
-from level import environ_at
 from mysql_wire import MULTI_STATEMENTS, NEW, Client, Result
 from proxy_world import Proxy, ProxyWorld
 
@@ -42,10 +41,10 @@ for name in BANKS:
     )
 
 
-def start_proxy(user: str, level: str) -> Proxy:
+def start_proxy(user: str) -> Proxy:
     netloc = f"{user}:treaty@{DIRECT.hostname}:{DIRECT.port}"
     databases = [DIRECT._replace(netloc=netloc, path=bank).geturl() for bank in BANKS]
-    return w.proxy(databases=databases, env=environ_at(level))
+    return w.proxy(databases=databases)
 
 
 def create_user(user: str, *grants: str) -> None:
@@ -60,7 +59,7 @@ create_user("operator", *SEES, f"CONNECTION{' ' if admin.mariadb else '_'}ADMIN 
 create_user("stranger", *SEES)
 create_user("of_process", SEES[0])
 create_user("blind")
-callers, callees, of_operator = start_proxy("shop", "0.9"), start_proxy("shop", "0.9"), start_proxy("operator", "0.8")
+callers, callees, of_operator = start_proxy("shop"), start_proxy("shop"), start_proxy("operator")
 
 
 def connect(proxy: Proxy, bank: str, xid: str, *texts: str, user: str = "shop") -> Client:
@@ -211,18 +210,12 @@ def a_wait_ends_with_its_global_transaction() -> None:
     outsider.run(f"SELECT 1 FROM account WHERE id = {other} FOR UPDATE NOWAIT", "ROLLBACK")
 
 
-def a_callee_does_not_wait_for_its_caller_at_0_9() -> None:
-    answers = {}
-    for proxy in callees, of_operator:
-        account, xid = next(accounts), w.begin()
-        caller = connect(callers, "east", xid, "BEGIN", DEBIT.format(account))
-        answers[proxy] = caller, pool.submit(connect(proxy, "east", xid).query, CREDIT.format(account))
-    got = answers[callees][1].result(40)
+def a_callee_does_not_wait_for_its_caller() -> None:
+    account, xid = next(accounts), w.begin()
+    caller = connect(callers, "east", xid, "BEGIN", DEBIT.format(account))
+    got = pool.submit(connect(callees, "east", xid).query, CREDIT.format(account)).result(40)
     check("it is no conflict, and names the cause", got.error == BY_TREATY and "caller" in got.message, got)
-    caller, answer = answers[of_operator]
-    check("at 0.8 it waits on", not wait([answer], 1.5).done)
     caller.run("COMMIT")
-    check_equal("until the caller commits", answer.result().affected, 1)
 
 
 def a_shared_lock_can_close_a_cycle() -> None:
@@ -271,7 +264,7 @@ def ask_doctor(user: str, port: int | None) -> dict[str, str]:
 
 def without_the_rights_a_wait_is_left_alone() -> None:
     def play(user: str, remedy: str) -> None:
-        proxy = start_proxy(user, "0.9")
+        proxy = start_proxy(user)
         transfers = close_cycle(Cycle(proxy=proxy), next(accounts))
         check(f"{user}: both wait on", not wait([t.answer for t in transfers], LONG_S).done)
         abandon(*transfers)
@@ -294,7 +287,7 @@ TOGETHER = [
     each_kind_of_statement_can_be_the_victim,
     a_wait_without_a_cycle_goes_on,
     a_wait_ends_with_its_global_transaction,
-    a_callee_does_not_wait_for_its_caller_at_0_9,
+    a_callee_does_not_wait_for_its_caller,
     without_the_rights_a_wait_is_left_alone,
 ]
 ALONE = [a_shared_lock_can_close_a_cycle, a_stale_view_cancels_nothing]

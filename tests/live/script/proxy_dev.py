@@ -18,7 +18,6 @@ from urllib.parse import quote
 
 sys.dont_write_bytecode = True
 from fixture import check, free_port, select_cases, until  # noqa: E402
-from level import INSTALL_OPTIONS, LEVEL, at_least, environ_at  # noqa: E402
 from proxy_world import ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -39,9 +38,7 @@ pause() { echo "paused $xid"; exec cat; }
 
 
 class Dev:
-    def __init__(
-        self, script: str | None, *options: str, databases: list[str] = direct, level: str = LEVEL, **env: str
-    ) -> None:
+    def __init__(self, script: str | None, *options: str, databases: list[str] = direct, **env: str) -> None:
         handle, self.log = tempfile.mkstemp(dir=w.folder)
         self.process = subprocess.Popen(
             [
@@ -55,7 +52,7 @@ class Dev:
             stdout=handle,
             stderr=handle,
             start_new_session=True,
-            env=environ_at(level) | env | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"},
+            env=os.environ | env | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"},
         )
         os.close(handle)
         atexit.register(self.process.kill)
@@ -106,9 +103,7 @@ def a_command_commits_or_is_undone():
         """write kept; api transactions/$xid/commit {}
               for i in $(seq 12); do echo "$add;"; done | psql -qX 2> /dev/null
               echo "$TREATY_DATABASE_2" | grep -q treaty:treaty@
-              test -z "${TREATY_COMPAT+set}"
               write abandoned; exit 7""",
-        level="unset",
     ).ends(7, "cannot protect.* table=legacy")
     check(
         "each transaction and refusal has one line",
@@ -347,9 +342,7 @@ def capture_is_installed_recovered_and_checked():
     direct abandoned""",
         "--capture",
         databases=[shop, direct[1]],
-        level=at_least("0.6"),
     ).ends(0, "name=abandoned status=Rollbacked")
-    check("the install gets TREATY_COMPAT", w.sql(shop, "SELECT treaty_at.has_compat_0_6()") == "t")
     check(
         "the direct URL is strict, and keeps the parameters",
         f"sees {server.split(':')[1]} a b 7MB" in said and "treaty.strict is on" in said,
@@ -383,7 +376,6 @@ def capture_adds_no_table_and_takes_version_columns():
     Dev(
         """begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add" """,
         "--capture",
-        *INSTALL_OPTIONS,
         databases=[fresh],
     ).ends(0, "(?s)installed capture.*name=undone status=Rollbacked")
     tables = w.sql(fresh, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")

@@ -4,7 +4,6 @@
 usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
 """
 
-import os
 import signal
 import subprocess
 import sys
@@ -240,35 +239,6 @@ def table_locks_shorten_the_wait() -> None:
     until("the rollback ends", lambda: w.tc.status(xid) == "Rollbacked")
     patient.run("COMMIT;").close()
     balance_is(kind, 100, "the undo is not blocked")
-
-
-def compat_0_4_waits_with_locks_and_undoes_counters() -> None:
-    old = w.proxy("--strict", "--lock-wait=10min", env=os.environ | {"TREATY_COMPAT": "0.4"})
-    w.sql(
-        w.dsn["mysql"],
-        "CREATE TABLE invoice_number (next_val bigint, id int PRIMARY KEY); INSERT INTO invoice_number VALUES (1, 1)",
-    )
-    xid = w.begin()
-    w.sql(old.dsn["mysql"], f"SET treaty_xid = '{xid}'; UPDATE invoice_number SET next_val = 2 WHERE next_val = 1")
-    w.finish(xid, "rollback")
-    check("the counter is undone", w.sql(w.dsn["mysql"], "SELECT next_val FROM invoice_number") == "1")
-
-    kind = "postgresql"
-    reset(kind)
-    xid = holding(kind, DEBIT)
-    clients = [
-        Client(old.dsn[kind]).run(f"{OUTSIDE} BEGIN; {first}").send(then + "COMMIT;")
-        for first, then in (
-            ("INSERT INTO keyless VALUES (1);", "UPDATE card SET id = 2;"),
-            ("LOCK TABLE spare;", TOP_UP),
-        )
-    ]
-    waiting = "SELECT count(*) FROM pg_stat_activity WHERE now() - xact_start > '2 s' AND state <> 'idle in transaction (aborted)'"
-    until("both wait longer than a second", lambda: w.sql(w.dsn[kind], waiting) == "2")
-    w.finish(xid, "commit")
-    check("both writes succeed", [client.close() for client in clients] == ["", ""])
-    balance_is(kind, 120, "a write after a long wait")
-    old.stop()
 
 
 def unsupported_locking_reads_wait(kind: str) -> None:
@@ -661,7 +631,6 @@ CASES = (
     *(partial(case, kind) for kind in w.kinds for case in ON_EACH_KIND),
     hibernates_id_counter_is_a_sequence,
     table_locks_shorten_the_wait,
-    compat_0_4_waits_with_locks_and_undoes_counters,
     pg_dump_passes,
     trust_is_reloaded,
     a_duplicate_after_analyze_is_no_conflict,

@@ -19,7 +19,7 @@ import urllib.error
 from urllib.parse import urlsplit
 
 from fixture import World, check, free_port, opener, until
-from level import INSTALL_OPTIONS, READS_WAIT, environ_at, native_options
+from level import native_options
 
 KINDS = ("postgresql", "mysql")
 
@@ -73,7 +73,6 @@ class Proxy:
         atexit.register(self.stop, signal.SIGKILL)
 
     def start(self, **popen):
-        popen.setdefault("env", environ_at())
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(self.argv, stderr=log, **popen)
         until("the proxy is ready", lambda: "proxy ready" in self.log() or self.process.poll() is not None)
@@ -157,12 +156,8 @@ class ProxyWorld:
         check(text, done.returncode == 0, done.stderr)
         return done.stdout.strip()
 
-    def install_capture(self, admin_dsn, role, *options):
-        """Installs it as the manual says, for a service that connects as `role`."""
-        self.tc.good("at", "install", admin_dsn, *INSTALL_OPTIONS, *native_options(self.tc.program), *options)
-        if READS_WAIT:
-            name = urlsplit(admin_dsn).path[1:]
-            self.sql(admin_dsn, f"ALTER ROLE {role} IN DATABASE {name} SET treaty.reads = 'wait'")
+    def install_capture(self, admin_dsn, *options):
+        self.tc.good("at", "install", admin_dsn, *native_options(self.tc.program), *options)
 
     def begin(self, name="test"):
         return self.tc.api("transactions", {"name": name, "timeout_ms": 600000})["xid"]

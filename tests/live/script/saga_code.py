@@ -7,7 +7,6 @@ The service follows a list of plans in the run's input. The oracle is its log of
 """
 
 import json
-import subprocess
 import sys
 import tempfile
 import time
@@ -261,46 +260,25 @@ def fails_after_an_early_completion(xid: str, status: str) -> None:
     same([early["step"] for early in found["run"]["early_answers"]], ["confirmed"])
 
 
-def the_starter_or_a_setting_restores_the_early_completions_of_0_4() -> None:
+def a_run_stores_the_setting_that_ignores_early_completions() -> None:
     request = {
         "definition": {"name": "code", "code": url},
         "input": {"plans": [plan("undoable", "seat"), plan("wait", "gate"), FAIL], "times": 1},
     }
-    for name, value in request.items():
-        Path(tc.data + name).write_text(json.dumps(value))
-    runs = {}
-    for compat in ("0.3", "0.4", "0.5", "0.6", "0.4.0"):
-        by_cli = subprocess.run(
-            [
-                sys.argv[1] + "/bin/treaty",
-                "--data-dir",
-                tc.data,
-                "saga",
-                "start",
-                "--json",
-                "--definition",
-                tc.data + "definition",
-                "--input",
-                tc.data + "input",
-            ],
-            env={"TREATY_COMPAT": compat},
-            stdout=subprocess.PIPE,
-            check=True,
-        ).stdout
-        for started in (json.loads(by_cli), post("sagas", request, **{"Treaty-Compat": compat})[1]):
-            runs[started["xid"]] = "Rollbacked" if compat in ("0.3", "0.4") else "RollbackFailed"
-    in_flight = tc.api("sagas", request)["xid"]
-    for xid in (*runs, in_flight):
+    hung, in_flight = (tc.api("sagas", request)["xid"] for _ in range(2))
+    for xid in hung, in_flight:
         reaches(xid, "awaiting")
     tc.api(f"sagas/{in_flight}/complete", {"step": "confirmed"})
-    restart()
-    for xid, status in runs.items():
-        fails_after_an_early_completion(xid, status)
+    fails_after_an_early_completion(hung, "RollbackFailed")
 
     restart("--saga-early-answers-hang=no")
     for xid in (in_flight, tc.api("sagas", request)["xid"]):
         fails_after_an_early_completion(xid, "Rollbacked")
-    same({xid: tc.status(xid) for xid in runs}, runs)  # a hung run still needs its operator
+    same(tc.status(hung), "RollbackFailed")  # it still needs its operator
+    stored = tc.api("sagas", request)["xid"]
+    reaches(stored, "awaiting")
+    restart()
+    fails_after_an_early_completion(stored, "Rollbacked")
 
 
 def a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends() -> None:
@@ -409,7 +387,7 @@ CASES = (
     a_function_that_fails_past_a_pivot_is_committed_only_on_request,
     a_skipped_wait_past_a_pivot_survives_kill_9,
     a_finished_run_always_has_its_result,
-    the_starter_or_a_setting_restores_the_early_completions_of_0_4,
+    a_run_stores_the_setting_that_ignores_early_completions,
     a_step_that_outlasts_the_deadline_hangs_the_run_until_it_ends,
 )
 with tempfile.TemporaryDirectory() as folder:

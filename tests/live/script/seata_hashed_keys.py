@@ -61,8 +61,8 @@ def failed_rollbacks_name_the_cause(tc: Treatyd, peer: Peer) -> None:
         check("another cause", "changed outside Treaty" in error, error)
 
 
-def by_default(data: str) -> None:
-    tc, peer = start(data)
+def without_table_locks(data: str) -> None:
+    tc, peer = start(data, "--seata-hashed-keys-lock-table=no")
     for lookalike in "ann@49612baf", "x[B@1", "[B@", "[B@123456789", "[B@12z":
         peer.register(peer.begin(), OWN, "names:" + lookalike)
     check_equal("other keys", warnings(tc), [])
@@ -84,8 +84,8 @@ def by_default(data: str) -> None:
     tc.kill()
 
 
-def with_table_locks(data: str) -> None:
-    tc, peer = start(data, "--seata-hashed-keys-lock-table=yes")
+def by_default(data: str) -> None:
+    tc, peer = start(data)
     for resource in OWN, SHARED:
         for first, second, expected in (
             ("coupon:[B@49612baf", "coupon:[B@1b57bff9", True),
@@ -104,6 +104,6 @@ def with_table_locks(data: str) -> None:
 
 
 with tempfile.TemporaryDirectory(prefix="treaty-seata-") as folder:
-    for case in select_cases((by_default, with_table_locks), sys.argv[2:]):
+    for case in select_cases((without_table_locks, by_default), sys.argv[2:]):
         case(f"{folder}/{case.__name__}")
 print("passed")

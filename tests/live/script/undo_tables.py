@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 from fixture import check, check_equal, select_cases, until  # noqa: E402
-from level import LEVEL, environ_at  # noqa: E402
 from proxy_world import KINDS, ProxyWorld, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])
@@ -43,8 +42,8 @@ class Shop:
     def sql(self, text):
         return w.sql(self.dsn, text)
 
-    def serve(self, *options, dsn=None, compat=LEVEL):
-        self.proxy = w.proxy(*options, databases=[dsn or self.dsn], env=environ_at(compat))
+    def serve(self, *options, dsn=None):
+        self.proxy = w.proxy(*options, databases=[dsn or self.dsn])
         self.proxied = with_port(dsn or self.dsn, self.proxy.ports[self.kind])
         until("the proxy is ready", lambda: self.proxy.get("/readyz")[0] == 200)
         return self
@@ -204,7 +203,7 @@ def test_the_manuals_sql_hides_the_tables():
 
 def test_capture_needs_no_table_in_sight():
     shop = Shop()
-    w.install_capture(shop.admin, "shop", "--grant", "shop")
+    w.install_capture(shop.admin, "--grant", "shop")
     shop.serve().rolls_back(1)
     check_equal("the tables in sight", shop.tables(), ["product"])
     w.tc.good("at", "uninstall", shop.admin)
@@ -253,48 +252,36 @@ def test_services_and_backups_keep_their_default_privileges():
     shop.proxy.stop()
 
 
-def test_a_role_under_row_level_security_is_told_its_grant_or_keeps_it():
-    for compat in LEVEL, "0.4":
-        shop = Shop(
-            prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
-            "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;"
-        ).serve(compat=compat)
-        shop.proxied = with_port(shop.dsn_of("web"), shop.proxy.ports["postgresql"])
-        if compat == LEVEL:
-            for write in "UPDATE product SET stock = 0", "BEGIN; INSERT INTO product VALUES (4, 0); COMMIT":
-                xid = w.begin()
-                error = w.attempt(shop.proxied, f"SET treaty_xid = '{xid}';\n{write}").stderr
-                check("the error asks for no retry, but for a grant", "42501" in error and "GRANT" in error, error)
-                w.finish(xid, "rollback")
-            check(
-                "the owning coordinator is still checked",
-                "no second coordinator" not in shop.proxy.log(),
-                shop.proxy.log(),
-            )
-            shop.sql(error[error.index("GRANT") :].splitlines()[0].replace("ROLE", "web"))
-        shop.rolls_back(1)
-        shop.proxy.stop()
+def test_a_role_under_row_level_security_is_told_its_grant():
+    shop = Shop(
+        prepare="ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO web;"
+        "CREATE TABLE note (tenant text); ALTER TABLE note ENABLE ROW LEVEL SECURITY;"
+    ).serve()
+    shop.proxied = with_port(shop.dsn_of("web"), shop.proxy.ports["postgresql"])
+    for write in "UPDATE product SET stock = 0", "BEGIN; INSERT INTO product VALUES (4, 0); COMMIT":
+        xid = w.begin()
+        error = w.attempt(shop.proxied, f"SET treaty_xid = '{xid}';\n{write}").stderr
+        check("the error asks for no retry, but for a grant", "42501" in error and "GRANT" in error, error)
+        w.finish(xid, "rollback")
+    check(
+        "the owning coordinator is still checked",
+        "no second coordinator" not in shop.proxy.log(),
+        shop.proxy.log(),
+    )
+    shop.sql(error[error.index("GRANT") :].splitlines()[0].replace("ROLE", "web"))
+    shop.rolls_back(1)
+    shop.proxy.stop()
 
 
-def test_compat_0_4_writes_to_a_primary_that_is_read_only_on_purpose():
+def test_a_primary_that_is_read_only_on_purpose_is_not_written():
     shop = Shop().serve()
     shop.proxy.stop()
     shop.sql(f"ALTER DATABASE {shop.name} SET default_transaction_read_only = on")
     overriding = "?options=-cdefault_transaction_read_only%3Doff"
     shop.serve().proxied += overriding
     error = shop.try_to_sell(1)[1].stderr
-    check("by default the write is refused, with the cure", "ALTER ROLE" in error, error)
+    check("the write is refused, with the cure", "ALTER ROLE" in error, error)
     shop.proxy.stop()
-    shop.serve(compat="0.4").proxied += overriding
-    shop.rolls_back(1)
-    shop.proxy.stop()
-
-    shop = Shop("mysql").serve()
-    shop.proxy.stop()
-    shop.sql("SET GLOBAL read_only = ON")
-    shop.serve(compat="0.3").rolls_back(1)
-    shop.proxy.stop()
-    shop.sql("SET GLOBAL read_only = OFF")
 
 
 for test in select_cases([test for name, test in globals().items() if name.startswith("test_")], sys.argv[5:]):

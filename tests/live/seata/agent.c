@@ -102,6 +102,7 @@ static int open_all(struct agent *a, const char *address, const char *dsn,
 	struct treaty_options o;
 
 	treaty_options_init(&o, sizeof o);
+	o.no_wait_reads = strncmp(address, "seata://", 8) == 0;
 	o.address = address;
 	o.application = "stock";
 	if (treaty_open(&a->t, &o) != TREATY_OK)

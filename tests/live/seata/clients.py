@@ -30,11 +30,10 @@ from urllib.parse import urlsplit
 
 source, build, folder = map(os.path.abspath, sys.argv[1:4])
 only = sys.argv[4:]
-treatyd = build + "/tc/host/treatyd"
+treatyd = build + "/bin/treatyd"
 agent = build + "/tests/live/seata_agent"
 sys.path.append(os.path.join(source, "tests/live/script"))
 from fixture import Treatyd, check_equal, free_port, select_cases, until  # noqa: E402
-from level import environ_at  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
@@ -211,7 +210,6 @@ class Service:
             stderr=subprocess.DEVNULL,
             text=True,
             bufsize=1,
-            env=environ_at(),
         )
         started.append(self.process)
         self.ready = self.hear() == "ready"
@@ -484,7 +482,7 @@ def binary_key(classes: str, db: Database, hashes: bool) -> None:
     use = "at UPDATE coupon SET uses = uses + 1 WHERE uses < 7"
     for locks_table in False, True:
         with tempfile.TemporaryDirectory(prefix="treaty-seata-") as place:
-            flags = ["--seata-hashed-keys-lock-table=yes"] if locks_table else []
+            flags = [] if locks_table else ["--seata-hashed-keys-lock-table=no"]
             tc = Coordinator(place, "jdbc:mysql://another/database", *flags)
             a, b = shop(classes, tc, db), shop(classes, tc, db)
             for service in a, b:

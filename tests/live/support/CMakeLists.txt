@@ -8,7 +8,7 @@ target_compile_definitions(live_servers PRIVATE
   KAFKA_SCRIPT="${treaty_SOURCE_DIR}/tests/live/kafka/kafka"
   KAFKA_JARS="${treaty_SOURCE_DIR}/build/kafka"
   TROUBLE_LIBRARY="$<TARGET_FILE:trouble>"
-  PROXY_BINARY="${treaty_BINARY_DIR}/proxy/treaty-proxy"
+  PROXY_BINARY="${treaty_BINARY_DIR}/bin/treaty-proxy"
   RELAY_BINARY="$<TARGET_FILE:treaty-relay>")
 set_source_files_properties(captured.c PROPERTIES
   COMPILE_DEFINITIONS "CLI_BINARY=\"${treaty_BINARY_DIR}/bin/treaty\";BUILD_FOLDER=\"${treaty_BINARY_DIR}\"")

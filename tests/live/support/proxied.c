@@ -65,10 +65,9 @@ bool proxied_start(struct proxied *p, const struct treatyd *coordinator,
 				       "--coordinator",
 				       coordinator->agents,
 				       "--application=tests",
-				       "--require-xid",
 				       "--database",
 				       dsn };
-	size_t n = 9;
+	size_t n = 8;
 
 	p->port = free_port();
 	(void)snprintf(p->log, sizeof p->log, "%s/proxy.log", coordinator->dir);

@@ -17,7 +17,7 @@ struct proxied {
 };
 
 /*
- * Starts it with --require-xid for the database of `dsn`, and returns when it
+ * Starts it for the database of `dsn`, and returns when it
  * listens. `other` names a second database of that server, or is NULL. The flags
  * end with NULL. False, with the log on standard error, if it ended instead.
  */

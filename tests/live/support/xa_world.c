@@ -1,7 +1,5 @@
 #include "tests/live/support/xa_world.h"
 
-#include "tests/live/support/level.h"
-
 #include <errno.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -198,7 +196,7 @@ void xa_prepared(struct xa_world *w)
 	xa_work(w, XA_CHANGE);
 	OKAY(treaty_xa_end(w->xa));
 	assert_int_equal(treaty_xa_pinned(w->xa),
-			 w->my && (db_is_mariadb(w->eye) || !level_has("0.7")));
+			 w->my && db_is_mariadb(w->eye));
 	assert_int_equal(xa_listed(w), 1);
 	assert_int_equal(xa_count(w, XA_CHANGED), 0);
 }

@@ -161,20 +161,6 @@ static void test_only_what_was_sent_is_rolled_back_there(void **state)
 				fake_told(&fake, MSG_REGISTER).business_key));
 }
 
-static void test_an_older_coordinator_is_asked_twice(void **state)
-{
-	(void)state;
-	fake_stop(&fake);
-	fake.old = true;
-	fake_start(&fake);
-	ask_something();
-	assert_int_equal(enlist(), OK);
-	assert_true(bytes_equal(fake_told(&fake, MSG_REGISTER).xid,
-				BYTES("fake:1:1")));
-	begin();
-	assert_string_equal(agent_tx_xid(tx), "fake:1:2");
-}
-
 static int hook(void *ctx, const struct treaty_hook_event *e)
 {
 	if (e->after && e->step == TREATY_STEP_BEGIN)
@@ -200,7 +186,6 @@ int main(void)
 		T(test_who_needs_the_xid_begins_it),
 		T(test_one_whose_xid_was_missed_is_never_committed),
 		T(test_only_what_was_sent_is_rolled_back_there),
-		T(test_an_older_coordinator_is_asked_twice),
 		T(test_hooks_are_told_the_xid),
 	};
 

@@ -21,14 +21,14 @@ static void count_warnings(void *ctx, const char *line, size_t len)
 	warnings += memmem(line, len, "business keys", 13) != NULL;
 }
 
-static void open_at_level(enum msg_level level)
+static void open_handle(void)
 {
 	struct treaty_options o;
 	int status;
 
 	warnings = 0;
 	treaty_set_log(count_warnings, NULL, TREATY_LOG_WARN);
-	fake = (struct fake_coordinator){ .level = level };
+	fake = (struct fake_coordinator){ 0 };
 	fake_start(&fake);
 	treaty_options_init(&o, sizeof o);
 	o.address = fake.address;
@@ -79,7 +79,7 @@ static void expect_label(const char *label)
 static void test_the_key_travels_with_the_begin(void **state)
 {
 	(void)state;
-	open_at_level(LEVEL_OURS);
+	open_handle();
 	commit_with_key(sizeof(struct treaty_begin_options), false);
 	expect_label("order-4711");
 	publish_with_key(sizeof(struct treaty_msg_options));
@@ -93,21 +93,12 @@ static void test_the_key_travels_with_the_begin(void **state)
 static void test_the_options_of_an_older_header_end_before_the_key(void **state)
 {
 	(void)state;
-	open_at_level(LEVEL_OURS);
+	open_handle();
 	commit_with_key(offsetof(struct treaty_begin_options, business_key),
 			false);
 	expect_label("");
 	publish_with_key(offsetof(struct treaty_msg_options, business_key));
 	expect_label("");
-}
-
-static void test_an_older_coordinator_costs_one_warning(void **state)
-{
-	(void)state;
-	open_at_level(LEVEL_DEFERRED);
-	commit_with_key(sizeof(struct treaty_begin_options), false);
-	publish_with_key(sizeof(struct treaty_msg_options));
-	assert_int_equal(warnings, 1);
 }
 
 int main(void)
@@ -116,7 +107,6 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_the_key_travels_with_the_begin),
 		T(test_the_options_of_an_older_header_end_before_the_key),
-		T(test_an_older_coordinator_costs_one_warning),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

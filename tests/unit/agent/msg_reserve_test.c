@@ -95,17 +95,6 @@ static void test_only_a_key_costs_a_round_trip(void **state)
 	assert_int_equal(fake_seen(&keyed.fake, MSG_RESERVE), 1);
 }
 
-static void test_an_older_coordinator_orders_by_the_submit(void **state)
-{
-	struct rig r = { .fake.level = LEVEL_DEFERRED };
-
-	(void)state;
-	rig_start(&r, "user 7");
-	assert_int_equal(treaty_msg_reserve(r.m), TREATY_E_VERSION);
-	OKAY(run_local(&r));
-	assert_int_equal(fake_seen(&r.fake, MSG_RESERVE), 0);
-}
-
 /* None of these may look like a commit with an unknown outcome. */
 static void test_without_a_place_nothing_is_committed(void **state)
 {
@@ -129,8 +118,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_only_a_key_costs_a_round_trip),
-		cmocka_unit_test(
-			test_an_older_coordinator_orders_by_the_submit),
 		cmocka_unit_test(test_without_a_place_nothing_is_committed),
 	};
 

@@ -403,32 +403,26 @@ static void test_send_belongs_to_the_threads_transaction(void **state)
 	rig_stop(&r);
 }
 
-static void test_an_old_coordinator_gets_no_message(void **state)
+static void test_a_coordinator_before_0_9_0_is_refused(void **state)
 {
 	const struct treaty_msg_options o = { .size = sizeof o };
-	struct treaty_msg_delivery d = to("points");
-	struct treaty_tx *tx;
 	struct treaty_msg *m = NULL;
+	struct treaty_tx *tx;
 	struct rig r;
 
 	(void)state;
 	rig_start(&r);
-	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
-	r.fake.old = true;
 	fake_stop(&r.fake);
+	r.fake.old = true;
 	fake_start(&r.fake);
 	/* Until it is noticed that another one is there. */
 	while (treaty_msg_prepare(r.t, &o, &m) != TREATY_E_VERSION)
 		;
-	assert_says("too old");
-	assert_int_equal(treaty_msg_send(r.t, &d, NULL), TREATY_E_VERSION);
-	assert_int_equal(treaty_topic_subscribe(r.t, "t", "s", "c", NULL),
-			 TREATY_E_VERSION);
-	assert_int_equal(treaty_rollback(tx, NULL), TREATY_OK);
-	assert_int_equal(treaty_release(tx), TREATY_OK);
+	assert_says("treatyd is older than 0.9.0; upgrade it first");
+	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_E_VERSION);
+	assert_says("treatyd is older than 0.9.0; upgrade it first");
 	rig_stop(&r);
-	assert_int_equal(fake_seen(&r.fake, MSG_SUBSCRIBE), 0);
-	assert_int_equal(fake_seen(&r.fake, MSG_REGISTER), 0);
+	assert_int_equal(fake_seen(&r.fake, MSG_BEGIN), 0);
 }
 
 static void test_topics_are_told_to_the_coordinator(void **state)
@@ -1008,7 +1002,7 @@ int main(void)
 		cmocka_unit_test(test_an_unanswered_submit_may_be_repeated),
 		cmocka_unit_test(test_publish_is_all_of_it_or_nothing),
 		cmocka_unit_test(test_send_belongs_to_the_threads_transaction),
-		cmocka_unit_test(test_an_old_coordinator_gets_no_message),
+		cmocka_unit_test(test_a_coordinator_before_0_9_0_is_refused),
 		cmocka_unit_test(test_topics_are_told_to_the_coordinator),
 		cmocka_unit_test(
 			test_each_answer_of_a_consumer_has_its_meaning),

@@ -126,6 +126,7 @@ static struct msg welcome_of(struct rig *r, uint64_t id, uint8_t byte)
 
 	memset(mac, byte, HELLO_MAC_LEN);
 	return (struct msg){ .type = MSG_WELCOME,
+			     .level = LEVEL_OURS,
 			     .id = id,
 			     .signature = { mac, HELLO_MAC_LEN } };
 }
@@ -205,7 +206,7 @@ static void test_a_challenge_is_answered_with_the_signed_hello(void **state)
 static void test_only_who_signs_the_welcome_is_believed(void **state)
 {
 	struct rig *r = *state;
-	struct msg m = { .type = MSG_WELCOME };
+	struct msg m = { .type = MSG_WELCOME, .level = LEVEL_OURS };
 
 	m.id = sent(r).id;
 	assert_int_equal(receive(r, &m), OK); /* as an old one does */
@@ -238,7 +239,7 @@ static void test_requests_end_denied_when_the_coordinator_is_false(void **state)
 {
 	struct rig *r = *state;
 	const struct msg ask = { .type = MSG_BEGIN };
-	struct msg m = { .type = MSG_WELCOME };
+	struct msg m = { .type = MSG_WELCOME, .level = LEVEL_OURS };
 	struct session_output out;
 	int tag;
 

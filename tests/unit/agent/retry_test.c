@@ -46,11 +46,12 @@ static void keep_log(void *ctx, const char *line, size_t len)
 	buf_put(&logged, (struct bytes){ (const uint8_t *)line, len });
 }
 
-static int open_at(enum msg_level level)
+static int setup(void **state)
 {
 	struct treaty_options o;
 
-	fake = (struct fake_coordinator){ .answer = answer, .level = level };
+	(void)state;
+	fake = (struct fake_coordinator){ .answer = answer };
 	rollbacks = NULL;
 	commit_is_silent = false;
 	n_runs = 0;
@@ -63,18 +64,6 @@ static int open_at(enum msg_level level)
 	o.application = "shop";
 	o.close_wait_ms = 100;
 	return treaty_open_strict(&t, &o);
-}
-
-static int setup(void **state)
-{
-	(void)state;
-	return open_at(LEVEL_OURS);
-}
-
-static int setup_older(void **state)
-{
-	(void)state;
-	return open_at(LEVEL_WAITERS);
 }
 
 static int teardown(void **state)
@@ -309,28 +298,6 @@ static void test_a_call_that_has_not_ended_stops_the_commit(void **state)
 	assert_int_equal(fake_seen(&fake, MSG_COMMIT), 0);
 }
 
-static void test_an_older_coordinator_gets_the_keys_closed(void **state)
-{
-	char receipt[TREATY_HEADER_MAX + 1];
-	const char *response[] = { "TX-Receipt", receipt, NULL };
-	static const char key[] = " tx-call.0123456789abcdef";
-	struct treaty_call *call;
-	struct treaty_tx *tx;
-
-	(void)state;
-	assert_int_equal(treaty_begin(t, "pay", 0, &tx), OK);
-	assert_int_equal(treaty_call_start(t, "POST", "http://w/pay", put,
-					   receipt, &call),
-			 OK);
-	memcpy(receipt + strlen(TOKEN), key, sizeof key);
-	assert_int_equal(treaty_call_end(call, 200, get, (void *)response), OK);
-	assert_int_equal(treaty_commit(tx), OK);
-	assert_int_equal(fake_told(&fake, MSG_WORK).status,
-			 BRANCH_PHASE_ONE_DONE);
-	assert_int_equal(fake_told(&fake, MSG_COMMIT).receipts.len, 0);
-	assert_int_equal(treaty_release(tx), OK);
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -345,9 +312,6 @@ int main(void)
 		TEST(test_a_request_unbinds_what_the_last_one_left),
 		TEST(test_a_request_with_a_bad_xid_is_refused),
 		TEST(test_a_call_that_has_not_ended_stops_the_commit),
-		cmocka_unit_test_setup_teardown(
-			test_an_older_coordinator_gets_the_keys_closed,
-			setup_older, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -123,7 +123,9 @@ static void rig_ready(struct rig *r)
 	rig_start(r);
 	hello = sent(r);
 	assert_int_equal(hello.type, MSG_HELLO);
-	receive(r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
+	receive(r, (struct msg){ .type = MSG_WELCOME,
+				 .level = LEVEL_OURS,
+				 .id = hello.id });
 	assert_int_equal(taken(r).type, SESSION_WELCOMED);
 	assert_quiet(r);
 	assert_int_equal(session_state(r->s), SESSION_READY);
@@ -155,7 +157,9 @@ static void test_only_a_hello_leaves_before_the_welcome(void **state)
 	assert_true(bytes_equal(hello.application, BYTES("order")));
 	assert_true(bytes_equal(hello.instance, BYTES("order-1")));
 	assert_silent(&r);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = hello.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	m = sent(&r);
 	assert_int_equal(m.type, MSG_BEGIN);
@@ -217,7 +221,9 @@ static void test_hello_wanted_sends_everything_again(void **state)
 	again = sent(&r);
 	assert_int_equal(again.type, MSG_HELLO);
 	assert_silent(&r); /* one hello for both, and nothing else yet */
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = again.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = again.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	again = sent(&r);
 	assert_int_equal(again.type, MSG_BEGIN);
@@ -318,7 +324,9 @@ static void test_a_stopping_coordinator_does_not_end_a_request(void **state)
 	session_connected(r.s, r.now); /* it was started again */
 	m = sent(&r);
 	assert_int_equal(m.type, MSG_HELLO);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = m.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = m.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	m = sent(&r);
 	assert_int_equal(m.type, MSG_COMMIT);
@@ -352,7 +360,9 @@ static void test_silence_is_noticed_by_an_unanswered_ping(void **state)
 	pass(&r, 1000);
 	assert_int_equal(taken(&r).type, SESSION_RECONNECT);
 	assert_int_equal(sent(&r).type, MSG_HELLO);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = m.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = m.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	rig_stop(&r);
 }
@@ -395,7 +405,9 @@ static void test_without_a_welcome_it_connects_anew_again_and_again(
 			assert_reconnects(&r, n, flapping);
 		m = sent(&r);
 		assert_int_equal(m.type, MSG_HELLO);
-		receive(&r, (struct msg){ .type = MSG_WELCOME, .id = m.id });
+		receive(&r, (struct msg){ .type = MSG_WELCOME,
+					  .level = LEVEL_OURS,
+					  .id = m.id });
 		assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 
 		/* the next time it is in no less of a hurry */
@@ -484,6 +496,7 @@ static void test_the_coordinator_may_ask_for_a_shorter_heartbeat(void **state)
 		rig_start(&r);
 		m = sent(&r);
 		receive(&r, (struct msg){ .type = MSG_WELCOME,
+					  .level = LEVEL_OURS,
 					  .id = m.id,
 					  .heartbeat_ms = asked[i] });
 		assert_int_equal(taken(&r).type, SESSION_WELCOMED);
@@ -541,7 +554,9 @@ static void test_a_passing_refusal_keeps_requests(void **state)
 	pass(&r, 400);
 	m = sent(&r);
 	assert_int_equal(m.type, MSG_HELLO);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = m.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = m.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	assert_int_equal(sent(&r).type, MSG_COMMIT);
 	rig_stop(&r);
@@ -566,10 +581,14 @@ static void test_new_resources_are_told_and_disturb_nothing(void **state)
 	assert_int_equal(hello.n_list, 2);
 	assert_true(bytes_equal(hello.list[1], BYTES("db-b")));
 	/* the answer to the hello with one resource does not count */
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = old.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = old.id });
 	assert_quiet(&r);
 	assert_int_equal(session_state(r.s), SESSION_GREETING);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = hello.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	assert_silent(&r); /* the request is still under way */
 
@@ -577,7 +596,9 @@ static void test_new_resources_are_told_and_disturb_nothing(void **state)
 	assert_int_equal(session_resources(r.s, ids, 1, r.now), OK);
 	receive(&r, (struct msg){ .type = MSG_HELLO_WANTED });
 	hello = sent(&r);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = hello.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	assert_int_equal(sent(&r).type, MSG_REGISTER);
 	rig_stop(&r);
@@ -701,7 +722,9 @@ static void test_nonsense_is_ignored(void **state)
 	assert_int_equal(session_receive(r.s, buf_bytes(&r.to_agent), r.now),
 			 E_INVALID);
 	receive(&r, (struct msg){ .type = MSG_REPLY, .id = 4711 });
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = 4711 });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = 4711 });
 	assert_quiet(&r);
 	assert_int_equal(session_state(r.s), SESSION_READY);
 	rig_stop(&r);
@@ -773,7 +796,9 @@ static void coordinator(struct world *w, struct msg m)
 {
 	if (m.type == MSG_HELLO) {
 		w->known = true;
-		say(w, (struct msg){ .type = MSG_WELCOME, .id = m.id });
+		say(w, (struct msg){ .type = MSG_WELCOME,
+				     .level = LEVEL_OURS,
+				     .id = m.id });
 		return;
 	}
 	if (!w->known) {
@@ -866,46 +891,38 @@ static void turn(struct world *w)
 	arena_reset(&w->r.arena);
 }
 
-/* A message's begin would be a plain transaction for a coordinator of the
- * first release. */
-static void test_what_an_old_coordinator_would_misread_is_not_sent(void **state)
+/* It would skip the fields that it does not know. */
+static void test_a_coordinator_before_0_9_0_gets_no_request(void **state)
 {
-	struct msg begin = { .type = MSG_BEGIN, .kind = 1 };
+	struct session_output out;
 	struct msg hello;
 	struct rig r;
-	int a, b;
+	int a;
 
 	(void)state;
-	rig_start(&r);
-	assert_int_equal(session_request(r.s, &begin, 9000, &a, r.now), OK);
-	assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &b), OK);
-	hello = sent(&r);
-	assert_int_equal(hello.level, LEVEL_OURS);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
-	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
-	assert_done(&r, &a, E_VERSION);
-	assert_quiet(&r);
-	assert_int_equal(sent(&r).kind, 0);
-	assert_silent(&r);
-	assert_int_equal(session_request(r.s, &begin, 9000, &a, r.now),
-			 E_VERSION);
+	for (uint64_t level = 0; level < 9; level++) {
+		rig_start(&r);
+		assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &a), OK);
+		hello = sent(&r);
+		assert_int_equal(hello.level, 9);
+		receive(&r, (struct msg){ .type = MSG_WELCOME,
+					  .id = hello.id,
+					  .level = level });
+		out = taken(&r);
+		assert_int_equal(out.type, SESSION_DISTRUST);
+		assert_int_equal(out.err, E_VERSION);
+		assert_done(&r, &a, E_VERSION);
+		assert_silent(&r);
+		rig_stop(&r);
+	}
 
-	/* A newer one comes back in its place, and then an older one. */
-	session_connected(r.s, r.now);
-	hello = sent(&r);
-	assert_int_equal(session_request(r.s, &begin, 9000, &a, r.now), OK);
+	rig_start(&r);
+	assert_int_equal(ask(&r, MSG_BEGIN, 0, 5000, &a), OK);
 	receive(&r, (struct msg){ .type = MSG_WELCOME,
-				  .id = hello.id,
+				  .id = sent(&r).id,
 				  .level = LEVEL_OURS + 7 });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
-	assert_quiet(&r);
-	assert_int_equal(sent(&r).kind, 0); /* b once more */
-	assert_int_equal(sent(&r).kind, 1);
-	session_connected(r.s, r.now);
-	hello = sent(&r);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
-	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
-	assert_done(&r, &a, E_UNKNOWN);
+	assert_int_equal(sent(&r).type, MSG_BEGIN);
 	rig_stop(&r);
 }
 
@@ -1010,7 +1027,9 @@ static void start_consuming(struct rig *r, uint64_t heartbeat_ms)
 	rig_start_beating(r, heartbeat_ms);
 	session_connected(r->s, r->now);
 	assert_int_equal(session_resources(r->s, &resource, 1, r->now), OK);
-	receive(r, (struct msg){ .type = MSG_WELCOME, .id = sent(r).id });
+	receive(r, (struct msg){ .type = MSG_WELCOME,
+				 .level = LEVEL_OURS,
+				 .id = sent(r).id });
 	assert_int_equal(taken(r).type, SESSION_WELCOMED);
 }
 
@@ -1094,7 +1113,9 @@ static void test_a_command_of_a_lost_connection_is_stale(void **state)
 	sent_ms = receive_command(&r);
 	r.now += 10;
 	session_connected(r.s, r.now);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = sent(&r).id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = sent(&r).id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	assert_true(session_is_stale(r.s, sent_ms, 30000, r.now));
 	assert_false(session_is_stale(r.s, receive_command(&r), 30000, r.now));
@@ -1112,7 +1133,9 @@ static void test_the_first_connection_makes_no_command_stale(void **state)
 	hello = sent(&r);
 	r.now += 10;
 	session_connected(r.s, r.now);
-	receive(&r, (struct msg){ .type = MSG_WELCOME, .id = hello.id });
+	receive(&r, (struct msg){ .type = MSG_WELCOME,
+				  .level = LEVEL_OURS,
+				  .id = hello.id });
 	assert_int_equal(taken(&r).type, SESSION_WELCOMED);
 	assert_false(session_is_stale(r.s, receive_command(&r), 30000, r.now));
 	rig_stop(&r);
@@ -1161,7 +1184,7 @@ int main(void)
 		cmocka_unit_test(test_nonsense_is_ignored),
 		cmocka_unit_test(test_every_pair_of_the_table_is_as_written),
 		cmocka_unit_test(
-			test_what_an_old_coordinator_would_misread_is_not_sent),
+			test_a_coordinator_before_0_9_0_gets_no_request),
 		cmocka_unit_test(test_a_bad_network_only_costs_time),
 		cmocka_unit_test(test_a_busy_consumer_has_no_stale_commands),
 		cmocka_unit_test(test_the_time_in_the_socket_counts),

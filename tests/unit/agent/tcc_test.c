@@ -306,8 +306,10 @@ static int positive(struct rig *r, struct treaty_tcc *op)
 
 static int quietly(struct rig *r, struct treaty_tcc *op)
 {
+	struct treaty_tx *tx;
+
 	(void)op;
-	return treaty_begin(r->t, "nested", 0, NULL);
+	return treaty_join(r->t, "no xid", &tx);
 }
 
 static void test_any_code_but_ok_is_a_failure(void **state)
@@ -323,7 +325,7 @@ static void test_any_code_but_ok_is_a_failure(void **state)
 	/* what a call of ours said within try is not lost */
 	r.in_try = quietly;
 	assert_true(treaty_tcc_try(r.t, "deduct", NULL, NULL) < 0);
-	assert_says("the last error in it: this thread has transaction");
+	assert_says("the last error in it: \"no xid\" is not an xid");
 	rig_stop(&r);
 }
 

@@ -1,75 +1,38 @@
 #include "base/conf/compat.h"
 
+#include "base/base.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
 
-static void set_variables(const char *url, const char *server,
-			  const char *compat)
+static void test_only_todays_behaviour_may_be_asked_for(void **state)
 {
-	const char *const names[] = { "TREATY_COORDINATOR_URL", "TREATY_SERVER",
-				      "TREATY_COMPAT" };
-	const char *const values[] = { url, server, compat };
-
-	for (size_t i = 0; i < ARRAY_LEN(names); i++)
-		assert_int_equal(strcmp(values[i], "-") == 0
-					 ? unsetenv(names[i])
-					 : setenv(names[i], values[i], 1),
-				 0);
-}
-
-static void test_the_variables_rank_as_in_the_packages(void **state)
-{
-	FILE *file = fopen(CASES, "r");
-	char line[256], url[64], server[64], compat[8], host[16], level[8],
-		warnings[16];
-	size_t n_rows = 0;
+	static const char *const passing[] = { "", " ", "0.9", " 0.9\r\n" };
+	static const char *const refused[] = { "0.3",   "0.5",   "0.8", "0.10",
+					       "0.9.0", "0.9 x", "yes" };
 
 	(void)state;
-	assert_non_null(file);
-	while (fgets(line, sizeof line, file)) {
-		struct compat_environment e;
-
-		if (line[0] == '#' ||
-		    sscanf(line, "%63s %63s %7s - - - %15s %*s %7s %15s", url,
-			   server, compat, host, level, warnings) != 6)
-			continue;
-		n_rows++;
-		set_variables(url, server, compat);
-		e = compat_read_environment();
-		assert_memory_equal(e.url ? strstr(e.url, "//") + 2
-					  : "127.0.0.1",
-				    host, strlen(host));
-		assert_int_equal(e.level, compat_parse(bytes_of(level)));
-		assert_int_equal(e.urls_differ,
-				 strstr(warnings, "differ") != NULL);
-		assert_int_equal(e.source == COMPAT_BY_DEFAULT,
-				 strstr(warnings, "unset") != NULL);
+	assert_int_equal(unsetenv("TREATY_COMPAT"), 0);
+	assert_null(compat_refusal());
+	for (size_t i = 0; i < ARRAY_LEN(passing); i++) {
+		assert_int_equal(setenv("TREATY_COMPAT", passing[i], 1), 0);
+		assert_null(compat_refusal());
 	}
-	(void)fclose(file);
-	assert_true(n_rows >= 8);
-}
-
-static void test_an_empty_or_unknown_value_leaves_the_level_on(void **state)
-{
-	(void)state;
-	set_variables("http://a", "", "");
-	assert_int_equal(compat_from_env(), COMPAT_0_9);
-	set_variables("http://a", "-", "0.99");
-	assert_int_equal(compat_from_env(), COMPAT_0_9);
-	set_variables("", "-", "-");
-	assert_int_equal(compat_from_env(), COMPAT_0_5);
+	for (size_t i = 0; i < ARRAY_LEN(refused); i++) {
+		assert_int_equal(setenv("TREATY_COMPAT", refused[i], 1), 0);
+		assert_string_equal(
+			compat_refusal(),
+			"TREATY_COMPAT asks for a behaviour that Treaty no longer has; follow the upgrade steps in the changelog, and unset it");
+	}
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_the_variables_rank_as_in_the_packages),
-		cmocka_unit_test(
-			test_an_empty_or_unknown_value_leaves_the_level_on),
+		cmocka_unit_test(test_only_todays_behaviour_may_be_asked_for),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -361,43 +361,14 @@ static void test_what_was_shown_is_what_is_ordered(void **state)
 	assert_memory_equal(w.reason, "old age", 7);
 }
 
-static void test_many_are_ordered_one_by_one(void **state)
+static void test_a_limit_out_of_range_is_refused(void **state)
 {
 	struct world w;
 
 	(void)state;
-	world.gtx[0].revision = 40;
-	world.gtx[1].revision = 41;
-	t.reply.change = bytes_of(change);
-	restart();
-	EXPECT(2, "tx retry --all-matching --reason r");
-	EXPECT_IN(t.err, "without a terminal: pass --yes");
-	assert_false(noted(&w));
-	EXPECT(0, "tx retry --all-matching --reason r --yes");
-	EXPECT_IN(t.out, "10.0.0.1:8091:10  done    RollbackRetrying\n"
-			 "10.0.0.1:8091:11  done    RollbackRetrying\n"
-			 "2 done, 0 refused, 2 matched\n");
-	assert_string_equal(t.err, "");
-	assert_true(noted(&w));
-	assert_int_equal(w.request.revision, 41);
-	EXPECT(0, "tx retry --all-matching --hung --dry-run");
-	EXPECT_IN(t.out, "1 would be done, 0 refused, 1 matched\n");
-	assert_true(noted(&w));
-	assert_true(w.request.dry_run);
-	EXPECT(0, "tx retry --all-matching -n 1 -r r -y --json");
-	EXPECT_IN(t.out, "{\"matched\":1,\"more\":true,\"done\":1,");
 	EXPECT(2, "tx retry --all-matching -n 1001 -r r -y");
-	assert_int_equal(run_at_terminal("tx retry --all-matching", "no\n"), 1);
-	EXPECT_IN(t.out, "Proceed with tx retry on these 2? Type yes: ");
-	t.reply = (struct reply){ .err = E_CONFLICT, .status = GTX_BEGIN };
-	restart();
-	EXPECT(6, "tx retry --all-matching -r r -y");
-	EXPECT_IN(t.out, "0 done, 2 refused, 2 matched\n");
-	assert_string_equal(t.err, "");
-	world.n_gtx = 0;
-	restart();
-	EXPECT(0, "tx retry --all-matching -r r -y");
-	assert_string_equal(t.out, "no matching transactions\n");
+	EXPECT_IN(t.err, "--limit must be a number from 1 to 1000");
+	assert_false(noted(&w));
 }
 
 static void test_refusals_have_their_exit_codes(void **state)
@@ -812,7 +783,7 @@ int main(void)
 		CLI_TEST(test_retry_asks_the_coordinator),
 		CLI_TEST(test_a_dry_run_says_what_would_be_done),
 		CLI_TEST(test_what_was_shown_is_what_is_ordered),
-		CLI_TEST(test_many_are_ordered_one_by_one),
+		CLI_TEST(test_a_limit_out_of_range_is_refused),
 		CLI_TEST(test_refusals_have_their_exit_codes),
 		CLI_TEST(test_nobody_there_is_said),
 		CLI_TEST(test_resolve_sends_what_was_decided),

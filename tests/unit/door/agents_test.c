@@ -208,10 +208,10 @@ static void test_a_standby_names_the_leader(void **state)
 	struct msg m;
 
 	f->lead = (struct door_lead){ .agents = "tcp://b:7090" };
-	greet(f, LEVEL_GROUPS);
+	greet(f, LEVEL_OURS);
 	assert_sent_to(f, "tcp://b:7090");
-	/* An older agent would come back here for ever if it was sent away. */
-	greet(f, LEVEL_KEYS);
+	/* An agent that states no level would come back here for ever if it was sent away. */
+	greet(f, LEVEL_UNSTATED);
 	pump(f);
 	assert_int_equal(sp_recv(&f->c, &m, PATIENCE_MS), E_CLOSED);
 	assert_int_equal(f->notes.len, 0);
@@ -224,7 +224,7 @@ static void test_a_hello_waits_until_it_is_known_who_leads(void **state)
 	struct msg begin = { .type = MSG_BEGIN, .id = 2 };
 
 	f->lead = (struct door_lead){ 0 };
-	greet(f, LEVEL_GROUPS);
+	greet(f, LEVEL_OURS);
 	say(f, &begin); /* without waiting for the welcome */
 	for (int i = 0; i < 20; i++) {
 		f->now_ms += 300;
@@ -242,18 +242,25 @@ static void test_a_hello_waits_until_it_is_known_who_leads(void **state)
 	assert_sent_to(f, "tcp://c:7090");
 }
 
-static void test_only_an_old_agents_saga_start_is_not_compared(void **state)
+static void test_an_agent_before_0_9_0_is_refused(void **state)
 {
 	struct fixture *f = *state;
+	struct msg m;
 
-	for (uint64_t level = 6; level <= 7; level++) {
-		struct msg m = { .type = MSG_SAGA_START, .id = 100 };
-
+	for (uint64_t level = 1; level < 9; level++) {
+		f->lead.ours = level % 2; /* a standby refuses it too */
+		greet(f, level);
+		m = hear(f);
+		assert_int_equal(m.type, MSG_BYE);
+		assert_int_equal(m.err, -E_VERSION);
+		assert_non_null(memmem(m.text.data, m.text.len,
+				       "upgrade it through 0.9.0", 24));
+		assert_int_equal(f->notes.len, 0);
+	}
+	f->lead.ours = true;
+	for (uint64_t level = 0; level <= 18; level += 9) {
 		greet(f, level);
 		assert_int_equal(hear(f).type, MSG_WELCOME);
-		say(f, &m);
-		assert_int_equal(f->last.request.type, RQ_SAGA_START);
-		assert_int_equal(f->last.request.skip_comparison, level == 6);
 	}
 }
 
@@ -932,7 +939,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		T(test_each_request_becomes_the_event_it_means),
-		T(test_only_an_old_agents_saga_start_is_not_compared),
+		T(test_an_agent_before_0_9_0_is_refused),
 		T(test_a_standby_names_the_leader),
 		T(test_a_hello_waits_until_it_is_known_who_leads),
 		T(test_a_services_request_is_whole),

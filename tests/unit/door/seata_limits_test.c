@@ -133,7 +133,8 @@ static void test_a_branch_has_so_many_lock_keys(void **state)
 	struct seata_msg m = { .type = SEATA_REGISTER,
 			       .xid = begin(xid),
 			       .resource = BYTES(DB),
-			       .lock_keys = BYTES("t:1,2;u:3,4") };
+			       .lock_keys =
+				       BYTES("t:1,2,3") }; /* and the table's */
 	struct seata_heard h;
 
 	(void)state;
@@ -142,7 +143,7 @@ static void test_a_branch_has_so_many_lock_keys(void **state)
 	assert_int_equal(h.m.code, SEATA_CODE_REGISTER_FAILED);
 	assert_non_null(
 		memmem(h.m.text.data, h.m.text.len, "lock_keys_max", 13));
-	m.lock_keys = BYTES("t:1,2;u:3");
+	m.lock_keys = BYTES("t:1,2");
 	assert_int_equal(seata_world_ask(&w, &w.rm, &m).m.ok, 1);
 }
 

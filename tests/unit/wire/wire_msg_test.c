@@ -359,45 +359,6 @@ static void test_a_schedule_is_whole_and_has_a_limit(void **state)
 	arena_fini(&a);
 }
 
-/* What the first release knows is sent to it; what it would take for something
- * else is not. */
-static void test_the_level_is_that_of_the_first_who_understands(void **state)
-{
-	const struct msg first[] = {
-		{ .type = MSG_BEGIN, .name = BYTES("n"), .timeout_ms = 5 },
-		{ .type = MSG_REGISTER, .mode = MODE_AT },
-		{ .type = MSG_REGISTER, .mode = MODE_XA },
-		{ .type = MSG_COMMIT },
-		{ .type = MSG_HELLO, .level = LEVEL_OURS },
-		{ .type = MSG_BRANCH_DONE, .command = 3 },
-	};
-	const struct msg services[] = {
-		{ .type = MSG_BEGIN, .kind = 1 },
-		{ .type = MSG_BEGIN, .check = BYTES("msg:x") },
-		{ .type = MSG_REGISTER, .mode = MODE_MSG },
-		{ .type = MSG_REGISTER, .mode = MODE_SAGA },
-		{ .type = MSG_REGISTER,
-		  .mode = MODE_TCC,
-		  .participant = BYTES("{}") },
-		{ .type = MSG_REGISTER,
-		  .mode = MODE_TCC,
-		  .application = BYTES("user") },
-		{ .type = MSG_SUBSCRIBE },
-		{ .type = MSG_UNSUBSCRIBE },
-		{ .type = MSG_SAGA_START },
-		{ .type = MSG_SAGA_MOVE },
-		{ .type = MSG_SAGA_SHOW },
-		{ .type = MSG_MACHINE_PUT },
-		{ .type = MSG_MACHINE_DROP },
-	};
-
-	(void)state;
-	for (size_t i = 0; i < ARRAY_LEN(first); i++)
-		assert_int_equal(msg_level(&first[i]), LEVEL_FIRST);
-	for (size_t i = 0; i < ARRAY_LEN(services); i++)
-		assert_int_equal(msg_level(&services[i]), LEVEL_SERVICES);
-}
-
 static void test_every_type_has_a_name(void **state)
 {
 	(void)state;
@@ -454,8 +415,6 @@ int main(void)
 		cmocka_unit_test(test_a_list_has_a_limit),
 		cmocka_unit_test(test_shared_keys_are_apart_from_the_others),
 		cmocka_unit_test(test_a_schedule_is_whole_and_has_a_limit),
-		cmocka_unit_test(
-			test_the_level_is_that_of_the_first_who_understands),
 		cmocka_unit_test(test_every_type_has_a_name),
 		cmocka_unit_test(test_memory_may_fail_anywhere),
 	};

@@ -43,7 +43,7 @@ static void test_the_stored_form(void **state)
 	assert_false(payload_read(&p, BYTES("\377payload:a/b\n\0x")));
 }
 
-/* Version 0.2.0 has protocol level 5, and reads records up to version 4. */
+/* Version 0.2.0 reads records up to version 4. */
 static void test_version_0_2_0_is_kept_from_it(void **state)
 {
 	struct msg m = { .type = MSG_REGISTER,
@@ -54,11 +54,11 @@ static void test_version_0_2_0_is_kept_from_it(void **state)
 	struct buf body;
 
 	(void)state;
-	assert_int_equal(msg_level(&m), 6);
+	assert_true(msg_has_typed_payload(&m));
 	m.type = MSG_COMMAND;
-	assert_int_equal(msg_level(&m), 6);
+	assert_true(msg_has_typed_payload(&m));
 	m.mode = MODE_TCC;
-	assert_int_equal(msg_level(&m), 0);
+	assert_false(msg_has_typed_payload(&m));
 
 	buf_init(&body, &mem_heap);
 	record_put_branch(&body, &r);

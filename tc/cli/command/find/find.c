@@ -90,14 +90,8 @@ int command_find(struct cli *c, int argc, char **argv)
 	url_init(&u, c, "/api/v1/search");
 	url_param(&u, "q", a.words[0]);
 	rc = pages_ask(c, &u, &list, &answer);
-	if (rc == EXIT_OK) {
+	if (rc == EXIT_OK)
 		rc = print_search(c, &list, answer.json, quiet);
-	} else if (rc == EXIT_NOT_FOUND) {
-		/* The route is missing, which says nothing about the transaction. */
-		complain(
-			"treaty find needs treatyd 0.3.0 or later; use treaty tx list --text");
-		rc = EXIT_FAILED;
-	}
 	answer_free(&answer);
 	return rc;
 }

@@ -133,7 +133,7 @@ int command_incidents(struct cli *c, int argc, char **argv)
 	return show_answer(c, &u, print_all_incidents);
 }
 
-/* An older treatyd has no such route, and a service's token may not read it. */
+/* A service's token may not read the route. */
 static bool request_optional(struct cli *c, struct url *u, struct answer *a)
 {
 	const bool quiet = c->quiet;
@@ -218,7 +218,7 @@ bool print_unwatched(struct cli *c, const cJSON *answer)
 			json_flag(database, "no_agent")
 				? "\n  no agent is connected: treaty agent --database URL\n"
 				: "\n  its agents send no report: if they share the writers' PgBouncer pool, give them their own"
-				  "\n  if they or capture are older than 0.6, upgrade them and run \"treaty at install\" again\n");
+				  "\n  if capture's functions are outdated, run \"treaty at install\" again\n");
 	}
 	cJSON_ArrayForEach(database, prepared)
 	{

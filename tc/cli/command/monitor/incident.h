@@ -3,7 +3,7 @@
 
 /*
  * Incidents and blocking lock holders, as parts of other commands. Each prints
- * nothing if there are none, or if treatyd is older than 0.3.0.
+ * nothing if there are none.
  */
 
 #include "tc/cli/client.h"

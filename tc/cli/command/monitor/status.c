@@ -56,8 +56,6 @@ static void print_store(struct cli *c, const cJSON *store)
 			   (unsigned long long)(json_count(store,
 							   "sync_us_total") /
 						syncs));
-	if (!json_member(store, "keys")) /* a treatyd before 0.3.0 */
-		return;
 	line(c, "keys", store, "keys");
 	line(c, "keys forgotten early", store, "keys_dropped");
 	buf_printf(&c->out, "  %-22s ", "key retention");

@@ -13,6 +13,7 @@
 
 #include <inttypes.h>
 #include <signal.h>
+#include <stdlib.h>
 
 #include <curl/curl.h>
 
@@ -21,6 +22,7 @@
 #define POLL_MS     200
 #define PATIENCE_MS 30000 /* for a restart or takeover */
 #define ROWS_SHOWN  100
+#define LIMIT_MAX   1000
 
 struct cli_job {
 	struct cli *cli;
@@ -304,7 +306,7 @@ static void put_outcome_result(struct json *j, const cJSON *r, bool dry_run)
 	json_end(j);
 }
 
-/* The same as one JSON document with every result, in the form of batch.c. */
+/* The same as one JSON document with every result. */
 static int pass_outcome(struct cli_job *job)
 {
 	static const char *const counts[] = { "done", "refused", "unknown",
@@ -385,14 +387,31 @@ static int put_filter_object(struct cli *c, struct buf *out,
 	return rc;
 }
 
+/* *limit stays 0, which selects all, without --limit. */
+static int take_limit(const char *text, size_t *limit)
+{
+	if (!text)
+		return EXIT_OK;
+	*limit = strtoul(text, NULL, 10);
+	if (strlen(text) < 5 && text[strspn(text, "0123456789")] == '\0' &&
+	    *limit >= 1 && *limit <= LIMIT_MAX)
+		return EXIT_OK;
+	complain("--limit must be a number from 1 to %d, not \"%s\"", LIMIT_MAX,
+		 text);
+	return EXIT_USAGE;
+}
+
 static int make_dry_run(struct cli_job *job, const struct order *o,
-			const struct filter *filter, size_t limit)
+			const struct filter *filter)
 {
 	struct cli *c = job->cli;
+	size_t limit = 0;
 	struct buf body;
 	struct url u;
-	int rc;
+	int rc = take_limit(filter->limit, &limit);
 
+	if (rc != EXIT_OK)
+		return rc;
 	buf_init(&body, &c->arena.as_mem);
 	buf_printf(&body, "{\"action\":\"%s\",", o->what);
 	if (limit > 0)
@@ -405,15 +424,7 @@ static int make_dry_run(struct cli_job *job, const struct order *o,
 	url_init(&u, c, "/api/v1/jobs");
 	url_param(&u, "dry_run", "1");
 	u.dry = true;
-	c->quiet = true;
 	rc = ask(c, &u, &body, &job->state);
-	c->quiet = false;
-	if (rc == EXIT_NOT_FOUND)
-		return JOB_UNSUPPORTED;
-	if (rc != EXIT_OK) {
-		answer_free(&job->state);
-		rc = ask(c, &u, &body, &job->state); /* this one complains */
-	}
 	if (rc != EXIT_OK)
 		return rc;
 	job->id = arena_text(&c->arena, json_string(job->state.json, "id"));
@@ -506,10 +517,10 @@ static int start_job(struct cli_job *job, const struct order *o)
 	return rc;
 }
 
-int job_run_all(struct order *o, const struct filter *filter, size_t limit)
+int job_run_all(struct order *o, const struct filter *filter)
 {
 	struct cli_job job = { .cli = o->cli };
-	int rc = make_dry_run(&job, o, filter, limit);
+	int rc = make_dry_run(&job, o, filter);
 	bool none = job_count(&job, "matched") == 0;
 
 	if (rc == EXIT_OK && !json_is_null(job.state.json, "cancelled_by")) {

@@ -9,12 +9,8 @@
 #include "tc/cli/filter.h"
 #include "tc/cli/order.h"
 
-/* Not an exit status: the coordinator is older than 0.3.0, and nothing was done. */
-#define JOB_UNSUPPORTED (-1)
-
-/* `limit` 0 selects all. EXIT_PARTIAL: some were refused, or the job was cancelled.
+/* EXIT_PARTIAL: some were refused, or the job was cancelled.
  * EXIT_FAILED: its outcome is not known. */
-MUST_CHECK int job_run_all(struct order *o, const struct filter *filter,
-			   size_t limit);
+MUST_CHECK int job_run_all(struct order *o, const struct filter *filter);
 
 #endif

@@ -1,6 +1,6 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/command/operator/batch.h"
+#include "tc/cli/command/operator/job.h"
 #include "tc/cli/filter.h"
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
@@ -71,7 +71,8 @@ static int operate(struct cli *c, const struct operation *op, int argc,
 				 "transaction");
 	if (!all && filter_given(&filter))
 		return usage(&o, "filters require --all-matching");
-	return all ? batch_run(&o, &filter) : about_one(&o, a.words[0], branch);
+	return all ? job_run_all(&o, &filter)
+		   : about_one(&o, a.words[0], branch);
 }
 
 int command_retry(struct cli *c, int argc, char **argv)

@@ -1,6 +1,5 @@
 #include "tc/cli/commands.h"
 
-#include "base/conf/compat.h"
 #include "base/json.h"
 #include "base/os/clock.h"
 #include "base/status.h"
@@ -29,7 +28,6 @@ struct resolve {
 	const char *columns; /* of --give-back; NULL: all */
 	struct undo_options direct;
 	bool undo, keep, back;
-	bool as_0_4; /* by TREATY_COMPAT: no wait by default, and no recomputation */
 	const char *incident, *wait;
 	uint64_t wait_ms; /* for the agent's result; 0: not at all */
 	struct buf values;
@@ -165,8 +163,7 @@ static int select_columns(const struct resolve *o, cJSON *detail)
 	return rc == E_NOMEM ? EXIT_FAILED : EXIT_REFUSED;
 }
 
-/* What --give-back writes. An agent computes it again if the row has changed since its report;
- * an older one leaves such a row dirty. */
+/* What --give-back writes. An agent computes it again if the row has changed since its report. */
 static int note_back(struct resolve *o, const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows");
@@ -186,8 +183,7 @@ static int note_back(struct resolve *o, const cJSON *detail)
 		put_json(&j, "seen", json_member(row, "seen"));
 		json_text(&j, "choice", BYTES("values"));
 		put_json(&j, "values", json_member(row, "back"));
-		if (!o->as_0_4)
-			json_bool(&j, "recompute", true);
+		json_bool(&j, "recompute", true);
 		json_end(&j);
 	}
 	json_end(&j);
@@ -305,7 +301,7 @@ static int prepare_resolution(struct resolve *o, const cJSON *branch)
 
 static void explain_give_back(const struct resolve *o)
 {
-	if (o->back && !o->as_0_4 && !o->cli->json)
+	if (o->back && !o->cli->json)
 		buf_put_text(
 			&o->cli->out,
 			"CURRENT is from the last attempt; if a row has changed since, NEW VALUE is computed again under its lock\n");
@@ -824,9 +820,6 @@ int command_resolve(struct cli *c, int argc, char **argv)
 			"pass XID and BRANCH, or --all-matching --incident ID");
 	if (!all && a.n_words < 2)
 		return bad_order("missing argument");
-	o.as_0_4 = !all && !compat_has(compat_from_env(), AWAITS_RESOLUTION);
-	if (o.as_0_4)
-		o.wait_ms = 0;
 	buf_init(&o.values, &c->arena.as_mem);
 	buf_init(&o.rows, &c->arena.as_mem);
 	rc = check_order(&o);

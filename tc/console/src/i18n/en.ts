@@ -547,7 +547,7 @@ export const en = {
 	'blockers': 'Blocking transactions',
 	'blockers.none': 'No transaction is blocking another with a global lock.',
 	'blockers.no.agent': 'Rows are locked in {database}, and no agent is connected. Writers may be waiting, and only an agent releases the rows. Run treaty agent for this database.',
-	'blockers.no.report': 'Rows are locked in {database}, and its agents do not report who waits for them. If they share a PgBouncer pool with the writers, give them their own. If they or capture are older than 0.6, upgrade them and run treaty at install again.',
+	'blockers.no.report': 'Rows are locked in {database}, and its agents do not report who waits for them. If they share a PgBouncer pool with the writers, give them their own. If the functions of capture are outdated, run treaty at install again.',
 	'blockers.worst': 'These {n} of {all} have blocked the most.',
 	'blocker': '{name} has blocked {n} {n|other|others} for {span}',
 	'blocker.waiting': '{n} waiting now',

@@ -537,7 +537,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'blockers': '造成阻塞的事务',
 	'blockers.none': '没有事务因全局锁阻塞其他事务。',
 	'blockers.no.agent': '{database} 中有行被锁定，但没有已连接的客户端。可能有写入正在等待，而只有客户端才能释放这些行。请为该数据库运行 treaty agent。',
-	'blockers.no.report': '{database} 中有行被锁定，但其客户端没有上报等待者。如果客户端与写入方共用一个 PgBouncer 连接池，请为其配置独立的连接池。如果客户端或 capture 的版本低于 0.6，请升级并重新运行 treaty at install。',
+	'blockers.no.report': '{database} 中有行被锁定，但其客户端没有上报等待者。如果客户端与写入方共用一个 PgBouncer 连接池，请为其配置独立的连接池。如果 capture 的函数已过时，请重新运行 treaty at install。',
 	'blockers.worst': '共 {all} 个，仅显示阻塞最多的 {n} 个。',
 	'blocker': '{name} 已阻塞 {n} 个事务，持续 {span}',
 	'blocker.waiting': '{n} 个正在等待',

@@ -47,9 +47,8 @@ function useOidc(): boolean {
 		const ask = () =>
 			get<{ oidc: boolean }>('login/methods', abort.signal).then(
 				({ oidc }) => setOffered(oidc),
-				(e) => {
-					// A leader of version 0.2.0 has no such route.
-					if (!abort.signal.aborted && asProblem(e).status !== 404) timer = setTimeout(() => void ask(), 2000);
+				() => {
+					if (!abort.signal.aborted) timer = setTimeout(() => void ask(), 2000);
 				},
 			);
 		void ask();

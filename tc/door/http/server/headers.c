@@ -38,7 +38,6 @@ static const struct known {
 	KNOWN(MHD_HTTP_HEADER_CONTENT_TYPE, content_type),
 	KNOWN("Idempotency-Key", idempotency_key),
 	KNOWN("traceparent", traceparent),
-	KNOWN("Treaty-Compat", compat),
 	KNOWN(MHD_HTTP_HEADER_ACCEPT_ENCODING, accept_encoding),
 	KNOWN(MHD_HTTP_HEADER_IF_NONE_MATCH, if_none_match),
 	KNOWN("X-Treaty-CSRF", csrf),

@@ -1,0 +1,176 @@
+#!/usr/bin/env python3
+"""Every way to start a proxy has the safeguards without an option, and the names that once chose them still work.
+
+usage: safe_defaults.py SOURCE TREATYD TREATY TREATY_PROXY [CASE…]
+
+A safeguard counts as on if a statement meets it. No program is asked for its settings.
+"""
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from fixture import Process, check, check_equal, free_port, select_cases, until
+from proxy_world import Proxy, ProxyWorld, with_port
+
+w = ProxyWorld(*sys.argv[1:5])
+postgresql, mysql = w.dsn["postgresql"], w.dsn["mysql"]
+ACCOUNTS = "CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 0), (2, 0), (3, 0)"
+w.sql(mysql, ACCOUNTS)
+ENV = {name: value for name, value in os.environ.items() if not name.startswith("TREATY_")}
+URL = f"http://127.0.0.1:{w.tc.http}"
+NOWHERE = f"http://127.0.0.1:{free_port()}"
+# Prints the safeguards that the proxy of `sql` has. `api` posts to its coordinator.
+PROBES = """
+begin() { api transactions '{"name": "probe"}' | jq -r .xid; }
+meets() { said=$(sql "$3" 2>&1) || case $said in *$2*) echo "$1";; *) echo "$said";; esac; }
+holder=$(begin); rival=$(begin); test -n "$holder"
+meets strict treaty_xid 'UPDATE account SET n = 1 WHERE id = 1'
+sql "SET treaty_xid = '$holder'; UPDATE account SET n = 1 WHERE id = 2;
+     BEGIN; SELECT n FROM account WHERE id = 3 FOR UPDATE; COMMIT" > /dev/null
+meets waits 40001 "SET treaty_xid = '$rival'; SELECT n FROM account WHERE id = 2"
+meets keeps 40001 "SET treaty_xid = '$rival'; UPDATE account SET n = 1 WHERE id = 3"
+for xid in $rival $holder; do api transactions/$xid/rollback '{"wait_ms": 60000}' > /dev/null; done
+"""
+API = """api() { curl -fsS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_COORDINATOR_URL/api/v1/$1"; }\n"""
+ALL = ["strict", "waits", "keeps"]
+WAITS = "edges", "sessions"  # for a global lock, and under capture
+COMPAT_REFUSAL = (
+    "TREATY_COMPAT asks for a behaviour that Treaty no longer has;"
+    " follow the upgrade steps in the changelog, and unset it\n"
+)
+IMPATIENT = "--lock-wait=100ms", "--retries=1"
+
+
+def run(*argv: str, status: int = 0, **env: str) -> subprocess.CompletedProcess[str]:
+    env = ENV | {"XDG_STATE_HOME": w.folder + "/state"} | env
+    done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False, timeout=120)
+    check(f"{argv[1]} exits with {status}", done.returncode == status, done.stdout, done.stderr)
+    return done
+
+
+def access() -> dict[str, str]:
+    with open(os.path.join(w.tc.data, "token"), encoding="ascii") as token:
+        return {"TREATY_COORDINATOR_URL": URL, "TREATY_TOKEN": token.read().strip()}
+
+
+def safeguards_of(command: list[str], *options: str, **env: str) -> list[str]:
+    proxy = Proxy(w, [*IMPATIENT, *options], [mysql])
+    proxy.argv[:1] = command
+    proxy.start(env=ENV | env)
+    client = "mariadb --no-defaults -h127.0.0.1 -utreaty -ptreaty"
+    sql = f'sql() {{ {client} -P{proxy.ports["mysql"]} {mysql.rpartition("/")[2]} -e "$1"; }}\n'
+    found = run("sh", "-ec", API + sql + PROBES, **access()).stdout.split()
+    check_equal("it stops", proxy.stop(), 0)
+    return found
+
+
+def the_proxy_has_the_safeguards_under_every_name() -> None:
+    for command in [w.proxy_program], [w.tc.program, "proxy"], [w.proxy_program, "--recommended"]:
+        check_equal(command[-1], safeguards_of(command), ALL)
+    check_equal("with 0.9.0's settings", safeguards_of(command, "--strict", "--wait-keys", TREATY_COMPAT="0.9"), ALL)
+    check_equal("the opt-outs", safeguards_of(command, "--strict=no", TREATY_PROXY_WAIT_KEYS="no"), ["keeps"])
+    alone = Proxy(w, ["--check-config", "--wait-keys"], [postgresql]).argv
+    check("PostgreSQL alone is no error", "is good" in run(*alone).stdout)
+
+
+def only_phase_two_starts_with_a_low_compat() -> None:
+    def is_refused(*argv: str, status: int) -> None:
+        said = run(*argv, status=status, TREATY_COMPAT="0.8").stderr
+        check_equal(argv[1], said.partition(": ")[2], COMPAT_REFUSAL)
+
+    target = "--database", mysql, "--coordinator", w.coordinator
+    is_refused(*Proxy(w, [], [mysql]).argv, status=2)
+    is_refused(*Proxy(w, ["--check-config"], [mysql]).argv, status=2)
+    is_refused(w.tc.program, "run", *target, "--", "true", status=125)
+    is_refused(w.tc.program, "dev", "--", "true", status=125)
+
+    proxy, xid = w.proxy(databases=[mysql]), w.begin()
+    w.sql(proxy.dsn["mysql"], f"SET treaty_xid = '{xid}'; UPDATE account SET n = 7 WHERE id = 1")
+    proxy.stop()
+    agent = Process([w.tc.program, "agent", *target], w.folder + "/agent.log", {"TREATY_COMPAT": "0.4"}).start()
+    run(w.tc.program, "tx", "rollback", xid, "--reason=test", "--yes", TREATY_COMPAT="0.4", **access())
+    until("the agent restores the row", lambda: w.sql(mysql, "SELECT n FROM account WHERE id = 1") == "0")
+    agent.stop()
+
+
+def treaty_run_reads_the_restored_value() -> None:
+    captured = new_database("captured")
+    run(w.tc.program, "at", "install", captured)
+    read = "SELECT n FROM account WHERE id = 1"
+    for dsn, client in (captured, ["psql", "-qAtXc", read]), (mysql, ["mariadb", "-Ne", read]):
+        proxy, xid = w.proxy(databases=[dsn]), w.begin()
+        (port,) = proxy.ports.values()
+        w.sql(with_port(dsn, port), f"SET treaty_xid = '{xid}'; UPDATE account SET n = 70 WHERE id = 1")
+        argv = w.tc.program, "run", "--database", dsn, "--coordinator", w.coordinator, "--", *client
+        with ThreadPoolExecutor() as pool:
+            reader = pool.submit(run, *argv)
+            until("the read waits", lambda reader=reader: reader.done() or any(map(w.tc.api("waits").get, WAITS)))
+            w.finish(xid, "rollback")
+            check_equal(client[0], reader.result().stdout, "0\n")
+        proxy.stop()
+
+
+def seatas_server_needs_the_opt_out() -> None:
+    argv = Proxy(w, ["--check-config"], [mysql]).argv
+    argv[argv.index(w.coordinator)] = f"seata://127.0.0.1:{free_port()}"
+    said = run(*argv, status=2).stderr
+    check("the refusal names the remedy", "Seata's server" in said and "wait_keys = no" in said, said)
+    check("with it", "is good" in run(*argv, "--wait-keys=no").stdout)
+
+
+def new_database(name: str) -> str:
+    w.sql(postgresql, f"CREATE DATABASE {name}")
+    dsn = postgresql.rpartition("/")[0] + "/" + name
+    w.sql(dsn, ACCOUNTS)
+    return dsn
+
+
+def treaty_dev_sets_each_database_up_and_exports_the_address() -> None:
+    dev, shop = [w.tc.program, "dev", *IMPATIENT], new_database("shop")
+    client = """sql() { echo "$1" | psql -qX -v ON_ERROR_STOP=1 -v VERBOSITY=verbose "$TREATY_DATABASE_1"; }"""
+    for dsn, sql in (mysql, 'sql() { mariadb -e "$1"; }'), (shop, client):
+        script = f'test "$TREATY_SERVER" = "$TREATY_COORDINATOR_URL"\n{API}{sql}{PROBES}'
+        for options in (), ("--recommended", "--capture", "--wait-reads", "--wait-keys"):
+            done = run(*dev, *options, "--database", dsn, "--", "sh", "-ec", script)
+            check_equal(dsn.partition(":")[0], done.stdout.split(), ALL)
+    for options, expected in (["--wait-reads=no"], ["strict", "keeps"]), ([], ALL):
+        done = run(*dev, *options, "--database", shop, "--", "sh", "-ec", script)
+        check_equal(f"with {options}", done.stdout.split(), expected)
+
+    # This user may not install capture.
+    managed = new_database("managed")
+    w.sql(managed, "CREATE ROLE member LOGIN; ALTER TABLE account OWNER TO member")
+    member = "postgresql://member@" + managed.partition("@")[2]
+    said = run(*dev, "--database", member, "--", "true", status=125).stderr
+    check("the refusal names both remedies", "treaty at install" in said and "--capture=no" in said, said)
+    run(w.tc.program, "at", "install", managed, "--grant", "member")
+    done = run(*dev, "--database", member, "--", "sh", "-ec", script)
+    check_equal("after the admin's install", done.stdout.split(), ALL)
+
+    show = "--", "sh", "-c", 'echo "$TREATY_COORDINATOR_URL $TREATY_SERVER"'
+    url, server = run(*dev, *show, TREATY_COORDINATOR_URL=NOWHERE).stdout.split()
+    check("it replaces the user's own address", url == server != NOWHERE, url, server)
+
+
+def the_cli_reads_the_address() -> None:
+    command = w.tc.program, "tx", "list"
+    check_equal("alone", run(*command, **access()).stderr.count("warning"), 0)
+    for argv in command, (w.tc.program, "ping"):  # a cluster's first node is down
+        run(*argv, **access() | {"TREATY_COORDINATOR_URL": f"{NOWHERE}, {URL}"})
+    for url, server in (URL, NOWHERE), ("", URL):
+        done = run(*command, **access() | {"TREATY_COORDINATOR_URL": url, "TREATY_SERVER": server})
+        check("TREATY_COORDINATOR_URL wins if it is set", "warning" not in done.stderr, done.stderr)
+
+
+CASES = (
+    the_proxy_has_the_safeguards_under_every_name,
+    only_phase_two_starts_with_a_low_compat,
+    treaty_run_reads_the_restored_value,
+    seatas_server_needs_the_opt_out,
+    treaty_dev_sets_each_database_up_and_exports_the_address,
+    the_cli_reads_the_address,
+)
+for case in select_cases(CASES, sys.argv[5:]):
+    case()

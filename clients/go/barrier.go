@@ -42,6 +42,7 @@ type Barrier[T any] struct {
 // NewBarrier returns a barrier for a driver that has no package of its own.
 // See treatysql.NewBarrier and treatypgx.NewBarrier.
 func NewBarrier[T any](db Database[T], dialect Dialect) *Barrier[T] {
+	scope.RequireEnvironment()
 	return &Barrier[T]{db: db, dialect: dialect, results: new(resultTable)}
 }
 

@@ -18,9 +18,9 @@ import (
 
 // Config configures a [Client]. Each field is optional.
 type Config struct {
-	// Servers is like CoordinatorURL, but selects no level. It wins if the two differ.
-	// The default is TREATY_SERVER, a list with commas.
-	Servers []string
+	// CoordinatorURL is the coordinator's HTTP address, or that of each node of a cluster, with commas.
+	// The default is TREATY_COORDINATOR_URL, or else TREATY_SERVER, or else http://127.0.0.1:7091.
+	CoordinatorURL string
 	// Token is an API token. If it and TokenFile are empty, TREATY_TOKEN or
 	// else TREATY_TOKEN_FILE applies.
 	Token string
@@ -40,11 +40,6 @@ type Config struct {
 	// ErrorLog receives failures that no call returns, such as a failed
 	// rollback. The default is the log package's standard logger.
 	ErrorLog *log.Logger
-	// Compat names the release whose behaviour applies: "0.3", "0.4", "0.5", "0.6", "0.7", "0.8" or
-	// "0.9". The default is TREATY_COMPAT, or else "0.9" with CoordinatorURL, and "0.5"
-	// without. A value above "0.5" also applies to the process's code that belongs to no
-	// client, such as the database hooks and [WithXID].
-	Compat string
 	// Traceparent returns the W3C traceparent of the context's span, or "". A
 	// transaction, saga or message that begins with that context joins its
 	// trace. With OpenTelemetry:
@@ -55,15 +50,11 @@ type Config struct {
 	//		return carrier.Get("traceparent")
 	//	}
 	Traceparent func(context.Context) string
-	// NoReceipts lists the callees that Compat 0.7 trusts without a receipt, such as older
-	// services: "http://stock:8080", "http://stock:8080/take", "shop.Stock" or "shop.Stock/Take".
+	// NoReceipts lists the callees that a transaction trusts without a receipt, such as mocks or services
+	// without a package: "http://stock:8080", "http://stock:8080/take", "shop.Stock" or "shop.Stock/Take".
 	// The default is TREATY_NO_RECEIPTS, a list with commas. The option also applies to the
 	// process's calls outside a block, such as those of a handler.
 	NoReceipts []string
-	// CoordinatorURL is the coordinator's HTTP address, or that of each node of a cluster,
-	// with commas. It selects level 0.9 for the whole process, so new programs use it.
-	// The default is TREATY_COORDINATOR_URL. Without any address, a client uses http://127.0.0.1:7091.
-	CoordinatorURL string
 }
 
 // Client talks to a coordinator or a cluster. It is safe for concurrent use and
@@ -77,7 +68,6 @@ type Client struct {
 	coordinator  http.RoundTripper
 	participants http.RoundTripper
 	errorLog     *log.Logger
-	compat       scope.Compat
 	noReceipts   scope.Targets
 	traceparent  func(context.Context) string
 }
@@ -92,20 +82,14 @@ func New(config Config) (*Client, error) {
 		traceparent:  config.Traceparent,
 		token:        tokenSource(config.Token, config.TokenFile),
 	}
-	var err error
-	if c.compat, err = scope.SelectCompat(config.Compat); err != nil {
+	err := scope.CheckEnvironment()
+	if err != nil {
 		return nil, err
 	}
 	if c.noReceipts, err = scope.SelectTargets(config.NoReceipts); err != nil {
 		return nil, err
 	}
-	servers := scope.SelectServers("Config.Servers", strings.Join(config.Servers, ","), "Config.CoordinatorURL", config.CoordinatorURL)
-	if servers == "" && len(config.Servers) == 0 {
-		if servers = scope.ServersOfEnvironment(); servers == "" {
-			servers = "http://127.0.0.1:7091"
-		}
-	}
-	for i, text := range strings.Split(servers, ",") {
+	for i, text := range strings.Split(coordinatorURL(config.CoordinatorURL), ",") {
 		origin, ok := parseOrigin(text)
 		if !ok {
 			// The text may hold a password.
@@ -127,6 +111,15 @@ func New(config Config) (*Client, error) {
 		c.participants = newTransport(nil)
 	}
 	return c, nil
+}
+
+func coordinatorURL(option string) string {
+	for _, list := range []string{option, os.Getenv("TREATY_COORDINATOR_URL"), os.Getenv("TREATY_SERVER")} {
+		if list != "" {
+			return list
+		}
+	}
+	return "http://127.0.0.1:7091"
 }
 
 // Close closes the client's idle connections.

@@ -83,9 +83,9 @@ func (c *Client) messageRequest(m Message, submit bool) request {
 
 // Publish sends a message that is tied to no transaction, and returns its xid.
 // After [ErrUnknown], publish it again with the error's Key as its IdempotencyKey.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) Publish(ctx context.Context, m Message) (xid string, err error) {
-	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "publishing a message"); err != nil {
+	if err := scope.Of(ctx).RefuseIndependentCall("publishing a message"); err != nil {
 		return "", err
 	}
 	var state State
@@ -108,9 +108,9 @@ type CancelOptions struct {
 
 // CancelMessage cancels a delayed message, and returns [ErrRejected] if it is too
 // late. It is safe to repeat.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) CancelMessage(ctx context.Context, xid string, options CancelOptions) error {
-	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "cancelling a message"); err != nil {
+	if err := scope.Of(ctx).RefuseIndependentCall("cancelling a message"); err != nil {
 		return err
 	}
 	body := object{"why": optional(options.Why)}
@@ -159,7 +159,7 @@ func (m *PreparedMessage) request(op string) request {
 // Send runs work in a local transaction, and has the message delivered if, and
 // only if, that transaction commits. Both are independent of any global
 // transaction in ctx.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 //
 // A nil result means committed. [ErrUnknown] means that COMMIT failed; the
 // check-back then delivers or drops the message to match the database. It can also
@@ -169,7 +169,7 @@ func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(c
 	if m.Check == "" || m.IdempotencyKey != "" {
 		return &Error{Kind: ErrRejected, Op: "message", Detail: "a message with a local transaction needs Check, and takes no IdempotencyKey"}
 	}
-	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "sending a message with a local transaction"); err != nil {
+	if err := scope.Of(ctx).RefuseIndependentCall("sending a message with a local transaction"); err != nil {
 		return err
 	}
 	var state State

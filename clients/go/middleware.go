@@ -43,9 +43,10 @@ func markConflict(header http.Header, s *scope.Scope, isError bool) {
 // headers. Wrap the whole server in it, and the routes that join their
 // caller's transaction in [RequireXID].
 //
-// From [Config.Compat] 0.7 on, a request from a global transaction cannot write on
-// such a route, except in [Outside]. With 0.8, it gets a 500 if it has read there.
+// A request from a global transaction cannot write on
+// such a route, except in [Outside]. It gets a 500 if it has read there.
 func Public(next http.Handler) http.Handler {
+	scope.RequireEnvironment()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		serveIn(&scope.Scope{Kind: scope.Request, Execution: executionOf(r)}, next, w, r, holdTime)
 	})
@@ -57,14 +58,10 @@ func serveIn(s *scope.Scope, next http.Handler, w http.ResponseWriter, r *http.R
 		outer.DelegateTo(s)
 	}
 	r = r.WithContext(scope.With(r.Context(), s))
-	switch {
-	case s.XID != "" || s.Execution != nil:
-		scope.WarnIfUnset()
+	if s.XID != "" || s.Execution != nil {
 		serveHeld(next, w, r, s, hold)
-	case s.Has(scope.WatchesPublicResponses):
+	} else {
 		next.ServeHTTP(&writer.Watched{ResponseWriter: w, OnSuccess: func() { s.NoteAnswer(routeOf(r)) }}, r)
-	default:
-		next.ServeHTTP(w, r)
 	}
 }
 
@@ -88,20 +85,15 @@ type MiddlewareOptions struct {
 	Required bool
 	// Hold limits a response's wait for uncommitted writes. The default is 10 seconds.
 	Hold time.Duration
-	// Compat is [Config.Compat] for the request's calls and writes.
-	Compat string
 }
 
-// MiddlewareWith is [Middleware] with options. Like Middleware, it panics if Compat, TREATY_COMPAT or TREATY_NO_RECEIPTS is invalid.
+// MiddlewareWith is [Middleware] with options. Like Middleware, it panics if TREATY_NO_RECEIPTS is invalid.
 func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 	if options.Hold == 0 {
 		options.Hold = holdTime
 	}
-	compat, err := scope.SelectCompat(options.Compat)
-	if err == nil {
-		_, err = scope.SelectTargets(nil)
-	}
-	if err != nil {
+	scope.RequireEnvironment()
+	if _, err := scope.SelectTargets(nil); err != nil {
 		panic(err)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -124,7 +116,7 @@ func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
 		case xid != "" && xid == s.XID && s.Kind != scope.Explicit && (execution == nil || s.Serves(execution)):
 			next.ServeHTTP(w, r) // an outer middleware or block waits for the work
 		default:
-			s = &scope.Scope{XID: xid, Kind: scope.Request, Compat: compat, HasOption: options.Compat != "", Execution: execution}
+			s = &scope.Scope{XID: xid, Kind: scope.Request, Execution: execution}
 			s.Queues.Store(xid != "" && r.Header.Get(queueHeader) == xid)
 			serveIn(s, next, w, r, options.Hold)
 		}
@@ -141,10 +133,10 @@ func RequireXID(next http.Handler) http.Handler {
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.
 // A block waits for the whole response to such a request, unless it is a GET, HEAD or OPTIONS.
 //
-// From [Config.Compat] 0.7 on, a request with any other method fails if its success comes without a
+// A request with any other method fails if its success comes without a
 // receipt, and is refused if its context is neither in a global transaction nor outside.
-// With 0.8, the response to a thrown decline is returned, and the transaction rolls back.
-// A participant's request then cannot write, except in [Outside].
+// The response to a thrown decline is returned, and the transaction rolls back.
+// A participant's request cannot write, except in [Outside].
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
@@ -167,7 +159,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	s := scope.Of(r.Context())
 	var work *scope.Work
-	if (s.Compat.Has(scope.FailsOnLateCalls) || s.Execution != nil) && mayWrite(r.Method) && s.XID != "" {
+	if mayWrite(r.Method) && s.XID != "" {
 		// Start fails after the block has ended. The callee can then register no write.
 		work, _ = s.Start("a call to a service is still in flight")
 	}
@@ -178,14 +170,11 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	status := response.StatusCode
 	marks := scope.Response{
+		Receipts:  response.Header.Values(receiptHeader),
 		Marks:     response.Header.Values,
 		Conflict:  response.Header.Get(conflictHeader) == s.XID,
 		Row:       response.Header.Get(rowHeader),
 		Succeeded: status >= 200 && status < 400 && !isResent(r, response),
-		Failed:    status >= 400,
-	}
-	if status < 500 {
-		marks.Receipts = response.Header.Values(receiptHeader)
 	}
 	keys, err := call.Check(marks)
 	if err == nil && (len(keys) > 0 || work != nil && s.Kind != scope.Explicit) {
@@ -197,7 +186,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	if marks.Failed {
+	if status >= 400 {
 		err = fmt.Errorf("a call to a service got status %d", status)
 	}
 	work.Finish(err)
@@ -206,6 +195,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // prepare returns the request to send, and its call. That is nil if the scope has no interest in the response.
 func (t *Transport) prepare(r *http.Request) (*http.Request, *scope.Call, error) {
+	if err := scope.CheckEnvironment(); err != nil {
+		return nil, nil, err
+	}
 	listed, err := t.lists(r.URL)
 	if err != nil || !listed && !followsCall(r) {
 		return nil, nil, err

@@ -34,6 +34,7 @@ type Once struct {
 // NewOnce returns a Once for a driver that has no package of its own.
 // See treatysql.NewOnce and treatypgx.NewOnce.
 func NewOnce[T any](db Database[T], dialect Dialect) *Once {
+	scope.RequireEnvironment()
 	memory := &memoryTable{rows: map[any][2]string{}}
 	return &Once{dialect, autocommit(db, dialect, db.Exec, memory.exec), autocommit(db, dialect, db.QueryString, memory.read)}
 }
@@ -176,7 +177,7 @@ func (o *Once) HandlerWith(next http.Handler, options OnceOptions) http.Handler 
 		}
 		outer := scope.Of(r.Context())
 		newScope := func() *scope.Scope {
-			s := &scope.Scope{XID: xid, Kind: scope.Request, Compat: outer.Compat, HasOption: outer.HasOption}
+			s := &scope.Scope{XID: xid, Kind: scope.Request}
 			s.Queues.Store(outer.Queues.Load())
 			return s
 		}

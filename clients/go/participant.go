@@ -10,8 +10,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"treaty.invalid/treaty/internal/scope"
 )
 
 // Call is a call to a participant.
@@ -37,8 +35,8 @@ func (c *Call) Decode(v any) error {
 // Operation does a participant's work in tx, which it must neither commit nor
 // roll back. The result, which may be nil, becomes the JSON response. Any error
 // rolls tx back: a [Refusal] is final, and other errors are answered with 500,
-// which the coordinator retries. ctx is in no global transaction. With [Config.Compat]
-// 0.7, a write on another hooked connection, a block, a saga or a message needs [Outside].
+// which the coordinator retries. ctx is in no global transaction. A write
+// on another hooked connection, a block, a saga or a message needs [Outside].
 type Operation[T any] func(ctx context.Context, tx T, call *Call) (result any, err error)
 
 // Participant holds a participant's operations. TCC needs Try, Confirm and
@@ -58,8 +56,7 @@ type Participant[T any] struct {
 // operations. Each operation takes effect once, and a repeated call gets the first result.
 // A cancel or compensation whose try or action never ran does nothing, and
 // makes the handler refuse that try or action if it arrives later. A repeat of a
-// call that is still running gets 425, "in progress"; with TREATY_COMPAT=0.3 or
-// 0.4, it first waits up to a minute for that call.
+// call that is still running gets 425, "in progress".
 //
 // The handler does not authenticate its callers.
 func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
@@ -124,17 +121,7 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		level, err := scope.ProcessCompat()
-		if err != nil {
-			b.respond(w, call, nil, err)
-			return
-		}
-		// A compensation never waits: its 425 lets the coordinator report an action that outlasts the deadline.
-		waits, deadline := !level.Has(scope.AnswersRepeatsAtOnce) && call.Op != "compensate", time.Now().Add(repeatWait)
 		response, err := apply(r.Context(), call)
-		for waits && errors.Is(err, errInProgress) && time.Now().Before(deadline) && sleep(r.Context(), repeatPoll) {
-			response, err = apply(r.Context(), call)
-		}
 		b.respond(w, call, response, err)
 	})
 }
@@ -180,12 +167,6 @@ type runningCalls struct{ began sync.Map }
 const (
 	quickCall = time.Second
 	quickPoll = 10 * time.Millisecond
-)
-
-// With compat 0.4, a repeat waits for any call. The limit keeps repeats of a hung one from piling up.
-const (
-	repeatWait = time.Minute
-	repeatPoll = 200 * time.Millisecond
 )
 
 func (r *runningCalls) add(c *Call) bool {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"treaty.invalid/treaty/internal/scope"
@@ -17,13 +16,11 @@ const (
 	newRow       = "/new_" // in the name of a row that its holder has inserted
 )
 
-var suggestQueue sync.Once
-
 // queue is the state of one call of Retry. After a lock conflict, the next attempt waits for the row at
 // the coordinator. It holds no database connection there, so the row's holder can always get one from the pool.
 type queue struct {
 	client   *Client
-	on       bool
+	failed   bool // a request to queue has failed
 	rows     []string
 	previous string
 }
@@ -34,11 +31,6 @@ func (q *queue) noteConflict(block *scope.Scope, err error) bool {
 		return false
 	}
 	block.NoteError(err)
-	if block.Row() != "" && q.previous != "" && !q.client.compat.Has(scope.QueuesForRows) {
-		suggestQueue.Do(func() {
-			logf(q.client.errorLog, "treaty: retry has met repeated lock conflicts; set %s, so that it queues for a hot row without holding a connection", scope.NewestSetting)
-		})
-	}
 	q.previous = block.XID
 	if block.Row() == "" || !block.Queues.Load() {
 		return false
@@ -59,7 +51,7 @@ func (e *queueError) Error() string { return e.text }
 
 // takeTurn returns nil once the block's body may run. After a failure, the call's attempts wait in the database.
 func (q *queue) takeTurn(ctx context.Context, block *scope.Scope, isLast bool) *queueError {
-	for began := time.Now(); q.on && len(q.rows) > 0; {
+	for began := time.Now(); !q.failed && len(q.rows) > 0; {
 		err := q.client.do(ctx, request{op: "queue", path: "transactions/{xid}/queue", xid: block.XID, wait: queueWait, harmless: true,
 			body: object{"rows": q.rows, "previous": q.previous, "wait_ms": milliseconds(queueWait)}}, nil)
 		if err == nil {
@@ -75,13 +67,13 @@ func (q *queue) takeTurn(ctx context.Context, block *scope.Scope, isLast bool) *
 			return &queueError{true, fmt.Sprintf("retry gave up, because %s timed out after %.1f s in the queue for the row %s; raise the transaction's timeout, unless `treaty lock blockers` shows a stuck holder",
 				block.XID, time.Since(began).Seconds(), row[:strings.LastIndex(row, "@")])}
 		}
-		if q.on = false; ctx.Err() == nil {
+		if q.failed = true; ctx.Err() == nil {
 			logf(q.client.errorLog, "%v; retry waits in the database instead", err)
 		}
 		return &queueError{text: err.Error()}
 	}
 	// A reader that has met two new rows would meet another each time, so it waits in the database.
-	if q.on && !isLast && strings.Count(strings.Join(q.rows, " "), newRow) < 2 {
+	if !q.failed && !isLast && strings.Count(strings.Join(q.rows, " "), newRow) < 2 {
 		block.Queues.Store(true)
 	}
 	return nil

@@ -16,8 +16,8 @@ const (
 
 // WithholdReceipt keeps the response to the request of ctx from counting as a finished call, whatever
 // its status. Call it where code inside [Public] or [RequireXID] answers with a success in a handler's
-// place, as a login check or a catch-all for errors and missing routes may. A caller with
-// [Config.Compat] 0.7 then rolls back. It does nothing for any other request.
+// place, as a login check or a catch-all for errors and missing routes may. The caller
+// then rolls back. It does nothing for any other request.
 func WithholdReceipt(ctx context.Context) { scope.Of(ctx).Withhold() }
 
 func mayWrite(method string) bool {

@@ -91,7 +91,6 @@ func (a attempt) maybeApplied() bool {
 // into out. Once an attempt may have been applied, only an answer that states
 // the outcome prevents ErrUnknown.
 func (c *Client) do(ctx context.Context, r request, out any) error {
-	scope.WarnIfUnset()
 	path, body, err := r.encode()
 	if err != nil {
 		return err
@@ -184,9 +183,6 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	}
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
-	}
-	if !c.compat.Has(scope.ComparesSagaStarts) || !c.compat.Has(scope.HangsOnEarlyCompletion) {
-		header.Set("Treaty-Compat", c.compat.String())
 	}
 	if c.traceparent != nil && (r.path == "transactions" || r.path == "sagas" || r.path == "messages") {
 		// The coordinator ignores an invalid value, but net/http would fail the request.

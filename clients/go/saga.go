@@ -72,9 +72,9 @@ type SagaRun struct {
 // A nil error means that it has started; the state says whether it succeeded.
 // After [ErrUnknown], start it again with the same business key or, if it has
 // none, with the error's Key as its IdempotencyKey.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) StartSaga(ctx context.Context, saga Saga) (state SagaState, err error) {
-	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "starting a saga"); err != nil {
+	if err := scope.Of(ctx).RefuseIndependentCall("starting a saga"); err != nil {
 		return state, err
 	}
 	if saga.BusinessKey == "" {
@@ -113,19 +113,19 @@ type WaitingStep struct {
 }
 
 // CompleteStep completes a waiting step, also before the saga reaches it. It is safe to repeat.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) CompleteStep(ctx context.Context, step WaitingStep, result any) error {
 	return c.answerStep(ctx, "complete", step, object{"result": result})
 }
 
 // RefuseStep refuses a waiting step with an error name and a message. It is safe to repeat.
-// From [Config.Compat] 0.7 on, it needs [Outside] in a transaction and behind a barrier.
+// It needs [Outside] in a transaction and behind a barrier.
 func (c *Client) RefuseStep(ctx context.Context, step WaitingStep, name, message string) error {
 	return c.answerStep(ctx, "refuse", step, object{"error": optional(name), "reason": optional(message)})
 }
 
 func (c *Client) answerStep(ctx context.Context, verb string, step WaitingStep, body object) error {
-	if err := scope.Of(ctx).RefuseIndependentCall(c.compat, "answering a saga's step"); err != nil {
+	if err := scope.Of(ctx).RefuseIndependentCall("answering a saga's step"); err != nil {
 		return err
 	}
 	path := "sagas/{xid}/" + verb

@@ -22,8 +22,6 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
-
-	"treaty.invalid/treaty/internal/scope"
 )
 
 // ErrPaused tells a saga's function that this pass is over. The function should
@@ -58,17 +56,12 @@ func (s SagaFunc[T, In]) Handler(b *Barrier[T]) http.Handler {
 			return
 		}
 		call, err := readCall(w, r)
-		f := &Flow[T]{ctx: r.Context(), barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
+		// A step may outlast its call: the coordinator hangs up, and asks again.
+		f := &Flow[T]{ctx: uncancelled{r.Context()}, barrier: b, errorLog: b.ErrorLog, call: call, began: time.Now()}
 		if err != nil || call.Decode(&f.request) != nil || f.request.Journal == nil ||
 			call.Op != "action" && (call.Op != "compensate" || f.request.Step == nil) {
 			http.Error(w, "this URL serves only a saga as code", http.StatusBadRequest)
 			return
-		}
-		if level, err := scope.ProcessCompat(); err != nil {
-			b.respond(w, call, nil, notStarted{err})
-			return
-		} else if level.Has(scope.DetachesStepContext) {
-			f.ctx = uncancelled{f.ctx} // a step may outlast its call: the coordinator hangs up, and asks again
 		}
 		if f.request.GiveUp == nil { // giving up overtakes an attempt that hangs
 			if !running.add(call) {
@@ -103,13 +96,13 @@ func (s SagaFunc[T, In]) Replay(stored []byte) error {
 	}
 	run := document.Run
 	if run.Journal == nil {
-		return errors.New("treaty: the stored run has no journal: it is no saga as code, or treatyd 0.4.0 has written it")
+		return errors.New("treaty: the stored run has no journal, so it is no saga as code")
 	}
 	if run.Status == "succeeded" {
 		delete(run.Data, "result")
 	}
 	f := &Flow[T]{call: &Call{XID: document.XID, Op: "action"}}
-	f.request = passRequest{Saga: run.Machine, Version: run.CodeVersion, Protocol: sagaProtocol, Journal: run.Journal}
+	f.request = passRequest{Saga: run.Machine, Version: run.CodeVersion, Journal: run.Journal}
 	f.request.Input, _ = json.Marshal(run.Data) // it was decoded from JSON
 	if last := len(run.Journal) - 1; last >= 0 && run.Journal[last].Result == nil && run.Journal[last].Error == "" {
 		f.request.Journal, f.request.Step = run.Journal[:last], &run.Journal[last]
@@ -202,25 +195,6 @@ type sagaPlan struct {
 	invalid error // what is wrong with the step's options
 }
 
-const sagaProtocol = 2
-
-// newOption names an option that a coordinator ignores unless it has sagaProtocol, or is "".
-func (p sagaPlan) newOption() string {
-	switch {
-	case p.Kind == "undoable_wait":
-		return "undo"
-	case p.Argument != nil:
-		return "Argument"
-	case p.Harmless:
-		return "Harmless"
-	case p.TimeoutMS > 0:
-		return "Timeout"
-	case p.MaxAttempts > 0:
-		return "MaxAttempts"
-	}
-	return ""
-}
-
 // journalEntry is a step and, if it has one, its outcome.
 type journalEntry struct {
 	Kind, Name       string
@@ -230,14 +204,14 @@ type journalEntry struct {
 
 // passRequest is the body of the coordinator's call.
 type passRequest struct {
-	Saga              string
-	Version, Protocol int
-	Input             json.RawMessage
-	Journal           []journalEntry
-	Step              *journalEntry
-	Round             int
-	Poll              bool
-	GiveUp            *string `json:"give_up"`
+	Saga    string
+	Version int
+	Input   json.RawMessage
+	Journal []journalEntry
+	Step    *journalEntry
+	Round   int
+	Poll    bool
+	GiveUp  *string `json:"give_up"`
 }
 
 // Flow is one pass through a saga's function. Its steps run one at a time.
@@ -309,8 +283,7 @@ func (f *Flow[T]) pause(plan sagaPlan, out any) error {
 // Action does a step's work in tx. key is the same in every attempt and in the
 // undo: pass it to outside services as the idempotency key. A [Refusal] is final,
 // and reaches the saga's function. After any other error the coordinator retries.
-// Only [StepOptions.Timeout] ends ctx. With TREATY_COMPAT=0.3 or 0.4, so does the
-// end of the coordinator's call.
+// Only [StepOptions.Timeout] ends ctx.
 type Action[T, R any] func(ctx context.Context, tx T, key string) (R, error)
 
 // Undo compensates a step. If result is nil, the action did not complete, but may
@@ -481,9 +454,6 @@ func (f *Flow[T]) reach(plan sagaPlan) *journalEntry {
 
 // announce returns the response. count says how many steps without an argument have the plan's name.
 func (f *Flow[T]) announce(plan sagaPlan, count int) ([]byte, error) {
-	if option := plan.newOption(); option != "" && f.request.Protocol < sagaProtocol {
-		return nil, diagnose("Unsupported", "step %q has the option %s, which treatyd 0.4.0 lacks; upgrade treatyd", plan.Name, option)
-	}
 	const repeats = "step %q repeats without an argument, so a replay in another order would take one step for another; give each an argument"
 	if count > 1 && f.strict {
 		return nil, diagnose("RepeatedStep", repeats, plan.Name)

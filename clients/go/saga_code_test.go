@@ -70,7 +70,7 @@ func TestARoundedIntegerStopsTheReplay(t *testing.T) {
 // resume asks the function for its next step, and returns the response and the log.
 func resume(journal string, run func(*Flow[int], any) (any, error)) (response, logged string) {
 	var output strings.Builder
-	body := strings.NewReader(`{"saga": "s", "protocol": 2, "input": {}, "journal": [` + journal + `]}`)
+	body := strings.NewReader(`{"saga": "s", "input": {}, "journal": [` + journal + `]}`)
 	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/?trans_type=saga&gid=a&branch_id=1&op=action", body)
 	SagaFunc[int, any]{Name: "s", Run: run}.Handler(&Barrier[int]{ErrorLog: log.New(&output, "", 0)}).ServeHTTP(w, r)
 	return w.Body.String(), output.String()

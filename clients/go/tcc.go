@@ -39,9 +39,9 @@ type Lock struct {
 // later calls confirm or cancel.
 //
 // The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
-// try failed otherwise. From [Config.Compat] 0.7 on, it is [ErrConflict] if the try met
+// try failed otherwise. It is [ErrConflict] if the try met
 // a lock conflict, and [Client.Retry] repeats the block; a success without a participant's
-// receipt is then unknown. Each rolls the global transaction back.
+// receipt is unknown. Each rolls the global transaction back.
 func (c *Client) TCC(ctx context.Context, branch TCC, result any) (err error) {
 	work, err := scope.Of(ctx).Start("a try is still in flight")
 	if err != nil {
@@ -110,7 +110,7 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 	a := exchange(context.WithValue(ctx, tryKey{}, true), c.participants, http.MethodPost, target.String(), header, data, branch.Timeout)
 	if a.status/100 == 2 {
 		name := scope.TargetOf(target)
-		if c.compat.Has(scope.AsksForReceipts) && a.header.Get(receiptHeader) != participantReceipt && !c.noReceipts.Has(name) {
+		if a.header.Get(receiptHeader) != participantReceipt && !c.noReceipts.Has(name) {
 			return nil, &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Detail: scope.MissingReceipt("POST " + name)}
 		}
 		return a.body, nil
@@ -122,12 +122,9 @@ func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string
 		_ = json.Unmarshal(a.body, &refusal) // a refusal needs no body
 		failure.Kind, failure.Code, failure.Detail = ErrRefused, refusal.Name, refusal.Message
 	} else if a.status >= 400 && json.Unmarshal(a.body, &members) == nil && members["conflict"] == true {
-		failure.Detail = "the try met a lock conflict; with " + scope.NewestSetting + ", retry repeats the block"
-		if c.compat.Has(scope.RetriesTryConflicts) {
-			failure.Kind, failure.Code, failure.Detail = ErrConflict, "lock_conflict", "run the transaction again"
-			scope.Of(ctx).NoteError(failure)
-			scope.Of(ctx).Conflicted.Store(true)
-		}
+		failure.Kind, failure.Code, failure.Detail = ErrConflict, "lock_conflict", "run the transaction again"
+		scope.Of(ctx).NoteError(failure)
+		scope.Of(ctx).Conflicted.Store(true)
 	}
 	return nil, failure
 }

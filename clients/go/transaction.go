@@ -72,10 +72,10 @@ type TxOptions struct {
 // succeed. Later writes with its context fail with [ErrEnded]. If a rollback
 // needs an operator, the error also matches [ErrRollbackHung].
 //
-// From [Config.Compat] 0.7 on, it also rolls back unless it has the receipt of each call
+// It also rolls back unless it has the receipt of each call
 // that has left work, and returns [ErrConflict] if body has ignored a callee's conflict.
-// With 0.8, so it does after a statement's conflict, unless the same statement has succeeded since.
-// With 0.9, a driver's error for a lock conflict becomes [ErrConflict], and that for a write after a
+// So it does after a statement's conflict, unless the same statement has succeeded since.
+// A driver's error for a lock conflict becomes [ErrConflict], and that for a write after a
 // rollback becomes [ErrRolledBack]. Both wrap body's error. One of the application's own type passes unchanged.
 // A call that fails because a restart of the coordinator has lost the transaction also gives [ErrRolledBack].
 //
@@ -104,7 +104,7 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 	if err != nil {
 		return err
 	}
-	block := &scope.Scope{XID: xid, Kind: scope.Block, Compat: c.compat, NoReceipts: c.noReceipts}
+	block := &scope.Scope{XID: xid, Kind: scope.Block, NoReceipts: c.noReceipts}
 	return c.runBlock(scope.With(ctx, block), outer.BeginBlock(), options, body)
 }
 
@@ -121,7 +121,7 @@ func (c *Client) runBlock(ctx context.Context, endBlock func(), options TxOption
 		if began {
 			callbacks = s.End()
 		}
-		wraps := began && why != "" && c.compat.Has(scope.WrapsDriverErrors)
+		wraps := began && why != ""
 		if wraps {
 			err = c.explainRefusal(xid, err)
 		}
@@ -248,8 +248,8 @@ type RetryOptions struct {
 // Retry is like [Client.Transaction], but after a lock conflict (see
 // [IsConflict]) it runs body again in a new transaction, with exponential
 // backoff. So it does after any failure of a block whose callee has reported a
-// conflict, except with [Config.Compat] 0.3 or 0.4. It never retries after an
-// unknown outcome, or if the block only joined a transaction. With 0.8, a
+// conflict. It never retries after an
+// unknown outcome, or if the block only joined a transaction. A
 // statement's conflict counts even if body ignores or replaces its error.
 // It makes at most 10 attempts; [Client.RetryWith] takes another limit.
 //
@@ -257,7 +257,7 @@ type RetryOptions struct {
 // outlast its timeout, Retry returns that attempt's error with the reason, and
 // that also matches [ErrRollbackHung].
 //
-// From [Config.Compat] 0.6 on, an attempt waits only briefly for a held row, and the
+// An attempt waits only briefly for a held row, and the
 // next one first queues for that row at the coordinator. That time counts towards its timeout.
 func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
 	return c.RetryWith(ctx, name, RetryOptions{}, body)
@@ -265,7 +265,7 @@ func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.C
 
 // RetryWith is [Client.Retry] with options.
 func (c *Client) RetryWith(ctx context.Context, name string, options RetryOptions, body func(ctx context.Context) error) error {
-	attempts, turns := options.Attempts, queue{client: c, on: c.compat.Has(scope.QueuesForRows)}
+	attempts, turns := options.Attempts, queue{client: c}
 	if XID(ctx) != "" && !options.New || scope.InTestMode() {
 		attempts = 1
 	} else if attempts == 0 {
@@ -305,7 +305,7 @@ func (c *Client) RetryWith(ctx context.Context, name string, options RetryOption
 // Otherwise it returns Retry's result. block is nil if the attempt's transaction did not begin.
 func (c *Client) mayRetry(ctx context.Context, block *scope.Scope, err error, attempts int) (again bool, final error) {
 	rolledBack := err != nil && block != nil && block.Failed.Load()
-	conflicted := IsConflict(err) || rolledBack && (block.HasNotedConflict() || block.Conflicted.Load() && c.compat.Has(scope.RetriesCalleeConflicts))
+	conflicted := IsConflict(err) || rolledBack && (block.HasNotedConflict() || block.Conflicted.Load())
 	if attempts <= 1 || !conflicted || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) {
 		return false, err
 	}
@@ -371,7 +371,7 @@ func (c *Client) awaitUndo(ctx context.Context, xid string) string {
 // Prefer [Client.Transaction], which always ends the transaction.
 func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid string, err error) {
 	if s := scope.Of(ctx); !options.New || s.BehindBarrier || s.IsReadOnly() {
-		if err := s.RefuseLocalWork(c.compat, "a transaction"); err != nil {
+		if err := s.RefuseLocalWork("a transaction"); err != nil {
 			return "", err
 		}
 	}
@@ -410,17 +410,6 @@ func (c *Client) commit(ctx context.Context, xid string, wait time.Duration, key
 		return err
 	}
 	switch {
-	case e.HTTPStatus == http.StatusBadRequest && len(keys) > 0: // treatyd 0.6.0 or older
-		for _, key := range keys {
-			if c.do(ctx, workRequest(xid, key, "committed"), nil) != nil {
-				break // the commit tells the outcome, and rolls back if the key is still open
-			}
-		}
-		err = c.commit(ctx, xid, wait, nil)
-		if last := (*Error)(nil); e.Kind == ErrUnknown && errors.As(err, &last) && last.Kind != ErrRolledBack {
-			last.Kind = ErrUnknown // an earlier attempt may have reached a newer node
-		}
-		return err
 	case e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusGone:
 		e.Kind = ErrUnknown // the record of a committed transaction expires, too
 	case e.Code == "wrong_state" && e.Status == "Begin":

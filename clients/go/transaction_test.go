@@ -21,7 +21,7 @@ import (
 // The cases that all languages share are in tests/clients. These need Go's own
 // ways of leaving a function, or a coordinator that misbehaves.
 
-var background = treaty.WithXID(context.Background(), "")
+var background = treaty.Outside(context.Background())
 
 // mock returns a client of a coordinator that accepts every request that fault
 // does not answer, and a function that lists the routes so far.
@@ -38,7 +38,7 @@ func mock(t *testing.T, fault func(route string, w http.ResponseWriter, r *http.
 		}
 	}))
 	t.Cleanup(server.Close)
-	client, err := treaty.New(treaty.Config{Servers: []string{server.URL}, Token: "tty_test",
+	client, err := treaty.New(treaty.Config{CoordinatorURL: server.URL, Token: "tty_test",
 		RetryTime: time.Millisecond, ErrorLog: log.New(io.Discard, "", 0)})
 	if err != nil {
 		t.Fatal(err)
@@ -140,8 +140,8 @@ func TestTheEnvironmentsXIDAppliesOnlyToAContextWithoutOne(t *testing.T) {
 }
 
 func TestABadServerIsRejectedWithoutShowingItsPassword(t *testing.T) {
-	for _, server := range []string{"http://user:hush@tc", "tc:7091", "http://tc/hush", ""} {
-		if _, err := treaty.New(treaty.Config{Servers: []string{server}}); err == nil || strings.Contains(err.Error(), "hush") {
+	for _, server := range []string{"http://user:hush@tc", "tc:7091", "http://tc/hush", "http://tc,"} {
+		if _, err := treaty.New(treaty.Config{CoordinatorURL: server}); err == nil || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s: %v", server, err)
 		}
 	}
@@ -150,7 +150,8 @@ func TestABadServerIsRejectedWithoutShowingItsPassword(t *testing.T) {
 func TestABlockDoesNotCommitWhileATryIsInFlight(t *testing.T) {
 	t.Parallel()
 	arrived, release, tried := make(chan struct{}), make(chan struct{}), make(chan error)
-	participant := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	participant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("TX-Receipt", "participant")
 		close(arrived)
 		<-release
 	}))

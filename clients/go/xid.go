@@ -18,13 +18,10 @@ func XID(ctx context.Context) string {
 
 // WithXID returns a context that is in the global transaction xid, for example
 // one that arrived in a job. A malformed xid makes each call that uses the
-// context fail with [ErrInvalidXID]. So does "" with [Config.Compat] 0.6;
-// otherwise it means [Outside].
+// context fail with [ErrInvalidXID]. So does ""; use [Outside] for work
+// in no global transaction.
 func WithXID(ctx context.Context, xid string) context.Context {
 	if xid == "" {
-		if level, err := scope.ProcessCompat(); err == nil && !level.Has(scope.RefusesMissingXID) {
-			return Outside(ctx)
-		}
 		xid = scope.MissingXID
 	}
 	s := scope.Of(ctx)
@@ -35,7 +32,7 @@ func WithXID(ctx context.Context, xid string) context.Context {
 }
 
 // Outside returns a context that is deliberately in no global transaction, for
-// a job or a migration. A strict proxy or role refuses writes with a context
+// a job or a migration. The database hooks refuse writes with a context
 // that was never bound, unless the process has TREATY_OUTSIDE=yes.
 func Outside(ctx context.Context) context.Context { return scope.With(ctx, scope.Of(ctx).Outside()) }
 
@@ -50,5 +47,8 @@ func (uncancelled) Err() error                  { return nil }
 // transaction a local transaction belongs to: xid, or none for "".
 // The packages treatysql and treatypgx send it; so can a hook for another driver.
 func JoinStatement(xid string) (string, error) {
+	if err := scope.CheckEnvironment(); err != nil {
+		return "", err
+	}
 	return (&scope.Scope{XID: xid}).SetStatement()
 }

@@ -203,23 +203,6 @@ def saga_code_never_takes_one_step_of_a_loop_for_another(s: Service) -> None:
     run.judge("Rollbacked", [], ("reserve",))
 
 
-@case
-def saga_code_refuses_options_that_its_coordinator_would_ignore(s: Service) -> None:
-    url = f"{s.url}/saga/{s.db}?gid={unique()}&branch_id=0&op=action&trans_type=saga"
-    for item in (
-        {},
-        {"argument": "a"},
-        {"harmless": True},
-        {"timeout_ms": 5},
-        {"max_attempts": 1},
-        {"wait": True, "timeout_ms": 5, "undo": True},
-    ):
-        status, body = fetch(
-            url, {"saga": "order", "version": None, "journal": [], "input": {"script": [{"name": "x", **item}]}}
-        )
-        same((status, "upgrade treatyd" in str(body)), (500, True) if item else (200, False))
-
-
 @adapter_case
 def saga_code_completes_a_step_that_outlasts_its_calls(s: Service) -> None:
     with hanging_at("entering render") as fault:

@@ -44,9 +44,10 @@ var infrastructure = regexp.MustCompile(`^/grpc\.(?:health|reflection|channelz)\
 // of each call's context. Use it only for your own services.
 //
 // A block waits for each call's status, and rolls back unless each of its
-// streams has been read to its end, with the status OK. With TREATY_COMPAT=0.7, OK
+// streams has been read to its end, with the status OK. OK
 // without a receipt is an error, and a call whose context is unbound is refused.
 func DialOptions(others ...grpc.DialOption) []grpc.DialOption {
+	scope.RequireEnvironment()
 	return append(slices.Clip(others), grpc.WithChainUnaryInterceptor(callUnary), grpc.WithChainStreamInterceptor(callStream))
 }
 
@@ -107,7 +108,7 @@ func startCall(ctx context.Context, method string, isStream bool) (context.Conte
 // finish takes the call's status, and returns the application's.
 func (c *outgoing) finish(err error, trailer metadata.MD) error {
 	c.finished.Do(func() {
-		marks := scope.Response{Marks: trailer.Get, Conflict: slices.Contains(trailer.Get(conflictKey), c.scope.XID), Succeeded: err == nil, Failed: err != nil}
+		marks := scope.Response{Marks: trailer.Get, Conflict: slices.Contains(trailer.Get(conflictKey), c.scope.XID), Succeeded: err == nil}
 		for _, row := range trailer.Get(rowKey) {
 			marks.Row = row
 		}
@@ -173,8 +174,8 @@ func (s *clientStream) RecvMsg(message any) error {
 
 // Config lists the methods that run in their caller's global transaction. A name
 // is "/package.Service/Method", or "/package.Service/" for all of its methods.
-// All other methods ignore the xid, and run outside. With TREATY_COMPAT=0.7 they
-// cannot write for a caller that is in a transaction, except in treaty.Outside. With 0.8 they cannot read for it either.
+// All other methods ignore the xid, and run outside. They can neither read nor write
+// for a caller that is in a transaction, except in treaty.Outside.
 type Config struct {
 	// Join lists the methods that answer FailedPrecondition to a call without an xid.
 	Join []string
@@ -182,14 +183,12 @@ type Config struct {
 	MayJoin []string
 	// Hold limits the wait of the status OK for uncommitted writes. The default is 10 seconds.
 	Hold time.Duration
-	// Compat is the client's option of that name, for the handlers' calls and writes.
-	Compat string
 }
 
 var methodPattern = regexp.MustCompile(`^/[^/*]+/[^/*]*$`)
 
 // ServerOptions returns the given options and, after their interceptors, those
-// that bind each handler's context. It panics if config, TREATY_COMPAT or TREATY_NO_RECEIPTS is invalid.
+// that bind each handler's context. It panics if config or TREATY_NO_RECEIPTS is invalid.
 //
 // The status OK is held until the call's writes are committed, and becomes
 // Internal if they are not. An error after a lock conflict is marked for the caller's Retry.
@@ -199,23 +198,19 @@ func ServerOptions(config Config, others ...grpc.ServerOption) []grpc.ServerOpti
 			panic(fmt.Errorf("treaty: %q is not of the form /package.Service/Method or /package.Service/", name))
 		}
 	}
-	compat, err := scope.SelectCompat(config.Compat)
-	if err == nil {
-		_, err = scope.SelectTargets(nil)
-	}
-	if err != nil {
+	scope.RequireEnvironment()
+	if _, err := scope.SelectTargets(nil); err != nil {
 		panic(err)
 	}
 	if config.Hold == 0 {
 		config.Hold = holdTime
 	}
-	c := &callee{Config: config, compat: compat, warned: map[string]bool{}}
+	c := &callee{Config: config, warned: map[string]bool{}}
 	return append(slices.Clip(others), grpc.ChainUnaryInterceptor(c.serveUnary), grpc.ChainStreamInterceptor(c.serveStream))
 }
 
 type callee struct {
 	Config
-	compat scope.Compat
 
 	mutex  sync.Mutex
 	warned map[string]bool
@@ -226,7 +221,7 @@ func lists(names []string, method string) bool {
 }
 
 func (c *callee) scopeOf(ctx context.Context, method string) (*scope.Scope, error) {
-	s := &scope.Scope{Kind: scope.Request, Compat: c.compat, HasOption: c.Compat != ""}
+	s := &scope.Scope{Kind: scope.Request}
 	md, _ := metadata.FromIncomingContext(ctx)
 	s.Execution = scope.NewExecution(md.Get, method, true)
 	values, required := slices.Concat(md.Get(xidKey), md.Get(seataKey)), lists(c.Join, method)
@@ -269,7 +264,6 @@ func (c *callee) serve(ctx context.Context, method string, handle func(context.C
 	} else if s.XID == "" && s.Execution == nil {
 		return handle(scope.With(ctx, s))
 	}
-	scope.WarnIfUnset()
 	_ = s.CannotJoin() // it has not read yet
 	succeeded := false
 	defer func() { // also after a panic, for the status of a recovery interceptor

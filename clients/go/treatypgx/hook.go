@@ -25,6 +25,9 @@ import (
 
 // NewPool is like [pgxpool.New], with [Configure] applied.
 func NewPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
+	if err := scope.CheckEnvironment(); err != nil {
+		return nil, err
+	}
 	config, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		return nil, err
@@ -41,6 +44,7 @@ func NewPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
 // The hook is a tracer, which runs after the one in config. Do not replace
 // config.Tracer or config.BuildFrontend afterwards.
 func Configure(config *pgx.ConnConfig) {
+	scope.RequireEnvironment()
 	if hasHook(config.Tracer) {
 		return
 	}

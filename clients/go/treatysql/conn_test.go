@@ -72,7 +72,7 @@ func must[T any](v T, err error) T {
 }
 
 var (
-	none = treaty.WithXID(context.Background(), "")
+	none = treaty.Outside(context.Background())
 	inA  = treaty.WithXID(none, "a:1:1")
 	inB  = treaty.WithXID(none, "b:1:2")
 )
@@ -161,7 +161,7 @@ func TestOnlyAContextThatWasNeverBoundIsMarked(t *testing.T) {
 	must(0, tx.Commit())
 	t.Setenv("TREATY_OUTSIDE", "yes")
 	must(must(db.Prepare("migration")).Exec())
-	expected := []string{"'' /* unbound */", "lost", "'' /* unbound */", "BEGIN", "''", "job", "more", "COMMIT", "''", "migration"}
+	expected := []string{"'' /* unbound */", "lost", "'' /* unbound */", "BEGIN", "'' /* outside a:1:1 */", "job", "more", "COMMIT", "''", "migration"}
 	if !reflect.DeepEqual(r.log, expected) {
 		t.Fatalf("got %q, expected %q", r.log, expected)
 	}

@@ -6,8 +6,7 @@
 // [NewBarrier] guards TCC, saga and message participants, and needs neither.
 //
 // Always call the methods that take a context. The others, such as
-// [sql.DB.Exec] and [sql.DB.Begin], are unbound: a strict proxy or role refuses
-// their writes, and otherwise they run outside any global transaction.
+// [sql.DB.Exec] and [sql.DB.Begin], are unbound, so their writes are refused.
 package treatysql
 
 import (
@@ -23,6 +22,9 @@ import (
 // Open is like [sql.Open], but the database's local transactions join the
 // global transaction of their context.
 func Open(driverName, dsn string) (*sql.DB, error) {
+	if err := scope.CheckEnvironment(); err != nil {
+		return nil, err
+	}
 	// database/sql offers no other way to find a registered driver.
 	plain, err := sql.Open(driverName, dsn)
 	if err != nil {
@@ -42,6 +44,7 @@ func Open(driverName, dsn string) (*sql.DB, error) {
 // Wrap returns a connector for [sql.OpenDB] whose local transactions join the
 // global transaction of their context.
 func Wrap(c driver.Connector) driver.Connector {
+	scope.RequireEnvironment()
 	return connector{c, new(scope.Target)}
 }
 

@@ -53,15 +53,13 @@ type Recorder struct {
 // suite is the stand-in of Main, or nil.
 var suite *scope.Answerer
 
-// Main runs a package's tests in the test mode, at the level that TREATY_COORDINATOR_URL selects
-// in production. An explicit level wins. A test that wants a recorder calls [Start].
+// Main runs a package's tests in the test mode. A test that wants a recorder calls [Start].
 //
 //	func TestMain(m *testing.M) { treatytest.Main(m) }
 func Main(m *testing.M) int {
 	answerer := scope.Answerer(newRecorder().answer)
 	suite = &answerer
 	scope.StandIn.Store(suite)
-	scope.ImpliesLevel.Store(true)
 	return m.Run()
 }
 

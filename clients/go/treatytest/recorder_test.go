@@ -20,7 +20,7 @@ import (
 var unbound = context.Background()
 
 func start(t *testing.T) (*treatytest.Recorder, *treaty.Client) {
-	client, err := treaty.New(treaty.Config{Compat: "0.8"})
+	client, err := treaty.New(treaty.Config{})
 	equal(t, err, nil)
 	return treatytest.Start(t), client
 }

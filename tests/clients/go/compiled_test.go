@@ -360,12 +360,8 @@ func TestABatchThatChangesItsSessionStillWaits(t *testing.T) {
 			n, err := read(ctx, first, "SELECT n FROM items WHERE id = 'a'")
 			same(t, n == 0 && treaty.IsConflict(err), true)
 		}
-		same(t, must(treaty.New(treaty.Config{Compat: "0.5"})).Transaction(background, "older", func(ctx context.Context) error {
-			const stranger = "SELECT count(*) FROM acme.items WHERE id = 'b'"
-			same(t, must(read(ctx, "SELECT md5($1)", stranger)), 0)
-			_, err := read(ctx, "SELECT set_config('search_path', $1, true)", stranger)
-			same(t, treaty.IsConflict(err), !isNative)
-			return errUndo
-		}), errUndo)
+		// After a call that may change the session, the wait covers whole tables.
+		_, err := read(ctx, "SELECT set_config('search_path', $1, true)", "SELECT count(*) FROM acme.items WHERE id = 'b'")
+		same(t, treaty.IsConflict(err), !isNative)
 	})
 }

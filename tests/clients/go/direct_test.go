@@ -101,7 +101,7 @@ func eachDriver(t *testing.T, dsn string, test func(t *testing.T, h hook, read r
 
 // registering returns a client that shows each registration to allow first.
 func registering(t *testing.T, allow func() bool) *treaty.Client {
-	relay := httputil.NewSingleHostReverseProxy(must(url.Parse(os.Getenv("TREATY_SERVER"))))
+	relay := httputil.NewSingleHostReverseProxy(must(url.Parse(os.Getenv("TREATY_COORDINATOR_URL"))))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/branches") && !allow() {
 			http.Error(w, `{"code": "unauthenticated"}`, http.StatusUnauthorized)
@@ -110,7 +110,7 @@ func registering(t *testing.T, allow func() bool) *treaty.Client {
 		}
 	}))
 	t.Cleanup(server.Close)
-	return must(treaty.New(treaty.Config{Servers: []string{server.URL}}))
+	return must(treaty.New(treaty.Config{CoordinatorURL: server.URL}))
 }
 
 func never() bool { return false }

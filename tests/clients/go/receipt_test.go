@@ -1,7 +1,6 @@
 package main
 
-// Receipts with Go's routers and calling styles. The level comes from the
-// environment, because a client's option would stay on for the other tests.
+// Receipts with Go's routers and calling styles.
 
 import (
 	"context"
@@ -262,14 +261,8 @@ func TestASuccessInsideABlockWarnsOnce(t *testing.T) {
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
-	for _, c := range []struct {
-		level            string
-		inside, warnings int
-	}{{"0.6", 200, 0}, {"0.7", 0, 0}, {"0.7", 402, 0}, {"0.7", 200, 1}, {"0.7", 200, 1}} {
-		t.Setenv("TREATY_COMPAT", c.level)
+	for _, c := range []struct{ inside, warnings int }{{0, 0}, {402, 0}, {200, 1}, {200, 1}} {
 		treaty.Public(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, isOwn := w.(*httptest.ResponseRecorder)
-			same(t, isOwn, c.level == "0.6")
 			must(0, newClient().Transaction(r.Context(), "early", func(context.Context) error {
 				if c.inside != 0 {
 					w.WriteHeader(c.inside)

@@ -70,10 +70,9 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 		Throws   bool
 		Declines bool
 		Client   struct {
-			Servers []string
-			Token   string
-			Compat  string
-			RetryMS time.Duration `json:"retry_ms"`
+			CoordinatorURL []string `json:"coordinator_url"`
+			Token          string
+			RetryMS        time.Duration `json:"retry_ms"`
 		}
 	}
 	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
@@ -85,7 +84,7 @@ func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, " ")
 		w.(http.Flusher).Flush()
 	}
-	config := treaty.Config{Servers: options.Servers, Token: options.Token, Compat: options.Compat, RetryTime: options.RetryMS * time.Millisecond}
+	config := treaty.Config{CoordinatorURL: strings.Join(options.CoordinatorURL, ","), Token: options.Token, RetryTime: options.RetryMS * time.Millisecond}
 	answer, err := runSteps(ctx, config, request.Steps)
 	switch {
 	case err != nil && request.Throws && streams:

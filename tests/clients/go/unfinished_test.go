@@ -101,14 +101,14 @@ func TestABlockWithACallInFlightRollsBack(t *testing.T) {
 	same(t, items(t, "postgresql", p), "handled")
 }
 
-func TestWithCompatWorkThatIsNotAwaitedLeavesTheOutcomeAlone(t *testing.T) {
+func TestWorkThatIsNotAwaitedAndFailsRollsTheBlockBack(t *testing.T) {
 	h, p, admin := pgxHook(openPool()), rand.Text(), direct(t, "postgresql")
 	release := make(chan struct{})
 	defer close(release)
-	call := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	call := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
 		<-release
-	}))
+	})))
 	// The call's body never ends, and the write fails after the code has returned.
 	forget := func(ctx context.Context) error {
 		must(call(ctx, "/"))
@@ -121,26 +121,11 @@ func TestWithCompatWorkThatIsNotAwaitedLeavesTheOutcomeAlone(t *testing.T) {
 		time.AfterFunc(50*time.Millisecond, func() { must(0, holder.Commit()) })
 		return nil
 	}
-	order := func(config treaty.Config, id string, work func(ctx context.Context) error) error {
-		return must(treaty.New(config)).Transaction(background, "case", func(ctx context.Context) error {
-			must(0, h.exec(ctx, insertOf(p+id)))
-			return work(ctx)
-		})
-	}
-	callee := startServer(t, treaty.MiddlewareWith(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = forget(r.Context())
-	}), treaty.MiddlewareOptions{Compat: "0.3"}))
-	same(t, order(treaty.Config{Compat: "0.3"}, "option", forget), nil)
-	same(t, order(treaty.Config{Compat: "0.5"}, "callee", func(ctx context.Context) error {
-		same(t, must(callee(ctx, "/")).StatusCode, http.StatusOK)
-		return nil
-	}), nil)
-	t.Setenv("TREATY_COMPAT", "0.3")
-	same(t, order(treaty.Config{}, "environment", forget), nil)
-	failsWith(t, order(treaty.Config{Compat: "0.4"}, "overridden", forget), treaty.ErrRolledBack, "has failed")
-	same(t, items(t, "postgresql", p), "callee environment option")
-	_, err := treaty.New(treaty.Config{Compat: "0.3.0"})
-	same(t, err != nil, true)
+	failsWith(t, ended(t, func(ctx context.Context) error {
+		must(0, h.exec(ctx, insertOf(p+"order")))
+		return forget(ctx)
+	}), treaty.ErrRolledBack, "has failed")
+	same(t, items(t, "postgresql", p), "")
 }
 
 func TestACallLastsUntilItsBodyEnds(t *testing.T) {
@@ -330,13 +315,11 @@ func TestAJobsOuterContextIsLostInsideItsBlock(t *testing.T) {
 	}
 }
 
-func TestAStrictProxyRefusesALostContext(t *testing.T) {
-	t.Setenv("TREATY_COMPAT", "0.5") // from 0.6 on, the hook refuses it first
+func TestAWriteWithALostContextIsRefused(t *testing.T) {
 	for _, h := range openHooks() {
 		p := rand.Text()
 		refused := func(ctx context.Context) {
-			code := describe(h.exec(ctx, insertOf(p+"lost")))["code"]
-			same(t, code == "25000" || code == "29999", true)
+			same(t, strings.Contains(fmt.Sprint(h.exec(ctx, insertOf(p+"lost"))), "nor deliberately outside"), true)
 		}
 		refused(context.Background())
 		router := newRouter()

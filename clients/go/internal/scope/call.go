@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"strings"
 	"sync"
 )
 
@@ -19,7 +20,7 @@ var ErrCalleeConflict = fmt.Errorf("a callee has met a %w", ErrConflict)
 // ErrDeclined is in the result of Settle after a callee's thrown decline.
 var ErrDeclined = errors.New("its handler failed, and an error handler answered without a receipt")
 
-var olderCalleeWarning sync.Once
+var unmarkedCalleeWarning sync.Once
 
 // Call is the caller's side of a receipt, for one request to a listed service.
 type Call struct {
@@ -44,11 +45,8 @@ func StartCall(ctx context.Context, name, target string, mayWrite bool) (*Call, 
 			return nil, err
 		}
 	}
-	readOnly := s.IsReadOnly() || s.BehindBarrier && s.Has(RefusesParticipantWrites)
-	asks := readOnly || s.Execution != nil // a route that does not join passes its ban on writes on
-	if s.XID != "" {
-		asks = s.Has(AsksForReceipts)
-	}
+	readOnly := s.IsReadOnly() || s.BehindBarrier
+	asks := s.XID != "" || readOnly || s.Execution != nil // a route that does not join passes its ban on writes on
 	if asks {
 		exempt, err := s.noReceipts()
 		if err != nil {
@@ -79,18 +77,17 @@ func ExemptCall(ctx context.Context) *Call { return &Call{scope: Of(ctx)} }
 
 // Response is what a transport has read from a callee's headers or trailers.
 type Response struct {
-	Receipts  []string
+	Receipts  []string // several count as none
 	Marks     Headers
 	Conflict  bool // it names the scope's xid
 	Row       string
 	Succeeded bool // the application would take it for a success
-	Failed    bool
 }
 
 // Check returns the keys to Hold once the response has ended whole, or the error that replaces the response.
 func (c *Call) Check(r Response) ([]string, error) {
 	s := c.scope
-	conflict := r.Conflict && s.XID != "" && (r.Failed || c.Token != "")
+	conflict := r.Conflict && s.XID != ""
 	if conflict {
 		s.NoteRow(r.Row)
 		s.Conflicted.Store(true)
@@ -108,7 +105,7 @@ func (c *Call) Check(r Response) ([]string, error) {
 		err := fmt.Errorf("treaty: %s has refused a write, because %s", c.name, readOnlyRemedy)
 		log.Print(err) // the participant may ignore the error
 		return nil, err
-	} else if refused && s.Has(RefusesUnjoinedReads) {
+	} else if refused {
 		err := fmt.Errorf("treaty: %s has refused a read, because its route does not join the transaction;"+
 			" let that route join, or call it with treaty.Outside(ctx) if a row that is then rolled back does no harm."+
 			" A login check's read counts too, also before a 403 or 404", c.name)
@@ -117,10 +114,8 @@ func (c *Call) Check(r Response) ([]string, error) {
 		}
 		return nil, err
 	}
-	for _, receipt := range r.Receipts {
-		if token, keys := ParseReceipt(receipt); token == c.Token {
-			return keys, nil
-		}
+	if token, keys := ParseReceipt(strings.Join(r.Receipts, ", ")); token == c.Token {
+		return keys, nil
 	}
 	if !needsReceipt {
 		return nil, nil
@@ -128,16 +123,13 @@ func (c *Call) Check(r Response) ([]string, error) {
 		return nil, fmt.Errorf("treaty: %s in %s: %w; run the transaction again", c.name, s.XID, ErrCalleeConflict)
 	}
 	switch {
-	case thrown && (c.ReadOnly || s.Has(HandsOverDeclines)):
+	case thrown:
 		return nil, c.decline()
 	case c.ReadOnly:
-		olderCalleeWarning.Do(func() {
+		unmarkedCalleeWarning.Do(func() {
 			log.Printf("treaty: %s answered a participant without a receipt, so it may have kept a write that each redelivery repeats;"+
 				" upgrade that service, or call it with treaty.Outside(ctx) and an idempotency key", c.name)
 		})
-		return nil, nil
-	case s.XID == "" && !s.Has(AsksForReceipts):
-		s.Withhold()
 		return nil, nil
 	}
 	return nil, c.failScope(fmt.Errorf("treaty: %s", MissingReceipt(c.name)))

@@ -62,7 +62,7 @@ func (st *Statement) bindProbe(conn Explainer) (*boundProbe, error) {
 	st.key = probeKey{d.login, binding.Query}
 	probe, due := d.target.compiled.lookUp(st.key, time.Now())
 	if due {
-		source, err := st.callProbe(conn, "SELECT treaty_at.compile_text($1)", binding.Query)
+		source, err := conn.Query(st.ctx, "SELECT treaty_at.compile_text($1)", binding.Query)
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (d *Direct) keepsTypes(query string, types []uint32) bool {
 
 // isClear runs before_text() or after_text().
 func (st *Statement) isClear(conn Conn, function string) (bool, error) {
-	answer, err := st.callProbe(conn, "SELECT treaty_at."+function+"($1, "+st.compiled.values+")", st.compiled.arguments...)
+	answer, err := conn.Query(st.ctx, "SELECT treaty_at."+function+"($1, "+st.compiled.values+")", st.compiled.arguments...)
 	if err == nil {
 		st.direct.target.compiled.noteAnswer(st.key, answer, time.Now())
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"log"
 	"reflect"
 	"regexp"
 	"strings"
@@ -28,9 +27,8 @@ const (
 
 	noCapture = `treaty: this database has neither capture nor a proxy: run "treaty at install DSN" and "treaty agent", or connect through treaty-proxy: %w`
 
-	oldFunctions = `treaty: capture's functions in the database %s are from 0.5.0, so locking reads do not wait for undecided rows; run "treaty at install" again`
-
-	keepsNoLocks = `treaty: capture's functions in the database %s are older than 0.9.0, so the lock of a locking read ends at the local commit; run "treaty at install" again`
+	captureVersionMin = 5
+	oldCapture        = `treaty: refused: capture's functions in this database are too old for this package; run "treaty at install DSN" again`
 )
 
 // onlyLocks matches the seal's result for a branch that has changed nothing.
@@ -109,13 +107,7 @@ type Counter interface {
 
 // Target is what the connections of one pool know about their server.
 type Target struct {
-	direct  atomic.Bool
-	canWait atomic.Bool // capture has wait_for_locked_rows()
-	warned  atomic.Bool // that it has not
-
-	canKeep       atomic.Bool // capture has keep_locked_rows()
-	warnedKeeping atomic.Bool
-
+	direct   atomic.Bool // it has capture, of captureVersionMin or later
 	compiled probeCache
 }
 
@@ -134,8 +126,7 @@ type Direct struct {
 	local   local
 	current *Statement
 
-	inherits   bool                // probes was learnt with InheritsWaitingReads
-	login      string              // the database and the role, if capture has compile_text()
+	login      string              // the database and the role, if the connection probes
 	firstTypes map[string][]uint32 // see keepsTypes
 }
 
@@ -173,16 +164,25 @@ func (d *Direct) Continue(ctx, begin context.Context) context.Context {
 	return context.WithValue(With(ctx, Of(begin)), coordinatorKey{}, begin.Value(coordinatorKey{}))
 }
 
-// Detect examines an error of Session.Before. It returns nil if the server has capture.
+// Detect examines an error of Session.Before. It returns nil if the server has a capture that the package can use.
 func (d *Direct) Detect(ctx context.Context, conn Conn, err error) error {
 	if SQLState(err) != "42704" {
 		return err
 	}
-	found, failure := conn.Query(ctx, "SELECT (pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NOT NULL)::text")
+	// The first query keeps the second from failing: the first version of capture has no version().
+	state, failure := conn.Query(ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.seal(text)') IS NULL THEN 'absent'"+
+		" WHEN pg_catalog.to_regprocedure('treaty_at.version()') IS NULL THEN 'old' ELSE 'versioned' END")
+	if state == "versioned" {
+		state, failure = conn.Query(ctx, fmt.Sprintf("SELECT CASE WHEN treaty_at.version() >= %d THEN 'usable' ELSE 'old' END", captureVersionMin))
+	}
 	if failure != nil {
 		return fmt.Errorf("treaty: looking for capture: %w", failure)
-	} else if found != "true" {
+	} else if state == "absent" {
 		return fmt.Errorf(noCapture, errors.Unwrap(err))
+	} else if state == "old" {
+		err = errors.New(oldCapture)
+		Of(ctx).drop(err)
+		return err
 	}
 	d.target.direct.Store(true)
 	return nil
@@ -310,7 +310,7 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 				err = st.probeWrapped(conn)
 			}
 			if err == nil {
-				err = st.planWait(conn)
+				st.planWait()
 			}
 		case outside && st.ChangesRows:
 			if outside, err = d.isStrict(ctx, conn); outside {
@@ -346,12 +346,13 @@ func (d *Direct) start(conn Conn, st *Statement, queries []string) (err error) {
 	if err := st.probe(conn); err != nil {
 		return err
 	}
-	return st.planWait(conn)
+	st.planWait()
+	return nil
 }
 
-// planWait decides whether the statement waits for locked rows. Calling a function that capture lacks would abort the transaction.
-func (st *Statement) planWait(conn Conn) error {
-	l, target := &st.direct.local, st.direct.target
+// planWait decides whether the statement waits for locked rows.
+func (st *Statement) planWait() {
+	l := &st.direct.local
 	if l.cursorLock.raise(st.CursorLock); st.Fetches {
 		st.Lock.raise(l.cursorLock)
 	}
@@ -359,41 +360,9 @@ func (st *Statement) planWait(conn Conn) error {
 		// A conflict can follow a row, and Finish must see it.
 		st.Waits, st.compiled = st.Lock != NoLock, nil
 		st.Watched = st.Watched || st.Waits || st.direct.probes == "on" && (st.Scans != NoScan || st.Fetches)
-		return nil
-	} else if st.Lock == NoLock {
-		return nil
+	} else if st.Lock != NoLock {
+		st.Watched, st.Waits, st.awaitsLocks = true, true, true
 	}
-	if !target.canWait.Load() {
-		database, err := conn.Query(st.ctx, "SELECT CASE WHEN pg_catalog.to_regprocedure('treaty_at.wait_for_locked_rows(boolean)') IS NULL"+
-			" THEN pg_catalog.current_database()::text END")
-		if database != "" && !target.warned.Swap(true) {
-			log.Printf(oldFunctions, database)
-		}
-		if err != nil || database != "" {
-			return err
-		}
-		target.canWait.Store(true)
-	}
-	st.Watched, st.Waits, st.awaitsLocks = true, true, true
-	return nil
-}
-
-// keepsLocks reports whether capture keeps the statement's rows locked. It finds them by the plan.
-func (st *Statement) keepsLocks(conn Conn) (bool, error) {
-	target := st.direct.target
-	if st.Lock == NoLock || !st.scope.Has(KeepsRowLocks) {
-		return false, nil
-	} else if target.canKeep.Load() {
-		return true, nil
-	}
-	database, err := conn.Query(st.ctx, "SELECT CASE WHEN pg_catalog.to_regproc('treaty_at.keep_locked_rows') IS NULL"+
-		" THEN pg_catalog.current_database()::text END")
-	if database != "" && !target.warnedKeeping.Swap(true) {
-		log.Printf(keepsNoLocks, database)
-	}
-	found := err == nil && database == ""
-	target.canKeep.Store(found)
-	return found, err
 }
 
 func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err error) {
@@ -405,11 +374,7 @@ func (st *Statement) waitForHolders(conn Conn, repeatable bool) (again bool, err
 	} else if err == nil && st.probesAgain {
 		err = conn.Exec(st.ctx, "SELECT treaty_at.after_read()")
 	}
-	if state := SQLState(err); state == "3F000" || state == "42883" {
-		st.direct.target.canWait.Store(false)
-		st.direct.target.canKeep.Store(false)
-		st.direct.target.warned.Store(false)
-	} else if err != nil && state == "" {
+	if err != nil && SQLState(err) == "" {
 		// The server may not have failed the transaction, although the statement has failed for the application.
 		st.direct.local.refusal = fmt.Errorf("treaty: the wait for undecided rows was interrupted, so the local transaction cannot commit: %v", err)
 	}
@@ -465,11 +430,8 @@ func (d *Direct) isStrict(ctx context.Context, conn Conn) (bool, error) {
 	if d.strict != "" {
 		return d.strict == "on", nil
 	}
-	strict, err := conn.Query(ctx, "SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')::boolean::text,"+
-		" CASE WHEN pg_catalog.to_regproc('treaty_at.is_enforced') IS NULL THEN 'false' ELSE 'ask capture' END)")
-	if strict == "ask capture" {
-		strict, err = conn.Query(ctx, "SELECT treaty_at.is_enforced()::text")
-	}
+	strict, err := conn.Query(ctx, "SELECT coalesce(nullif(pg_catalog.current_setting('treaty.strict', true), '')::boolean, treaty_at.is_enforced())::text")
+	err = d.noteUninstall(err)
 	if strict == "true" {
 		d.strict = "on"
 	} else if err == nil && d.status == Idle { // otherwise the value may be local
@@ -502,7 +464,7 @@ func (st *Statement) countInFlight() (err error) {
 		st.inFlight, err = st.scope.StartWrite("a write is still in flight")
 	} else if st.MayWrite {
 		// After the block's end it may still read.
-		st.inFlight, _ = st.scope.startPossibleWrite("a statement that may write is still in flight")
+		st.inFlight, _ = st.scope.Start("a statement that may write is still in flight")
 	}
 	return err
 }
@@ -519,25 +481,17 @@ func (st *Statement) wrap(conn Conn) error {
 }
 
 func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) error {
-	if err := d.learnReads(ctx, conn, s); err != nil {
-		return err
+	if err := d.learnReads(ctx, conn); err != nil {
+		return d.noteUninstall(err)
 	} else if d.probes == "on" {
 		begin += "SET LOCAL treaty.probes = on; "
 	}
-	if s.Has(InheritsWaitingReads) {
-		begin += "SET LOCAL treaty.inherits = on; "
-	}
-	detects := "basic"
-	if s.Has(ReliesOnDetector) {
-		detects = "full"
-	}
-	calls := "pg_catalog.set_config('treaty.deadlocks', '" + detects + "', true), treaty_at.join('" + s.XID + "', seal => true)"
+	begin += "SET LOCAL treaty.inherits = on; "
+	calls := "pg_catalog.set_config('treaty.deadlocks', 'full', true), treaty_at.join('" + s.XID + "', seal => true)"
 	if s.Queues.Load() {
 		calls += ", pg_catalog.set_config('treaty.queue', 'on', true)"
 	}
-	if s.Has(KeepsRowLocks) {
-		calls += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
-	}
+	calls += ", pg_catalog.set_config('treaty.keeps', 'on', true)"
 	var hooked int64
 	var err error
 	if counter, ok := conn.(Counter); ok {
@@ -547,15 +501,21 @@ func (d *Direct) join(ctx context.Context, conn Conn, begin string, s *Scope) er
 	} else {
 		err = conn.Exec(ctx, begin+"SELECT "+calls)
 	}
-	if state := SQLState(err); state == "3F000" || state == "42883" {
-		d.target.direct.Store(false)
-		return fmt.Errorf(noCapture, err)
-	} else if err == nil {
+	if err == nil {
 		d.local.joined, d.local.rejoin, d.local.hooked = true, false, hooked == 1
-	} else if state == "0A000" {
+	} else if SQLState(err) == "0A000" {
 		d.probes = "" // treaty.reads may be new
 	}
-	return err
+	return d.noteUninstall(err)
+}
+
+// noteUninstall takes the result of a call of capture's functions. If they are gone, the pool looks for capture anew.
+func (d *Direct) noteUninstall(err error) error {
+	if state := SQLState(err); state != "3F000" && state != "42883" {
+		return err
+	}
+	d.target.direct.Store(false)
+	return fmt.Errorf(noCapture, err)
 }
 
 // prepareCommit seals the local transaction, and registers its branch if it has written.
@@ -637,9 +597,7 @@ func (st *Statement) Finish(conn Conn, changed, repeatable bool, err error) (aga
 				err = st.probeWrapped(conn)
 			}
 			if err == nil {
-				err = st.planWait(conn)
-			}
-			if err == nil {
+				st.planWait()
 				return true, nil
 			} else if st.Wrapped {
 				conn.Rollback()

@@ -1,14 +1,8 @@
 package scope
 
-import (
-	"fmt"
-	"log"
-	"sync"
-)
+import "fmt"
 
 const droppedText = "a statement met a lock conflict, a refusal or a failed registration, and was not repeated"
-
-var droppedWarning sync.Once
 
 // isRefusal reports whether err has the code of a refused write, or of the proxy's failed registration.
 func isRefusal(err error) bool {
@@ -38,14 +32,3 @@ func (s *Scope) drop(err error) {
 
 // forgetDropped records a successful repeat. The caller holds the mutex.
 func (s *Scope) forgetDropped() { s.dropped, s.droppedConflict, s.droppedRefusal = nil, false, false }
-
-// checkDropped fails a request that has not written since such a failure. The caller holds the mutex.
-func (s *Scope) checkDropped() error {
-	if s.dropped == nil || s.Compat.Has(FailsDroppedWork) {
-		return s.dropped
-	}
-	droppedWarning.Do(func() {
-		log.Printf("treaty: a joined request reports no error, although %s; set %s, so that it fails", droppedText, NewestSetting)
-	})
-	return nil
-}

@@ -6,35 +6,18 @@ import (
 	"sync"
 )
 
-// rule covers one kind of work that would not share the fate of the transaction around it.
-type rule struct {
-	behaviour Behaviour
-	warning   sync.Once
-}
+// This file refuses work that would not share the fate of the transaction around it.
 
-var (
-	unjoinedWork      = rule{behaviour: RefusesUnjoinedWrites}
-	unjoinedReads     = rule{behaviour: RefusesUnjoinedReads}
-	independentCalls  = rule{behaviour: RefusesIndependentCalls}
-	workBesideBarrier = rule{behaviour: RefusesWritesBesideBarrier}
-	unboundCalls      = rule{behaviour: RefusesUnboundCalls}
+var earlyAnswerWarning sync.Once
 
-	earlyAnswerWarning sync.Once
-)
-
-// apply refuses the work if the scope or its client has the behaviour, and otherwise warns once.
-func (r *rule) apply(s *Scope, client Compat, work, reason string) error {
-	if s.Has(r.behaviour) || client.Has(r.behaviour) {
-		return errors.New("treaty: " + work + " is refused, because " + reason)
-	}
-	r.warning.Do(func() { log.Printf("treaty: %s would refuse %s, because %s", NewestSetting, work, reason) })
-	return nil
+func refuse(work, reason string) error {
+	return errors.New("treaty: " + work + " is refused, because " + reason)
 }
 
 // RefuseLocalWork applies the rules for a write or a block in a scope without an xid.
-func (s *Scope) RefuseLocalWork(client Compat, work string) error {
+func (s *Scope) RefuseLocalWork(work string) error {
 	if s.BehindBarrier {
-		return workBesideBarrier.apply(s, client, work+" beside the barrier's transaction",
+		return refuse(work+" beside the barrier's transaction",
 			"it would stay if that rolls back, and run again with each retry; write through the barrier's tx, or use treaty.Outside(ctx)")
 	} else if s.XID != "" || s.Execution == nil {
 		return nil
@@ -42,12 +25,12 @@ func (s *Scope) RefuseLocalWork(client Compat, work string) error {
 		return s.refuseForParticipant(work)
 	}
 	s.changeExecution(func(e *Execution) { e.attempted = true })
-	return unjoinedWork.apply(s, client, work, s.Execution.route+" was called in a global transaction, but does not join it;"+
+	return refuse(work, s.Execution.route+" was called in a global transaction, but does not join it;"+
 		" let the route join, as with treaty.RequireXID, or use treaty.Outside(ctx) for work that no rollback undoes")
 }
 
 // RefuseIndependentCall applies the rules for a call that takes effect whatever the outcome of the work around it.
-func (s *Scope) RefuseIndependentCall(client Compat, call string) error {
+func (s *Scope) RefuseIndependentCall(call string) error {
 	var around, remedy string
 	switch {
 	case s.Kind == Block || s.insideBlock():
@@ -57,19 +40,19 @@ func (s *Scope) RefuseIndependentCall(client Compat, call string) error {
 	case s.BehindBarrier:
 		around, remedy = "the barrier's transaction", "use treaty.Outside(ctx), with a business key or idempotency key from the call's XID and BranchID"
 	default:
-		return s.RefuseLocalWork(client, call)
+		return s.RefuseLocalWork(call)
 	}
 	if s.XID != "" {
 		call += " in " + s.XID
 	}
-	return independentCalls.apply(s, client, call, "it would take effect even if "+around+" rolls back, and again with each retry; "+remedy)
+	return refuse(call, "it would take effect even if "+around+" rolls back, and again with each retry; "+remedy)
 }
 
 func (s *Scope) refuseUnboundCall(name string) error {
 	if s.XID != "" || s.Kind != Unbound && !s.insideBlock() {
 		return nil
 	}
-	return unboundCalls.apply(s, Compat05, "the call "+name, "its context is neither in a global transaction nor deliberately outside;"+
+	return refuse("the call "+name, "its context is neither in a global transaction nor deliberately outside;"+
 		" pass the block's context on, or use treaty.Outside (for a whole process, TREATY_OUTSIDE=yes)")
 }
 

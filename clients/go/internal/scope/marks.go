@@ -1,7 +1,6 @@
 package scope
 
 import (
-	"errors"
 	"regexp"
 	"strings"
 )
@@ -83,10 +82,9 @@ func (s *Scope) refuseRead(queries []string) error {
 }
 
 func (s *Scope) refuseUnjoinedRead() error {
-	err := unjoinedReads.apply(s, Compat05, "a read", s.Execution.route+" was called in a global transaction, but does not join it,"+
+	s.changeExecution(func(e *Execution) { e.refused = true })
+	return refuse("a read", s.Execution.route+" was called in a global transaction, but does not join it,"+
 		" so it can return a row that is then rolled back; let the route join, as with treaty.Middleware, or use treaty.Outside(ctx) if such a row does no harm")
-	s.changeExecution(func(e *Execution) { e.refused = e.refused || err != nil })
-	return err
 }
 
 // IsReadOnly reports whether the scope serves a participant's call.
@@ -94,7 +92,7 @@ func (s *Scope) IsReadOnly() bool { return s.XID == "" && s.Execution != nil && 
 
 func (s *Scope) refuseForParticipant(work string) error {
 	s.changeExecution(func(e *Execution) { e.refused = true })
-	return errors.New("treaty: " + work + " is refused, because a participant has called " + s.Execution.route + "; " + readOnlyRemedy)
+	return refuse(work, "a participant has called "+s.Execution.route+"; "+readOnlyRemedy)
 }
 
 // tablelessCall matches the functions with which pools and ORMs test or set up a connection.

@@ -2,10 +2,8 @@ package scope
 
 import (
 	"context"
-	"errors"
 	"io"
 	"reflect"
-	"strconv"
 	"strings"
 )
 
@@ -51,26 +49,13 @@ func Reusable(argument any) bool {
 }
 
 // learnReads asks once whether the connection probes.
-func (d *Direct) learnReads(ctx context.Context, conn Conn, s *Scope) error {
-	inherits := s.Has(InheritsWaitingReads)
-	if d.probes == "on" || d.probes == "off" && (d.inherits || !inherits) {
+func (d *Direct) learnReads(ctx context.Context, conn Conn) error {
+	if d.probes != "" {
 		return nil
 	}
-	d.inherits = inherits
-	probes, err := conn.Query(ctx, "SELECT CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') = ''"+
-		" THEN CASE WHEN pg_catalog.to_regproc('treaty_at.waits_by_default') IS NULL THEN 'off' ELSE 'ask capture' END"+
-		" WHEN pg_catalog.to_regprocedure('treaty_at.compile_text(text, oid[])') IS NOT NULL"+
-		" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user)"+
-		" WHEN pg_catalog.to_regprocedure('treaty_at.before_read(text)') IS NOT NULL THEN 'on' END")
-	if probes == "ask capture" {
-		probes, err = conn.Query(ctx, "SELECT CASE WHEN treaty_at.waits_by_default("+strconv.FormatBool(inherits)+")"+
-			" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user) ELSE 'off' END")
-	}
-	if err == nil && probes == "" {
-		err = errors.New(`treaty: refused: the connection has treaty.reads, but capture's functions in its database are too old for that;` +
-			` run "treaty at install --wait-reads"`)
-		s.drop(err)
-	} else if err == nil {
+	probes, err := conn.Query(ctx, "SELECT CASE WHEN coalesce(pg_catalog.current_setting('treaty.reads', true), '') <> '' OR treaty_at.waits_by_default(true)"+
+		" THEN pg_catalog.format('on %I %I', pg_catalog.current_database(), current_user) ELSE 'off' END")
+	if err == nil {
 		d.probes, d.login, _ = strings.Cut(probes, " ")
 	}
 	return err
@@ -78,12 +63,9 @@ func (d *Direct) learnReads(ctx context.Context, conn Conn, s *Scope) error {
 
 // probe waits for the present holders, or leaves that to Finish for a plain SELECT.
 func (st *Statement) probe(conn Conn) (err error) {
-	if st.direct.local.hooked {
+	// Capture finds the rows to keep locked by the plan, so a locking statement probes even if reads do not wait.
+	if st.direct.local.hooked || st.direct.probes != "on" && st.Lock == NoLock || st.Scans == NoScan {
 		return nil
-	}
-	keeps, err := st.keepsLocks(conn)
-	if err != nil || st.direct.probes != "on" && !keeps || st.Scans == NoScan {
-		return err
 	}
 	st.Probes = true
 	explainer, ok := conn.(Explainer)
@@ -127,7 +109,7 @@ func (st *Statement) probePlans(conn Conn) error {
 		// A plan has the application's values, and the server logs the text of a statement that fails.
 		calls = listParameters("treaty_at.before_read(", ")", 1, len(st.plans))
 	}
-	waits, err := st.callProbe(conn, "SELECT (true = ANY (ARRAY["+calls+"]))::text", st.plans...)
+	waits, err := conn.Query(st.ctx, "SELECT (true = ANY (ARRAY["+calls+"]))::text", st.plans...)
 	if st.probesAgain = waits == "true"; st.probesAgain {
 		st.Watched, st.Waits = true, true
 		// A text that never waits is not compiled, because its result would then be held in memory.
@@ -136,15 +118,6 @@ func (st *Statement) probePlans(conn Conn) error {
 		}
 	}
 	return err
-}
-
-// callProbe queries a function that the next join must look for again if it is gone.
-func (st *Statement) callProbe(conn Conn, sql string, arguments ...any) (string, error) {
-	result, err := conn.Query(st.ctx, sql, arguments...)
-	if state := SQLState(err); state == "3F000" || state == "42883" {
-		st.direct.probes = ""
-	}
-	return result, err
 }
 
 // hasPlan reports whether EXPLAIN takes the query, whatever a backslash means.
@@ -173,7 +146,7 @@ func (st *Statement) explain(conn Explainer) error {
 			}
 			plans = append(plans, plan)
 		}
-		unsettled = unsettled || i+1 < len(st.queries) && mayChangeSession(text, query, st.scope.Has(WidensBatchesAfterCalls))
+		unsettled = unsettled || i+1 < len(st.queries) && mayChangeSession(text, query)
 	}
 	st.plans = plans
 	return nil
@@ -186,9 +159,9 @@ var harmlessCalls = strings.Fields(`ALL AND ANY ARRAY AS BETWEEN BY CASE CAST DI
 	jsonb_agg jsonb_build_object least length lower max min nextval now nullif numeric pg_advisory_xact_lock rank round row_number
 	string_agg substring sum to_char to_json to_jsonb trim unnest upper varchar`)
 
-// mayChangeSession reports whether a read or write may change a setting or create a table. With countsCalls,
+// mayChangeSession reports whether a read or write may change a setting or create a table.
 // EXECUTE and a read's unknown function count, such as set_tenant(). A write's functions and triggers never do.
-func mayChangeSession(text Text, query string, countsCalls bool) bool {
+func mayChangeSession(text Text, query string) bool {
 	if lower := strings.ToLower(query); strings.Contains(lower, "set_config") || strings.Contains(lower, "pg_settings") {
 		return true
 	}
@@ -197,7 +170,6 @@ func mayChangeSession(text Text, query string, countsCalls bool) bool {
 		switch {
 		case previous == ";", oneOf(token, "INTO") && !oneOf(previous, "INSERT", "MERGE"):
 			return true
-		case !countsCalls:
 		case previous == "" && oneOf(token, "EXECUTE"):
 			return true
 		case token == "(" && !text.Writes && (previous == `"` || nameLength(previous, true) > 0) && !oneOf(previous, harmlessCalls...):

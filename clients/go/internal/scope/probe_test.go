@@ -62,7 +62,7 @@ func TestStatementsThatMayChangeTheSession(t *testing.T) {
 		`INSERT INTO t (a) VALUES ($1) ON CONFLICT (a) DO NOTHING;`:     false,
 		`(SELECT count(*), 'f(' FROM t WHERE (a) IN (1 + (2)))`:         false,
 	} {
-		if mayChangeSession(Describe(false, query), query, true) != expected {
+		if mayChangeSession(Describe(false, query), query) != expected {
 			t.Errorf("%s: expected %v", query, expected)
 		}
 	}

@@ -27,7 +27,7 @@ const caseXID = "tc:1:5"
 type receiptCase struct {
 	name, kind, expected string
 
-	Compat, Method, Request, To   string
+	Method, Request, To           string
 	NoReceipts                    string `json:"no_receipts"`
 	ReadOnly                      string `json:"read_only"`
 	Calls, Status, Keys, Responds int
@@ -192,14 +192,13 @@ var (
 
 func TestReceiptsAgreeWithTheSharedCases(t *testing.T) {
 	c := currentRun
-	t.Setenv("TREATY_SERVER", caseCoordinator.URL)
+	t.Setenv("TREATY_COORDINATOR_URL", caseCoordinator.URL)
 	t.Setenv("TREATY_TOKEN", "tty_test")
 	t.Setenv("TREATY_TOKEN_FILE", "")
 	for _, each := range readReceiptCases(t) {
 		c.receiptCase, c.events = each, map[string]int{}
 		t.Run(c.name, func(t *testing.T) {
-			// A client's options would outlast the case, because they also apply to the process.
-			t.Setenv("TREATY_COMPAT", c.Compat)
+			// A client's option would outlast the case, because it also applies to the process.
 			t.Setenv("TREATY_NO_RECEIPTS", c.NoReceipts)
 			switch c.kind {
 			case "target":

@@ -55,7 +55,7 @@ const (
 //
 // The scope of a block or a request takes these steps:
 //
-//  1. Its block or middleware sets XID, Kind, the level and Execution, which never change.
+//  1. Its block or middleware sets XID, Kind and Execution, which never change.
 //  2. Its code runs. Work enters and leaves pending, and callees' receipts add keys.
 //     Failed, lost, declined and calleeConflict each prevent a success for good. So does dropped until
 //     a later write succeeds, and each of conflicts until its own statement does.
@@ -67,11 +67,6 @@ const (
 type Scope struct {
 	XID  string
 	Kind Kind
-	// Compat is the level of the block's client or of the middleware. With 0.3,
-	// calls and single writes that the code did not wait for cannot fail the scope.
-	Compat Compat
-	// HasOption is true if the middleware's option has set Compat.
-	HasOption bool
 	// NoReceipts is the list of a block's client.
 	NoReceipts Targets
 	// Execution is nil unless the scope's request asks for a receipt.
@@ -185,7 +180,7 @@ func (s *Scope) Outside() *Scope {
 // outsideOf returns the transaction that waits for this outside code, which therefore must not wait for its rows.
 func (s *Scope) outsideOf() string {
 	outer := s.enclosing
-	if outer == nil || !outer.Has(KeepsRowLocks) || CheckXID(outer.XID) != nil {
+	if outer == nil || CheckXID(outer.XID) != nil {
 		return ""
 	}
 	outer.mutex.Lock()
@@ -226,12 +221,7 @@ func (s *Scope) StartWrite(state string) (*Work, error) {
 		s.Execution.attempted = true
 	}
 	s.mutex.Unlock()
-	return s.start(&Work{scope: s, state: state, optional: !s.Compat.Has(FailsOnLateWrites), repeats: repeats})
-}
-
-// startPossibleWrite is StartWrite for a statement that may only read, and so repeats no work.
-func (s *Scope) startPossibleWrite(state string) (*Work, error) {
-	return s.start(&Work{scope: s, state: state, optional: !s.Compat.Has(FailsOnLateWrites)})
+	return s.start(&Work{scope: s, state: state, repeats: repeats})
 }
 
 // StartStream is Start for the body of a callee's response.
@@ -332,15 +322,14 @@ func (s *Scope) settle(limit time.Duration, counted workFilter) error {
 	defer s.mutex.Unlock()
 	s.await(limit, counted)
 	s.ended = s.ended || s.Kind == Block
-	if s.calleeConflict && s.Has(AsksForReceipts) {
+	if s.calleeConflict {
 		return ErrCalleeConflict
 	} else if len(s.conflicts) > 0 {
 		return ErrSwallowedConflict
 	} else if s.lost != nil {
 		return s.lost
-	}
-	if err := s.checkDropped(); err != nil {
-		return err
+	} else if s.dropped != nil {
+		return s.dropped
 	}
 	if s.declined != nil && s.Execution == nil { // an execution's response passes, with its mark
 		return s.declined

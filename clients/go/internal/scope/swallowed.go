@@ -38,7 +38,7 @@ func Issue(values any, queries ...string) Issued {
 
 // NotesConflicts reports whether NoteResult has any effect. It accepts a nil receiver.
 func (s *Scope) NotesConflicts() bool {
-	return s != nil && s.XID != "" && (s.Kind == Block || s.Kind == Request) && s.Has(FailsSwallowedConflicts)
+	return s != nil && s.XID != "" && (s.Kind == Block || s.Kind == Request)
 }
 
 // HasNotedConflict reports whether a statement has met a lock conflict, and has not succeeded since.

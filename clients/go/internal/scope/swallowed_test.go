@@ -29,7 +29,7 @@ func TestOnlyTheSameStatementOvercomesAConflict(t *testing.T) {
 		{"COMMIT", nil, nil, false},
 		{"COPY items FROM STDIN", nil, nil, false},
 	} {
-		s := &Scope{XID: "tc:1:5", Kind: Request, Compat: Compat08, HasOption: true}
+		s := &Scope{XID: "tc:1:5", Kind: Request}
 		earlier := Issue(c.first, c.query)
 		s.NoteResult(Issue(c.first, c.query), ErrConflict)
 		s.NoteResult(earlier, nil)

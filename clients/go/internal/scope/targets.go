@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 )
@@ -33,7 +34,7 @@ func SelectTargets(option []string) (Targets, error) {
 		}
 		if rpcPattern.MatchString(entry) {
 			targets = append(targets, "/"+strings.Trim(entry, "/")+"/")
-		} else if u, err := url.Parse(entry); err == nil && IsHTTP(u) && u.User == nil && !strings.ContainsAny(entry, "?#* ") {
+		} else if u, err := url.Parse(entry); err == nil && IsHTTP(u) && hasValidPort(u) && u.User == nil && !strings.ContainsAny(entry, "?#* ") {
 			targets = append(targets, strings.TrimSuffix(TargetOf(u), "/")+"/")
 		} else {
 			// The text may hold a password.
@@ -44,6 +45,11 @@ func SelectTargets(option []string) (Targets, error) {
 		optedOut.Store(&targets)
 	}
 	return targets, nil
+}
+
+func hasValidPort(u *url.URL) bool {
+	_, err := strconv.ParseUint(u.Port(), 10, 16)
+	return u.Port() == "" || err == nil
 }
 
 func (s *Scope) noReceipts() (Targets, error) {

@@ -17,7 +17,7 @@ func (c *TestSession) Note(ctx context.Context, query string) {
 	switch verb := VerbOf(query); verb {
 	case Begin:
 		c.End(Commit)
-		if s := Of(ctx); s.Kind == Block && s.Has(FailsOpenTestTransactions) {
+		if s := Of(ctx); s.Kind == Block {
 			c.block = s
 		}
 	case Write:

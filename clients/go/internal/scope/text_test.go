@@ -39,11 +39,7 @@ func TestDescribeAgreesWithTheSharedCases(t *testing.T) {
 	}
 	var cases []string
 	for _, line := range strings.Split(string(file), "\n") {
-		if first, rest, _ := strings.Cut(line, " "); first == "go:" {
-			cases[len(cases)-1] = rest
-		} else if first == "scans:" {
-			cases = append(cases, line)
-		} else if first != "" && first != "#" && !strings.HasSuffix(first, ":") {
+		if line != "" && !strings.HasPrefix(line, "#") {
 			cases = append(cases, line)
 		}
 	}

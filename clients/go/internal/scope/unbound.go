@@ -12,22 +12,17 @@ var (
 	mysqlComments = regexp.MustCompile(`^(?:\s|#.*)*`)
 )
 
-// refuseWithoutXID applies the compat levels from 0.6 on to statements that run in s without an xid. It goes by
+// refuseWithoutXID applies the rules for statements that run in s without an xid. It goes by
 // keywords, so a read costs no round trip. A strict role or proxy also stops an unbound write inside a function.
 func (s *Scope) refuseWithoutXID(queries []string) error {
 	if s.XID != "" {
 		return nil
 	}
-	if s.Kind == Unbound || s.hasBlocks() {
-		level, err := ProcessCompat()
-		if err != nil {
-			return err
-		} else if level.Has(RefusesUnboundWrites) && statesWrite(queries) && (s.Kind == Unbound || s.insideBlock()) {
-			return errUnboundWrite
-		}
+	if (s.Kind == Unbound || s.hasBlocks()) && statesWrite(queries) && (s.Kind == Unbound || s.insideBlock()) {
+		return errUnboundWrite
 	}
 	if (s.BehindBarrier || s.Execution != nil) && statesWrite(queries) {
-		return s.RefuseLocalWork(Compat05, "a write")
+		return s.RefuseLocalWork("a write")
 	}
 	return s.refuseRead(queries)
 }

@@ -20,7 +20,7 @@ var client = func() *treaty.Client {
 
 func TestMain(m *testing.M) { treatytest.Main(m) }
 
-func TestTheLevelRefusesAMessageOfItsOwnInABlock(t *testing.T) {
+func TestTheTestModeRefusesAMessageOfItsOwnInABlock(t *testing.T) {
 	err := client.Transaction(context.Background(), "pay", func(ctx context.Context) error {
 		_, err := client.Publish(ctx, treaty.Message{Name: "news", Deliveries: []treaty.Delivery{{Topic: "news"}}})
 		return err
